@@ -29,8 +29,6 @@ const ENTRIES_PER_SNAPSHOT: u64 = 2_000;
 /// These entries before the snapshot stay in the log, for followers that lag behind.
 const ENTRIES_KEPT: u64 = 500;
 const SNAPSHOT_CHUNK_BYTES: u64 = 1 << 20;
-/// A learner this close to the leader counts as caught up.
-const CAUGHT_UP_WITHIN: u64 = 16;
 /// Twice the leader lease of about 50 ms, during which followers vote for no other candidate.
 const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
 const TRANSFER_LIMIT: Duration = Duration::from_secs(2);
@@ -187,9 +185,9 @@ impl RaftNode {
         let metrics = metrics.borrow();
         let membership = metrics.membership_config.membership();
         let last = metrics.last_log_index.unwrap_or(0);
-        let has_caught_up = |node: &NodeId| {
-            let log_id = metrics.replication.as_ref().and_then(|it| *it.get(node)?);
-            log_id.is_some_and(|it| it.index + CAUGHT_UP_WITHIN >= last)
+        let lag = |node: NodeId| {
+            let replicated = (*metrics.replication.as_ref()?.get(&node)?)?;
+            Some((node, last.saturating_sub(replicated.index)))
         };
         let leads = metrics.state == ServerState::Leader;
         let answers = |it: &NodeId| *it == metrics.id || leads && self.heartbeats.is_reachable(*it);
@@ -197,7 +195,7 @@ impl RaftNode {
             leader: metrics.id,
             voters: membership.voter_ids().collect(),
             learners: membership.learner_ids().collect(),
-            caught_up: membership.learner_ids().filter(has_caught_up).collect(),
+            lags: membership.learner_ids().filter_map(lag).collect(),
             answering: membership.voter_ids().filter(answers).collect(),
         }
     }

@@ -4,7 +4,10 @@
 use crate::state::State;
 use common::NodeId;
 use common::node::Role;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A learner becomes a voter if it lacks at most so many log entries: they are being replicated.
+const LAG_MAX: u64 = 16;
 
 /// The members of the Raft cluster, as reported by Raft.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -12,8 +15,8 @@ pub struct Voters {
     pub leader: NodeId,
     pub voters: BTreeSet<NodeId>,
     pub learners: BTreeSet<NodeId>,
-    /// Learners whose log is complete, except for entries that are being replicated.
-    pub caught_up: BTreeSet<NodeId>,
+    /// How many log entries each learner lacks, once it has responded.
+    pub lags: BTreeMap<NodeId, u64>,
     /// Voters that responded recently, including the leader.
     pub answering: BTreeSet<NodeId>,
 }
@@ -59,8 +62,8 @@ pub fn next_step(state: &State, raft: &Voters) -> Option<MembershipChange> {
     if let Some(demoted) = raft.learners.iter().find(|it| !is_manager(state, **it)) {
         return Some(MembershipChange::RemoveLearner(*demoted));
     }
-    let ready = raft.learners.iter().find(|it| raft.caught_up.contains(it));
-    ready.map(|it| MembershipChange::PromoteLearner(*it))
+    let ready = raft.lags.iter().find(|(_, lag)| **lag <= LAG_MAX);
+    ready.map(|(learner, _)| MembershipChange::PromoteLearner(*learner))
 }
 
 #[cfg(test)]
@@ -103,11 +106,12 @@ mod tests {
             &Batch { stamp: Stamp::default(), atomicity: Atomicity::AllOrNothing, changes },
         );
         let set = |ids: &[u64]| ids.iter().copied().map(NodeId).collect();
+        let lag = |id| if caught_up.contains(id) { LAG_MAX } else { LAG_MAX + 1 };
         let raft = Voters {
             leader: NodeId(1),
             voters: set(voters),
             learners: set(learners),
-            caught_up: set(caught_up),
+            lags: learners.iter().map(|it| (NodeId(*it), lag(it))).collect(),
             answering: set(answering),
         };
         next_step(&state, &raft)

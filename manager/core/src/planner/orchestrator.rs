@@ -58,12 +58,11 @@ pub(crate) fn orchestrate(
         Mode::ReplicatedJob { completions, concurrent_max } => {
             let wanted: BTreeSet<Slot> = (1..=completions).map(Slot::Replica).collect();
             raise_all(draft, service, DesiredState::Remove, |it| !wanted.contains(&it.slot));
-            let limit = if concurrent_max == 0 { usize::MAX } else { concurrent_max as usize };
-            job::orchestrate(draft, service, (&slots, wanted), limit, budget)
+            job::orchestrate(draft, service, (&slots, wanted), concurrent_max, budget)
         }
         Mode::GlobalJob => {
             let wanted = global::wanted_slots(draft, service);
-            job::orchestrate(draft, service, (&slots, wanted), usize::MAX, budget)
+            job::orchestrate(draft, service, (&slots, wanted), job::NO_LIMIT, budget)
         }
     }
 }

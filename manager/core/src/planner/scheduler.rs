@@ -12,8 +12,7 @@ mod rank;
 mod volume_affinity;
 mod zones;
 
-pub use filter::Refusal;
-pub use pending_reason::PendingReason;
+pub use pending_reason::{PendingReason, Refusal};
 
 use crate::planner::draft::Draft;
 use crate::planner::{at_most_one, dependencies, reconcile};

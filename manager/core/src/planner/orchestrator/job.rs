@@ -8,14 +8,17 @@ use common::service::Service;
 use common::task::{DesiredState, Slot};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Runs at most `limit` tasks at the same time.
+pub(super) const NO_LIMIT: u32 = 0;
+
+/// Runs at most `concurrent_max` tasks at the same time.
 pub(super) fn orchestrate(
     draft: &mut Draft<'_>,
     service: &Service,
     (slots, wanted): (&BTreeMap<Slot, SlotView>, BTreeSet<Slot>),
-    limit: usize,
+    concurrent_max: u32,
     mut budget: usize,
 ) -> ReconcileOutcome {
+    let limit = if concurrent_max == NO_LIMIT { u32::MAX } else { concurrent_max };
     let mut active = 0;
     for task in slots.values().flat_map(|it| &it.live) {
         if task.is_current {

@@ -1,6 +1,7 @@
 //! What a task uses alone: generic resources, such as GPUs, and ports published in host mode.
 
-use super::filter::{Candidate, Refusal};
+use super::filter::Candidate;
+use super::pending_reason::Refusal;
 use crate::planner::draft::Draft;
 use common::network::Port;
 use common::resources::GenericResources;

@@ -2,76 +2,16 @@
 
 use super::exclusive;
 use super::images::ImageView;
+use super::pending_reason::Refusal;
 use super::volume_affinity::VolumeAffinity;
 use crate::planner::draft::Draft;
 use crate::state::Load;
 use crate::state::addresses::AllocationError;
-use common::constraint::Constraint;
-use common::network::{Port, Protocol};
+use common::network::Port;
 use common::node::{Availability, Node, NodeState};
-use common::platform::Platform;
-use common::resources::{GenericResources, Resources, Shortage};
+use common::resources::{GenericResources, Resources};
 use common::service::TaskSpec;
 use common::{NodeId, Timestamp};
-use thiserror::Error;
-
-/// Why a node cannot run a task. The text follows a number of nodes, as in `2 draining`.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum Refusal {
-    #[error("still joining")]
-    Joining,
-    #[error("down")]
-    Down,
-    #[error("recently down and not yet stable")]
-    RecentlyDown { until: Timestamp },
-    #[error("paused")]
-    Paused,
-    #[error("draining")]
-    Draining,
-    #[error("not matching {0}")]
-    Constraint(Constraint),
-    #[error("lacking {}", lacking(.shortage))]
-    Resources { shortage: Shortage, free: Resources },
-    #[error("lacking {kind}")]
-    Generic { kind: String, needed: u64, free: u64 },
-    #[error("at max replicas per node ({0})")]
-    MaxPerNode(u32),
-    #[error("with port {port}/{} in use by another task", .protocol.as_str())]
-    PortTaken { port: u16, protocol: Protocol },
-    /// `on` contains the names of the nodes with the data.
-    #[error("without the data of volume {volume} (it is on {on})")]
-    VolumeOnOtherNode { volume: String, on: String },
-    #[error(
-        "missing volume {volume} (is its disk mounted? To start with an empty volume, use \
-         `skep volume rm {volume} --force`)"
-    )]
-    VolumeMissing { volume: String },
-    #[error("with volume {volume} in use by {service}, which is being removed")]
-    VolumeInUse { volume: String, service: String },
-    #[error("waiting until all nodes have reported their volumes")]
-    VolumesNotReported { until: Timestamp },
-    #[error("still removing volume {volume}")]
-    VolumeBeingRemoved { volume: String },
-    /// The node reported that it could not get the image.
-    #[error("without the image")]
-    ImageMissing { until: Option<Timestamp> },
-    /// Other nodes have the image, but not for the node's platform.
-    #[error("without the image for {0}")]
-    ImageForOtherPlatform(Platform),
-    /// By an earlier task.
-    #[error("pulling the image")]
-    ImageBeingPulled,
-    #[error("without an address ({0})")]
-    Address(AllocationError),
-}
-
-fn lacking(shortage: &Shortage) -> &'static str {
-    match (shortage.cpu_nanos > 0, shortage.memory_bytes > 0) {
-        (true, true) => "CPUs and memory",
-        (true, false) => "CPUs",
-        (false, _) => "memory",
-    }
-}
 
 /// A node with its load, including the tasks that this plan has placed so far.
 #[derive(Debug, Clone, Default)]

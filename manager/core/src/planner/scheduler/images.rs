@@ -6,7 +6,8 @@
 //! the node can copy the image from another node now.
 
 use super::TaskGroup;
-use super::filter::{Candidate, Refusal};
+use super::filter::Candidate;
+use super::pending_reason::Refusal;
 use crate::planner::draft::Draft;
 use common::backoff::doubled;
 use common::container::{ContainerSpec, ImageShare};

@@ -2,7 +2,8 @@
 //! is required (`strict`) or preferred (`preferred`).
 
 use super::TaskGroup;
-use super::filter::{Candidate, Refusal};
+use super::filter::Candidate;
+use super::pending_reason::Refusal;
 use crate::planner::draft::Draft;
 use crate::planner::volumes::{nodes_with_pinned_tasks, services_pinned_to_volume};
 use crate::state::volumes;
