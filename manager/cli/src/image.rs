@@ -27,7 +27,7 @@ pub(super) enum ImageCommand {
         /// Also remove images that services or stopped containers use
         #[arg(long, short)]
         force: bool,
-        /// Name, or start of a version hash
+        /// Image name, or its VERSION in `skep image ls`
         #[arg(value_name = "IMAGE", required = true)]
         names: Vec<String>,
     },
@@ -37,7 +37,8 @@ pub(super) enum ImageCommand {
     /// to. Without --all, it only removes images that skep has pulled or copied to a node, and
     /// images without a name.
     Prune {
-        /// Also remove unused images that were built, pulled or loaded with Docker
+        /// Remove all unused images, not just dangling ones and those that skep pulled, copied or
+        /// built
         #[arg(long, short)]
         all: bool,
         /// Do not ask for confirmation

@@ -28,7 +28,8 @@ pub(super) enum VolumeCommand {
         /// Do not wait until the nodes have deleted the data
         #[arg(long, short)]
         detach: bool,
-        /// Give up lost data, even if a service needs it; its next task gets an empty volume
+        /// Forget a volume whose node or disk is lost, so that its service starts with an empty
+        /// one; deletes no data
         #[arg(long, short)]
         force: bool,
         /// Name of a volume

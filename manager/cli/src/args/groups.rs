@@ -122,9 +122,9 @@ pub(crate) struct RunFlags {
     /// missing]
     #[arg(long, value_name = "POLICY", value_parser = choice(PullPolicy::VALUES))]
     pull: Option<PullPolicy>,
-    /// Where a node gets a missing image: prefer (other nodes, or else the registry), only (other
-    /// nodes) or never (the registry) [default: prefer]
-    #[arg(long, value_name = "SHARE", value_parser = choice(ImageShare::VALUES))]
+    /// Copy missing images from other nodes: prefer (pull if that fails), only (do not pull) or
+    /// never (pull instead) [default: prefer]
+    #[arg(long, value_name = "POLICY", value_parser = choice(ImageShare::VALUES))]
     image_share: Option<ImageShare>,
     /// Do not look up the newest image for the tag
     #[arg(long)]
@@ -186,8 +186,9 @@ pub(crate) struct ResourceFlags {
     /// Memory reserved for each task
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     reserve_memory: Option<u64>,
-    /// Run tasks on the node with the volume's data: strict (always), preferred (if possible) or
-    /// none (each node has its own data) [default: strict for one replica, none for several]
+    /// Keep tasks on the node that stores a volume: strict (always), preferred (if possible) or
+    /// none (use any node); for example data=strict [default: strict for one replica, none for
+    /// several]
     #[arg(long = "volume-policy", value_name = "VOLUME=POLICY", value_parser = parse_volume_policy)]
     #[arg(help_heading = headings::STORAGE)]
     volume_policies: Vec<(String, VolumePolicy)>,

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 #[derive(Debug, Clone, Copy, Args)]
 pub(super) struct BuildFlags {
-    /// Build all images, also those that a node already has or could pull
+    /// Build the images of all services with a `build:` section, even if they already exist
     #[arg(long)]
     build: bool,
     /// Do not build any images

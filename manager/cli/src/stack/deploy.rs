@@ -27,8 +27,8 @@ pub(crate) struct StackFlags {
     /// Remove services that are no longer in the Compose files
     #[arg(long)]
     prune: bool,
-    /// When to look up the newest image for each tag: always, changed (if the name has changed) or
-    /// never
+    /// When to resolve image tags to their newest digest: always, changed (only if a service's
+    /// `image:` is new or changed) or never
     #[arg(long, value_name = "WHEN", default_value = "always")]
     #[arg(value_parser = choice(ResolveImage::VALUES))]
     resolve_image: ResolveImage,

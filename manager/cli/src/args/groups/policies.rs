@@ -20,7 +20,7 @@ pub(crate) struct RestartFlags {
     /// Maximum number of restarts; 0 means unlimited [default: 0]
     #[arg(long, value_name = "NUMBER")]
     restart_max_attempts: Option<u32>,
-    /// Period for the maximum number of restarts, such as 10m
+    /// Time window in which restarts count towards --restart-max-attempts, such as 10m
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     restart_window: Option<Duration>,
     /// Never run a task and its replacement together; a task stops within 10 s if its node cannot
