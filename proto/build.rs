@@ -1,6 +1,9 @@
 //! Generates the Rust types of the protobuf messages. Uses protox, so that `protoc` is not needed.
 
+use protox::prost_reflect::prost_types::{DescriptorProto, FileDescriptorSet};
+use std::collections::BTreeSet;
 use std::error::Error;
+use std::path::Path;
 
 const FILES: [&str; 15] = [
     "skep/v1/types.proto",
@@ -36,6 +39,29 @@ const HIDDEN: [&str; 9] = [
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=skep");
     let descriptors = protox::compile(FILES, ["."])?;
+    let folder = std::env::var("OUT_DIR")?;
+    std::fs::write(Path::new(&folder).join("with_fields.rs"), with_fields(&descriptors))?;
     tonic_prost_build::configure().btree_map(".").skip_debug(HIDDEN).compile_fds(descriptors)?;
     Ok(())
+}
+
+/// A macro that calls `messages!` with the fields of a message: see `src/convert/field.rs`.
+fn with_fields(descriptors: &FileDescriptorSet) -> String {
+    let rule = |message: &DescriptorProto| {
+        let (name, fields) = (message.name(), fields(message));
+        let call = format!("$crate::convert::field::messages! {{ $($head)* {{ {fields} }} }}");
+        format!("({name}, $($head:tt)*) => {{ {call} }};\n")
+    };
+    let rules: String = descriptors.file.iter().flat_map(|it| &it.message_type).map(rule).collect();
+    format!("macro_rules! with_fields {{\n{rules}}}\n")
+}
+
+/// `, image = image, stop_grace = stop_grace_millis`. In Rust, a `oneof` is one field.
+fn fields(message: &DescriptorProto) -> String {
+    let names = message.field.iter().map(|field| match field.oneof_index {
+        Some(oneof) if !field.proto3_optional() => message.oneof_decl[oneof as usize].name(),
+        _ => field.name(),
+    });
+    let pair = |name: &str| format!(", {} = {name}", name.trim_end_matches("_millis"));
+    names.collect::<BTreeSet<_>>().into_iter().map(pair).collect()
 }

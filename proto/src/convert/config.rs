@@ -1,7 +1,7 @@
 //! Configs and secrets.
 
 use super::Malformed;
-use super::field::{Field, enums, messages, nested};
+use super::field::{Field, enums, nested, same_messages};
 use crate::v1;
 use common::config::{
     Blob, ConfigContent, ConfigKind, ConfigObject, ConfigRef, ConfigSet, DeliveredConfig, Digest,
@@ -12,11 +12,9 @@ use common::{ConfigId, Name, Stamp, Version};
 use std::collections::BTreeMap;
 use std::fmt;
 
-messages! {
-    "config_ref": v1::ConfigRef = ConfigRef { file kind name target uid gid mode }
-    "config": v1::ConfigView = ConfigView {
-        id version created updated kind name labels stack digest content
-    }
+same_messages! {
+    "config_ref": ConfigRef;
+    "config": ConfigView;
 }
 
 enums! {

@@ -1,40 +1,26 @@
-//! Container specs. A new option is one name in these lists.
+//! Container specs.
 
-use super::field::{Field, enums, fields, messages, oneof_messages, oneofs};
+use super::field::{Field, enums, fields, messages, oneof_messages, oneofs, same_messages};
 use crate::v1::container_spec as container;
 use crate::v1::mount::bind;
 use crate::v1::{self, Empty, StringList, health_check, host_address, kernel, mount, probe};
 use common::container::*;
 use common::platform::Platform;
 
+same_messages! {
+    "container": ContainerSpec;
+    "platform": Platform;
+    default "dns": Dns;
+    "logging": Logging;
+    "health": Probe;
+    default "kernel": Kernel;
+}
+
 messages! {
-    "container": v1::ContainerSpec = ContainerSpec {
-        image pull_policy image_share platform entrypoint args env labels annotations hostname
-        domain_name workdir user groups mounts stop_signal init health tty stdin_open read_only
-        network dns extra_hosts logging kernel config_refs,
-        stop_grace = stop_grace_millis
-    }
-    "platform": v1::Platform = Platform { os arch variant }
-    default "dns": v1::Dns = Dns { servers search options }
-    "logging": v1::Logging = Logging { driver options }
-    "health": v1::Probe = Probe {
-        test retries,
-        interval = interval_millis,
-        timeout = timeout_millis,
-        start_period = start_period_millis,
-        start_interval = start_interval_millis
-    }
     "mount": v1::Mount = Mount { target source, access = read_only }
     "bind": mount::Bind = BindMount { path missing propagation recursion }
     "volume": mount::Volume = VolumeMount { name driver options labels nocopy subpath }
     "tmpfs": mount::Tmpfs = TmpfsMount { size_bytes mode options }
-    default "kernel": v1::Kernel = Kernel {
-        privileged capabilities_added capabilities_dropped security_options devices device_requests
-        device_cgroup_rules pid ipc uts user_namespace cgroup cgroup_parent runtime storage_options
-        sysctls ulimits shm_bytes oom_kill_disable oom_score_adjustment memory_swap
-        memory_swappiness cpu_shares cpu_period_micros cpu_quota_micros cpu_realtime_period_micros
-        cpu_realtime_runtime_micros cpu_set
-    }
     "device": kernel::Device = Device { source target permissions }
     "device_request": kernel::DeviceRequest = DeviceRequest { capabilities driver choice options }
     "ulimit": kernel::Ulimit = Ulimit { soft hard }

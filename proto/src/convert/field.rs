@@ -240,6 +240,16 @@ macro_rules! messages {
     )*};
 }
 
+include!(concat!(env!("OUT_DIR"), "/with_fields.rs"));
+
+/// Like `messages!`, if the type and its fields have the same names as in the `.proto` file, except
+/// for the suffix `_millis`: `"name for errors": TYPE;`.
+macro_rules! same_messages {
+    ($($($default:ident)? $name:literal: $type:ident;)*) => {$(
+        $crate::convert::field::with_fields! { $type, $($default)? $name: $crate::v1::$type = $type }
+    )*};
+}
+
 /// Converts enums with the same variants: `"name for errors": PROTOBUF = OURS { variants }`.
 /// `default` allows that the value is missing.
 macro_rules! enums {
@@ -332,4 +342,6 @@ macro_rules! oneof_messages {
     )*};
 }
 
-pub(super) use {enums, fields, if_missing, messages, nested, oneof_messages, oneofs};
+pub(super) use {
+    enums, fields, if_missing, messages, nested, oneof_messages, oneofs, same_messages, with_fields,
+};

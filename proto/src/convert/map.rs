@@ -1,23 +1,22 @@
 //! The network map and its updates.
 
 use super::Malformed;
-use super::field::{Field, messages};
+use super::field::{Field, messages, same_messages};
 use crate::v1;
 use common::network::map::{
     Edits, MapUpdate, MappedEndpoint, MappedService, MappedTask, Peer, PublishedPort, Segment,
 };
 use common::secret::Secret;
 
+same_messages! {
+    "peer": Peer;
+    "segment": Segment;
+    "mapped_service": MappedService;
+    "endpoint": MappedEndpoint;
+    "published_port": PublishedPort;
+}
+
 messages! {
-    "peer": v1::Peer = Peer { address inner number public_key }
-    "segment": v1::Segment = Segment {
-        name subnet gateway virtual_ips internal attachable encrypted mtu blocks
-    }
-    "mapped_service": v1::MappedService = MappedService {
-        name endpoints ports sticky tasks name_servers
-    }
-    "endpoint": v1::MappedEndpoint = MappedEndpoint { virtual_ip aliases links }
-    "published_port": v1::PublishedPort = PublishedPort { published protocol target network }
     "mapped_task": v1::MappedTask = MappedTask { slot node serves addresses, id = task }
 }
 

@@ -29,7 +29,7 @@ pub use node::availability;
 use crate::v1;
 use common::resources::Resources;
 use common::{Stamp, Timestamp, WallTime};
-use field::{messages, nested};
+use field::{nested, same_messages};
 use std::fmt::Display;
 
 /// An invalid message, or one that this version does not support.
@@ -80,6 +80,6 @@ impl From<&Stamp> for v1::Stamp {
 
 nested! { : v1::Stamp, Stamp }
 
-messages! {
-    default "resources": v1::Resources = Resources { cpu_nanos memory_bytes }
+same_messages! {
+    default "resources": Resources;
 }

@@ -1,6 +1,6 @@
 //! Nodes and their descriptions.
 
-use super::field::{Field, enums, fields, messages, nested};
+use super::field::{Field, enums, fields, nested, same_messages};
 use crate::v1;
 use common::image::NodeImage;
 use common::network::Protocol;
@@ -9,15 +9,10 @@ use common::node::{
     UnsupportedLimit,
 };
 
-messages! {
-    "node": v1::NodeSpec = NodeSpec { role availability labels, down_after = down_after_millis }
-    "description": v1::NodeDescription = NodeDescription {
-        hostname addresses subnets foreign_ports platform resources generic engine program_version
-        public_key
-    }
-    "image": v1::NodeImage = NodeImage {
-        version references platform bytes, created = created_millis
-    }
+same_messages! {
+    "node": NodeSpec;
+    "description": NodeDescription;
+    "image": NodeImage;
 }
 
 enums! {

@@ -1,7 +1,7 @@
 //! Services, their specs and their updates.
 
 use super::Malformed;
-use super::field::{Field, enums, messages, oneof_messages, oneofs};
+use super::field::{Field, enums, messages, oneof_messages, oneofs, same_messages};
 use crate::v1::update_failure::TasksFailed;
 use crate::v1::{self, Global, GlobalJob, Replicated, ReplicatedJob};
 use crate::v1::{service_spec, update_failure, update_policy};
@@ -16,28 +16,23 @@ use common::update::{
 use common::volume::VolumePolicy;
 use std::collections::BTreeMap;
 
+same_messages! {
+    "previous_version": PreviousVersion;
+    "endpoint": ServiceEndpoint;
+    "service": ServiceSpec;
+    "task": TaskSpec;
+    default "restart": RestartPolicy;
+    "depends_on": Dependency;
+    "port": Port;
+    "attachment": Attachment;
+    "update": Update;
+}
+
 messages! {
     "service": v1::Service = Service {
         id version created updated spec template number renewed history update endpoint;
         // Managers send only active services.
         phase: ServicePhase::Active
-    }
-    "previous_version": v1::PreviousVersion = PreviousVersion { number template since spec }
-    "endpoint": v1::ServiceEndpoint = ServiceEndpoint { virtual_ips ports }
-    "service": v1::ServiceSpec = ServiceSpec {
-        name labels mode task stack update rollback depends_on ports endpoint sticky
-    }
-    "task": v1::TaskSpec = TaskSpec {
-        container limits reservations generic restart constraints replicas_max_per_node spread
-        pids_max at_most_one networks volume_policies host_ports force
-    }
-    default "restart": v1::RestartPolicy = RestartPolicy {
-        condition attempts_max, delay = delay_millis, window = window_millis
-    }
-    "depends_on": v1::Dependency = Dependency { service condition required }
-    "port": v1::Port = Port { target published protocol mode host_ip }
-    "attachment": v1::Attachment = Attachment {
-        network aliases links ipv4_address ipv6_address priority driver_options
     }
     default "update": v1::UpdatePolicy = UpdatePolicy {
         parallelism on_failure order,
@@ -46,7 +41,6 @@ messages! {
         failure_ratio_max = failure_ratio_max_millionths,
         progress_deadline = progress_deadline_millis
     }
-    "update": v1::Update = Update { state started since base trouble }
 }
 
 enums! {

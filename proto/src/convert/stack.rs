@@ -1,17 +1,17 @@
 //! Stacks.
 
-use super::field::{enums, messages, oneofs};
+use super::field::{enums, oneofs, same_messages};
 use crate::v1::{self, Empty, network_plan, service_plan, service_plan::Tasks};
 use common::image::ResolveImage;
 use common::stack::{
     NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan, StackSpec,
 };
 
-messages! {
-    "stack": v1::StackSpec = StackSpec { name services configs networks prune is_partial }
-    "plan": v1::ServicePlan = ServicePlan { name action }
-    "plan": v1::NetworkPlan = NetworkPlan { name action }
-    "plan.task": v1::ReplacedTask = ReplacedTask { id name node_name }
+same_messages! {
+    "stack": StackSpec;
+    "plan": ServicePlan;
+    "plan": NetworkPlan;
+    "plan.task": ReplacedTask;
 }
 
 enums! {

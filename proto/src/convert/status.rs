@@ -1,14 +1,15 @@
 //! The status of services and tasks.
 
-use super::field::{messages, oneof_messages, oneofs};
+use super::field::{messages, oneof_messages, oneofs, same_messages};
 use crate::v1::progress::Failed;
 use crate::v1::{self, Empty, progress};
 use common::status::{Progress, ServiceStatus, TaskView};
 
+same_messages! {
+    "status": ServiceStatus;
+}
+
 messages! {
-    "status": v1::ServiceStatus = ServiceStatus {
-        running desired completed converged stopping progress
-    }
     "task": v1::TaskView = TaskView {
         id service service_name slot image host_ports node node_name desired is_job state since
         created failure remark,

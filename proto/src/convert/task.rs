@@ -1,17 +1,15 @@
 //! Tasks, their observed states and their assignments to nodes.
 
 use super::Malformed;
-use super::field::{Field, enums, messages, oneof_messages, oneofs};
+use super::field::{Field, enums, oneof_messages, oneofs, same_messages};
 use crate::v1::failure::{Exited, ImageCopyFailed, NoSuchImage, RegistryUnreachable};
 use crate::v1::{self, Empty, failure, slot};
 use common::assignment::{Assignment, AssignmentSet};
 use common::task::{DesiredState, Failure, Observation, Slot, TaskState};
 
-messages! {
-    "observation": v1::Observation = Observation { state failure message }
-    "assignment": v1::Assignment = Assignment {
-        task service service_name service_labels slot node desired spec addresses
-    }
+same_messages! {
+    "observation": Observation;
+    "assignment": Assignment;
 }
 
 enums! {
