@@ -8,6 +8,8 @@ use crate::registry::Registry;
 use std::fmt;
 use std::str::FromStr;
 
+const OFFICIAL: &str = "docker.io/library/";
+
 /// An image reference: `redis` and `docker.io/library/redis:latest` have the same full form.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ImageRef {
@@ -36,6 +38,12 @@ impl ImageRef {
     /// The full form with registry, path, and tag or digest. Use it to compare references.
     pub fn full(&self) -> &str {
         &self.full
+    }
+
+    /// Whether the name is like those of Docker Hub's official images: `redis`, but also `my-app`.
+    /// They are public, and no user can push one.
+    pub fn has_official_name(&self) -> bool {
+        self.full.starts_with(OFFICIAL)
     }
 
     pub fn registry(&self) -> Registry {
@@ -132,10 +140,13 @@ fn normalize(text: &str) -> String {
         None => (path, None),
     };
     let name = match name.split_once('/') {
-        Some(("index.docker.io", rest)) => format!("docker.io/{rest}"),
+        Some(("docker.io" | "index.docker.io", rest)) if rest.contains('/') => {
+            format!("docker.io/{rest}")
+        }
+        Some(("docker.io" | "index.docker.io", rest)) => format!("{OFFICIAL}{rest}"),
         Some((host, _)) if Registry::is_host(host) => name.to_owned(),
         Some(_) => format!("docker.io/{name}"),
-        None => format!("docker.io/library/{name}"),
+        None => format!("{OFFICIAL}{name}"),
     };
     match (digest, tag) {
         (Some(digest), _) => format!("{name}@{digest}"),
@@ -171,6 +182,7 @@ mod tests {
         let cases = [
             ("redis", "docker.io/library/redis:latest"),
             ("redis:7", "docker.io/library/redis:7"),
+            ("docker.io/redis:7", "docker.io/library/redis:7"),
             ("me/app", "docker.io/me/app:latest"),
             ("localhost:5000/app:1", "localhost:5000/app:1"),
             ("ghcr.io/a/b@sha256:00ff", "ghcr.io/a/b@sha256:00ff"),

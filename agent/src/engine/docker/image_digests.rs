@@ -17,8 +17,6 @@ use common::registry::RegistryCredentials;
 use std::time::Duration;
 
 const REGISTRY_LIMIT: Duration = Duration::from_secs(5);
-/// Docker Hub's official images, which are public.
-const OFFICIAL: &str = "docker.io/library/";
 
 impl Docker {
     /// Asks the registry for the digest of an image. Returns why that has failed, or an empty text
@@ -37,7 +35,7 @@ impl Docker {
         match found.map_err(|error| pull_failure(&registry, &error)) {
             Ok(found) => Ok(found.descriptor.digest.unwrap_or_default()),
             // Other images may need a login.
-            Err(OperationFailure::NoSuchImage { .. }) if image.full().starts_with(OFFICIAL) => {
+            Err(OperationFailure::NoSuchImage { .. }) if image.has_official_name() => {
                 Ok(String::new())
             }
             Err(failure) => Err(failure.to_string()),

@@ -5,10 +5,6 @@ use crate::model::Build;
 use common::image::ImageRef;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The repositories of official images. No user can push an image there, so a missing image with
-/// such a name can only be built.
-const OFFICIAL_IMAGES: &str = "docker.io/library/";
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BuildMode {
     /// Images that no node has and that no registry can have.
@@ -44,9 +40,7 @@ pub fn builds<'a>(loaded: &'a Loaded, mode: BuildMode, existing: &BTreeSet<Strin
         let is_due = match mode {
             BuildMode::Always => true,
             BuildMode::Never => false,
-            BuildMode::Missing => {
-                build.is_always_due || is_missing && name.starts_with(OFFICIAL_IMAGES)
-            }
+            BuildMode::Missing => build.is_always_due || is_missing && image.has_official_name(),
         };
         if is_due {
             builds.due.push(DueBuild { image, build });
