@@ -123,7 +123,7 @@ impl Images {
         }
         match pulled {
             // Another attempt can succeed, because other nodes have the image.
-            Err(OperationFailure::NoSuchImage { .. }) if may_be_copied => Err(failure),
+            Err(_) if may_be_copied => Err(failure),
             Err(OperationFailure::NoSuchImage { detail }) => {
                 Err(no_such_image(&format!("{NOT_ON_ANY_NODE}, and {detail}")))
             }

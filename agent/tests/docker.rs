@@ -151,11 +151,9 @@ async fn an_unresponsive_registry() {
     let (platform, share) = ("linux/arm64".parse().ok(), ImageShare::Never);
     let request = ImageRequest { image, platform, is_update: false, share };
     let (progress, _reports) = mpsc::channel(8);
-    let begin = tokio::time::Instant::now();
     let pulled = engine.docker.pull(&request, progress).await;
-    let detail = format!("cannot reach {}: no progress for 5 s", registry.local_addr().unwrap());
+    let detail = format!("cannot reach {}: no progress for 20 s", registry.local_addr().unwrap());
     assert_eq!(pulled, Err(OperationFailure::RegistryUnreachable { detail }));
-    assert!(begin.elapsed() < Duration::from_secs(8));
 }
 
 #[tokio::test]

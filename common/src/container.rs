@@ -86,9 +86,12 @@ impl ContainerSpec {
         }
     }
 
-    /// Whether the node pulls the image even if it has one with this name.
+    /// Whether the node pulls the image even if it has one with this name. With a digest, it would
+    /// get the same image again.
     pub fn always_pulls(&self) -> bool {
-        self.pull_policy == PullPolicy::Always && self.image_share != ImageShare::Only
+        self.pull_policy == PullPolicy::Always
+            && self.image_share != ImageShare::Only
+            && self.image.digest().is_none()
     }
 }
 

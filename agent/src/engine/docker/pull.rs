@@ -10,8 +10,13 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::StreamExt;
 
-/// After so long without progress, the registry counts as unreachable.
-const STALL_LIMIT: Duration = Duration::from_secs(5);
+/// Without a first answer in this time, the registry counts as unreachable. It is enough for a DNS
+/// server or a mirror that does not respond.
+const ANSWER_LIMIT: Duration = Duration::from_secs(20);
+/// The same for a download without progress, which Docker Engine reports only every 512 KB.
+const STALL_LIMIT: Duration = Duration::from_secs(60);
+/// Docker Engine downloads three layers at a time, so layers may wait for other pulls.
+const QUEUE_LIMIT: Duration = Duration::from_secs(1_800);
 /// Unpacking reports nothing while a slow SD card writes a layer.
 const UNPACK_LIMIT: Duration = Duration::from_secs(120);
 const REPORT_EVERY: Duration = Duration::from_secs(1);
@@ -34,7 +39,7 @@ pub(super) async fn pull(
     let mut meter = Meter::default();
     let (mut last_progress, mut last_report) = (Instant::now(), Instant::now());
     loop {
-        let limit = if meter.is_unpacking() { UNPACK_LIMIT } else { STALL_LIMIT };
+        let limit = meter.limit();
         let step = match tokio::time::timeout_at(last_progress + limit, steps.next()).await {
             Ok(Some(step)) => step.map_err(|error| pull_failure(&registry, &error))?,
             Ok(None) => return Ok(()),
@@ -93,10 +98,20 @@ impl Meter {
         is_new
     }
 
-    fn is_unpacking(&self) -> bool {
+    /// How long the next progress may take.
+    fn limit(&self) -> Duration {
         let any = |words: &[&str]| self.layers.values().any(|it| words.contains(&&*it.status));
-        any(&["Extracting", "Verifying Checksum"])
-            || any(&["Download complete"]) && !any(&["Downloading"])
+        if self.layers.is_empty() {
+            ANSWER_LIMIT
+        } else if any(&["Extracting", "Verifying Checksum"]) {
+            UNPACK_LIMIT
+        } else if any(&["Downloading"]) {
+            STALL_LIMIT
+        } else if any(&["Waiting"]) {
+            QUEUE_LIMIT
+        } else {
+            UNPACK_LIMIT
+        }
     }
 
     fn message(&self, image: &ImageRef) -> String {
@@ -133,6 +148,20 @@ mod tests {
                 total: Some(total),
             }),
             ..CreateImageInfo::default()
+        }
+    }
+
+    #[test]
+    fn a_layer_may_wait_long_for_other_pulls() {
+        let mut meter = Meter::default();
+        assert_eq!(meter.limit(), ANSWER_LIMIT);
+        for (layer, status, limit) in [
+            ("a", "Waiting", QUEUE_LIMIT),
+            ("b", "Downloading", STALL_LIMIT),
+            ("b", "Extracting", UNPACK_LIMIT),
+        ] {
+            meter.take(&step(layer, status, None));
+            assert_eq!(meter.limit(), limit, "{status}");
         }
     }
 
