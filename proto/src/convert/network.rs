@@ -1,7 +1,7 @@
 //! Networks.
 
 use super::field::{enums, same_messages};
-use crate::v1::{self, network_spec};
+use crate::v1::network_spec;
 use common::network::{AddressPool, Network, NetworkDriver, NetworkSpec};
 
 same_messages! {
