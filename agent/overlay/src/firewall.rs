@@ -14,6 +14,7 @@ use agent_core::network::kernel_state::{ActualNetworkState, Element, Frontend};
 use netlink::nftables::{Element as SetElement, Family, Nftables, Table, Transaction};
 use sets::{KernelSet, ParsedElement};
 use std::collections::{BTreeMap, BTreeSet};
+use tokio::sync::OnceCell;
 
 /// Prefix of skep's tables in all versions.
 const TABLE_PREFIX: &str = "skep-";
@@ -24,12 +25,13 @@ const ELEMENTS_PER_TRANSACTION: usize = 3_000;
 
 pub(crate) struct Firewall {
     nftables: Nftables,
+    has_zones: OnceCell<bool>,
 }
 
 impl Firewall {
     pub(crate) fn open() -> Result<Firewall, KernelError> {
         let nftables = Nftables::open().of("open a netlink socket for nftables")?;
-        Ok(Firewall { nftables })
+        Ok(Firewall { nftables, has_zones: OnceCell::new() })
     }
 
     /// skep's tables of all versions.
@@ -41,7 +43,7 @@ impl Firewall {
 
     /// Loads the rules if they are missing or incomplete.
     pub(crate) async fn load(&self, has_bridge_netfilter: bool) -> Result<(), KernelError> {
-        for (family, chains) in rules::tables(has_bridge_netfilter) {
+        for (family, chains) in rules::tables(has_bridge_netfilter, self.has_zones().await) {
             if !self.has_rules(family, &chains).await? {
                 let error = match family {
                     Family::Bridge => KernelError::NoBridgeFirewall,
@@ -58,12 +60,24 @@ impl Firewall {
         &self,
         has_bridge_netfilter: bool,
     ) -> Result<bool, KernelError> {
-        for (family, chains) in rules::tables(has_bridge_netfilter) {
+        for (family, chains) in rules::tables(has_bridge_netfilter, self.has_zones().await) {
             if !self.has_rules(family, &chains).await? {
                 return Ok(false);
             }
         }
         Ok(true)
+    }
+
+    /// Some kernels are built without conntrack zones. Tries the rule in a temporary table.
+    async fn has_zones(&self) -> bool {
+        let probe = async || {
+            let table = Table { family: Family::Ip, name: format!("{TABLE_PREFIX}probe") };
+            let chain =
+                rules::Chain { name: "probe", hook: None, rules: vec![rules::zone_per_node()] };
+            let loaded = self.load_table(&table, vec![chain], false).await;
+            loaded.is_ok() && self.remove(|it| *it == table).await.is_ok()
+        };
+        *self.has_zones.get_or_init(probe).await
     }
 
     /// Compares the number of rules, because other programs may have flushed the table.

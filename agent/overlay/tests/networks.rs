@@ -7,6 +7,8 @@ use common::network::Protocol::{Tcp, Udp};
 use common::{NetworkId, NodeId, ServiceId, TaskId};
 use lab::{BridgeNetfilter, Lab};
 use std::collections::BTreeSet;
+use std::net::UdpSocket;
+use std::time::Duration;
 
 #[test]
 fn with_bridge_netfilter() {
@@ -335,6 +337,21 @@ fn encrypted_tasks_answer(lab: &Lab) {
             ("client", "10.98.0.3:8084", by_client),
         ] {
             lab.check(from, protocol, to, &expected);
+        }
+    }
+}
+
+/// A load balancer in front of the nodes does this. Some of its connections get the same task.
+#[test]
+fn a_client_can_use_the_same_source_port_for_several_nodes() {
+    let lab = Lab::new("sameport", BridgeNetfilter::On);
+    for _ in 0..20 {
+        let socket = lab.at("client").run(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
+        socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        for node in ["10.98.0.1:8080", "10.98.0.2:8080", "10.98.0.3:8080"] {
+            socket.send_to(b"who", node).unwrap();
+            let (_, sender) = socket.recv_from(&mut [0; 64]).expect(node);
+            assert_eq!(sender.to_string(), node);
         }
     }
 }

@@ -183,6 +183,13 @@ impl RuleBuilder {
         self.load(&[field]).0.look_up(map).store_mark(FIRST)
     }
 
+    /// Sets the conntrack zone for packets from the client.
+    pub(super) fn set_original_zone(self, field: Field) -> RuleBuilder {
+        const NFT_CT_ZONE: i32 = 17;
+        let rule = self.load(&[field]).0;
+        rule.with_all("ct", |it| it.numbers(2, &[NFT_CT_ZONE]).put(3, [0]).numbers(4, &[FIRST]))
+    }
+
     fn store_mark(self, register: i32) -> RuleBuilder {
         self.with_all("ct", |it| it.numbers(2, &[NFT_CT_MARK]).numbers(4, &[register]))
     }

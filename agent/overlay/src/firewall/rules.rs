@@ -55,6 +55,8 @@ const EXISTS: i32 = 0x20;
 const SOURCE: Field = Field::SOURCE;
 const SOURCE_TYPE: Field = Field::Route(NFT_FIB_RESULT_ADDRTYPE, BY_SOURCE);
 const SOURCE_MAC: Field = Field::Payload(NFT_PAYLOAD_LL_HEADER, 6, 6);
+/// In a tunnel, the MAC address ends with the node's number.
+const SOURCE_NODE: Field = Field::Payload(NFT_PAYLOAD_LL_HEADER, 10, 2);
 const DESTINATION: Field = Field::Payload(NFT_PAYLOAD_NETWORK_HEADER, 16, 4);
 const DESTINATION_TYPE: Field = Field::Route(NFT_FIB_RESULT_ADDRTYPE, BY_DESTINATION);
 /// 127 is loopback.
@@ -79,14 +81,17 @@ pub(super) struct Chain {
 }
 
 /// The desired tables. The one for bridges is only needed without `br_netfilter`.
-pub(super) fn tables(has_bridge_netfilter: bool) -> impl Iterator<Item = (Family, Vec<Chain>)> {
+pub(super) fn tables(
+    has_bridge_netfilter: bool,
+    has_zones: bool,
+) -> impl Iterator<Item = (Family, Vec<Chain>)> {
     let bridge = (!has_bridge_netfilter).then(|| (Family::Bridge, bridge_chains()));
-    [(Family::Ip, chains())].into_iter().chain(bridge)
+    [(Family::Ip, chains(has_zones))].into_iter().chain(bridge)
 }
 
 /// The priorities place skep's chains before Docker's. Chains must be defined before rules jump to
 /// them.
-fn chains() -> Vec<Chain> {
+fn chains(has_zones: bool) -> Vec<Chain> {
     let filter = |point, priority| Some(Hook { kind: "filter", point, priority });
     let nat = |point, priority| Some(Hook { kind: "nat", point, priority });
     let chain = |name, hook, rules| Chain { name, hook, rules };
@@ -97,7 +102,7 @@ fn chains() -> Vec<Chain> {
         // `route_localnet` is needed for replies. It must not let containers connect to the host's
         // loopback addresses.
         chain("to_loopback", None, vec![from(BRIDGES).drop(), from(TUNNELS).drop()]),
-        chain("first", filter(NF_INET_PRE_ROUTING, -310), prerouting()),
+        chain("first", filter(NF_INET_PRE_ROUTING, -310), prerouting(has_zones)),
         chain("sent", filter(NF_INET_LOCAL_OUT, -310), output()),
         chain("answers", filter(NF_INET_PRE_ROUTING, -160), replies()),
         chain("lead", nat(NF_INET_PRE_ROUTING, -110), dnat()),
@@ -175,12 +180,19 @@ fn output() -> Vec<RuleBuilder> {
     ]
 }
 
-/// Incoming packets. Every packet passes this chain, and most match neither rule.
-fn prerouting() -> Vec<RuleBuilder> {
-    vec![
+/// Incoming packets. Every packet passes this chain, and most match no rule.
+fn prerouting(has_zones: bool) -> Vec<RuleBuilder> {
+    let rules = [
         rule().is(PROTOCOL, &[UDP]).jump("datagrams"),
         rule().is(DESTINATION_FIRST_BYTE, &[LOOPBACK]).jump("to_loopback"),
-    ]
+    ];
+    rules.into_iter().chain(has_zones.then(zone_per_node)).collect()
+}
+
+/// A client may use the same source port for two nodes, which both choose the same task. With a
+/// conntrack zone for each node, the kernel sees two connections, and changes the port of one.
+pub(super) fn zone_per_node() -> RuleBuilder {
+    from(TUNNELS).not_in_set(&[SOURCE], "pool").set_original_zone(SOURCE_NODE)
 }
 
 fn incoming_udp() -> Vec<RuleBuilder> {
