@@ -17,8 +17,8 @@ use crate::agent::streams::{Answer, StreamRequest, Streams};
 use crate::engine::watch::{
     self as engine_watch, EngineRequest, EngineWatchEvent, EngineWatchHandle,
 };
-use crate::engine::{ContainerEngine, Owner, docker::Docker, host};
-use crate::images::{self, Images, OwnImages};
+use crate::engine::{ContainerEngine, Owner, host, own_images::OwnImages};
+use crate::images::{self, Images};
 use crate::network::{self, Networks};
 use crate::{agent::logs::Logs, agent::task_executor::TaskExecutor, waiting::send_if_new};
 use agent_core::reports::Outbox;
@@ -26,6 +26,7 @@ use agent_core::worker::{Action, Input, Worker};
 use common::{ClusterId, NodeId, assignment::AssignmentSet, node::NodeKind};
 use handle::Done;
 use proto::{v1, v1::open_stream::Request};
+use runtime::command_line::ImageOptions;
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::Credentials;
 use std::{net::SocketAddr, path::PathBuf, sync::Arc};
@@ -46,8 +47,7 @@ pub struct AgentConfig {
     /// Survives a reboot.
     pub data_dir: PathBuf,
     pub managers: Vec<String>,
-    /// Bytes per second for images that this node sends to others. `None`: no limit.
-    pub image_bandwidth: Option<u64>,
+    pub images: ImageOptions,
 }
 
 /// Runs the agent until `scope` is stopped. The containers keep running after that.
@@ -66,7 +66,15 @@ pub fn start<C: ContainerEngine>(
     // A fake engine has no networks, so it needs no keys.
     let keys = containers.docker().map(|_| network::keys(run_dir));
     let foreign_ports = networks.foreign_ports.subscribe();
-    let engine = engine_watch::start(scope, Arc::clone(&containers), owner, keys, foreign_ports);
+    let own_images = OwnImages::at(&config.data_dir);
+    let engine = engine_watch::start(
+        scope,
+        Arc::clone(&containers),
+        owner,
+        keys,
+        foreign_ports,
+        own_images.clone(),
+    );
     let peers = networks.unresponsive_peers.subscribe();
     let session =
         session::start(scope, &config, &credentials, &engine, peers, received_disconnects);
@@ -80,9 +88,8 @@ pub fn start<C: ContainerEngine>(
         stops,
         disconnects,
     };
-    let own_images = OwnImages::at(&config.data_dir);
     let images = containers.docker().map(|it| {
-        images::start(scope, &config, it, &credentials, membership.subscribe(), own_images.clone())
+        images::start(scope, &config, it, &credentials, membership.subscribe(), own_images)
     });
     let agent = Agent {
         worker: Worker::new(host::boot_mark(run_dir)),
@@ -95,7 +102,6 @@ pub fn start<C: ContainerEngine>(
         streams: Streams::new(scope.child("streams"), credentials),
         networks,
         containers,
-        own_images,
         engine,
         session,
         stops: received_stops,
@@ -126,7 +132,6 @@ struct Agent<C> {
     networks: Networks,
     streams: Streams,
     containers: Arc<C>,
-    own_images: OwnImages,
     /// `None`: a fake engine.
     images: Option<Images>,
     engine: EngineWatchHandle,
@@ -290,32 +295,11 @@ impl<C: ContainerEngine> Agent<C> {
                 networks: self.networks.clone(),
                 managers: self.membership.borrow().managers.clone(),
             },
-            Some(Request::RemoveImages(removal)) => self.answer_with_docker(|docker| {
-                let own_images = self.own_images.clone();
-                Answer::RemoveImages { docker, own_images, removal: removal.clone() }
+            Some(request) => self.images.clone().map_or(Answer::Unsupported, |images| {
+                Answer::Images(Box::new(images), Box::new(request.clone()))
             }),
-            Some(Request::LoadImages(bytes)) => {
-                self.answer_with_docker(|docker| Answer::LoadImages { docker, bytes: *bytes })
-            }
-            Some(Request::BuildImage(options)) => self.answer_with_docker(|docker| {
-                Answer::BuildImage { docker, options: Box::new(options.clone()) }
-            }),
-            Some(Request::ImageDigest(request)) => self.answer_with_docker(|docker| {
-                Answer::ImageDigest { docker, request: request.clone() }
-            }),
-            Some(Request::CopyImage(request)) => match self.images.clone() {
-                Some(images) => {
-                    Answer::CopyImage { images: Box::new(images), request: request.clone() }
-                }
-                None => Answer::Unsupported,
-            },
             None => Answer::Unsupported,
         };
         self.streams.open(requested.manager, requested.id, answer);
-    }
-
-    /// Fake engines have no images.
-    fn answer_with_docker(&self, answer: impl FnOnce(Docker) -> Answer<C>) -> Answer<C> {
-        self.containers.docker().cloned().map_or(Answer::Unsupported, answer)
     }
 }

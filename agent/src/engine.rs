@@ -4,6 +4,7 @@ pub mod docker;
 pub mod fake;
 pub(crate) mod health;
 pub(crate) mod host;
+pub(crate) mod own_images;
 pub(crate) mod watch;
 
 use agent_core::container::{

@@ -1,29 +1,27 @@
 //! Gets missing images: copies them from other nodes, or pulls them from a registry.
 
 mod bandwidth;
-pub(crate) mod build;
+mod build;
 mod finder;
-mod own;
-pub(crate) mod push;
+mod push;
 mod receiver;
-pub(crate) mod registry;
-pub(crate) mod removal;
+mod registry;
+mod removal;
 mod source;
 mod space;
 mod transfers;
 
-pub(crate) use own::OwnImages;
-
 use crate::agent::{AgentConfig, Membership};
 use crate::engine::docker::Docker;
+use crate::engine::own_images::OwnImages;
 use crate::engine::{OperationResult, PullProgress};
 use agent_core::container::{ImageRequest, OperationFailure};
 use archive::Digest;
 use bandwidth::Bandwidth;
-use common::image::ImageRef;
+use common::image::{ImageRef, NodeImage};
 use common::{container::ImageShare, network::ports, platform::Platform};
 use proto::v1;
-use runtime::{supervisor::Scope, tls::Credentials};
+use runtime::{supervisor::OnFailure, supervisor::Scope, tls::Credentials};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -48,6 +46,7 @@ pub(crate) struct Images {
     own: v1::ImagePeer,
     transfers: Transfers,
     own_images: OwnImages,
+    free_bytes_min: u64,
 }
 
 /// Also sends this node's images to others.
@@ -65,31 +64,76 @@ pub(crate) fn start(
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
     let listen = SocketAddr::new(any, ports::IMAGES);
-    let bandwidth = Bandwidth::new(config.image_bandwidth);
+    let bandwidth = Bandwidth::new(config.images.image_bandwidth);
     let images = (docker.clone(), transfers.clone(), bandwidth);
     source::start(scope, listen, credentials.clone(), images);
     let address = SocketAddr::new(config.address.ip(), ports::IMAGES).to_string();
-    Images {
+    let images = Images {
         docker: docker.clone(),
         credentials: credentials.clone(),
         membership,
         own: v1::ImagePeer { node: config.node.0, address, ..v1::ImagePeer::default() },
         transfers,
         own_images,
-    }
+        free_bytes_min: config.images.min_free_space,
+    };
+    scope.spawn_until_cancelled("free space", OnFailure::Log, images.clone().keep_space_free());
+    images
 }
 
 impl Images {
-    /// Gets the image from other nodes or from its registry.
+    /// Gets the image from other nodes or from its registry. Without a `login`, asks the leader for
+    /// one.
     pub(crate) async fn get(
         &self,
         request: &ImageRequest,
+        login: Option<v1::SealedLogin>,
+        progress: mpsc::Sender<PullProgress>,
+    ) -> OperationResult {
+        let before = self.docker.inventory().await;
+        Box::pin(self.copy_or_pull(request, login, progress)).await?;
+        if let Ok(before) = before {
+            let is_foreign = |it: &NodeImage| {
+                before.values().any(|old| old.version == it.version)
+                    && !self.own_images.contains(&it.version)
+            };
+            self.record_copy(&request.image, is_foreign).await;
+        }
+        Ok(())
+    }
+
+    async fn record_copy(&self, image: &ImageRef, is_foreign: impl Fn(&NodeImage) -> bool) {
+        // First its tags, because later ones count as a user's.
+        if Box::pin(self.docker.local_name(image)).await.is_ok()
+            && let Ok(Some((_, copy))) = self.docker.find_image(image).await
+            && !is_foreign(&copy)
+        {
+            self.own_images.add_copy(&copy);
+        }
+    }
+
+    /// Records images that a user has built or pushed as the newest ones with their tags.
+    async fn record_builds(&self, names: &[String]) {
+        for name in names.iter().filter_map(|it| it.parse::<ImageRef>().ok()) {
+            match Box::pin(self.docker.move_tag(&name)).await {
+                Ok(image) => image.iter().for_each(|it| self.own_images.add_build(it)),
+                Err(error) => tracing::warn!(%error, image = %name, "cannot tag the image"),
+            }
+        }
+    }
+
+    async fn copy_or_pull(
+        &self,
+        request: &ImageRequest,
+        login: Option<v1::SealedLogin>,
         progress: mpsc::Sender<PullProgress>,
     ) -> OperationResult {
         match request.share {
             ImageShare::Only => {}
             ImageShare::Prefer if !request.is_update => {}
-            ImageShare::Prefer | ImageShare::Never => return self.pull(request, progress).await,
+            ImageShare::Prefer | ImageShare::Never => {
+                return self.pull(request, login, progress).await;
+            }
         }
         // The stream is kept until the end of a pull: other nodes wait for it.
         let (location, _stream) = self.search(request).await.unzip();
@@ -113,7 +157,7 @@ impl Images {
             tracing::warn!(%failure, image = %request.image, "pulling the image instead");
         }
         let pulled = match refusal.is_empty() {
-            true => self.pull(request, progress).await,
+            true => self.pull(request, login, progress).await,
             false => Err(no_such_image(&refusal)),
         };
         if let Err(OperationFailure::NoSuchImage { detail }) = &pulled
@@ -131,6 +175,14 @@ impl Images {
         }
     }
 
+    /// Returns the answer for the manager.
+    pub(crate) async fn list(&self) -> v1::frame::Of {
+        self.own_images.request_report();
+        let listed = self.docker.inventory().await.map_err(|error| error.to_string());
+        let listed = listed.map(|it| v1::Images { images: it.values().map(Into::into).collect() });
+        listed.map_or_else(v1::frame::Of::Failure, v1::frame::Of::Images)
+    }
+
     /// Copies an image that no task on this node needs, because only one other node has it.
     pub(crate) async fn copy_spare(&self, request: v1::FindImageRequest) -> Result<(), String> {
         let image = request.reference.parse::<ImageRef>().map_err(|error| error.to_string())?;
@@ -140,17 +192,14 @@ impl Images {
         let request = ImageRequest { image, platform, is_update, share };
         // Without a task, no command shows the progress.
         let (progress, _) = mpsc::channel(1);
-        Box::pin(self.get(&request, progress)).await.map_err(|error| error.to_string())?;
-        self.record(&request.image).await;
-        Ok(())
+        Box::pin(self.get(&request, None, progress)).await.map_err(|error| error.to_string())
     }
 
     /// Other nodes wait for the pull. They need not ask the registry too.
     async fn report_refusal(&self, request: &ImageRequest, reason: &str) {
         let refused = v1::FindImageRequest { refusal: reason.to_owned(), ..find_request(request) };
-        let managers = self.membership.borrow().managers.clone();
         // If no manager responds, the other nodes ask the registry themselves.
-        drop(finder::find(&managers, &self.credentials, &refused).await);
+        drop(self.find(&refused).await);
     }
 
     /// `None`: no manager responds.
@@ -163,8 +212,7 @@ impl Images {
             if attempt > 0 {
                 tokio::time::sleep(SEARCH_DELAY).await;
             }
-            let managers = self.membership.borrow().managers.clone();
-            if let Some(mut stream) = finder::find(&managers, &self.credentials, &wanted).await
+            if let Some(mut stream) = self.find(&wanted).await
                 && let Ok(Some(location)) = stream.message().await
             {
                 return Some((location, stream));

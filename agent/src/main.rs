@@ -76,11 +76,11 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let socket = PathBuf::from(arguments.host.trim_start_matches("unix://"));
     match arguments.command {
         Command::Run(options) => {
-            let DaemonOptions { data_dir, run_dir, docker, image_bandwidth, .. } = options;
+            let DaemonOptions { data_dir, run_dir, docker, images, .. } = options;
             runtime::telemetry::init(&options.log);
             let socket = options.socket.unwrap_or(socket);
             let environment = agent::node::daemon::environment(docker, run_dir.clone());
-            let options = NodeOptions { data_dir, run_dir, image_bandwidth };
+            let options = NodeOptions { data_dir, run_dir, images };
             let serve = agent::node::daemon::worker_socket;
             agent::node::daemon::run(options, environment, &socket, NoManager, serve).await
         }

@@ -16,6 +16,7 @@ use crate::node::member::{MemberFile, MemberRecord};
 use crate::{engine::ContainerEngine, network::address, node::join::JoinError};
 use common::{backoff, node::Role};
 use proto::v1;
+use runtime::command_line::ImageOptions;
 use runtime::identity::{Identity, IdentityFolder};
 use runtime::{supervisor::Scope, tls::Credentials};
 use std::{path::PathBuf, time::Duration};
@@ -34,8 +35,7 @@ const RENEWAL_CHECK_PERIOD: Duration = Duration::from_secs(3_600);
 pub struct NodeOptions {
     pub data_dir: PathBuf,
     pub run_dir: PathBuf,
-    /// Bytes per second for images that this node sends to others. `None`: no limit.
-    pub image_bandwidth: Option<u64>,
+    pub images: ImageOptions,
 }
 
 /// What a node needs from outside. Tests use a fake engine and no signals.
@@ -193,7 +193,7 @@ where
             run_dir: self.options.run_dir.clone(),
             data_dir: self.options.data_dir.clone(),
             managers: record.managers.clone(),
-            image_bandwidth: self.options.image_bandwidth,
+            images: self.options.images,
         };
         let agent = crate::agent::start(&scope, config, (self.engine)(), credentials.clone());
         let renew_at = next_renewal_check(&identity);

@@ -40,6 +40,11 @@ impl Platform {
         }
     }
 
+    /// Without a variant that makes no difference: `linux/arm64/v8` is `linux/arm64`.
+    pub fn normalized(&self) -> Platform {
+        Platform { variant: self.variant.clone().filter(|_| self.arch == "arm"), ..self.clone() }
+    }
+
     /// Whether a machine with this platform can run an image. ARM processors also run the images of
     /// older ones. Many Raspberry Pis have a 64-bit kernel with 32-bit programs.
     pub fn runs(&self, image: &Platform) -> bool {

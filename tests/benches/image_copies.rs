@@ -1,55 +1,107 @@
 //! Measures how long an image of 300 MB in eight layers takes from one node to another one, and to
-//! four others at once. Compares this with `docker save | docker load` for one node after another,
-//! which uses no network here.
+//! four others at once, until its containers run. Compares this with `docker save | docker load`
+//! for one node after another, and with four pulls at once from a registry on the first node.
 //!
-//! Needs root: `cargo build --profile fast --workspace`, and then
-//! `cargo bench --profile fast -p tests --bench image_copies`.
+//! Needs root: `cargo build --release --workspace`, `deploy/test-tools target/release/tools`, and
+//! `cargo bench --profile release -p tests --bench image_copies`. `SKEP_BENCH_MBIT` sets the speed
+//! of the network (default: that of a Raspberry Pi 3 B+), `SKEP_BENCH_ROUNDS` the repetitions.
 
 use std::time::{Duration, Instant};
 
-use tests::cluster::{form, running};
-use tests::hosts::{Host, Lab};
-use tests::images::large;
+use tests::cluster::{WAIT_LIMIT, assert_no_errors, form_with, skep};
+use tests::hosts::{Daemon, Host, Lab};
+use tests::images::{Image, large};
+use tests::registry::{ADDRESS, Registry};
+use tests::torture::number;
 
 const LAYERS: usize = 8;
 const LAYER_BYTES: usize = 37_500_000;
-const COPY_LIMIT: Duration = Duration::from_secs(300);
-const SAVE_AND_LOAD: &str =
-    r#"set -o pipefail; docker -H "unix://$1" save "$3" | docker -H "unix://$2" load"#;
+const ONE: &str = "node.hostname==rasp2";
+const FOUR: &str = "node.hostname!=rasp1";
 
 fn main() {
-    let lab = Lab::new("image-bench", 5);
-    form(&lab, 1);
-    let one = copy(&lab, "one", "node.hostname==rasp2", 1);
-    let four = copy(&lab, "four", "node.hostname!=rasp1", 4);
-    let docker = save_and_load(&lab);
-    eprintln!("skep: {one:.1?} to one node, {four:.1?} to four; docker: {docker:.1?} to four");
-}
-
-/// Each copy needs a new image, because nodes keep the layers.
-fn load(host: &Host, name: &str) -> String {
-    let image = format!("{name}:1");
-    host.load_image(&large(&image, LAYERS, LAYER_BYTES).archive());
-    image
-}
-
-/// Returns the time until all tasks run.
-fn copy(lab: &Lab, name: &str, constraint: &str, nodes: usize) -> Duration {
-    let image = load(lab.host(1), name);
-    let started = Instant::now();
-    let create = ["service", "create", "-dq", "--mode", "global", "--name", name];
-    lab.host(1).skep(&[&create[..], &["--constraint", constraint, &image]].concat()).ok();
-    lab.wait_for("all tasks run", COPY_LIMIT, || running(lab.host(1), name).len() == nodes);
-    started.elapsed()
-}
-
-fn save_and_load(lab: &Lab) -> Duration {
-    let image = load(lab.host(1), "docker");
-    let socket = |host: &Host| host.engine_socket().display().to_string();
-    let started = Instant::now();
-    for receiver in lab.hosts().skip(1) {
-        let (from, to) = (socket(lab.host(1)), socket(receiver));
-        lab.run_outside(&["bash", "-c", SAVE_AND_LOAD, "bash", &from, &to, &image]).ok();
+    for _ in 0..number("SKEP_BENCH_ROUNDS", 3) {
+        let lab = Lab::new("image-bench", 5);
+        form_with(&lab, 1, Daemon::Worker);
+        for host in lab.hosts() {
+            host.limit_speed(&format!("{}mbit", number("SKEP_BENCH_MBIT", 300)));
+        }
+        copy(&lab, "skep, 10 MB to one node", &large("small:1", 1, 10_000_000), ONE);
+        copy(&lab, "skep, to one node", &image("one:1"), ONE);
+        let four = image("four:1");
+        copy(&lab, "skep, to four nodes", &four, FOUR);
+        copy(&lab, "skep, one new layer to four", &four.layer("version", "2"), FOUR);
+        pull(&lab);
+        save_and_load(&lab);
     }
-    started.elapsed()
+}
+
+/// Each measurement needs a new image, because nodes keep the layers.
+fn image(name: &str) -> Image {
+    large(name, LAYERS, LAYER_BYTES)
+}
+
+/// Prints the time, what the first node has sent, and the largest growth of a daemon's memory.
+fn measure(lab: &Lab, what: &str, work: impl FnOnce() + Send) {
+    lab.run_outside(&["sync"]).ok();
+    let before: Vec<u64> = lab.hosts().map(memory_bytes).collect();
+    let (sent, started, mut growth) = (lab.host(1).sent_bytes(), Instant::now(), 0);
+    std::thread::scope(|scope| {
+        let work = scope.spawn(work);
+        while !work.is_finished() {
+            let grown =
+                lab.hosts().zip(&before).map(|(it, old)| memory_bytes(it).saturating_sub(*old));
+            growth = grown.fold(growth, u64::max);
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    });
+    let seconds = started.elapsed().as_secs_f64();
+    let [sent, growth] = [lab.host(1).sent_bytes() - sent, growth].map(|it| it as f64 / 1e6);
+    eprintln!("{what:<28} {seconds:5.1} s {sent:7.1} MB sent {growth:5.1} MB more memory");
+}
+
+fn memory_bytes(host: &Host) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", host.daemon_process()));
+    let status = status.expect("the daemon runs");
+    let number = status.split_whitespace().skip_while(|it| *it != "VmRSS:").nth(1);
+    number.and_then(|it| it.parse::<u64>().ok()).expect("the kernel prints KiB") << 10
+}
+
+fn copy(lab: &Lab, what: &str, image: &Image, constraint: &str) {
+    lab.host(1).load_image(&image.archive());
+    let (name, image) = (format!("web{:x}", runtime::clock::seed()), image.reference());
+    let create = format!("service create -q --mode global --name {name} --constraint {constraint}");
+    measure(lab, what, || drop(skep(lab, &format!("{create} {image}")).ok()));
+    assert_no_errors(lab.host(1), &name);
+}
+
+/// Without the time for the push.
+fn pull(lab: &Lab) {
+    let (registry, name) = (Registry::new(lab), format!("{ADDRESS}/pulled:1"));
+    registry.push(&image(&name));
+    lab.hosts().for_each(|it| drop(registry.docker_login(it).ok()));
+    measure(lab, "registry, to four nodes", || {
+        std::thread::scope(|scope| {
+            for host in lab.hosts().skip(1) {
+                scope.spawn(|| host.run(&["docker", "run", "-d", &name]).ok());
+            }
+        });
+    });
+}
+
+fn save_and_load(lab: &Lab) {
+    lab.host(1).load_image(&image("saved:1").archive());
+    for host in lab.hosts().skip(1) {
+        host.start_program(
+            "load",
+            &["sh", "-c", "busybox nc -l -p 9000 -e docker load"].map(str::to_owned),
+        );
+    }
+    measure(lab, "save | load, to four nodes", || {
+        for host in lab.hosts().skip(1) {
+            let send = format!("docker save saved:1 | busybox nc {} 9000", host.address());
+            lab.host(1).run(&["sh", "-c", &send]).ok();
+            lab.wait_for("it runs", WAIT_LIMIT, || host.docker(&["run", "-d", "saved:1"]).is_ok());
+        }
+    });
 }

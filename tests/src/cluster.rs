@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::hosts::{Daemon, Host, Lab};
+use crate::hosts::{Daemon, Host, Lab, Output};
 use crate::images::testbox;
 
 /// Much longer than anything takes that works.
@@ -123,6 +123,33 @@ pub fn wait_running(lab: &Lab, host: &Host, service: &str, count: usize) {
 pub fn containers(host: &Host, service: &str) -> Vec<String> {
     let filter = format!("label=skep.service.name={service}");
     host.docker(&["ps", "-q", "--no-trunc", "--filter", &filter]).lines()
+}
+
+/// The content of a file in each running container of a service, in the order of the hosts.
+pub fn read_in_containers(lab: &Lab, service: &str, path: &str) -> Vec<String> {
+    let all = lab
+        .hosts()
+        .flat_map(|host| containers(host, service).into_iter().map(move |it| (host, it)));
+    all.map(|(host, id)| host.docker(&["exec", &id, "/testbox", "cat", path]).ok()).collect()
+}
+
+/// Waits until `service ps` on the first host shows an error with this text.
+#[track_caller]
+pub fn wait_error(lab: &Lab, service: &str, error: &str) {
+    lab.wait_for(&format!("a task shows `{error}`"), WAIT_LIMIT, || {
+        tasks(lab.host(1), service).iter().any(|it| text(it, "Error").contains(error))
+    });
+}
+
+#[track_caller]
+pub fn assert_no_errors(host: &Host, service: &str) {
+    let tasks = tasks(host, service);
+    assert!(tasks.iter().all(|it| text(it, "Error").is_empty()), "{tasks:#?}");
+}
+
+/// Runs `skep` on the first host, with arguments that contain no spaces.
+pub fn skep(lab: &Lab, line: &str) -> Output {
+    lab.host(1).skep(&line.split_whitespace().collect::<Vec<_>>())
 }
 
 /// The output of `service inspect`.

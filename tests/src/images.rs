@@ -45,6 +45,10 @@ impl Image {
         }
     }
 
+    pub fn reference(&self) -> &str {
+        &self.reference
+    }
+
     pub fn file(mut self, path: &str, bytes: impl Into<Vec<u8>>) -> Image {
         self.files.push((path.trim_start_matches('/').to_owned(), bytes.into()));
         self
@@ -83,37 +87,6 @@ impl Image {
     pub fn architecture(mut self, name: &str) -> Image {
         name.clone_into(&mut self.architecture);
         self
-    }
-
-    /// The files that a registry serves under `/v2/NAME/`, by their path.
-    pub fn registry_files(&self) -> Vec<(String, Vec<u8>)> {
-        let (_, tag) = self.reference.rsplit_once(':').expect("the image name has a tag");
-        let (config, layers) = self.config_and_layers();
-        let describe = |kind: &str, bytes: &[u8]| {
-            json!({
-                "mediaType": format!("application/vnd.docker.{kind}"),
-                "digest": format!("sha256:{}", digest(bytes)),
-                "size": bytes.len(),
-            })
-        };
-        let described: Vec<_> =
-            layers.iter().map(|it| describe("image.rootfs.diff.tar", it)).collect();
-        let manifest = json!({
-            "schemaVersion": 2,
-            "mediaType": "application/vnd.docker.distribution.manifest.v2+json",
-            "config": describe("container.image.v1+json", config.as_bytes()),
-            "layers": described,
-        });
-        let manifest = manifest.to_string().into_bytes();
-        let named =
-            |kind: &str, bytes: Vec<u8>| (format!("{kind}/sha256:{}", digest(&bytes)), bytes);
-        let mut files = vec![
-            (format!("manifests/{tag}"), manifest.clone()),
-            named("manifests", manifest),
-            named("blobs", config.into_bytes()),
-        ];
-        files.extend(layers.into_iter().map(|it| named("blobs", it)));
-        files
     }
 
     /// The archive for `docker load`. Equal images have equal archives.
@@ -160,6 +133,8 @@ impl Image {
                 "Entrypoint": self.entrypoint,
                 "Cmd": self.command,
                 "Env": self.environment,
+                // Otherwise, a node with one test image would have all of them.
+                "Labels": { "name": self.reference },
                 "WorkingDir": "/",
             },
             "rootfs": { "type": "layers", "diff_ids": digests },

@@ -7,4 +7,5 @@ pub mod disk;
 pub mod hosts;
 pub mod images;
 pub mod inprocess;
+pub mod registry;
 pub mod torture;

@@ -174,13 +174,7 @@ impl<C: ContainerEngine> Executor<C> {
             Operation::Pull(request) => {
                 let progress = self.progress.clone();
                 Outcome::Pulled(match &self.images {
-                    Some(images) => {
-                        let pulled = Box::pin(images.get(request, progress)).await;
-                        if pulled.is_ok() {
-                            images.record(&request.image).await;
-                        }
-                        pulled
-                    }
+                    Some(images) => Box::pin(images.get(request, None, progress)).await,
                     None => containers.pull(request, progress).await,
                 })
             }

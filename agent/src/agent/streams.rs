@@ -2,8 +2,8 @@
 //! slow reader delays nothing else.
 
 use crate::agent::{logs::Logs, netcheck};
-use crate::engine::{ContainerEngine, docker::Docker};
-use crate::images::{Images, OwnImages, build, push, registry, removal};
+use crate::engine::ContainerEngine;
+use crate::images::Images;
 use crate::network::Networks;
 use proto::v1::{frame, open_stream};
 use proto::{metadata::STREAM, v1, v1::dispatcher_client::DispatcherClient};
@@ -18,6 +18,8 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 /// Frames queued for the manager. If the queue is full, the answer waits.
 const FRAMES_MAX: usize = 2;
 const POSTPONED_MAX: usize = 32;
+const UNSUPPORTED: &str =
+    "the version of skep on this node does not support the request: upgrade it";
 
 #[derive(Debug)]
 pub(crate) struct StreamRequest {
@@ -30,11 +32,7 @@ pub(crate) struct StreamRequest {
 pub(crate) enum Answer<C> {
     Logs(Logs<C>),
     NetworkCheck { networks: Networks, managers: Vec<String> },
-    RemoveImages { docker: Docker, own_images: OwnImages, removal: v1::ImageRemoval },
-    LoadImages { docker: Docker, bytes: u64 },
-    BuildImage { docker: Docker, options: Box<v1::BuildOptions> },
-    ImageDigest { docker: Docker, request: v1::DigestRequest },
-    CopyImage { images: Box<Images>, request: v1::FindImageRequest },
+    Images(Box<Images>, Box<open_stream::Request>),
     Unsupported,
 }
 
@@ -115,26 +113,37 @@ async fn run<C: ContainerEngine>(
         Answer::NetworkCheck { networks, managers } => {
             frame::Of::NetworkReport(netcheck::check(&networks, &managers).await)
         }
-        Answer::RemoveImages { docker, own_images, removal } => frame::Of::RemovedImages(
-            Box::pin(removal::remove(&docker, &own_images, &removal)).await,
-        ),
-        Answer::LoadImages { docker, bytes } => {
-            Box::pin(push::load(&docker, bytes, from_manager)).await
+        Answer::Images(images, request) => {
+            Box::pin(with_images(&images, *request, from_manager, to_manager)).await
         }
-        Answer::BuildImage { docker, options } => {
-            Box::pin(build::build(&docker, &options, from_manager, to_manager)).await
-        }
-        Answer::ImageDigest { docker, request } => {
-            Box::pin(registry::find_digest(&docker, request)).await
-        }
-        Answer::CopyImage { images, request } => match Box::pin(images.copy_spare(request)).await {
-            Ok(()) => frame::Of::Complete(v1::Empty {}),
-            Err(error) => frame::Of::Failure(error),
-        },
-        Answer::Unsupported => frame::Of::Failure(
-            "the version of skep on this node does not support the request: upgrade it".to_owned(),
-        ),
+        Answer::Unsupported => frame::Of::Failure(UNSUPPORTED.to_owned()),
     };
     // This fails only if the stream is closed.
     drop(to_manager.send(v1::Frame { of: Some(last) }).await);
+}
+
+/// Returns the last frame.
+async fn with_images(
+    images: &Images,
+    request: open_stream::Request,
+    from_manager: &mut Streaming<v1::Frame>,
+    to_manager: &mpsc::Sender<v1::Frame>,
+) -> frame::Of {
+    use open_stream::Request;
+    match request {
+        Request::RemoveImages(removal) => {
+            frame::Of::RemovedImages(Box::pin(images.remove(&removal)).await)
+        }
+        Request::ListImages(v1::Empty {}) => Box::pin(images.list()).await,
+        Request::LoadImages(bytes) => Box::pin(images.load(bytes, from_manager)).await,
+        Request::BuildImage(options) => {
+            Box::pin(images.build(options, from_manager, to_manager)).await
+        }
+        Request::ImageDigest(request) => Box::pin(images.find_digest(request)).await,
+        Request::CopyImage(request) => match Box::pin(images.copy_spare(request)).await {
+            Ok(()) => frame::Of::Complete(v1::Empty {}),
+            Err(error) => frame::Of::Failure(error),
+        },
+        Request::Logs(_) | Request::NetworkCheck(_) => frame::Of::Failure(UNSUPPORTED.to_owned()),
+    }
 }

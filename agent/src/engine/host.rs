@@ -34,6 +34,13 @@ pub(crate) fn description() -> NodeDescription {
     }
 }
 
+/// What programs can still use without swapping.
+pub(crate) fn available_memory_bytes() -> Option<u64> {
+    let text = std::fs::read_to_string("/proc/meminfo").ok()?;
+    let line = text.lines().find_map(|it| it.strip_prefix("MemAvailable:"))?;
+    Some(line.trim_end_matches("kB").trim().parse::<u64>().ok()? << 10)
+}
+
 pub(crate) fn hostname() -> String {
     let name = nix::unistd::gethostname().ok().and_then(|it| it.into_string().ok());
     name.filter(|it| !it.is_empty()).unwrap_or_else(|| "node".to_owned())

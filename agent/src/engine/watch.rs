@@ -3,7 +3,7 @@
 
 use crate::engine::{
     ContainerEngine, EngineError, EngineEvent, EngineResult, Owner, health::HealthTracker, host,
-    within,
+    own_images::OwnImages, within,
 };
 use crate::waiting::{Running, Schedule, send_if_new, sleep_until};
 use agent_core::container::{ContainerEvent, ListedContainer};
@@ -83,6 +83,7 @@ struct EngineWatch<C> {
     published_health: watch::Sender<String>,
     node_report: watch::Sender<Option<NodeReport>>,
     foreign_ports: watch::Receiver<BTreeSet<(Protocol, u16)>>,
+    own_images: OwnImages,
     schedule: Schedule<EngineQuery>,
 }
 
@@ -94,6 +95,7 @@ pub(crate) fn start<C: ContainerEngine>(
     owner: Owner,
     keys: Option<WireGuardKeys>,
     foreign_ports: watch::Receiver<BTreeSet<(Protocol, u16)>>,
+    own_images: OwnImages,
 ) -> EngineWatchHandle {
     let (events, received_events) = mpsc::channel(AGENT_EVENTS_MAX);
     let (requests, received_requests) = mpsc::channel(REQUESTS_MAX);
@@ -111,6 +113,7 @@ pub(crate) fn start<C: ContainerEngine>(
         published_health,
         node_report,
         foreign_ports,
+        own_images,
         schedule: first_queries(Instant::now()),
     };
     scope.spawn_until_cancelled("engine", OnFailure::StopScope, watch.run());
@@ -238,6 +241,9 @@ impl<C: ContainerEngine> EngineWatch<C> {
                 Ok(()) = self.volumes_to_remove.changed() => {
                     self.schedule.request(EngineQuery::Volumes, Instant::now());
                 }
+                () = self.own_images.report_requested() => {
+                    self.schedule.request(EngineQuery::Images, Instant::now());
+                }
                 Ok(()) = self.foreign_ports.changed() => self.update_host_properties(),
             }
         }
@@ -284,7 +290,8 @@ impl<C: ContainerEngine> EngineWatch<C> {
                 self.update_report(|node_report| node_report.description = *description);
                 self.update_host_properties();
             }
-            Ok(Done::Images(images)) => {
+            Ok(Done::Images(mut images)) => {
+                images.iter_mut().for_each(|it| it.is_copy = self.own_images.is_copy(it));
                 self.update_report(|node_report| node_report.images = images)
             }
             Ok(Done::Volumes(names)) => {

@@ -1,8 +1,13 @@
 //! Builds an image at the request of a manager, which sends the context in the same stream.
 
+use super::Images;
 use super::push::receive;
-use crate::engine::docker::Docker;
+use crate::engine::{OperationResult, PullProgress, host};
+use agent_core::container::ImageRequest;
+use common::container::ImageShare;
+use common::platform::Platform;
 use proto::{v1, v1::frame};
+use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::Streaming;
 
@@ -10,34 +15,100 @@ use tonic::Streaming;
 const PIECES_MAX: usize = 2;
 /// Texts that wait for the manager.
 const OUTPUT_MAX: usize = 16;
+/// A build is cancelled if it leaves less memory, before the kernel kills tasks. BuildKit has no
+/// memory limits, and by default Raspberry Pi OS has none at all.
+const MEMORY_BYTES_MIN: u64 = 64 << 20;
+const MEMORY_CHECK_EVERY: Duration = Duration::from_millis(100);
+const OUT_OF_MEMORY: &str = "the node is running out of memory: choose another one with --build-on";
 
-/// Returns the last frame. Dropping the future cancels the build.
-pub(crate) async fn build(
-    docker: &Docker,
-    options: &v1::BuildOptions,
-    from_manager: &mut Streaming<v1::Frame>,
-    to_manager: &mpsc::Sender<v1::Frame>,
-) -> frame::Of {
-    let (pieces, context) = mpsc::channel(PIECES_MAX);
-    let (output, mut texts) = mpsc::channel(OUTPUT_MAX);
-    let forward = async {
-        while let Some(text) = texts.recv().await {
-            let frame = v1::Frame { of: Some(frame::Of::BuildOutput(text)) };
-            // This fails only if the stream is closed, which cancels the build.
-            drop(to_manager.send(frame).await);
+impl Images {
+    /// Returns the last frame. Dropping the future cancels the build.
+    pub(crate) async fn build(
+        &self,
+        mut options: v1::BuildOptions,
+        from_manager: &mut Streaming<v1::Frame>,
+        to_manager: &mpsc::Sender<v1::Frame>,
+    ) -> frame::Of {
+        let (pieces, context) = mpsc::channel(PIECES_MAX);
+        let (output, mut texts) = mpsc::channel(OUTPUT_MAX);
+        let forward = async {
+            while let Some(text) = texts.recv().await {
+                let frame = v1::Frame { of: Some(frame::Of::BuildOutput(text)) };
+                // This fails only if the stream is closed, which cancels the build.
+                drop(to_manager.send(frame).await);
+            }
+        };
+        let build = async {
+            Box::pin(self.make_room(0)).await?;
+            Box::pin(self.get_base_images(&mut options, &output)).await?;
+            // An engine may reject the build before it has read the whole context.
+            let image = tokio::select! {
+                built = self.docker.build(&options, context, output) => built?,
+                _ = async { tokio::join!(receive(from_manager, pieces), out_of_memory()) } => {
+                    return Err(OUT_OF_MEMORY.to_owned());
+                }
+            };
+            self.record_builds(&options.tags).await;
+            Ok(image)
+        };
+        tokio::join!(build, forward).0.map_or_else(frame::Of::Failure, frame::Of::BuiltImage)
+    }
+
+    /// The builder could neither copy them from other nodes nor use the cluster's logins.
+    async fn get_base_images(
+        &self,
+        options: &mut v1::BuildOptions,
+        output: &mpsc::Sender<String>,
+    ) -> Result<(), String> {
+        let platform = options.platform.clone().and_then(|it| Platform::try_from(it).ok());
+        let (is_update, share) = (std::mem::take(&mut options.pull), ImageShare::Prefer);
+        for v1::BaseImage { reference, login } in std::mem::take(&mut options.base_images) {
+            let Ok(image) = reference.parse() else { continue };
+            let request = ImageRequest { image, platform: platform.clone(), is_update, share };
+            let (progress, mut reports) = mpsc::channel(1);
+            let forward = async {
+                while let Some(PullProgress { message, .. }) = reports.recv().await {
+                    drop(output.send(message + "\n").await);
+                }
+            };
+            let getting = Box::pin(self.get_base_image(&request, login, progress));
+            if let Err(error) = tokio::join!(getting, forward).0 {
+                let failure = format!("cannot get {}: {error}", request.image.name());
+                // The builder must not use an old version. But it may skip the image's stage.
+                if is_update || request.image.digest().is_some() {
+                    return Err(failure);
+                }
+                drop(output.send(failure + "\n").await);
+            }
         }
-    };
-    let build = async {
-        // An engine may reject the build before it has read the whole context.
-        let build = docker.build(options, context, output);
-        tokio::pin!(build);
-        tokio::select! {
-            built = &mut build => built,
-            _ = receive(from_manager, pieces) => build.await,
+        Ok(())
+    }
+
+    async fn get_base_image(
+        &self,
+        request: &ImageRequest,
+        login: Option<v1::SealedLogin>,
+        progress: mpsc::Sender<PullProgress>,
+    ) -> OperationResult {
+        let ImageRequest { image, platform, is_update, .. } = request;
+        let find = async |name| Some(self.docker.find_image(name).await.ok()??.1);
+        let fits = |own: &Platform| platform.as_ref().is_none_or(|it| it.runs(own));
+        if *is_update || !find(image).await.is_some_and(|it| fits(&it.platform)) {
+            Box::pin(self.get(request, login, progress)).await?;
         }
-    };
-    match tokio::join!(build, forward).0 {
-        Ok(image) => frame::Of::BuiltImage(image),
-        Err(reason) => frame::Of::Failure(reason),
+        // The leader has chosen a version, but the Dockerfile has only its tag.
+        if let (Some(found), Some(tag)) = (find(image).await, image.without_digest())
+            && !found.is_in_registry()
+            && !found.is(&tag)
+        {
+            drop(self.docker.move_tag(image).await);
+        }
+        Ok(())
+    }
+}
+
+async fn out_of_memory() {
+    while host::available_memory_bytes().is_none_or(|it| it >= MEMORY_BYTES_MIN) {
+        tokio::time::sleep(MEMORY_CHECK_EVERY).await;
     }
 }

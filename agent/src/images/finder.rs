@@ -1,34 +1,46 @@
-//! Asks the leader where this node can get an image.
+//! Asks the leader where this node can get an image, and which images it may remove.
 
+use super::Images;
 use proto::v1;
 use proto::v1::dispatcher_client::DispatcherClient;
-use runtime::tls::{Credentials, Expect};
+use runtime::tls::Expect;
 use std::time::Duration;
-use tonic::Streaming;
+use tonic::transport::Channel;
+use tonic::{Response, Status, Streaming};
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 
-/// Returns `None` if no manager answers. While the stream exists and the leader has chosen this
-/// node to pull the image, other nodes wait.
-pub(super) async fn find(
-    managers: &[String],
-    credentials: &Credentials,
-    request: &v1::FindImageRequest,
-) -> Option<Streaming<v1::ImageLocation>> {
-    for manager in managers {
-        let channel =
-            runtime::net::connect(manager, Expect::Manager, Some(credentials), CONNECT_LIMIT);
-        let found = match channel.await {
-            Ok(channel) => {
-                let found = DispatcherClient::new(channel).find_image(request.clone()).await;
-                found.map_err(|status| status.message().to_owned())
-            }
-            Err(error) => Err(error.to_string()),
-        };
-        match found {
-            Ok(locations) => return Some(locations.into_inner()),
-            Err(error) => tracing::debug!(%manager, %error, "cannot ask where an image is"),
-        }
+impl Images {
+    /// While the stream exists and the leader has chosen this node to pull the image, other nodes
+    /// wait.
+    pub(super) async fn find(
+        &self,
+        request: &v1::FindImageRequest,
+    ) -> Option<Streaming<v1::ImageLocation>> {
+        self.ask(|mut leader| async move { leader.find_image(request.clone()).await }).await
     }
-    None
+
+    pub(super) async fn unused(&self) -> Option<v1::UnusedImages> {
+        self.ask(|mut leader| async move { leader.list_unused_images(v1::Empty {}).await }).await
+    }
+
+    /// Returns `None` if no manager answers.
+    async fn ask<T, Call>(&self, call: impl Fn(DispatcherClient<Channel>) -> Call) -> Option<T>
+    where
+        Call: Future<Output = Result<Response<T>, Status>>,
+    {
+        let (managers, own) = (self.membership.borrow().managers.clone(), Some(&self.credentials));
+        for manager in &managers {
+            let channel = runtime::net::connect(manager, Expect::Manager, own, CONNECT_LIMIT);
+            let answer = match channel.await {
+                Ok(channel) => call(DispatcherClient::new(channel)).await,
+                Err(error) => Err(Status::unavailable(error.to_string())),
+            };
+            match answer {
+                Ok(answer) => return Some(answer.into_inner()),
+                Err(error) => tracing::debug!(%manager, %error, "cannot ask about images"),
+            }
+        }
+        None
+    }
 }

@@ -1,7 +1,6 @@
 //! Loads images that a user sends with `skep image push`.
 
-use super::{PIECES_MAX, space};
-use crate::engine::docker::Docker;
+use super::{Images, PIECES_MAX};
 use bytes::Bytes;
 use proto::v1;
 use proto::v1::frame;
@@ -9,23 +8,28 @@ use std::io;
 use tokio::sync::mpsc;
 use tonic::Streaming;
 
-/// Passes the archive to the engine while it arrives. Returns the answer for the manager. `bytes`:
-/// the size of the archive, or 0 if it is unknown.
-pub(crate) async fn load(
-    docker: &Docker,
-    bytes: u64,
-    from_manager: &mut Streaming<v1::Frame>,
-) -> frame::Of {
-    if let Err(error) = Box::pin(space::check(docker, bytes)).await {
-        return frame::Of::Failure(error);
-    }
-    let (pieces, archive) = mpsc::channel(PIECES_MAX);
-    let (loaded, received) =
-        tokio::join!(docker.load_archive(archive), receive(from_manager, pieces));
-    // The engine's error is only a consequence if the archive is incomplete.
-    match received.and(loaded) {
-        Ok(images) => frame::Of::LoadedImages(v1::LoadedImages { images }),
-        Err(error) => frame::Of::Failure(error),
+impl Images {
+    /// Passes the archive to the engine while it arrives. Returns the answer for the manager.
+    /// `bytes`: the size of the archive, or 0 if it is unknown.
+    pub(crate) async fn load(
+        &self,
+        bytes: u64,
+        from_manager: &mut Streaming<v1::Frame>,
+    ) -> frame::Of {
+        if let Err(error) = Box::pin(self.make_room(bytes)).await {
+            return frame::Of::Failure(error);
+        }
+        let (pieces, archive) = mpsc::channel(PIECES_MAX);
+        let (loaded, received) =
+            tokio::join!(self.docker.load_archive(archive), receive(from_manager, pieces));
+        // The engine's error is only a consequence if the archive is incomplete.
+        match received.and(loaded) {
+            Ok(images) => {
+                self.record_builds(&images).await;
+                frame::Of::LoadedImages(v1::LoadedImages { images })
+            }
+            Err(error) => frame::Of::Failure(error),
+        }
     }
 }
 

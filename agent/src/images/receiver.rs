@@ -82,6 +82,8 @@ impl Images {
                 Err(error) => failures.push(format!("{}: {error}", peer.name)),
             }
         }
+        // Nodes that start at the same time choose the same source, and later ones an idle one.
+        sources.sort_by_key(|it| it.image.exports);
         let stored = self.docker.stored_layers().await.unwrap_or_default();
         while let Some(first) = sources.first() {
             // Only equal engines export the same bytes, so that another node can continue a copy.
@@ -97,7 +99,7 @@ impl Images {
             let lacks_files = match &copied {
                 _ if known == 0 => false,
                 Ok(()) => !source::has_files(&self.docker, image).await,
-                Err(error) => matches!(error, ReceiveError::Refused(_)),
+                Err(error) => !matches!(error, ReceiveError::Connection(_)),
             };
             if lacks_files {
                 copied = copied.or(self.copy_from((image, &equal), 0, reports).await);
@@ -145,7 +147,7 @@ impl Images {
     ) -> Result<(), ReceiveError> {
         let Source { peer, image: stored } = &sources[0];
         let missing_bytes = space::missing_bytes(stored, known_layers);
-        space::check(&self.docker, missing_bytes).await.map_err(ReceiveError::Refused)?;
+        Box::pin(self.make_room(missing_bytes)).await.map_err(ReceiveError::Refused)?;
         let skipped_layers = u32::try_from(known_layers).unwrap_or_default();
         let key = TransferKey { image: stored.id.clone(), skipped_layers };
         // Other nodes can join from now on.
@@ -202,6 +204,8 @@ impl Images {
                 Err(ReceiveError::Connection(error)) => last_error = error,
                 Err(error) => return Err(error),
             }
+            let (source, error) = (&source.peer.name, &last_error);
+            tracing::info!(%source, %error, "the copy of an image was interrupted");
             retries = if arrival.bytes > before { 0 } else { retries + 1 };
             if arrival.to_engine.is_closed() {
                 return Err(refused());

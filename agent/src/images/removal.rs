@@ -1,35 +1,31 @@
 //! Removes images from this node, for `skep image rm` and `skep image prune`.
 
-use super::own::OwnImages;
+use super::Images;
 use crate::engine::EngineResult;
 use crate::engine::docker::Docker;
 use common::image::{ImageRef, NodeImage};
 use proto::v1;
-use std::collections::BTreeSet;
 
-pub(crate) async fn remove(
-    docker: &Docker,
-    own_images: &OwnImages,
-    removal: &v1::ImageRemoval,
-) -> v1::RemovedImages {
-    let mut result = v1::RemovedImages::default();
-    if let Err(error) = remove_all(docker, own_images, removal, &mut result).await {
-        result.failures.push(error.to_string());
+impl Images {
+    pub(crate) async fn remove(&self, removal: &v1::ImageRemoval) -> v1::RemovedImages {
+        let mut result = v1::RemovedImages::default();
+        if let Err(error) = remove_all(self, removal, &mut result).await {
+            result.failures.push(error.to_string());
+        }
+        result
     }
-    result
 }
 
 async fn remove_all(
-    docker: &Docker,
-    own_images: &OwnImages,
+    Images { docker, own_images, .. }: &Images,
     removal: &v1::ImageRemoval,
     result: &mut v1::RemovedImages,
 ) -> EngineResult {
     let (images, used) = (docker.inventory().await?, docker.images_in_use().await?);
-    let (own, free_before) = (own_images.ids(), free_bytes(docker).await);
+    let free_before = free_bytes(docker).await;
     for (id, image) in &images {
         let is_excluded = removal.only_unused && used.contains(id)
-            || removal.only_own && !own.contains(id) && image.tags().next().is_some();
+            || removal.only_own && !own_images.is_copy(image) && image.tags().next().is_some();
         if is_excluded {
             continue;
         }
@@ -48,10 +44,8 @@ async fn remove_all(
         }
     }
     result.freed_bytes = free_bytes(docker).await.saturating_sub(free_before);
-    let left: BTreeSet<String> = docker.inventory().await?.into_keys().collect();
-    if let Err(error) = own_images.retain(|it| left.contains(it)) {
-        tracing::warn!(%error, "cannot update the list of images");
-    }
+    let left = docker.inventory().await?;
+    own_images.retain(|version| left.values().any(|it| it.version == version));
     Ok(())
 }
 

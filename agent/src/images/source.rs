@@ -85,8 +85,9 @@ impl ImageSource for Source {
         check_caller(&request)?;
         let found = self.docker.stored_image(&request.get_ref().reference).await;
         let found = found.map_err(|error| Status::unavailable(error.to_string()))?;
+        let exports = (EXPORTS_MAX - self.exports.available_permits()) as u32;
         found
-            .map(Response::new)
+            .map(|image| Response::new(v1::StoredImage { exports, ..image }))
             .ok_or_else(|| Status::not_found("the node no longer has the image"))
     }
 

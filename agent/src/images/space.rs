@@ -1,11 +1,16 @@
-//! Refuses to copy images that do not fit on the disk.
+//! Free disk space: removes unused images when it is low, and refuses images that do not fit.
 
-use crate::engine::docker::{Docker, FreeSpace};
+use super::Images;
+use crate::engine::docker::FreeSpace;
 use common::units::display_bytes;
 use proto::v1;
+use std::time::Duration;
 
 /// The engine stores an archive and its unpacked layers at the same time.
 const COPIES: u64 = 2;
+/// Images leave this much for the cluster state and for logs.
+const RESERVED_BYTES: u64 = 64 << 20;
+const CHECK_EVERY: Duration = Duration::from_secs(300);
 
 /// The size of the layers above the known ones. It may be too small, because `layer_bytes` has no
 /// empty layers. But a copy that has enough space is never refused.
@@ -16,19 +21,45 @@ pub(super) fn missing_bytes(image: &v1::StoredImage, known_layers: usize) -> u64
     }
 }
 
-/// `missing_bytes`: the size of what the engine does not have yet.
-pub(super) async fn check(docker: &Docker, missing_bytes: u64) -> Result<(), String> {
-    match docker.free_space().await {
-        Ok(free) => check_free(&free, missing_bytes),
-        Err(error) => {
-            tracing::debug!(%error, "the free space is unknown");
-            Ok(())
+impl Images {
+    /// Volumes and logs fill the disk too.
+    pub(super) async fn keep_space_free(self) {
+        loop {
+            tokio::time::sleep(CHECK_EVERY).await;
+            Box::pin(self.remove_unused(0)).await;
+        }
+    }
+
+    /// `missing_bytes`: the size of what the engine does not have yet.
+    pub(super) async fn make_room(&self, missing_bytes: u64) -> Result<(), String> {
+        Box::pin(self.remove_unused(missing_bytes.saturating_mul(COPIES))).await;
+        // If the free space is unknown, the engine reports a full disk.
+        self.docker.free_space().await.map_or(Ok(()), |free| check_free(&free, missing_bytes))
+    }
+
+    /// Removes skep's own images, the oldest first, until `bytes` more than the minimum are free.
+    async fn remove_unused(&self, bytes: u64) {
+        let wanted = self.free_bytes_min.saturating_add(bytes);
+        let is_low = async || self.docker.free_space().await.is_ok_and(|it| it.bytes < wanted);
+        if self.free_bytes_min == 0 || !is_low().await {
+            return;
+        }
+        let unused = self.unused().await.unwrap_or_default().versions;
+        for version in unused.into_iter().filter(|it| self.own_images.contains(it)) {
+            let removal =
+                v1::ImageRemoval { images: vec![version], only_unused: true, ..Default::default() };
+            for image in Box::pin(self.remove(&removal)).await.removed {
+                tracing::info!(%image, "removed an unused image, because the disk is almost full");
+            }
+            if !is_low().await {
+                return;
+            }
         }
     }
 }
 
 fn check_free(free: &FreeSpace, missing_bytes: u64) -> Result<(), String> {
-    let needed = missing_bytes.saturating_mul(COPIES);
+    let needed = missing_bytes.saturating_mul(COPIES).saturating_add(RESERVED_BYTES);
     if needed <= free.bytes {
         return Ok(());
     }
@@ -53,10 +84,10 @@ mod tests {
     }
 
     #[test]
-    fn an_image_needs_twice_its_size() {
-        let free = FreeSpace { bytes: 200 << 20, folder: "/var/lib/docker".into() };
+    fn an_image_needs_twice_its_size_and_a_reserve() {
+        let free = FreeSpace { bytes: 264 << 20, folder: "/var/lib/docker".into() };
         assert_eq!(check_free(&free, 100 << 20), Ok(()));
         let refused = check_free(&free, 101 << 20).unwrap_err();
-        assert!(refused.contains("/var/lib/docker on this node: 202MiB needed"), "{refused}");
+        assert!(refused.contains("/var/lib/docker on this node: 266MiB needed"), "{refused}");
     }
 }

@@ -89,7 +89,7 @@ impl Cluster {
             run_dir: self.run_dir.path().to_owned(),
             data_dir: self.run_dir.path().to_owned(),
             managers: managers.iter().map(|it| it.address.to_string()).collect(),
-            image_bandwidth: None,
+            images: Default::default(),
         };
         let credentials = self.credentials(NODE, Role::Worker);
         let handle = agent::agent::start(&scope, config, containers, credentials);
@@ -291,6 +291,13 @@ impl Dispatcher for Service {
             Ok::<(), Infallible>(())
         });
         Ok(Response::new(ReceiverStream::new(messages)))
+    }
+
+    async fn list_unused_images(
+        &self,
+        _request: Request<v1::Empty>,
+    ) -> Result<Response<v1::UnusedImages>, Status> {
+        Err(Status::unimplemented("only agents with Docker Engine remove images"))
     }
 
     type FindImageStream = ReceiverStream<Result<v1::ImageLocation, Status>>;

@@ -26,12 +26,22 @@ pub struct DaemonOptions {
     /// Docker Engine to connect to
     #[arg(long, default_value = "unix:///var/run/docker.sock", value_name = "SOCKET")]
     pub docker: String,
-    /// Limit for sending images to other nodes, in bytes/s, such as 20M [default: no limit]
-    #[arg(long, value_name = "BYTES", env = "SKEP_IMAGE_BANDWIDTH", value_parser = parse_bytes)]
-    pub image_bandwidth: Option<u64>,
+    #[command(flatten)]
+    pub images: ImageOptions,
     /// Log level (error, warn, info, debug or trace), or a filter such as info,openraft=warn
     #[arg(long, default_value = "info", value_name = "FILTER")]
     pub log: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Args)]
+pub struct ImageOptions {
+    /// Limit for sending images to other nodes, in bytes/s, such as 20M [default: no limit]
+    #[arg(long, value_name = "BYTES", env = "SKEP_IMAGE_BANDWIDTH", value_parser = parse_bytes)]
+    pub image_bandwidth: Option<u64>,
+    /// Remove unused images when less disk space than this is free; 0 keeps them
+    #[arg(long, value_name = "BYTES", env = "SKEP_MIN_FREE_SPACE", default_value = "1G")]
+    #[arg(value_parser = parse_bytes)]
+    pub min_free_space: u64,
 }
 
 impl DaemonOptions {

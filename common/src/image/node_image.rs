@@ -25,6 +25,13 @@ pub struct NodeImage {
     pub platform: Platform,
     pub bytes: u64,
     pub created: WallTime,
+    /// When the image last got a tag on this node. 0: never, or only by a pull or `docker load`.
+    pub tagged: WallTime,
+    /// skep has pulled or copied the image, and no user has tagged it since.
+    pub is_copy: bool,
+    /// One of the digests, which may be in no registry: the containerd image store lists one for
+    /// each image, even for a local build.
+    pub unconfirmed_digest: Option<String>,
 }
 
 impl NodeImage {
@@ -52,6 +59,12 @@ impl NodeImage {
         });
     }
 
+    /// Whether the reference means this image. A version does, even after the image has lost its
+    /// names to a newer build.
+    pub fn is(&self, image: &ImageRef) -> bool {
+        self.references.contains(image.full()) || image.digest() == Some(&self.version)
+    }
+
     /// The names with a tag.
     pub fn tags(&self) -> impl Iterator<Item = &String> {
         self.references.iter().filter(|it| !it.contains('@'))
@@ -60,13 +73,19 @@ impl NodeImage {
     /// The digests of this image in a repository: the version, and those of a registry.
     pub fn digests<'a>(&'a self, repository: &'a str) -> impl Iterator<Item = &'a str> {
         let names = self.references.iter().filter_map(|it| it.split_once('@'));
-        names.filter(move |(it, _)| *it == repository).map(|(_, digest)| digest)
+        let digests = names.filter(move |(it, _)| *it == repository).map(|(_, digest)| digest);
+        digests.filter(|it| self.is_confirmed(it))
     }
 
     /// Whether a registry has the image, perhaps also for other platforms.
     pub fn is_in_registry(&self) -> bool {
         let mut digests = self.references.iter().filter_map(|it| Some(it.split_once('@')?.1));
-        digests.any(|it| it != self.version && !it.starts_with(BUILD_DIGEST))
+        digests
+            .any(|it| it != self.version && !it.starts_with(BUILD_DIGEST) && self.is_confirmed(it))
+    }
+
+    fn is_confirmed(&self, digest: &str) -> bool {
+        self.unconfirmed_digest.as_deref() != Some(digest)
     }
 }
 

@@ -52,7 +52,8 @@ pub(super) struct Build {
     /// Build on this node [default: the least busy node of each platform]
     #[arg(long, value_name = "NODE")]
     build_on: Option<String>,
-    /// Memory limit of each build step, such as 512m; uses the classic builder
+    /// Memory limit of each build step, such as 512m; uses the classic builder [default: the
+    /// node's free memory]
     #[arg(long, short, value_name = "SIZE", value_parser = parse_bytes)]
     memory: Option<u64>,
     /// Only print the image ID
@@ -117,6 +118,10 @@ pub(super) async fn send(
 ) -> Result<(), CliError> {
     let options = start.options.get_or_insert_default();
     options.dockerfile.clone_from(&context.dockerfile);
+    let dockerfile = String::from_utf8_lossy(&context.dockerfile_text);
+    let used = compose::dockerfile::base_images(&dockerfile, &options.arguments, &options.target);
+    let base_image = |it: &ImageRef| v1::BaseImage { reference: it.to_string(), login: None };
+    options.base_images = used.iter().map(base_image).collect();
     let tags = options.tags.join(", ");
     let (pieces, requests) = mpsc::channel(PIECES_MAX);
     let start = v1::BuildImageRequest { of: Some(build_image_request::Of::Start(start)) };
@@ -152,6 +157,10 @@ impl Progress {
             match of {
                 Some(Of::Begun(platform)) => {
                     let platform = Platform::try_from(platform)?.to_string();
+                    if self.log == BuildLog::Complete {
+                        let name = if self.tags.is_empty() { "an image" } else { &self.tags };
+                        out::line(&format!("Building {name} for {platform} on {node_name}"))?;
+                    }
                     self.nodes.push((node_name, platform));
                 }
                 Some(Of::Output(text)) => self.print_text(&node_name, &text)?,

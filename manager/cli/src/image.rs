@@ -37,8 +37,7 @@ pub(super) enum ImageCommand {
     /// to. Without --all, it only removes images that skep has pulled or copied to a node, and
     /// images without a name.
     Prune {
-        /// Remove all unused images, not just dangling ones and those that skep pulled, copied or
-        /// built
+        /// Remove all unused images, not just dangling ones and those that skep pulled or copied
         #[arg(long, short)]
         all: bool,
         /// Do not ask for confirmation

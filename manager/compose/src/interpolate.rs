@@ -62,8 +62,8 @@ pub(crate) fn expand_at(
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Expanded {
-    text: String,
+pub(crate) struct Expanded {
+    pub(crate) text: String,
     /// Variables that are not set and have no default.
     unset: Vec<String>,
 }
@@ -71,7 +71,7 @@ struct Expanded {
 /// Returns the value of a variable.
 pub(crate) type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-fn expand(text: &str, lookup: Lookup<'_>) -> Result<Expanded, String> {
+pub(crate) fn expand(text: &str, lookup: Lookup<'_>) -> Result<Expanded, String> {
     let mut expanded = Expanded::default();
     expand_into(text, lookup, &mut expanded, 0)?;
     Ok(expanded)

@@ -15,6 +15,7 @@
 #![deny(clippy::wildcard_enum_match_arm)]
 
 mod budget;
+pub mod dockerfile;
 pub mod dockerignore;
 mod dotenv;
 mod environment;

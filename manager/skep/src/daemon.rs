@@ -64,8 +64,8 @@ where
     let roles = local_role.subscribe();
     let full_node = FullNode { store, scope: scope.clone(), local_role, running: None };
     let socket = options.socket();
-    let DaemonOptions { data_dir, run_dir, image_bandwidth, .. } = options;
-    let node = NodeOptions { data_dir, run_dir, image_bandwidth };
+    let DaemonOptions { data_dir, run_dir, images, .. } = options;
+    let node = NodeOptions { data_dir, run_dir, images };
     let serve_socket = move |scope: &Scope, socket: &Path, routes| {
         let routes = grpc::user_routes(routes, roles.clone());
         Ok(agent::node::local::serve(scope, socket, routes, grpc::middleware(roles))?)

@@ -38,7 +38,7 @@ pub enum CallTarget {
 }
 
 /// The calls of each gRPC service.
-const RULES: [(&str, &str, Access, CallTarget); 12] = [
+const RULES: [(&str, &str, Access, CallTarget); 13] = [
     (
         "Control",
         "ListServices ListTasks ListStacks ListConfigs ListLogins ListVolumes ListNetworks \
@@ -61,6 +61,7 @@ const RULES: [(&str, &str, Access, CallTarget); 12] = [
     ("Dispatcher", "Session", Access::RemovedMembers, CallTarget::Local),
     ("Dispatcher", "Attach", Access::Members, CallTarget::Local),
     ("Dispatcher", "FindImage", Access::Members, CallTarget::LeaderStream),
+    ("Dispatcher", "ListUnusedImages", Access::Members, CallTarget::Leader),
     ("Raft", "Append Vote InstallSnapshot", Access::Managers, CallTarget::Local),
     ("Raft", "Heartbeats PreVote", Access::Managers, CallTarget::Local),
     ("Raft", "AddLearner TransferLeadership", Access::Managers, CallTarget::Local),

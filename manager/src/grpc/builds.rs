@@ -1,8 +1,8 @@
 //! Image builds: passes the context on to the nodes, and their output to the client.
 //! `manager_core::leader::builders` chooses the nodes.
 
-use super::Reply;
 use super::control::resolve;
+use super::{Reply, image_reports, registries};
 use crate::leader::LeaderHandle;
 use crate::manager::Manager;
 use crate::node_streams::{NodeStream, NodeStreamError, StreamResult, ToNode};
@@ -12,6 +12,7 @@ use common::image::{ImageRef, build_digest};
 use common::platform::Platform;
 use futures_util::future::join_all;
 use manager_core::leader::builders::{self, BuildTarget, Builder, Builders};
+use manager_core::requests::image_versions;
 use proto::v1;
 use proto::v1::build_image_request::Of as Input;
 use proto::v1::build_image_response::Of as Output;
@@ -20,16 +21,12 @@ use proto::v1::open_stream::Request;
 use runtime::supervisor::OnFailure;
 use std::convert::Infallible;
 use std::future::pending;
-use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 /// Messages queued for the client. If the queue is full, the nodes wait.
 const OUTPUT_MAX: usize = 64;
-/// How long to wait until a node reports its new image, and how often to check that.
-const REPORT_LIMIT: Duration = Duration::from_secs(5);
-const CHECK_PERIOD: Duration = Duration::from_millis(50);
 
 pub(super) type BuildStream = ReceiverStream<Result<v1::BuildImageResponse, Status>>;
 
@@ -52,6 +49,7 @@ pub(super) async fn build(
         node: Some(resolve(&start.node, contacted)).filter(|it| !it.is_empty()),
     };
     let leader = manager.leader().ok_or(ProposeError::NotLeader)?;
+    image_reports::refresh(manager).await;
     let chosen = leader
         .query(move |leader| builders::choose(leader.state(), leader.reported(), &target))
         .await?;
@@ -64,7 +62,7 @@ pub(super) async fn build(
         options.tags.extend(tags.map(|it| it.full().to_owned()));
     }
     let (output, receiver) = mpsc::channel(OUTPUT_MAX);
-    let build = Build { manager: manager.clone(), leader, options, images, output };
+    let build = Build { manager: manager.clone(), leader, options, output };
     manager.scope.spawn("image build", OnFailure::Log, async move {
         let run = Box::pin(build.run(input, &builders, warnings));
         tokio::select! {
@@ -84,7 +82,6 @@ struct Build {
     manager: Manager,
     leader: LeaderHandle,
     options: v1::BuildOptions,
-    images: Vec<ImageRef>,
     output: mpsc::Sender<Result<v1::BuildImageResponse, Status>>,
 }
 
@@ -102,7 +99,7 @@ impl Build {
             let platform = v1::Platform::from(&builder.platform);
             self.send(&builder.node_name, Output::Begun(platform)).await;
         }
-        let streams = join_all(builders.iter().map(|it| self.open(it))).await;
+        let streams = join_all(builders.iter().map(|it| self.open(it, builders.len()))).await;
         let nodes = streams.iter().flatten().map(|it| it.to_node.clone()).collect();
         let builds = builders.iter().zip(streams);
         let builds = join_all(builds.map(|(builder, stream)| self.follow(builder, stream)));
@@ -118,10 +115,23 @@ impl Build {
         drop(self.output.send(Ok(response)).await);
     }
 
-    async fn open(&self, builder: &Builder) -> StreamResult<NodeStream> {
-        let platform = builder.is_emulated.then(|| v1::Platform::from(&builder.platform));
-        let options = v1::BuildOptions { platform, ..self.options.clone() };
+    async fn open(&self, builder: &Builder, builders: usize) -> StreamResult<NodeStream> {
+        let is_named = builder.is_emulated || builders > 1;
+        let platform = is_named.then(|| v1::Platform::from(&builder.platform.normalized()));
+        let given = self.options.base_images.iter().filter_map(|it| it.reference.parse().ok());
+        let base_images = join_all(given.map(|it| self.base_image(it, builder))).await;
+        let options = v1::BuildOptions { platform, base_images, ..self.options.clone() };
         self.manager.streams.open(builder.node, Request::BuildImage(options)).await
+    }
+
+    async fn base_image(&self, given: ImageRef, builder: &Builder) -> v1::BaseImage {
+        let (image, platform) = (given.clone(), builder.platform.clone());
+        let newest = self.leader.query(move |leader| {
+            image_versions::base_image(leader.state(), leader.reported(), &image, &platform)
+        });
+        let image = newest.await.ok().filter(|_| !self.options.pull).unwrap_or(given);
+        let login = registries::for_image(&self.manager, &image);
+        v1::BaseImage { reference: image.to_string(), login }
     }
 
     /// Forwards the output of a node and the result.
@@ -141,34 +151,12 @@ impl Build {
     async fn forward(&self, builder: &Builder, mut stream: NodeStream) -> StreamResult<String> {
         while let Some(frame) = stream.next().await? {
             if let frame::Of::BuiltImage(image) = frame {
-                self.wait_until_reported(builder.node).await;
                 return Ok(image);
             }
             let frame::Of::BuildOutput(text) = frame else { break };
             self.send(&builder.node_name, Output::Output(text)).await;
         }
         Err(NodeStreamError::Unexpected)
-    }
-
-    /// From then on, other nodes copy the image from this node. Before, they would try to pull it.
-    async fn wait_until_reported(&self, node: NodeId) {
-        let reported = async {
-            while !self.is_reported(node).await {
-                tokio::time::sleep(CHECK_PERIOD).await;
-            }
-        };
-        if tokio::time::timeout(REPORT_LIMIT, reported).await.is_err() {
-            tracing::warn!(%node, "the node does not report the image that it has built");
-        }
-    }
-
-    async fn is_reported(&self, node: NodeId) -> bool {
-        let images = self.images.clone();
-        let has_all = self.leader.query(move |leader| {
-            images.iter().all(|it| leader.reported().has_image(node, it) == Some(true))
-        });
-        // If this manager no longer leads, the build ends.
-        has_all.await.unwrap_or(true)
     }
 }
 

@@ -86,6 +86,14 @@ impl Dispatcher for Services {
         }
     }
 
+    async fn list_unused_images(
+        &self,
+        request: Request<v1::Empty>,
+    ) -> Reply<Response<v1::UnusedImages>> {
+        let member = super::ca::member(&request)?;
+        super::images::unused(&self.manager()?, member).await.map(Response::new)
+    }
+
     type FindImageStream = image_search::Locations;
 
     async fn find_image(

@@ -2,7 +2,7 @@
 //! nodes act.
 
 use super::control::{not_found, refused};
-use super::{Reply, status};
+use super::{Reply, image_reports, status};
 use crate::manager::Manager;
 use crate::node_streams::{NodeStream, NodeStreamError, NodeStreams, StreamResult, ToNode};
 use common::platform::Platform;
@@ -20,6 +20,7 @@ pub(super) async fn list(
     manager: &Manager,
     request: v1::ListImagesRequest,
 ) -> Reply<v1::ListImagesResponse> {
+    image_reports::refresh(manager).await;
     let found = status::read(manager, move |cluster| {
         let all = images::all(cluster.state, cluster.reported);
         if request.images.is_empty() {
@@ -69,6 +70,13 @@ pub(super) async fn prune(
     let only_own = !request.all;
     let options = v1::ImageRemoval { only_own, only_unused: true, ..v1::ImageRemoval::default() };
     Ok(remove_from_nodes(manager, removal.await?, &options).await)
+}
+
+pub(super) async fn unused(manager: &Manager, node: NodeId) -> Reply<v1::UnusedImages> {
+    let versions = status::read(manager, move |cluster| {
+        Ok(images::unused(cluster.state, cluster.reported, node))
+    });
+    Ok(v1::UnusedImages { versions: versions.await? })
 }
 
 async fn remove_from_nodes(

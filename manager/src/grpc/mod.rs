@@ -7,6 +7,7 @@ mod configs;
 mod control;
 mod dispatcher;
 mod dry_run;
+mod image_reports;
 mod image_search;
 mod image_versions;
 mod images;

@@ -49,8 +49,8 @@ pub(super) fn for_pull(
     with_key(&state, state.login_for_pull(node, image)?)
 }
 
-/// The login to the registry of an image. Only for managers, which store all logins.
-pub(super) fn for_manager(manager: &Manager, image: &ImageRef) -> Option<v1::SealedLogin> {
+/// The login to the registry of an image. Only for requests that the leader itself sends.
+pub(super) fn for_image(manager: &Manager, image: &ImageRef) -> Option<v1::SealedLogin> {
     let state = manager.state();
     with_key(&state, state.login(&image.registry())?)
 }

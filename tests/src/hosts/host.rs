@@ -39,8 +39,21 @@ impl Daemon {
     }
 }
 
+/// The Docker Engine of a host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Engine {
+    Installed,
+    /// The installed one, on a kernel that reports the 32-bit variant of its architecture.
+    Linux32,
+    /// The one of `deploy/test-tools`, with the classic image store.
+    ClassicStore,
+    /// The same with the containerd image store.
+    ContainerdStore,
+}
+
 #[derive(Debug)]
 pub struct Host {
+    engine: Engine,
     pub(super) names: HostNames,
     /// A mutex, because a lab boots its hosts in parallel. Only held for single steps.
     machine: Mutex<Option<Machine>>,
@@ -48,8 +61,8 @@ pub struct Host {
 }
 
 impl Host {
-    pub(super) fn new(names: HostNames) -> Host {
-        Host { names, machine: Mutex::new(None), daemon: Mutex::new(None) }
+    pub(super) fn new(names: HostNames, engine: Engine) -> Host {
+        Host { engine, names, machine: Mutex::new(None), daemon: Mutex::new(None) }
     }
 
     pub fn index(&self) -> usize {
@@ -113,6 +126,32 @@ impl Host {
 
     pub fn read_file(&self, path: &str) -> String {
         self.run(&["cat", path]).ok()
+    }
+
+    /// Limits what the host sends, to a rate such as `100mbit`.
+    pub fn limit_speed(&self, rate: &str) {
+        let command =
+            format!("tc qdisc replace dev eth0 root tbf rate {rate} burst 256kb latency 50ms");
+        self.run(&["sh", "-c", &command]).ok();
+    }
+
+    /// Since the host was turned on.
+    pub fn sent_bytes(&self) -> u64 {
+        let count = self.read_file("/sys/class/net/eth0/statistics/tx_bytes");
+        count.parse().expect("the kernel prints a number")
+    }
+
+    /// Starts a program in the background. Its output goes to the log with this name.
+    pub fn start_program(&self, name: &'static str, command: &[String]) {
+        self.with_machine(|machine| machine.start(name, command));
+    }
+
+    pub fn kill_program(&self, name: &str) {
+        self.signal(name, Signal::SIGKILL);
+    }
+
+    pub fn program_log(&self, name: &str) -> String {
+        power::tail(&self.names, name, usize::MAX)
     }
 
     /// Starts the skep daemon and waits until it listens on its socket.
@@ -181,7 +220,11 @@ impl Host {
     }
 
     pub fn start_engine(&self) {
-        let command = engine_command(&self.names);
+        if self.engine == Engine::ContainerdStore {
+            let settings = br#"{"features": {"containerd-snapshotter": true}}"#;
+            self.write_file("/etc/docker/daemon.json", settings);
+        }
+        let command = engine_command(&self.names, self.engine);
         self.with_machine(|machine| machine.start(ENGINE, &command));
         let ready = poll(ENGINE_LIMIT, || {
             let runs = self.with_machine(|machine| machine.runs(ENGINE));
@@ -258,14 +301,22 @@ pub(super) fn reach_command(address: &str) -> [String; 3] {
     [binary("testbox").display().to_string(), "reach".to_owned(), format!("{address}:9")]
 }
 
-fn engine_command(names: &HostNames) -> Vec<String> {
+fn engine_command(names: &HostNames, engine: Engine) -> Vec<String> {
+    let wrapper = match engine {
+        Engine::Installed => Vec::new(),
+        Engine::Linux32 => vec!["linux32".to_owned()],
+        Engine::ClassicStore | Engine::ContainerdStore => {
+            let path = std::env::var("PATH").unwrap_or_default();
+            vec!["env".to_owned(), format!("PATH={}:{path}", binary("tools").display())]
+        }
+    };
     // The second socket is for the test process, which cannot access the host's /run.
     let outside = format!("unix://{}", names.engine_socket().display());
     let group = format!("/{}", names.namespace);
     let words = ["dockerd", "--host", "unix:///run/docker.sock", "--host", &outside];
     // The hosts share this machine's control groups, so each host needs its own subtree.
     let groups = ["--cgroup-parent", &group, "--exec-opt", "native.cgroupdriver=cgroupfs"];
-    words.iter().chain(&groups).map(|&word| word.to_owned()).collect()
+    wrapper.into_iter().chain(words.iter().chain(&groups).map(|&word| word.to_owned())).collect()
 }
 
 /// Ignores poisoned locks: the test has already failed, and the lab must be removed.

@@ -15,7 +15,7 @@ mod sweep;
 mod switch;
 
 pub use command::{Output, binary};
-pub use host::{Daemon, Host};
+pub use host::{Daemon, Engine, Host};
 pub use nix::sys::signal::Signal;
 pub use sweep::sweep_orphans;
 
@@ -25,8 +25,9 @@ use std::time::{Duration, Instant};
 use names::LabNames;
 use switch::Switch;
 
-/// Longer than a command takes, but shorter than the start of a container.
-const POLL_PERIOD: Duration = Duration::from_millis(50);
+/// Most conditions start processes, so long waits check them less often.
+const POLL_PERIOD_MIN: Duration = Duration::from_millis(50);
+const POLL_PERIOD_MAX: Duration = Duration::from_millis(300);
 
 /// A set of hosts on one switch, numbered from 1. Their names are `rasp1`, `rasp2`, …
 #[derive(Debug)]
@@ -39,10 +40,16 @@ pub struct Lab {
 impl Lab {
     /// Creates the switch and boots all hosts with their engines.
     pub fn new(name: &str, hosts: usize) -> Lab {
+        Lab::with_engines(name, &vec![Engine::Installed; hosts])
+    }
+
+    /// One host for each engine.
+    pub fn with_engines(name: &str, engines: &[Engine]) -> Lab {
         let names = LabNames::new(name);
-        sweep::claim(&names, hosts);
+        sweep::claim(&names, engines.len());
         let switch = Switch::build(&names);
-        let hosts = (1..=hosts).map(|index| Host::new(names.host(index))).collect();
+        let hosts =
+            (1..).zip(engines).map(|(index, it)| Host::new(names.host(index), *it)).collect();
         // From here on, a panic drops the lab and removes everything.
         let lab = Lab { names, switch, hosts };
         lab.in_parallel(lab.hosts.iter(), |lab, host| lab.power_on(host.index()));
@@ -169,14 +176,14 @@ impl Drop for Lab {
 
 /// Waits until the condition is true. Returns false at the limit.
 fn poll(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
-    let deadline = Instant::now() + limit;
+    let started = Instant::now();
     loop {
         if condition() {
             return true;
         }
-        if Instant::now() >= deadline {
+        if started.elapsed() >= limit {
             return false;
         }
-        std::thread::sleep(POLL_PERIOD);
+        std::thread::sleep((started.elapsed() / 4).clamp(POLL_PERIOD_MIN, POLL_PERIOD_MAX));
     }
 }

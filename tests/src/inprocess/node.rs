@@ -135,7 +135,7 @@ impl Node {
             run_dir: self.run_dir.clone(),
             socket: Some(self.socket()),
             docker: "none: the engine is fake".to_owned(),
-            image_bandwidth: None,
+            images: Default::default(),
             log: "off".to_owned(),
         };
         let daemon =

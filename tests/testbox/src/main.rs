@@ -15,7 +15,6 @@ use std::time::Duration;
 use nix::sys::signal::{SigSet, Signal};
 
 mod caller;
-mod registry;
 mod roles;
 
 const USAGE: &str = "usage: testbox COMMAND
@@ -40,8 +39,6 @@ Commands that wait exit with 0 on SIGTERM, except sleep.
   remove PATH            remove a file
   memory MIB             allocate memory, then wait
   get HOST:PORT[/PATH]   print the answer of a web server
-  registry PORT FOLDER LOGIN
-                         serve the images in FOLDER/v2; LOGIN is USER:PASSWORD in base64
   reach ADDRESS:PORT     exit with 0 if the host accepts or refuses a connection within a second
   -c COMMAND             run a command given as one word, because images use testbox as a shell";
 const CODE_USAGE: u8 = 2;
@@ -145,7 +142,6 @@ fn act(words: &[&str]) -> io::Result<u8> {
         }
         ["memory", mebibytes] => use_memory(number(mebibytes)),
         ["get", address] => io::stdout().write_all(fetch(address)?.as_bytes())?,
-        ["registry", port, folder, login] => registry::serve(number(port), folder, login)?,
         ["reach", address] => return Ok(u8::from(!reaches(address))),
         ["-c", line] => return act(&line.split_whitespace().collect::<Vec<_>>()),
         ["sleep"] | ["graceful", ..] | ["ignore-term"] => sleep(FOREVER),

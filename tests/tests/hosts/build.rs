@@ -1,7 +1,7 @@
 //! Images that are built in the cluster: one node builds them, and all nodes run them.
 
-use tests::cluster::{containers, form};
-use tests::hosts::{Lab, binary};
+use tests::cluster::{WAIT_LIMIT, assert_no_errors, containers, form, read_in_containers, skep};
+use tests::hosts::{Engine, Lab, binary};
 
 const FOLDER: &str = "/root/shop";
 const COMPOSE: &str = "
@@ -48,4 +48,41 @@ fn a_stack_is_built_on_one_node_and_runs_on_all() {
 
     let failed = host.skep(&build);
     assert!(!failed.is_ok() && failed.stderr.contains("ignored"), "{failed:?}");
+}
+
+#[test]
+fn each_node_runs_the_image_for_its_architecture() {
+    let lab =
+        Lab::with_engines("platforms", &[Engine::Installed, Engine::Linux32, Engine::Linux32]);
+    form(&lab, 1);
+    let host = lab.host(1);
+    let dockerfile = "FROM scratch\nARG TARGETARCH\nCOPY testbox /\nCOPY $TARGETARCH /bits";
+    host.write_file("/root/app/Dockerfile", dockerfile.as_bytes());
+    host.run(&["cp", &binary("testbox").display().to_string(), "/root/app"]).ok();
+    for (architecture, bits) in [("amd64", "64"), ("arm64", "64"), ("386", "32"), ("arm", "32")] {
+        host.write_file(&format!("/root/app/{architecture}"), bits.as_bytes());
+    }
+    let output = skep(&lab, "build -t app /root/app").ok();
+    assert_eq!(output.matches("Built app").count(), 2, "{output}");
+    skep(&lab, "service create -q --name web --mode global app /testbox sleep").ok();
+    assert_eq!(read_in_containers(&lab, "web", "/bits"), ["64", "32", "32"]);
+    assert_no_errors(host, "web");
+}
+
+#[test]
+fn a_build_is_cancelled_before_its_node_runs_out_of_memory() {
+    let lab = Lab::new("build-memory", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+    host.write_file("/root/app/Dockerfile", b"FROM box:1\nRUN [\"/testbox\", \"sleep\"]");
+    host.write_file("/root/meminfo", b"MemAvailable:  50000 kB\n");
+    let is_building = || host.run(&["pgrep", "-x", "testbox"]).is_ok();
+    std::thread::scope(|scope| {
+        let build = scope.spawn(|| skep(&lab, "build /root/app").refused());
+        lab.wait_for("the build step runs", WAIT_LIMIT, is_building);
+        host.run(&["mount", "--bind", "/root/meminfo", "/proc/meminfo"]).ok();
+        let refused = build.join().expect("the build fails");
+        assert!(refused.contains("running out of memory"), "{refused}");
+    });
+    lab.wait_for("the build step has ended", WAIT_LIMIT, || !is_building());
 }

@@ -3,21 +3,18 @@
 
 use std::time::Duration;
 
-use tests::cluster::{WAIT_LIMIT, containers, form, running, tasks, text};
+use tests::cluster::{WAIT_LIMIT, containers, form, running, skep, wait_error};
 use tests::hosts::{Daemon, Host, Lab, Signal};
-use tests::images::{Image, large};
+use tests::images::{Image, large, testbox};
 
 const IMAGE: &str = "app:1";
 const LAYERS: usize = 5;
-const LAYER_BYTES: usize = 13 << 20;
+const LAYER_BYTES: usize = 4 << 20;
 /// Creates a service with one task on each node that matches the constraint.
 const CREATE: [&str; 8] =
     ["service", "create", "-dq", "--name", "web", "--mode", "global", "--constraint"];
-/// Limits what a host sends to the speed of a Raspberry Pi 3. So a copy takes more than 5 s.
-const LIMIT_SPEED: [&str; 13] = [
-    "tc", "qdisc", "replace", "dev", "eth0", "root", "tbf", "rate", "100mbit", "burst", "256kb",
-    "latency", "50ms",
-];
+/// The speed of a Raspberry Pi's Wi-Fi. So a copy takes more than 5 s.
+const SPEED: &str = "40mbit";
 const COPY_LIMIT: Duration = Duration::from_secs(120);
 const CUT: Duration = Duration::from_secs(3);
 /// More than the changed layer and the messages between the managers and nodes need.
@@ -27,7 +24,7 @@ fn cluster(name: &str, hosts: usize) -> Lab {
     let lab = Lab::new(name, hosts);
     form(&lab, 1);
     for host in lab.hosts() {
-        host.run(&LIMIT_SPEED).ok();
+        host.limit_speed(SPEED);
     }
     lab
 }
@@ -54,17 +51,11 @@ fn create(lab: &Lab, options: &[&str]) {
     lab.host(1).skep(&[&CREATE[..], options, &[IMAGE]].concat()).ok();
 }
 
-/// The number of bytes that the host has sent since it was turned on.
-fn sent(host: &Host) -> u64 {
-    let count = host.read_file("/sys/class/net/eth0/statistics/tx_bytes");
-    count.parse().expect("the kernel prints a number")
-}
-
 /// Waits until one of the hosts has sent half of the image, and returns its number.
 fn wait_half_sent(lab: &Lab, hosts: &[usize], size: u64) -> usize {
     let mut source = None;
     lab.wait_for("half of the image was sent", WAIT_LIMIT, || {
-        source = hosts.iter().copied().find(|it| sent(lab.host(*it)) > size / 2);
+        source = hosts.iter().copied().find(|it| lab.host(*it).sent_bytes() > size / 2);
         source.is_some()
     });
     source.expect("the condition was true")
@@ -91,7 +82,7 @@ fn another_node_continues_the_copy_of_a_failed_source() {
     lab.power_off(failed);
     wait_copied(&lab, lab.host(1), 1);
     let other = if failed == 2 { 3 } else { 2 };
-    let sent = sent(lab.host(other));
+    let sent = lab.host(other).sent_bytes();
     assert!(sent < size * 3 / 4, "the other node has sent {sent} of {size} bytes");
     wait_clean(&lab);
 }
@@ -103,10 +94,7 @@ fn a_copy_succeeds_after_its_only_source_is_back() {
     create(&lab, &["node.hostname==rasp1", "--image-share", "only"]);
     wait_half_sent(&lab, &[2], size);
     lab.host(2).kill_daemon(Signal::SIGKILL);
-    lab.wait_for("the task shows the reason", WAIT_LIMIT, || {
-        let reason = "cannot copy it from other nodes (rasp2: nothing listens on ";
-        tasks(lab.host(1), "web").iter().any(|it| text(it, "Error").contains(reason))
-    });
+    wait_error(&lab, "web", "cannot copy it from other nodes (rasp2: nothing listens on ");
     wait_clean(&lab);
     lab.host(2).start_daemon(Daemon::Full);
     wait_copied(&lab, lab.host(1), 1);
@@ -123,7 +111,7 @@ fn a_copy_continues_after_a_network_failure() {
     std::thread::sleep(CUT);
     lab.heal(2);
     wait_copied(&lab, lab.host(1), 1);
-    let sent = sent(lab.host(1));
+    let sent = lab.host(1).sent_bytes();
     assert!(sent < size * 5 / 4, "the source has sent {sent} bytes for {size}: it started again");
     wait_clean(&lab);
 }
@@ -146,7 +134,7 @@ fn the_source_sends_an_image_only_once_for_four_nodes() {
     let size = load(&lab, &[1]);
     create(&lab, &["node.hostname!=rasp1"]);
     wait_copied(&lab, lab.host(1), 4);
-    let sent = sent(lab.host(1));
+    let sent = lab.host(1).sent_bytes();
     assert!(sent < size * 13 / 10, "the source has sent {sent} bytes for {size}");
 }
 
@@ -159,11 +147,93 @@ fn an_update_sends_only_the_changed_layer() {
     create(&lab, &["node.hostname==rasp2"]);
     wait_copied(&lab, source, 1);
     source.load_image(&image.layer("version", "2").archive());
-    let before = sent(source);
+    let before = source.sent_bytes();
     source.skep(&["service", "update", "-q", "--image", IMAGE, "web"]).ok();
-    let sent = sent(source) - before;
+    let sent = source.sent_bytes() - before;
     let running = containers(receiver, "web");
     let version = receiver.docker(&["exec", &running[0], "/testbox", "cat", "/version"]).ok();
     assert_eq!(version, "2");
     assert!(sent < UPDATE_BYTES_MAX, "the source has sent {sent} bytes");
+}
+
+#[test]
+fn a_copy_continues_after_a_changed_byte() {
+    let lab = cluster("image-byte", 2);
+    let (source, size) = (lab.host(1), load(&lab, &[1]));
+    create(&lab, &["node.hostname==rasp2"]);
+    wait_half_sent(&lab, &[1], size);
+    // Changes one packet. Virtual cables do not verify TCP's checksum.
+    let rule = "tcp sport 7374 meta length > 1000 limit rate 1/day burst 1 packets counter @th,4000,32 set 0";
+    let chain = format!("chain out {{ type filter hook output priority 0; {rule}; }}");
+    source.run(&["nft", &format!("table ip noise {{ {chain}; }}")]).ok();
+    wait_copied(&lab, source, 1);
+    let log = lab.host(2).daemon_log(100);
+    assert!(log.contains("the copy of an image was interrupted"), "{log}");
+    assert!(source.sent_bytes() < size * 5 / 4, "the source has started again");
+    wait_clean(&lab);
+}
+
+/// Gives the engine of the second host a small disk.
+fn cluster_with_small_disk(name: &str) -> Lab {
+    let lab = Lab::new(name, 2);
+    let host = lab.host(2);
+    host.kill_engine(Signal::SIGTERM);
+    host.run(&["mount", "-t", "tmpfs", "-o", "size=2g", "disk", "/var/lib/docker"]).ok();
+    host.start_engine();
+    form(&lab, 1);
+    lab
+}
+
+/// Resizes the small disk.
+fn set_free_space(lab: &Lab, mebibytes: u64) {
+    let used = "$(df -m --output=used /var/lib/docker | tail -n 1)";
+    let script = format!("mount -o remount,size=$(({used} + {mebibytes}))m /var/lib/docker");
+    lab.host(2).run(&["sh", "-c", &script]).ok();
+}
+
+#[test]
+fn a_copy_succeeds_after_the_receiver_s_disk_was_full() {
+    let lab = cluster_with_small_disk("image-full");
+    lab.host(1).limit_speed(SPEED);
+    let size = load(&lab, &[1]);
+    create(&lab, &["node.hostname==rasp2"]);
+    wait_half_sent(&lab, &[1], size);
+    set_free_space(&lab, 4);
+    wait_error(&lab, "web", "no space left on device");
+    wait_clean(&lab);
+    skep(&lab, "service update -d --force web").ok();
+    wait_error(&lab, "web", "not enough free space in /var/lib/docker");
+    set_free_space(&lab, 500);
+    wait_copied(&lab, lab.host(1), 1);
+    wait_clean(&lab);
+}
+
+#[test]
+fn the_oldest_unused_copy_is_removed_when_space_is_low() {
+    let lab = cluster_with_small_disk("image-space");
+    let run = |image: Image| {
+        lab.host(1).load_image(&image.archive());
+        let name = image.reference().trim_end_matches(":1");
+        skep(
+            &lab,
+            &format!("service create -q --name {name} --constraint node.role==worker {name}:1"),
+        )
+        .ok();
+    };
+    for name in ["needed:1", "older:1", "newer:1"] {
+        run(large(name, 2, LAYER_BYTES));
+    }
+    skep(&lab, "service scale needed=0").ok();
+    skep(&lab, "service rm older newer").ok();
+    let worker = lab.host(2);
+    lab.wait_for("no container is left", WAIT_LIMIT, || {
+        worker.docker(&["ps", "-aq"]).ok().is_empty()
+    });
+    // Just below the default of `--min-free-space`.
+    set_free_space(&lab, 1_020);
+    run(testbox("next:1").env("A=1"));
+    let mut left = worker.docker(&["image", "ls", "--format", "{{.Repository}}"]).lines();
+    left.sort();
+    left.dedup();
+    assert_eq!(left, ["box", "needed", "newer", "next"]);
 }

@@ -9,6 +9,7 @@ mod failures;
 mod identity;
 mod image_commands;
 mod image_faults;
+mod image_stores;
 mod image_versions;
 mod images;
 mod networks;

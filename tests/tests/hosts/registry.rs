@@ -1,74 +1,130 @@
 //! A private registry: nodes pull from it with the login that a user has given to the cluster.
 
-use tests::cluster::{WAIT_LIMIT, form, rows, tasks, text, wait_running};
-use tests::hosts::{Host, Lab, Output, binary};
-use tests::images::testbox;
+use tests::cluster::{
+    WAIT_LIMIT, assert_no_errors, form, image, inspect, read_in_containers, rows, running, skep,
+    text, wait_error, wait_running,
+};
+use tests::hosts::{Engine, Lab, binary};
+use tests::images::{Image, large, testbox};
+use tests::registry::{ADDRESS, Registry, USER, login};
 
-/// On each host's own address, because Docker Engine uses HTTP only there.
-const REGISTRY: &str = "127.0.0.1:5000";
-/// `pi:raspberry` in base64.
-const LOGIN: &str = "cGk6cmFzcGJlcnJ5";
+const IMAGE: &str = "rasp1:5000/app:latest";
+const CREATE: &str =
+    "service create -q --name web --mode global --update-monitor 1ms --rollback-monitor 1ms";
 
-fn start_registries(lab: &Lab) {
-    let folder = lab.folder().join("registry");
-    for (path, bytes) in testbox("app:1").registry_files() {
-        let file = folder.join("v2/app").join(path);
-        std::fs::create_dir_all(file.parent().expect("the lab can be written"))
-            .expect("the lab can be written");
-        std::fs::write(file, bytes).expect("the lab can be written");
-    }
-    let (program, folder) = (binary("testbox"), folder.display().to_string());
-    let program = program.display().to_string();
-    for host in lab.hosts() {
-        let script = r#""$@" </dev/null >/dev/null 2>&1 &"#;
-        let serve = [program.as_str(), "registry", "5000", &folder, LOGIN];
-        host.run(&[&["sh", "-c", script, "sh"][..], &serve].concat()).ok();
-    }
+fn version(number: &str) -> Image {
+    testbox(IMAGE).layer("version", number)
 }
 
-fn login(host: &Host, password: &str) -> Output {
-    let program = binary("skep").display().to_string();
-    let words = [program.as_str(), "login", "-u", "pi", "--password-stdin", REGISTRY];
-    host.run_with_input(&words, password.as_bytes())
+/// All tasks run this version, and have the digest that `service inspect` shows.
+#[track_caller]
+fn assert_runs(lab: &Lab, number: &str) {
+    assert_eq!(read_in_containers(lab, "web", "/version"), vec![number; lab.hosts().count()]);
+    let service = inspect(lab.host(1), "web");
+    let pinned = text(&service["Spec"]["TaskTemplate"]["ContainerSpec"], "Image");
+    for task in running(lab.host(1), "web") {
+        assert_eq!(text(&task, "Image"), pinned);
+        assert_ne!(image(&task), pinned, "it has no digest");
+    }
 }
 
 #[test]
-fn nodes_pull_private_images_after_a_login() {
-    let lab = Lab::new("registry", 2);
+fn three_nodes_run_a_private_image_after_a_login_and_one_download() {
+    let lab = Lab::new("registry", 3);
     form(&lab, 1);
-    start_registries(&lab);
-    let first = lab.host(1);
-    let image = format!("{REGISTRY}/app:1");
-    let on_worker = ["--constraint", "node.role==worker", &image];
-    first.skep(&[&["service", "create", "-d", "--name", "web"][..], &on_worker].concat()).ok();
-    let remedy = format!("skep login {REGISTRY}");
-    lab.wait_for("the registry refuses access", WAIT_LIMIT, || {
-        tasks(first, "web").iter().any(|it| text(it, "Error").contains(&remedy))
-    });
-
-    let refused = login(first, "wrong").refused();
+    let (mut registry, first) = (Registry::new(&lab), lab.host(1));
+    registry.push(&version("1"));
+    let refused = login(first, &binary("skep").display().to_string(), "wrong").refused();
     assert!(refused.contains("wrong user name or password"), "{refused}");
-    login(first, "raspberry\n").ok();
-    wait_running(&lab, first, "web", 1);
+    registry.skep_login(first).ok();
     let logins = rows(first, &["login", "--ls"]);
-    assert_eq!((text(&logins[0], "Registry"), text(&logins[0], "User")), (REGISTRY, "pi"));
+    assert_eq!((text(&logins[0], "Registry"), text(&logins[0], "User")), (ADDRESS, USER));
+    skep(&lab, &format!("service create -d --name typo {ADDRESS}/app:typo")).ok();
+    wait_error(&lab, "typo", "does not have it: check its name, tag");
 
-    first.skep(&["service", "rm", "web"]).ok();
-    first.skep(&["logout", REGISTRY]).ok();
+    registry.change_password();
+    skep(&lab, &format!("{CREATE} -d {IMAGE}")).ok();
+    wait_error(&lab, "web", &format!("skep login {ADDRESS}"));
+    registry.skep_login(first).ok();
+    wait_running(&lab, first, "web", 3);
+    let downloads = registry.downloads();
+    let is_once = |blob| downloads.iter().filter(|it| *it == blob).count() == 1;
+    assert!(downloads.len() >= 2 && downloads.iter().all(is_once), "{downloads:?}");
+
+    first.skep(&["logout", ADDRESS]).ok();
     assert!(rows(first, &["login", "--ls"]).is_empty());
 }
 
 #[test]
-fn docker_s_login_is_used() {
-    let lab = Lab::new("dockerlogin", 1);
+fn all_replicas_run_the_pinned_version_while_the_tag_moves() {
+    let lab = Lab::with_engines("moving-tag", &[Engine::Installed, Engine::ContainerdStore]);
     form(&lab, 1);
-    start_registries(&lab);
-    let host = lab.host(1);
-    let config = format!(r#"{{"auths": {{"{REGISTRY}": {{"auth": "{LOGIN}"}}}}}}"#);
-    host.write_file("/root/docker/config.json", config.as_bytes());
-    let (program, image) = (binary("skep").display().to_string(), format!("{REGISTRY}/app:1"));
-    let create = ["service", "create", "--name", "web", "--with-registry-auth", &image];
-    host.run(&[&["env", "DOCKER_CONFIG=/root/docker", &program][..], &create].concat()).ok();
-    let rejected = tasks(host, "web").iter().any(|it| !text(it, "Error").is_empty());
-    assert!(!rejected, "{:?}", tasks(host, "web"));
+    let registry = Registry::new(&lab);
+    registry.push(&version("1"));
+    skep(&lab, &format!("{CREATE} --with-registry-auth --pull always {IMAGE}")).ok();
+    assert_runs(&lab, "1");
+
+    registry.push(&version("2"));
+    skep(&lab, &format!("service update -d --update-delay 3s --image {IMAGE} web")).ok();
+    registry.push(&version("3"));
+    lab.wait_for("the update is complete", WAIT_LIMIT, || {
+        inspect(lab.host(1), "web")["UpdateStatus"]["State"] == "completed"
+    });
+    assert_runs(&lab, "2");
+
+    registry.kill();
+    skep(&lab, "service rollback -q web").ok();
+    assert_runs(&lab, "1");
+    let offline = skep(&lab, &format!("service update -q --force --image {IMAGE} web"));
+    assert!(
+        offline.is_ok() && offline.stderr.contains("using the version on the nodes"),
+        "{offline:?}"
+    );
+    assert_runs(&lab, "1");
+    assert_no_errors(lab.host(1), "web");
+}
+
+#[test]
+fn a_pull_succeeds_after_a_restart_of_the_registry() {
+    let lab = Lab::new("registry-restart", 2);
+    form(&lab, 1);
+    let (registry, first) = (Registry::new(&lab), lab.host(1));
+    registry.push(&large(IMAGE, 1, 8 << 20));
+    first.limit_speed("20mbit");
+    skep(&lab, &format!("{CREATE} -d --with-registry-auth --constraint node.role==worker {IMAGE}"))
+        .ok();
+    lab.wait_for("the pull has begun", WAIT_LIMIT, || first.sent_bytes() > 1 << 20);
+    registry.kill();
+    assert!(running(first, "web").is_empty());
+    registry.start();
+    lab.wait_for("the task runs", 3 * WAIT_LIMIT, || running(first, "web").len() == 1);
+}
+
+#[test]
+fn builds_get_their_base_images_from_the_registry_and_from_other_nodes() {
+    let lab = Lab::with_engines("base-images", &[Engine::Installed, Engine::ContainerdStore]);
+    form(&lab, 1);
+    let (registry, first) = (Registry::new(&lab), lab.host(1));
+    registry.skep_login(first).ok();
+    first.write_file("/root/base/Dockerfile", format!("FROM {IMAGE}\nENV A=1").as_bytes());
+    first.write_file("/root/top/Dockerfile", b"FROM base\nENV B=1");
+    for (number, base, top) in [("1", 1, 2), ("2", 2, 1)] {
+        registry.push(&testbox(IMAGE).file("version", number));
+        skep(&lab, &format!("build -t base --pull --build-on rasp{base} /root/base")).ok();
+        skep(&lab, &format!("build -t top --build-on rasp{top} /root/top")).ok();
+        assert_eq!(lab.host(top).docker(&["run", "--rm", "top", "cat", "/version"]).ok(), number);
+    }
+}
+
+/// Both nodes have the first layer already, and the registry has it with another compression.
+#[test]
+fn an_image_runs_although_the_containerd_store_lacks_its_layer_files() {
+    let lab = Lab::with_engines("no-files", &[Engine::Installed, Engine::ContainerdStore]);
+    form(&lab, 1);
+    let (registry, worker) = (Registry::new(&lab), "node.role==worker");
+    registry.push(&version("1"));
+    skep(&lab, &format!("{CREATE} --with-registry-auth --constraint {worker} {IMAGE}")).ok();
+    skep(&lab, &format!("service update -q --constraint-rm {worker} web")).ok();
+    assert_runs(&lab, "1");
+    assert_no_errors(lab.host(1), "web");
 }

@@ -2,8 +2,9 @@
 
 mod output;
 
+use super::images::has_containerd_store;
 use super::{Docker, convert};
-use bollard::{BollardRequest, body_full, body_try_stream};
+use bollard::{BollardRequest, ClientVersion, body_full, body_try_stream};
 use bytes::Bytes;
 use common::platform::Platform;
 use http::header::{CONTENT_TYPE, HeaderValue};
@@ -17,6 +18,10 @@ use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 
+/// With the containerd image store, BuildKit reads an uploaded context only since Docker 28.
+const BUILDKIT_WITH_CONTAINERD: ClientVersion =
+    ClientVersion { major_version: 1, minor_version: 48 };
+
 impl Docker {
     /// Builds an image from a tar archive, and returns its ID or why the build has failed. Dropping
     /// the future cancels the build.
@@ -26,11 +31,14 @@ impl Docker {
         context: mpsc::Receiver<io::Result<Bytes>>,
         texts: mpsc::Sender<String>,
     ) -> Result<String, String> {
-        let path: PathAndQuery = format!("/build?{}", query(options)?)
-            .parse()
-            .map_err(|_| "the build arguments and labels are too long".to_owned())?;
         let client = self.client().await.map_err(|error| error.to_string())?;
         let version = client.client_version();
+        let info =
+            self.quickly(Box::pin(client.info())).await.map_err(|error| error.to_string())?;
+        let has_buildkit = !has_containerd_store(&info) || version >= BUILDKIT_WITH_CONTAINERD;
+        let path: PathAndQuery = format!("/build?{}", query(options, has_buildkit)?)
+            .parse()
+            .map_err(|_| "the build arguments and labels are too long".to_owned())?;
         let body = Mutex::new(Some(body_try_stream(ReceiverStream::new(context))));
         // bollard cannot decode the messages of BuildKit. An export returns the response unchanged,
         // so it is turned into a build.
@@ -64,7 +72,7 @@ impl Docker {
     }
 }
 
-fn query(options: &v1::BuildOptions) -> Result<String, String> {
+fn query(options: &v1::BuildOptions, has_buildkit: bool) -> Result<String, String> {
     let json = |map| serde_json::to_string(map).map_err(|error| error.to_string());
     let (arguments, labels) = (json(&options.arguments)?, json(&options.labels)?);
     let platform = options.platform.clone().map(Platform::try_from).transpose();
@@ -74,7 +82,7 @@ fn query(options: &v1::BuildOptions) -> Result<String, String> {
     let memory = has_limit.then(|| options.memory_bytes.to_string());
     let flag = |it: bool| if it { "1" } else { "" };
     let single: [(&str, &str); 12] = [
-        ("version", if has_limit { "1" } else { "2" }),
+        ("version", if has_limit || !has_buildkit { "1" } else { "2" }),
         ("dockerfile", &options.dockerfile),
         ("buildargs", &arguments),
         ("labels", &labels),
@@ -119,9 +127,9 @@ mod tests {
         };
         let expected = "version=2&dockerfile=Dockerfile&buildargs=%7B%22A%22%3A%22b%20c%26%C3%A9%22%7D\
              &labels=%7B%7D&nocache=1&rm=1&forcerm=1&t=web%3A1&t=me%2Fweb";
-        assert_eq!(query(&options).as_deref(), Ok(expected));
+        assert_eq!(query(&options, true).as_deref(), Ok(expected));
         options.memory_bytes = 1 << 30;
-        let limited = query(&options).unwrap();
+        let limited = query(&options, true).unwrap();
         assert!(limited.contains("version=1&") && limited.contains("&memory=1073741824&"));
     }
 }

@@ -12,6 +12,9 @@ pub(super) fn description(info: &SystemInfo, version: &SystemVersion) -> NodeDes
     let number = |it: Option<i64>| it.and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
     let os = info.os_type.as_deref().unwrap_or(std::env::consts::OS);
     let machine = info.architecture.as_deref().unwrap_or(std::env::consts::ARCH);
+    // 32-bit Raspberry Pi OS has a 64-bit kernel, but its engine needs 32-bit images.
+    let is_32_bit = machine == "aarch64" && version.arch.as_deref() == Some("arm");
+    let machine = if is_32_bit { "armv7l" } else { machine };
     NodeDescription {
         platform: Platform::from_machine(os, machine),
         resources: Resources {
@@ -65,7 +68,7 @@ mod tests {
     fn a_pi_without_memory_limits() {
         let info = SystemInfo {
             os_type: Some("linux".to_owned()),
-            architecture: Some("armv7l".to_owned()),
+            architecture: Some("aarch64".to_owned()),
             ncpu: Some(4),
             mem_total: Some(1 << 30),
             labels: Some(vec!["zone=west".to_owned(), "ssd".to_owned()]),
@@ -85,6 +88,7 @@ mod tests {
         };
         let version = SystemVersion {
             version: Some("20.10.24".to_owned()),
+            arch: Some("arm".to_owned()),
             api_version: Some("1.41".to_owned()),
             ..SystemVersion::default()
         };

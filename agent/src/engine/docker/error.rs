@@ -179,6 +179,10 @@ pub(super) fn pull_failure(registry: &Registry, error: &Error) -> OperationFailu
     };
     match RegistryError::of(message).or_else(by_status) {
         Some(kind) => kind.failure(registry, message),
+        // Like an unreachable registry, this is tried again at growing intervals.
+        None if message.contains("no space left") => {
+            OperationFailure::RegistryUnreachable { detail: shortened(message) }
+        }
         None => OperationFailure::Refused { detail: shortened(message) },
     }
 }
@@ -257,7 +261,7 @@ mod tests {
         }
         let disk = server(500, "write /var/lib/docker/tmp/x: no space left on device");
         let failure = pull_failure(&registry, &disk);
-        assert!(matches!(failure, OperationFailure::Refused { .. }), "{failure:?}");
+        assert!(matches!(failure, OperationFailure::RegistryUnreachable { .. }), "{failure:?}");
     }
 
     #[test]

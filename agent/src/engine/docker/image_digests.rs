@@ -12,7 +12,7 @@ use agent_core::container::OperationFailure;
 use bollard::errors::Error;
 use bollard::models::ImageInspect;
 use bollard::query_parameters::TagImageOptionsBuilder;
-use common::image::ImageRef;
+use common::image::{ImageRef, NodeImage};
 use common::registry::RegistryCredentials;
 use std::time::Duration;
 
@@ -43,12 +43,15 @@ impl Docker {
     }
 
     /// The name with which the engine creates a container. `None`: it does not have the image.
-    pub(super) async fn local_name(&self, image: &ImageRef) -> EngineResult<Option<String>> {
+    /// Adds the tags that a version lacks.
+    pub(crate) async fn local_name(&self, image: &ImageRef) -> EngineResult<Option<String>> {
         let given = image.as_given().to_owned();
         let Some(tag) = image.digest_tag() else { return Ok(Some(given)) };
         let client = self.client().await?;
         if self.quickly(inspect(&client, tag.full())).await?.is_none() {
-            let Some(id) = self.local_id(image.full()).await? else { return Ok(None) };
+            // Docker Engine 26 does not list a pulled image whose layer files it lacks.
+            let pulled = self.quickly(inspect(&client, image.full())).await?.and_then(|it| it.id);
+            let Some(id) = self.local_id(image.full()).await?.or(pulled) else { return Ok(None) };
             self.quickly(Box::pin(add_tags(&client, &id, image))).await?;
         }
         // `docker ps` shows this name without the digest.
@@ -58,11 +61,23 @@ impl Docker {
 
     /// The engine's ID for a reference with a digest, in full form. Other names stay the same.
     pub(super) async fn local_id(&self, name: &str) -> EngineResult<Option<String>> {
-        if !name.contains('@') {
-            return Ok(Some(name.to_owned()));
+        match name.parse::<ImageRef>().ok().filter(|it| it.digest().is_some()) {
+            Some(image) => Ok(self.find_image(&image).await?.map(|(id, _)| id)),
+            None => Ok(Some(name.to_owned())),
         }
-        let mut images = self.inventory().await?.into_iter();
-        Ok(images.find(|(_, it)| it.references.contains(name)).map(|(id, _)| id))
+    }
+
+    /// Makes this version the one that its tag means, and gives it a tag of its own: the containerd
+    /// store deletes an image when a build takes its last tag.
+    pub(crate) async fn move_tag(&self, name: &ImageRef) -> EngineResult<Option<NodeImage>> {
+        let Some((id, image)) = self.find_image(name).await? else { return Ok(None) };
+        let client = self.client().await?;
+        let own_tag = name.with_digest(&image.version).and_then(|it| it.digest_tag());
+        for tag in name.without_digest().iter().chain(&own_tag) {
+            self.quickly(add_tag(&client, &id, tag)).await?;
+        }
+        self.inspected_images.lock().await.remove(&id);
+        Ok(Some(image))
     }
 }
 
@@ -73,6 +88,11 @@ pub(super) async fn inspect(
 ) -> Result<Option<ImageInspect>, Error> {
     match Box::pin(client.inspect_image(name)).await {
         Err(Error::DockerResponseServerError { status_code: 404, .. }) => Ok(None),
+        // The containerd store runs an image without its layer files, if it has the same layers with
+        // another compression. Docker Engine 28 describes it with an invalid, empty answer.
+        Err(Error::JsonDataError { .. }) => {
+            Ok(Some(ImageInspect { id: Some(name.to_owned()), ..ImageInspect::default() }))
+        }
         image => image.map(Some),
     }
 }

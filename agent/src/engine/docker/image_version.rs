@@ -43,6 +43,7 @@ fn add_config(text: &mut String, config: &ImageConfig) {
     add_list(text, "labels", labels.iter().map(|(name, value)| format!("{name}={value}")));
 }
 
+/// Without the start interval, which engines before version 25 do not return.
 fn add_health_check(text: &mut String, health: &HealthConfig) {
     add_list(text, "health check", health.test.clone().unwrap_or_default());
     for (name, number) in [
@@ -50,7 +51,6 @@ fn add_health_check(text: &mut String, health: &HealthConfig) {
         ("timeout", health.timeout),
         ("retries", health.retries),
         ("start period", health.start_period),
-        ("start interval", health.start_interval),
     ] {
         add_list(text, name, number.filter(|it| *it != 0).map(|it| it.to_string()));
     }

@@ -6,6 +6,7 @@ use super::{Docker, allow_missing};
 use crate::engine::EngineResult;
 use archive::Digest;
 use bollard::errors::Error;
+use bollard::models::SystemInfo;
 use bollard::query_parameters::{ImportImageOptionsBuilder, ListImagesOptions, RemoveImageOptions};
 use bytes::Bytes;
 use common::image::ImageRef;
@@ -92,20 +93,24 @@ impl Docker {
     }
 }
 
+pub(super) fn has_containerd_store(info: &SystemInfo) -> bool {
+    info.driver_status.iter().flatten().flatten().any(|it| it == CONTAINERD_STORE)
+}
+
 async fn describe(client: &bollard::Docker, name: &str) -> Result<Option<v1::StoredImage>, Error> {
     let Some(image) = inspect(client, name).await? else { return Ok(None) };
     let info = client.info().await?;
     // Without the sizes, only the check for free space is less exact.
     let history = client.image_history(name).await.unwrap_or_default();
     let sizes = history.iter().rev().filter_map(|it| u64::try_from(it.size).ok());
-    let mut drivers = info.driver_status.into_iter().flatten().flatten();
     Ok(Some(v1::StoredImage {
         id: image.id.unwrap_or_default(),
         layers: image.root_fs.and_then(|it| it.layers).unwrap_or_default(),
         bytes: image.size.and_then(|it| u64::try_from(it).ok()).unwrap_or_default(),
-        engine: info.server_version.unwrap_or_default(),
-        has_containerd_store: drivers.any(|it| it == CONTAINERD_STORE),
+        engine: info.server_version.clone().unwrap_or_default(),
+        has_containerd_store: has_containerd_store(&info),
         layer_bytes: sizes.filter(|it| *it > 0).collect(),
+        exports: 0,
     }))
 }
 

@@ -9,30 +9,46 @@ use bollard::query_parameters::{
     ListContainersOptionsBuilder, ListImagesOptions, RemoveImageOptionsBuilder,
 };
 use common::WallTime;
+use common::calendar::parse_rfc3339;
 use common::image::{ImageRef, NodeImage};
 use common::platform::Platform;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+/// By the engine's ID: the tags that an image had when it was inspected, and the result.
+pub(super) type InspectedImages = BTreeMap<String, (Vec<String>, NodeImage)>;
+
 impl Docker {
-    /// All images, by the engine's ID. Inspects each image only once.
+    /// All images, by the engine's ID. Inspects an image again only if its tags have changed.
     pub(crate) async fn inventory(&self) -> EngineResult<BTreeMap<String, NodeImage>> {
         let client = self.client().await?;
         let listed = self.quickly(client.list_images(None::<ListImagesOptions>)).await?;
         let mut inspected = self.inspected_images.lock().await;
-        inspected.retain(|id, _| listed.iter().any(|it| it.id == *id));
+        inspected
+            .retain(|id, (tags, _)| listed.iter().any(|it| (&it.id, &it.repo_tags) == (id, tags)));
+        // Missing layer files may have arrived since.
+        inspected.retain(|id, (_, image)| image.version != *id);
         let mut images = BTreeMap::new();
         for summary in &listed {
             if !inspected.contains_key(&summary.id) {
                 let found = self.quickly(Box::pin(inspect(&client, &summary.id))).await?;
-                inspected.extend(found.map(|it| (summary.id.clone(), it)));
+                let tags = summary.repo_tags.clone();
+                inspected.extend(found.map(|it| (summary.id.clone(), (tags, it))));
             }
             // Without an entry, the image was removed after it was listed.
-            if let Some(image) = inspected.get(&summary.id) {
+            if let Some((_, image)) = inspected.get(&summary.id) {
                 images.insert(summary.id.clone(), with_summary(image, summary));
             }
         }
         Ok(images)
+    }
+
+    /// An image and the engine's ID for it.
+    pub(crate) async fn find_image(
+        &self,
+        image: &ImageRef,
+    ) -> EngineResult<Option<(String, NodeImage)>> {
+        Ok(self.inventory().await?.into_iter().find(|(_, it)| it.is(image)))
     }
 
     /// The IDs of the images that containers use, even stopped ones.
@@ -73,16 +89,26 @@ pub(crate) struct FreeSpace {
     pub(crate) folder: PathBuf,
 }
 
-/// The properties that never change. `None`: the image does not exist.
+/// The properties that are not in the list. `None`: the image does not exist.
 async fn inspect(client: &bollard::Docker, id: &str) -> Result<Option<NodeImage>, Error> {
     let Some(image) = image_digests::inspect(client, id).await? else { return Ok(None) };
-    let version = version(&image).to_string();
+    // Without a description, the image has no platform, so no node tries to copy it.
+    let version = if image.os.is_some() { version(&image).to_string() } else { id.to_owned() };
     let platform = Platform {
         os: image.os.unwrap_or_default(),
         arch: image.architecture.unwrap_or_default(),
         variant: image.variant.filter(|it| !it.is_empty()),
     };
-    Ok(Some(NodeImage { version, platform, ..NodeImage::default() }))
+    let tagged = image.metadata.and_then(|it| parse_time(&it.last_tag_time?)).unwrap_or_default();
+    Ok(Some(NodeImage { version, platform, tagged, ..NodeImage::default() }))
+}
+
+/// `2026-03-01T12:00:00.123456789Z`
+fn parse_time(text: &str) -> Option<WallTime> {
+    let seconds = u64::try_from(parse_rfc3339(text)?).ok()?;
+    let fraction = text.split_once('.').map_or("", |(_, it)| it).chars();
+    let fraction: String = fraction.take_while(char::is_ascii_digit).collect();
+    Some(WallTime(seconds * 1_000 + format!("{fraction:0<3.3}").parse::<u64>().ok()?))
 }
 
 fn with_summary(image: &NodeImage, summary: &ImageSummary) -> NodeImage {
@@ -97,7 +123,11 @@ fn with_summary(image: &NodeImage, summary: &ImageSummary) -> NodeImage {
     for name in names.filter_map(|it| it.parse::<ImageRef>().ok()) {
         image.add_name(&name);
     }
-    image
+    // A tag for the digest shows that a deployment has found it in a registry.
+    let has_id =
+        |names: &[String]| names.iter().any(|it| it.replace('-', ":").ends_with(&summary.id));
+    let is_unconfirmed = has_id(&summary.repo_digests) && !has_id(&summary.repo_tags);
+    NodeImage { unconfirmed_digest: is_unconfirmed.then(|| summary.id.clone()), ..image }
 }
 
 #[cfg(test)]

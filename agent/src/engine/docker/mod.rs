@@ -34,7 +34,7 @@ use common::{
 };
 use error::{Context, engine_error, operation_failure};
 pub(crate) use inventory::FreeSpace;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::{path::Path, sync::Arc, time::Duration};
 use tokio::sync::{Mutex, mpsc};
 
@@ -54,8 +54,7 @@ pub struct Docker {
     /// Created on first use, and again after the connection was lost: the engine may have been
     /// upgraded.
     client: Arc<Mutex<Option<bollard::Docker>>>,
-    /// By the engine's ID, without the properties that can change.
-    inspected_images: Arc<Mutex<BTreeMap<String, NodeImage>>>,
+    inspected_images: Arc<Mutex<inventory::InspectedImages>>,
 }
 
 impl Docker {

@@ -29,7 +29,7 @@ pub(crate) struct Context {
     directory: PathBuf,
     /// The path of the Dockerfile in the archive.
     pub(crate) dockerfile: String,
-    dockerfile_text: Vec<u8>,
+    pub(super) dockerfile_text: Vec<u8>,
     /// Relative to the directory, sorted, and without the Dockerfile.
     files: Vec<(PathBuf, Metadata)>,
 }

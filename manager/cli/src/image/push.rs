@@ -2,6 +2,7 @@
 
 use crate::error::CliError;
 use crate::target::Target;
+use common::image::ImageRef;
 use common::platform::Platform;
 use indicatif::{ProgressBar, ProgressStyle};
 use proto::v1;
@@ -88,8 +89,11 @@ impl Archive {
         }
         let inspected = String::from_utf8_lossy(&stdout);
         let (bytes, platform) = inspected.trim().split_once(' ').unwrap_or_default();
+        // Without a tag, `docker save` exports all tags of the name.
+        let is_id = name.len() >= 12 && name.bytes().all(|it| it.is_ascii_hexdigit());
+        let tagged = name.parse::<ImageRef>().ok().filter(|_| !is_id);
         let mut export = Command::new("docker")
-            .args(["save", name])
+            .args(["save", tagged.as_ref().map_or(name, ImageRef::full)])
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .kill_on_drop(true)

@@ -1,6 +1,6 @@
 //! Output of `service history`.
 
-use super::{Column, display_image};
+use super::{Column, display_version};
 use crate::args::format::Format;
 use common::Stamp;
 use common::calendar::rfc3339;
@@ -21,7 +21,9 @@ pub(crate) fn list(service: &Service, now: Stamp, format: Format) -> String {
         ("VERSION", "Version", &|(number, ..)| (*number).into()),
         ("SINCE", "", &|(_, since, ..)| format!("{} ago", display_age(since.age(now))).into()),
         ("", "Since", &|(_, since, ..)| rfc3339(since.wall).into()),
-        ("IMAGE", "", &|(.., spec, _)| display_image(spec.task.container.image.as_given()).into()),
+        ("IMAGE", "", &|(.., spec, _)| {
+            display_version(spec.task.container.image.as_given()).into()
+        }),
         ("", "Image", &|(.., spec, _)| spec.task.container.image.as_given().into()),
         ("NOTE", "Note", &|(.., note)| note.as_str().into()),
     ];

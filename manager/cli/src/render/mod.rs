@@ -107,6 +107,16 @@ fn display_image(given: &str) -> String {
     familiar.or_else(|| full.strip_prefix("docker.io/")).unwrap_or(full).to_owned()
 }
 
+/// Like [`display_image`], with a short digest: `app:1@5e0b9e41d6a3`.
+fn display_version(given: &str) -> String {
+    let name = display_image(given);
+    match given.split_once("@sha256:").filter(|_| !name.contains('@')) {
+        // Digests of builds for several platforms begin with zeros.
+        Some((_, digits)) => format!("{name}@{:.12}", digits.trim_start_matches("000000000000")),
+        None => name,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,7 +1,7 @@
 //! Output of `service inspect --pretty`, in Docker's order.
 
 use super::json::{self, ToJson, page};
-use super::{container_json, display_image};
+use super::{container_json, display_version};
 use crate::views::ServiceView;
 use common::calendar::rfc3339;
 use common::config::ConfigKind;
@@ -134,7 +134,7 @@ fn options(container: &ContainerSpec) -> String {
     let shown = options.0.iter().filter(|(key, _)| !is_elsewhere(key));
     let mut shown: Vec<_> = shown.filter_map(|(key, it)| Some((*key, it.text()?))).collect();
     shown.sort_by_key(|(key, _)| FIRST.split(' ').position(|it| it == *key).unwrap_or(usize::MAX));
-    let mut text = lines(&[(" Image", &display_image(container.image.as_given()))]);
+    let mut text = lines(&[(" Image", &display_version(container.image.as_given()))]);
     text.extend(shown.iter().map(|(key, it)| format!(" {}:\t{it}\n", separate_words(key))));
     text
 }

@@ -1,7 +1,7 @@
 //! Output of `service ps`, `node ps` and `stack ps`.
 
 use super::ports::format_ports;
-use super::{Column, display_image, one_line};
+use super::{Column, display_image, display_version, one_line};
 use crate::args::filter::{TaskFilter, passes};
 use crate::args::format::Format;
 use common::Stamp;
@@ -10,6 +10,7 @@ use common::status::TaskView;
 use common::task::TaskState;
 use common::units::display_age;
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 /// Maximum length of a truncated error.
 const ERROR_WIDTH: usize = 30;
@@ -40,6 +41,10 @@ pub(crate) fn sort_tasks(mut tasks: Vec<TaskView>) -> Vec<TaskView> {
 }
 
 pub(crate) fn list(tasks: &[TaskView], now: Stamp, format: Format, width: Width) -> String {
+    let images: BTreeSet<&str> = tasks.iter().map(|it| it.image.as_str()).collect();
+    let names: BTreeSet<String> = images.iter().map(|it| display_image(it)).collect();
+    // Digests are only shown if a name has several.
+    let short_image = if names.len() < images.len() { display_version } else { display_image };
     let previous = std::iter::once(None).chain(tasks.iter().map(Some));
     let tasks: Vec<(&TaskView, Option<&TaskView>)> = tasks.iter().zip(previous).collect();
     let columns: &[Column<'_, (&TaskView, Option<&TaskView>)>] = &[
@@ -50,7 +55,7 @@ pub(crate) fn list(tasks: &[TaskView], now: Stamp, format: Format, width: Width)
         }),
         ("", "Name", &|(it, _)| it.name().into()),
         ("IMAGE", "Image", &|(it, _)| match width {
-            Width::Truncated => display_image(&it.image).into(),
+            Width::Truncated => short_image(&it.image).into(),
             Width::Full => it.image.as_str().into(),
         }),
         ("NODE", "Node", &|(it, _)| it.node_name.as_str().into()),

@@ -4,14 +4,13 @@ use crate::build::{self, BuildLog, Context, Dockerfile};
 use crate::progress::Verbosity;
 use crate::{CliError, Target, out, warn_if_stale};
 use clap::Args;
-use common::image::ImageRef;
 use compose::Loaded;
 use compose::model::Build;
 use compose::spec::{BuildMode, DueBuild};
 use proto::v1;
 use std::collections::BTreeSet;
 
-#[derive(Debug, Clone, Copy, Args)]
+#[derive(Debug, Args)]
 pub(super) struct BuildFlags {
     /// Build the images of all services with a `build:` section, even if they already exist
     #[arg(long)]
@@ -19,6 +18,9 @@ pub(super) struct BuildFlags {
     /// Do not build any images
     #[arg(long, conflicts_with = "build")]
     no_build: bool,
+    /// Build images on this node [default: the least busy node of each platform]
+    #[arg(long, value_name = "NODE", conflicts_with = "no_build")]
+    build_on: Option<String>,
 }
 
 impl BuildFlags {
@@ -36,21 +38,19 @@ impl BuildFlags {
         if loaded.project.services.values().all(|it| it.build.is_none()) {
             return Ok(());
         }
-        let nodes = target.control().await?.list_nodes(v1::ListNodesRequest::default()).await?;
-        let images = warn_if_stale(nodes).nodes.into_iter().flat_map(|it| it.images);
-        let existing: BTreeSet<String> = images.collect();
+        let listed = target.control().await?.list_images(v1::ListImagesRequest::default()).await?;
+        let images = warn_if_stale(listed).images.into_iter().flat_map(|it| it.image);
+        let existing: BTreeSet<String> = images.flat_map(|it| it.references).collect();
         let builds = compose::spec::builds(loaded, mode, &existing);
         for image in builds.pulled {
             let text = "is on no node, so the nodes pull it; `--build` builds it instead";
             out::note(&format!("Image {image} {text}"));
         }
-        for DueBuild { image, build } in builds.due {
+        for due in builds.due {
             let is_printed = verbosity == Verbosity::Progress;
             let log = if is_printed { BuildLog::Complete } else { BuildLog::Hidden };
-            if is_printed {
-                out::line(&format!("Building {image}"))?;
-            }
-            build::send(target, start(image, build), &context(build)?, log).await?;
+            let node = self.build_on.clone().unwrap_or_default();
+            build::send(target, start(due, node), &context(due.build)?, log).await?;
         }
         Ok(())
     }
@@ -64,7 +64,7 @@ fn context(build: &Build) -> Result<Context, CliError> {
     Context::open(&build.context, dockerfile)
 }
 
-fn start(image: &ImageRef, build: &Build) -> v1::BuildStart {
+fn start(DueBuild { image, build, platform }: DueBuild<'_>, node: String) -> v1::BuildStart {
     let tags = [image].into_iter().chain(&build.tags);
     let options = v1::BuildOptions {
         tags: tags.map(ToString::to_string).collect(),
@@ -76,9 +76,10 @@ fn start(image: &ImageRef, build: &Build) -> v1::BuildStart {
         pull: build.pull,
         ..v1::BuildOptions::default()
     };
+    let default = platform.filter(|_| build.platforms.is_empty());
     v1::BuildStart {
         options: Some(options),
-        platforms: build.platforms.iter().map(v1::Platform::from).collect(),
-        node: String::new(),
+        platforms: build.platforms.iter().chain(default).map(v1::Platform::from).collect(),
+        node,
     }
 }

@@ -3,6 +3,7 @@
 use crate::load::Loaded;
 use crate::model::Build;
 use common::image::ImageRef;
+use common::platform::Platform;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,16 +27,19 @@ pub struct Builds<'a> {
 pub struct DueBuild<'a> {
     pub image: &'a ImageRef,
     pub build: &'a Build,
+    /// The service's `platform`, which is the default for `build.platforms`.
+    pub platform: Option<&'a Platform>,
 }
 
 /// `existing`: the full names of the images on the nodes.
 pub fn builds<'a>(loaded: &'a Loaded, mode: BuildMode, existing: &BTreeSet<String>) -> Builds<'a> {
     let services = loaded.project.services.values();
-    let images = services.filter_map(|it| Some((&it.task.container.image, it.build.as_ref()?)));
+    let images = services.filter_map(|it| Some((&it.task.container, it.build.as_ref()?)));
     // Several services can use the same image.
-    let images: BTreeMap<&str, _> = images.map(|it| (it.0.full(), it)).collect();
+    let images: BTreeMap<&str, _> = images.map(|it| (it.0.image.full(), it)).collect();
     let mut builds = Builds::default();
-    for (name, (image, build)) in images {
+    for (name, (container, build)) in images {
+        let (image, platform) = (&container.image, container.platform.as_ref());
         let is_missing = !existing.contains(name);
         let is_due = match mode {
             BuildMode::Always => true,
@@ -43,7 +47,7 @@ pub fn builds<'a>(loaded: &'a Loaded, mode: BuildMode, existing: &BTreeSet<Strin
             BuildMode::Missing => build.is_always_due || is_missing && image.has_official_name(),
         };
         if is_due {
-            builds.due.push(DueBuild { image, build });
+            builds.due.push(DueBuild { image, build, platform });
         } else if is_missing {
             builds.pulled.push(image);
         }

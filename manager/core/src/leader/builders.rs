@@ -72,25 +72,34 @@ pub fn choose(
     };
     let nodes: Vec<&Arc<Node>> = state.nodes().filter(is_active).collect();
     let platforms: BTreeSet<Platform> = match target.platforms.is_empty() {
-        true => nodes.iter().map(|it| without_variant(&it.description.platform)).collect(),
+        true => nodes.iter().map(|it| it.description.platform.normalized()).collect(),
         false => target.platforms.iter().cloned().collect(),
     };
     // Prefers a node that has built the image before: its cache makes the build faster.
-    let has_image = |node| target.image.as_ref().and_then(|it| reported.has_image(node, it));
+    let has_built = |node| {
+        let mut built = reported.images(node).filter(|it| !it.is_copy);
+        target.image.as_ref().is_some_and(|image| built.any(|it| it.is(image)))
+    };
     let order = |node: &&&Arc<Node>| {
         let (load, memory) = (state.load(node.id), node.description.resources.memory_bytes);
         let memory_free = memory.saturating_sub(load.reserved.memory_bytes);
-        (has_image(node.id) != Some(true), load.tasks, Reverse(memory_free), node.id)
+        (!has_built(node.id), load.tasks, Reverse(memory_free), node.id)
     };
     let mut chosen = Builders::default();
     let mut last_error = BuildError::NoNodes;
-    for platform in platforms {
-        let suited = nodes.iter().copied();
+    // The newest processors first, because their nodes can also build for older ones.
+    for platform in platforms.into_iter().rev() {
+        // Images for two platforms cannot have the same name on one node.
+        let is_free = |node: &&Arc<Node>| chosen.builders.iter().all(|it| it.node != node.id);
+        let suited = nodes.iter().copied().filter(is_free);
         let suited: Vec<&Arc<Node>> =
-            suited.filter(|it| is_native(&it.description.platform, &platform)).collect();
+            suited.filter(|it| it.description.platform.runs(&platform)).collect();
         let is_large = |it: &&&Arc<Node>| it.description.resources.memory_bytes >= MEMORY_BYTES_MIN;
-        if let Some(node) = suited.iter().filter(is_large).min_by_key(order) {
-            chosen.builders.push(builder(node, node.description.platform.clone()));
+        let is_foreign = |node: &Node| !is_native(&node.description.platform, &platform);
+        let large = suited.iter().filter(is_large);
+        if let Some(node) = large.min_by_key(|it| (is_foreign(it), order(it))) {
+            let platform = if is_foreign(node) { &platform } else { &node.description.platform };
+            chosen.builders.push(builder(node, platform.clone()));
             continue;
         }
         let small: Vec<&str> = suited.iter().map(|it| it.name.as_str()).collect();
@@ -104,6 +113,7 @@ pub fn choose(
         chosen.warnings.push(format!("the image is not built for {platform}: {error}"));
         last_error = error;
     }
+    chosen.builders.reverse();
     if chosen.builders.is_empty() { Err(last_error) } else { Ok(chosen) }
 }
 
@@ -128,8 +138,4 @@ fn builder(node: &Node, platform: Platform) -> Builder {
 fn is_native(own: &Platform, wanted: &Platform) -> bool {
     let has_variant = wanted.variant.is_none() || own.variant == wanted.variant;
     (&own.os, &own.arch) == (&wanted.os, &wanted.arch) && has_variant
-}
-
-fn without_variant(platform: &Platform) -> Platform {
-    Platform { variant: None, ..platform.clone() }
 }

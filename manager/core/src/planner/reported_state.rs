@@ -25,7 +25,7 @@ pub struct ReportedState {
 #[derive(Debug, Clone, Default)]
 struct ImagesOfNode {
     images: Vec<NodeImage>,
-    /// The position of an image by each of its names.
+    /// The position of an image by each of its names, and by its version.
     names: BTreeMap<String, usize>,
 }
 
@@ -38,19 +38,20 @@ impl ReportedState {
         let mut names = BTreeMap::new();
         for (position, image) in images.iter().enumerate() {
             names.extend(image.references.iter().map(|it| (it.clone(), position)));
+            names.insert(image.version.clone(), position);
         }
         self.images.insert(node, ImagesOfNode { images, names });
     }
 
     /// `None`: the node has not reported to this leader yet.
     pub fn has_image(&self, node: NodeId, image: &ImageRef) -> Option<bool> {
-        self.images.get(&node).map(|it| it.names.contains_key(image.full()))
+        self.images.contains_key(&node).then(|| self.image(node, image).is_some())
     }
 
     /// `None`: the node has no such image, or has not reported to this leader yet.
     fn image(&self, node: NodeId, image: &ImageRef) -> Option<&NodeImage> {
         let ImagesOfNode { images, names } = self.images.get(&node)?;
-        images.get(*names.get(image.full())?)
+        images.get(*names.get(image.full()).or_else(|| names.get(image.digest()?))?)
     }
 
     /// The nodes that can send the image to others, and what they have under its name.

@@ -6,51 +6,82 @@ use crate::state::State;
 use common::NodeId;
 use common::container::{ContainerSpec, ImageShare};
 use common::image::{ImageRef, NodeImage, ResolveImage};
-use common::node::Role;
+use common::node::{Availability, Role};
 use common::platform::Platform;
 use common::service::{Service, ServiceSpec};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The digest of each image, which is empty if no registry has the image, or why the registry did
+/// not return one.
+pub type RegistryAnswers = BTreeMap<ImageRef, Result<String, String>>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImageVersion {
+    given: ImageRef,
     /// The image with the digest of the newest version on the nodes. Without a digest if the nodes
     /// have none, or different ones for several platforms.
     pub on_nodes: ImageRef,
-    /// Whether the registry may have a newer version.
-    pub is_in_registry: bool,
-    pub warning: Option<String>,
+    origin: Origin,
+    warning: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Origin {
+    /// The registry is not asked.
+    Fixed,
+    /// The registry may have a newer version.
+    Registry,
+    /// It was built on a node, or pushed to one.
+    Node,
+    /// `Registry` if the registry has this digest, otherwise `Node`.
+    Unconfirmed(ImageRef),
 }
 
 impl ImageVersion {
-    fn fixed(image: &ImageRef) -> ImageVersion {
-        ImageVersion { on_nodes: image.clone(), is_in_registry: false, warning: None }
+    /// The images whose digests [`ImageVersion::choose`] needs.
+    pub fn lookups(&self) -> Vec<&ImageRef> {
+        match &self.origin {
+            Origin::Fixed => Vec::new(),
+            Origin::Node if self.given.has_official_name() => Vec::new(),
+            Origin::Node | Origin::Registry => vec![&self.given],
+            Origin::Unconfirmed(image) => vec![&self.given, image],
+        }
     }
 
-    /// Returns the image for the spec, and a warning. `registry`: the digest, which is empty if no
-    /// registry has the image, or why the registry did not return one.
-    pub fn choose(
-        self,
-        given: &ImageRef,
-        registry: Option<&Result<String, String>>,
-    ) -> (ImageRef, Option<String>) {
-        match registry.filter(|_| self.is_in_registry) {
-            None => (self.on_nodes, self.warning),
-            Some(Ok(digest)) => (given.with_digest(digest).unwrap_or(self.on_nodes), None),
-            // The tasks will report why they cannot get the image.
-            Some(Err(_)) if self.on_nodes.digest().is_none() => (self.on_nodes, None),
-            Some(Err(reason)) => {
-                let warning = format!(
-                    "{given}: using the version on the nodes, although the registry may have a newer \
-                     one: {reason}"
-                );
-                (self.on_nodes, Some(warning))
-            }
-        }
+    /// Returns the image for the spec, and a warning.
+    pub fn choose(self, answers: &RegistryAnswers) -> (ImageRef, Option<String>) {
+        let ImageVersion { given, on_nodes, origin, warning } = self;
+        let found = |image| given.with_digest(answers.get(image)?.as_ref().ok()?);
+        let is_from_registry = match &origin {
+            Origin::Fixed => return (on_nodes, warning),
+            Origin::Registry => true,
+            Origin::Node => false,
+            Origin::Unconfirmed(image) => found(image).is_some(),
+        };
+        let failure = answers.get(&given).and_then(|it| it.as_ref().err());
+        let warning = match (is_from_registry, found(&given)) {
+            (true, Some(image)) => return (image, None),
+            (true, None) if on_nodes.digest().is_none() => failure.map(|reason| {
+                format!("{given} gets no digest, so nodes may run different versions: {reason}")
+            }),
+            (true, None) => failure.map(|reason| {
+                format!(
+                    "{given}: using the version on the nodes, although the registry may have a \
+                     newer one: {reason}"
+                )
+            }),
+            (false, Some(_)) => Some(format!(
+                "{given}: using the image that was built or loaded on a node; for the one in the \
+                 registry, use `--pull always` or `pull_policy: always`"
+            )),
+            (false, None) => warning,
+        };
+        (on_nodes, warning)
     }
 }
 
-/// A version without a registry's digest was built on a node or pushed to one. It counts as newer
-/// than what a registry has.
+/// The version that a user has built or tagged last counts. If it came from a registry, the
+/// registry decides.
 pub fn find(
     state: &State,
     reported: &ReportedState,
@@ -59,91 +90,135 @@ pub fn find(
 ) -> ImageVersion {
     let container = &spec.task.container;
     let image = &container.image;
-    let Some((repository, _)) = image.repository_and_tag() else {
-        return ImageVersion::fixed(image);
+    let version = |on_nodes: &ImageRef, origin| ImageVersion {
+        given: image.clone(),
+        on_nodes: on_nodes.clone(),
+        origin,
+        warning: None,
     };
     let service = state.service_named(spec.name.as_str()).map(|it| &**it);
     let is_same = |it: &&ImageRef| it.without_digest().is_some_and(|it| it.full() == image.full());
     let current = service.map(|it| &it.spec.task.container.image).filter(is_same);
-    match (resolve, current) {
-        (ResolveImage::Changed | ResolveImage::Never, Some(current)) => {
-            return ImageVersion::fixed(current);
-        }
-        (ResolveImage::Never, None) => return ImageVersion::fixed(image),
-        (ResolveImage::Always, _) | (ResolveImage::Changed, None) => {}
+    let keeps_current = resolve == ResolveImage::Changed && current.is_some();
+    if keeps_current || resolve == ResolveImage::Never || image.repository_and_tag().is_none() {
+        return version(current.unwrap_or(image), Origin::Fixed);
     }
-    let mut versions = versions(state, reported, container);
-    if container.always_pulls() {
-        versions.retain(NodeImage::is_in_registry);
+    let candidates = Candidates::of(state, reported, container, service);
+    let newest = candidates.all.last();
+    let origin = match container.missing_image_source() {
+        None | Some(ImageShare::Only) => Origin::Fixed,
+        Some(ImageShare::Prefer | ImageShare::Never) => candidates.origin(),
+    };
+    // Tasks must not go back to an earlier version only because a registry does not respond, or the
+    // node with the tag is down.
+    let is_outdated =
+        |it: &&NodeImage| it.is_copy && (had(service, it) || origin == Origin::Registry);
+    let pinned = current.filter(|it| it.digest().is_some());
+    if let Some(pinned) = pinned.filter(|_| newest.is_none_or(is_outdated)) {
+        return version(pinned, origin);
     }
-    let has_local = versions.iter().any(|it| !it.is_in_registry());
-    if has_local {
-        versions.retain(|it| !it.is_in_registry());
+    if let Some(common) = candidates.with_common_digest(current.and_then(ImageRef::digest)) {
+        return version(&common, origin);
     }
-    let can_pull = !matches!(container.missing_image_source(), None | Some(ImageShare::Only));
-    let is_in_registry = can_pull && !has_local;
-    let newest = newest(&versions, repository, service).and_then(|it| image.with_digest(it));
-    let has_several = newest.is_none() && !versions.is_empty() && !is_in_registry;
-    let warning = has_several.then(|| {
+    let warning = newest.map(|_| {
         format!(
             "{image} has versions for several platforms, but not from the same build, so later \
              versions with this tag are not rolled out: use `skep build`"
         )
     });
-    // Tasks must not restart only because a registry does not respond.
-    let otherwise = current.filter(|_| is_in_registry).unwrap_or(image);
-    let on_nodes = newest.unwrap_or_else(|| otherwise.clone());
-    ImageVersion { on_nodes, is_in_registry, warning }
+    let on_nodes = pinned.filter(|_| origin == Origin::Registry).unwrap_or(image);
+    ImageVersion { warning, ..version(on_nodes, origin) }
 }
 
-/// What nodes have under the image's name.
-fn versions(state: &State, reported: &ReportedState, container: &ContainerSpec) -> Vec<NodeImage> {
-    let mut versions: BTreeMap<&str, NodeImage> = BTreeMap::new();
-    for (_, image) in reported.image_sources(state.nodes().map(|it| &**it), &container.image) {
-        if container.platform.as_ref().is_some_and(|wanted| !wanted.runs(&image.platform)) {
-            continue;
-        }
-        let version = versions.entry(&image.version).or_insert_with(|| image.clone());
-        // Docker Engine has the registry's digest only if it has pulled the image itself.
-        version.references.extend(image.references.iter().cloned());
-    }
-    versions.into_values().collect()
+/// The base image of a build, with its newest version if that is not from a registry.
+pub fn base_image(
+    state: &State,
+    reported: &ReportedState,
+    image: &ImageRef,
+    platform: &Platform,
+) -> ImageRef {
+    let platform = Some(platform.clone());
+    let container = ContainerSpec { platform, ..ContainerSpec::of_image(image.clone()) };
+    let candidates = Candidates::of(state, reported, &container, None);
+    let local =
+        candidates.with_common_digest(None).filter(|_| candidates.origin() != Origin::Registry);
+    local.unwrap_or_else(|| image.clone())
 }
 
-/// The digest that the newest versions for all platforms have in common.
-fn newest<'a>(
-    versions: &'a [NodeImage],
-    repository: &'a str,
-    service: Option<&Service>,
-) -> Option<&'a str> {
-    let uses = |spec: &ServiceSpec, it: &NodeImage| {
-        it.references.contains(spec.task.container.image.full())
-    };
-    // Some tools give all images the same time. Then a version that the service never had is newer.
-    let order = |it: &NodeImage| {
-        let is_current = service.is_some_and(|service| uses(&service.spec, it));
-        let is_previous =
-            service.is_some_and(|service| service.history.iter().any(|old| uses(&old.spec, it)));
-        (it.created, !is_current && !is_previous, is_current)
-    };
-    let mut newest: BTreeMap<&Platform, &NodeImage> = BTreeMap::new();
-    for version in versions {
-        let known = newest.entry(&version.platform).or_insert(version);
-        if order(version) > order(known) {
-            *known = version;
+/// Whether an earlier version of the service has used the image.
+fn had(service: Option<&Service>, image: &NodeImage) -> bool {
+    let mut history = service.iter().flat_map(|it| &it.history);
+    history.any(|it| image.is(&it.spec.task.container.image))
+}
+
+/// What the nodes have under a tag.
+struct Candidates<'a> {
+    tag: &'a ImageRef,
+    /// One for each node, the newest last.
+    all: Vec<&'a NodeImage>,
+}
+
+impl<'a> Candidates<'a> {
+    fn of(
+        state: &'a State,
+        reported: &'a ReportedState,
+        container: &'a ContainerSpec,
+        service: Option<&Service>,
+    ) -> Candidates<'a> {
+        let tag = &container.image;
+        let sources = reported.image_sources(state.nodes().map(|it| &**it), tag);
+        let mut all: Vec<&NodeImage> = sources.map(|(_, image)| image).collect();
+        all.retain(|it| container.platform.as_ref().is_none_or(|own| own.runs(&it.platform)));
+        all.retain(|it| !container.always_pulls() || it.is_in_registry());
+        // Builds leave out platforms without an active node, so their images may be old.
+        let is_needed = |image: &&NodeImage| {
+            let mut active =
+                state.nodes().filter(|it| it.spec.availability == Availability::Active);
+            active.any(|it| it.description.platform.normalized() == image.platform.normalized())
+        };
+        if all.iter().any(is_needed) {
+            all.retain(is_needed);
         }
+        // A build from the cache has an old creation time, but a new tag. Some tools give all images
+        // the same time: then a version that the service never had is newer.
+        all.sort_by_key(|it| {
+            let time = if it.is_copy { it.created } else { it.created.max(it.tagged) };
+            let is_current = service.is_some_and(|own| it.is(&own.spec.task.container.image));
+            (time, !it.is_copy, !is_current && !had(service, it), is_current)
+        });
+        Candidates { tag, all }
     }
-    let (_, first) = newest.pop_first()?;
-    let is_common = |digest: &&str| {
-        newest.values().all(|it| it.digests(repository).any(|other| other == *digest))
-    };
-    let digests: Vec<&str> = first.digests(repository).filter(is_common).collect();
-    // Another digest than the current one would restart the tasks. The version exists in no
-    // registry, so it is the last choice.
-    let current = service.and_then(|it| it.spec.task.container.image.digest());
-    let current = digests.iter().find(|it| Some(**it) == current);
-    let other = || digests.iter().find(|it| **it != first.version);
-    current.or_else(other).or(digests.first()).copied()
+
+    /// Of the newest version.
+    fn origin(&self) -> Origin {
+        let Some(newest) = self.all.last() else { return Origin::Registry };
+        if self.equal_to(newest).any(NodeImage::is_in_registry) {
+            return Origin::Registry;
+        }
+        let digest = newest.unconfirmed_digest.as_ref();
+        digest.and_then(|it| self.tag.with_digest(it)).map_or(Origin::Node, Origin::Unconfirmed)
+    }
+
+    /// A version can have other digests on each node.
+    fn equal_to(&self, image: &NodeImage) -> impl Iterator<Item = &'a NodeImage> {
+        self.all.iter().copied().filter(|it| it.version == image.version)
+    }
+
+    /// The tag with a digest that the newest versions for all platforms have in common.
+    fn with_common_digest(&self, current: Option<&str>) -> Option<ImageRef> {
+        let (repository, _) = self.tag.repository_and_tag()?;
+        let newest: BTreeMap<Platform, &NodeImage> =
+            self.all.iter().map(|it| (it.platform.normalized(), *it)).collect();
+        let digests = newest.values().map(|image| {
+            self.equal_to(image).flat_map(|it| it.digests(repository)).collect::<BTreeSet<&str>>()
+        });
+        let common = digests.reduce(|one, other| &one & &other)?;
+        // Another digest than the current one would restart the tasks. The version exists in no
+        // registry, so it is the last choice.
+        let version = &self.all.last()?.version;
+        let best = common.into_iter().min_by_key(|it| (Some(*it) != current, it == version))?;
+        self.tag.with_digest(best)
+    }
 }
 
 /// The node that asks registries: the manager with the fewest tasks. Managers store the logins.

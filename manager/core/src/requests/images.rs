@@ -28,9 +28,8 @@ pub struct ImageUsers {
 }
 
 impl ImageUsers {
-    /// `names`: the image's names in full form.
-    fn of(state: &State, names: &BTreeSet<String>) -> ImageUsers {
-        let needs = |it: &ServiceSpec| names.contains(it.task.container.image.full());
+    fn of(state: &State, is_meant: impl Fn(&ImageRef) -> bool) -> ImageUsers {
+        let needs = |it: &ServiceSpec| is_meant(&it.task.container.image);
         let mut users = ImageUsers::default();
         for service in state.active_services() {
             if needs(&service.spec) {
@@ -62,7 +61,7 @@ pub fn all(state: &State, reported: &ReportedState) -> Vec<ClusterImage> {
     let mut images: Vec<ClusterImage> = versions
         .into_values()
         .map(|(image, nodes)| ClusterImage {
-            users: ImageUsers::of(state, &image.references),
+            users: ImageUsers::of(state, |it| image.is(it)),
             image,
             nodes,
         })
@@ -122,11 +121,13 @@ pub fn remove(
     let mut removal = Removal::new();
     for given in given {
         for ClusterImage { image, nodes, users } in find(&images, given)? {
-            // An image stays as long as it has another tag.
+            // On each node, an image stays as long as it has another tag.
             let tag = name_in(image, given).filter(|it| it.repository_and_tag().is_some());
+            let on_nodes = nodes.iter().flat_map(|it| reported.images(*it));
+            let mut on_nodes = on_nodes.filter(|it| it.version == image.version);
             let users = match &tag {
-                Some(tag) if image.tags().count() > 1 => {
-                    ImageUsers::of(state, &[tag.full().to_owned()].into())
+                Some(tag) if !on_nodes.any(|it| it.tags().eq([tag.full()])) => {
+                    ImageUsers::of(state, |it| it.full() == tag.full())
                 }
                 Some(_) | None => users.clone(),
             };
@@ -172,6 +173,17 @@ pub fn prune(state: &State, reported: &ReportedState) -> Removal {
         }
     }
     removal
+}
+
+/// The versions that a node may remove if its disk is almost full, the oldest first. Not those with
+/// a user's tag: they may have been built for the next deployment.
+pub fn unused(state: &State, reported: &ReportedState, node: NodeId) -> Vec<String> {
+    let unneeded = prune(state, reported).remove(&node).unwrap_or_default();
+    let images = reported.images(node).filter(|it| unneeded.contains(&it.version));
+    let mut images: Vec<&NodeImage> =
+        images.filter(|it| it.is_copy || it.tags().next().is_none()).collect();
+    images.sort_by_key(|it| it.created.max(it.tagged));
+    images.into_iter().map(|it| it.version.clone()).collect()
 }
 
 /// The node that receives an image from a user.

@@ -21,11 +21,11 @@ fn one_node_builds_for_each_platform() {
         expect![[r#"
             linux/amd64 on big
             linux/arm64/v8 on pi
-            the image is not built for linux/arm: tiny may have too little memory to build images: choose a node with --build-on
+            the image is not built for linux/arm/v6: tiny may have too little memory to build images: choose a node with --build-on
             --
             linux/arm64/v8 on pi
             --
-            tiny may have too little memory to build images: choose a node with --build-on
+            linux/arm/v6 on pi (emulated)
             --
             no active node has the platform linux/riscv64: build on another one with --build-on NODE, if it can emulate this platform
             --

@@ -111,3 +111,22 @@ fn a_pushed_image_goes_to_a_node_that_can_run_it() {
     assert_eq!(target("linux/arm/v6"), Ok(B));
     assert!(target("linux/riscv64").is_err());
 }
+
+#[test]
+fn a_pinned_version_is_needed_whatever_its_names_are() {
+    let (mut state, mut reported) = cluster();
+    let base = state.services().map(|it| (it.id, it.version)).next().expect("a service");
+    let updated = requests::update_service(&state, base, web("web:4@sha256:04"));
+    commit(&mut state, updated.expect("it is valid").0);
+    let copy = image("web:4", "sha256:04");
+    let mut built = copy.clone();
+    built.add_name(&"web:latest".parse().expect("an image"));
+    reported.set_images(A, vec![built]);
+    reported.set_images(B, vec![copy.clone()]);
+    let remove = |it: &str| images::remove(&state, &reported, &[it.to_owned()], Needed::Refuse);
+    assert!(remove("web:4").is_err() && remove("web:latest").is_ok());
+
+    reported.set_images(A, vec![NodeImage { references: [].into(), ..copy }]);
+    reported.forget_node(B);
+    assert_eq!(images::prune(&state, &reported), Removal::new());
+}

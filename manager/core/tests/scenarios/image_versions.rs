@@ -1,6 +1,6 @@
 //! Which version of an image a service gets when its tag has moved.
 
-use crate::image_requests::{commit, web};
+use crate::image_requests::{commit, node, web};
 use common::image::{NodeImage, ResolveImage, build_digest};
 use common::node::{Node, NodeKind, NodeSpec, NodeState, Role};
 use common::{IdGen, NodeId, WallTime};
@@ -43,7 +43,7 @@ fn reports(a: Vec<NodeImage>, b: Vec<NodeImage>) -> ReportedState {
 
 /// The image on the nodes, and whether the registry must be asked.
 fn found(version: &ImageVersion) -> (&str, bool) {
-    (version.on_nodes.as_given(), version.is_in_registry)
+    (version.on_nodes.as_given(), !version.lookups().is_empty())
 }
 
 #[test]
@@ -98,28 +98,75 @@ fn a_build_for_several_platforms_is_one_version() {
         arm.platform = "linux/arm64".parse().expect("a platform");
         let reported = reports(vec![arm], vec![image(&name, "sha256:02", 2)]);
         let version = find(&nodes(), &reported, &web("app:1"), ResolveImage::Always);
+        assert_eq!(version.choose(&[].into()).1, None, "no node needs the image for ARM");
+        let mut state = nodes();
+        let pi = node(NodeId(3), "pi", "linux/arm64/v8");
+        commit(&mut state, vec![Change::AddNode(Box::new(pi))]);
+        let version = find(&state, &reported, &web("app:1"), ResolveImage::Always);
         assert_eq!(found(&version), (&*expected, false));
-        assert_eq!(version.warning.is_some(), has_warning);
+        assert_eq!(version.choose(&[].into()).1.is_some(), has_warning);
     }
+}
+
+/// Deploys `me/app:1`. The service had the digests of `history`, and the registry answers the
+/// lookups in order with a digest or `down`. Returns the new digest, and whether there is a warning.
+fn deploy(history: &[&str], on_nodes: &[&NodeImage], registry: &[&str]) -> (String, bool) {
+    let (mut state, mut reported) = (nodes(), ReportedState::default());
+    for digest in history {
+        let spec = web(&format!("me/app:1@sha256:{digest}"));
+        let changes = match state.service_named("web") {
+            None => create_service(&state, spec, &mut IdGen::from_seed(1)).map(|it| it.changes),
+            Some(it) => update_service(&state, (it.id, it.version), spec).map(|it| it.0),
+        };
+        commit(&mut state, changes.expect("it is valid"));
+    }
+    for (node, image) in [A, B].into_iter().zip(on_nodes) {
+        reported.set_images(node, vec![(*image).clone()]);
+    }
+    let version = find(&state, &reported, &web("me/app:1"), ResolveImage::Always);
+    let answers = registry.iter().map(|it| match *it {
+        "down" => Err("no route".to_owned()),
+        digest => Ok(format!("sha256:{digest}")),
+    });
+    let answers = version.lookups().into_iter().cloned().zip(answers).collect();
+    let (image, warning) = version.choose(&answers);
+    (image.digest().unwrap_or_default().replace("sha256:", ""), warning.is_some())
+}
+
+fn copy(image: &NodeImage) -> NodeImage {
+    NodeImage { is_copy: true, tagged: WallTime(99), ..image.clone() }
 }
 
 #[test]
 fn an_unreachable_registry_causes_a_warning() {
-    let given = "redis:8".parse().expect("an image");
-    let version = |on_nodes: &str| ImageVersion {
-        on_nodes: on_nodes.parse().expect("an image"),
-        is_in_registry: true,
-        warning: None,
-    };
-    let (answer, none) = (Ok("sha256:d9".to_owned()), Ok(String::new()));
-    let failure = Err("no route".to_owned());
-    for (on_nodes, registry, expected, has_warning) in [
-        ("redis:8@sha256:d8", &answer, "redis:8@sha256:d9", false),
-        ("redis:8@sha256:d8", &none, "redis:8@sha256:d8", false),
-        ("redis:8@sha256:d8", &failure, "redis:8@sha256:d8", true),
-        ("redis:8", &failure, "redis:8", false),
-    ] {
-        let (image, warning) = version(on_nodes).choose(&given, Some(registry));
-        assert_eq!((image.as_given(), warning.is_some()), (expected, has_warning));
-    }
+    let pulled = copy(&image("me/app:1 me/app@sha256:d2", "sha256:02", 2));
+    assert_eq!(deploy(&[], &[&pulled], &["d3"]), ("d3".into(), false));
+    assert_eq!(deploy(&[], &[&pulled], &["down"]), ("d2".into(), true));
+    assert_eq!(deploy(&[], &[], &["down"]), (String::new(), true));
+    assert_eq!(deploy(&["d2", "d1"], &[&pulled], &["down"]), ("d1".into(), true));
+}
+
+#[test]
+fn a_tag_can_move_back_to_an_older_build() {
+    let one = NodeImage { tagged: WallTime(3), ..image("me/app:1", "sha256:01", 1) };
+    let two = copy(&image("me/app:1", "sha256:02", 2));
+    assert_eq!(deploy(&["01", "02"], &[&one, &two], &["down"]), ("01".into(), false));
+    assert_eq!(deploy(&["02", "01"], &[&two], &["down"]), ("01".into(), false));
+}
+
+#[test]
+fn an_old_build_does_not_hide_the_registry() {
+    let built = image("me/app:1", "sha256:01", 1);
+    let pushed = image("me/app:1 me/app@sha256:d2", "sha256:02", 2);
+    assert_eq!(deploy(&["01"], &[&pushed, &copy(&built)], &["d3"]), ("d3".into(), false));
+    assert_eq!(deploy(&["01"], &[&built], &["d3"]), ("01".into(), true));
+}
+
+#[test]
+fn the_registry_shows_whether_the_containerd_store_has_pulled_an_image() {
+    let mut stored = image("me/app:1 me/app@sha256:d1", "sha256:01", 1);
+    stored.unconfirmed_digest = Some("sha256:d1".to_owned());
+    assert_eq!(deploy(&[], &[&stored], &["d2", "d1"]), ("d2".into(), false));
+    assert_eq!(deploy(&[], &[&stored], &["d2", "down"]), ("01".into(), true));
+    assert_eq!(deploy(&[], &[&stored], &["down", "down"]), ("01".into(), false));
 }

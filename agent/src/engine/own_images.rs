@@ -1,0 +1,91 @@
+//! The images that skep has pulled, copied or built on this node. Without a user's request, it
+//! removes no others.
+
+use common::WallTime;
+use common::image::NodeImage;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::sync::Notify;
+
+/// For each version: when skep has tagged its copy. `None`: a user has built it with skep.
+type Records = BTreeMap<String, Option<WallTime>>;
+
+/// A file with the records. If it is lost, some images stay longer.
+#[derive(Debug, Clone)]
+pub(crate) struct OwnImages {
+    path: PathBuf,
+    changed: Arc<Notify>,
+}
+
+impl OwnImages {
+    pub(crate) fn at(data_dir: &Path) -> OwnImages {
+        OwnImages { path: data_dir.join("images"), changed: Arc::default() }
+    }
+
+    pub(crate) fn contains(&self, version: &str) -> bool {
+        self.read().contains_key(version)
+    }
+
+    pub(crate) fn add_copy(&self, image: &NodeImage) {
+        self.edit(|it| it.extend([(image.version.clone(), Some(image.tagged))]));
+    }
+
+    pub(crate) fn add_build(&self, image: &NodeImage) {
+        self.edit(|it| it.extend([(image.version.clone(), None)]));
+    }
+
+    /// Forgets removed images.
+    pub(crate) fn retain(&self, exists: impl Fn(&str) -> bool) {
+        self.edit(|it| it.retain(|version, _| exists(version)));
+    }
+
+    /// See [`NodeImage::is_copy`].
+    pub(crate) fn is_copy(&self, image: &NodeImage) -> bool {
+        self.read().get(&image.version).is_some_and(|it| Some(image.tagged) <= *it)
+    }
+
+    /// Makes the agent list all images, and report them if they have changed.
+    pub(crate) fn request_report(&self) {
+        self.changed.notify_one();
+    }
+
+    pub(crate) async fn report_requested(&self) {
+        self.changed.notified().await;
+    }
+
+    fn read(&self) -> Records {
+        serde_json::from_slice(&std::fs::read(&self.path).unwrap_or_default()).unwrap_or_default()
+    }
+
+    fn edit(&self, edit: impl FnOnce(&mut Records)) {
+        let before = self.read();
+        let mut records = before.clone();
+        edit(&mut records);
+        let json = serde_json::to_vec(&records).expect("all keys are strings");
+        if records != before
+            && let Err(error) = runtime::files::write_atomic(&self.path, &json)
+        {
+            tracing::warn!(%error, "cannot update the list of images that skep may remove");
+        }
+        self.request_report();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_image_is_a_copy_until_a_user_tags_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let own = OwnImages::at(folder.path());
+        let mut images = ["copied", "tagged", "removed", "built", "other"].map(NodeImage::named);
+        images[..3].iter().for_each(|it| own.add_copy(it));
+        images[1].tagged = WallTime(1);
+        own.retain(|it| it != "removed");
+        own.add_build(&images[3]);
+        assert_eq!(images.each_ref().map(|it| own.is_copy(it)), [true, false, false, false, false]);
+        assert_eq!(images.map(|it| own.contains(&it.version)), [true, true, false, true, false]);
+    }
+}

@@ -1,0 +1,52 @@
+//! Brings the leader's list of images up to date. Nodes report a new image a moment after `docker
+//! build`, but a deployment may follow at once.
+
+use crate::leader::LeaderHandle;
+use crate::manager::Manager;
+use common::NodeId;
+use common::image::NodeImage;
+use futures_util::{StreamExt as _, stream};
+use proto::v1::{self, frame, open_stream::Request};
+use std::time::Duration;
+
+/// A node that has just failed delays commands by so much.
+const REPORT_LIMIT: Duration = Duration::from_secs(2);
+const CHECK_PERIOD: Duration = Duration::from_millis(20);
+const NODES_AT_ONCE: usize = 16;
+
+/// Waits until all responding nodes have reported the images that they have now.
+pub(super) async fn refresh(manager: &Manager) {
+    let Some(leader) = manager.leader() else { return };
+    let nodes: Vec<NodeId> = manager.state().nodes().map(|it| it.id).collect();
+    let all = stream::iter(nodes).map(|node| refresh_node(manager, &leader, node));
+    if tokio::time::timeout(REPORT_LIMIT, all.buffer_unordered(NODES_AT_ONCE).count())
+        .await
+        .is_err()
+    {
+        tracing::info!("not all nodes have reported their images in time");
+    }
+}
+
+async fn refresh_node(manager: &Manager, leader: &LeaderHandle, node: NodeId) -> Option<()> {
+    let mut stream = manager.streams.open(node, Request::ListImages(v1::Empty {})).await.ok()?;
+    let frame::Of::Images(v1::Images { images }) = stream.next().await.ok()?? else { return None };
+    let mut missing: Vec<NodeImage> = images.into_iter().flat_map(NodeImage::try_from).collect();
+    loop {
+        let checked = leader.query(move |leader| {
+            missing.retain(|it| !leader.reported().images(node).any(|known| includes(known, it)));
+            missing
+        });
+        missing = checked.await.ok()?;
+        if missing.is_empty() {
+            return Some(());
+        }
+        tokio::time::sleep(CHECK_PERIOD).await;
+    }
+}
+
+/// The report may be newer than the list.
+fn includes(reported: &NodeImage, listed: &NodeImage) -> bool {
+    reported.version == listed.version
+        && reported.tagged >= listed.tagged
+        && reported.references.is_superset(&listed.references)
+}
