@@ -1,7 +1,6 @@
 //! Generates the Rust types of the protobuf messages. Uses protox, so that `protoc` is not needed.
 
 use protox::prost_reflect::prost_types::{DescriptorProto, FileDescriptorSet};
-use std::collections::BTreeSet;
 use std::error::Error;
 use std::path::Path;
 
@@ -63,5 +62,7 @@ fn fields(message: &DescriptorProto) -> String {
         _ => field.name(),
     });
     let pair = |name: &str| format!(", {} = {name}", name.trim_end_matches("_millis"));
-    names.collect::<BTreeSet<_>>().into_iter().map(pair).collect()
+    let mut pairs: Vec<String> = names.map(pair).collect();
+    pairs.dedup();
+    pairs.concat()
 }

@@ -246,7 +246,9 @@ include!(concat!(env!("OUT_DIR"), "/with_fields.rs"));
 /// for the suffix `_millis`: `"name for errors": TYPE;`.
 macro_rules! same_messages {
     ($($($default:ident)? $name:literal: $type:ident;)*) => {$(
-        $crate::convert::field::with_fields! { $type, $($default)? $name: $crate::v1::$type = $type }
+        $crate::convert::field::with_fields! {
+            $type, $($default)? $name: $crate::v1::$type = $type
+        }
     )*};
 }
 
