@@ -62,7 +62,8 @@ impl Images {
     ) -> Result<(), String> {
         let platform = options.platform.clone().and_then(|it| Platform::try_from(it).ok());
         let (is_update, share) = (std::mem::take(&mut options.pull), ImageShare::Prefer);
-        for v1::BaseImage { reference, login } in std::mem::take(&mut options.base_images) {
+        for base in std::mem::take(&mut options.base_images) {
+            let v1::BaseImage { reference, login } = base;
             let Ok(image) = reference.parse() else { continue };
             let request = ImageRequest { image, platform: platform.clone(), is_update, share };
             let (progress, mut reports) = mpsc::channel(1);

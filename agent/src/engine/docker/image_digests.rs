@@ -88,8 +88,8 @@ pub(super) async fn inspect(
 ) -> Result<Option<ImageInspect>, Error> {
     match Box::pin(client.inspect_image(name)).await {
         Err(Error::DockerResponseServerError { status_code: 404, .. }) => Ok(None),
-        // The containerd store runs an image without its layer files, if it has the same layers with
-        // another compression. Docker Engine 28 describes it with an invalid, empty answer.
+        // The containerd store runs an image without its layer files, if it has the same layers
+        // with another compression. Docker Engine 28 describes it with an invalid, empty answer.
         Err(Error::JsonDataError { .. }) => {
             Ok(Some(ImageInspect { id: Some(name.to_owned()), ..ImageInspect::default() }))
         }
