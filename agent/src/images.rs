@@ -7,7 +7,7 @@ mod push;
 mod receiver;
 mod registry;
 mod removal;
-mod source;
+mod sender;
 mod space;
 mod transfers;
 
@@ -66,7 +66,7 @@ pub(crate) fn start(
     let listen = SocketAddr::new(any, ports::IMAGES);
     let bandwidth = Bandwidth::new(config.images.image_bandwidth);
     let images = (docker.clone(), transfers.clone(), bandwidth);
-    source::start(scope, listen, credentials.clone(), images);
+    sender::start(scope, listen, credentials.clone(), images);
     let address = SocketAddr::new(config.address.ip(), ports::IMAGES).to_string();
     let images = Images {
         docker: docker.clone(),

@@ -1,7 +1,7 @@
 //! Copies an image from other nodes into this node's engine.
 
 use super::transfers::{Transfer, TransferKey};
-use super::{Images, PIECES_MAX, parse_layers, source, space};
+use super::{Images, PIECES_MAX, parse_layers, sender, space};
 use crate::engine::PullProgress;
 use archive::{Verifier, common_layers};
 use bytes::Bytes;
@@ -98,7 +98,7 @@ impl Images {
             // The engine may lack the files of a layer that it runs.
             let lacks_files = match &copied {
                 _ if known == 0 => false,
-                Ok(()) => !source::has_files(&self.docker, image).await,
+                Ok(()) => !sender::has_files(&self.docker, image).await,
                 Err(error) => !matches!(error, ReceiveError::Connection(_)),
             };
             if lacks_files {

@@ -7,9 +7,9 @@ pub mod draft;
 mod eviction;
 pub mod orchestrator;
 mod reaper;
-pub(crate) mod reconcile;
 pub mod reported_state;
 pub(crate) mod restart;
+pub(crate) mod rolling_update;
 pub mod scheduler;
 mod volumes;
 
@@ -161,7 +161,7 @@ impl Planner {
         }
         let mut waiting = scheduler::place(&mut draft);
         waiting.extend(draft.take_waiting());
-        reconcile::fail_updates_without_image(&mut draft, &waiting);
+        rolling_update::fail_updates_without_image(&mut draft, &waiting);
         // Services that wait for a point in time are checked in every plan until then. That is
         // cheap and needs no timer per service.
         self.dirty.extend(later);

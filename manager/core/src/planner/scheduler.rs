@@ -15,7 +15,7 @@ mod zones;
 pub use pending_reason::{PendingReason, Refusal};
 
 use crate::planner::draft::Draft;
-use crate::planner::{at_most_one, dependencies, reconcile};
+use crate::planner::{at_most_one, dependencies, rolling_update};
 use crate::state::Load;
 use common::node::Node;
 use common::service::{Service, TaskSpec};
@@ -102,7 +102,7 @@ fn release_replaced(
     let Some(previous) = draft.tasks_of(task.service).find(is_replaced) else { return false };
     let candidate = candidates.iter_mut().find(|it| Some(it.node) == previous.placement.node());
     if let (Some(candidate), Some(spec)) = (candidate, draft.spec(previous))
-        && reconcile::order(group.service) == UpdateOrder::StopFirst
+        && rolling_update::order(group.service) == UpdateOrder::StopFirst
     {
         candidate.release(spec);
     }

@@ -3,7 +3,7 @@
 use super::slot::SlotView;
 use super::{ReconcileOutcome, raise_all};
 use crate::planner::draft::Draft;
-use crate::planner::reconcile;
+use crate::planner::rolling_update;
 use crate::planner::scheduler::filter;
 use crate::state::State;
 use common::service::Service;
@@ -46,5 +46,5 @@ pub(super) fn orchestrate(
         (budget, missing) = (budget - 1, missing + 1);
         draft.create_task(service, slot);
     }
-    reconcile::reconcile_slots(draft, service, &slots, missing, budget)
+    rolling_update::reconcile_slots(draft, service, &slots, missing, budget)
 }

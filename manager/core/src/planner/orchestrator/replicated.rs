@@ -3,7 +3,7 @@
 use super::slot::SlotView;
 use super::{ReconcileOutcome, raise_all};
 use crate::planner::draft::Draft;
-use crate::planner::reconcile;
+use crate::planner::rolling_update;
 use crate::state::volumes;
 use common::NodeId;
 use common::service::Service;
@@ -33,7 +33,7 @@ pub(super) fn orchestrate(
     if missing > 0 && budget == 0 {
         return ReconcileOutcome::PlanFull;
     }
-    reconcile::reconcile_slots(draft, service, &slots, missing, budget)
+    rolling_update::reconcile_slots(draft, service, &slots, missing, budget)
 }
 
 /// Selects slots to remove. Slots without a running task go first, then slots on the node with the

@@ -1,8 +1,8 @@
 //! A service's tasks, grouped by slot.
 
 use crate::planner::draft::Draft;
-use crate::planner::reconcile;
 use crate::planner::restart::{self, Restart};
+use crate::planner::rolling_update;
 use common::service::{Service, TaskSpec};
 use common::task::{DesiredState, Slot, Task, TaskState};
 use common::{NodeId, TaskId, Timestamp, Version};
@@ -59,7 +59,8 @@ fn view(draft: &Draft<'_>, check: &mut UpToDateCheck<'_>, mut tasks: Vec<&Task>)
     tasks.sort_by_key(|it| (it.created.at, it.id));
     let is_stopping =
         tasks.iter().any(|it| it.desired > DesiredState::Running && draft.may_run(it));
-    let failed = tasks.iter().rev().find_map(|it| reconcile::update_failure(check.service, it));
+    let failed =
+        tasks.iter().rev().find_map(|it| rolling_update::update_failure(check.service, it));
     let mut live = Vec::new();
     for task in tasks.iter().filter(|it| it.is_live()) {
         live.push(LiveTask {

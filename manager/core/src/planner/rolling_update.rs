@@ -6,9 +6,9 @@
 //! previous task is stopped and then the replacement started, or the other way round, depending on
 //! the update order.
 
-mod rollout;
+mod outcome;
 
-pub(crate) use rollout::{fail_updates_without_image, last_progress_at, update_failure};
+pub(crate) use outcome::{fail_updates_without_image, last_progress_at, update_failure};
 
 use crate::planner::at_most_one;
 use crate::planner::draft::Draft;
@@ -20,7 +20,7 @@ use common::service::Service;
 use common::task::{DesiredState, Slot, TaskState};
 use common::update::{UpdateOrder, UpdatePolicy};
 use common::{TaskId, Timestamp};
-use rollout::RolloutDecision;
+use outcome::RolloutDecision;
 use std::collections::BTreeMap;
 
 /// The update stage of one slot.
@@ -72,7 +72,7 @@ pub(crate) fn reconcile_slots(
     missing: usize,
     budget: usize,
 ) -> ReconcileOutcome {
-    let decision = rollout::on_failures(draft, service, slots, missing);
+    let decision = outcome::on_failures(draft, service, slots, missing);
     let outcome = ReconcileOutcome::Done;
     let mut reconciler = SlotReconciler { draft, service, decision, budget, outcome };
     let stages: Vec<SlotStage<'_>> = slots
@@ -90,7 +90,7 @@ pub(crate) fn reconcile_slots(
     if decision == RolloutDecision::Hold {
         return outcome;
     }
-    outcome.requeue_at(rollout::on_progress(draft, service, &stages, missing))
+    outcome.requeue_at(outcome::on_progress(draft, service, &stages, missing))
 }
 
 struct SlotReconciler<'a, 'b> {
