@@ -38,7 +38,7 @@ pub struct ImageOptions {
     /// Limit for sending images to other nodes, in bytes/s, such as 20M [default: no limit]
     #[arg(long, value_name = "BYTES", env = "SKEP_IMAGE_BANDWIDTH", value_parser = parse_bytes)]
     pub image_bandwidth: Option<u64>,
-    /// Remove unused images when less disk space than this is free; 0 keeps them
+    /// Remove unused images when free disk space falls below this size; 0 disables this
     #[arg(long, value_name = "BYTES", env = "SKEP_MIN_FREE_SPACE", default_value = "1G")]
     #[arg(value_parser = parse_bytes)]
     pub min_free_space: u64,

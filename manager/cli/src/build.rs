@@ -52,8 +52,8 @@ pub(super) struct Build {
     /// Build on this node [default: the least busy node of each platform]
     #[arg(long, value_name = "NODE")]
     build_on: Option<String>,
-    /// Memory limit of each build step, such as 512m; uses the classic builder [default: the
-    /// node's free memory]
+    /// Memory limit of each build step, such as 512m. Setting it switches from BuildKit to the
+    /// classic builder
     #[arg(long, short, value_name = "SIZE", value_parser = parse_bytes)]
     memory: Option<u64>,
     /// Only print the image ID

@@ -20,8 +20,8 @@ pub(super) enum ImageCommand {
     Inspect(InspectJson),
     /// Remove images from all nodes, unless a service uses them
     ///
-    /// An image is also in use if a service can roll back to it. An image with several tags only
-    /// loses the given one.
+    /// Images needed for a service rollback are kept too. If an image has several tags, only the
+    /// tag you name is removed.
     #[command(alias = "remove")]
     Rm {
         /// Also remove images that services or stopped containers use
@@ -33,9 +33,8 @@ pub(super) enum ImageCommand {
     },
     /// Remove unused images from all nodes
     ///
-    /// Keeps all images that a container uses, that a service uses, or that a service can roll back
-    /// to. Without --all, it only removes images that skep has pulled or copied to a node, and
-    /// images without a name.
+    /// By default, removes only dangling images and images that skep pulled or copied. Images that
+    /// are in use or needed for a rollback are always kept.
     Prune {
         /// Remove all unused images, not just dangling ones and those that skep pulled or copied
         #[arg(long, short)]

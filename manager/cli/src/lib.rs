@@ -100,7 +100,7 @@ enum Command {
     /// Manage images on all nodes
     #[command(
         subcommand,
-        mut_subcommands(|it| describe_names(it, "IMAGE", "Image name, or its VERSION in `skep image ls`"))
+        mut_subcommands(|it| describe_names(it, "IMAGE", "Name or hash of an image"))
     )]
     Image(image::ImageCommand),
     /// Docker's other name for `skep image ls`

@@ -28,8 +28,8 @@ pub(super) enum VolumeCommand {
         /// Do not wait until the nodes have deleted the data
         #[arg(long, short)]
         detach: bool,
-        /// Forget a volume whose node or disk is lost, so that its service starts with an empty
-        /// one; deletes no data
+        /// Remove only the cluster's record of the volume, not its data. Use this if its node or
+        /// disk is lost; the service then gets a new, empty volume
         #[arg(long, short)]
         force: bool,
         /// Name of a volume

@@ -122,8 +122,8 @@ pub(crate) struct RunFlags {
     /// missing]
     #[arg(long, value_name = "POLICY", value_parser = choice(PullPolicy::VALUES))]
     pull: Option<PullPolicy>,
-    /// Copy missing images from other nodes: prefer (pull if that fails), only (do not pull) or
-    /// never (pull instead) [default: prefer]
+    /// Where a node gets a missing image: prefer (other nodes first, then the registry), only
+    /// (other nodes only) or never (registry only) [default: prefer]
     #[arg(long, value_name = "POLICY", value_parser = choice(ImageShare::VALUES))]
     image_share: Option<ImageShare>,
     /// Do not look up the newest image for the tag

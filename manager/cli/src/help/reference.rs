@@ -54,7 +54,9 @@ impl Reference {
         self.contents += &format!("{indent}- [`{title}`](#{anchor}): {about}\n");
         let usage = command.render_usage().to_string();
         let usage = usage.trim_start_matches("Usage: ");
-        self.sections += &format!("\n## {title}\n\n{about}.\n\n```\n{usage}\n```\n");
+        let long = command.get_long_about().map(ToString::to_string).unwrap_or_default();
+        let details = long.strip_prefix(&about).unwrap_or_default();
+        self.sections += &format!("\n## {title}\n\n{about}.{details}\n\n```\n{usage}\n```\n");
         self.sections += &tables(command);
         if let Some(text) = command.get_after_help() {
             self.sections += &examples(&text.to_string());

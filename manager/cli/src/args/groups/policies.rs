@@ -23,8 +23,8 @@ pub(crate) struct RestartFlags {
     /// Time window in which restarts count towards --restart-max-attempts, such as 10m
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     restart_window: Option<Duration>,
-    /// Never run a task and its replacement together; a task stops within 10 s if its node cannot
-    /// reach the managers
+    /// Start a replacement task only after the old task has stopped. To ensure this, a node that
+    /// cannot reach the managers stops the task within 10s
     #[arg(long, value_name = "BOOL")]
     at_most_one: Option<bool>,
 }
@@ -53,7 +53,7 @@ macro_rules! policy_flags {
                 "Number of tasks ", $done, " at the same time; 0 means all [default: 1]"
             ))]
             parallelism: Option<u32>,
-            /// Delay between two tasks [default: 0s]
+            #[arg(help = concat!("Delay between task ", $of, "s [default: 0s]"))]
             #[arg(id = concat!($of, "-delay"), long = concat!($of, "-delay"))]
             #[arg(value_name = "DURATION", value_parser = parse_duration)]
             delay: Option<Duration>,
