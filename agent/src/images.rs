@@ -23,8 +23,9 @@ use common::{container::ImageShare, network::ports, platform::Platform};
 use proto::v1;
 use runtime::{supervisor::OnFailure, supervisor::Scope, tls::Credentials};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Mutex, mpsc, watch};
 use tonic::Streaming;
 use transfers::Transfers;
 
@@ -46,6 +47,7 @@ pub(crate) struct Images {
     own: v1::ImagePeer,
     transfers: Transfers,
     own_images: OwnImages,
+    tagging: Arc<Mutex<()>>,
     free_bytes_min: u64,
 }
 
@@ -75,6 +77,7 @@ pub(crate) fn start(
         own: v1::ImagePeer { node: config.node.0, address, ..v1::ImagePeer::default() },
         transfers,
         own_images,
+        tagging: Arc::default(),
         free_bytes_min: config.images.min_free_space,
     };
     scope.spawn_until_cancelled("free space", OnFailure::Log, images.clone().keep_space_free());
@@ -100,6 +103,18 @@ impl Images {
             self.record_copy(&request.image, is_foreign).await;
         }
         Ok(())
+    }
+
+    /// Adds the tag that a container needs, without making the image the newest of its name.
+    pub(crate) async fn add_digest_tag(&self, image: &ImageRef) {
+        let _one_at_a_time = self.tagging.lock().await;
+        if self.docker.lacks_digest_tag(image).await == Ok(true)
+            && let Ok(Some((_, before))) = self.docker.find_image(image).await
+            && Box::pin(self.docker.local_name(image)).await.is_ok()
+            && let Ok(Some((_, after))) = self.docker.find_image(image).await
+        {
+            self.own_images.add_tag(before, &after);
+        }
     }
 
     async fn record_copy(&self, image: &ImageRef, is_foreign: impl Fn(&NodeImage) -> bool) {
@@ -179,7 +194,11 @@ impl Images {
     pub(crate) async fn list(&self) -> v1::frame::Of {
         self.own_images.request_report();
         let listed = self.docker.inventory().await.map_err(|error| error.to_string());
-        let listed = listed.map(|it| v1::Images { images: it.values().map(Into::into).collect() });
+        let listed = listed.map(|it| {
+            let mut images: Vec<NodeImage> = it.into_values().collect();
+            self.own_images.annotate(&mut images);
+            v1::Images { images: images.iter().map(Into::into).collect() }
+        });
         listed.map_or_else(v1::frame::Of::Failure, v1::frame::Of::Images)
     }
 

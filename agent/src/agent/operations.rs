@@ -200,6 +200,9 @@ impl<C: ContainerEngine> Executor<C> {
         if let Some(config_mounts) = &job.config_mounts {
             assignment = config_mounts.write_files(&assignment)?;
         }
+        if let Some(images) = &self.images {
+            Box::pin(images.add_digest_tag(&assignment.spec.container.image)).await;
+        }
         self.containers.create(self.owner, &assignment, &attachments).await
     }
 

@@ -3,13 +3,26 @@
 
 use common::WallTime;
 use common::image::NodeImage;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-/// For each version: when skep has tagged its copy. `None`: a user has built it with skep.
-type Records = BTreeMap<String, Option<WallTime>>;
+/// By the version of an image.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Records {
+    /// When skep has tagged its copy. `None`: a user has built it with skep.
+    own: BTreeMap<String, Option<WallTime>>,
+    /// The engine has only the time of the last tag, but skep's tags must not make an image newer.
+    tagged: BTreeMap<String, TagTimes>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+struct TagTimes {
+    before: WallTime,
+    by_skep: WallTime,
+}
 
 /// A file with the records. If it is lost, some images stay longer.
 #[derive(Debug, Clone)]
@@ -24,25 +37,46 @@ impl OwnImages {
     }
 
     pub(crate) fn contains(&self, version: &str) -> bool {
-        self.read().contains_key(version)
+        self.read().own.contains_key(version)
     }
 
     pub(crate) fn add_copy(&self, image: &NodeImage) {
-        self.edit(|it| it.extend([(image.version.clone(), Some(image.tagged))]));
+        self.edit(|it| it.own.extend([(image.version.clone(), Some(image.tagged))]));
     }
 
     pub(crate) fn add_build(&self, image: &NodeImage) {
-        self.edit(|it| it.extend([(image.version.clone(), None)]));
+        self.edit(|it| it.own.extend([(image.version.clone(), None)]));
     }
 
     /// Forgets removed images.
     pub(crate) fn retain(&self, exists: impl Fn(&str) -> bool) {
-        self.edit(|it| it.retain(|version, _| exists(version)));
+        self.edit(|it| {
+            it.own.retain(|version, _| exists(version));
+            it.tagged.retain(|version, _| exists(version));
+        });
     }
 
-    /// See [`NodeImage::is_copy`].
     pub(crate) fn is_copy(&self, image: &NodeImage) -> bool {
-        self.read().get(&image.version).is_some_and(|it| Some(image.tagged) <= *it)
+        let mut images = [image.clone()];
+        self.annotate(&mut images);
+        images[0].is_copy
+    }
+
+    /// Records that skep has tagged an image.
+    pub(crate) fn add_tag(&self, mut before: NodeImage, after: &NodeImage) {
+        self.annotate(std::slice::from_mut(&mut before));
+        let times = TagTimes { before: before.tagged, by_skep: after.tagged };
+        self.edit(|it| it.tagged.extend([(before.version, times)]));
+    }
+
+    /// Sets [`NodeImage::is_copy`], and leaves skep's tags out of [`NodeImage::tagged`].
+    pub(crate) fn annotate(&self, images: &mut [NodeImage]) {
+        let Records { own, tagged } = self.read();
+        for image in images {
+            let times = tagged.get(&image.version).filter(|it| it.by_skep == image.tagged);
+            image.tagged = times.map_or(image.tagged, |it| it.before);
+            image.is_copy = own.get(&image.version).is_some_and(|it| Some(image.tagged) <= *it);
+        }
     }
 
     /// Makes the agent list all images, and report them if they have changed.
@@ -85,7 +119,12 @@ mod tests {
         images[1].tagged = WallTime(1);
         own.retain(|it| it != "removed");
         own.add_build(&images[3]);
-        assert_eq!(images.each_ref().map(|it| own.is_copy(it)), [true, false, false, false, false]);
+        let before = images[0].clone();
+        images[0].tagged = WallTime(2);
+        own.add_tag(before, &images[0]);
+        own.annotate(&mut images);
+        assert_eq!(images[0].tagged, WallTime(0));
+        assert_eq!(images.each_ref().map(|it| it.is_copy), [true, false, false, false, false]);
         assert_eq!(images.map(|it| own.contains(&it.version)), [true, true, false, true, false]);
     }
 }

@@ -291,7 +291,7 @@ impl<C: ContainerEngine> EngineWatch<C> {
                 self.update_host_properties();
             }
             Ok(Done::Images(mut images)) => {
-                images.iter_mut().for_each(|it| it.is_copy = self.own_images.is_copy(it));
+                self.own_images.annotate(&mut images);
                 self.update_report(|node_report| node_report.images = images)
             }
             Ok(Done::Volumes(names)) => {

@@ -79,9 +79,13 @@ impl NodeImage {
 
     /// Whether a registry has the image, perhaps also for other platforms.
     pub fn is_in_registry(&self) -> bool {
-        let mut digests = self.references.iter().filter_map(|it| Some(it.split_once('@')?.1));
-        digests
-            .any(|it| it != self.version && !it.starts_with(BUILD_DIGEST) && self.is_confirmed(it))
+        let mut repositories = self.references.iter().filter_map(|it| it.split_once('@'));
+        repositories.any(|(repository, _)| self.is_in_repository(repository))
+    }
+
+    /// Whether a registry has the image under this name.
+    pub fn is_in_repository(&self, repository: &str) -> bool {
+        self.digests(repository).any(|it| it != self.version && !it.starts_with(BUILD_DIGEST))
     }
 
     fn is_confirmed(&self, digest: &str) -> bool {

@@ -1,6 +1,6 @@
 //! Images whose tag moves: a service runs the same version on all nodes, until it is deployed again.
 
-use tests::cluster::{WAIT_LIMIT, containers, form, inspect, text};
+use tests::cluster::{WAIT_LIMIT, containers, form, inspect, skep, text};
 use tests::hosts::{Host, Lab};
 use tests::images::testbox;
 
@@ -74,4 +74,27 @@ fn all_replicas_run_the_version_of_the_last_deployment() {
     first.skep(&["service", "rollback", "-q", "shop_web"]).ok();
     assert_eq!(image(first), one);
     assert_eq!(versions(&lab), ["VERSION=1"; 2]);
+}
+
+#[test]
+fn only_the_tags_of_users_make_a_version_the_newest() {
+    let lab = Lab::new("tag-times", 2);
+    form(&lab, 1);
+    let (first, second) = (lab.host(1), lab.host(2));
+    let tag = |host: &Host| host.docker(&["tag", "app:dev", "app:dev"]).ok();
+    let create = "service create -q --constraint node.hostname==rasp1 --name";
+    let update = || {
+        skep(&lab, "service update -d --image app:dev shop_web").ok();
+        image(first)
+    };
+    build(first, "VERSION=1");
+    skep(&lab, &format!("{create} shop_web --replicas 0 app:dev")).ok();
+    let one = image(first);
+    build(second, "VERSION=2");
+    tag(second);
+    // For its first container, skep tags the first version.
+    skep(&lab, &format!("{create} other {one}")).ok();
+    assert_ne!(update(), one);
+    tag(first);
+    assert_eq!(update(), one);
 }

@@ -1,7 +1,6 @@
 //! Reads Docker's event stream.
 
 use super::convert::{self, task_of};
-use super::error::engine_error;
 use super::health_checks;
 use crate::engine::{EngineError, EngineEvent, Owner};
 use agent_core::container::{
@@ -28,7 +27,7 @@ const VOLUME_EVENTS: [&str; 2] = ["create", "destroy"];
 const IMAGE_EVENTS: [&str; 6] = ["pull", "tag", "untag", "delete", "load", "import"];
 
 pub(super) async fn watch(
-    address: &str,
+    engine: &super::Docker,
     client: &Docker,
     owner: Owner,
     events: mpsc::Sender<EngineEvent>,
@@ -44,10 +43,14 @@ pub(super) async fn watch(
     // Some events need a request to inspect the container. These requests run concurrently, and the
     // events stay in order.
     let converted = client.events(Some(options)).map(|message| async {
-        match message {
-            Ok(message) => convert_event(client, &ours, message).await,
-            Err(error) => Err(error),
+        let message = message?;
+        // A build from the cache changes nothing but the time of the tag.
+        if message.action.as_deref() == Some("tag")
+            && let Some(image) = message.actor.as_ref().and_then(|it| it.id.as_ref())
+        {
+            engine.inspected_images.lock().await.remove(image);
         }
+        convert_event(client, &ours, message).await
     });
     let converted = converted.buffered(CONCURRENT_INSPECTIONS_MAX);
     tokio::pin!(converted);
@@ -59,7 +62,7 @@ pub(super) async fn watch(
                     break;
                 }
             }
-            Err(error) => return engine_error(address, &error),
+            Err(error) => return engine.error(error),
         }
     }
     EngineError::Unresponsive { detail: "its event stream has ended".to_owned() }

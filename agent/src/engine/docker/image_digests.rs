@@ -38,6 +38,9 @@ impl Docker {
             Err(OperationFailure::NoSuchImage { .. }) if image.has_official_name() => {
                 Ok(String::new())
             }
+            Err(OperationFailure::NoSuchImage { .. }) if image.digest().is_some() => {
+                Ok(String::new())
+            }
             Err(failure) => Err(failure.to_string()),
         }
     }
@@ -48,7 +51,7 @@ impl Docker {
         let given = image.as_given().to_owned();
         let Some(tag) = image.digest_tag() else { return Ok(Some(given)) };
         let client = self.client().await?;
-        if self.quickly(inspect(&client, tag.full())).await?.is_none() {
+        if self.lacks_digest_tag(image).await? {
             // Docker Engine 26 does not list a pulled image whose layer files it lacks.
             let pulled = self.quickly(inspect(&client, image.full())).await?.and_then(|it| it.id);
             let Some(id) = self.local_id(image.full()).await?.or(pulled) else { return Ok(None) };
@@ -57,6 +60,11 @@ impl Docker {
         // `docker ps` shows this name without the digest.
         let is_pulled = self.quickly(inspect(&client, &given)).await?.is_some();
         Ok(Some(if is_pulled { given } else { tag.full().to_owned() }))
+    }
+
+    pub(crate) async fn lacks_digest_tag(&self, image: &ImageRef) -> EngineResult<bool> {
+        let Some(tag) = image.digest_tag() else { return Ok(false) };
+        Ok(self.quickly(inspect(&self.client().await?, tag.full())).await?.is_none())
     }
 
     /// The engine's ID for a reference with a digest, in full form. Other names stay the same.

@@ -229,7 +229,7 @@ impl ContainerEngine for Docker {
             Ok(client) => client,
             Err(error) => return error,
         };
-        let error = events::watch(&self.address, &client, owner, events).await;
+        let error = events::watch(self, &client, owner, events).await;
         *self.client.lock().await = None;
         error
     }

@@ -39,7 +39,7 @@ async fn only_members_of_the_same_cluster_can_connect() {
     let worker = || cluster.identity(2, Worker, days_ago(0));
     let foreign_manager = || other.identity(3, Manager, days_ago(0));
     let foreign = Identity { authority_pem: manager().authority_pem, ..foreign_manager() };
-    let mixed = Subject { node: NodeId(4), cluster: ClusterId(8), role: Worker };
+    let mixed = Subject { node: NodeId(4), cluster: ClusterId(8), role: Worker, serial: 0 };
     let mixed = cluster.identity_for(mixed, days_ago(0));
     let (token, other_token) =
         (Expect::AuthorityDigest(cluster.digest()), Expect::AuthorityDigest(other.digest()));

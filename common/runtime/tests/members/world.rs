@@ -43,7 +43,7 @@ impl TestCluster {
     }
 
     pub(crate) fn identity(&self, node: u64, role: Role, now: WallTime) -> Identity {
-        self.identity_for(Subject { node: NodeId(node), cluster: self.id, role }, now)
+        self.identity_for(Subject { node: NodeId(node), cluster: self.id, role, serial: 0 }, now)
     }
 
     pub(crate) fn identity_for(&self, subject: Subject, now: WallTime) -> Identity {
@@ -76,6 +76,20 @@ impl Local for CallerService {
         _: Request<v1::LocalJoinRequest>,
     ) -> Result<Response<v1::LocalJoinResponse>, Status> {
         Err(Status::unimplemented("join"))
+    }
+
+    async fn recover(
+        &self,
+        _: Request<v1::RecoverRequest>,
+    ) -> Result<Response<v1::RecoverResponse>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn rejoin(
+        &self,
+        _: Request<v1::LocalJoinRequest>,
+    ) -> Result<Response<v1::LocalJoinResponse>, Status> {
+        Err(Status::unimplemented(""))
     }
 
     async fn leave(&self, _: Request<v1::LeaveRequest>) -> Result<Response<v1::Empty>, Status> {

@@ -132,6 +132,10 @@ pub(crate) struct RunFlags {
 }
 
 impl RunFlags {
+    pub(super) fn pulls_always(&self) -> bool {
+        self.pull == Some(PullPolicy::Always)
+    }
+
     pub(super) fn resolve_image(&self) -> ResolveImage {
         if self.no_resolve_image { ResolveImage::Never } else { ResolveImage::Always }
     }

@@ -61,9 +61,10 @@ pub(crate) struct UpdateFlags {
 }
 
 impl UpdateFlags {
-    /// Without `--image`, the service keeps its version.
+    /// Without `--image` or `--pull always`, the service keeps its version.
     pub(crate) fn resolve_image(&self) -> ResolveImage {
-        self.image.as_ref().map_or(ResolveImage::Never, |_| self.run.resolve_image())
+        let is_requested = self.image.is_some() || self.run.pulls_always();
+        if is_requested { self.run.resolve_image() } else { ResolveImage::Never }
     }
 
     /// The new spec. `variable` looks up a variable of the current environment.
@@ -85,6 +86,10 @@ impl UpdateFlags {
         let container = &mut task.container;
         if let Some(image) = &self.image {
             container.image = image.clone();
+        } else if let Some(tag) =
+            container.image.without_digest().filter(|_| self.run.pulls_always())
+        {
+            container.image = tag;
         }
         if let Some(line) = &self.args {
             container.args = words("args", line)?;

@@ -52,11 +52,15 @@ impl ImageVersion {
     pub fn choose(self, answers: &RegistryAnswers) -> (ImageRef, Option<String>) {
         let ImageVersion { given, on_nodes, origin, warning } = self;
         let found = |image| given.with_digest(answers.get(image)?.as_ref().ok()?);
+        let has_failed = |image: &ImageRef| answers.get(image).is_some_and(Result::is_err);
         let is_from_registry = match &origin {
             Origin::Fixed => return (on_nodes, warning),
             Origin::Registry => true,
             Origin::Node => false,
-            Origin::Unconfirmed(image) => found(image).is_some(),
+            // If the registry is unreachable, the image may be from there.
+            Origin::Unconfirmed(image) => {
+                found(image).is_some() || [image, &given].iter().all(|it| has_failed(it))
+            }
         };
         let failure = answers.get(&given).and_then(|it| it.as_ref().err());
         let warning = match (is_from_registry, found(&given)) {
@@ -192,7 +196,8 @@ impl<'a> Candidates<'a> {
     /// Of the newest version.
     fn origin(&self) -> Origin {
         let Some(newest) = self.all.last() else { return Origin::Registry };
-        if self.equal_to(newest).any(NodeImage::is_in_registry) {
+        let (repository, _) = self.tag.repository_and_tag().unwrap_or_default();
+        if self.equal_to(newest).any(|it| it.is_in_repository(repository)) {
             return Origin::Registry;
         }
         let digest = newest.unconfirmed_digest.as_ref();

@@ -168,5 +168,11 @@ fn the_registry_shows_whether_the_containerd_store_has_pulled_an_image() {
     stored.unconfirmed_digest = Some("sha256:d1".to_owned());
     assert_eq!(deploy(&[], &[&stored], &["d2", "d1"]), ("d2".into(), false));
     assert_eq!(deploy(&[], &[&stored], &["d2", "down"]), ("01".into(), true));
-    assert_eq!(deploy(&[], &[&stored], &["down", "down"]), ("01".into(), false));
+    assert_eq!(deploy(&[], &[&stored], &["down", "down"]), ("01".into(), true));
+}
+
+#[test]
+fn an_image_with_a_new_name_counts_as_built() {
+    let renamed = image("me/app:1 other/app@sha256:d1", "sha256:01", 1);
+    assert_eq!(deploy(&[], &[&renamed], &["d2"]), ("01".into(), true));
 }
