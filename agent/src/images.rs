@@ -25,7 +25,7 @@ use runtime::{supervisor::OnFailure, supervisor::Scope, tls::Credentials};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Mutex, mpsc, watch};
+use tokio::sync::{Mutex, RwLock, mpsc, watch};
 use tonic::Streaming;
 use transfers::Transfers;
 
@@ -48,6 +48,8 @@ pub(crate) struct Images {
     transfers: Transfers,
     own_images: OwnImages,
     tagging: Arc<Mutex<()>>,
+    /// Each running build holds a read lock.
+    builds: Arc<RwLock<()>>,
     free_bytes_min: u64,
 }
 
@@ -78,6 +80,7 @@ pub(crate) fn start(
         transfers,
         own_images,
         tagging: Arc::default(),
+        builds: Arc::default(),
         free_bytes_min: config.images.min_free_space,
     };
     scope.spawn_until_cancelled("free space", OnFailure::Log, images.clone().keep_space_free());

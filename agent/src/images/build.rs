@@ -40,6 +40,7 @@ impl Images {
         };
         let build = async {
             Box::pin(self.make_room(0)).await?;
+            let _keeps_base_images = self.builds.read().await;
             Box::pin(self.get_base_images(&mut options, &output)).await?;
             // An engine may reject the build before it has read the whole context.
             let image = tokio::select! {
@@ -99,7 +100,6 @@ impl Images {
         }
         // The leader has chosen a version, but the Dockerfile has only its tag.
         if let (Some(found), Some(tag)) = (find(image).await, image.without_digest())
-            && !found.is_in_registry()
             && !found.is(&tag)
         {
             drop(self.docker.move_tag(image).await);

@@ -41,7 +41,7 @@ impl Images {
     async fn remove_unused(&self, bytes: u64) {
         let wanted = self.free_bytes_min.saturating_add(bytes);
         let is_low = async || self.docker.free_space().await.is_ok_and(|it| it.bytes < wanted);
-        if self.free_bytes_min == 0 || !is_low().await {
+        if self.free_bytes_min == 0 || self.builds.try_write().is_err() || !is_low().await {
             return;
         }
         let unused = self.unused().await.unwrap_or_default().versions;

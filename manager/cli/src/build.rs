@@ -118,8 +118,7 @@ pub(super) async fn send(
 ) -> Result<(), CliError> {
     let options = start.options.get_or_insert_default();
     options.dockerfile.clone_from(&context.dockerfile);
-    let dockerfile = String::from_utf8_lossy(&context.dockerfile_text);
-    let used = compose::dockerfile::base_images(&dockerfile, &options.arguments, &options.target);
+    let used = context.base_images(&options.arguments, &options.target);
     let base_image = |it: &ImageRef| v1::BaseImage { reference: it.to_string(), login: None };
     options.base_images = used.iter().map(base_image).collect();
     let tags = options.tags.join(", ");

@@ -114,7 +114,7 @@ pub(super) async fn list(target: &Target, given: ListImages) -> Result<(), CliEr
 
 /// Also returns the time of the response.
 async fn find(target: &Target, images: Vec<String>) -> Result<(Vec<ImageView>, Stamp), CliError> {
-    let request = v1::ListImagesRequest { images };
+    let request = v1::ListImagesRequest { images, only_available: false };
     let answer = warn_if_stale(target.control().await?.list_images(request).await?);
     Ok((convert_all(answer.images)?, answer.now.map(Stamp::from).unwrap_or_default()))
 }

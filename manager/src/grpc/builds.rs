@@ -2,6 +2,7 @@
 //! `manager_core::leader::builders` chooses the nodes.
 
 use super::control::resolve;
+use super::image_versions::ask_registry;
 use super::{Reply, image_reports, registries};
 use crate::leader::LeaderHandle;
 use crate::manager::Manager;
@@ -129,7 +130,15 @@ impl Build {
         let newest = self.leader.query(move |leader| {
             image_versions::base_image(leader.state(), leader.reported(), &image, &platform)
         });
-        let image = newest.await.ok().filter(|_| !self.options.pull).unwrap_or(given);
+        let image = match newest.await {
+            _ if self.options.pull || given.digest().is_some() => given,
+            Ok(Some(image)) => return v1::BaseImage { reference: image.to_string(), login: None },
+            // With the registry's digest, copies of the image do not look like local builds.
+            Ok(None) | Err(_) => {
+                let digest = ask_registry(&self.manager, &given).await.unwrap_or_default();
+                given.with_digest(&digest).unwrap_or(given)
+            }
+        };
         let login = registries::for_image(&self.manager, &image);
         v1::BaseImage { reference: image.to_string(), login }
     }

@@ -47,7 +47,7 @@ pub(super) async fn resolve(
 }
 
 /// Returns the digest.
-async fn ask_registry(manager: &Manager, image: &ImageRef) -> StreamResult<String> {
+pub(super) async fn ask_registry(manager: &Manager, image: &ImageRef) -> StreamResult<String> {
     let node = image_versions::registry_client(&manager.state());
     let node = node.ok_or(NodeStreamError::Unavailable)?;
     let login = registries::for_image(manager, image);

@@ -22,7 +22,10 @@ pub(super) async fn list(
 ) -> Reply<v1::ListImagesResponse> {
     image_reports::refresh(manager).await;
     let found = status::read(manager, move |cluster| {
-        let all = images::all(cluster.state, cluster.reported);
+        let mut all = images::all(cluster.state, cluster.reported);
+        all.retain(|it| {
+            !request.only_available || it.nodes.iter().any(|it| cluster.state.is_up(*it))
+        });
         if request.images.is_empty() {
             return Ok(all.iter().map(|it| view(cluster.state, it)).collect());
         }

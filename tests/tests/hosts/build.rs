@@ -6,6 +6,8 @@ use tests::hosts::{Engine, Lab, binary};
 const FOLDER: &str = "/root/shop";
 const COMPOSE: &str = "
 services:
+  admin:
+    build: {context: ., dockerfile_inline: FROM shop-web}
   web:
     build: {context: ., target: program}
     deploy: {replicas: 2, placement: {max_replicas_per_node: 1}}

@@ -1,9 +1,11 @@
 //! The context of an image build: the files of a directory as a tar archive.
 
 use crate::CliError;
+use common::image::ImageRef;
 use common::tar::{self, Entry, Kind};
 use compose::dockerignore::IgnoreRules;
 use proto::{v1, v1::build_image_request::Of};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, Metadata};
 use std::io::{ErrorKind, Read};
 use std::os::unix::ffi::OsStrExt as _;
@@ -29,12 +31,21 @@ pub(crate) struct Context {
     directory: PathBuf,
     /// The path of the Dockerfile in the archive.
     pub(crate) dockerfile: String,
-    pub(super) dockerfile_text: Vec<u8>,
+    dockerfile_text: Vec<u8>,
     /// Relative to the directory, sorted, and without the Dockerfile.
     files: Vec<(PathBuf, Metadata)>,
 }
 
 impl Context {
+    pub(crate) fn base_images(
+        &self,
+        arguments: &BTreeMap<String, String>,
+        target: &str,
+    ) -> BTreeSet<ImageRef> {
+        let dockerfile = String::from_utf8_lossy(&self.dockerfile_text);
+        compose::dockerfile::base_images(&dockerfile, arguments, target)
+    }
+
     /// Lists the files, so that most errors occur before the build begins.
     pub(crate) fn open(directory: &Path, dockerfile: Dockerfile) -> Result<Context, CliError> {
         if !directory.is_dir() {

@@ -289,6 +289,7 @@ pub(crate) fn node(id: u64, name: &str) -> NodeView {
             down_after: Some(Duration::from_secs(10)),
         },
         description: NodeDescription {
+            feature_level: 1,
             hostname: name.to_owned(),
             addresses: Vec::new(),
             subnets: Vec::new(),

@@ -4,6 +4,7 @@ use crate::build::{self, BuildLog, Context, Dockerfile};
 use crate::progress::Verbosity;
 use crate::{CliError, Target, out, warn_if_stale};
 use clap::Args;
+use common::image::ImageRef;
 use compose::Loaded;
 use compose::model::Build;
 use compose::spec::{BuildMode, DueBuild};
@@ -38,7 +39,8 @@ impl BuildFlags {
         if loaded.project.services.values().all(|it| it.build.is_none()) {
             return Ok(());
         }
-        let listed = target.control().await?.list_images(v1::ListImagesRequest::default()).await?;
+        let request = v1::ListImagesRequest { only_available: true, ..Default::default() };
+        let listed = target.control().await?.list_images(request).await?;
         let images = warn_if_stale(listed).images.into_iter().flat_map(|it| it.image);
         let existing: BTreeSet<String> = images.flat_map(|it| it.references).collect();
         let builds = compose::spec::builds(loaded, mode, &existing);
@@ -46,14 +48,30 @@ impl BuildFlags {
             let text = "is on no node, so the nodes pull it; `--build` builds it instead";
             out::note(&format!("Image {image} {text}"));
         }
-        for due in builds.due {
+        let pending = builds.due.into_iter().map(|it| Ok((it, context(it.build)?)));
+        let mut pending = pending.collect::<Result<Vec<_>, CliError>>()?;
+        while !pending.is_empty() {
+            let (due, context) = pending.remove(next_build(&pending));
             let is_printed = verbosity == Verbosity::Progress;
             let log = if is_printed { BuildLog::Complete } else { BuildLog::Hidden };
             let node = self.build_on.clone().unwrap_or_default();
-            build::send(target, start(due, node), &context(due.build)?, log).await?;
+            build::send(target, start(due, node), &context, log).await?;
         }
         Ok(())
     }
+}
+
+/// The first build that is not `FROM` the image of another one.
+fn next_build(pending: &[(DueBuild<'_>, Context)]) -> usize {
+    let is_pending = |base: &ImageRef| {
+        let mut tags = pending.iter().flat_map(|(it, _)| it.build.tags.iter().chain([it.image]));
+        tags.any(|it| it.full() == base.full())
+    };
+    let ready = pending.iter().position(|(DueBuild { build, .. }, context)| {
+        let target = build.target.as_deref().unwrap_or_default();
+        !context.base_images(&build.args, target).iter().any(is_pending)
+    });
+    ready.unwrap_or_default()
 }
 
 fn context(build: &Build) -> Result<Context, CliError> {

@@ -134,19 +134,16 @@ pub fn find(
     ImageVersion { warning, ..version(on_nodes, origin) }
 }
 
-/// The base image of a build, with its newest version if that is not from a registry.
+/// The base image of a build, with its newest version on the nodes.
 pub fn base_image(
     state: &State,
     reported: &ReportedState,
     image: &ImageRef,
     platform: &Platform,
-) -> ImageRef {
+) -> Option<ImageRef> {
     let platform = Some(platform.clone());
     let container = ContainerSpec { platform, ..ContainerSpec::of_image(image.clone()) };
-    let candidates = Candidates::of(state, reported, &container, None);
-    let local =
-        candidates.with_common_digest(None).filter(|_| candidates.origin() != Origin::Registry);
-    local.unwrap_or_else(|| image.clone())
+    Candidates::of(state, reported, &container, None).with_common_digest(None)
 }
 
 /// Whether an earlier version of the service has used the image.
