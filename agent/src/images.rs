@@ -21,6 +21,7 @@ use bandwidth::Bandwidth;
 use common::image::{ImageRef, NodeImage};
 use common::{container::ImageShare, network::ports, platform::Platform};
 use proto::v1;
+use receiver::CopyError;
 use runtime::{supervisor::OnFailure, supervisor::Scope, tls::Credentials};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -164,7 +165,11 @@ impl Images {
             }
             Some(sources) => match self.copy(&request.image, sources, &progress).await {
                 Ok(()) => return Ok(()),
-                Err(detail) => OperationFailure::ImageCopyFailed { detail },
+                // A pull would fill the disk.
+                Err(CopyError::NoSpace(detail)) => {
+                    return Err(OperationFailure::ImageCopyFailed { detail });
+                }
+                Err(CopyError::Sources(detail)) => OperationFailure::ImageCopyFailed { detail },
             },
         };
         if request.share == ImageShare::Only {

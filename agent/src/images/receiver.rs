@@ -40,6 +40,12 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const REFERRALS_MAX: usize = 64;
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
+pub(super) enum CopyError {
+    NoSpace(String),
+    /// Why each of them failed.
+    Sources(String),
+}
+
 /// A source and its description of the image.
 struct Source {
     peer: v1::ImagePeer,
@@ -66,13 +72,13 @@ struct Progress<'a> {
 }
 
 impl Images {
-    /// Copies the image from one of the nodes. Returns why each of them failed.
+    /// Copies the image from one of the nodes.
     pub(super) async fn copy(
         &self,
         image: &ImageRef,
         mut peers: Vec<v1::ImagePeer>,
         reports: &mpsc::Sender<PullProgress>,
-    ) -> Result<(), String> {
+    ) -> Result<(), CopyError> {
         let (mut sources, mut failures) = (Vec::new(), Vec::new());
         peers.truncate(SOURCES_MAX);
         let described = join_all(peers.iter().map(|it| self.describe(it, image))).await;
@@ -106,6 +112,7 @@ impl Images {
             }
             match copied {
                 Ok(()) => return Ok(()),
+                Err(ReceiveError::NoSpace(error)) => return Err(CopyError::NoSpace(error)),
                 Err(ReceiveError::Refused(error)) => failures.push(error),
                 Err(ReceiveError::Connection(error)) => {
                     failures.push(format!("{}: {error}", equal[0].peer.name));
@@ -117,7 +124,7 @@ impl Images {
                 }
             }
         }
-        Err(failures.join("; "))
+        Err(CopyError::Sources(failures.join("; ")))
     }
 
     async fn connect(&self, peer: &v1::ImagePeer) -> Result<ImageSourceClient<Channel>, String> {
@@ -147,7 +154,7 @@ impl Images {
     ) -> Result<(), ReceiveError> {
         let Source { peer, image: stored } = &sources[0];
         let missing_bytes = space::missing_bytes(stored, known_layers);
-        Box::pin(self.make_room(missing_bytes)).await.map_err(ReceiveError::Refused)?;
+        Box::pin(self.make_room(missing_bytes)).await.map_err(ReceiveError::NoSpace)?;
         let skipped_layers = u32::try_from(known_layers).unwrap_or_default();
         let key = TransferKey { image: stored.id.clone(), skipped_layers };
         // Other nodes can join from now on.
@@ -279,8 +286,9 @@ enum ReceiveError {
     Connection(String),
     /// The source does not have the complete image.
     Damaged(String),
-    /// This node's engine or disk does not accept the image.
+    /// This node's engine does not accept the image.
     Refused(String),
+    NoSpace(String),
 }
 
 impl ReceiveError {

@@ -2,7 +2,7 @@
 
 use super::bandwidth::Bandwidth;
 use super::transfers::{Joined, Piece, Transfer, TransferKey, Transfers};
-use super::{PIECES_MAX, parse_layers};
+use super::{PIECES_MAX, parse_layers, space};
 use crate::engine::docker::Docker;
 use archive::{ArchiveError, Export};
 use bytes::{Buf as _, Bytes};
@@ -198,6 +198,9 @@ async fn export(
             survey.push(piece?, &mut converted).map_err(useless)?;
         }
         layers = survey.layer_files(&layers).map_err(useless)?;
+    } else if let Ok(free) = docker.free_space().await {
+        // The classic store writes the export to its disk first.
+        space::check_free(&free, image.bytes).map_err(Status::failed_precondition)?;
     }
     let mut export = Export::new(layers, skipped_layers);
     let mut sender = Sender { transfer, discarded: offset };

@@ -32,9 +32,10 @@ impl Images {
 
     /// `missing_bytes`: the size of what the engine does not have yet.
     pub(super) async fn make_room(&self, missing_bytes: u64) -> Result<(), String> {
-        Box::pin(self.remove_unused(missing_bytes.saturating_mul(COPIES))).await;
+        let bytes = missing_bytes.saturating_mul(COPIES);
+        Box::pin(self.remove_unused(bytes)).await;
         // If the free space is unknown, the engine reports a full disk.
-        self.docker.free_space().await.map_or(Ok(()), |free| check_free(&free, missing_bytes))
+        self.docker.free_space().await.map_or(Ok(()), |free| check_free(&free, bytes))
     }
 
     /// Removes skep's own images, the oldest first, until `bytes` more than the minimum are free.
@@ -58,8 +59,8 @@ impl Images {
     }
 }
 
-fn check_free(free: &FreeSpace, missing_bytes: u64) -> Result<(), String> {
-    let needed = missing_bytes.saturating_mul(COPIES).saturating_add(RESERVED_BYTES);
+pub(super) fn check_free(free: &FreeSpace, bytes: u64) -> Result<(), String> {
+    let needed = bytes.saturating_add(RESERVED_BYTES);
     if needed <= free.bytes {
         return Ok(());
     }
@@ -84,10 +85,10 @@ mod tests {
     }
 
     #[test]
-    fn an_image_needs_twice_its_size_and_a_reserve() {
+    fn a_reserve_stays_free() {
         let free = FreeSpace { bytes: 264 << 20, folder: "/var/lib/docker".into() };
-        assert_eq!(check_free(&free, 100 << 20), Ok(()));
-        let refused = check_free(&free, 101 << 20).unwrap_err();
+        assert_eq!(check_free(&free, 200 << 20), Ok(()));
+        let refused = check_free(&free, 202 << 20).unwrap_err();
         assert!(refused.contains("/var/lib/docker on this node: 266MiB needed"), "{refused}");
     }
 }
