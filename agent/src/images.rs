@@ -45,7 +45,6 @@ pub(crate) struct Images {
     docker: Docker,
     credentials: Credentials,
     membership: watch::Receiver<Membership>,
-    own: v1::ImagePeer,
     transfers: Transfers,
     own_images: OwnImages,
     tagging: Arc<Mutex<()>>,
@@ -72,12 +71,10 @@ pub(crate) fn start(
     let bandwidth = Bandwidth::new(config.images.image_bandwidth);
     let images = (docker.clone(), transfers.clone(), bandwidth);
     sender::start(scope, listen, credentials.clone(), images);
-    let address = SocketAddr::new(config.address.ip(), ports::IMAGES).to_string();
     let images = Images {
         docker: docker.clone(),
         credentials: credentials.clone(),
         membership,
-        own: v1::ImagePeer { node: config.node.0, address, ..v1::ImagePeer::default() },
         transfers,
         own_images,
         tagging: Arc::default(),
@@ -119,6 +116,12 @@ impl Images {
         {
             self.own_images.add_tag(before, &after);
         }
+    }
+
+    fn own_peer(&self) -> v1::ImagePeer {
+        let address = SocketAddr::new(self.membership.borrow().address.ip(), ports::IMAGES);
+        let node = self.credentials.current().node.0;
+        v1::ImagePeer { node, address: address.to_string(), ..v1::ImagePeer::default() }
     }
 
     async fn record_copy(&self, image: &ImageRef, is_foreign: impl Fn(&NodeImage) -> bool) {

@@ -1,11 +1,13 @@
 //! Networks, published ports and the network settings of services.
 
+mod interfaces;
 pub mod map;
 pub mod ports;
 mod spec;
 mod subnet;
 pub mod watch;
 
+pub use interfaces::{BRIDGE_PREFIX, is_own_interface, is_virtual_interface};
 pub use spec::{AddressPool, BadOption, Network, NetworkDriver, NetworkSpec};
 pub use subnet::{BadSubnet, Subnet};
 

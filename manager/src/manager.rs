@@ -42,7 +42,7 @@ const DEMOTE_RETRY: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone)]
 pub struct Manager {
     pub(crate) node: NodeId,
-    pub(crate) address: SocketAddr,
+    address: SocketAddr,
     raft_node: RaftNode,
     leader: LeaderWatch,
     pub(crate) streams: NodeStreams,
@@ -62,6 +62,8 @@ impl Manager {
         let raft_node = RaftNode::start(scope, parts, start).await?;
         let ids = IdGen::from_seed(runtime::clock::seed());
         let leader = leader::start(scope, raft_node.clone(), node, ids);
+        let search = raft_node.channels.clone().find_moved_managers(bootstrap_managers.clone());
+        scope.spawn_until_cancelled("search for managers", OnFailure::Log, search);
         let streams = NodeStreams::new(raft_node.feed.states());
         let (scope, bootstrap_managers) = (scope.clone(), bootstrap_managers.into());
         let manager =
@@ -101,6 +103,10 @@ impl Manager {
     pub async fn without_leadership(&self) {
         // An error means that the manager has stopped.
         drop(self.leader.clone().wait_for(Option::is_none).await);
+    }
+
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.state().node(self.node).map_or(self.address, |it| it.address)
     }
 
     pub fn manager_addresses(&self) -> Vec<String> {

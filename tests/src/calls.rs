@@ -1,6 +1,6 @@
 //! Sends requests to services with the program of the test images, and reads its results.
 
-use crate::cluster::containers;
+use crate::cluster::{WAIT_LIMIT, containers};
 use crate::hosts::{Lab, Output, binary};
 
 /// The results of `testbox call`.
@@ -90,4 +90,15 @@ pub fn exec_in_service(lab: &Lab, service: &str, command: &[&str]) -> Output {
     let found = lab.hosts().find_map(|host| Some((host, containers(host, service).pop()?)));
     let (host, container) = found.unwrap_or_else(|| panic!("{service} has no running container"));
     host.docker(&[&["exec", &container, "/testbox"][..], command].concat())
+}
+
+/// Waits until a published port of this host leads to so many tasks.
+#[track_caller]
+pub fn wait_answering(lab: &Lab, host: usize, port: u16, tasks: usize) {
+    let (testbox, address) = (binary("testbox").display().to_string(), format!("127.0.0.1:{port}"));
+    lab.wait_for(&format!("{tasks} tasks answer"), 2 * WAIT_LIMIT, || {
+        let output = lab.host(host).run(&["timeout", "1", &testbox, "call", &address, "50", "200"]);
+        let calls = output.is_ok().then(|| Calls::read(&output));
+        calls.is_some_and(|it| it.failed == 0 && it.answers.len() == tasks)
+    });
 }

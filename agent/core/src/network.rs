@@ -9,6 +9,7 @@ pub mod plan;
 pub mod tunnel;
 
 pub use availability::ServiceAvailability;
+pub use common::network::BRIDGE_PREFIX;
 
 use common::network::map::{MappedService, MappedTask, NetworkMap};
 use common::network::{Protocol, ports};
@@ -16,8 +17,6 @@ use common::{NetworkId, NodeId, ServiceId, TaskId};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-/// Prefix of skep's bridges, and of no other device: the firewall rules match on it.
-pub const BRIDGE_PREFIX: &str = "sk";
 /// Port of the agent's DNS server.
 pub const DNS_PORT: u16 = ports::DNS;
 

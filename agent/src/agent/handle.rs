@@ -3,7 +3,7 @@
 use crate::{agent::session::Disconnect, network::Networks, waiting::send_and_wait};
 use common::node::Role;
 pub use proto::v1::disconnect::Reason as DisconnectReason;
-use std::{convert::Infallible, time::Duration};
+use std::{convert::Infallible, net::SocketAddr, time::Duration};
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// This node's membership, as the managers report it.
@@ -11,6 +11,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 pub struct Membership {
     /// Empty until a manager has sent it.
     pub node_name: String,
+    /// The address that the agent has reported.
+    pub address: SocketAddr,
     pub managers: Vec<String>,
     /// The desired role. The certificate may still contain the previous one.
     pub role: Role,

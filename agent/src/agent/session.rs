@@ -15,11 +15,13 @@ use common::{
     IdGen, NodeId, assignment::AssignmentSet, config::ConfigSet, network::map::MapUpdate,
 };
 use proto::v1;
+use runtime::net::discovery;
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::{Credentials, Expect};
 use std::{collections::BTreeSet, convert::Infallible, net::SocketAddr, time::Duration};
 use stream::Stream;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 const OPEN_LIMIT: Duration = Duration::from_secs(5);
@@ -141,7 +143,12 @@ impl Session {
     async fn open(&mut self) -> Option<Stream> {
         // The first message describes the node.
         self.node_report.wait_for(Option::is_some).await.ok()?;
+        let mut searched = Instant::now();
         loop {
+            if searched.elapsed() >= discovery::SEARCH_EVERY {
+                self.search_managers().await;
+                searched = Instant::now();
+            }
             if let Some(delay) = self.manager_selector.retry_delay(self.rng.next_u64()) {
                 tokio::time::sleep(delay).await;
             }
@@ -164,19 +171,34 @@ impl Session {
         }
     }
 
+    /// The managers may have new addresses.
+    async fn search_managers(&mut self) {
+        let (identity, known) = (self.credentials.current(), &self.membership.managers);
+        let mut found = discovery::search(identity.cluster, known).await;
+        if identity.role == Role::Manager && address::is_gone(self.address) {
+            found.insert(address::own_manager(self.address.port()));
+        }
+        let found = found.iter().map(ToString::to_string).filter(|it| !known.contains(it));
+        self.manager_selector.discovered(found.collect());
+    }
+
+    /// Whether a machine that has started without a network has an address now.
+    fn has_network_again(&self, manager: &str) -> bool {
+        manager.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback())
+            && address::is_gone(self.address)
+            && !address::own_manager(self.address.port()).ip().is_loopback()
+    }
+
     async fn try_open(&mut self, manager: &str) -> Result<Stream, SessionEnd> {
         let connect =
             runtime::net::connect(manager, Expect::Manager, Some(&self.credentials), CONNECT_LIMIT);
         let channel = connect.await.map_err(|error| SessionEnd::Failed(error.to_string()))?;
-        // The address of a manager is fixed: the other managers use the one with which it joined.
-        let new_address = match self.membership.role {
-            Role::Worker => address::changed_address(self.address, manager).await,
-            Role::Manager => None,
-        };
+        let new_address = address::changed_address(self.address, manager).await;
         if let Some(address) = new_address {
             tracing::info!(previous = %self.address, %address, "this machine has a new address");
         }
-        let hello = self.hello(new_address.unwrap_or(self.address));
+        self.membership.address = new_address.unwrap_or(self.address);
+        let hello = self.hello(self.membership.address);
         let open = Stream::open(manager, channel, hello);
         let no_answer =
             |_| SessionEnd::Failed(format!("no answer within {} s", OPEN_LIMIT.as_secs()));
@@ -200,6 +222,7 @@ impl Session {
 pub(crate) fn membership(config: &AgentConfig, credentials: &Credentials) -> Membership {
     Membership {
         node_name: String::new(),
+        address: config.address,
         managers: config.managers.clone(),
         role: credentials.current().role,
     }

@@ -1,6 +1,7 @@
 //! The machine's own properties, which need no container engine: addresses, routes, boot time.
 
-use agent_core::{lease::BootTime, network::BRIDGE_PREFIX, worker::AgentStart};
+use agent_core::{lease::BootTime, worker::AgentStart};
+use common::network::{is_own_interface, is_virtual_interface};
 use common::node::{Engine, NodeDescription};
 use common::resources::{GenericResources, Resources};
 use common::{network::Subnet, platform::Platform};
@@ -10,8 +11,6 @@ use std::{collections::BTreeSet, net::IpAddr, path::Path};
 const BOOT_MARK_FILE: &str = "agent-ran";
 const ROUTES: &str = "/proc/net/route";
 const PREFIX_LENGTH_MIN: u32 = 8;
-/// The length of `sk` and a network ID.
-const OWN_BRIDGE_LENGTH: usize = 15;
 
 /// Time since the machine booted, suspend included.
 pub(crate) fn boot_time() -> BootTime {
@@ -49,7 +48,8 @@ pub(crate) fn hostname() -> String {
 /// The addresses at which other machines may reach this one, without loopback and without the
 /// interfaces of container engines.
 pub(crate) fn addresses() -> nix::Result<BTreeSet<IpAddr>> {
-    let interfaces = nix::ifaddrs::getifaddrs()?.filter(|it| !is_virtual(&it.interface_name));
+    let interfaces =
+        nix::ifaddrs::getifaddrs()?.filter(|it| !is_virtual_interface(&it.interface_name));
     let addresses = interfaces.filter_map(|it| {
         let address = it.address?;
         let v4 = address.as_sockaddr_in().map(|it| IpAddr::V4(it.ip()));
@@ -61,21 +61,9 @@ pub(crate) fn addresses() -> nix::Result<BTreeSet<IpAddr>> {
 }
 
 /// Without the IPv4 addresses that a machine assigns to itself if it finds no DHCP server.
-fn reachable_addresses() -> Vec<IpAddr> {
+pub(crate) fn reachable_addresses() -> Vec<IpAddr> {
     let is_link_local = |it: &IpAddr| matches!(it, IpAddr::V4(it) if it.is_link_local());
     addresses().unwrap_or_default().into_iter().filter(|it| !is_link_local(it)).collect()
-}
-
-/// Whether the interface belongs to a container engine, a hypervisor or skep. Other machines cannot
-/// reach its addresses.
-fn is_virtual(interface: &str) -> bool {
-    let others = ["docker", "br-", "veth", "virbr", "vx"];
-    is_ours(interface) || others.iter().any(|prefix| interface.starts_with(prefix))
-}
-
-fn is_ours(interface: &str) -> bool {
-    let is_bridge = interface.starts_with(BRIDGE_PREFIX) && interface.len() == OWN_BRIDGE_LENGTH;
-    is_bridge || ["skep", "vxskep", "wgskep"].iter().any(|prefix| interface.starts_with(prefix))
 }
 
 /// The interface name of routes that reject packets.
@@ -96,7 +84,8 @@ fn route(line: &str) -> Option<Subnet> {
     let number = |at: usize| u32::from_str_radix(fields.get(at)?, 16).ok();
     let (destination, mask) = (number(1)?.to_ne_bytes(), number(7)?.count_ones());
     let interface = *fields.first()?;
-    let is_relevant = mask >= PREFIX_LENGTH_MIN && interface != NO_INTERFACE && !is_ours(interface);
+    let is_relevant =
+        mask >= PREFIX_LENGTH_MIN && interface != NO_INTERFACE && !is_own_interface(interface);
     let subnet = Subnet::new(IpAddr::from(destination), u8::try_from(mask).ok()?);
     subnet.filter(|it| is_relevant && !it.first().is_loopback())
 }

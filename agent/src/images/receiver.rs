@@ -273,7 +273,7 @@ impl Images {
             id: arrival.key.image.clone(),
             skipped_layers: arrival.key.skipped_layers,
             offset: arrival.bytes,
-            receiver: Some(self.own.clone()),
+            receiver: Some(self.own_peer()),
             direct,
         };
         let exported = self.connect(peer).await?.export(request).await;

@@ -92,14 +92,24 @@ pub(crate) async fn advertised_towards(
     Ok(SocketAddr::new(local.ip(), PORT))
 }
 
-/// The new address of a worker, if the machine no longer has the previous one.
+/// The new address of a node, if the machine no longer has the previous one.
 pub(crate) async fn changed_address(previous: SocketAddr, manager: &str) -> Option<SocketAddr> {
-    let is_ours = previous.ip().is_loopback() || host::addresses().ok()?.contains(&previous.ip());
-    if is_ours {
+    if !is_gone(previous) {
         return None;
     }
     let now = advertised_towards("", manager).await.ok()?;
-    Some(SocketAddr::new(now.ip(), previous.port()))
+    Some(SocketAddr::new(now.ip(), previous.port())).filter(|it| !it.ip().is_loopback())
+}
+
+/// Where the agent reaches the manager on its own machine, even without a network.
+pub(crate) fn own_manager(port: u16) -> SocketAddr {
+    let own = host::reachable_addresses().first().copied();
+    SocketAddr::new(own.unwrap_or([127, 0, 0, 1].into()), port)
+}
+
+pub(crate) fn is_gone(address: SocketAddr) -> bool {
+    let ip = address.ip();
+    !ip.is_loopback() && !ip.is_unspecified() && host::addresses().is_ok_and(|it| !it.contains(&ip))
 }
 
 async fn resolve(manager: &str) -> Result<SocketAddr, AddressError> {
@@ -139,10 +149,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_address_that_is_gone_is_replaced() {
+    async fn loopback_never_replaces_an_address() {
         let (own, gone) = ("127.0.0.1:7373", "192.0.2.1:7373");
         assert_eq!(changed_address(own.parse().unwrap(), own).await, None);
-        assert_eq!(changed_address(gone.parse().unwrap(), own).await, own.parse().ok());
+        assert_eq!(changed_address(gone.parse().unwrap(), own).await, None);
     }
 
     #[test]

@@ -5,9 +5,10 @@ use common::token::{BadToken, JoinToken};
 use common::{ClusterId, NodeId, secret::Secret};
 use proto::{v1, v1::ca_client::CaClient};
 use runtime::identity::{Identity, IdentityError};
-use runtime::net::ConnectError;
+use runtime::net::{ConnectError, discovery};
 use runtime::tls::{Credentials, Expect};
 use std::time::Duration;
+use tonic::transport::Channel;
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 const CALL_LIMIT: Duration = Duration::from_secs(25);
@@ -67,21 +68,34 @@ pub async fn join(
 }
 
 /// Works with any manager: a follower forwards the request to the leader.
-pub async fn renew(credentials: &Credentials, managers: &[String]) -> Result<Identity, JoinError> {
-    let mut last = JoinError::NoManager("no address is known".to_owned());
+async fn with_any_manager<T, F: Future<Output = Result<T, JoinError>>>(
+    credentials: &Credentials,
+    known: &[String],
+    request: impl Fn(Channel) -> F,
+) -> Result<T, JoinError> {
+    let discovered = discovery::search(credentials.current().cluster, known).await;
+    let mut managers = known.to_vec();
+    managers.extend(discovered.iter().map(ToString::to_string).filter(|it| !known.contains(it)));
+    let (mut refusal, mut unreachable) = (None, "no address is known".to_owned());
     for manager in managers {
-        match renew_at(manager, credentials).await {
-            Ok(identity) => return Ok(identity),
-            Err(error) => last = error,
+        match runtime::net::connect(&manager, Expect::Manager, Some(credentials), CONNECT_LIMIT)
+            .await
+        {
+            Ok(channel) => match request(channel).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => refusal = Some(error),
+            },
+            Err(error) => unreachable = error.to_string(),
         }
     }
-    Err(last)
+    Err(refusal.unwrap_or(JoinError::NoManager(unreachable)))
 }
 
-async fn renew_at(manager: &str, credentials: &Credentials) -> Result<Identity, JoinError> {
-    let channel =
-        runtime::net::connect(manager, Expect::Manager, Some(credentials), CONNECT_LIMIT).await;
-    let channel = channel.map_err(|error| JoinError::NoManager(error.to_string()))?;
+pub async fn renew(credentials: &Credentials, managers: &[String]) -> Result<Identity, JoinError> {
+    with_any_manager(credentials, managers, |channel| renew_at(channel, credentials)).await
+}
+
+async fn renew_at(channel: Channel, credentials: &Credentials) -> Result<Identity, JoinError> {
     let certificate = runtime::identity::request_certificate()?;
     let request = v1::RenewRequest { csr_der: certificate.csr_der };
     let answer = call(CaClient::new(channel).renew(request)).await?;

@@ -1,5 +1,6 @@
 //! gRPC connections: mutual TLS between nodes, and a Unix socket for the command line.
 
+pub mod discovery;
 mod error;
 mod listen;
 

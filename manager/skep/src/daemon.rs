@@ -22,7 +22,7 @@ use manager_core::planner::TASK_HISTORY_DEFAULT;
 use manager_core::state::change::Change;
 use runtime::command_line::DaemonOptions;
 use runtime::identity::{Identity, has_expired, request_certificate};
-use runtime::net::tls_incoming;
+use runtime::net::{discovery, tls_incoming};
 use runtime::sealing::new_secrets_key;
 use runtime::store::Store;
 use runtime::supervisor::{OnFailure, Scope};
@@ -132,6 +132,15 @@ impl FullNode {
         scope.spawn("cluster port", OnFailure::StopScope, async move {
             server.serve_with_incoming_shutdown(incoming, token.cancelled()).await
         });
+        if !record.listen.ip().is_loopback() {
+            let answers =
+                discovery::answer_queries(credentials.current().cluster, record.listen.port());
+            scope.spawn_until_cancelled("discovery", OnFailure::Log, async move {
+                if let Err(error) = answers.await {
+                    tracing::warn!(%error, "nodes cannot find this manager if its address changes");
+                }
+            });
+        }
         self.local_role.send_replace(LocalRole::Manager(manager.clone()));
         self.running = Some((scope, manager.clone()));
         Ok(manager)

@@ -289,5 +289,5 @@ async fn get_join_token(
         manager.commit(vec![Change::SetJoinSecret { role, secret }]).await?;
     }
     let token = manager.join_token(role)?.to_string();
-    Ok(v1::GetJoinTokenResponse { token, address: manager.address.to_string() })
+    Ok(v1::GetJoinTokenResponse { token, address: manager.address().to_string() })
 }

@@ -1,5 +1,7 @@
 //! A pool of gRPC channels to the other managers, which are opened on first use.
 
+use super::Feed;
+use super::addresses::Addresses;
 use common::NodeId;
 use proto::v1::raft_client::RaftClient;
 use runtime::net::ConnectError;
@@ -37,14 +39,15 @@ pub enum ChannelKind {
 
 #[derive(Debug, Clone)]
 pub struct ChannelPool {
-    credentials: Credentials,
+    pub(super) credentials: Credentials,
+    pub(super) addresses: Addresses,
     /// Never locked across an await, so a plain mutex is enough.
     channels: Arc<Mutex<Channels>>,
 }
 
 impl ChannelPool {
-    pub fn new(credentials: Credentials) -> ChannelPool {
-        ChannelPool { credentials, channels: Arc::default() }
+    pub fn new(credentials: Credentials, feed: Feed) -> ChannelPool {
+        ChannelPool { credentials, addresses: Addresses::new(feed), channels: Arc::default() }
     }
 
     pub async fn raft(&self, node: NodeId, address: SocketAddr) -> Connected<RaftClient<Channel>> {
@@ -55,6 +58,7 @@ impl ChannelPool {
     }
 
     pub async fn channel(&self, node: NodeId, address: SocketAddr, kind: ChannelKind) -> Connected {
+        let address = self.addresses.of(node, address);
         if let Some((pooled, channel)) = self.channels().get(&(node, kind))
             && *pooled == address
         {
@@ -67,6 +71,14 @@ impl ChannelPool {
 
     /// Opens a new channel, for a stream that may last for hours and be read slowly.
     pub async fn dedicated_channel(&self, node: NodeId, address: SocketAddr) -> Connected {
+        // Before the attempt, because the caller may cancel it.
+        self.addresses.mark_unreachable(node, address);
+        let channel = self.connect(node, self.addresses.of(node, address)).await?;
+        self.addresses.mark_reachable(node);
+        Ok(channel)
+    }
+
+    pub(super) async fn connect(&self, node: NodeId, address: SocketAddr) -> Connected {
         let (address, credentials) = (address.to_string(), Some(&self.credentials));
         let expect = Expect::Node(node);
         Ok(runtime::net::connect(&address, expect, credentials, CONNECT_LIMIT).await?)

@@ -1,5 +1,6 @@
 //! The replicated log: openraft with its storage and network. Only this module uses openraft.
 
+mod addresses;
 mod async_runtime;
 pub mod channel_pool;
 mod elections;

@@ -98,7 +98,7 @@ impl RaftNode {
         let machine = StateMachine::open(parts.snapshots).map_err(|it| storage(&it))?;
         let feed = machine.feed.clone();
         let clock = ClusterClock::new(feed.state().clock().at);
-        let channels = ChannelPool::new(parts.credentials);
+        let channels = ChannelPool::new(parts.credentials, feed.clone());
         let heartbeats = HeartbeatTracker::new(clock.clone());
         let last_log_id = parts.log.watch_last_log_id();
         let pre_vote = Arc::new(PreVote::new(last_log_id, heartbeats.clone()));
@@ -132,7 +132,9 @@ impl RaftNode {
             self.heartbeats.last_heartbeat().filter(|it| it.at.elapsed() < LEADER_LOST_AFTER);
         let membership = metrics.membership_config.membership();
         match heartbeat.and_then(|it| Some((it.leader, membership.get_node(&it.leader)?))) {
-            Some((node, peer)) => Leadership::Other { node, address: peer.address },
+            Some((node, peer)) => {
+                Leadership::Other { node, address: self.channels.addresses.of(node, peer.address) }
+            }
             None => Leadership::Unknown,
         }
     }

@@ -58,11 +58,18 @@ pub struct Host {
     /// A mutex, because a lab boots its hosts in parallel. Only held for single steps.
     machine: Mutex<Option<Machine>>,
     daemon: Mutex<Option<Daemon>>,
+    new_address: Mutex<Option<String>>,
 }
 
 impl Host {
     pub(super) fn new(names: HostNames, engine: Engine) -> Host {
-        Host { engine, names, machine: Mutex::new(None), daemon: Mutex::new(None) }
+        Host {
+            engine,
+            names,
+            machine: Mutex::new(None),
+            daemon: Mutex::new(None),
+            new_address: Mutex::new(None),
+        }
     }
 
     pub fn index(&self) -> usize {
@@ -73,6 +80,27 @@ impl Host {
         &self.names.hostname
     }
 
+    /// Like a new DHCP lease, which also applies after the next boot. Empty: no address.
+    pub fn change_address(&self, address: &str) {
+        *lock(&self.new_address) = Some(address.to_owned());
+        if self.is_on() {
+            self.apply_address();
+        }
+    }
+
+    fn apply_address(&self) {
+        let Some(address) = lock(&self.new_address).clone() else { return };
+        self.run(&["ip", "-4", "addr", "flush", "dev", "eth0"]).ok();
+        if !address.is_empty() {
+            self.run(&["ip", "addr", "add", &format!("{address}/24"), "dev", "eth0"]).ok();
+        }
+    }
+
+    pub fn current_address(&self) -> String {
+        lock(&self.new_address).clone().unwrap_or_else(|| self.address().to_owned())
+    }
+
+    /// At the first boot.
     pub fn address(&self) -> &str {
         &self.names.address
     }
@@ -245,6 +273,7 @@ impl Host {
     pub(super) fn power_on(&self) {
         assert!(!self.is_on(), "{} is already on", self.name());
         *lock(&self.machine) = Some(Machine::boot(&self.names));
+        self.apply_address();
         self.start_engine();
         let daemon = *lock(&self.daemon);
         if let Some(kind) = daemon {

@@ -10,6 +10,8 @@ pub(crate) struct ManagerSelector {
     managers: Vec<String>,
     next: usize,
     redirect: Option<String>,
+    /// They take turns with the known managers, because any machine can claim to be a manager.
+    discovered: Vec<String>,
     /// Redirects in a row. They are limited, because two managers may redirect to each other.
     redirects_in_row: u32,
     failures: u32,
@@ -21,7 +23,14 @@ const RETRY_MAX: Duration = Duration::from_millis(500);
 
 impl ManagerSelector {
     pub(crate) fn new(managers: Vec<String>) -> ManagerSelector {
-        ManagerSelector { managers, next: 0, redirect: None, redirects_in_row: 0, failures: 0 }
+        ManagerSelector {
+            managers,
+            next: 0,
+            redirect: None,
+            discovered: Vec::new(),
+            redirects_in_row: 0,
+            failures: 0,
+        }
     }
 
     pub(crate) fn address(&self) -> Option<&str> {
@@ -46,12 +55,19 @@ impl ManagerSelector {
         self.next = self.managers.iter().position(|it| Some(it) == current.as_ref()).unwrap_or(0);
     }
 
+    pub(crate) fn discovered(&mut self, addresses: Vec<String>) {
+        if self.discovered.is_empty() {
+            self.discovered = addresses;
+        }
+    }
+
     /// A session was opened. The next one starts with the same manager.
     pub(crate) fn opened(&mut self, address: &str) {
         if let Some(at) = self.managers.iter().position(|it| it == address) {
             self.next = at;
         }
         (self.redirect, self.redirects_in_row, self.failures) = (None, 0, 0);
+        self.discovered.clear();
     }
 
     pub(crate) fn redirected(&mut self, to: String) {
@@ -69,6 +85,9 @@ impl ManagerSelector {
         let was_redirect = self.redirect.take().is_some();
         if !was_redirect && !self.managers.is_empty() {
             self.next = (self.next + 1) % self.managers.len();
+        }
+        if self.failures % 2 == 1 {
+            self.redirect = self.discovered.pop();
         }
     }
 }

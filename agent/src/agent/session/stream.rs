@@ -144,6 +144,9 @@ impl Session {
                     if heartbeat.has_timed_out(now) {
                         return SessionEnd::Failed("no answer to our heartbeats".to_owned());
                     }
+                    if self.has_network_again(&stream.manager) {
+                        return SessionEnd::Failed("this machine has a new address".to_owned());
+                    }
                     self.send_heartbeat(&stream, &mut heartbeat);
                     heartbeat.advance(now, &mut self.rng);
                     self.send_changes(&stream);
