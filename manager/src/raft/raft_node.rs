@@ -199,6 +199,7 @@ impl RaftNode {
             learners: membership.learner_ids().collect(),
             lags: membership.learner_ids().filter_map(lag).collect(),
             answering: membership.voter_ids().filter(answers).collect(),
+            is_joint: membership.get_joint_config().len() > 1,
         }
     }
 
@@ -217,6 +218,9 @@ impl RaftNode {
             MembershipChange::RemoveVoter(node) => {
                 self.wait_for_majority_without(node).await?;
                 (ChangeMembers::RemoveVoters(one(node)), false)
+            }
+            MembershipChange::LeaveJointConsensus => {
+                (ChangeMembers::AddVoterIds(BTreeSet::new()), false)
             }
             MembershipChange::RemoveLearner(node) => (ChangeMembers::RemoveNodes(one(node)), false),
             MembershipChange::PromoteLearner(node) => (ChangeMembers::AddVoterIds(one(node)), true),

@@ -19,6 +19,8 @@ pub struct Voters {
     pub lags: BTreeMap<NodeId, u64>,
     /// Voters that responded recently, including the leader.
     pub answering: BTreeSet<NodeId>,
+    /// Joint consensus: a quorum needs a majority of the old voters and one of the new voters.
+    pub is_joint: bool,
 }
 
 impl Voters {
@@ -32,6 +34,8 @@ impl Voters {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MembershipChange {
+    /// Completes the change that an earlier leader has begun.
+    LeaveJointConsensus,
     /// The voter to remove is the leader itself, so another voter has to lead first.
     TransferLeadership,
     RemoveVoter(NodeId),
@@ -51,6 +55,9 @@ fn is_manager(state: &State, id: NodeId) -> bool {
 /// The next membership change. Adding a learner is not among them: managers request that when they
 /// join.
 pub fn next_step(state: &State, raft: &Voters) -> Option<MembershipChange> {
+    if raft.is_joint {
+        return Some(MembershipChange::LeaveJointConsensus);
+    }
     let demoted = raft.voters.iter().filter(|it| !is_manager(state, **it));
     // A cluster that has lost its quorum could not undo the change.
     if let Some(demoted) = demoted.copied().find(|it| raft.has_majority_without(*it)) {
@@ -113,6 +120,7 @@ mod tests {
             learners: set(learners),
             lags: learners.iter().map(|it| (NodeId(*it), lag(it))).collect(),
             answering: set(answering),
+            is_joint: false,
         };
         next_step(&state, &raft)
     }
@@ -132,6 +140,15 @@ mod tests {
         assert_eq!(step(&[2, 3], &[1, 2, 3], &[], &[]), Some(MembershipChange::TransferLeadership));
         assert_eq!(step(&[1], &[1], &[4], &[4]), Some(MembershipChange::RemoveLearner(NodeId(4))));
         assert_eq!(step(&[], &[1], &[], &[]), None);
+    }
+
+    #[test]
+    fn an_interrupted_change_is_completed_first() {
+        let raft = Voters { is_joint: true, ..Voters::default() };
+        assert_eq!(
+            next_step(&State::default(), &raft),
+            Some(MembershipChange::LeaveJointConsensus)
+        );
     }
 
     #[test]
