@@ -25,12 +25,16 @@ const ELECTION_RETRY_MS: Range<u64> = 150..900;
 const PRE_VOTE_LIMIT: Duration = Duration::from_millis(500);
 /// How long a running election is not disturbed. A vote needs a disk sync, which may be slow.
 pub(super) const CAMPAIGN_LIMIT: Duration = Duration::from_millis(800);
+/// After a power cut, SD cards may have lost entries that they had confirmed. So at first, a
+/// candidate waits for all pre-votes, and leaves the election to a voter with a newer log.
+const NEWEST_LOG_TIME: Duration = Duration::from_secs(10);
 
 impl RaftNode {
     pub(super) async fn run_elections(self, mut random: IdGen) {
         let mut metrics = self.raft.metrics();
         // The start counts as a heartbeat: a leader may exist and send its next heartbeat soon.
-        let mut since = Instant::now();
+        let started = Instant::now();
+        let mut since = started;
         let mut limits = ELECTION_TIMEOUT_MS;
         loop {
             let current = metrics.borrow_and_update().clone();
@@ -50,7 +54,7 @@ impl RaftNode {
                     (since, limits) = (heartbeat.at, ELECTION_TIMEOUT_MS);
                     continue;
                 }
-                if !self.wins_pre_vote().await {
+                if !self.wins_pre_vote(started).await {
                     (since, limits) = (Instant::now(), ELECTION_RETRY_MS);
                     continue;
                 }
@@ -65,28 +69,33 @@ impl RaftNode {
     }
 
     /// Whether this manager would win an election, and no other candidate is ahead of it.
-    async fn wins_pre_vote(&self) -> bool {
+    async fn wins_pre_vote(&self, started: Instant) -> bool {
         if !self.pre_vote.begin() {
             return false;
         }
-        let has_majority = self.has_majority().await;
+        let has_majority = self.has_majority(started).await;
         self.pre_vote.end() && has_majority
     }
 
     /// Asks the other voters first. So a manager that was disconnected does not return with a
     /// higher term and depose a leader that the others follow.
-    async fn has_majority(&self) -> bool {
+    async fn has_majority(&self, started: Instant) -> bool {
         let metrics = self.raft.metrics().borrow().clone();
         let request = self.pre_vote.request(&metrics);
         let voters = peers(&metrics).into_iter().filter(|(node, _)| is_voter(&metrics, *node));
         let mut requests: FuturesUnordered<_> =
             voters.map(|peer| self.request_pre_vote(peer, request)).collect();
         let mut granted = BTreeSet::from([metrics.id]);
-        while !is_quorum(&metrics, |it| granted.contains(&it)) {
+        let needs_newest_log =
+            started.elapsed() < NEWEST_LOG_TIME && self.heartbeats.last_heartbeat().is_none();
+        while needs_newest_log && !requests.is_empty()
+            || !is_quorum(&metrics, |it| granted.contains(&it))
+        {
             match requests.next().await {
                 Some((node, Some(PreVoteResponse { granted: true, .. }))) => {
                     granted.insert(node);
                 }
+                Some((_, Some(it))) if it.has_newer_log && needs_newest_log => return false,
                 Some((_, Some(_))) => self.pre_vote.refused(),
                 Some((_, None)) => {}
                 None => return false,

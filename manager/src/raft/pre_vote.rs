@@ -84,7 +84,8 @@ impl PreVote {
         let has_leader = heartbeat.is_some_and(|it| it.at.elapsed() < leader_limit);
         let leads = metrics.state == ServerState::Leader && self.heartbeats.has_quorum(metrics);
         let granted = !has_leader && !leads && self.prefers(metrics.id, request);
-        PreVoteResponse { granted, term: metrics.current_term }
+        let has_newer_log = self.last() > (request.last_log_term, request.last_log_index);
+        PreVoteResponse { granted, term: metrics.current_term, has_newer_log }
     }
 
     /// If two candidates ask each other, both select the same one.
