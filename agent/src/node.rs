@@ -276,7 +276,9 @@ where
         let Some(member) = &mut self.member else { return };
         let before = member.credentials.current();
         let renewed = join::renew(&member.credentials, &member.record.managers).await;
-        let identity = match renewed {
+        // Its first use revokes the old certificate, so it must be on the disk before.
+        let saved = renewed.and_then(|it| Ok(self.identities.save(&it).map(|()| it)?));
+        let identity = match saved {
             Ok(identity) => identity,
             Err(error) => {
                 tracing::info!(%error, "cannot renew the certificate; trying again");
@@ -290,9 +292,6 @@ where
         };
         (member.renew_at, member.renewals_failed) = (next_renewal_check(&identity), 0);
         let role = identity.role;
-        if let Err(error) = self.identities.save(&identity) {
-            tracing::error!(%error, "cannot save the new certificate");
-        }
         if let Err(error) = member.credentials.replace(identity) {
             tracing::error!(%error, "cannot use the new certificate");
             return;

@@ -5,6 +5,10 @@ use crate::secret::Secret;
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 
+/// Raised whenever the cluster state gets a new kind of change or a new field. The leader uses them
+/// only after all managers have reported this level.
+pub const FEATURE_LEVEL: u32 = 1;
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
     pub id: ClusterId,

@@ -130,6 +130,8 @@ pub struct NodeDescription {
     pub program_version: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub public_key: Option<PublicKey>,
+    /// See [`crate::cluster::FEATURE_LEVEL`].
+    pub feature_level: u32,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

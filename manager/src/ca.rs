@@ -2,9 +2,9 @@
 //! replicated state, so every manager can sign.
 
 use common::cluster::CertificateAuthority;
-use common::node::Role;
 use common::secret::Secret;
 use common::{ClusterId, NodeId, WallTime};
+use manager_core::state::State;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
     DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
@@ -41,12 +41,7 @@ pub enum CaError {
 }
 
 /// The node that a certificate identifies. The subject in the certificate request is ignored.
-#[derive(Debug, Clone, Copy)]
-pub struct Subject {
-    pub node: NodeId,
-    pub cluster: ClusterId,
-    pub role: Role,
-}
+pub type Subject = runtime::tls::Member;
 
 /// The certificate is valid from one day before `now`: the clocks of other nodes may be behind.
 pub fn make_authority(cluster: ClusterId, now: WallTime) -> Result<CertificateAuthority, CaError> {
@@ -68,6 +63,11 @@ pub fn make_authority(cluster: ClusterId, now: WallTime) -> Result<CertificateAu
         certificate_pem: certificate.pem(),
         key_pem: Secret::new(key.serialize_pem().into_bytes()),
     })
+}
+
+/// The serial number for a renewal. It is a time, so that it also grows after a restore.
+pub fn next_serial(state: &State, node: NodeId) -> u64 {
+    runtime::clock::wall().0.max(state.certificate_serial_min(node).saturating_add(1))
 }
 
 /// Signs a certificate for `subject`. Only the public key is taken from the request, which must
@@ -102,6 +102,7 @@ pub fn sign(
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     params.not_before = issued - DAY;
     params.not_after = params.not_before + NODE_VALIDITY;
+    params.serial_number = (subject.serial > 0).then(|| subject.serial.into());
     request.params = params;
     let certificate =
         request.signed_by(&issuer).map_err(|error| CaError::Request(error.to_string()))?;
@@ -137,6 +138,7 @@ fn date(time: WallTime) -> OffsetDateTime {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use common::node::Role;
     use runtime::identity::{request_certificate, validity};
 
     const CLUSTER: ClusterId = ClusterId(7);
@@ -144,7 +146,7 @@ mod tests {
     const DAY_MS: u64 = 24 * 3_600 * 1_000;
 
     fn subject() -> Subject {
-        Subject { node: NodeId(1), cluster: CLUSTER, role: Role::Worker }
+        Subject { node: NodeId(1), cluster: CLUSTER, role: Role::Worker, serial: 0 }
     }
 
     #[test]

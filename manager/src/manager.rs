@@ -149,6 +149,10 @@ impl Manager {
         if !self.raft_node.has_quorum() {
             return Err(ProposeError::NoQuorum.into());
         }
+        if let Some(old) = changes.iter().find_map(|it| self.state().managers_too_old_for(it)) {
+            let text = format!("this needs a newer version of skep on all managers: upgrade {old}");
+            return Err(Status::failed_precondition(text));
+        }
         let batch = Batch { stamp: self.now(), atomicity: Atomicity::AllOrNothing, changes };
         let committed = tokio::select! {
             committed = self.raft_node.proposer.propose(batch) => committed,

@@ -15,9 +15,11 @@ use common::{
     IdGen, NodeId, assignment::AssignmentSet, config::ConfigSet, network::map::MapUpdate,
 };
 use proto::v1;
+use runtime::identity::Identity;
 use runtime::net::discovery;
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::{Credentials, Expect};
+use std::sync::Arc;
 use std::{collections::BTreeSet, convert::Infallible, net::SocketAddr, time::Duration};
 use stream::Stream;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -61,6 +63,7 @@ pub(crate) struct Session {
     pub(crate) kind: NodeKind,
     pub(crate) address: SocketAddr,
     pub(crate) credentials: Credentials,
+    certificates: watch::Receiver<Arc<Identity>>,
     pub(crate) manager_selector: ManagerSelector,
     pub(crate) membership: Membership,
     pub(crate) events: mpsc::Sender<SessionEvent>,
@@ -80,6 +83,8 @@ enum SessionEnd {
     /// The manager is a follower. This is the address of the leader.
     Leader(String),
     Failed(String),
+    /// Only a user can correct this.
+    Denied(String),
     /// The node was removed or disconnects, or the agent has stopped: there is no other session.
     Final,
 }
@@ -106,6 +111,7 @@ pub(crate) fn start(
         membership: membership(config, credentials),
         manager_selector: ManagerSelector::new(config.managers.clone()),
         credentials: credentials.clone(),
+        certificates: credentials.changed(),
         events,
         reports: received_reports,
         node_report: engine.node_report.clone(),
@@ -132,7 +138,7 @@ impl Session {
             match self.run_session(stream, &mut disconnects).await {
                 SessionEnd::Final => return,
                 SessionEnd::Leader(leader) => self.manager_selector.redirected(leader),
-                SessionEnd::Failed(reason) => {
+                SessionEnd::Failed(reason) | SessionEnd::Denied(reason) => {
                     tracing::warn!(%manager, %reason, "lost the session; looking for the leader");
                     self.manager_selector.failed();
                 }
@@ -143,7 +149,7 @@ impl Session {
     async fn open(&mut self) -> Option<Stream> {
         // The first message describes the node.
         self.node_report.wait_for(Option::is_some).await.ok()?;
-        let mut searched = Instant::now();
+        let (mut searched, mut is_logged) = (Instant::now(), false);
         loop {
             if searched.elapsed() >= discovery::SEARCH_EVERY {
                 self.search_managers().await;
@@ -163,6 +169,12 @@ impl Session {
                 }
                 Err(SessionEnd::Final) => return None,
                 Err(SessionEnd::Leader(leader)) => self.manager_selector.redirected(leader),
+                Err(SessionEnd::Denied(reason)) => {
+                    if !std::mem::replace(&mut is_logged, true) {
+                        tracing::error!(%manager, "{reason}");
+                    }
+                    self.manager_selector.failed();
+                }
                 Err(SessionEnd::Failed(reason)) => {
                     tracing::debug!(%manager, %reason, "cannot open a session");
                     self.manager_selector.failed();
@@ -178,8 +190,7 @@ impl Session {
         if identity.role == Role::Manager && address::is_gone(self.address) {
             found.insert(address::own_manager(self.address.port()));
         }
-        let found = found.iter().map(ToString::to_string).filter(|it| !known.contains(it));
-        self.manager_selector.discovered(found.collect());
+        self.manager_selector.discovered(found.iter().map(ToString::to_string).collect());
     }
 
     /// Whether a machine that has started without a network has an address now.
@@ -190,11 +201,12 @@ impl Session {
     }
 
     async fn try_open(&mut self, manager: &str) -> Result<Stream, SessionEnd> {
+        self.certificates.mark_unchanged();
         let connect =
             runtime::net::connect(manager, Expect::Manager, Some(&self.credentials), CONNECT_LIMIT);
         let channel = connect.await.map_err(|error| SessionEnd::Failed(error.to_string()))?;
         let new_address = address::changed_address(self.address, manager).await;
-        if let Some(address) = new_address {
+        if let Some(address) = new_address.filter(|it| *it != self.membership.address) {
             tracing::info!(previous = %self.address, %address, "this machine has a new address");
         }
         self.membership.address = new_address.unwrap_or(self.address);

@@ -30,6 +30,7 @@ pub(crate) fn description() -> NodeDescription {
         engine: Engine::default(),
         program_version: env!("CARGO_PKG_VERSION").to_owned(),
         public_key: None,
+        feature_level: common::cluster::FEATURE_LEVEL,
     }
 }
 

@@ -54,7 +54,7 @@ impl Cluster {
 
     fn credentials(&self, node: NodeId, role: Role) -> Credentials {
         let request = request_certificate().unwrap();
-        let subject = Subject { node, cluster: CLUSTER, role };
+        let subject = Subject { node, cluster: CLUSTER, role, serial: 0 };
         let now = runtime::clock::wall();
         Credentials::new(Identity {
             node,

@@ -38,7 +38,7 @@ pub enum CodecError {
          start skep and join again"
     )]
     WrongKey,
-    /// Decryption succeeded, so the value is intact, but another version of skep wrote it.
+    /// Its encryption or TLS shows that the value is intact, so another version of skep wrote it.
     #[error(
         "not readable by this version of skep ({detail}): install the version that wrote it, or a \
          later one, on this node"
@@ -66,7 +66,7 @@ pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, CodecError> {
 }
 
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
-    read_payload(open(bytes, SEAL_CLEAR)?).map_err(|detail| damaged(&detail))
+    read_payload(open(bytes, SEAL_CLEAR)?).map_err(|detail| CodecError::Unknown { detail })
 }
 
 /// The database tree and key of an encrypted value. It cannot be decrypted for another key.

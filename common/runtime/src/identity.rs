@@ -6,7 +6,7 @@
 mod certificate;
 
 pub use certificate::{
-    BadCertificate, Member, has_expired, node_name, renewal_due, role_name, validity,
+    BadCertificate, Member, has_expired, member_of, node_name, renewal_due, role_name, validity,
 };
 pub(crate) use certificate::{Certificate, der};
 

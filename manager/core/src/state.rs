@@ -4,6 +4,7 @@ pub mod addresses;
 pub(crate) mod apply;
 pub mod change;
 pub mod configs;
+mod feature_level;
 pub mod lookup;
 pub mod networks;
 pub mod obstacles;
@@ -59,6 +60,9 @@ pub struct Tables {
     pub(crate) addresses: Addresses,
     #[serde(default)]
     pub(crate) logins: BTreeMap<Registry, Arc<RegistryLogin>>,
+    /// Certificates of a node with a lower serial number are revoked.
+    #[serde(default)]
+    pub(crate) certificate_serials: BTreeMap<NodeId, u64>,
 }
 
 /// Lookup tables derived from [`Tables`].
@@ -111,6 +115,10 @@ impl State {
     /// Whether the node was removed from the cluster. It must not rejoin with this ID.
     pub fn was_removed(&self, id: NodeId) -> bool {
         self.tables.removed_nodes.contains(&id)
+    }
+
+    pub fn certificate_serial_min(&self, node: NodeId) -> u64 {
+        self.tables.certificate_serials.get(&node).copied().unwrap_or_default()
     }
 
     pub fn node_named(&self, name: &str) -> Option<&Arc<Node>> {
@@ -297,6 +305,7 @@ impl State {
         if let Some(node) = self.tables.nodes.remove(&id) {
             self.indexes.node_by_name.remove(node.name.as_str());
             self.tables.removed_nodes.insert(id);
+            self.tables.certificate_serials.remove(&id);
             self.remove_volume_holder(id);
             self.release_node_addresses(id);
         }

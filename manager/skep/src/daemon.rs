@@ -294,7 +294,7 @@ async fn renew_own(manager: &Manager, credentials: &Credentials) -> Result<(), S
     }
     let request = request_certificate().map_err(text)?;
     let before = credentials.current();
-    let subject = Subject { node: before.node, cluster: before.cluster, role: before.role };
+    let subject = runtime::identity::member_of(&before.certificate_pem).map_err(text)?;
     let signed = manager.sign(&request.csr_der, subject);
     let certificate_pem = signed.map_err(|status| status.message().to_owned())?;
     let renewed =
@@ -324,7 +324,7 @@ fn initial_cluster(
     let authority = ca::make_authority(cluster, now).map_err(text)?;
     let request = request_certificate().map_err(text)?;
     let role = Role::Manager;
-    let subject = Subject { node, cluster, role };
+    let subject = Subject { node, cluster, role, serial: 0 };
     let identity = Identity {
         node,
         cluster,

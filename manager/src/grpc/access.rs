@@ -109,6 +109,12 @@ pub fn check(
             ));
         }
     };
+    if member.serial < state.certificate_serial_min(member.node) {
+        return Err(denied(
+            "the certificate of this node was replaced by a newer one: run `skep rejoin --token \
+             TOKEN MANAGER`",
+        ));
+    }
     let is_manager = member.role == Role::Manager;
     if access == Access::RemovedMembers
         || access == Access::Managers && is_manager && votes(member.node)
@@ -120,7 +126,9 @@ pub fn check(
             "this node was removed from the cluster: run `skep leave --force`, then join again",
         ));
     }
-    let is_demoted = state.node(member.node).is_some_and(|it| it.spec.role != Role::Manager);
+    // Managers forward the calls of users to the leader, whose state has all nodes.
+    let is_demoted =
+        state.node(member.node).map_or(access == Access::Users, |it| it.spec.role != Role::Manager);
     if matches!(access, Access::Users | Access::Managers) && (!is_manager || is_demoted) {
         return Err(denied("only managers may do this; run the command on a manager"));
     }
@@ -134,18 +142,23 @@ fn denied(text: &str) -> Status {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use common::ClusterId;
     use common::node::{Node, NodeKind, NodeSpec};
-    use common::{ClusterId, Stamp, Version};
-    use manager_core::state::change::{Atomicity, Batch, Change};
+    use manager_core::state::change::Change;
     use runtime::tls::Member;
 
     #[test]
     fn callers_have_access_by_the_table() {
-        let member = |role| Caller::Member(Member { node: NodeId(1), cluster: ClusterId(1), role });
+        let member = |role| {
+            Caller::Member(Member { node: NodeId(1), cluster: ClusterId(1), role, serial: 0 })
+        };
         let (worker, manager) = (member(Role::Worker), member(Role::Manager));
         let cluster = ClusterId(1);
-        let expired = Caller::Expired(Member { node: NodeId(1), cluster, role: Role::Manager });
-        let state = State::default();
+        let expired =
+            Caller::Expired(Member { node: NodeId(1), cluster, role: Role::Manager, serial: 0 });
+        let unknown = check(Access::Users, &manager, &State::default(), |_| false);
+        assert!(unknown.is_err(), "a manager that has never joined");
+        let state = with_node(Role::Manager);
         let callers = [Caller::Local, Caller::Unknown, worker, manager, expired];
         let expected = [
             ("/skep.v1.Control/CreateService", [true, false, false, true, false]),
@@ -174,11 +187,10 @@ mod tests {
     /// A demoted leader must replicate the log until another manager leads.
     #[test]
     fn a_demoted_manager_that_still_votes_may_call_raft_only() {
-        let mut state = State::default();
-        let changes = vec![Change::AddNode(Box::new(worker()))];
-        let batch = Batch { stamp: Stamp::default(), atomicity: Atomicity::AllOrNothing, changes };
-        assert_eq!(state.apply(Version(1), &batch).refused, []);
-        let member = |role| Caller::Member(Member { node: NodeId(1), cluster: ClusterId(1), role });
+        let state = with_node(Role::Worker);
+        let member = |role| {
+            Caller::Member(Member { node: NodeId(1), cluster: ClusterId(1), role, serial: 0 })
+        };
         let cases = [
             (Access::Managers, Role::Manager, true, true),
             (Access::Managers, Role::Manager, false, false),
@@ -191,9 +203,10 @@ mod tests {
         }
     }
 
-    fn worker() -> Node {
-        let spec = NodeSpec::of_role(Role::Worker);
+    fn with_node(role: Role) -> State {
+        let spec = NodeSpec::of_role(role);
         let address_and_kind = (([127, 0, 0, 1], 7373).into(), NodeKind::Full);
-        Node::joining(NodeId(1), "n1".parse().unwrap(), spec, address_and_kind)
+        let node = Node::joining(NodeId(1), "n1".parse().unwrap(), spec, address_and_kind);
+        State::default().dry_run(vec![Change::AddNode(Box::new(node))]).unwrap()
     }
 }

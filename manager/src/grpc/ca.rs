@@ -3,14 +3,16 @@
 use super::control::{new_ids, refused};
 use super::middleware::ON_BEHALF;
 use super::{Reply, Services};
-use crate::ca::Subject;
+use crate::ca::{Subject, next_serial};
 use crate::manager::Manager;
 use common::node::{Node, NodeKind, NodeSpec, Role};
 use common::token::role_of;
 use common::{Name, NodeId};
 use manager_core::requests::joining;
+use manager_core::state::change::Change;
 use proto::v1;
 use proto::v1::ca_server::Ca;
+use runtime::supervisor::OnFailure;
 use runtime::tls::Caller;
 use tonic::{Request, Response, Status};
 
@@ -34,7 +36,7 @@ impl Ca for Services {
         let chosen = chosen.map_err(|it| Status::invalid_argument(it.to_string()))?;
         let node = new_ids().node();
         let joiner = read_node(&request, node, role)?;
-        let subject = Subject { node, cluster: cluster.id, role };
+        let subject = Subject { node, cluster: cluster.id, role, serial: 0 };
         let certificate_pem = manager.sign(&request.csr_der, subject)?;
         let name = admit(&manager, &joiner, chosen.as_ref()).await?;
         Ok(Response::new(v1::JoinResponse {
@@ -65,10 +67,31 @@ impl Ca for Services {
             return Err(Status::unavailable("this node is still a Raft voter; try again soon"));
         }
         let cluster = manager.cluster()?;
-        let subject = Subject { node, cluster: cluster.id, role: record.spec.role };
+        let subject = Subject {
+            node,
+            cluster: cluster.id,
+            role: record.spec.role,
+            serial: next_serial(&state, node),
+        };
         let certificate_pem = manager.sign(&request.get_ref().csr_der, subject)?;
         let role = v1::Role::from(record.spec.role).into();
         Ok(Response::new(v1::RenewResponse { certificate_pem, role }))
+    }
+}
+
+/// A node that uses a renewed certificate has stored it. So copies of earlier ones, as in an old
+/// image of its SD card, can be refused.
+pub(super) fn revoke_earlier_certificates(
+    manager: &Manager,
+    Subject { node, serial, .. }: Subject,
+) {
+    if serial > manager.state().certificate_serial_min(node) {
+        let (leader, change) =
+            (manager.clone(), Change::RevokeCertificates { node, below: serial });
+        manager.scope.spawn_until_cancelled("revocation", OnFailure::Log, async move {
+            // If this fails, the node's next session repeats it.
+            drop(leader.commit(vec![change]).await);
+        });
     }
 }
 

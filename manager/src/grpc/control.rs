@@ -275,7 +275,12 @@ async fn remove_node(
 ) -> Reply<v1::Empty> {
     let given = resolve(&request.node, contacted);
     let changes = requests::remove_node(&manager.state(), &given, request.force);
-    manager.commit(changes.map_err(refused)?).await?;
+    let (mut changes, state) = (changes.map_err(refused)?, manager.state());
+    let new_key = Change::SetPeerKey { key: crate::manager::new_peer_key() };
+    if manager.cluster()?.peer_key.is_some() && state.managers_too_old_for(&new_key).is_none() {
+        changes.push(new_key);
+    }
+    manager.commit(changes).await?;
     Ok(v1::Empty {})
 }
 

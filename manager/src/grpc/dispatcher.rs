@@ -50,6 +50,7 @@ impl Dispatcher for Services {
         let node = member.node;
         let opened = Input::SessionOpened { session, node, hello: Box::new(hello) };
         let commands = leader.open_session(session, opened).await?;
+        super::ca::revoke_earlier_certificates(&manager, member);
         let requests = manager.streams.connect(node, session);
         let listener = manager.clone();
         manager.scope.spawn("session", OnFailure::Log, async move {

@@ -1,6 +1,7 @@
 //! The Raft service: calls between managers.
 
 use super::Services;
+use super::access::{self, Access};
 use proto::v1;
 use proto::v1::raft_server::Raft;
 use runtime::codec::CodecError;
@@ -41,10 +42,14 @@ impl Raft for Services {
         request: Request<Streaming<v1::RaftHeartbeatRequest>>,
     ) -> Answer<Self::HeartbeatsStream> {
         let services = self.clone();
-        // Look up the role for each heartbeat, so that the stream ends with the manager role.
-        let answers = request
-            .into_inner()
-            .map(move |heartbeat| Ok(services.manager()?.raft_node().on_heartbeat(&heartbeat?)));
+        let caller = request.extensions().get::<Caller>().cloned().unwrap_or(Caller::Unknown);
+        // Checks each heartbeat, so that the stream ends when either side is no longer a manager.
+        let answers = request.into_inner().map(move |heartbeat| {
+            let manager = services.manager()?;
+            let votes = |node| manager.raft_node().voters().voters.contains(&node);
+            access::check(Access::Managers, &caller, &manager.state(), votes)?;
+            Ok(manager.raft_node().on_heartbeat(&heartbeat?))
+        });
         Ok(Response::new(Box::pin(answers)))
     }
 

@@ -4,6 +4,7 @@ use super::Feed;
 use super::addresses::Addresses;
 use common::NodeId;
 use proto::v1::raft_client::RaftClient;
+use runtime::identity::Identity;
 use runtime::net::ConnectError;
 use runtime::tls::{Credentials, Expect};
 use std::collections::BTreeMap;
@@ -27,7 +28,8 @@ pub enum CallError {
 }
 
 type Connected<T = Channel> = Result<T, CallError>;
-type Channels = BTreeMap<(NodeId, ChannelKind), (SocketAddr, Channel)>;
+/// A channel is replaced when the address or this node's certificate changes.
+type Channels = BTreeMap<(NodeId, ChannelKind), ((SocketAddr, Arc<Identity>), Channel)>;
 
 /// The purpose of a channel. A client that reads its response slowly must not block Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,14 +60,14 @@ impl ChannelPool {
     }
 
     pub async fn channel(&self, node: NodeId, address: SocketAddr, kind: ChannelKind) -> Connected {
-        let address = self.addresses.of(node, address);
+        let settings = (self.addresses.of(node, address), self.credentials.current());
         if let Some((pooled, channel)) = self.channels().get(&(node, kind))
-            && *pooled == address
+            && *pooled == settings
         {
             return Ok(channel.clone());
         }
         let channel = self.dedicated_channel(node, address).await?;
-        self.channels().insert((node, kind), (address, channel.clone()));
+        self.channels().insert((node, kind), (settings, channel.clone()));
         Ok(channel)
     }
 

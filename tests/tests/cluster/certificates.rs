@@ -216,6 +216,15 @@ async fn a_certificate_is_renewed_before_it_expires() {
             .await;
         let renewed = identity(&cluster.nodes()[position]);
         assert_eq!((renewed.node, renewed.role), (old.node, old.role));
+        let is_revoked =
+            |it: &manager::manager::Manager| it.state().certificate_serial_min(old.node) > 0;
+        cluster
+            .wait_for("the old certificate is revoked", async |it| {
+                it.nodes()[0].manager(is_revoked) == Some(true)
+            })
+            .await;
+        let channel = connect(&cluster.nodes()[0], Some(&old)).await.expect("it has not expired");
+        assert_refused(&channel, &[], Code::PermissionDenied).await;
         cluster.wait_healthy().await;
     }
 }

@@ -151,6 +151,8 @@ impl Session {
                     heartbeat.advance(now, &mut self.rng);
                     self.send_changes(&stream);
                 }
+                // A session with the new certificate revokes the old one.
+                Ok(()) = self.certificates.changed() => return SessionEnd::Leader(stream.manager),
                 Ok(()) = self.node_report.changed() => self.send_changes(&stream),
                 Ok(()) = self.health.changed() => self.send_heartbeat(&stream, &mut heartbeat),
                 Ok(()) = self.unresponsive_peers.changed() => {
@@ -271,6 +273,9 @@ fn message(of: agent_message::Of) -> v1::AgentMessage {
 
 fn refusal(status: Status) -> SessionEnd {
     let leader = status.metadata().get(LEADER).and_then(|it| it.to_str().ok());
+    if status.code() == tonic::Code::PermissionDenied {
+        return SessionEnd::Denied(status.message().to_owned());
+    }
     match leader {
         Some(leader) => SessionEnd::Leader(leader.to_owned()),
         None => SessionEnd::Failed(format!("{}: {}", status.code(), status.message())),

@@ -23,6 +23,8 @@ pub struct Member {
     pub node: NodeId,
     pub cluster: ClusterId,
     pub role: Role,
+    /// The serial number grows with each renewal.
+    pub serial: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -62,6 +64,8 @@ impl<'a> Certificate<'a> {
             node: parsed(one(subject.iter_common_name(), "node")?)?,
             cluster: parsed(one(subject.iter_organization(), "cluster")?)?,
             role,
+            // The first certificate of a node has a long, random number.
+            serial: u64::try_from(&self.0.serial).unwrap_or(0),
         })
     }
 
@@ -97,6 +101,10 @@ fn one<'a>(
 
 fn parsed<T: FromStr<Err: ToString>>(text: &str) -> Result<T, BadCertificate> {
     text.parse().map_err(BadCertificate::new)
+}
+
+pub fn member_of(certificate_pem: &str) -> Result<Member, BadCertificate> {
+    Certificate::read(&der(certificate_pem)?)?.member()
 }
 
 pub fn validity(certificate_pem: &str) -> Result<(WallTime, WallTime), IdentityError> {

@@ -8,7 +8,6 @@ use crate::state::change::{Applied, Atomicity, Batch, Change, Conflict, Event, O
 use crate::state::{State, ports};
 use common::cluster::Cluster;
 use common::node::{Node, NodeStatus, Role};
-use common::secret::Secret;
 use common::service::ServicePhase;
 use common::task::{Failure, Observation, Placement, Task, TaskState, TaskStatus};
 use common::{NodeId, Stamp, TaskId, Version};
@@ -64,17 +63,15 @@ impl State {
     }
 
     fn apply_one(&mut self, change: &Change) -> Outcome {
-        let (version, stamp) = (self.version(), self.clock());
+        let stamp = self.clock();
         match change {
-            Change::InitCluster(_) if self.tables.cluster.is_some() => {
-                Err(Conflict::Other("the cluster already exists".to_owned()))
-            }
-            Change::InitCluster(cluster) => {
-                let cluster = Cluster { version, created: stamp, ..(**cluster).clone() };
-                self.tables.cluster = Some(Arc::new(cluster));
-                Ok(Event::ClusterChanged)
-            }
-            Change::SetJoinSecret { role, secret } => self.set_join_secret(*role, secret),
+            Change::InitCluster(cluster) => self.init_cluster(cluster),
+            Change::SetJoinSecret { role, secret } => self.change_cluster(|it| match role {
+                Role::Worker => it.worker_secret = secret.clone(),
+                Role::Manager => it.manager_secret = secret.clone(),
+            }),
+            Change::SetPeerKey { key } => self.change_cluster(|it| it.peer_key = Some(key.clone())),
+            Change::RevokeCertificates { node, below } => self.revoke_certificates(*node, *below),
             Change::Config(change) => self.change_config(change),
             Change::Volume(change) => self.change_volume(change),
             Change::Network(change) => self.change_network(change),
@@ -135,13 +132,25 @@ impl State {
         }
     }
 
-    fn set_join_secret(&mut self, role: Role, secret: &Secret) -> Outcome {
+    fn init_cluster(&mut self, cluster: &Cluster) -> Outcome {
+        if self.tables.cluster.is_some() {
+            return Err(Conflict::Other("the cluster already exists".to_owned()));
+        }
+        let cluster = Cluster { version: self.version(), created: self.clock(), ..cluster.clone() };
+        self.tables.cluster = Some(Arc::new(cluster));
+        Ok(Event::ClusterChanged)
+    }
+
+    fn revoke_certificates(&mut self, node: NodeId, below: u64) -> Outcome {
+        self.node(node).ok_or(Conflict::NoSuchNode(node))?;
+        self.tables.certificate_serials.insert(node, below.max(self.certificate_serial_min(node)));
+        Ok(Event::NodeChanged(node))
+    }
+
+    fn change_cluster(&mut self, change: impl FnOnce(&mut Cluster)) -> Outcome {
         let version = self.version();
         let cluster = Arc::make_mut(self.tables.cluster.as_mut().ok_or(Conflict::NoCluster)?);
-        match role {
-            Role::Worker => cluster.worker_secret = secret.clone(),
-            Role::Manager => cluster.manager_secret = secret.clone(),
-        }
+        change(cluster);
         cluster.version = version;
         Ok(Event::ClusterChanged)
     }

@@ -106,6 +106,11 @@ pub enum Change {
 
     /// A user logs in to a registry. `None`: a user logs out.
     SetLogin { registry: Registry, login: Option<RegistryLogin> },
+
+    /// Refuses the node's certificates with a lower serial number.
+    RevokeCertificates { node: NodeId, below: u64 },
+    /// Replaces the key of the datagrams between nodes, which a removed node still has.
+    SetPeerKey { key: Secret },
 }
 
 /// Changes to configs and secrets.

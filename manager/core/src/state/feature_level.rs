@@ -1,0 +1,46 @@
+//! Clusters with several versions of skep: a change is proposed only if all managers can apply it.
+
+use crate::state::State;
+use crate::state::change::Change;
+use common::node::{NodeState, Role};
+
+impl State {
+    /// The names of the managers that need an upgrade before this change.
+    pub fn managers_too_old_for(&self, change: &Change) -> Option<String> {
+        self.node_names(|it| {
+            it.spec.role == Role::Manager
+                && it.status.state != NodeState::Joining
+                && it.description.feature_level < feature_level(change)
+        })
+    }
+}
+
+/// A change that sets a new field needs a new level too: an older manager would drop the field.
+fn feature_level(change: &Change) -> u32 {
+    match change {
+        Change::RevokeCertificates { .. } | Change::SetPeerKey { .. } => 1,
+        Change::InitCluster(_)
+        | Change::Config(_)
+        | Change::Volume(_)
+        | Change::Network(_)
+        | Change::AddNode(_)
+        | Change::CreateTask(_)
+        | Change::SetJoinSecret { .. }
+        | Change::SetNodeSpec { .. }
+        | Change::DescribeNode { .. }
+        | Change::SetNodeState { .. }
+        | Change::RemoveNode { .. }
+        | Change::CreateService { .. }
+        | Change::SetServiceSpec { .. }
+        | Change::RollBackService { .. }
+        | Change::SetUpdateState { .. }
+        | Change::RemoveService { .. }
+        | Change::DropService { .. }
+        | Change::PlaceTask { .. }
+        | Change::RaiseDesired { .. }
+        | Change::ObserveTask { .. }
+        | Change::OrphanTask { .. }
+        | Change::RemoveTask { .. }
+        | Change::SetLogin { .. } => 0,
+    }
+}
