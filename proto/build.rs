@@ -23,7 +23,8 @@ const FILES: [&str; 15] = [
 ];
 
 /// Messages with secrets or keys. They have their own `Debug`, which hides these fields.
-const HIDDEN: [&str; 9] = [
+const HIDDEN: [&str; 10] = [
+    ".skep.v1.Backup",
     ".skep.v1.CreateConfigRequest",
     ".skep.v1.ConfigView",
     ".skep.v1.GetSealingKeyResponse",

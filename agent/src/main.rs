@@ -2,12 +2,12 @@
 
 use agent::node::NodeOptions;
 use agent::node::manager_lifecycle::{
-    InitParameters, InitResult, ManagerLifecycle, NonManagerRole, RaftLog,
+    InitParameters, InitResult, ManagerLifecycle, NonManagerRole, RaftLog, Recovery,
 };
 use clap::{Parser, Subcommand};
 use common::node::NodeKind;
 use proto::v1;
-use runtime::command_line::DaemonOptions;
+use runtime::command_line::{DaemonOptions, RejoinOptions};
 use std::{io::Write, net::SocketAddr, path::PathBuf, process::ExitCode};
 
 #[derive(Debug, Parser)]
@@ -27,7 +27,7 @@ enum Command {
     /// Joins this machine to a cluster
     Join {
         /// The join token, printed by `skep join-token worker` on a manager
-        #[arg(long, value_parser = check_token)]
+        #[arg(long, env = "SKEP_TOKEN", hide_env_values = true, value_parser = check_token)]
         token: String,
         /// The address at which other nodes reach this machine
         #[arg(long, default_value = "")]
@@ -38,6 +38,8 @@ enum Command {
         /// A manager, as HOST or HOST:PORT
         manager: String,
     },
+    /// Connects to the cluster again as the same node
+    Rejoin(RejoinOptions),
     /// Removes this machine from its cluster
     Leave {
         #[arg(long)]
@@ -96,6 +98,12 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
             let joined = client.join(request).await.map_err(request_error)?.into_inner();
             print_line(&format!("This node joined the cluster as a worker named {}.", joined.name))
         }
+        Command::Rejoin(RejoinOptions { token, name, advertise_addr, manager }) => {
+            let request =
+                v1::LocalJoinRequest { token, manager, advertise_addr, name, ..Default::default() };
+            let joined = connect(&socket).await?.rejoin(request).await.map_err(request_error)?;
+            print_line(&format!("This node is reconnecting as {}.", joined.get_ref().name))
+        }
         Command::Leave { force } => {
             connect(&socket)
                 .await?
@@ -136,6 +144,18 @@ impl ManagerLifecycle for NoManager {
         Err(WORKER_ONLY.to_owned())
     }
 
+    async fn plan_recovery(&mut self, _recovery: &Recovery) -> Result<Vec<String>, String> {
+        Err(WORKER_ONLY.to_owned())
+    }
+
+    async fn recover(&mut self, _recovery: Recovery) -> Result<InitResult, String> {
+        Err(WORKER_ONLY.to_owned())
+    }
+
+    async fn failed(&self) -> String {
+        std::future::pending().await
+    }
+
     async fn check(&self, _listen: SocketAddr) -> Result<(), String> {
         Ok(())
     }
@@ -144,7 +164,6 @@ impl ManagerLifecycle for NoManager {
         &mut self,
         _member: &agent::node::member::MemberRecord,
         _credentials: &runtime::tls::Credentials,
-        _log: RaftLog,
     ) -> Result<(), String> {
         Err(WORKER_ONLY.to_owned())
     }

@@ -7,6 +7,7 @@ pub mod join;
 pub mod local;
 pub mod manager_lifecycle;
 pub mod member;
+mod recovery;
 pub mod shutdown_signal;
 
 use crate::agent::{AgentConfig, AgentHandle, DisconnectReason, Membership};
@@ -27,7 +28,8 @@ const STOP_GRACE: Duration = Duration::from_secs(5);
 const DISCONNECT_LIMIT: Duration = Duration::from_secs(2);
 const RENEW_RETRY_FIRST: Duration = Duration::from_secs(1);
 const RENEW_RETRY_MAX: Duration = Duration::from_secs(10);
-const MANAGER_START_RETRY: Duration = Duration::from_secs(5);
+const MANAGER_RETRY_FIRST: Duration = Duration::from_secs(1);
+const MANAGER_RETRY_MAX: Duration = Duration::from_secs(15);
 /// Clocks jump, so the agent checks at least this often whether the certificate must be renewed.
 const RENEWAL_CHECK_PERIOD: Duration = Duration::from_secs(3_600);
 
@@ -50,6 +52,8 @@ pub struct NodeEnvironment<E, S> {
 pub enum Command {
     Init(v1::InitRequest, Reply<v1::InitResponse>),
     Join(v1::LocalJoinRequest, Reply<v1::LocalJoinResponse>),
+    Recover(v1::RecoverRequest, Reply<v1::RecoverResponse>),
+    Rejoin(v1::LocalJoinRequest, Reply<v1::LocalJoinResponse>),
     Leave(v1::LeaveRequest, Reply<v1::Empty>),
     Status(Reply<v1::StatusResponse>),
     CheckLogin(v1::CheckLoginRequest, Reply<v1::Empty>),
@@ -94,8 +98,8 @@ struct Member {
     scope: Scope,
     renew_at: Instant,
     renewals_failed: u32,
-    /// The node has the manager role, but its manager failed to start. The start is retried.
-    is_manager_start_due: bool,
+    /// The node has the manager role, but its manager has failed: when it is started again.
+    start_manager_at: Option<Instant>,
 }
 
 pub(crate) struct Node<M, E> {
@@ -106,6 +110,8 @@ pub(crate) struct Node<M, E> {
     identities: IdentityFolder,
     record: MemberFile,
     member: Option<Member>,
+    /// Since the manager last started.
+    manager_failures: u32,
 }
 
 impl<M, E, C> Node<M, E>
@@ -124,19 +130,32 @@ where
         let identities = IdentityFolder::at(options.data_dir.join("identity"));
         let record = MemberFile::at(options.data_dir.join("member.json"));
         let (scope, member) = (scope.clone(), None);
-        let mut node = Node { options, engine, scope, managers, identities, record, member };
-        let identity = node.identities.load()?;
-        let record = node.record.load()?;
-        if let (Some(identity), Some(record)) = (identity, record) {
-            let credentials = Credentials::new(identity)?;
-            if credentials.current().role == Role::Manager {
-                node.start_manager(&record, &credentials, RaftLog::Keep).await?;
-            }
-            node.start_agent(record, credentials);
-        } else {
-            node.managers.set_role(NonManagerRole::NotMember);
-        }
+        let mut node = Node {
+            options,
+            engine,
+            scope,
+            managers,
+            identities,
+            record,
+            member,
+            manager_failures: 0,
+        };
+        node.resume().await?;
         Ok(node)
+    }
+
+    /// Starts with the membership on the disk.
+    async fn resume(&mut self) -> Result<(), NodeError> {
+        let (Some(identity), Some(record)) = (self.identities.load()?, self.record.load()?) else {
+            self.managers.set_role(NonManagerRole::NotMember);
+            return Ok(());
+        };
+        let role = identity.role;
+        self.start_agent(record, Credentials::new(identity)?);
+        if role == Role::Manager {
+            self.start_manager().await;
+        }
+        Ok(())
     }
 
     pub(crate) async fn run(
@@ -152,6 +171,7 @@ where
                     Some(command) => Event::Command(command),
                     None => Event::Shutdown(ShutdownReason::Restart),
                 },
+                reason = self.managers.failed() => Event::ManagerFailed(reason),
                 event = member_event(&mut self.member) => event,
             };
             match event {
@@ -159,24 +179,43 @@ where
                 Event::Command(command) => self.command(command).await,
                 Event::Membership(membership) => self.on_membership(membership).await,
                 Event::NodeRemoved => self.on_node_removed().await,
+                Event::ManagerFailed(reason) => self.on_manager_failed(reason).await,
+                Event::ManagerStartDue => self.start_manager().await,
                 Event::RenewalDue => self.check_renewal().await,
             }
         }
     }
 
-    async fn start_manager(
-        &mut self,
-        record: &MemberRecord,
-        credentials: &Credentials,
-        log: RaftLog,
-    ) -> Result<(), NodeError> {
-        let before = credentials.current();
-        self.managers.start(record, credentials, log).await.map_err(NodeError::Failed)?;
-        let now = credentials.current();
-        if now.certificate_pem != before.certificate_pem {
-            self.identities.save(&now)?;
+    async fn start_manager(&mut self) {
+        let Some(member) = &mut self.member else { return };
+        member.start_manager_at = None;
+        let mut record = member.record.clone();
+        if record.listen.ip() == record.address.ip() && address::is_gone(record.listen) {
+            record.listen = address::own_manager(record.listen.port());
         }
-        Ok(())
+        let before = member.credentials.current();
+        if let Err(reason) = self.managers.start(&record, &member.credentials).await {
+            return self.on_manager_failed(reason).await;
+        }
+        self.manager_failures = 0;
+        let now = member.credentials.current();
+        if now != before
+            && let Err(error) = self.identities.save(&now)
+        {
+            tracing::error!(%error, "cannot save the new certificate");
+        }
+    }
+
+    /// The agent continues. The cause may be temporary, such as a full disk.
+    async fn on_manager_failed(&mut self, reason: String) {
+        tracing::error!("the manager on this node has stopped; trying again: {reason}");
+        self.managers.set_role(NonManagerRole::FailedManager { reason });
+        self.managers.stop(RaftLog::Keep).await;
+        let delay = backoff::doubled(MANAGER_RETRY_FIRST, MANAGER_RETRY_MAX, self.manager_failures);
+        self.manager_failures += 1;
+        if let Some(member) = &mut self.member {
+            member.start_manager_at = Some(Instant::now() + delay);
+        }
     }
 
     fn start_agent(&mut self, record: MemberRecord, credentials: Credentials) {
@@ -204,7 +243,7 @@ where
             scope,
             renew_at,
             renewals_failed: 0,
-            is_manager_start_due: false,
+            start_manager_at: None,
         });
     }
 
@@ -230,36 +269,8 @@ where
         }
     }
 
-    async fn start_as_manager(&mut self) {
-        let Some(member) = &mut self.member else { return };
-        // Other managers need the current address, which may differ from the one at the join.
-        if let Some(manager) = member.record.managers.first()
-            && let Some(address) = address::changed_address(member.record.address, manager).await
-        {
-            member.record.address = address;
-            if let Err(error) = self.record.save(&member.record) {
-                tracing::warn!(%error, "cannot save this machine's new address");
-            }
-        }
-        let (record, credentials) = (member.record.clone(), member.credentials.clone());
-        let started = self.start_manager(&record, &credentials, RaftLog::Erase).await;
-        self.on_manager_started(started);
-    }
-
-    fn on_manager_started(&mut self, started: Result<(), NodeError>) {
-        let Some(member) = &mut self.member else { return };
-        member.is_manager_start_due = started.is_err();
-        if let Err(error) = started {
-            tracing::error!(%error, "cannot start the manager on this node; trying again");
-            member.renew_at = Instant::now() + MANAGER_START_RETRY;
-        }
-    }
-
     async fn check_renewal(&mut self) {
         let Some(member) = &mut self.member else { return };
-        if member.is_manager_start_due {
-            return self.start_as_manager().await;
-        }
         let identity = member.credentials.current();
         let has_new_role = member.agent.membership.borrow().role != identity.role;
         let due = runtime::identity::renewal_due(&identity.certificate_pem, identity.node.0);
@@ -299,11 +310,12 @@ where
         match (before.role, role) {
             (Role::Worker, Role::Manager) => {
                 tracing::info!("this node becomes a manager");
-                self.start_as_manager().await;
+                self.managers.stop(RaftLog::Erase).await;
+                self.start_manager().await;
             }
             (Role::Manager, Role::Worker) => {
                 tracing::info!("this node is no longer a manager");
-                member.is_manager_start_due = false;
+                member.start_manager_at = None;
                 // First of all, so that clients are redirected before the manager stops.
                 let managers = member.record.managers.clone();
                 self.managers.set_role(NonManagerRole::Worker { managers });
@@ -320,7 +332,7 @@ where
         }
     }
 
-    async fn shut_down(mut self, reason: ShutdownReason) {
+    async fn shut_down(&mut self, reason: ShutdownReason) {
         if let Some(member) = self.member.take() {
             let disconnect_reason = match reason {
                 ShutdownReason::Restart => DisconnectReason::Restart,
@@ -340,6 +352,8 @@ enum Event {
     Membership(Membership),
     NodeRemoved,
     RenewalDue,
+    ManagerFailed(String),
+    ManagerStartDue,
 }
 
 async fn member_event(member: &mut Option<Member>) -> Event {
@@ -351,6 +365,7 @@ async fn member_event(member: &mut Option<Member>) -> Event {
         }
         Ok(_) = is_removed.wait_for(|removed| *removed) => Event::NodeRemoved,
         () = tokio::time::sleep_until(member.renew_at) => Event::RenewalDue,
+        () = crate::waiting::sleep_until(member.start_manager_at) => Event::ManagerStartDue,
     }
 }
 

@@ -3,8 +3,7 @@
 
 use common::cluster::CertificateAuthority;
 use common::secret::Secret;
-use common::{ClusterId, NodeId, WallTime};
-use manager_core::state::State;
+use common::{ClusterId, WallTime};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
     DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
@@ -33,10 +32,7 @@ pub enum CaError {
          nodes?"
     )]
     Request(String),
-    #[error(
-        "the cluster's certificate authority cannot be used ({0}): restore the managers' data from \
-         a backup"
-    )]
+    #[error("the cluster's certificate authority cannot be used ({0}): run `skep restore`")]
     Authority(String),
 }
 
@@ -66,8 +62,8 @@ pub fn make_authority(cluster: ClusterId, now: WallTime) -> Result<CertificateAu
 }
 
 /// The serial number for a renewal. It is a time, so that it also grows after a restore.
-pub fn next_serial(state: &State, node: NodeId) -> u64 {
-    runtime::clock::wall().0.max(state.certificate_serial_min(node).saturating_add(1))
+pub fn next_serial(serial_min: u64) -> u64 {
+    runtime::clock::wall().0.max(serial_min.saturating_add(1))
 }
 
 /// Signs a certificate for `subject`. Only the public key is taken from the request, which must
@@ -138,7 +134,7 @@ fn date(time: WallTime) -> OffsetDateTime {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::node::Role;
+    use common::{NodeId, node::Role};
     use runtime::identity::{request_certificate, validity};
 
     const CLUSTER: ClusterId = ClusterId(7);

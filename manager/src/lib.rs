@@ -1,6 +1,7 @@
 //! The manager daemon: Raft, the gRPC services, the certificate authority and the leader's loop.
 //! Scheduling decisions are in `manager_core`; this crate does the I/O for them.
 
+pub mod backups;
 pub mod ca;
 pub mod cluster_clock;
 pub mod grpc;

@@ -12,5 +12,9 @@ pub enum LocalRole {
     Worker {
         managers: Vec<String>,
     },
-    Manager(Manager),
+    Manager(Box<Manager>),
+    /// The daemon tries to start it again.
+    FailedManager {
+        reason: String,
+    },
 }

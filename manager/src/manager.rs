@@ -184,6 +184,20 @@ impl Manager {
         }
     }
 
+    /// A voter without its log could elect a leader that lacks committed entries. So it starts
+    /// again as a learner.
+    pub(crate) async fn remove_from_raft(&self, node: NodeId) -> Result<(), Status> {
+        if !self.raft_node.voters().voters.contains(&node) {
+            return Ok(());
+        }
+        if !self.raft_node.has_quorum() {
+            return Err(ProposeError::NoQuorum.into());
+        }
+        let removal =
+            self.raft_node.change_membership(membership::MembershipChange::RemoveVoter(node));
+        removal.await.map_err(|error| Status::unavailable(error.to_string()))
+    }
+
     /// Checks a user's change of a node against the state and against Raft's reachable voters.
     pub fn update_node(
         &self,

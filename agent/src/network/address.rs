@@ -112,7 +112,7 @@ pub(crate) fn is_gone(address: SocketAddr) -> bool {
     !ip.is_loopback() && !ip.is_unspecified() && host::addresses().is_ok_and(|it| !it.contains(&ip))
 }
 
-async fn resolve(manager: &str) -> Result<SocketAddr, AddressError> {
+pub(crate) async fn resolve(manager: &str) -> Result<SocketAddr, AddressError> {
     let found = tokio::time::timeout(RESOLVE_LIMIT, tokio::net::lookup_host(manager)).await;
     let found = found.map_err(|_| AddressError::NoNameServer(manager.to_owned()))?;
     let first = found.ok().and_then(|mut it| it.next());

@@ -3,19 +3,28 @@
 
 use super::{Command, DISCONNECT_LIMIT, Node, NodeError, Reply, stop};
 use crate::node::join::{self, JoinError};
-use crate::node::manager_lifecycle::{InitParameters, ManagerLifecycle, NonManagerRole, RaftLog};
+use crate::node::manager_lifecycle::{
+    InitParameters, InitResult, ManagerLifecycle, NonManagerRole, RaftLog,
+};
 use crate::{
     agent::DisconnectReason, engine::ContainerEngine, engine::host::hostname, network::address,
     node::member::MemberRecord,
 };
-use common::node::{NodeKind, Role};
+use common::node::NodeKind;
 use common::token::JoinToken;
 use proto::v1;
-use runtime::{identity::Identity, supervisor::OnFailure, tls::Credentials};
+use runtime::{identity::Identity, supervisor::OnFailure};
 use std::{net::SocketAddr, time::Duration};
 
 /// How long a node that leaves waits for its tasks to stop.
 const LEAVE_LIMIT: Duration = Duration::from_secs(60);
+const STOPPED_MANAGER: &str = "this node is a manager: use --force to erase its state and backups";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum JoinAs {
+    NewNode,
+    ExistingNode,
+}
 
 impl<M, E, C> Node<M, E>
 where
@@ -27,7 +36,11 @@ where
         // The client may have disconnected. Its command is carried out all the same.
         match command {
             Command::Init(request, reply) => drop(reply.send(self.init(request).await)),
-            Command::Join(request, reply) => drop(reply.send(self.join(request).await)),
+            Command::Join(request, reply) => {
+                drop(reply.send(self.join(request, JoinAs::NewNode).await))
+            }
+            Command::Recover(request, reply) => drop(reply.send(self.recover(request).await)),
+            Command::Rejoin(request, reply) => drop(reply.send(self.rejoin(request).await)),
             Command::Leave(request, reply) => drop(reply.send(self.leave(request).await)),
             Command::Status(reply) => drop(reply.send(Ok(self.status()))),
             Command::CheckLogin(request, reply) => self.check_login(request, reply),
@@ -49,36 +62,34 @@ where
         if self.member.is_some() {
             return Err(NodeError::AlreadyMember);
         }
-        let advertise = address::advertised(&request.advertise_addr)?;
-        let listen = listen_address(&request.listen_addr, advertise)?;
-        let name = node_name(&request.name)?;
-        let availability = proto::convert::availability(request.availability());
-        let parameters = InitParameters { advertise, listen, name, availability };
+        let parameters = init_parameters(&request)?;
         self.identities.check_writable()?;
-        let created = self.managers.init_cluster(parameters).await.map_err(NodeError::Failed)?;
-        let record = MemberRecord {
-            address: advertise,
-            listen,
-            name: created.name.clone(),
-            managers: vec![advertise.to_string()],
-        };
-        if let Err(error) = self.save_membership(&created.identity, &record) {
-            self.managers.stop(RaftLog::Erase).await;
-            return Err(error);
-        }
-        let node = created.identity.node.0;
-        self.start_agent(record, created.credentials);
-        Ok(v1::InitResponse {
-            node,
-            name: created.name,
-            worker_token: created.worker_token,
-            address: advertise.to_string(),
-        })
+        let started = self.managers.init_cluster(parameters).await;
+        self.become_first_manager(started).await
     }
 
-    async fn join(
+    pub(super) async fn become_first_manager(
+        &mut self,
+        started: Result<InitResult, String>,
+    ) -> Result<v1::InitResponse, NodeError> {
+        let save = |it: InitResult| {
+            self.save_membership(&it.credentials.current(), &it.record).map(|()| it)
+        };
+        let saved = started.map_err(NodeError::Failed).and_then(save);
+        if saved.is_err() {
+            self.managers.stop(RaftLog::Keep).await;
+        }
+        let InitResult { credentials, record, worker_token } = saved?;
+        let (node, name) = (credentials.current().node.0, record.name.clone());
+        let address = record.address.to_string();
+        self.start_agent(record, credentials);
+        Ok(v1::InitResponse { node, name, worker_token, address })
+    }
+
+    pub(super) async fn join(
         &mut self,
         request: v1::LocalJoinRequest,
+        join_as: JoinAs,
     ) -> Result<v1::LocalJoinResponse, NodeError> {
         if self.member.is_some() {
             return Err(NodeError::AlreadyMember);
@@ -95,6 +106,7 @@ where
             kind: v1::NodeKind::from(self.managers.kind()).into(),
             availability: request.availability().into(),
             program_version: env!("CARGO_PKG_VERSION").to_owned(),
+            is_rejoin: join_as == JoinAs::ExistingNode,
             ..v1::JoinRequest::default()
         };
         if self.managers.kind() == NodeKind::Full {
@@ -109,15 +121,11 @@ where
             managers: joined.managers,
         };
         let (node, role) = (joined.identity.node.0, joined.identity.role);
+        self.managers.stop(RaftLog::Erase).await;
+        self.forget_network_keys();
         self.save_membership(&joined.identity, &record)
             .map_err(|error| joined_but_failed(&joined.name, &error))?;
-        let credentials = Credentials::new(joined.identity)?;
-        let started = match role {
-            Role::Manager => self.start_manager(&record, &credentials, RaftLog::Erase).await,
-            Role::Worker => Ok(()),
-        };
-        self.start_agent(record, credentials);
-        self.on_manager_started(started);
+        self.resume().await?;
         Ok(v1::LocalJoinResponse { node, name: joined.name, role: v1::Role::from(role).into() })
     }
 
@@ -134,7 +142,8 @@ where
 
     async fn leave(&mut self, request: v1::LeaveRequest) -> Result<v1::Empty, NodeError> {
         let Some(member) = &self.member else { return Err(NodeError::NotAMember) };
-        if let (Some(why), false) = (self.managers.is_needed(), request.force) {
+        let stopped = member.start_manager_at.map(|_| STOPPED_MANAGER.to_owned());
+        if let (Some(why), false) = (self.managers.is_needed().or(stopped), request.force) {
             return Err(NodeError::Refused(why));
         }
         if let Err(reason) = self.managers.resign().await {
@@ -151,14 +160,18 @@ where
         let Some(member) = self.member.take() else { return Ok(()) };
         member.agent.stop_all(LEAVE_LIMIT).await;
         stop(&member.scope).await;
-        if let Err(error) = crate::network::keys(&self.options.run_dir).forget() {
-            tracing::warn!(%error, "cannot erase the old WireGuard key; a reboot removes it");
-        }
+        self.forget_network_keys();
         self.managers.stop(RaftLog::Erase).await;
         self.identities.erase()?;
         self.record.erase()?;
         self.managers.set_role(NonManagerRole::NotMember);
         Ok(())
+    }
+
+    fn forget_network_keys(&self) {
+        if let Err(error) = crate::network::keys(&self.options.run_dir).forget() {
+            tracing::warn!(%error, "cannot erase the old WireGuard key; a reboot removes it");
+        }
     }
 
     fn status(&self) -> v1::StatusResponse {
@@ -186,7 +199,14 @@ fn joined_but_failed(name: &str, error: &NodeError) -> NodeError {
     ))
 }
 
-fn listen_address(given: &str, advertise: SocketAddr) -> Result<SocketAddr, NodeError> {
+pub(super) fn init_parameters(request: &v1::InitRequest) -> Result<InitParameters, NodeError> {
+    let advertise = address::advertised(&request.advertise_addr)?;
+    let listen = listen_address(&request.listen_addr, advertise)?;
+    let availability = proto::convert::availability(request.availability());
+    Ok(InitParameters { advertise, listen, name: node_name(&request.name)?, availability })
+}
+
+pub(super) fn listen_address(given: &str, advertise: SocketAddr) -> Result<SocketAddr, NodeError> {
     match address::parse(given)? {
         Some(address) => Ok(address),
         None if advertise.ip().is_loopback() => Ok(advertise),

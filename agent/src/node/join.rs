@@ -3,7 +3,7 @@
 use common::node::Role;
 use common::token::{BadToken, JoinToken};
 use common::{ClusterId, NodeId, secret::Secret};
-use proto::{v1, v1::ca_client::CaClient};
+use proto::{v1, v1::ca_client::CaClient, v1::raft_client::RaftClient};
 use runtime::identity::{Identity, IdentityError};
 use runtime::net::{ConnectError, discovery};
 use runtime::tls::{Credentials, Expect};
@@ -89,6 +89,14 @@ async fn with_any_manager<T, F: Future<Output = Result<T, JoinError>>>(
         }
     }
     Err(refusal.unwrap_or(JoinError::NoManager(unreachable)))
+}
+
+/// Gives up this manager's vote.
+pub async fn leave_raft(credentials: &Credentials, managers: &[String]) -> Result<(), JoinError> {
+    let request = |channel| async {
+        call(RaftClient::new(channel).remove_member(v1::RemoveMemberRequest {})).await
+    };
+    with_any_manager(credentials, managers, request).await.map(drop)
 }
 
 pub async fn renew(credentials: &Credentials, managers: &[String]) -> Result<Identity, JoinError> {

@@ -10,6 +10,8 @@ use std::path::Path;
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Code, Request, Response, Status, service::Routes};
 
+const BACKUP_BYTES_MAX: usize = 256 << 20;
+
 #[derive(Debug)]
 struct LocalService {
     node: mpsc::Sender<Command>,
@@ -55,6 +57,17 @@ impl Local for LocalService {
         self.send(|reply| Command::Join(request.into_inner(), reply)).await
     }
 
+    async fn recover(&self, request: Request<v1::RecoverRequest>) -> Answer<v1::RecoverResponse> {
+        self.send(|reply| Command::Recover(request.into_inner(), reply)).await
+    }
+
+    async fn rejoin(
+        &self,
+        request: Request<v1::LocalJoinRequest>,
+    ) -> Answer<v1::LocalJoinResponse> {
+        self.send(|reply| Command::Rejoin(request.into_inner(), reply)).await
+    }
+
     async fn leave(&self, request: Request<v1::LeaveRequest>) -> Answer<v1::Empty> {
         self.send(|reply| Command::Leave(request.into_inner(), reply)).await
     }
@@ -70,7 +83,7 @@ impl Local for LocalService {
 
 /// The routes of the local socket. A full node adds the API for users.
 pub fn routes(node: mpsc::Sender<Command>) -> Routes {
-    Routes::new(LocalServer::new(LocalService { node }))
+    Routes::new(LocalServer::new(LocalService { node }).max_decoding_message_size(BACKUP_BYTES_MAX))
 }
 
 pub fn serve<L>(scope: &Scope, socket: &Path, routes: Routes, layer: L) -> Result<(), ListenError>

@@ -1,8 +1,8 @@
 //! Starts and stops the manager of a node. `skep` implements it; `skep-agent` has no manager.
 
 use crate::node::member::MemberRecord;
-use common::node::NodeKind;
-use runtime::{identity::Identity, tls::Credentials};
+use common::{NodeId, node::NodeKind, secret::Secret};
+use runtime::tls::Credentials;
 use std::net::SocketAddr;
 
 pub trait ManagerLifecycle: Send + 'static {
@@ -14,15 +14,29 @@ pub trait ManagerLifecycle: Send + 'static {
         request: InitParameters,
     ) -> impl Future<Output = Result<InitResult, String>> + Send;
 
+    /// Describes what `recover` would do.
+    fn plan_recovery(
+        &mut self,
+        recovery: &Recovery,
+    ) -> impl Future<Output = Result<Vec<String>, String>> + Send;
+
+    /// Continues a cluster with this node as its only manager, which must be stopped.
+    fn recover(
+        &mut self,
+        recovery: Recovery,
+    ) -> impl Future<Output = Result<InitResult, String>> + Send;
+
+    /// Returns the reason when a running manager has failed.
+    fn failed(&self) -> impl Future<Output = String> + Send;
+
     fn check(&self, listen: SocketAddr) -> impl Future<Output = Result<(), String>> + Send;
 
-    /// Starts the manager. A new manager starts with [`RaftLog::Erase`]. If its certificate has
-    /// expired, it replaces the one in `credentials`, and the caller saves that.
+    /// Starts the manager. If its certificate has expired, it replaces the one in `credentials`,
+    /// and the caller saves that.
     fn start(
         &mut self,
         member: &MemberRecord,
         credentials: &Credentials,
-        log: RaftLog,
     ) -> impl Future<Output = Result<(), String>> + Send;
 
     fn stop(&mut self, log: RaftLog) -> impl Future<Output = ()> + Send;
@@ -40,7 +54,7 @@ pub trait ManagerLifecycle: Send + 'static {
     fn is_needed(&self) -> Option<String>;
 }
 
-/// Whether a manager keeps its local Raft log when it starts or stops.
+/// Whether a manager keeps its local Raft log when it stops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RaftLog {
     Keep,
@@ -50,6 +64,7 @@ pub enum RaftLog {
 #[derive(Debug, Clone)]
 pub enum NonManagerRole {
     NotMember,
+    FailedManager { reason: String },
     Worker { managers: Vec<String> },
 }
 
@@ -63,8 +78,16 @@ pub struct InitParameters {
 
 #[derive(Debug)]
 pub struct InitResult {
-    pub identity: Identity,
     pub credentials: Credentials,
-    pub name: String,
+    pub record: MemberRecord,
     pub worker_token: String,
+}
+
+#[derive(Debug)]
+pub struct Recovery {
+    pub parameters: InitParameters,
+    /// `None`: the cluster continues with the state on this machine.
+    pub backup: Option<Secret>,
+    /// `None`: this machine is not a member.
+    pub node: Option<NodeId>,
 }

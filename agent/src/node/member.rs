@@ -21,7 +21,7 @@ pub enum MemberError {
     Unreadable { path: PathBuf, source: std::io::Error },
     #[error("cannot write {path}: {source}; is the disk full?")]
     Unwritable { path: PathBuf, source: std::io::Error },
-    #[error("{path} is damaged ({source}): remove the data directory, start skep and join again")]
+    #[error("{path} is damaged ({source}): delete it, start skep and run `skep rejoin`")]
     Damaged { path: PathBuf, source: serde_json::Error },
 }
 

@@ -4,6 +4,7 @@
 //! payload is `MessagePack` with field names, so that later versions can add fields with a default.
 //! An encrypted value is bound to its database key, so that values cannot be swapped.
 
+use crate::store::REMEDY;
 use crate::{clock, files};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use serde::Serialize;
@@ -27,15 +28,11 @@ pub enum CodecError {
          install that version or a later one on this node"
     )]
     Newer { found: u8 },
-    #[error(
-        "damaged ({detail}): restore the data directory from a backup, or remove the data \
-         directory, start skep and join again"
-    )]
+    #[error("damaged ({detail}): {REMEDY}")]
     Damaged { detail: String },
     #[error(
         "encrypted with another key, or damaged: if the key file was replaced, restore the old \
-         one; otherwise restore the data directory from a backup, or remove the data directory, \
-         start skep and join again"
+         one; otherwise {REMEDY}"
     )]
     WrongKey,
     /// Its encryption or TLS shows that the value is intact, so another version of skep wrote it.
@@ -47,14 +44,11 @@ pub enum CodecError {
     #[error("a value cannot be encoded: {detail}. Please report this as a bug of skep")]
     Unwritable { detail: String },
     #[error(
-        "the key file {path} cannot be used ({cause}): free some disk space, correct its \
-         owner and permissions, or restore it from a backup"
+        "the key file {path} cannot be used ({cause}): free some disk space, or correct its \
+         owner and permissions"
     )]
     KeyFile { path: PathBuf, cause: Arc<io::Error> },
-    #[error(
-        "the key file {path} has {found_bytes} bytes instead of {KEY_BYTES}: restore it from \
-         a backup, or remove the data directory, start skep and join again"
-    )]
+    #[error("the key file {path} has {found_bytes} bytes instead of {KEY_BYTES}: {REMEDY}")]
     KeyLength { path: PathBuf, found_bytes: usize },
 }
 

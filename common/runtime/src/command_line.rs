@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// Commands that are never suggested for a misspelled one: `skep events` must not propose `leave`.
-const DESTRUCTIVE_COMMANDS: [&str; 5] = ["down", "leave", "prune", "remove", "rm"];
+const DESTRUCTIVE_COMMANDS: [&str; 6] = ["down", "leave", "prune", "remove", "restore", "rm"];
 
 /// Options of `skep daemon` and `skep-agent run`.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
@@ -42,6 +42,23 @@ pub struct ImageOptions {
     #[arg(long, value_name = "BYTES", env = "SKEP_MIN_FREE_SPACE", default_value = "1G")]
     #[arg(value_parser = parse_bytes)]
     pub min_free_space: u64,
+}
+
+/// Options of `skep rejoin` and `skep-agent rejoin`.
+#[derive(Debug, Default, Args)]
+pub struct RejoinOptions {
+    /// Join token for managers; needed if this machine has lost its data. The node keeps its role
+    #[arg(long, requires = "manager", default_value = "", hide_default_value = true)]
+    pub token: String,
+    /// Name of the node that this machine replaces [default: the host name]
+    #[arg(long, requires = "token", default_value = "", hide_default_value = true)]
+    pub name: String,
+    /// Address at which other nodes reach this one, as IP or IP:PORT [default: detected]
+    #[arg(long, value_name = "ADDRESS", default_value = "", hide_default_value = true)]
+    pub advertise_addr: String,
+    /// Address of any manager of the cluster; the default port is 7373
+    #[arg(value_name = "HOST:PORT", default_value = "", hide_default_value = true)]
+    pub manager: String,
 }
 
 impl DaemonOptions {

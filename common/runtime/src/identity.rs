@@ -20,6 +20,8 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 
+pub(crate) const REMEDY: &str =
+    "delete `identity` in the data directory, start skep and run `skep rejoin`";
 const FILE_NAME: &str = "node.pem";
 /// A key and two certificates are much smaller than this.
 const BYTES_MAX: usize = 4_096;
@@ -41,14 +43,11 @@ pub enum IdentityError {
          neither full nor read-only"
     )]
     Io { path: PathBuf, verb: &'static str, cause: io::Error },
-    #[error(
-        "this node's identity in {path} is damaged ({detail}): restore the file from a backup, or \
-         remove the data directory, start skep and join again"
-    )]
+    #[error("this node's identity in {path} is damaged ({detail}): {REMEDY}")]
     Damaged { path: PathBuf, detail: String },
     #[error("no key can be made ({0}). This is a bug of skep: please report it")]
     NoKey(#[from] rcgen::Error),
-    #[error("{0}: remove the data directory, start skep and join again")]
+    #[error("{0}: {REMEDY}")]
     Certificate(#[from] BadCertificate),
 }
 

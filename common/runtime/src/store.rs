@@ -23,6 +23,9 @@ use std::sync::Arc;
 pub const VALUE_BYTES_MAX: usize = 4_096;
 /// Encryption adds this many bytes to a value: a header, a nonce and a tag.
 pub const SEAL_BYTES: usize = 30;
+/// For a database that cannot be used any more.
+pub const REMEDY: &str = "run `skep rejoin` to copy the state from other managers, or else `skep \
+                          restore` with a file from `backups` in the data directory";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tree {
@@ -125,22 +128,18 @@ pub enum StoreError {
          --data-dir"
     )]
     InUse { folder: PathBuf },
-    #[error(
-        "the database in {folder} is damaged ({detail}): restore it from a backup, or remove the \
-         data directory, start skep and join again"
-    )]
+    #[error("the database in {folder} is damaged ({detail}): {REMEDY}")]
     Damaged { folder: PathBuf, detail: String },
-    #[error("the disk that holds {folder} is full: free some space, then restart skep")]
+    #[error("the disk that holds {folder} is full: free some space")]
     Full { folder: PathBuf },
     #[error(
         "the disk that holds {folder} fails ({cause}): check the kernel's log, repair or replace \
-         the disk, then restart skep"
+         the disk"
     )]
     Io { folder: PathBuf, cause: Arc<io::Error> },
     #[error(
         "the database in {folder} has grown to {bytes} bytes, and the limit on 32-bit systems is \
-         {bytes_max}: remove the data directory, start skep and join again, to begin with an \
-         empty database"
+         {bytes_max}: {REMEDY}"
     )]
     TooLarge { folder: PathBuf, bytes: u64, bytes_max: u64 },
     #[error("stored value {tree}/{key:02x?} is {cause}")]

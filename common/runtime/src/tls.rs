@@ -9,7 +9,7 @@ pub use crate::identity::{Member, node_name, role_name};
 pub use verify::digest_of;
 pub(crate) use verify::{ForeignAuthority, caller};
 
-use crate::identity::{Identity, der};
+use crate::identity::{Identity, REMEDY, der};
 use common::NodeId;
 use common::node::Role;
 use rustls::client::Resumption;
@@ -68,8 +68,6 @@ pub enum TlsError {
     #[error("this node is not a member of a cluster: join one first")]
     NotAMember,
 }
-
-const REMEDY: &str = "remove the data directory, start skep and join again";
 
 fn unusable<T>(what: &'static str, read: Result<T, impl ToString>) -> Result<T, TlsError> {
     read.map_err(|error| TlsError::Unusable { what, detail: error.to_string() })

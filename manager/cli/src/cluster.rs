@@ -18,7 +18,16 @@ Examples:
   skep init
   skep init --advertise-addr 192.168.1.10
   skep init --availability drain      # a manager that runs no tasks")]
-    Init(Membership),
+    Init {
+        #[command(flatten)]
+        membership: Membership,
+        /// Recover from a lost quorum: keep the cluster's state, and make this its only manager
+        #[arg(long)]
+        force_new_cluster: bool,
+        /// Do not ask for confirmation
+        #[arg(long, short, requires = "force_new_cluster")]
+        yes: bool,
+    },
     /// Join a cluster as a worker or manager
     #[command(after_help = "\
 Examples:
@@ -28,7 +37,7 @@ Examples:
 `skep join-token worker` on a manager prints the complete command.")]
     Join {
         /// Join token for workers or for managers; `skep join-token` on a manager prints it
-        #[arg(long)]
+        #[arg(long, env = "SKEP_TOKEN", hide_env_values = true)]
         token: String,
         #[command(flatten)]
         membership: Membership,
@@ -73,13 +82,22 @@ pub(super) struct Membership {
     name: Option<Name>,
 }
 
+impl Membership {
+    pub(super) fn init_request(self) -> v1::InitRequest {
+        let Membership { advertise_addr, listen_addr, availability, name } = self;
+        let name = name.map(|it| it.to_string()).unwrap_or_default();
+        let availability = v1::Availability::from(availability).into();
+        v1::InitRequest { advertise_addr, listen_addr, name, availability }
+    }
+}
+
 pub(super) async fn run(target: &Target, command: ClusterCommand) -> Result<(), CliError> {
     match command {
-        ClusterCommand::Init(membership) => {
-            let Membership { advertise_addr, listen_addr, availability, name } = membership;
-            let name = name.map(|it| it.to_string()).unwrap_or_default();
-            let availability = v1::Availability::from(availability).into();
-            let request = v1::InitRequest { advertise_addr, listen_addr, name, availability };
+        ClusterCommand::Init { membership, force_new_cluster: true, yes } => {
+            super::recovery::recover(target, membership, None, yes).await
+        }
+        ClusterCommand::Init { membership, .. } => {
+            let request = membership.init_request();
             let answer = warn_if_stale(target.local().await?.init(request).await?);
             let node = NodeId(answer.node).to_string();
             out::write(render::initialized(&node, &answer.worker_token, &answer.address))

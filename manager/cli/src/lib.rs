@@ -13,6 +13,7 @@ mod network;
 mod node;
 mod out;
 mod progress;
+mod recovery;
 mod render;
 mod service;
 mod service_logs;
@@ -53,6 +54,8 @@ enum Command {
     /// Docker's names for `skep init`, `join`, `leave` and `join-token`
     #[command(subcommand, hide = true)]
     Swarm(cluster::ClusterCommand),
+    #[command(flatten)]
+    Recovery(recovery::RecoveryCommand),
     /// Manage nodes
     #[command(
         subcommand,
@@ -148,6 +151,7 @@ where
     let result = match arguments.command {
         Command::Daemon(given) => daemon(given).await.map_err(CliError::Daemon),
         Command::Cluster(given) | Command::Swarm(given) => cluster::run(target, given).await,
+        Command::Recovery(given) => recovery::run(target, given).await,
         Command::Node(given) => node::run(target, given).await,
         Command::Service(given) => Box::pin(service::run(target, given)).await,
         Command::Build(given) => Box::pin(build::run(target, *given)).await,
@@ -222,6 +226,9 @@ mod tests {
         "init --advertise-addr 10.0.0.1 --availability drain --name a",
         "join --token T 10.0.0.1",
         "leave --force",
+        "rejoin",
+        "rejoin --token T 10.0.0.1",
+        "init --force-new-cluster -y",
         "join-token -q worker",
         "join-token --rotate manager",
         "swarm init --advertise-addr 10.0.0.1",
@@ -290,6 +297,7 @@ mod tests {
         "join 10.0.0.1",
         "join --token T http://a",
         "join-token boss",
+        "rejoin --token T",
         "swarm join-token",
         "node inspect",
         "node inspect --format table self",

@@ -122,13 +122,7 @@ fn credentials(given: &Login) -> Result<RegistryCredentials, CliError> {
 }
 
 fn ask(question: &str, answer: fn(&Term) -> io::Result<String>) -> Result<String, CliError> {
-    let terminal = Term::stderr();
-    if !terminal.is_term() {
-        let text = "no terminal to enter the login: use -u USER and --password-stdin";
-        return Err(CliError::Usage(text.to_owned()));
-    }
-    let answer = terminal.write_str(question).and_then(|()| answer(&terminal));
-    answer.map_err(|error| CliError::Failed(format!("cannot read from the terminal: {error}")))
+    out::ask(question, answer, "use -u USER and --password-stdin")
 }
 
 /// Encrypts the credentials before they are sent: managers store them, but never decrypt them.

@@ -11,6 +11,7 @@ use clap::{Args, Subcommand};
 use common::node::{Availability, Role};
 use common::{Stamp, time::millis, units::parse_duration};
 use proto::v1;
+use runtime::command_line::RejoinOptions;
 use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
@@ -84,6 +85,10 @@ pub(super) struct Update {
     /// Mark the node as down after this time without heartbeats; 0 means the default, about 2s
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     down_after: Option<Duration>,
+    /// Address at which other nodes reach the node; run this on the node, with `self`
+    #[arg(long, value_name = "ADDRESS")]
+    #[arg(conflicts_with_all = ["availability", "role", "labels_put", "labels_remove", "down_after"])]
+    advertise_addr: Option<String>,
     /// Name, ID or ID prefix of the node, or `self`
     node: String,
 }
@@ -108,6 +113,14 @@ pub(super) async fn run(target: &Target, command: NodeCommand) -> Result<(), Cli
         }
         NodeCommand::Ps { style, nodes } => {
             list_tasks(target, v1::ListTasksRequest { nodes, ..Default::default() }, &style).await
+        }
+        NodeCommand::Update(Update { advertise_addr: Some(advertise_addr), node, .. }) => {
+            if node != "self" {
+                let command = format!("skep node update --advertise-addr {advertise_addr} self");
+                return Err(CliError::Usage(format!("run `{command}` on {node}")));
+            }
+            super::recovery::rejoin(target, RejoinOptions { advertise_addr, ..Default::default() })
+                .await
         }
         NodeCommand::Update(given) => {
             let request = v1::UpdateNodeRequest {

@@ -1,6 +1,7 @@
 //! Writes to standard output and standard error. All output goes through this module.
 
 use super::CliError;
+use console::Term;
 use std::io::{self, Write};
 
 /// Writes and flushes. A closed pipe is `CliError::OutputClosed`.
@@ -38,4 +39,18 @@ pub(super) fn note(text: &str) {
 pub(super) fn to_stderr(bytes: &[u8]) {
     // If standard error is closed, there is nowhere to report the error.
     drop(io::stderr().lock().write_all(bytes));
+}
+
+/// `alternative`: what to do without a terminal.
+pub(super) fn ask(
+    question: &str,
+    answer: fn(&Term) -> io::Result<String>,
+    alternative: &str,
+) -> Result<String, CliError> {
+    let terminal = Term::stderr();
+    if !terminal.is_term() {
+        return Err(CliError::Usage(format!("there is no terminal for input: {alternative}")));
+    }
+    let answer = terminal.write_str(question).and_then(|()| answer(&terminal));
+    answer.map_err(|error| CliError::Failed(format!("cannot read from the terminal: {error}")))
 }

@@ -6,6 +6,7 @@ pub mod image_versions;
 pub mod images;
 pub mod joining;
 pub mod networks;
+pub mod recovery;
 mod spec;
 pub mod stacks;
 pub mod volumes;

@@ -38,11 +38,11 @@ pub enum CallTarget {
 }
 
 /// The calls of each gRPC service.
-const RULES: [(&str, &str, Access, CallTarget); 13] = [
+const RULES: [(&str, &str, Access, CallTarget); 14] = [
     (
         "Control",
         "ListServices ListTasks ListStacks ListConfigs ListLogins ListVolumes ListNetworks \
-         ListNodes ListImages",
+         ListNodes ListImages GetBackup",
         Access::Users,
         CallTarget::LeaderOrStale,
     ),
@@ -65,7 +65,13 @@ const RULES: [(&str, &str, Access, CallTarget); 13] = [
     ("Raft", "Append Vote InstallSnapshot", Access::Managers, CallTarget::Local),
     ("Raft", "Heartbeats PreVote", Access::Managers, CallTarget::Local),
     ("Raft", "AddLearner TransferLeadership", Access::Managers, CallTarget::Local),
-    ("Local", "Init Join Leave Status CheckLogin", Access::Socket, CallTarget::Local),
+    ("Raft", "RemoveMember", Access::Managers, CallTarget::Leader),
+    (
+        "Local",
+        "Init Join Recover Rejoin Leave Status CheckLogin",
+        Access::Socket,
+        CallTarget::Local,
+    ),
 ];
 
 pub fn rule(path: &str) -> Option<(Access, CallTarget)> {

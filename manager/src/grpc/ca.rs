@@ -34,11 +34,28 @@ impl Ca for Services {
         let given = Some(&request.name).filter(|it| !it.is_empty());
         let chosen = given.map(|it| it.parse::<Name>()).transpose();
         let chosen = chosen.map_err(|it| Status::invalid_argument(it.to_string()))?;
-        let node = new_ids().node();
-        let joiner = read_node(&request, node, role)?;
-        let subject = Subject { node, cluster: cluster.id, role, serial: 0 };
+        let state = manager.state();
+        let (joiner, serial) = if request.is_rejoin {
+            let known = joining::node_to_rejoin(&state, role, chosen.as_ref(), &request.hostname);
+            let known = known.map_err(refused)?;
+            (
+                read_node(&request, known.id, known.spec.role)?,
+                next_serial(state.certificate_serial_min(known.id)),
+            )
+        } else {
+            (read_node(&request, new_ids().node(), role)?, 0)
+        };
+        let (node, role) = (joiner.id, joiner.spec.role);
+        let subject = Subject { node, cluster: cluster.id, role, serial };
         let certificate_pem = manager.sign(&request.csr_der, subject)?;
-        let name = admit(&manager, &joiner, chosen.as_ref()).await?;
+        let name = match state.node(node) {
+            Some(known) => {
+                manager.commit(vec![Change::RevokeCertificates { node, below: serial }]).await?;
+                manager.remove_from_raft(node).await?;
+                known.name.clone()
+            }
+            None => admit(&manager, &joiner, chosen.as_ref()).await?,
+        };
         Ok(Response::new(v1::JoinResponse {
             node: node.0,
             cluster: cluster.id.0,
@@ -71,7 +88,7 @@ impl Ca for Services {
             node,
             cluster: cluster.id,
             role: record.spec.role,
-            serial: next_serial(&state, node),
+            serial: next_serial(state.certificate_serial_min(node)),
         };
         let certificate_pem = manager.sign(&request.get_ref().csr_der, subject)?;
         let role = v1::Role::from(record.spec.role).into();

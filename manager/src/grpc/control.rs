@@ -81,6 +81,7 @@ control_service! {
         list_nodes(ListNodesRequest, contacted) -> ListNodesResponse = status::list_nodes;
         update_node(UpdateNodeRequest, contacted) -> UpdateNodeResponse = update_node;
         remove_node(RemoveNodeRequest, contacted) -> Empty = remove_node;
+        get_backup(Empty) -> Backup = get_backup;
         get_join_token(GetJoinTokenRequest) -> GetJoinTokenResponse = get_join_token;
     }
     streaming {
@@ -282,6 +283,12 @@ async fn remove_node(
     }
     manager.commit(changes).await?;
     Ok(v1::Empty {})
+}
+
+async fn get_backup(manager: &Manager, _: v1::Empty) -> Reply<v1::Backup> {
+    manager.cluster()?;
+    let state = crate::backups::encode(&manager.state());
+    Ok(v1::Backup { state: state.map_err(|error| Status::internal(error.to_string()))? })
 }
 
 async fn get_join_token(

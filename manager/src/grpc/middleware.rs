@@ -122,6 +122,9 @@ async fn admit(local_role: &LocalRole, mut request: Request<Body>) -> Result<Adm
         }
         (_, LocalRole::Manager(manager)) => manager,
         (_, LocalRole::Starting) => return Err(Status::unavailable(STARTING)),
+        (_, LocalRole::FailedManager { reason }) => {
+            return Err(Status::unavailable(format!("this manager has stopped: {reason}")));
+        }
         (_, LocalRole::None) => return Err(Status::failed_precondition(NOT_A_MEMBER)),
         (_, LocalRole::Worker { managers }) => {
             return Err(Status::failed_precondition(worker_error(managers)));
@@ -343,6 +346,7 @@ fn no_leader(raft_node: &RaftNode) -> Status {
     let needed = voters / 2 + 1;
     Status::unavailable(format!(
         "no quorum: {needed} of {voters} managers must run and reach each other to elect a leader. \
-         Start the missing managers; `skep node ls` shows their last known status"
+         Start the missing managers; `skep node ls` shows their last known status. If they are \
+         lost for good, run `skep init --force-new-cluster`"
     ))
 }

@@ -64,8 +64,11 @@ impl Services {
     /// The local manager. It may have lost its role after the middleware accepted the call.
     fn manager(&self) -> Reply<Manager> {
         match &*self.roles.borrow() {
-            LocalRole::Manager(manager) => Ok(manager.clone()),
-            LocalRole::Starting | LocalRole::None | LocalRole::Worker { .. } => {
+            LocalRole::Manager(manager) => Ok(Manager::clone(manager)),
+            LocalRole::Starting
+            | LocalRole::None
+            | LocalRole::Worker { .. }
+            | LocalRole::FailedManager { .. } => {
                 Err(Status::unavailable("this node is no longer a manager; try another manager"))
             }
         }

@@ -73,6 +73,14 @@ impl Raft for Services {
         Ok(Response::new(v1::AddLearnerResponse {}))
     }
 
+    async fn remove_member(
+        &self,
+        request: Request<v1::RemoveMemberRequest>,
+    ) -> Answer<v1::RemoveMemberResponse> {
+        self.manager()?.remove_from_raft(super::ca::member(&request)?).await?;
+        Ok(Response::new(v1::RemoveMemberResponse {}))
+    }
+
     async fn transfer_leadership(
         &self,
         _: Request<v1::TransferLeadershipRequest>,

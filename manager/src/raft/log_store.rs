@@ -20,6 +20,7 @@ use openraft::{
 pub use records::Defect;
 use records::{BOUNDS_KEY, Bounds, ScannedEntry, VOTE_KEY};
 use runtime::codec::CodecError;
+use runtime::store::REMEDY;
 use runtime::store::{Store, StoreError, Tree, Write, WriteCallback};
 use runtime::threads::run_blocking;
 use std::fmt::Debug;
@@ -38,10 +39,7 @@ type Entries = Vec<Entry<TypeConfig>>;
 pub enum LogError {
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error(
-        "the replicated log is damaged: entry {index} {defect}. Restore the data directory from \
-         a backup, or remove the data directory, start skep and join again"
-    )]
+    #[error("the replicated log is damaged: entry {index} {defect}: {REMEDY}")]
     Damaged { index: u64, defect: Defect },
     #[error("entry {index} of the replicated log is {cause}")]
     Unreadable { index: u64, cause: CodecError },

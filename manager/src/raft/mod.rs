@@ -11,6 +11,7 @@ mod network;
 mod pre_vote;
 mod proposer;
 mod raft_node;
+pub mod recovery;
 pub mod snapshot_store;
 pub mod state_machine;
 pub mod types;
@@ -22,7 +23,7 @@ pub use state_machine::Feed;
 
 use common::NodeId;
 use openraft::{StorageError, StorageIOError};
-use runtime::store::{KeyRange, Record, Store, StoreError, Tree, Write};
+use runtime::store::{KeyRange, Record, Store, StoreError, Tree};
 use types::{Peer, TypeConfig};
 
 /// openraft would log an unreachable manager five times a second. `skep node ls` shows it instead.
@@ -34,13 +35,6 @@ type StorageResult<T> = Result<T, StorageError<NodeId>>;
 
 fn unreadable(error: impl std::error::Error + 'static) -> StorageError<NodeId> {
     StorageIOError::read_state_machine(&error).into()
-}
-
-/// A new manager must not continue with the log, vote and snapshot of an earlier membership.
-pub async fn erase(store: &Store) -> Result<(), StoreError> {
-    let trees = [Tree::RaftState, Tree::RaftLog, Tree::RaftSnapshot];
-    let all = |tree| Write::DeleteRange { tree, keys: KeyRange::all() };
-    store.write(trees.into_iter().map(all).collect()).await
 }
 
 /// Reads records in key order, and at most `page_records` at once.

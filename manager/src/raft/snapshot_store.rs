@@ -8,6 +8,7 @@ use super::types::Peer;
 use common::NodeId;
 use openraft::{LogId, SnapshotMeta};
 use runtime::codec::{self, CodecError, SealContext};
+use runtime::store::REMEDY;
 use runtime::store::{
     KeyRange, Record, SEAL_BYTES, Store, StoreError, Tree, VALUE_BYTES_MAX, Write, WriteCallback,
 };
@@ -26,10 +27,7 @@ pub enum SnapshotError {
     Store(#[from] StoreError),
     #[error("the snapshot of the cluster's state is {0}")]
     Codec(#[from] CodecError),
-    #[error(
-        "the snapshot of the cluster's state lacks {missing} of its {pieces} pieces: restore the \
-         data directory from a backup, or remove the data directory, start skep and join again"
-    )]
+    #[error("the snapshot of the cluster's state lacks {missing} of its {pieces} pieces: {REMEDY}")]
     Incomplete { missing: usize, pieces: usize },
 }
 

@@ -110,6 +110,7 @@ impl Node {
         match &*self.daemon.as_ref()?.roles.borrow() {
             LocalRole::Manager(manager) => Some(read(manager)),
             LocalRole::Starting | LocalRole::None | LocalRole::Worker { .. } => None,
+            LocalRole::FailedManager { reason } => panic!("{} has failed: {reason}", self.name),
         }
     }
 

@@ -2,7 +2,7 @@
 //! the other managers continue.
 
 use tests::cluster::{
-    WAIT_LIMIT, form, leader, reachable_managers, ready, rows, text, token, wait_running,
+    WAIT_LIMIT, form, leader, reachable_managers, ready, status, token, wait_running,
 };
 use tests::hosts::{Daemon, Host, Lab, Signal};
 
@@ -28,7 +28,7 @@ fn write_until(host: &Host, done: impl Fn() -> bool) {
 
 /// First a follower's disk is full, then the leader's.
 #[test]
-fn a_manager_with_a_full_disk_reports_it_and_can_be_restarted() {
+fn a_manager_with_a_full_disk_keeps_its_tasks_and_recovers() {
     let lab = Lab::new("full", 3);
     for host in lab.hosts() {
         host.run(&["mkdir", "-p", DATA]).ok();
@@ -45,18 +45,15 @@ fn a_manager_with_a_full_disk_reports_it_and_can_be_restarted() {
         // `dd` fails when the disk is full.
         let fill = "dd if=/dev/zero of=/var/lib/skep/filler bs=64k 2>/dev/null";
         assert!(!host.run(&["sh", "-c", fill]).is_ok(), "the disk is not full");
-        write_until(observer, || !host.daemon_runs());
+        write_until(observer, || host.skep(&["node", "ls"]).stderr.contains("is full"));
         let log = host.daemon_log(40);
         assert!(log.contains("the disk that holds /var/lib/skep/store is full"), "{log}");
-        assert!(log.contains("free some space, then restart skep"), "{log}");
         lab.wait_for("the other managers accept writes", WAIT_LIMIT, || {
             leader(observer).is_some_and(|it| it != index)
                 && observer.skep(&["service", "scale", "-d", "web=4"]).is_ok()
         });
-        let again = host.skep(&["daemon"]);
-        assert!(again.refused().contains("is full"), "the daemon must also report it at its start");
+        lab.wait_for("its agent continues", WAIT_LIMIT, || ready(observer) == 3);
         host.run(&["rm", "/var/lib/skep/filler"]).ok();
-        host.start_daemon(Daemon::Full);
         lab.wait_for("the manager is back", WAIT_LIMIT, || {
             ready(observer) == 3 && reachable_managers(observer) == 3
         });
@@ -100,14 +97,19 @@ fn a_manager_with_damaged_files_recovers_or_reports_a_remedy() {
     manager.skep(&create).ok();
     wait_running(&lab, manager, "web", 3);
     let host = lab.host(3);
+    let nodes = manager.skep(&["node", "ls", "-q"]).ok();
     for (what, script) in DAMAGES {
         host.kill_daemon(Signal::SIGKILL);
         host.run(&["sh", "-ec", script, "sh", DATA]).ok();
         // Printed if the test fails later.
         eprintln!("{what}");
-        if let Some(error) = start_or_error(host) {
-            eprintln!("{error}");
-            recover(&lab, host, &error);
+        if script.contains("member.json") {
+            rejoin_with_token(&lab, host);
+        } else {
+            host.start_daemon(Daemon::Full);
+            if host.skep(&["node", "ls"]).stderr.contains("run `skep rejoin`") {
+                host.skep(&["rejoin"]).ok();
+            }
         }
         lab.wait_for(what, WAIT_LIMIT, || ready(manager) == 3 && reachable_managers(manager) == 3);
         manager.skep(&["service", "scale", "-d", "web=5"]).ok();
@@ -115,45 +117,32 @@ fn a_manager_with_damaged_files_recovers_or_reports_a_remedy() {
         manager.skep(&["service", "scale", "-d", "web=3"]).ok();
         wait_running(&lab, host, "web", 3);
     }
-    assert!(host.skep(&["node", "ls"]).is_ok());
+    assert_eq!(host.skep(&["node", "ls", "-q"]).ok(), nodes);
 }
 
-/// Starts the daemon. Returns its error if it exits.
-fn start_or_error(host: &Host) -> Option<String> {
-    // First checks whether the daemon exits within five seconds.
-    let attempt = host.run(&["timeout", "5", &skep(), "daemon"]);
-    if attempt.code == CODE_TIMED_OUT {
-        host.start_daemon(Daemon::Full);
-        return None;
-    }
-    Some(attempt.refused())
-}
-
-/// The exit code of `timeout` if it has stopped the command.
-const CODE_TIMED_OUT: i32 = 124;
-
-fn skep() -> String {
-    tests::hosts::binary("skep").display().to_string()
-}
-
-/// Follows the remedy: removes the data directory, joins again, and removes the old node.
-fn recover(lab: &Lab, host: &Host, error: &str) {
-    let manager = lab.host(1);
-    assert!(error.contains("remove the data directory, start skep and join again"), "{error}");
-    host.run(&["rm", "-r", DATA]).ok();
+fn rejoin_with_token(lab: &Lab, host: &Host) {
+    let (manager, error) = (lab.host(1), host.skep(&["daemon"]).refused());
+    assert!(error.contains("delete it, start skep and run `skep rejoin`"), "{error}");
+    host.run(&["rm", "/var/lib/skep/member.json"]).ok();
     host.start_daemon(Daemon::Full);
-    let address = format!("{}:7373", manager.address());
-    host.skep(&["join", "--token", &token(manager, "manager"), &address]).ok();
-    let mut old = None;
-    lab.wait_for("the new node is ready and the old one is down", WAIT_LIMIT, || {
-        let nodes = rows(manager, &["node", "ls"]);
-        let down = nodes.iter().find(|it| text(it, "Status") == "Down");
-        old = down.map(|it| text(it, "Hostname").to_owned());
-        old.is_some() && ready(manager) == 3
+    assert!(host.skep(&["rejoin"]).refused().contains("--token"));
+    lab.wait_for("the node is down", WAIT_LIMIT, || status(manager, host.name()) == "Down");
+    let rejoin = |role| host.skep(&["rejoin", "--token", &token(manager, role), manager.address()]);
+    assert!(rejoin("worker").refused().contains("the token for managers"));
+    rejoin("manager").ok();
+}
+
+#[test]
+fn the_only_manager_continues_with_its_reserve() {
+    let lab = Lab::new("reserve", 1);
+    let host = lab.host(1);
+    host.run(&["mkdir", "-p", DATA]).ok();
+    host.run(&["mount", "-t", "tmpfs", "-o", "size=80m", "tmpfs", DATA]).ok();
+    form(&lab, 1);
+    host.run(&["dd", "if=/dev/zero", "of=/var/lib/skep/filler", "bs=64k"]);
+    write_until(host, || host.daemon_log(40).contains("is full"));
+    lab.wait_for("the manager is back", WAIT_LIMIT, || {
+        host.skep(&["service", "create", "-d", "--name", "web", "box:1"]).is_ok()
     });
-    let old = old.expect("the old node is down");
-    manager.skep(&["node", "demote", &old]).ok();
-    lab.wait_for("the old node can be removed", WAIT_LIMIT, || {
-        manager.skep(&["node", "rm", &old]).is_ok()
-    });
+    wait_running(&lab, host, "web", 1);
 }

@@ -252,12 +252,9 @@ fn a_second_daemon_or_a_used_port_is_reported() {
     lab.wait_for("the port is in use", WAIT_LIMIT, || {
         host.run(&[&testbox, "get", "127.0.0.1:7373/"]).is_ok()
     });
-    let error = host.skep(&["daemon"]).refused();
+    host.start_daemon(Daemon::Full);
+    let error = host.skep(&["node", "ls"]).refused();
     assert!(error.contains("port 7373 is in use on this machine"), "{error}");
     host.run(&["sh", "-c", "kill $(cat /run/web.pid)"]).ok();
-    lab.wait_for("the port is free", WAIT_LIMIT, || {
-        !host.run(&[&testbox, "get", "127.0.0.1:7373/"]).is_ok()
-    });
-    host.start_daemon(Daemon::Full);
     lab.wait_for("the cluster has a leader again", WAIT_LIMIT, || ready(host) == 1);
 }

@@ -127,8 +127,6 @@ fn a_manager_with_a_full_disk_reports_it_and_the_others_continue() {
         cluster.daemon(victim).start();
         wait_reports_full_disk(&mut cluster, victim, log_bytes);
         shims[victim].set_faults(HEALTHY);
-        cluster.daemon(victim).kill();
-        cluster.start(victim);
         cluster.wait_healthy();
         check_writes(&cluster, &ledger, victim);
     }
@@ -138,10 +136,7 @@ fn a_manager_with_a_full_disk_reports_it_and_the_others_continue() {
 /// Waits for the cause and the remedy in the daemon's log, after the first `begin` bytes.
 fn wait_reports_full_disk(cluster: &mut LoopbackCluster, victim: usize, begin: usize) {
     let store = cluster.daemons()[victim].data_folder().join("store");
-    let message = format!(
-        "the disk that holds {} is full: free some space, then restart skep",
-        store.display()
-    );
+    let message = format!("the disk that holds {} is full: free some space", store.display());
     cluster.wait("the log reports the full disk", |daemons| {
         daemons[victim].log()[begin..].contains(&message)
     });

@@ -3,7 +3,7 @@
 use crate::requests::{Answer, RequestError, conflict};
 use crate::state::State;
 use crate::state::change::Change;
-use common::node::{Node, NodeState};
+use common::node::{Node, NodeState, Role};
 use common::{Name, NodeId};
 use std::collections::BTreeSet;
 
@@ -32,10 +32,32 @@ pub fn admit(state: &State, joiner: &Node, chosen: Option<&Name>) -> Answer<(Nam
     Ok((name, removed.chain([Change::AddNode(Box::new(node))]).collect()))
 }
 
+/// The node that a machine with lost data continues as. It gets that node's tasks and secrets, so
+/// the token for workers is not enough.
+pub fn node_to_rejoin<'a>(
+    state: &'a State,
+    token: Role,
+    chosen: Option<&Name>,
+    hostname: &str,
+) -> Answer<&'a Node> {
+    if token != Role::Manager {
+        return conflict(
+            "`rejoin` needs the token for managers: `skep join-token manager` prints it",
+        );
+    }
+    let name = chosen.map_or_else(|| free_name(hostname, |_| false), Name::to_string);
+    match state.node_named(&name) {
+        Some(node) if node.status.state.is_down() => Ok(node),
+        Some(_) => conflict(format!("{name} is not down: stop it, or choose a node with --name")),
+        None => conflict(format!("there is no node {name}: choose one with --name, or use `join`")),
+    }
+}
+
 /// Whether `node` is the record of an interrupted join of the same machine. It will never connect,
 /// so the new record replaces it.
 fn is_stale_join(node: &Node, joiner: &Node) -> bool {
     node.status.state == NodeState::Joining
+        && node.spec.role <= joiner.spec.role
         && node.address == joiner.address
         && node.description.hostname == joiner.description.hostname
 }
@@ -63,7 +85,7 @@ pub fn free_name(requested: &str, is_taken: impl Fn(&str) -> bool) -> String {
 mod tests {
     use super::*;
     use crate::state::change::{Atomicity, Batch};
-    use common::node::{NodeKind, NodeSpec, Role};
+    use common::node::{NodeKind, NodeSpec};
     use common::{Stamp, Version};
 
     fn machine(id: u64, last: u8, hostname: &str) -> Node {

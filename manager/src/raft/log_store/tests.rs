@@ -135,7 +135,7 @@ async fn reopen(disk: &FakeDisk) -> String {
         Ok(log) => log,
         Err(error) => {
             let text = error.to_string();
-            let remedies = ["remove the data directory", "install that version"];
+            let remedies = ["skep rejoin", "install that version"];
             let found: usize = remedies.iter().map(|it| text.matches(it).count()).sum();
             assert_eq!(found, 1, "{text}");
             return text;

@@ -1,0 +1,111 @@
+//! `skep restore`, `init --force-new-cluster` and `rejoin`. Containers keep running meanwhile. If a
+//! command fails, the node continues with the membership on its disk.
+
+use super::commands::{JoinAs, init_parameters, listen_address};
+use super::manager_lifecycle::{ManagerLifecycle, RaftLog, Recovery};
+use super::{Node, NodeError, ShutdownReason, join};
+use crate::engine::ContainerEngine;
+use crate::network::address;
+use common::secret::Secret;
+use proto::v1;
+
+const TOKEN_NEEDED: &str = "this machine has no certificate: run `skep rejoin --token TOKEN \
+    MANAGER` with the token for managers. If it was the only manager, run `skep init \
+    --force-new-cluster` or `skep restore`";
+
+impl<M, E, C> Node<M, E>
+where
+    M: ManagerLifecycle,
+    E: Fn() -> C,
+    C: ContainerEngine,
+{
+    pub(super) async fn recover(
+        &mut self,
+        request: v1::RecoverRequest,
+    ) -> Result<v1::RecoverResponse, NodeError> {
+        let mut init = request.init.unwrap_or_default();
+        self.keep_addresses(&mut init.advertise_addr, &mut init.listen_addr);
+        let recovery = Recovery {
+            parameters: init_parameters(&init)?,
+            backup: request.backup.map(|it| Secret::new(it.state)),
+            node: self.member.as_ref().map(|it| it.credentials.current().node),
+        };
+        let mut summary =
+            self.managers.plan_recovery(&recovery).await.map_err(NodeError::Refused)?;
+        if recovery.backup.is_some() && recovery.node.is_some() {
+            summary.push(
+                "This machine is in a cluster now: all that is not in the backup is lost."
+                    .to_owned(),
+            );
+        }
+        if !request.dry_run {
+            self.identities.check_writable()?;
+            self.shut_down(ShutdownReason::Restart).await;
+            let started = self.managers.recover(recovery).await;
+            if let Err(error) = self.become_first_manager(started).await {
+                return self.resume().await.and(Err(error));
+            }
+        }
+        Ok(v1::RecoverResponse { summary })
+    }
+
+    /// Without options, a member keeps its addresses if the machine still has them.
+    fn keep_addresses(&self, advertise: &mut String, listen: &mut String) {
+        let record = self.member.as_ref().map(|it| &it.record);
+        if let Some(record) =
+            record.filter(|it| advertise.is_empty() && !address::is_gone(it.address))
+        {
+            *advertise = record.address.to_string();
+            if listen.is_empty() {
+                *listen = record.listen.to_string();
+            }
+        }
+    }
+
+    pub(super) async fn rejoin(
+        &mut self,
+        mut request: v1::LocalJoinRequest,
+    ) -> Result<v1::LocalJoinResponse, NodeError> {
+        self.keep_addresses(&mut request.advertise_addr, &mut request.listen_addr);
+        if request.token.is_empty() {
+            return self.rejoin_with_certificate(request).await;
+        }
+        if let Some(member) = self.member.as_ref().filter(|_| request.name.is_empty()) {
+            request.name.clone_from(&member.record.name);
+        }
+        self.shut_down(ShutdownReason::Restart).await;
+        let joined = self.join(request, JoinAs::ExistingNode).await;
+        if self.member.is_none() {
+            self.resume().await?;
+        }
+        joined
+    }
+
+    async fn rejoin_with_certificate(
+        &mut self,
+        request: v1::LocalJoinRequest,
+    ) -> Result<v1::LocalJoinResponse, NodeError> {
+        let member = self.member.as_ref().ok_or_else(|| NodeError::Refused(TOKEN_NEEDED.into()))?;
+        let (mut record, credentials) = (member.record.clone(), member.credentials.clone());
+        let has_failed_manager = member.start_manager_at.is_some();
+        if !request.advertise_addr.is_empty() {
+            record.address = address::advertised(&request.advertise_addr)?;
+            record.listen = listen_address(&request.listen_addr, record.address)?;
+        }
+        if !request.manager.is_empty() {
+            let manager = address::resolve(&address::with_port(&request.manager)).await?;
+            record.managers.insert(0, manager.to_string());
+        }
+        self.record.save(&record)?;
+        if has_failed_manager {
+            // This succeeds only if the other managers have a quorum, and so all committed entries.
+            join::leave_raft(&credentials, &record.managers).await?;
+            self.managers.stop(RaftLog::Erase).await;
+        }
+        self.shut_down(ShutdownReason::Restart).await;
+        self.resume().await?;
+        let identity = credentials.current();
+        let role = v1::Role::from(identity.role).into();
+        Ok(v1::LocalJoinResponse { node: identity.node.0, name: record.name, role })
+    }
+}

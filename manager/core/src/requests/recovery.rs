@@ -1,0 +1,61 @@
+//! Disaster recovery: one machine continues a cluster as its only manager.
+
+use crate::requests::Answer;
+use crate::state::State;
+use crate::state::change::Change;
+use common::NodeId;
+use common::calendar::rfc3339;
+use common::node::{Node, NodeSpec, Role};
+
+#[derive(Debug)]
+pub struct Recovered {
+    pub state: State,
+    pub node: NodeId,
+    /// What the user must confirm.
+    pub summary: Vec<String>,
+}
+
+/// The machine continues as the node with its ID or its name. Otherwise it is a new node.
+pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
+    let known = state.node(machine.id).or_else(|| state.node_named(machine.name.as_str()));
+    let (node, name) = known.map_or((machine.id, &machine.name), |it| (it.id, &it.name));
+    let mut summary = vec![
+        format!("The cluster continues with its state of {}.", rfc3339(state.clock().wall)),
+        format!(
+            "Services: {}. Nodes: {}.",
+            state.active_services().count(),
+            state.node_names(|_| true).unwrap_or_default()
+        ),
+    ];
+    let mut changes = Vec::new();
+    if let Some(known) = known {
+        summary.push(format!("This machine is the node {name}, and the only manager."));
+        let (description, Node { kind, address, .. }) =
+            (Box::new(known.description.clone()), machine);
+        changes.push(set_role(known, Role::Manager));
+        changes.push(Change::DescribeNode { node, description, kind, address });
+    } else {
+        summary.push(format!("This machine is a new node, {name}, and the only manager."));
+        summary.push("To replace one of the nodes instead, use --name.".to_owned());
+        changes.push(Change::AddNode(Box::new(machine)));
+    }
+    let is_demoted = |it: &Node| it.spec.role == Role::Manager && it.id != node;
+    changes.extend(state.nodes().filter(|it| is_demoted(it)).map(|it| set_role(it, Role::Worker)));
+    if let Some(names) = state.node_names(is_demoted) {
+        summary.push(format!(
+            "These managers become workers: {names}. Changes that only they have are lost."
+        ));
+        summary.push(
+            "Do not start them with their old data: they could form a second cluster.".to_owned(),
+        );
+    }
+    Ok(Recovered { state: state.dry_run(changes)?, node, summary })
+}
+
+fn set_role(node: &Node, role: Role) -> Change {
+    Change::SetNodeSpec {
+        node: node.id,
+        base: node.version,
+        spec: NodeSpec { role, ..node.spec.clone() },
+    }
+}

@@ -1,0 +1,322 @@
+//! Starts and stops the manager of a node. The agent keeps running if the manager fails.
+
+use crate::data_dir::DataDir;
+use crate::first_manager;
+use agent::node::manager_lifecycle::{
+    InitParameters, InitResult, ManagerLifecycle, NonManagerRole, RaftLog, Recovery,
+};
+use agent::node::member::MemberRecord;
+use common::IdGen;
+use common::node::{NodeKind, Role};
+use manager::local_role::LocalRole;
+use manager::manager::Manager;
+use manager::raft::log_store::LogStore;
+use manager::raft::snapshot_store::SnapshotStore;
+use manager::raft::{Leadership, Parts, Start};
+use manager::{backups, grpc, raft};
+use manager_core::state::change::Change;
+use manager_core::state::{State, lookup};
+use runtime::identity::{Identity, has_expired, request_certificate};
+use runtime::net::{discovery, tls_incoming};
+use runtime::store::{Store, WriterThread};
+use runtime::supervisor::{OnFailure, Scope};
+use runtime::tls::Credentials;
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+const STOP_GRACE: Duration = Duration::from_secs(5);
+/// How long to wait until committed entries on the local disk are applied. This needs no other
+/// manager.
+const OWN_STATE_LIMIT: Duration = Duration::from_secs(20);
+const FIRST_ELECTION_LIMIT: Duration = Duration::from_secs(20);
+
+/// The manager part of a node. `skep-agent` does not have it.
+#[derive(Debug)]
+pub(crate) struct FullNode {
+    data_dir: DataDir,
+    local_role: watch::Sender<LocalRole>,
+    store: Option<(Store, WriterThread)>,
+    running: Option<(Scope, Manager)>,
+}
+
+impl FullNode {
+    pub(crate) fn new(data_dir: DataDir, local_role: watch::Sender<LocalRole>) -> FullNode {
+        FullNode { data_dir, local_role, store: None, running: None }
+    }
+
+    /// The database stays open until the manager is stopped.
+    fn store(&mut self) -> Result<Store, String> {
+        let open =
+            self.store.take().map_or_else(|| self.data_dir.open_store(), Ok).map_err(text)?;
+        Ok(self.store.insert(open).0.clone())
+    }
+
+    async fn run_manager(
+        &mut self,
+        record: &MemberRecord,
+        credentials: &Credentials,
+        start: Start,
+    ) -> Result<Manager, String> {
+        let listener = bind(record.listen).await?;
+        let scope = Scope::root("manager");
+        let started = self.start_parts(&scope, record, credentials, start).await;
+        if started.is_err() {
+            stop(&scope).await;
+        }
+        let manager = started?;
+        if has_expired(&credentials.current().certificate_pem, runtime::clock::wall())
+            && let Err(error) = renew_own(&manager, credentials).await
+        {
+            tracing::error!(%error, "cannot renew the expired certificate: restart skep");
+        }
+        let incoming = tls_incoming(&scope, listener, credentials.clone());
+        let server = runtime::net::server()
+            .layer(grpc::middleware(self.local_role.subscribe()))
+            .add_routes(grpc::cluster_routes(self.local_role.subscribe()));
+        let token = scope.token();
+        scope.spawn("cluster port", OnFailure::StopScope, async move {
+            server.serve_with_incoming_shutdown(incoming, token.cancelled()).await
+        });
+        if !record.listen.ip().is_loopback() {
+            let answers =
+                discovery::answer_queries(credentials.current().cluster, record.listen.port());
+            scope.spawn_until_cancelled("discovery", OnFailure::Log, async move {
+                if let Err(error) = answers.await {
+                    tracing::warn!(%error, "nodes cannot find this manager if its address changes");
+                }
+            });
+        }
+        let backups = backups::write_daily(manager.feed().clone(), self.data_dir.backups());
+        scope.spawn_until_cancelled("daily backups", OnFailure::Log, backups);
+        self.local_role.send_replace(LocalRole::Manager(Box::new(manager.clone())));
+        self.running = Some((scope, manager.clone()));
+        Ok(manager)
+    }
+
+    async fn start_parts(
+        &mut self,
+        scope: &Scope,
+        record: &MemberRecord,
+        credentials: &Credentials,
+        start: Start,
+    ) -> Result<Manager, String> {
+        let parts = Parts {
+            node: credentials.current().node,
+            address: record.address,
+            log: LogStore::open(self.store()?).map_err(text)?,
+            snapshots: SnapshotStore::open(self.store()?).map_err(text)?,
+            credentials: credentials.clone(),
+            random: IdGen::from_seed(runtime::clock::seed()),
+        };
+        Manager::start(scope, parts, start, record.managers.clone()).await.map_err(text)
+    }
+
+    async fn erase_store(&mut self) -> Result<(), String> {
+        self.stop(RaftLog::Keep).await;
+        self.data_dir.erase_store().map_err(text)
+    }
+
+    async fn run_first_manager(
+        &mut self,
+        parameters: &InitParameters,
+        identity: Identity,
+        start: Start,
+        changes: Vec<Change>,
+    ) -> Result<InitResult, String> {
+        let credentials = Credentials::new(identity.clone()).map_err(text)?;
+        let mut record = MemberRecord {
+            address: parameters.advertise,
+            listen: parameters.listen,
+            name: String::new(),
+            managers: vec![parameters.advertise.to_string()],
+        };
+        let manager = self.run_manager(&record, &credentials, start).await?;
+        commit_initial_state(&manager, changes).await?;
+        record.name = lookup::node_name(&manager.state(), identity.node);
+        let token = manager.join_token(Role::Worker);
+        let worker_token = token.map_err(|status| status.message().to_owned())?.to_string();
+        Ok(InitResult { credentials, record, worker_token })
+    }
+
+    async fn state_to_recover(&mut self, recovery: &Recovery) -> Result<State, String> {
+        match (&recovery.backup, &self.running) {
+            (Some(backup), _) => {
+                backups::decode(backup.reveal()).map_err(|it| format!("the backup is {it}"))
+            }
+            (None, Some((_, manager))) => Ok(State::clone(&manager.state())),
+            (None, None) => raft::recovery::read_state(self.store()?).await.map_err(text),
+        }
+    }
+
+    fn has_quorum_with_others(&self) -> bool {
+        self.running.as_ref().map(|(_, it)| it.raft_node()).is_some_and(|it| {
+            match it.leadership() {
+                Leadership::Mine { .. } => it.has_quorum() && it.voters().voters.len() > 1,
+                Leadership::Other { .. } => true,
+                Leadership::Unknown => false,
+            }
+        })
+    }
+}
+
+impl ManagerLifecycle for FullNode {
+    fn kind(&self) -> NodeKind {
+        NodeKind::Full
+    }
+
+    async fn init_cluster(&mut self, parameters: InitParameters) -> Result<InitResult, String> {
+        self.check(parameters.listen).await?;
+        let (identity, changes) = first_manager::new_cluster(&parameters)?;
+        self.erase_store().await?;
+        self.run_first_manager(&parameters, identity, Start::NewCluster, changes).await
+    }
+
+    async fn plan_recovery(&mut self, recovery: &Recovery) -> Result<Vec<String>, String> {
+        if self.has_quorum_with_others() {
+            return Err("the cluster has a leader, and its other managers would continue as a \
+                        second cluster: demote them (skep node demote NODE), or stop them"
+                .to_owned());
+        }
+        let state = self.state_to_recover(recovery).await?;
+        Ok(first_manager::recovered_cluster(&state, recovery)?.1.summary)
+    }
+
+    async fn recover(&mut self, recovery: Recovery) -> Result<InitResult, String> {
+        let parameters = &recovery.parameters;
+        self.check(parameters.listen).await?;
+        let state = self.state_to_recover(&recovery).await?;
+        let (identity, recovered) = first_manager::recovered_cluster(&state, &recovery)?;
+        if recovery.backup.is_some() {
+            self.erase_store().await?;
+        }
+        let voter = (identity.node, parameters.advertise);
+        raft::recovery::write_state(self.store()?, &recovered.state, voter).await.map_err(text)?;
+        self.run_first_manager(parameters, identity, Start::Resume, Vec::new()).await
+    }
+
+    async fn failed(&self) -> String {
+        let Some((scope, _)) = &self.running else { return std::future::pending().await };
+        scope.failed().await.to_string()
+    }
+
+    async fn check(&self, listen: SocketAddr) -> Result<(), String> {
+        bind(listen).await.map(drop)
+    }
+
+    async fn start(
+        &mut self,
+        member: &MemberRecord,
+        credentials: &Credentials,
+    ) -> Result<(), String> {
+        self.run_manager(member, credentials, Start::Resume).await.map(drop)
+    }
+
+    async fn stop(&mut self, log: RaftLog) {
+        if let Some((scope, manager)) = self.running.take() {
+            let is_manager = matches!(*self.local_role.borrow(), LocalRole::Manager(_));
+            if is_manager {
+                self.local_role.send_replace(LocalRole::None);
+            }
+            stop(&scope).await;
+            manager.stop().await;
+        }
+        // Stop the writer last: the tasks above may write while they stop.
+        if let Some((_, writer)) = self.store.take()
+            && let Err(error) = writer.stop().await
+        {
+            tracing::error!(%error, "cannot close the database");
+        }
+        if log == RaftLog::Erase
+            && let Err(error) = self.data_dir.erase()
+        {
+            tracing::error!(%error, "cannot erase the Raft log");
+        }
+    }
+
+    fn set_role(&self, role: NonManagerRole) {
+        self.local_role.send_replace(match role {
+            NonManagerRole::FailedManager { reason } => LocalRole::FailedManager { reason },
+            NonManagerRole::NotMember => LocalRole::None,
+            NonManagerRole::Worker { managers } => LocalRole::Worker { managers },
+        });
+    }
+
+    async fn resign(&self) -> Result<(), String> {
+        match &self.running {
+            Some((_, manager)) => manager.demote_self().await,
+            None => Ok(()),
+        }
+    }
+
+    async fn hand_over(&self) {
+        if let Some((_, manager)) = &self.running {
+            manager.transfer_leadership().await;
+        }
+    }
+
+    fn is_needed(&self) -> Option<String> {
+        let (_, manager) = self.running.as_ref()?;
+        let voters = manager.raft_node().voters().voters.len();
+        Some(if voters > 1 {
+            "this node is a manager: demote it first (skep node demote self), or use --force"
+                .to_owned()
+        } else {
+            "this node is the only manager: if it leaves, the whole cluster ends; use --force to \
+             leave anyway"
+                .to_owned()
+        })
+    }
+}
+
+pub(crate) fn text(error: impl std::fmt::Display) -> String {
+    error.to_string()
+}
+
+async fn bind(listen: SocketAddr) -> Result<TcpListener, String> {
+    TcpListener::bind(listen).await.map_err(|error| match error.kind() {
+        std::io::ErrorKind::AddrInUse => format!(
+            "port {} is in use on this machine: another program, or another skep daemon, listens \
+             there (`ss -ltnp` shows which); choose another port with --listen-addr",
+            listen.port()
+        ),
+        _ => format!("cannot listen on {listen}: {error}"),
+    })
+}
+
+async fn stop(scope: &Scope) {
+    if let Err(failed) = scope.stop(STOP_GRACE).await {
+        tracing::warn!(%failed, "a task did not stop cleanly");
+    }
+}
+
+/// Signs this manager's expired certificate itself. When all managers were off until their
+/// certificates expired, no other manager can renew it. The private key of the certificate
+/// authority is in every manager's copy of the state.
+async fn renew_own(manager: &Manager, credentials: &Credentials) -> Result<(), String> {
+    let mut states = manager.feed().states();
+    let has_cluster = states.wait_for(|it| it.cluster().is_some());
+    if tokio::time::timeout(OWN_STATE_LIMIT, has_cluster).await.is_err() {
+        return Err("this manager's state has no certificate authority yet".to_owned());
+    }
+    let request = request_certificate().map_err(text)?;
+    let before = credentials.current();
+    let subject = runtime::identity::member_of(&before.certificate_pem).map_err(text)?;
+    let signed = manager.sign(&request.csr_der, subject);
+    let certificate_pem = signed.map_err(|status| status.message().to_owned())?;
+    let renewed =
+        Identity { certificate_pem, key_pem: request.key_pem, ..Identity::clone(&before) };
+    credentials.replace(renewed).map_err(text)?;
+    tracing::info!("the certificate of this manager had expired: it has issued itself a new one");
+    Ok(())
+}
+
+async fn commit_initial_state(manager: &Manager, changes: Vec<Change>) -> Result<(), String> {
+    let elected =
+        tokio::time::timeout(FIRST_ELECTION_LIMIT, manager.raft_node().wait_for_leadership()).await;
+    if !matches!(elected, Ok(Some(_))) {
+        return Err("the first manager did not become the leader; see its log".to_owned());
+    }
+    manager.commit(changes).await.map_err(|status| status.message().to_owned())
+}

@@ -1,0 +1,82 @@
+//! Backups of the cluster state, and the daily ones that every manager keeps.
+
+use crate::raft::Feed;
+use common::calendar::rfc3339;
+use manager_core::state::{State, Tables};
+use runtime::codec::{self, CodecError};
+use runtime::threads::run_blocking;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, io};
+
+const KEPT: usize = 7;
+/// Some machines never run for a whole day.
+const FIRST_AFTER: Duration = Duration::from_secs(3_600);
+const DAY: Duration = Duration::from_secs(24 * 3_600);
+
+pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
+    run_blocking(|| codec::encode(state.tables()))
+}
+
+pub fn decode(bytes: &[u8]) -> Result<State, CodecError> {
+    run_blocking(|| codec::decode::<Tables>(bytes).map(State::from))
+}
+
+/// They have no passphrase: the database beside them has the same content.
+pub async fn write_daily(feed: Feed, folder: PathBuf) {
+    tokio::time::sleep(FIRST_AFTER).await;
+    loop {
+        let state = feed.state();
+        if state.cluster().is_some()
+            && let Err(error) = write(&state, &folder)
+        {
+            tracing::warn!(%error, folder = %folder.display(), "cannot write the daily backup");
+        }
+        drop(state);
+        tokio::time::sleep(DAY).await;
+    }
+}
+
+/// The name is the time of the last change, so an idle cluster writes nothing.
+fn write(state: &State, folder: &Path) -> io::Result<()> {
+    let name = format!("daily-{:.19}.backup", rfc3339(state.clock().wall).replace(':', "-"));
+    let path = folder.join(name);
+    if path.exists() {
+        return Ok(());
+    }
+    let file = encode(state).and_then(|it| runtime::backup_file::pack(&it, None));
+    fs::create_dir_all(folder)?;
+    runtime::files::write_atomic(&path, &file.map_err(io::Error::other)?)?;
+    let daily = fs::read_dir(folder)?
+        .flatten()
+        .filter(|it| it.file_name().to_string_lossy().starts_with("daily-"));
+    let mut others: Vec<PathBuf> = daily.map(|it| it.path()).filter(|it| *it != path).collect();
+    others.sort();
+    others.iter().rev().skip(KEPT - 1).try_for_each(fs::remove_file)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::{Stamp, Version, WallTime};
+    use manager_core::state::change::{Atomicity, Batch};
+
+    #[test]
+    fn the_newest_backups_are_kept() {
+        let (folder, mut state) = (tempfile::tempdir().unwrap(), State::default());
+        for day in 1..=9 {
+            let stamp = Stamp { wall: WallTime(day * 86_400_000), ..Stamp::default() };
+            state.apply(
+                Version(day),
+                &Batch { stamp, atomicity: Atomicity::BestEffort, changes: Vec::new() },
+            );
+            write(&state, folder.path()).unwrap();
+        }
+        let files =
+            fs::read_dir(folder.path()).unwrap().map(|it| fs::read(it.unwrap().path()).unwrap());
+        let states = files.map(|it| runtime::backup_file::unpack(&it, None).unwrap());
+        let mut days: Vec<u64> = states.map(|it| decode(&it).unwrap().version().0).collect();
+        days.sort_unstable();
+        assert_eq!(days, [3, 4, 5, 6, 7, 8, 9]);
+    }
+}

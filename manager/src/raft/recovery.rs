@@ -1,0 +1,45 @@
+//! Disaster recovery: reads and replaces the stored state while Raft is stopped.
+
+use super::log_store::LogStore;
+use super::snapshot_store::SnapshotStore;
+use super::state_machine::StateMachine;
+use super::types::Peer;
+use super::{StorageResult, unreadable};
+use common::NodeId;
+use manager_core::state::State;
+use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
+use openraft::{
+    LeaderId, LogId, Membership, RaftLogReader as _, SnapshotMeta, StoredMembership, Vote,
+};
+use runtime::store::Store;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+/// The state after the whole log. Lost managers may have committed even its last entry.
+pub async fn read_state(store: Store) -> StorageResult<State> {
+    let mut log = LogStore::open(store.clone()).map_err(unreadable)?;
+    let mut machine = StateMachine::open(SnapshotStore::open(store).map_err(unreadable)?)?;
+    let first = machine.applied_state().await?.0.map_or(0, |it| it.index + 1);
+    machine.apply(log.try_get_log_entries(first..).await?).await?;
+    Ok(State::clone(&machine.feed.state()))
+}
+
+/// Stores a snapshot in which this node is the only voter. It is newer than the log, so openraft
+/// discards the log. After a crash, the store has either the old voters or the new one.
+pub async fn write_state(
+    store: Store,
+    state: &State,
+    (node, address): (NodeId, SocketAddr),
+) -> StorageResult<()> {
+    let mut log = LogStore::open(store.clone()).map_err(unreadable)?;
+    let term = log.read_vote().await?.map_or(0, |it| it.leader_id.term) + 1;
+    log.save_vote(&Vote::new(term, node)).await?;
+    let index = state.version().0;
+    let last_log_id = Some(LogId::new(LeaderId::new(term, node), index));
+    let voters = Membership::from(BTreeMap::from([(node, Peer { address })]));
+    let last_membership = StoredMembership::new(last_log_id, voters);
+    let meta =
+        SnapshotMeta { last_log_id, last_membership, snapshot_id: format!("{term}-{index}") };
+    let data = runtime::codec::encode(state.tables()).map_err(unreadable)?;
+    SnapshotStore::open(store).map_err(unreadable)?.save(meta, data).await.map_err(unreadable)
+}

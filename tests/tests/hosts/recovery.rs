@@ -1,0 +1,100 @@
+//! Backups, and clusters that have lost their quorum for good.
+
+use std::time::Instant;
+use tests::calls::wait_answering;
+use tests::cluster::{
+    WAIT_LIMIT, containers, form, reachable_managers, read_in_containers, ready, skep, status,
+    token, wait_error, wait_running,
+};
+use tests::hosts::{Daemon, Host, Lab, Signal};
+
+const CREATE: &str = "service create -q --restart-delay 1s --name";
+const WEB: &str = "web --mode global -p 8080:80 --secret page box:1 http 80";
+
+fn deploy(lab: &Lab) {
+    lab.host(1).write_file("/root/page", b"hello");
+    skep(lab, "secret create page /root/page").ok();
+    skep(lab, &format!("{CREATE} {WEB}")).ok();
+}
+
+/// Like a new SD card, but with the images.
+fn wipe(lab: &Lab, host: &Host) {
+    host.kill_daemon(Signal::SIGKILL);
+    let script = "rm -r /var/lib/skep; docker rm -f $(docker ps -aq); docker network prune -f; \
+                  docker volume rm -f data";
+    host.run(&["sh", "-c", script]).ok();
+    lab.power_off(host.index());
+    lab.power_on(host.index());
+    host.start_daemon(Daemon::Full);
+}
+
+#[test]
+fn a_backup_restores_the_cluster_on_new_machines() {
+    let lab = Lab::new("restore", 3);
+    form(&lab, 3);
+    deploy(&lab);
+    let (first, third) = (lab.host(1), lab.host(3));
+    skep(&lab, "node update --label-add disk=ssd rasp3").ok();
+    let db = "db --constraint node.labels.disk==ssd --mount src=data,dst=/data box:1";
+    skep(&lab, &format!("{CREATE} {db}")).ok();
+    let lists =
+        || ["service ls", "secret ls -q", "node ls -q", "volume ls"].map(|it| skep(&lab, it).ok());
+    let before = lists();
+    first.write_file("/root/key", runtime::clock::seed().to_string().as_bytes());
+    skep(&lab, "backup --passphrase-file /root/key /root/backup").ok();
+    let restore =
+        |options| skep(&lab, &format!("restore /root/backup --passphrase-file {options}"));
+    assert!(restore("/root/key -y").refused().contains("has a leader"));
+
+    lab.hosts().for_each(|it| wipe(&lab, it));
+    assert!(restore("/root/page -y").refused().contains("passphrase is wrong"));
+    assert!(restore("/root/key").stderr.contains("add --yes"));
+    let started = Instant::now();
+    assert!(restore("/root/key -y").ok().contains("This machine is the node rasp1"));
+    for host in lab.hosts().skip(1) {
+        lab.wait_for("the node is down", WAIT_LIMIT, || status(first, host.name()) == "Down");
+        host.skep(&["rejoin", "--token", &token(first, "manager"), first.address()]).ok();
+    }
+    wait_answering(&lab, 3, 8080, 3);
+    eprintln!("restored after {:.1?}", started.elapsed());
+    assert_eq!(read_in_containers(&lab, "web", "/run/secrets/page"), ["hello"; 3]);
+    // The database must not start with an empty volume.
+    wait_error(&lab, "db", "missing volume data");
+    third.docker(&["volume", "create", "data"]).ok();
+    wait_running(&lab, first, "db", 1);
+    assert_eq!(lists(), before);
+    skep(&lab, "node promote rasp2 rasp3").ok();
+    lab.wait_for("there are three managers", WAIT_LIMIT, || reachable_managers(third) == 3);
+}
+
+#[test]
+fn the_last_manager_continues_after_the_quorum_is_lost() {
+    let lab = Lab::new("force-new", 4);
+    form(&lab, 3);
+    deploy(&lab);
+    let last = lab.host(3);
+    let running = || [3, 4].map(|it| containers(lab.host(it), "web"));
+    let before = running();
+    lab.power_off(1);
+    lab.power_off(2);
+    lab.wait_for("the error names the command", WAIT_LIMIT, || {
+        last.skep(&["network", "create", "back"]).stderr.contains("--force-new-cluster")
+    });
+    let started = Instant::now();
+    last.skep(&["init", "--force-new-cluster", "-y"]).ok();
+    last.skep(&["network", "create", "back"]).ok();
+    eprintln!("accepts changes after {:.1?}", started.elapsed());
+    lab.wait_for("two nodes are ready", WAIT_LIMIT, || ready(last) == 2);
+    wait_answering(&lab, 4, 8080, 2);
+    assert_eq!(running(), before);
+    last.docker(&["exec", &before[0][0], "/testbox", "get", &format!("{}:8080", last.address())])
+        .ok();
+
+    // One old manager has no quorum, so it becomes a worker.
+    lab.power_on(1);
+    lab.wait_for("it is a worker", WAIT_LIMIT, || skep(&lab, "node ls").stderr.contains("worker"));
+    last.kill_daemon(Signal::SIGKILL);
+    last.start_daemon(Daemon::Full);
+    last.skep(&["network", "rm", "back"]).ok();
+    wait_answering(&lab, 3, 8080, 3);
+}
