@@ -76,9 +76,8 @@ fn upstream_servers(scope: &Scope) -> Vec<SocketAddr> {
 /// Resolves every name. Names with `long` do not fit into a UDP answer, and names with `lost` get
 /// no answer.
 fn upstream_server(scope: &Scope, code: Rcode) -> SocketAddr {
-    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
+    let (socket, listener) = bind_same_port();
     let address = socket.local_addr().expect("an address");
-    let listener = std::net::TcpListener::bind(address).expect("the same port");
     socket.set_nonblocking(true).expect("it can wait");
     listener.set_nonblocking(true).expect("it can wait");
     scope.spawn("upstream udp", OnFailure::StopScope, async move {
@@ -245,9 +244,8 @@ fn restarted_server_answers_waiting_queries() {
     if let Ok(port) = std::env::var(RESTARTED_PORT) {
         return serve_inherited(port.parse().expect("a port"));
     }
-    let inherited = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
+    let (inherited, listener) = bind_same_port();
     let address = inherited.local_addr().expect("an address");
-    let listener = std::net::TcpListener::bind(address).expect("the same port");
     let client = UdpSocket::bind((CLIENT, 0)).expect("a free port");
     client.connect(address).expect("an address");
     client.set_read_timeout(Some(TIMEOUT)).expect("a time limit");
@@ -276,4 +274,13 @@ fn serve_inherited(port: u16) {
         dns::serve(&Scope::root("test"), sockets, seen, NameServers::Fixed([].into()));
         tokio::time::sleep(TIMEOUT).await;
     });
+}
+
+/// A free UDP port may be in use for TCP.
+fn bind_same_port() -> (UdpSocket, std::net::TcpListener) {
+    let attempt = |_| {
+        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).ok()?;
+        Some((UdpSocket::bind(listener.local_addr().ok()?).ok()?, listener))
+    };
+    (0..100).find_map(attempt).expect("a free port")
 }

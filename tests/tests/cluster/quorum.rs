@@ -42,7 +42,8 @@ async fn reads_are_stale(cluster: &mut Cluster, remaining: usize) {
 
 /// The cluster has not noticed yet that managers are missing.
 async fn an_early_write_fails(client: &Client) {
-    let written = client.put_label("n1", "zone", "north").await;
+    // A new value: an earlier write may have been committed after the managers were back.
+    let written = client.put_label("n1", "zone", &runtime::clock::seed().to_string()).await;
     let status = written.expect_err("there is no quorum");
     let causes = ["no quorum", "the leader did not confirm the change"];
     assert!(causes.iter().any(|it| status.message().starts_with(it)), "{status:?}");
