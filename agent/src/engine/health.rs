@@ -5,11 +5,15 @@ use tokio::time::Instant;
 
 /// An engine that restarts for an upgrade is unavailable for about this time.
 const UNHEALTHY_AFTER: Duration = Duration::from_secs(2);
+/// Without a list of containers, the agent starts no tasks, even if the engine answers pings.
+const FAILED_LISTINGS_MAX: u32 = 3;
 
 #[derive(Debug, Default)]
 pub(crate) struct HealthTracker {
     has_answered: bool,
     failing_since: Option<Instant>,
+    /// In a row.
+    failed_listings: u32,
     /// The hanging operations, the latest one last. A successful ping does not clear them: each
     /// must finish first.
     hanging: Vec<String>,
@@ -32,6 +36,10 @@ impl HealthTracker {
         }
     }
 
+    pub(crate) fn listed<T, E>(&mut self, result: &Result<T, E>) {
+        self.failed_listings = if result.is_ok() { 0 } else { self.failed_listings + 1 };
+    }
+
     pub(crate) fn hangs(&mut self, detail: String) {
         self.hanging.push(detail);
         self.update_from_hanging();
@@ -48,7 +56,10 @@ impl HealthTracker {
     }
 
     fn update_from_hanging(&mut self) {
-        self.failure = self.hanging.last().cloned().unwrap_or_default();
+        let listing =
+            (self.failed_listings >= FAILED_LISTINGS_MAX).then_some("cannot list containers");
+        self.failure =
+            self.hanging.last().cloned().or(listing.map(str::to_owned)).unwrap_or_default();
     }
 
     pub(crate) fn failure(&self) -> &str {
@@ -71,6 +82,7 @@ mod tests {
                 Some(("fail", why)) => health.failed(why.to_owned(), now),
                 Some(("hang", why)) => health.hangs(why.to_owned()),
                 Some(("finished", why)) => health.finished(why),
+                Some(("list", count)) => health.listed(&count.parse::<u8>()),
                 other => panic!("{other:?}"),
             }
             assert_eq!(health.failure(), expected, "{step} at {at_millis}");
@@ -92,5 +104,9 @@ mod tests {
         check("finished create", 18_000, "start");
         check("ok", 19_000, "start");
         check("finished start", 20_000, "");
+        (0..3).for_each(|_| check("list fails", 21_000, ""));
+        check("ok", 22_000, "cannot list containers");
+        check("list 1", 23_000, "cannot list containers");
+        check("ok", 23_000, "");
     }
 }

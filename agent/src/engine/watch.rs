@@ -281,6 +281,9 @@ impl<C: ContainerEngine> EngineWatch<C> {
         done: EngineResult<Done>,
     ) -> Result<(), AgentStopped> {
         let now = Instant::now();
+        if query == EngineQuery::List {
+            self.health.listed(&done);
+        }
         match done {
             Ok(Done::Listed(containers)) => {
                 self.update_host_properties();

@@ -21,7 +21,7 @@ pub fn environment(
     run_dir: PathBuf,
 ) -> NodeEnvironment<impl Fn() -> Docker, impl Future<Output = ShutdownReason>> {
     NodeEnvironment {
-        engine: move || Docker::new(&docker),
+        engine: move || Docker::exclusive(&docker),
         shutdown: shutdown_signal::wait(run_dir),
     }
 }

@@ -111,8 +111,15 @@ fn a_node_that_lost_its_data_can_join_again() {
     let lab = Lab::new("lost-data", 4);
     form(&lab, 3);
     let manager = lab.host(1);
+    manager
+        .skep(&[
+            "service", "create", "-q", "--name", "db", "--mode", "global", "-p", "80:80", "box:1",
+            "http", "80",
+        ])
+        .ok();
     for (index, role) in [(4, "worker"), (3, "manager")] {
         let host = lab.host(index);
+        let before = containers(host, "db");
         host.kill_daemon(Signal::SIGKILL);
         host.run(&["rm", "-r", "/var/lib/skep"]).ok();
         host.start_daemon(Daemon::Full);
@@ -123,6 +130,11 @@ fn a_node_that_lost_its_data_can_join_again() {
             status(manager, &new_name) == "Ready" && status(manager, host.name()) == "Down"
         });
         remove(&lab, manager, host.name());
+        lab.wait_for("only a new container runs", WAIT_LIMIT, || {
+            let now = containers(host, "db");
+            assert!(now.len() <= 1, "{now:?}");
+            now.len() == 1 && now != before
+        });
     }
     assert_eq!(names(manager), ["rasp1", "rasp2", "rasp3-2", "rasp4-2"]);
     lab.wait_for("there are three managers", WAIT_LIMIT, || reachable_managers(manager) == 3);

@@ -3,9 +3,7 @@
 use super::convert::{self, task_of};
 use super::health_checks;
 use crate::engine::{EngineError, EngineEvent, Owner};
-use agent_core::container::{
-    ContainerEvent, ContainerEventKind, ContainerId, Exit, ListedContainer, Phase,
-};
+use agent_core::container::{ContainerEvent, ContainerEventKind, ContainerId, Exit};
 use agent_core::health::Health;
 use bollard::models::{EventActor, EventMessage, EventMessageTypeEnum as Type};
 use bollard::{Docker, errors::Error, query_parameters::EventsOptionsBuilder};
@@ -13,7 +11,7 @@ use futures_util::StreamExt;
 use std::{collections::HashMap, time::Duration};
 use tokio::sync::mpsc;
 
-const EXIT_CODE_KILLED: i64 = 137;
+pub(super) const EXIT_CODE_KILLED: i64 = 137;
 /// The engine repeats the events of this time before the request, so that none is lost while the
 /// stream opens. An event that arrives twice does no harm.
 const OVERLAP_SECONDS: u64 = 1;
@@ -142,14 +140,4 @@ async fn confirmed_exit(client: &Docker, id: &str, code: i64) -> Result<Exit, Er
 async fn confirmed_health(client: &Docker, id: &str, reported: Health) -> Result<Health, Error> {
     let found = health_checks::inspect_health(client, id).await;
     Ok(health_checks::if_possible(found)?.unwrap_or(reported))
-}
-
-/// A list does not show whether a container was out of memory.
-pub(super) async fn complete_exit(client: &Docker, container: &mut ListedContainer) {
-    if let Phase::Exited(exit) = &mut container.phase
-        && exit.code == EXIT_CODE_KILLED
-        && let Ok(confirmed) = confirmed_exit(client, &container.id.0, exit.code).await
-    {
-        *exit = confirmed;
-    }
 }

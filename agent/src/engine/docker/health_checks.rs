@@ -1,7 +1,6 @@
 //! Converts health checks to Docker's API, and the health of containers back.
 
 use super::error::shortened;
-use agent_core::container::{ListedContainer, Phase};
 use agent_core::health::{Health, StartupHealth, StartupProbes};
 use bollard::models::{
     ContainerInspectResponse, Health as DockerHealth, HealthConfig, HealthStatusEnum as Status,
@@ -179,20 +178,6 @@ pub(super) fn unknown() -> Health {
         output: String::new(),
         startup_probes: StartupProbes::Engine,
     })
-}
-
-/// Adds the details that a list does not contain: the output and the number of failures.
-pub(super) async fn complete_health(
-    client: &Docker,
-    container: &mut ListedContainer,
-) -> Result<(), Error> {
-    if let Phase::Running(health @ (Health::Starting(_) | Health::Unhealthy { .. })) =
-        &mut container.phase
-        && let Some(found) = if_possible(inspect_health(client, &container.id.0).await)?
-    {
-        *health = found;
-    }
-    Ok(())
 }
 
 /// `None`: the engine cannot inspect the container. For example, it was removed in the meantime,

@@ -12,6 +12,7 @@ mod image_digests;
 mod image_version;
 mod images;
 mod inventory;
+mod listing;
 mod login;
 mod logs;
 mod probe;
@@ -24,8 +25,8 @@ use crate::engine::{
 use agent_core::container::{ContainerId, ImageRequest, ListedContainer, OperationFailure};
 use agent_core::health::Health;
 use bollard::query_parameters::{
-    ListContainersOptionsBuilder, ListVolumesOptionsBuilder, RemoveContainerOptionsBuilder,
-    StartContainerOptions, StopContainerOptionsBuilder,
+    ListVolumesOptionsBuilder, RemoveContainerOptionsBuilder, StartContainerOptions,
+    StopContainerOptionsBuilder,
 };
 use bollard::{API_DEFAULT_VERSION, ClientVersion, errors::Error};
 use common::{
@@ -35,6 +36,7 @@ use common::{
 use error::{Context, engine_error, operation_failure};
 pub(crate) use inventory::FreeSpace;
 use std::collections::{BTreeSet, HashMap};
+use std::sync::atomic::AtomicBool;
 use std::{path::Path, sync::Arc, time::Duration};
 use tokio::sync::{Mutex, mpsc};
 
@@ -55,6 +57,8 @@ pub struct Docker {
     /// upgraded.
     client: Arc<Mutex<Option<bollard::Docker>>>,
     inspected_images: Arc<Mutex<inventory::InspectedImages>>,
+    /// Whether containers of an earlier membership may exist.
+    has_leftovers: Arc<AtomicBool>,
 }
 
 impl Docker {
@@ -65,7 +69,17 @@ impl Docker {
     /// Does not connect yet: the engine may start later.
     pub fn new(address: &str) -> Docker {
         let (client, inspected_images) = (Arc::default(), Arc::default());
-        Docker { address: address.to_owned(), client, inspected_images }
+        Docker {
+            address: address.to_owned(),
+            client,
+            inspected_images,
+            has_leftovers: Arc::default(),
+        }
+    }
+
+    /// For the only daemon that uses this engine: removes the tasks of earlier memberships.
+    pub fn exclusive(address: &str) -> Docker {
+        Docker { has_leftovers: Arc::new(true.into()), ..Docker::new(address) }
     }
 
     async fn client(&self) -> EngineResult<bollard::Docker> {
@@ -208,20 +222,14 @@ impl ContainerEngine for Docker {
 
     async fn list(&self, owner: Owner) -> EngineResult<Vec<ListedContainer>> {
         let client = self.client().await?;
-        let filters = HashMap::from([("label", convert::owner_filter(owner))]);
-        let options = ListContainersOptionsBuilder::new().all(true).filters(&filters).build();
-        // In a box, because the future is large.
-        self.quickly(Box::pin(async {
-            let list = client.list_containers(Some(options)).await?;
-            let mut containers: Vec<ListedContainer> =
-                list.iter().filter_map(convert::listed_container).collect();
-            for container in &mut containers {
-                events::complete_exit(&client, container).await;
-                health_checks::complete_health(&client, container).await?;
-            }
-            Ok(containers)
-        }))
-        .await
+        Box::pin(self.remove_leftovers(&client, owner)).await?;
+        let list = self
+            .quickly(Box::pin(listing::with_labels(&client, convert::owner_filter(owner))))
+            .await?;
+        let mut containers: Vec<ListedContainer> =
+            list.iter().filter_map(convert::listed_container).collect();
+        Box::pin(listing::add_details(&client, &mut containers)).await;
+        Ok(containers)
     }
 
     async fn watch(&self, owner: Owner, events: mpsc::Sender<EngineEvent>) -> EngineError {

@@ -1,0 +1,84 @@
+//! Lists containers, and removes those of earlier memberships.
+
+use super::convert::{TASK_LABEL, listed_container, owner_labels};
+use super::{Docker, OPERATION_LIMIT, allow_missing, events, health_checks};
+use crate::engine::{EngineResult, Owner, within};
+use agent_core::container::{ListedContainer, Phase};
+use agent_core::health::Health;
+use bollard::errors::Error;
+use bollard::models::ContainerSummary;
+use bollard::query_parameters::ListContainersOptionsBuilder;
+use futures_util::{StreamExt as _, future::try_join_all, stream};
+use std::collections::HashMap;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// A container whose inspection hangs must not prevent the list of all others.
+const DETAILS_LIMIT: Duration = Duration::from_secs(5);
+const INSPECTIONS_MAX: usize = 16;
+
+pub(super) async fn with_labels(
+    client: &bollard::Docker,
+    labels: Vec<String>,
+) -> Result<Vec<ContainerSummary>, Error> {
+    let filters = HashMap::from([("label", labels)]);
+    client
+        .list_containers(Some(
+            ListContainersOptionsBuilder::new().all(true).filters(&filters).build(),
+        ))
+        .await
+}
+
+/// A list shows neither the results of health checks nor whether a container was out of memory.
+pub(super) async fn add_details(client: &bollard::Docker, containers: &mut [ListedContainer]) {
+    let all =
+        stream::iter(containers).for_each_concurrent(INSPECTIONS_MAX, |it| inspect(client, it));
+    if tokio::time::timeout(DETAILS_LIMIT, all).await.is_err() {
+        tracing::warn!("Docker Engine has not inspected all containers in time");
+    }
+}
+
+async fn inspect(
+    client: &bollard::Docker,
+    ListedContainer { id, phase, .. }: &mut ListedContainer,
+) {
+    if let Phase::Exited(exit) = phase
+        && exit.code == events::EXIT_CODE_KILLED
+        && let Ok(inspected) = health_checks::inspect(client, &id.0).await
+    {
+        exit.out_of_memory = inspected.state.and_then(|it| it.oom_killed) == Some(true);
+    }
+    if let Phase::Running(health @ (Health::Starting(_) | Health::Unhealthy { .. })) = phase
+        && let Ok(found) = health_checks::inspect_health(client, &id.0).await
+    {
+        *health = found;
+    }
+}
+
+impl Docker {
+    /// A machine that has lost its data joins as a new node. Its old containers would run beside
+    /// their replacements, perhaps on the same volume. No task starts before they have stopped.
+    pub(super) async fn remove_leftovers(
+        &self,
+        client: &bollard::Docker,
+        owner: Owner,
+    ) -> EngineResult {
+        if !self.has_leftovers.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let mut all = self.quickly(with_labels(client, vec![TASK_LABEL.to_owned()])).await?;
+        let [(label, node), _] = owner_labels(owner);
+        all.retain(|it| it.labels.as_ref().and_then(|it| it.get(label)) != Some(&node));
+        let remove = |ListedContainer { id, .. }| async move {
+            tracing::warn!(%id, "removing a container of an earlier membership; its volumes stay");
+            allow_missing(client.stop_container(&id.0, None).await).map_err(|it| self.error(it))?;
+            // A stopped container does no harm.
+            drop(client.remove_container(&id.0, None).await);
+            Ok(())
+        };
+        let leftovers: Vec<_> = all.iter().filter_map(listed_container).collect();
+        within(OPERATION_LIMIT, try_join_all(leftovers.into_iter().map(remove))).await?;
+        self.has_leftovers.store(false, Ordering::Relaxed);
+        Ok(())
+    }
+}
