@@ -19,6 +19,9 @@ use tokio::sync::mpsc;
 
 /// After so long without a response, the engine is reported as unhealthy.
 const HANG_LIMIT: Duration = Duration::from_secs(30);
+/// A stop that takes so much longer than its grace period is tried again later, so that others can
+/// run. For example, the container may wait for a dead NFS server.
+const STOP_LIMIT: Duration = Duration::from_secs(70);
 const PROGRESS_MAX: usize = 64;
 
 /// The concurrent operations of each [`Lane`].
@@ -38,6 +41,7 @@ pub(crate) struct Job {
     /// For at-most-one tasks only.
     pub(crate) guard: Option<LeaseGuard>,
     pub(crate) placeholder_context: PlaceholderContext,
+    pub(crate) stop_grace: Option<Duration>,
     pub(crate) addresses: BTreeMap<NetworkId, IpAddr>,
 }
 
@@ -182,11 +186,11 @@ impl<C: ContainerEngine> Executor<C> {
             Operation::Start(id) => Outcome::Started(self.start(id, job).await),
             Operation::Stop(id) => {
                 networks.remove_from_load_balancing(job.task).await;
-                Outcome::Stopped(containers.stop(id, None).await)
+                Outcome::Stopped(self.stop(id, None, job).await)
             }
             Operation::StopQuickly(id) => {
                 let grace = job.guard.as_ref().map_or(GRACE, LeaseGuard::grace);
-                Outcome::Stopped(containers.stop(id, Some(grace)).await)
+                Outcome::Stopped(self.stop(id, Some(grace), job).await)
             }
             Operation::Remove(id) => Outcome::Removed(containers.remove(id).await),
         }
@@ -220,6 +224,16 @@ impl<C: ContainerEngine> Executor<C> {
             networks.tasks_started(vec![(job.task, id.clone())]);
         }
         started
+    }
+
+    async fn stop(&self, id: &ContainerId, grace: Option<Duration>, job: &Job) -> OperationResult {
+        let limit = grace.or(job.stop_grace).unwrap_or_default().saturating_add(STOP_LIMIT);
+        tokio::time::timeout(limit, self.containers.stop(id, grace)).await.unwrap_or_else(|_| {
+            let detail =
+                format!("the container {id:.12} has not stopped within {} s", limit.as_secs());
+            tracing::warn!("{detail}");
+            Err(OperationFailure::Refused { detail })
+        })
     }
 
     /// Creates or starts a container. Reports a hanging engine, and its recovery when the response
