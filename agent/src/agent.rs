@@ -249,6 +249,7 @@ impl<C: ContainerEngine> Agent<C> {
                 self.executor.begin(&self.worker, node_name, task, operation);
             }
             Action::Report(report) => self.outbox.push(report),
+            Action::WaitForPort { task, id, ports } => self.executor.wait_for_port(task, id, ports),
             Action::Probe(probe) => self.executor.probe(probe),
             // If the queue is full, a listing is already requested.
             Action::List => drop(self.engine.requests.try_send(EngineRequest::List)),

@@ -11,6 +11,7 @@ pub mod lease;
 pub mod leased_state;
 pub mod network;
 pub mod peers;
+pub mod readiness;
 pub mod reports;
 pub mod task_machine;
 pub mod worker;

@@ -15,7 +15,7 @@ use crate::task_machine::{
 use common::TaskId;
 use common::assignment::{Assignment, AssignmentSet};
 use common::task::{DesiredState, Observation, TaskState};
-use entry::Entry;
+use entry::{Entry, PortCheck};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -45,6 +45,11 @@ pub enum Input {
         task: TaskId,
         outcome: Outcome,
     },
+    /// The container listens, or the remark explains why the agent no longer waits for that.
+    PortChecked {
+        task: TaskId,
+        remark: Option<String>,
+    },
     /// The result of a probe.
     Probed {
         task: TaskId,
@@ -62,6 +67,12 @@ pub enum Action {
     Report(TaskReport),
     /// At most one per task. It runs in parallel to the task's operations.
     Probe(Probe),
+    /// Wait until the container listens on one of these ports, or else on an exposed one.
+    WaitForPort {
+        task: TaskId,
+        id: ContainerId,
+        ports: Vec<u16>,
+    },
     /// List the containers now: the state of a task is uncertain.
     List,
     /// The engine refused an operation: list the containers later, then retry.
@@ -132,6 +143,12 @@ impl Worker {
             Input::Finished { task, outcome } => {
                 let entry = self.tasks.get_mut(&task);
                 actions.extend(entry.and_then(|it| it.finished(outcome)));
+                self.reconcile(BTreeSet::from([task]), &mut actions);
+            }
+            Input::PortChecked { task, remark } => {
+                if let Some(entry) = self.tasks.get_mut(&task) {
+                    entry.port = PortCheck::Done { remark };
+                }
                 self.reconcile(BTreeSet::from([task]), &mut actions);
             }
             Input::Probed { task, number, found } => {
@@ -272,12 +289,14 @@ fn reconcile_task(
     lease: LeaseStatus,
     actions: &mut Vec<Action>,
 ) {
+    entry.detect_lost_container();
     let forced_end = forced_end(goal, &entry.container, lease).filter(|_| !entry.has_ended());
     let own_stop = entry.own_stop_reason(goal).filter(|_| !entry.has_ended());
     if let Some(end) = forced_end.as_ref().or(own_stop.as_ref()) {
         actions.extend(entry.report_message(stopping_message(end)));
     } else {
         let mut observation = observe(goal, &entry.container, entry.busy);
+        actions.extend(entry.check_port(&mut observation));
         let needs_lease = lease != LeaseStatus::MayStart && entry.waits_for_start();
         if observation.state == TaskState::Starting && needs_lease {
             NO_LEASE.clone_into(&mut observation.message);

@@ -86,6 +86,12 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         });
     }
 
+    pub(super) fn wait_for_port(&mut self, task: TaskId, id: ContainerId, ports: Vec<u16>) {
+        let docker = self.containers.docker().cloned();
+        let remark = async move { docker?.wait_for_port(&id, &ports).await };
+        self.probes.push(async move { Input::PortChecked { task, remark: remark.await } });
+    }
+
     /// Waits for the next results. Returns none when the lease allows less than before.
     pub(super) async fn next(&mut self, worker: &Worker) -> Vec<Input> {
         let by_lease = worker.has_at_most_one();
@@ -123,6 +129,7 @@ impl<C: ContainerEngine> TaskExecutor<C> {
             | Input::ListingBegun
             | Input::EngineLost
             | Input::Progress { .. }
+            | Input::PortChecked { .. }
             | Input::Probed { .. } => vec![input],
         }
     }

@@ -111,6 +111,8 @@ impl TestEngine {
             slot: Slot::Replica(1),
             node: NodeId(1),
             desired: DesiredState::Running,
+            target_ports: Vec::new(),
+            was_running: false,
             addresses: [].into(),
             spec: Arc::new(TaskSpec::of_container(spec)),
         }

@@ -375,6 +375,8 @@ pub(crate) fn assignment(task: u64, image: &str, desired: DesiredState) -> Assig
         slot: Slot::Replica(u32::try_from(task).unwrap()),
         node: NODE,
         desired,
+        target_ports: Vec::new(),
+        was_running: false,
         addresses: [].into(),
         spec: Arc::new(TaskSpec::of_container(ContainerSpec::of_image(image.parse().unwrap()))),
     }

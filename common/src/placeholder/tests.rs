@@ -17,6 +17,8 @@ fn assignment() -> Assignment {
         slot: Slot::Replica(2),
         node: NodeId(3),
         desired: DesiredState::Running,
+        target_ports: Vec::new(),
+        was_running: false,
         addresses: [].into(),
         spec: Arc::new(TaskSpec::of_container(container)),
     }

@@ -351,6 +351,8 @@ fn assignments() {
         node,
         desired,
         spec: Arc::new(full_task_spec()),
+        target_ports: vec![80],
+        was_running: true,
         addresses: addresses(),
     };
     let put = vec![

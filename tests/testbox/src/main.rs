@@ -26,6 +26,7 @@ Commands that wait exit with 0 on SIGTERM, except sleep.
   http PORT [--page PATH | WORD…]
                          answer every request with HOSTNAME/TASK/COUNT, after the content of a file;
                          ignore all other words
+  late-http PORT MS      the same, but listen only after MS, and ignore SIGTERM
   print TEXT [MS]        print TEXT once, or TEXT and a number every MS
   stderr TEXT [MS]       the same on standard error
   env | hostname | user  print the environment, the host name, or the user and group ID
@@ -65,7 +66,7 @@ fn main() -> ExitCode {
         ["graceful"] | ["http" | "print" | "stderr" | "write" | "memory", ..] => GRACEFUL,
         ["store" | "posts" | "comments" | "bus" | "visits" | "watch", ..] => GRACEFUL,
         ["graceful", ms] | ["stamps", _, ms] => OnTerm::Exit { code: 0, after: milliseconds(ms) },
-        ["ignore-term"] => OnTerm::Ignore,
+        ["ignore-term"] | ["late-http", ..] => OnTerm::Ignore,
         _ => OnTerm::Exit { code: CODE_TERMINATED, after: Duration::ZERO },
     };
     // A blocked signal stays pending until a thread waits for it, even for the first process.
@@ -117,6 +118,10 @@ fn act(words: &[&str]) -> io::Result<u8> {
             serve(number(port), move || format!("{} {}", page.trim_end(), greeting()))?;
         }
         ["http", port, ..] => serve(number(port), greeting)?,
+        ["late-http", port, ms] => {
+            sleep(milliseconds(ms));
+            serve(number(port), greeting)?;
+        }
         ["print", text] => writeln!(io::stdout(), "{text}")?,
         ["stderr", text] => writeln!(io::stderr(), "{text}")?,
         ["print", text, ms] => repeat(io::stdout(), text, milliseconds(ms))?,

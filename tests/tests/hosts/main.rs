@@ -18,6 +18,7 @@ mod no_failed_connection;
 mod placement;
 mod power_cuts;
 mod quickstart;
+mod readiness;
 mod recovery;
 mod registry;
 mod secrets;

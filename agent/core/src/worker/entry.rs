@@ -37,6 +37,18 @@ pub(super) struct Entry {
     /// Number of the probe in progress.
     probing: Option<u64>,
     probes: u64,
+    pub(super) port: PortCheck,
+}
+
+/// See [`crate::readiness`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) enum PortCheck {
+    #[default]
+    Due,
+    Running,
+    Done {
+        remark: Option<String>,
+    },
 }
 
 impl Entry {
@@ -260,6 +272,35 @@ impl Entry {
         self.probes += 1;
         self.probing = Some(self.probes);
         Some(Probe { task: self.task, id: id.clone(), number: self.probes, after })
+    }
+
+    /// Corrects the state of a running task that has no health check and can get connections.
+    pub(super) fn check_port(&mut self, observation: &mut Observation) -> Option<Action> {
+        let ContainerStatus::Running(id, Health::Unchecked) = &self.container else { return None };
+        let Assignment { target_ports, addresses, was_running, .. } =
+            &**self.assignment.as_ref()?;
+        if *was_running || target_ports.is_empty() && addresses.is_empty() {
+            return None;
+        }
+        if let PortCheck::Done { remark } = &self.port {
+            observation.message = remark.clone().unwrap_or_default();
+            return None;
+        }
+        observation.state = TaskState::Starting;
+        let is_due = std::mem::replace(&mut self.port, PortCheck::Running) == PortCheck::Due;
+        is_due.then(|| Action::WaitForPort {
+            task: self.task,
+            id: id.clone(),
+            ports: target_ports.clone(),
+        })
+    }
+
+    /// A task runs only once, even if its container was lost while the agent was not running.
+    pub(super) fn detect_lost_container(&mut self) {
+        let was_running = self.assignment.as_ref().is_some_and(|it| it.was_running);
+        if was_running && self.container == ContainerStatus::None && self.busy.is_none() {
+            self.container = ContainerStatus::Gone;
+        }
     }
 
     /// A failed probe has no effect; the next one follows.

@@ -30,6 +30,8 @@ fn assignment(config_refs: Vec<ConfigRef>) -> Assignment {
         slot: Slot::Replica(1),
         node: NodeId(1),
         desired: DesiredState::Running,
+        target_ports: Vec::new(),
+        was_running: false,
         addresses: [].into(),
         spec: Arc::new(TaskSpec::of_container(container)),
     }

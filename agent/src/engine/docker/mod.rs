@@ -17,6 +17,7 @@ mod login;
 mod logs;
 mod probe;
 mod pull;
+mod readiness;
 
 use crate::engine::{
     ContainerEngine, EngineError, EngineEvent, EngineResult, ExistingNetwork, LogLine, LogQuery,

@@ -4,6 +4,7 @@ use crate::state::State;
 use common::NodeId;
 use common::TaskId;
 use common::assignment::{Assignment, AssignmentSet};
+use common::network::Protocol;
 use common::task::{DesiredState, Task};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,6 +47,7 @@ pub fn difference(
 
 fn assignment(state: &State, task: &Task) -> Option<Assignment> {
     let service = state.service(task.service)?;
+    let ports = service.spec.ports.iter().filter(|it| it.protocol == Protocol::Tcp);
     Some(Assignment {
         task: task.id,
         service: service.id,
@@ -56,6 +58,8 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
         desired: desired(task),
         spec: Arc::clone(state.task_spec(task)?),
         addresses: task.addresses.clone(),
+        target_ports: ports.map(|it| it.target).collect(),
+        was_running: task.ran.is_some(),
     })
 }
 

@@ -94,6 +94,12 @@ impl ReportedState {
         self.latest.get(&task).filter(|(it, _)| it.state > stored && !stored.is_terminal())
     }
 
+    /// What the agent has reported together with this state.
+    pub fn message(&self, task: TaskId, state: TaskState) -> Option<&String> {
+        let (latest, _) = self.latest.get(&task)?;
+        Some(&latest.message).filter(|it| latest.state == state && !it.is_empty())
+    }
+
     pub fn forget_task(&mut self, task: TaskId) {
         self.latest.remove(&task);
     }

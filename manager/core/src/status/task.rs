@@ -111,6 +111,7 @@ fn remark_of_live(view: ClusterView<'_>, task: &Task, spec: &TaskSpec, node: &No
         UnsupportedLimit::PidsLimit => spec.pids_max.is_some(),
     });
     let mut remarks: Vec<String> = unsupported.map(ToString::to_string).collect();
+    remarks.extend(view.reported.message(task.id, task.status.state).cloned());
     let networks = task.addresses.keys().copied();
     remarks.extend(obstacles::of_networks(view.state, node, networks));
     let service = view.state.service(task.service).into_iter();

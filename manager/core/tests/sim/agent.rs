@@ -32,6 +32,9 @@ const LIST_LATER_MS: u64 = 5_000;
 
 #[derive(Debug)]
 pub(crate) enum Event {
+    Listens {
+        task: TaskId,
+    },
     Connect,
     Heartbeat,
     /// Connect to the engine.
@@ -177,6 +180,9 @@ pub(crate) fn event(world: &mut World, node: NodeId, life: u64, event: Event) {
         Event::Heartbeat => heartbeat(world, node),
         Event::Images => watch::report_images(world, node),
         Event::LeaseLow => update_lease(world, node),
+        Event::Listens { task } => {
+            decide(world, node, WorkerInput::PortChecked { task, remark: None })
+        }
         Event::Finished { task, outcome } => finished(world, node, task, outcome),
         Event::Attach => watch::attach(world, node),
         Event::EngineLost { watch } if machine.agent.watch() == Some(watch) => {
@@ -267,6 +273,9 @@ fn handle(world: &mut World, node: NodeId, input: WorkerInput) {
             }
             // The simulated containers have no health checks.
             Action::Probe(_) => {}
+            Action::WaitForPort { task, .. } => {
+                soon(world, node, (1, 300), Event::Listens { task })
+            }
             Action::List => watch::list_in(world, node, 0),
             Action::ListLater => watch::list_in(world, node, LIST_LATER_MS),
         }

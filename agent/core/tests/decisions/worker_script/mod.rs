@@ -131,6 +131,8 @@ pub(crate) fn assignment(task: TaskId, desired: DesiredState) -> Assignment {
         slot: Slot::Replica(1),
         node: NodeId(1),
         desired,
+        target_ports: Vec::new(),
+        was_running: false,
         addresses: [].into(),
         spec: Arc::new(TaskSpec::of_container(ContainerSpec::of_image("redis:7".parse().unwrap()))),
     }
@@ -260,6 +262,7 @@ fn show(action: &Action) -> String {
         Action::Probe(Probe { task, number, after, .. }) => {
             format!("probe {} #{number} in {} s", task.0, after.as_secs())
         }
+        Action::WaitForPort { task, .. } => format!("wait for port {}", task.0),
         Action::List => "list".to_owned(),
         Action::ListLater => "list later".to_owned(),
     }

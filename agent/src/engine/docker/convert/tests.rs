@@ -33,6 +33,8 @@ fn assignment(container: ContainerSpec) -> Assignment {
         slot: Slot::Replica(2),
         node: NodeId(2),
         desired: DesiredState::Running,
+        target_ports: Vec::new(),
+        was_running: false,
         addresses: [].into(),
         spec: Arc::new(TaskSpec {
             pids_max: Some(50),

@@ -25,6 +25,8 @@ pub(super) fn sample(spec: &ServiceSpec) -> Result<Arc<TaskSpec>, PlaceholderErr
         node,
         desired: DesiredState::Running,
         spec: Arc::clone(&spec.task),
+        target_ports: Vec::new(),
+        was_running: false,
         addresses: BTreeMap::new(),
     };
     let platform = Platform::from_machine("linux", "armv7l");
