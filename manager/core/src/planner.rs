@@ -2,6 +2,7 @@
 //! the same path.
 
 mod at_most_one;
+pub(crate) mod crash_loop;
 mod dependencies;
 pub mod draft;
 mod eviction;

@@ -1,5 +1,7 @@
 //! Restart policy: whether and when a slot gets a new task after the last one ended.
 
+use crate::planner::crash_loop;
+use crate::planner::draft::Draft;
 use common::Timestamp;
 use common::service::{RestartCondition, RestartPolicy, ServiceSpec};
 use common::task::{DesiredState, Failure, Task, TaskState};
@@ -13,7 +15,17 @@ pub(crate) enum Restart {
 }
 
 /// `history`: the slot's tasks, oldest first. None of them is live.
-pub(crate) fn decide(spec: &ServiceSpec, history: &[&Task], now: Timestamp) -> Restart {
+pub(crate) fn decide(draft: &Draft<'_>, spec: &ServiceSpec, history: &[&Task]) -> Restart {
+    let now = draft.now.at;
+    let back_off = crash_loop::next_start(history, |it| draft.node(it)).filter(|it| *it > now);
+    match (by_policy(spec, history, now), back_off) {
+        (Restart::Now, Some(at)) => Restart::At(at),
+        (Restart::At(delayed), Some(at)) => Restart::At(at.max(delayed)),
+        (restart @ Restart::Never, _) | (restart, None) => restart,
+    }
+}
+
+fn by_policy(spec: &ServiceSpec, history: &[&Task], now: Timestamp) -> Restart {
     let policy = &spec.task.restart;
     let Some(last) = history.last() else { return Restart::Now };
     // The planner stopped the task, because its node is down or draining: replace it at once.

@@ -1,6 +1,7 @@
 //! The state of a task and the remark that explains it.
 
 use super::ClusterView;
+use crate::planner::crash_loop;
 use crate::state::lookup;
 use crate::state::obstacles;
 use crate::state::volumes;
@@ -31,7 +32,7 @@ pub fn task(view: ClusterView<'_>, task: &Task) -> TaskView {
         state: observed.state,
         since,
         created: task.created,
-        remark: remark(view, task, &observed),
+        remark: with_back_off(view, task, remark(view, task, &observed)),
         failure: observed.failure,
     }
 }
@@ -69,6 +70,20 @@ fn host_ports(view: ClusterView<'_>, task: &Task) -> Vec<Port> {
     let service = view.state.service(task.service).filter(|_| task.is_live());
     let ports = service.into_iter().flat_map(|it| &it.spec.ports);
     ports.filter(|it| it.mode == PortMode::Host).cloned().collect()
+}
+
+fn with_back_off(view: ClusterView<'_>, task: &Task, remark: String) -> String {
+    if task.is_live() || view.now.at.since(task.created.at) > crash_loop::INTERVAL_MAX {
+        return remark;
+    }
+    let slot = view.state.tasks_of(task.service).filter(|it| it.slot == task.slot);
+    let mut history: Vec<&Task> = slot.map(|it| &**it).collect();
+    history.sort_by_key(|it| (it.created.at, it.id));
+    let next = crash_loop::next_start(&history, |it| view.state.node(it).map(|it| &**it));
+    let next = next.filter(|it| *it > view.now.at && history.last() == Some(&task));
+    let Some(wait) = next.map(|it| it.since(view.now.at).as_secs() + 1) else { return remark };
+    let cause = if remark.is_empty() { "its node went down" } else { &remark };
+    format!("crash loop, no restart for {wait} s: {cause}")
 }
 
 fn remark(view: ClusterView<'_>, task: &Task, observed: &Observation) -> String {

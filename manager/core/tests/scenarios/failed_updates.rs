@@ -100,7 +100,7 @@ fn a_failed_update_pauses_and_keeps_the_other_tasks() {
             web paused: 1 of 3 tasks failed: task: non-zero exit (1)
             web.2 on a remove
             --
-            web.1 on a new bad:1
+            web.1 on a new
             web.2 on a new
         "#]],
     );

@@ -4,6 +4,7 @@ mod addresses;
 mod at_most_one;
 mod builders;
 mod configs;
+mod crash_loops;
 mod dependencies;
 mod disconnect;
 mod failed_updates;

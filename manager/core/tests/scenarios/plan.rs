@@ -370,6 +370,8 @@ fn lost_tasks_are_orphaned_after_a_day() {
          plan
          down b
          plan
+         web.1 running
+         web.2 running
          advance 24h
          plan",
         expect![[r#"
@@ -391,19 +393,19 @@ fn the_task_history_is_limited() {
         "node a
          service web replicas=1 delay=0
          plan
-         web.1 failed
+         web.1 complete
          plan
-         web.1 failed
+         web.1 complete
          plan
-         web.1 failed
+         web.1 complete
          plan
-         web.1 failed
+         web.1 complete
          plan
-         web.1 failed
+         web.1 complete
          plan
-         web.1 failed
+         web.1 complete
          plan
-         web.1 failed
+         web.1 complete
          plan",
         expect![[r#"
             web.1 on a new

@@ -76,7 +76,7 @@ fn view(draft: &Draft<'_>, check: &mut UpToDateCheck<'_>, mut tasks: Vec<&Task>)
     // A task that was prepared but never started did not occupy the slot.
     tasks.retain(|it| it.desired != DesiredState::Ready);
     let restart = if live.is_empty() {
-        restart::decide(&check.service.spec, &tasks, draft.now.at)
+        restart::decide(draft, &check.service.spec, &tasks)
     } else {
         Restart::Never
     };

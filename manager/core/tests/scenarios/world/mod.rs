@@ -299,7 +299,7 @@ impl World {
             NodeState::Ready => self.now + Duration::from_secs(2),
             NodeState::Joining | NodeState::Down(_) => self.now,
         };
-        self.commit(vec![Change::SetNodeState { node, state, schedulable_at, flaps: 0 }]);
+        self.commit(vec![Change::SetNodeState { node, state, schedulable_at, flaps: 1 }]);
     }
 
     fn set_spec(&mut self, name: &str, change: impl FnOnce(&mut NodeSpec)) {
