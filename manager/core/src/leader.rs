@@ -27,13 +27,13 @@ use crate::leader::liveness::Liveness;
 use crate::planner::draft::{Draft, ObservationResult};
 use crate::planner::reported_state::ReportedState;
 use crate::planner::scheduler::PendingReason;
-use crate::planner::{CREATED_PER_PLAN_MAX, Planner};
+use crate::planner::{CREATED_PER_PLAN_MAX, Planner, eviction};
 use crate::state::State;
 use crate::state::change::{Atomicity, Batch, Event};
 use common::image::NodeImage;
 use common::lease::QUORUM_ACK_AGE_MAX;
 use common::node::{DownReason, NodeDescription, NodeKind, NodeState};
-use common::task::Observation;
+use common::task::{Observation, Task};
 use common::{IdGen, NodeId, Stamp, TaskId, Timestamp, Version};
 use pending_reports::PendingReports;
 use proposal::ProposalState;
@@ -45,6 +45,7 @@ use std::time::Duration;
 
 /// Pause after a failed proposal. Without it, a cluster without quorum would retry in a tight loop.
 const RETRY_AFTER: Duration = Duration::from_millis(250);
+const HEARTBEATS_PER_STUCK_CHECK: u64 = 32;
 
 #[derive(Debug)]
 pub struct Leader {
@@ -308,6 +309,14 @@ impl Leader {
         self.reported.set_up_to_date(node, true);
         self.liveness.on_heartbeat(node, &heartbeat.engine_failure, now.at);
         self.liveness.set_silent_peers(node, &heartbeat.silent_peers);
+        if number.is_multiple_of(HEARTBEATS_PER_STUCK_CHECK) {
+            let is_stuck =
+                |it: &&Arc<Task>| it.is_live() && eviction::is_stuck(&self.reported, it, now.at);
+            for task in self.state.tasks_on(node).filter(is_stuck) {
+                self.planner.mark_dirty(task.service);
+                self.plan_due = true;
+            }
+        }
         let offset = i128::from(heartbeat.wall.0) - i128::from(now.wall.0);
         self.reported.set_clock_offset(node, i64::try_from(offset).unwrap_or(i64::MAX));
         if heartbeat.engine_failure.is_empty() && !self.sessions.is_disconnecting(session) {

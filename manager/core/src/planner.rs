@@ -5,7 +5,7 @@ mod at_most_one;
 pub(crate) mod crash_loop;
 mod dependencies;
 pub mod draft;
-mod eviction;
+pub(crate) mod eviction;
 pub mod orchestrator;
 mod reaper;
 pub mod reported_state;

@@ -1,15 +1,18 @@
 //! Moves tasks away from nodes that are down, draining or no longer suitable.
 
 use crate::planner::draft::Draft;
+use crate::planner::reported_state::ReportedState;
 use crate::state::volumes;
 use common::Timestamp;
 use common::node::{Availability, Node};
 use common::service::Service;
-use common::task::{DesiredState, Task};
+use common::task::{DesiredState, Task, TaskState};
 use std::time::Duration;
 
 /// A node that is down for this long is given up: its tasks become orphaned.
 const ORPHANED_AFTER: Duration = Duration::from_secs(24 * 3600);
+/// A task whose node has neither created its container nor begun to get its image is replaced.
+const STUCK_AFTER: Duration = Duration::from_secs(300);
 
 /// Tasks become orphaned if their node was removed from the cluster or has been down for too long.
 /// Returns when the next one does.
@@ -47,7 +50,17 @@ fn must_leave(draft: &Draft<'_>, service: &Service, task: &Task, node: &Node) ->
     // The constraints of the task's own template: an update handles new constraints of the service.
     let constraints = &service.task_spec(task.template).constraints;
     let no_longer_fits = !constraints.iter().all(|it| it.matches(&node.attributes()));
-    must_move || node.spec.availability == Availability::Drain || no_longer_fits
+    let is_stuck = is_stuck(draft.reported, task, draft.now.at)
+        && !service.spec.mode.is_per_node()
+        && !is_pinned();
+    must_move || is_stuck || node.spec.availability == Availability::Drain || no_longer_fits
+}
+
+pub(crate) fn is_stuck(reported: &ReportedState, task: &Task, now: Timestamp) -> bool {
+    task.status.state == TaskState::Assigned
+        && now.since(task.status.since.at.max(reported.leader_since)) > STUCK_AFTER
+        && task.placement.node().is_some_and(|it| reported.is_up_to_date(it))
+        && reported.newer_than(task.id, TaskState::Accepted).is_none()
 }
 
 /// When a task becomes orphaned that should have stopped on a node that is down.

@@ -17,7 +17,7 @@ pub struct ReportedState {
     /// Nodes with an up-to-date session.
     up_to_date: BTreeSet<NodeId>,
     /// When this manager became the leader.
-    leader_since: Timestamp,
+    pub(super) leader_since: Timestamp,
     /// When this leader last granted a node a lease.
     leases: BTreeMap<NodeId, Timestamp>,
 }

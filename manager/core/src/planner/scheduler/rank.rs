@@ -4,6 +4,7 @@ use super::TaskGroup;
 use super::filter::Candidate;
 use super::zones::Zones;
 use crate::planner::draft::Draft;
+use crate::planner::eviction;
 use common::NodeId;
 use common::task::{DesiredState, Failure, Slot, Task, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,6 +77,9 @@ pub(crate) fn count_service(draft: &Draft<'_>, group: TaskGroup<'_>, candidates:
             (TaskState::Failed | TaskState::Rejected, _) => 1,
             (_, _) => 0,
         };
+        if eviction::is_stuck(draft.reported, task, draft.now.at) {
+            *failed += FAILURES_TOLERATED;
+        }
         let is_recent = draft.now.at.since(task.status.since.at) <= FAILURES_WINDOW;
         if is_recent && is_new(task) && task.desired <= DesiredState::Running {
             *failed += weight;
