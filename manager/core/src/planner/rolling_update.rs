@@ -18,7 +18,7 @@ use crate::planner::restart::Restart;
 use crate::state::addresses::fixed_addresses;
 use common::service::Service;
 use common::task::{DesiredState, Slot, TaskState};
-use common::update::{UpdateOrder, UpdatePolicy};
+use common::update::{UpdateOrder, UpdatePolicy, UpdateState};
 use common::{TaskId, Timestamp};
 use outcome::RolloutDecision;
 use std::collections::BTreeMap;
@@ -212,12 +212,17 @@ impl SlotReconciler<'_, '_> {
         }
     }
 
-    /// Applies the restart policy. The new task gets the template of the last one.
+    /// Applies the restart policy. The new task gets the template of the last one, unless that has
+    /// failed in an update that is paused now.
     fn restart(&mut self, slot: Slot, view: &SlotView) {
+        let is_paused =
+            self.service.update.as_ref().is_some_and(|it| it.state == UpdateState::Paused);
+        let has_failed = is_paused && view.last_is_current && view.failed.is_some();
+        let template = view.previous_template.filter(|_| has_failed).unwrap_or(view.last_template);
         match view.restart {
             Restart::Never => {}
             Restart::At(at) => self.outcome = self.outcome.requeue_at(Some(at)),
-            Restart::Now => self.create(slot, view.last_template, DesiredState::Running),
+            Restart::Now => self.create(slot, template, DesiredState::Running),
         }
     }
 

@@ -248,8 +248,13 @@ fn failed_task(view: ClusterView<'_>, task: &Task) -> Progress {
 fn failed_update(service: &Service, goal: Goal) -> Option<String> {
     let failure = service.update.as_ref().and_then(|it| Some((it.state, it.trouble.as_ref()?)));
     let paused = failure.filter(|(state, _)| state.is_paused()).map(|(state, reason)| {
-        let action = if state.is_rollback() { "rollback" } else { "update" };
-        format!("{action} paused: {reason}")
+        let name = &service.spec.name;
+        match state.is_rollback() {
+            true => {
+                format!("rollback paused: {reason}; `skep service history {name}` lists versions")
+            }
+            false => format!("update paused: {reason}; `skep service rollback {name}` undoes it"),
+        }
     });
     let (number, is_under_way) = match goal {
         Goal::Spec => return paused,

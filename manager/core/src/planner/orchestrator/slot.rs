@@ -19,6 +19,8 @@ pub(crate) struct SlotView {
     /// Of the newest task.
     pub(crate) last_template: Version,
     pub(crate) last_is_current: bool,
+    /// Of the task that ran before the current update.
+    pub(crate) previous_template: Option<Version>,
     /// The newest task whose failure counts against the current update.
     pub(crate) failed: Option<FailedTask>,
 }
@@ -82,7 +84,19 @@ fn view(draft: &Draft<'_>, check: &mut UpToDateCheck<'_>, mut tasks: Vec<&Task>)
     };
     let last_template = tasks.last().map_or(check.service.template, |it| it.template);
     let last_is_current = tasks.last().is_none_or(|it| check.is_current(draft, it));
-    SlotView { live, is_stopping, restart, last_template, last_is_current, failed }
+    let previous = tasks.iter().rev().find(|it| {
+        it.ran.is_some() && it.desired > DesiredState::Running && !check.is_current(draft, it)
+    });
+    let previous_template = previous.map(|it| it.template);
+    SlotView {
+        live,
+        is_stopping,
+        restart,
+        previous_template,
+        last_template,
+        last_is_current,
+        failed,
+    }
 }
 
 /// Tasks beyond the spec's `replicas_max_per_node`. Tasks with the current template stay, then the

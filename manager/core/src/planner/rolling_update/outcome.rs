@@ -101,8 +101,14 @@ fn fail(
     let is_stalled = matches!(trouble, UpdateFailure::NoProgress { .. });
     let has_failed = matches!(trouble, UpdateFailure::TasksFailed { .. });
     let rollback = match policy(service).on_failure {
-        // A rollback without progress has no alternative, so it keeps waiting.
-        _ if update.state.is_rollback() && !has_failed => return RolloutDecision::Continue,
+        // A rollback without progress has no alternative, so it keeps waiting. But a user who
+        // has chosen a version without an image can choose another one.
+        _ if update.state.is_rollback()
+            && !has_failed
+            && (is_stalled || update.trouble.is_some()) =>
+        {
+            return RolloutDecision::Continue;
+        }
         FailureAction::Continue if !is_stalled => return RolloutDecision::Continue,
         FailureAction::Rollback if !update.state.is_rollback() => {
             rollback(draft, service, update, &trouble)
