@@ -208,7 +208,7 @@ impl Images {
         let listed = listed.map(|it| {
             let mut images: Vec<NodeImage> = it.into_values().collect();
             self.own_images.annotate(&mut images);
-            v1::Images { images: images.iter().map(Into::into).collect() }
+            proto::limits::images(images.iter().map(Into::into).collect())
         });
         listed.map_or_else(v1::frame::Of::Failure, v1::frame::Of::Images)
     }

@@ -179,6 +179,22 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// The parts that an agent can choose freely.
+    pub fn texts_mut(&mut self) -> Vec<&mut String> {
+        match self {
+            Failure::NoSuchImage { image, detail }
+            | Failure::RegistryUnreachable { image, detail, .. }
+            | Failure::ImageCopyFailed { image, detail, .. } => vec![image, detail],
+            Failure::Unhealthy { detail } | Failure::EngineRefused { detail } => vec![detail],
+            Failure::BindSourceMissing { path } => vec![path],
+            Failure::Exited { .. }
+            | Failure::MachineRestarted
+            | Failure::ContainerGone
+            | Failure::NodeLost
+            | Failure::CutOff => Vec::new(),
+        }
+    }
+
     /// Whether the image was missing. Another node can have it.
     pub fn is_missing_image(&self) -> bool {
         use Failure::{ImageCopyFailed, NoSuchImage, RegistryUnreachable};

@@ -4,6 +4,7 @@
 #![deny(clippy::wildcard_enum_match_arm)]
 
 pub mod convert;
+pub mod limits;
 
 pub mod metadata {
     /// The leader's address, in the response of a follower to an agent.

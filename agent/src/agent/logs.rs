@@ -4,6 +4,7 @@ use crate::engine::{ContainerEngine, LogLine, LogQuery, LogStream};
 use agent_core::container::ContainerId;
 use common::TaskId;
 use futures_util::future::try_join_all;
+use proto::limits::AGENT_MESSAGE_BYTES_MAX;
 use proto::{v1, v1::frame, v1::log_chunk::Stream as WireStream};
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -56,8 +57,10 @@ impl<C: ContainerEngine> Logs<C> {
         let (lines, mut queue) = mpsc::channel(LINES_MAX);
         let forward = async {
             let mut lines = Vec::with_capacity(LINES_MAX);
-            while queue.recv_many(&mut lines, LINES_MAX).await > 0 {
-                let chunks = lines.drain(..).map(|it| chunk(task, it)).collect();
+            while !lines.is_empty() || queue.recv_many(&mut lines, LINES_MAX).await > 0 {
+                let bytes: usize = lines.iter().map(|it: &LogLine| it.line.len()).sum();
+                let count = if bytes < AGENT_MESSAGE_BYTES_MAX / 2 { lines.len() } else { 1 };
+                let chunks = lines.drain(..count).map(|it| chunk(task, it)).collect();
                 if frames.send(frame(chunks)).await.is_err() {
                     break;
                 }

@@ -3,6 +3,7 @@
 pub mod discovery;
 mod error;
 mod listen;
+pub mod quota;
 
 pub use error::ConnectError;
 pub use listen::{

@@ -1,14 +1,16 @@
 //! The dispatcher service: agents open a session, report to the leader, and receive its commands.
 
+use super::rate_limits::{Call, cost};
 use super::{Reply, Services, image_search};
 use crate::leader::LeaderHandle;
 use crate::manager::Manager;
 use crate::raft::Leadership;
 use common::image::NodeImage;
 use common::node::{DownReason, NodeDescription, NodeKind};
-use common::task::Observation;
+use common::task::{Failure, Observation};
 use common::{NodeId, TaskId, Timestamp, WallTime};
 use manager_core::leader::{AgentCommand, Disconnect, Heartbeat, Hello, Input, SessionId};
+use proto::limits;
 use proto::metadata::{LEADER, STREAM};
 use proto::v1;
 use proto::v1::dispatcher_server::Dispatcher;
@@ -40,21 +42,23 @@ impl Dispatcher for Services {
             return Err(Status::unauthenticated("only nodes of the cluster can open a session"));
         };
         let leader = leader(&manager)?;
+        let call = request.extensions().get::<Call>().cloned().unwrap_or_default();
         let mut incoming = request.into_inner();
-        let hello = match incoming.next().await {
-            Some(Ok(message)) => read_hello(message)?,
+        let (cost, hello) = match incoming.next().await {
+            Some(Ok(message)) => (cost(&message), read_hello(message)),
             Some(Err(status)) => return Err(status),
             None => return Err(Status::invalid_argument("a session must begin with a hello")),
         };
+        call.throttle(cost).await;
         let session = SessionId(NEXT_SESSION.fetch_add(1, Ordering::Relaxed));
         let node = member.node;
-        let opened = Input::SessionOpened { session, node, hello: Box::new(hello) };
+        let opened = Input::SessionOpened { session, node, hello: Box::new(hello?) };
         let commands = leader.open_session(session, opened).await?;
         super::ca::revoke_earlier_certificates(&manager, member);
         let requests = manager.streams.connect(node, session);
         let listener = manager.clone();
         manager.scope.spawn("session", OnFailure::Log, async move {
-            listen(&listener, &leader, session, incoming).await;
+            listen(&listener, &leader, session, &call, incoming).await;
             if leader.send(Input::SessionClosed { session }).await.is_err() {
                 tracing::debug!("the leader loop has stopped before the session");
             }
@@ -129,10 +133,10 @@ fn read_hello(message: v1::AgentMessage) -> Reply<Hello> {
     let address = hello.address.parse();
     let images = hello.images.map(read_images).transpose()?;
     Ok(Hello {
-        description: NodeDescription::try_from(description)?,
+        description: read_description(description)?,
         // The list is empty if the agent has just started and its engine has not responded yet.
         images: images.filter(|it| !it.is_empty()),
-        volumes: hello.volumes.map(|it| it.names.into_iter().collect()),
+        volumes: hello.volumes.map(|it| limits::list(it.names).into_iter().collect()),
         kind,
         address: address.map_err(|_| Status::invalid_argument("no address in the hello"))?,
     })
@@ -143,14 +147,18 @@ async fn listen(
     manager: &Manager,
     leader: &LeaderHandle,
     session: SessionId,
+    call: &Call,
     mut incoming: Streaming<v1::AgentMessage>,
 ) {
     while let Some(Ok(message)) = incoming.next().await {
-        let input = match read(session, message, || manager.raft_node().quorum_at()) {
+        let cost = cost(&message);
+        let input = read(session, message, || manager.raft_node().quorum_at());
+        call.throttle(cost).await;
+        let input = match input {
             Ok(Some(input)) => input,
             Ok(None) => continue,
             Err(status) => {
-                tracing::warn!(%status, "an agent sent an invalid message");
+                tracing::warn!("an agent sent an invalid message: {:.200}", status.message());
                 return;
             }
         };
@@ -173,8 +181,11 @@ fn read(
             let heartbeat = Heartbeat {
                 number: heartbeat.number,
                 wall: WallTime(heartbeat.wall_millis),
-                engine_failure: heartbeat.engine_failure,
-                silent_peers: heartbeat.silent_peers.into_iter().map(NodeId).collect(),
+                engine_failure: limits::text(heartbeat.engine_failure),
+                silent_peers: limits::list(heartbeat.silent_peers)
+                    .into_iter()
+                    .map(NodeId)
+                    .collect(),
                 quorum_at: quorum_at(),
             };
             Input::Heartbeat { session, heartbeat }
@@ -185,10 +196,10 @@ fn read(
         }
         Of::Images(images) => Input::Images { session, images: read_images(images)? },
         Of::Volumes(volumes) => {
-            Input::Volumes { session, names: volumes.names.into_iter().collect() }
+            Input::Volumes { session, names: limits::list(volumes.names).into_iter().collect() }
         }
         Of::Description(description) => {
-            let description = Box::new(NodeDescription::try_from(description)?);
+            let description = Box::new(read_description(description)?);
             Input::Described { session, description }
         }
         Of::Disconnect(disconnect) => {
@@ -208,13 +219,27 @@ fn read(
     }))
 }
 
+fn read_description(description: v1::NodeDescription) -> Reply<NodeDescription> {
+    let too_large = || Status::invalid_argument("the node has too many engine labels or resources");
+    Ok(limits::description(description).ok_or_else(too_large)?.try_into()?)
+}
+
 fn read_images(images: v1::Images) -> Reply<Vec<NodeImage>> {
-    Ok(images.images.into_iter().map(NodeImage::try_from).collect::<Result<_, _>>()?)
+    Ok(limits::list(images.images)
+        .into_iter()
+        .map(NodeImage::try_from)
+        .collect::<Result<_, _>>()?)
 }
 
 fn read_report(report: v1::TaskReport) -> Reply<(TaskId, Observation)> {
     let observed = report.observed.ok_or_else(|| Status::invalid_argument("an empty report"))?;
-    Ok((TaskId(report.task), Observation::try_from(observed)?))
+    let mut observed = Observation::try_from(observed)?;
+    for text in
+        observed.failure.iter_mut().flat_map(Failure::texts_mut).chain([&mut observed.message])
+    {
+        *text = limits::text(std::mem::take(text));
+    }
+    Ok((TaskId(report.task), observed))
 }
 
 fn write(command: AgentCommand) -> v1::ManagerMessage {

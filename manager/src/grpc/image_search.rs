@@ -23,6 +23,8 @@ use tonic::Status;
 const CHECK_PERIOD: Duration = Duration::from_millis(250);
 /// After an election, the nodes report their images to the new leader within this time.
 const REPORTS_LIMIT: Duration = Duration::from_secs(2);
+/// The leader remembers each pull for a while.
+const REQUEST_BYTES_MAX: usize = 2 << 10;
 
 pub(super) type Locations = ReceiverStream<Result<v1::ImageLocation, Status>>;
 
@@ -31,6 +33,9 @@ pub(super) fn find(
     node: NodeId,
     request: v1::FindImageRequest,
 ) -> Reply<Locations> {
+    if proto::limits::size(&request) > REQUEST_BYTES_MAX {
+        return Err(Status::invalid_argument("the request is too large"));
+    }
     let image: Result<ImageRef, _> = request.reference.parse();
     let image = image.map_err(|error| Status::invalid_argument(error.to_string()))?;
     let platform = request.platform.map(Platform::try_from).transpose()?;

@@ -1,6 +1,7 @@
 //! The middleware of all gRPC calls: checks access, and forwards calls to the leader if needed.
 
 use super::access::{self, Access, CallTarget};
+use super::rate_limits::RateLimits;
 use crate::local_role::LocalRole;
 use crate::raft::{ChannelKind, Leadership, ProposeError, RaftNode};
 use bytes::Bytes;
@@ -40,19 +41,20 @@ const REQUEST_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug, Clone)]
 pub struct MiddlewareLayer {
-    pub roles: watch::Receiver<LocalRole>,
+    pub(super) roles: watch::Receiver<LocalRole>,
+    pub(super) limits: RateLimits,
 }
 
 impl<S> Layer<S> for MiddlewareLayer {
     type Service = Middleware<S>;
     fn layer(&self, inner: S) -> Middleware<S> {
-        Middleware { roles: self.roles.clone(), inner }
+        Middleware { layer: self.clone(), inner }
     }
 }
 
 #[derive(Debug, Clone)]
 pub struct Middleware<S> {
-    roles: watch::Receiver<LocalRole>,
+    layer: MiddlewareLayer,
     inner: S,
 }
 
@@ -71,12 +73,16 @@ where
         self.inner.poll_ready(context)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         // Call the instance that `poll_ready` prepared, and keep the clone for the next call.
         let spare = self.inner.clone();
         let inner = std::mem::replace(&mut self.inner, spare);
-        let roles = self.roles.clone();
+        let MiddlewareLayer { roles, limits } = self.layer.clone();
         Box::pin(async move {
+            let call = match limits.admit(&mut request).await {
+                Ok(call) => call,
+                Err(status) => return Ok(status.into_http()),
+            };
             let local_role = local_role(roles).await;
             match admit(&local_role, request).await {
                 Ok(Admitted::Local { request, stale }) => {
@@ -84,9 +90,9 @@ where
                     if let Some(reason) = stale {
                         response.headers_mut().insert(STALE, HeaderValue::from_static(reason));
                     }
-                    Ok(response)
+                    Ok(response.map(|it| call.attach_to(it)))
                 }
-                Ok(Admitted::Forwarded(response)) => Ok(response),
+                Ok(Admitted::Forwarded(response)) => Ok(response.map(|it| call.attach_to(it))),
                 Err(status) => Ok(status.into_http()),
             }
         })
@@ -246,7 +252,9 @@ impl ForwardedRequest {
         let body = match route {
             CallTarget::LeaderStream => RequestBody::Stream(body),
             CallTarget::Local | CallTarget::LeaderOrStale | CallTarget::Leader => {
-                let body = Limited::new(body, REQUEST_BYTES_MAX).collect().await;
+                let is_of_node = parts.headers.contains_key(ON_BEHALF);
+                let bytes_max = if is_of_node { super::CA_BYTES_MAX } else { REQUEST_BYTES_MAX };
+                let body = Limited::new(body, bytes_max).collect().await;
                 let invalid = |error: BoxError| Status::invalid_argument(error.to_string());
                 RequestBody::Whole(body.map_err(invalid)?.to_bytes())
             }

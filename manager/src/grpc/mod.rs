@@ -16,6 +16,7 @@ pub mod middleware;
 mod network_checks;
 mod networks;
 mod raft;
+mod rate_limits;
 mod registries;
 mod stacks;
 mod status;
@@ -31,6 +32,8 @@ use tokio::sync::watch;
 use tonic::Status;
 use tonic::service::Routes;
 
+const CA_BYTES_MAX: usize = 4 << 10;
+
 type Reply<T> = Result<T, Status>;
 
 /// All services on the cluster port, which uses TLS.
@@ -39,9 +42,11 @@ pub fn cluster_routes(roles: watch::Receiver<LocalRole>) -> Routes {
     let raft = v1::raft_server::RaftServer::new(services.clone())
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
+    let dispatcher = v1::dispatcher_server::DispatcherServer::new(services.clone())
+        .max_decoding_message_size(proto::limits::AGENT_MESSAGE_BYTES_MAX);
     user_routes(Routes::default(), roles)
-        .add_service(v1::ca_server::CaServer::new(services.clone()))
-        .add_service(v1::dispatcher_server::DispatcherServer::new(services))
+        .add_service(v1::ca_server::CaServer::new(services).max_decoding_message_size(CA_BYTES_MAX))
+        .add_service(dispatcher)
         .add_service(raft)
 }
 
@@ -51,7 +56,7 @@ pub fn user_routes(routes: Routes, roles: watch::Receiver<LocalRole>) -> Routes 
 }
 
 pub fn middleware(roles: watch::Receiver<LocalRole>) -> MiddlewareLayer {
-    MiddlewareLayer { roles }
+    MiddlewareLayer { roles, limits: rate_limits::RateLimits::new() }
 }
 
 /// Implements all gRPC services.

@@ -5,6 +5,7 @@ use crate::{agent::streams::StreamRequest, engine::host, engine::watch::NodeRepo
 use agent_core::lease::BootTime;
 use agent_core::reports::{ReportBatch, TaskReport};
 use common::{IdGen, node::Role};
+use proto::limits;
 use proto::v1::{agent_message, manager_message};
 use proto::{convert::Malformed, metadata::LEADER, v1, v1::dispatcher_client::DispatcherClient};
 use runtime::threads::nearest_timer_tick;
@@ -292,10 +293,10 @@ fn task_reports(batch: ReportBatch) -> agent_message::Of {
 }
 
 pub(super) fn images(node_report: &NodeReport) -> v1::Images {
-    v1::Images { images: node_report.images.iter().map(v1::NodeImage::from).collect() }
+    limits::images(node_report.images.iter().map(v1::NodeImage::from).collect())
 }
 
 pub(super) fn volumes(node_report: &NodeReport) -> Option<v1::Volumes> {
     let names = node_report.volumes.as_ref()?;
-    Some(v1::Volumes { names: names.iter().cloned().collect() })
+    Some(v1::Volumes { names: limits::list(names.iter().cloned()) })
 }

@@ -1,8 +1,10 @@
 //! Incoming connections: TCP with TLS, and the daemon's Unix socket.
 
+use super::quota::{Permit, Quota};
 use super::set_socket_options;
 use crate::supervisor::{OnFailure, Scope};
 use crate::tls::{Caller, Credentials, caller};
+use common::NodeId;
 use futures_util::stream::unfold;
 use std::convert::Infallible;
 use std::fs::{DirBuilder, Permissions};
@@ -17,14 +19,23 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::time::Sleep;
 use tokio_rustls::TlsAcceptor;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
-const HANDSHAKES_MAX: usize = 64;
+/// Connections in their handshake or without a certificate: in total, and of one IP address.
+const ANONYMOUS_MAX: usize = 256;
+const ANONYMOUS_PER_ADDRESS_MAX: usize = 32;
+/// What a client without a certificate may send, and for how long. A join needs about 1 KiB.
+const ANONYMOUS_BYTES_MAX: usize = 8 << 10;
+const ANONYMOUS_LIMIT: Duration = Duration::from_secs(30);
+const CONNECTIONS_PER_NODE_MAX: usize = 96;
+/// For each IP address: handshakes share a thread with Raft.
+const HANDSHAKE_COST: Duration = Duration::from_millis(25);
 const ACCEPTED_MAX: usize = 16;
 /// The pause after a failed `accept`. It usually fails because there are no free file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
@@ -33,6 +44,16 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 pub struct Connection<S> {
     stream: S,
     caller: Caller,
+    _permit: Option<Permit>,
+    anonymous: Option<Allowance>,
+}
+
+/// What remains for a client without a certificate.
+#[derive(Debug)]
+struct Allowance {
+    bytes: usize,
+    time: Pin<Box<Sleep>>,
+    _slot: OwnedSemaphorePermit,
 }
 
 /// A TLS connection after the handshake. Clients without a certificate are `Caller::Unknown`.
@@ -74,15 +95,19 @@ async fn accept_tls(
     credentials: &Credentials,
     ready: &mpsc::Sender<io::Result<TlsConnection>>,
 ) {
-    let permits = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+    let slots = Arc::new(Semaphore::new(ANONYMOUS_MAX));
+    let (addresses, nodes) =
+        (Quota::new(ANONYMOUS_PER_ADDRESS_MAX), Quota::new(CONNECTIONS_PER_NODE_MAX));
     loop {
-        let permit = Arc::clone(&permits).acquire_owned().await;
-        let permit = permit.expect("the semaphore is never closed");
+        let slot = Arc::clone(&slots).acquire_owned().await;
+        let slot = slot.expect("the semaphore is never closed");
         let (stream, peer) = accept(|| listener.accept()).await;
+        let Some(permit) = addresses.acquire(peer.ip()) else { continue };
         let (acceptor, ready) = (TlsAcceptor::from(credentials.server_config()), ready.clone());
-        let token = scope.token();
+        let (token, nodes) = (scope.token(), nodes.clone());
         scope.spawn("tls handshake", OnFailure::Log, async move {
-            let handshake = tokio::time::timeout(HANDSHAKE_LIMIT, handshake(acceptor, stream));
+            let handshake = handshake(acceptor, stream, (slot, permit), &nodes);
+            let handshake = tokio::time::timeout(HANDSHAKE_LIMIT, handshake);
             let finished = tokio::select! {
                 finished = handshake => finished.unwrap_or_else(|late| Err(late.into())),
                 () = token.cancelled() => return Ok::<(), Infallible>(()),
@@ -92,19 +117,29 @@ async fn accept_tls(
                 Ok(connection) => drop(ready.send(Ok(connection)).await),
                 Err(error) => tracing::debug!(%peer, %error, "TLS handshake failed"),
             }
-            // Released only now, so that connections do not pile up if the server is slow.
-            drop(permit);
             Ok(())
         });
     }
 }
 
-async fn handshake(acceptor: TlsAcceptor, stream: TcpStream) -> io::Result<TlsConnection> {
+async fn handshake(
+    acceptor: TlsAcceptor,
+    stream: TcpStream,
+    (slot, permit): (OwnedSemaphorePermit, Permit),
+    nodes: &Quota<NodeId>,
+) -> io::Result<TlsConnection> {
+    permit.throttle(HANDSHAKE_COST).await;
     set_socket_options(&stream);
     let stream = acceptor.accept(stream).await?;
     let certificates = stream.get_ref().1.peer_certificates();
     let caller = caller(certificates, crate::clock::wall()).map_err(io::Error::other)?;
-    Ok(Connection { stream, caller })
+    let (permit, anonymous) = if let Some(member) = caller.member() {
+        (nodes.acquire(member.node).ok_or(io::ErrorKind::QuotaExceeded)?, None)
+    } else {
+        let time = Box::pin(tokio::time::sleep(ANONYMOUS_LIMIT));
+        (permit, Some(Allowance { bytes: ANONYMOUS_BYTES_MAX, time, _slot: slot }))
+    };
+    Ok(Connection { stream, caller, _permit: Some(permit), anonymous })
 }
 
 /// Waits for the next connection. Logs the first of several consecutive errors.
@@ -146,7 +181,8 @@ pub fn unix_incoming(
     std::fs::set_permissions(path, Permissions::from_mode(0o600)).map_err(files)?;
     Ok(unfold((listener, file), |(listener, file)| async move {
         let (stream, _) = accept(|| listener.accept()).await;
-        let connection = Connection { stream, caller: Caller::Local };
+        let connection =
+            Connection { stream, caller: Caller::Local, _permit: None, anonymous: None };
         Some((Ok::<_, io::Error>(connection), (listener, file)))
     }))
 }
@@ -201,7 +237,16 @@ impl<S: AsyncRead + Unpin> AsyncRead for Connection<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
+        let before = buffer.filled().len();
+        let read = Pin::new(&mut self.stream).poll_read(context, buffer);
+        if let Some(Allowance { bytes, time, .. }) = &mut self.anonymous {
+            *bytes = bytes.saturating_sub(buffer.filled().len() - before);
+            if *bytes == 0 || time.as_mut().poll(context).is_ready() {
+                buffer.set_filled(before);
+                return Poll::Ready(Err(io::ErrorKind::QuotaExceeded.into()));
+            }
+        }
+        read
     }
 }
 

@@ -1,0 +1,72 @@
+//! Limits for each client, so that one of them cannot use up a node's memory or processor.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The size of each token bucket: a client that was idle can use so much at once.
+const BURST: Duration = Duration::from_secs(20);
+
+/// Limits how many permits a client has at once, and the rate of its work. Clones share the limits.
+#[derive(Debug, Clone)]
+pub struct Quota<K> {
+    permits_max: usize,
+    clients: Arc<Mutex<BTreeMap<K, Arc<Mutex<Instant>>>>>,
+}
+
+/// All permits of a client share the time at which its token bucket is full again.
+#[derive(Debug)]
+pub struct Permit(Arc<Mutex<Instant>>);
+
+impl<K: Ord> Quota<K> {
+    pub fn new(permits_max: usize) -> Quota<K> {
+        Quota { permits_max, clients: Arc::default() }
+    }
+
+    /// `None`: the client has all its permits already.
+    pub fn acquire(&self, client: K) -> Option<Permit> {
+        let (mut clients, now) = (lock(&self.clients), Instant::now());
+        clients.retain(|_, it| Arc::strong_count(it) > 1 || *lock(it) > now);
+        let shared = clients.entry(client).or_insert_with(|| Arc::new(Mutex::new(now)));
+        (Arc::strong_count(shared) <= self.permits_max).then(|| Permit(Arc::clone(shared)))
+    }
+}
+
+impl Permit {
+    /// Waits if the client is too fast. A `cost` of 100 ms allows ten calls per second.
+    pub async fn throttle(&self, cost: Duration) {
+        let wait = {
+            let (mut full_at, now) = (lock(&self.0), Instant::now());
+            // Cancelled calls must not add up to a wait of hours.
+            *full_at = ((*full_at).max(now) + cost).min(now + 2 * BURST);
+            full_at.saturating_duration_since(now + BURST)
+        };
+        if !wait.is_zero() {
+            tokio::time::sleep(wait).await;
+        }
+    }
+}
+
+/// Each change is complete, so the data is valid even after a panic.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn each_client_has_its_own_limits() {
+        let (quota, started) = (Quota::new(2), Instant::now());
+        assert_eq!(
+            [1, 1, 1, 2].map(|it| quota.acquire(it)).map(|it| it.is_some()),
+            [true, true, false, true]
+        );
+        for client in [1; 25].into_iter().chain([2; 20]) {
+            quota.acquire(client).unwrap().throttle(Duration::from_secs(1)).await;
+        }
+        assert_eq!(started.elapsed().as_secs(), 5);
+    }
+}

@@ -1,0 +1,80 @@
+//! Rate limits for workers and for callers without a certificate. Each has a token bucket that
+//! gains one second per second. Normal agents use a small part of it.
+
+use common::NodeId;
+use common::node::Role;
+use http::Request;
+use http_body_util::BodyExt as _;
+use proto::v1::{self, agent_message::Of};
+use runtime::net::quota::{Permit, Quota};
+use runtime::tls::Caller;
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::Status;
+use tonic::body::Body;
+
+/// At the same time. Each call can make the manager buffer one message.
+const CALLS_MAX: usize = 48;
+const CALL_COST: Duration = Duration::from_millis(10);
+/// For anything that may become a Raft log entry without a user's request.
+const WRITE_COST: Duration = Duration::from_millis(500);
+const MESSAGE_COST: Duration = Duration::from_millis(2);
+const BYTE_COST: Duration = Duration::from_micros(1);
+
+/// `None`: all callers without a certificate together.
+#[derive(Debug, Clone)]
+pub(super) struct RateLimits(Quota<Option<NodeId>>);
+
+/// Counts as a running call until all clones are dropped. `None`: the caller has no limits.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Call(Option<Arc<Permit>>);
+
+impl RateLimits {
+    pub(super) fn new() -> RateLimits {
+        RateLimits(Quota::new(CALLS_MAX))
+    }
+
+    pub(super) async fn admit(&self, request: &mut Request<Body>) -> Result<Call, Status> {
+        let node = match request.extensions().get::<Caller>() {
+            Some(Caller::Local) => return Ok(Call(None)),
+            Some(Caller::Member(it)) if it.role == Role::Manager => return Ok(Call(None)),
+            Some(Caller::Member(it) | Caller::Expired(it)) => Some(it.node),
+            Some(Caller::Unknown) | None => None,
+        };
+        let permit = self.0.acquire(node);
+        let permit =
+            permit.ok_or_else(|| Status::resource_exhausted("too many calls; try again"))?;
+        permit.throttle(CALL_COST).await;
+        let call = Call(Some(Arc::new(permit)));
+        request.extensions_mut().insert(call.clone());
+        *request.body_mut() = call.clone().attach_to(std::mem::take(request.body_mut()));
+        Ok(call)
+    }
+}
+
+impl Call {
+    /// A stream outlives its handler.
+    pub(super) fn attach_to(self, body: Body) -> Body {
+        let Call(Some(permit)) = self else { return body };
+        Body::new(body.map_err(move |error| {
+            let _held = &permit;
+            error
+        }))
+    }
+
+    pub(super) async fn throttle(&self, cost: Duration) {
+        if let Some(permit) = &self.0 {
+            permit.throttle(cost).await;
+        }
+    }
+}
+
+pub(super) fn cost(message: &v1::AgentMessage) -> Duration {
+    let base = match message.of {
+        Some(Of::Hello(_) | Of::Description(_) | Of::Disconnect(_)) => WRITE_COST,
+        Some(Of::Heartbeat(_) | Of::TaskReports(_) | Of::Images(_) | Of::Volumes(_)) | None => {
+            MESSAGE_COST
+        }
+    };
+    base + BYTE_COST * u32::try_from(proto::limits::size(message)).unwrap_or(u32::MAX)
+}
