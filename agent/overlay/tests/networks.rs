@@ -140,10 +140,10 @@ fn hosts_are_protected(lab: &Lab) {
         "m1",
         "ip route add 10.99.0.9 dev vxskep; ip neigh add 10.99.0.9 lladdr 02:73:6b:00:00:09 dev \
          vxskep; bridge fdb add 02:73:6b:00:00:09 dev vxskep dst 10.98.0.9; nft add element ip \
-         skep-2 inners { 10.99.0.9 }",
+         skep-3 inners { 10.99.0.9 }",
     );
     lab.check("client", Tcp, "10.61.1.10:80", &["timeout"]);
-    lab.run("m1", "nft add element ip skep-2 members { 10.98.0.9 }");
+    lab.run("m1", "nft add element ip skep-3 members { 10.98.0.9 }");
     lab.check("client", Tcp, "10.61.1.10:80", &["web1 sees m9 tunnel"]);
     // Encrypted networks reject unencrypted packets even from cluster nodes.
     lab.run(
@@ -152,8 +152,14 @@ fn hosts_are_protected(lab: &Lab) {
          dev tunnel",
     );
     lab.check("client", Tcp, "10.64.1.18:80", &["timeout"]);
-    lab.run("m1", "nft delete element ip skep-2 encrypted { 10.64.0.0/20 }");
+    lab.run("m1", "nft delete element ip skep-3 encrypted { 10.64.0.0/20 }");
     lab.check("client", Tcp, "10.64.1.18:80", &["safe1 sees m9 tunnel"]);
+    // With another address inside the tunnel, only published ports are reachable.
+    lab.serve("web1", "0.0.0.0:91");
+    lab.check("client", Tcp, "10.61.1.10:91", &["web1 sees m9 tunnel"]);
+    lab.run("m1", "nft delete element ip skep-3 inners { 10.99.0.9 }");
+    lab.check("client", Tcp, "10.61.1.10:91", &["timeout"]);
+    lab.check("client", Tcp, "10.61.1.10:80", &["web1 sees m9 tunnel"]);
 }
 
 #[test]
@@ -259,8 +265,8 @@ fn restart_keeps_and_clear_removes_the_configuration() {
         machine.program();
         assert_same(&programmed, &machine.dump());
         for loss in [
-            "nft flush chain ip skep-2 pass",
-            "nft delete table ip skep-2; ip link del vxskep; iptables -F DOCKER-USER",
+            "nft flush chain ip skep-3 pass",
+            "nft delete table ip skep-3; ip link del vxskep; iptables -F DOCKER-USER",
         ] {
             lab.run("m1", loss);
             lab.machine(1).repair();

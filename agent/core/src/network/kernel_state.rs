@@ -84,6 +84,8 @@ pub enum Element {
     Gateway(Subnet, MacAddress),
     /// A task of this node. It may connect to itself through its service's virtual IP.
     LocalTask(Ipv4Addr),
+    /// A port of a task of this node to which a published port leads.
+    PublishedTarget(Ipv4Addr, Protocol, u16),
     /// A node's MAC address in the tunnel, and its number.
     Origin(MacAddress, u16),
     /// Sticky sessions: a client always reaches the same task.

@@ -283,10 +283,16 @@ impl Plan<'_> {
                     self.desired.reachable.extend(addresses.clone());
                 }
                 if task.node == view.own {
-                    self.desired.setup.elements.extend(addresses.map(Element::LocalTask));
+                    addresses.for_each(|it| self.local_task(it, &service.ports));
                 }
             }
         }
+    }
+
+    fn local_task(&mut self, address: Ipv4Addr, ports: &[PublishedPort]) {
+        let targets =
+            ports.iter().map(|it| Element::PublishedTarget(address, it.protocol, it.target));
+        self.desired.setup.elements.extend(targets.chain([Element::LocalTask(address)]));
     }
 
     fn frontend(
@@ -349,6 +355,8 @@ impl Plan<'_> {
             set(format!("net/ipv4/conf/{device}/rp_filter"), "2");
             // For clients on the node that connect to a published port of `localhost`.
             set(format!("net/ipv4/conf/{device}/route_localnet"), "1");
+            // The firewall has no rules for IPv6, so link-local addresses would bypass it.
+            set(format!("net/ipv6/conf/{device}/disable_ipv6"), "1");
         }
         for bridge in &bridges {
             set(format!("net/ipv4/conf/{bridge}/proxy_arp"), "1");

@@ -27,6 +27,7 @@ const INGRESS_NODE_MASK: u32 = 0xffff_0000;
 const BRIDGES: &[u8] = BRIDGE_PREFIX.as_bytes();
 /// Prefix of both tunnel devices.
 const TUNNELS: &[u8] = Tunnel::Plain.device().as_bytes();
+const ICMP: u8 = 1;
 const TCP: u8 = 6;
 const UDP: u8 = 17;
 /// RST and ACK: the answer to a refused SYN. Established connections are reset by RST alone.
@@ -336,7 +337,9 @@ fn from_nodes() -> Vec<RuleBuilder> {
         rule().in_set(&[OUTPUT, SOURCE], "homes").accept(),
         rule().in_set(&[SOURCE], "pool").drop(),
         rule().in_set(&[OUTPUT], "internal").drop(),
-        rule().accept(),
+        // Any machine on the local network can forge a tunnel packet with its own address inside.
+        rule().in_set(&[DESTINATION, PROTOCOL, DESTINATION_PORT], "published").accept(),
+        rule().drop(),
     ]
 }
 
@@ -352,6 +355,8 @@ fn input() -> Vec<RuleBuilder> {
         rule().in_set(&PORT, "held_ports").drop(),
         rule().in_set(&PORT, "refused_ports").jump("refuse"),
         rule().in_set(&[INPUT], "internal").jump("refuse"),
+        // The host's own firewall may not expect packets from a tunnel.
+        from(TUNNELS).not(PROTOCOL, &[ICMP]).drop(),
     ]
 }
 

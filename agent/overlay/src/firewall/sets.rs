@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// The name has the version of the rules: a new version is loaded beside the old one and then
 /// replaces it.
-pub(crate) const TABLE: &str = "skep-2";
+pub(crate) const TABLE: &str = "skep-3";
 
 /// How long a client's first refused attempt is remembered. TCP retries after 1 and 3 seconds.
 const RETRY_WINDOW: Duration = Duration::from_secs(10);
@@ -91,6 +91,10 @@ pub(super) fn all() -> Vec<KernelSet> {
             let mark = u32::from_ne_bytes(bytes_at(it.value.as_ref()?, 0)?);
             Some(Element::Origin(mac(&it.key)?, (mark & 0xffff) as u16))
         }),
+        of(set("published", &[IPV4, PROTOCOL, PORT]), |it| {
+            let (protocol, port) = port_of(it.key.get(4..)?)?;
+            Some(Element::PublishedTarget(address(&it.key)?, protocol, port))
+        }),
         addresses("sticky", |it| Element::Sticky(Frontend::Address(it))),
         ports("sticky_ports", |protocol, it| Element::Sticky(Frontend::Port(protocol, it))),
         addresses("held", |it| Element::Dropped(Frontend::Address(it))),
@@ -162,6 +166,9 @@ pub(super) fn encode(element: &Element) -> (&'static str, SetElement) {
             ("gateways", SetElement { value: Some(mac.0.to_vec()), ..range(&[], *subnet) })
         }
         Element::LocalTask(address) => ("own", key([address.octets(); 2].as_flattened())),
+        Element::PublishedTarget(address, protocol, it) => {
+            ("published", key([ipv4(address).key, port(*protocol, *it).key].concat()))
+        }
         Element::Origin(mac, number) => {
             let mark = INGRESS_NODE_MARK | u32::from(*number);
             ("origins", SetElement { value: Some(mark.to_ne_bytes().to_vec()), ..key(mac.0) })
