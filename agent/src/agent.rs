@@ -89,7 +89,14 @@ pub fn start<C: ContainerEngine>(
         disconnects,
     };
     let images = containers.docker().map(|it| {
-        images::start(scope, &config, it, &credentials, membership.subscribe(), own_images)
+        images::start(
+            scope,
+            &config,
+            (it, &networks),
+            &credentials,
+            membership.subscribe(),
+            own_images,
+        )
     });
     let agent = Agent {
         worker: Worker::new(host::boot_mark(run_dir)),

@@ -15,6 +15,7 @@ use crate::agent::{AgentConfig, Membership};
 use crate::engine::docker::Docker;
 use crate::engine::own_images::OwnImages;
 use crate::engine::{OperationResult, PullProgress};
+use crate::network::Networks;
 use agent_core::container::{ImageRequest, OperationFailure};
 use archive::Digest;
 use bandwidth::Bandwidth;
@@ -57,7 +58,7 @@ pub(crate) struct Images {
 pub(crate) fn start(
     scope: &Scope,
     config: &AgentConfig,
-    docker: &Docker,
+    (docker, networks): (&Docker, &Networks),
     credentials: &Credentials,
     membership: watch::Receiver<Membership>,
     own_images: OwnImages,
@@ -69,7 +70,7 @@ pub(crate) fn start(
     };
     let listen = SocketAddr::new(any, ports::IMAGES);
     let bandwidth = Bandwidth::new(config.images.image_bandwidth);
-    let images = (docker.clone(), transfers.clone(), bandwidth);
+    let images = (docker.clone(), transfers.clone(), bandwidth, networks.clone());
     sender::start(scope, listen, credentials.clone(), images);
     let images = Images {
         docker: docker.clone(),

@@ -108,8 +108,10 @@ impl Peers {
         }
         // A task never restarts, so a replayed announcement of its end is still true.
         peer.acknowledge(&datagram.acknowledged);
-        peer.to_acknowledge.extend(&datagram.ended);
-        self.ended_tasks.note(&datagram.ended, self.observations.version + 1, now);
+        let mut ended = datagram.ended.clone();
+        ended.retain(|it| self.ended_tasks.may_announce(datagram.from, *it));
+        peer.to_acknowledge.extend(&ended);
+        self.ended_tasks.note(&ended, self.observations.version + 1, now);
         match freshness {
             Freshness::Verified => {
                 self.add_failure_reports(&datagram.failure_reports, now);

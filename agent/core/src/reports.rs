@@ -4,6 +4,9 @@ use common::TaskId;
 use common::task::Observation;
 use std::collections::BTreeMap;
 
+/// Managers limit the size of a message.
+const BATCH_REPORTS_MAX: usize = 128;
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TaskReport {
     pub task: TaskId,
@@ -46,6 +49,7 @@ impl Outbox {
         let number = self.last_number + 1;
         let unsent = self.queue.iter_mut().filter(|(_, it)| it.sent.is_none());
         let reports: Vec<TaskReport> = unsent
+            .take(BATCH_REPORTS_MAX)
             .map(|(task, queued)| {
                 queued.sent = Some(number);
                 TaskReport { task: *task, observation: queued.observation.clone() }

@@ -4,6 +4,7 @@ use super::bandwidth::Bandwidth;
 use super::transfers::{Joined, Piece, Transfer, TransferKey, Transfers};
 use super::{PIECES_MAX, parse_layers, space};
 use crate::engine::docker::Docker;
+use crate::network::Networks;
 use archive::{ArchiveError, Export};
 use bytes::{Buf as _, Bytes};
 use common::image::ImageRef;
@@ -35,6 +36,7 @@ struct Source {
     docker: Docker,
     transfers: Transfers,
     bandwidth: Bandwidth,
+    networks: Networks,
     exports: Arc<Semaphore>,
     scope: Scope,
 }
@@ -44,10 +46,10 @@ pub(super) fn start(
     scope: &Scope,
     address: SocketAddr,
     credentials: Credentials,
-    (docker, transfers, bandwidth): (Docker, Transfers, Bandwidth),
+    (docker, transfers, bandwidth, networks): (Docker, Transfers, Bandwidth, Networks),
 ) {
     let (exports, parent) = (Arc::new(Semaphore::new(EXPORTS_MAX)), scope.clone());
-    let source = Source { docker, transfers, bandwidth, exports, scope: scope.clone() };
+    let source = Source { docker, transfers, bandwidth, networks, exports, scope: scope.clone() };
     let server = ImageSourceServer::new(source);
     scope.spawn_until_cancelled("image source", OnFailure::Log, async move {
         let listener = bind(address).await;
@@ -82,7 +84,7 @@ impl ImageSource for Source {
         &self,
         request: Request<v1::ImageName>,
     ) -> Result<Response<v1::StoredImage>, Status> {
-        check_caller(&request)?;
+        check_caller(&request, &self.networks)?;
         let found = self.docker.stored_image(&request.get_ref().reference).await;
         let found = found.map_err(|error| Status::unavailable(error.to_string()))?;
         let exports = (EXPORTS_MAX - self.exports.available_permits()) as u32;
@@ -94,7 +96,7 @@ impl ImageSource for Source {
     type ExportStream = Parts;
 
     async fn export(&self, request: Request<v1::ExportRequest>) -> Result<Response<Parts>, Status> {
-        check_caller(&request)?;
+        check_caller(&request, &self.networks)?;
         let v1::ExportRequest { id, skipped_layers, offset, receiver, direct } =
             request.into_inner();
         let key = TransferKey { image: id, skipped_layers };
@@ -173,10 +175,10 @@ impl Source {
     }
 }
 
-fn check_caller<T>(request: &Request<T>) -> Result<(), Status> {
+fn check_caller<T>(request: &Request<T>, networks: &Networks) -> Result<(), Status> {
     match request.extensions().get::<Caller>() {
-        Some(Caller::Member(_)) => Ok(()),
-        Some(Caller::Local | Caller::Unknown | Caller::Expired(_)) | None => {
+        Some(Caller::Member(it)) if networks.is_member(it.node) => Ok(()),
+        Some(Caller::Member(_) | Caller::Local | Caller::Unknown | Caller::Expired(_)) | None => {
             Err(Status::unauthenticated("only nodes of the cluster can copy images"))
         }
     }

@@ -62,6 +62,10 @@ pub(crate) struct Networks {
 }
 
 impl Networks {
+    pub(crate) fn is_member(&self, node: NodeId) -> bool {
+        self.map.borrow().peers.contains_key(&node)
+    }
+
     /// The controller handles the requests. Without one, drop the receiver.
     pub(super) fn connect(cached: NetworkMap) -> (Networks, mpsc::Receiver<Request>) {
         let (requests, received_requests) = mpsc::channel(REQUESTS_MAX);

@@ -138,8 +138,11 @@ impl PeerMonitor {
 
     fn read(&mut self) {
         let (Some(key), machine) = (&self.key, &mut self.machine) else { return };
-        self.socket.read(|bytes| {
-            if let Some(datagram) = key.verify(bytes) {
+        let peers = &self.map.borrow().peers;
+        self.socket.read(|bytes, sender| {
+            if let Some(datagram) = key.verify(bytes)
+                && peers.get(&datagram.from).is_some_and(|it| it.address == sender)
+            {
                 machine.receive(&datagram, host::boot_time());
             }
         });

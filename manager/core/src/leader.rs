@@ -268,6 +268,14 @@ impl Leader {
             self.sessions.close(session);
             return;
         };
+        // Constraints on `node.ip` would give it the tasks of the other node.
+        let mut connected =
+            state.nodes().filter(|it| it.id != id && self.session_of(it.id).is_some());
+        if hello.address != node.address
+            && connected.any(|it| it.address.ip() == hello.address.ip())
+        {
+            return self.sessions.close(session);
+        }
         self.reported.set_up_to_date(id, false);
         match hello.images {
             Some(images) => self.reported.set_images(id, images),
@@ -287,10 +295,15 @@ impl Leader {
     fn node_described(
         &mut self,
         id: NodeId,
-        description: NodeDescription,
+        mut description: NodeDescription,
         kind_and_address: Option<(NodeKind, SocketAddr)>,
     ) {
         let Some(node) = self.state.node(id) else { return };
+        // WireGuard has one peer for each key, so a copied key would disconnect its owner.
+        let mut others = self.state.nodes().filter(|it| it.id != id);
+        description
+            .public_key
+            .take_if(|key| others.any(|it| it.description.public_key == Some(*key)));
         let (kind, address) = kind_and_address.unwrap_or((node.kind, node.address));
         if (&node.description, node.kind, node.address) != (&description, kind, address) {
             self.pending_reports.descriptions.insert(id, (description, kind, address));

@@ -1,8 +1,8 @@
 //! Ended tasks that the map may still list as serving.
 
 use crate::lease::BootTime;
-use common::TaskId;
 use common::network::map::NetworkMap;
+use common::{NodeId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -10,6 +10,8 @@ use std::time::Duration;
 const MAP_IS_BEHIND: Duration = Duration::from_secs(10);
 /// A task is stopped after this time, even if not all nodes have acknowledged.
 const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Beyond this number of ended tasks, those that are not in the map are ignored.
+const UNKNOWN_MAX: usize = 1_024;
 
 #[derive(Debug, Default)]
 pub(super) struct EndedTasks {
@@ -18,6 +20,7 @@ pub(super) struct EndedTasks {
     pub(super) waiting: BTreeMap<TaskId, BootTime>,
     /// This node's kernel has applied all observations up to this version.
     pub(super) applied_version: u64,
+    nodes: BTreeMap<TaskId, NodeId>,
 }
 
 #[derive(Debug)]
@@ -34,11 +37,14 @@ impl EndedTasks {
         }
     }
 
+    /// A node must not take the tasks of others out of load balancing.
+    pub(super) fn may_announce(&self, node: NodeId, task: TaskId) -> bool {
+        self.nodes.get(&task).map_or(self.ended.len() < UNKNOWN_MAX, |it| *it == node)
+    }
+
     pub(super) fn update_map(&mut self, map: &NetworkMap, now: BootTime) {
-        if self.ended.is_empty() {
-            return;
-        }
         let tasks = map.services.values().flat_map(|it| &it.tasks);
+        self.nodes = tasks.clone().map(|it| (it.id, it.node)).collect();
         let serving: BTreeSet<TaskId> = tasks.filter(|it| it.serves).map(|it| it.id).collect();
         self.ended
             .retain(|task, it| serving.contains(task) || it.received_at + MAP_IS_BEHIND > now);

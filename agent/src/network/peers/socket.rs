@@ -74,12 +74,12 @@ impl PeerSocket {
         }
     }
 
-    pub(super) fn read(&self, mut receive: impl FnMut(&[u8])) {
+    pub(super) fn read(&self, mut receive: impl FnMut(&[u8], IpAddr)) {
         let Some(socket) = &self.socket else { return };
         let mut bytes = [0; BYTES_MAX];
         for _ in 0..READ_AT_ONCE_MAX {
             match socket.try_recv_from(&mut bytes) {
-                Ok((length, _)) => receive(&bytes[..length]),
+                Ok((length, sender)) => receive(&bytes[..length], sender.ip()),
                 Err(_) => return,
             }
         }
