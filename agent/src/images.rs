@@ -25,9 +25,9 @@ use proto::v1;
 use receiver::CopyError;
 use runtime::{supervisor::OnFailure, supervisor::Scope, tls::Credentials};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::sync::{Mutex, RwLock, mpsc, watch};
+use tokio::sync::{Mutex, mpsc, watch};
 use tonic::Streaming;
 use transfers::Transfers;
 
@@ -49,8 +49,8 @@ pub(crate) struct Images {
     transfers: Transfers,
     own_images: OwnImages,
     tagging: Arc<Mutex<()>>,
-    /// Each running build holds a read lock.
-    builds: Arc<RwLock<()>>,
+    /// The base images of running builds.
+    kept: Arc<Mutex<Vec<Weak<[ImageRef]>>>>,
     free_bytes_min: u64,
 }
 
@@ -79,7 +79,7 @@ pub(crate) fn start(
         transfers,
         own_images,
         tagging: Arc::default(),
-        builds: Arc::default(),
+        kept: Arc::default(),
         free_bytes_min: config.images.min_free_space,
     };
     scope.spawn_until_cancelled("free space", OnFailure::Log, images.clone().keep_space_free());

@@ -14,7 +14,7 @@ use crate::agent::{AgentConfig, AgentHandle, DisconnectReason, Membership};
 pub use crate::network::address::AddressError;
 use crate::node::manager_lifecycle::{ManagerLifecycle, NonManagerRole, RaftLog};
 use crate::node::member::{MemberFile, MemberRecord};
-use crate::{engine::ContainerEngine, network::address, node::join::JoinError};
+use crate::{engine::ContainerEngine, node::join::JoinError};
 use common::{backoff, node::Role};
 use proto::v1;
 use runtime::command_line::ImageOptions;
@@ -189,12 +189,8 @@ where
     async fn start_manager(&mut self) {
         let Some(member) = &mut self.member else { return };
         member.start_manager_at = None;
-        let mut record = member.record.clone();
-        if record.listen.ip() == record.address.ip() && address::is_gone(record.listen) {
-            record.listen = address::own_manager(record.listen.port());
-        }
         let before = member.credentials.current();
-        if let Err(reason) = self.managers.start(&record, &member.credentials).await {
+        if let Err(reason) = self.managers.start(&member.record, &member.credentials).await {
             return self.on_manager_failed(reason).await;
         }
         self.manager_failures = 0;

@@ -146,6 +146,11 @@ mod tests {
     }
 
     #[test]
+    fn serial_numbers_grow_even_with_a_wrong_clock() {
+        assert_eq!(next_serial(u64::MAX - 1), u64::MAX);
+    }
+
+    #[test]
     fn a_node_certificate_is_valid_for_90_days_from_the_day_before() {
         let authority = make_authority(CLUSTER, NOW).unwrap();
         let request = request_certificate().unwrap();

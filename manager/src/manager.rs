@@ -6,7 +6,7 @@ use crate::leader::{self, LeaderHandle, LeaderWatch};
 use crate::node_streams::NodeStreams;
 use crate::raft::{Feed, Leadership, Parts, ProposeError, RaftNode, RaftNodeError, Start};
 use crate::spare_copies;
-use common::cluster::Cluster;
+use common::cluster::{Cluster, FEATURE_LEVEL};
 use common::node::Role;
 use common::secret::Secret;
 use common::token::{JoinToken, SECRET_LENGTH};
@@ -322,7 +322,10 @@ impl Manager {
         let channel = self.raft_node.channels.connect_to_manager(address).await;
         let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
         let mut client = RaftClient::new(channel);
-        let request = v1::AddLearnerRequest { address: self.address.to_string() };
+        let request = v1::AddLearnerRequest {
+            address: self.address.to_string(),
+            feature_level: FEATURE_LEVEL,
+        };
         client.add_learner(request).await.map(drop)
     }
 }

@@ -193,8 +193,11 @@ impl Session {
         self.manager_selector.discovered(found.iter().map(ToString::to_string).collect());
     }
 
-    /// Whether a machine that has started without a network has an address now.
+    /// Whether the machine has its original address again, or any address after it had none.
     fn has_network_again(&self, manager: &str) -> bool {
+        if self.membership.address != self.address {
+            return !address::is_gone(self.address);
+        }
         manager.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback())
             && address::is_gone(self.address)
             && !address::own_manager(self.address.port()).ip().is_loopback()

@@ -66,7 +66,7 @@ impl<C: ContainerEngine> TaskExecutor<C> {
                 node_name,
                 platform: platform.unwrap_or_default(),
             },
-            stop_grace: assignment.and_then(|it| it.spec.container.stop_grace),
+            stop_grace: assignment.map(|it| it.spec.container.stop_grace),
             addresses: assignment.map(|it| it.addresses.clone()).unwrap_or_default(),
         };
         self.operations.begin(job);

@@ -39,8 +39,9 @@ impl Images {
             }
         };
         let build = async {
+            let bases = options.base_images.iter().filter_map(|it| it.reference.parse().ok());
+            let _kept = self.keep(bases.collect()).await;
             Box::pin(self.make_room(0)).await?;
-            let _keeps_base_images = self.builds.read().await;
             Box::pin(self.get_base_images(&mut options, &output)).await?;
             // An engine may reject the build before it has read the whole context.
             let image = tokio::select! {
@@ -77,7 +78,8 @@ impl Images {
             if let Err(error) = tokio::join!(getting, forward).0 {
                 let failure = format!("cannot get {}: {error}", request.image.name());
                 // The builder must not use an old version. But it may skip the image's stage.
-                if is_update || request.image.digest().is_some() {
+                let tag = request.image.without_digest().unwrap_or(request.image);
+                if is_update || self.docker.find_image(&tag).await != Ok(None) {
                     return Err(failure);
                 }
                 drop(output.send(failure + "\n").await);

@@ -2,8 +2,10 @@
 
 use super::Images;
 use crate::engine::docker::FreeSpace;
+use common::image::ImageRef;
 use common::units::display_bytes;
 use proto::v1;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// The engine stores an archive and its unpacked layers at the same time.
@@ -38,14 +40,28 @@ impl Images {
         self.docker.free_space().await.map_or(Ok(()), |free| check_free(&free, bytes))
     }
 
+    /// Protects images until the result is dropped.
+    pub(super) async fn keep(&self, images: Arc<[ImageRef]>) -> Arc<[ImageRef]> {
+        let mut kept = self.kept.lock().await;
+        kept.retain(|it| it.strong_count() > 0);
+        kept.push(Arc::downgrade(&images));
+        images
+    }
+
     /// Removes skep's own images, the oldest first, until `bytes` more than the minimum are free.
     async fn remove_unused(&self, bytes: u64) {
         let wanted = self.free_bytes_min.saturating_add(bytes);
         let is_low = async || self.docker.free_space().await.is_ok_and(|it| it.bytes < wanted);
-        if self.free_bytes_min == 0 || self.builds.try_write().is_err() || !is_low().await {
+        if self.free_bytes_min == 0 || !is_low().await {
             return;
         }
-        let unused = self.unused().await.unwrap_or_default().versions;
+        let mut unused = self.unused().await.unwrap_or_default().versions;
+        let kept: Vec<_> = self.kept.lock().await.iter().filter_map(Weak::upgrade).collect();
+        for image in &kept.concat() {
+            if let Ok(Some((_, image))) = self.docker.find_image(image).await {
+                unused.retain(|it| *it != image.version);
+            }
+        }
         for version in unused.into_iter().filter(|it| self.own_images.contains(it)) {
             let removal =
                 v1::ImageRemoval { images: vec![version], only_unused: true, ..Default::default() };

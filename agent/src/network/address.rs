@@ -109,7 +109,7 @@ pub(crate) fn own_manager(port: u16) -> SocketAddr {
 
 pub(crate) fn is_gone(address: SocketAddr) -> bool {
     let ip = address.ip();
-    !ip.is_loopback() && !ip.is_unspecified() && host::addresses().is_ok_and(|it| !it.contains(&ip))
+    !ip.is_loopback() && host::addresses().is_ok_and(|it| !it.contains(&ip))
 }
 
 pub(crate) async fn resolve(manager: &str) -> Result<SocketAddr, AddressError> {

@@ -121,7 +121,7 @@ where
             managers: joined.managers,
         };
         let (node, role) = (joined.identity.node.0, joined.identity.role);
-        self.managers.stop(RaftLog::Erase).await;
+        self.managers.stop(RaftLog::Replace).await;
         self.forget_network_keys();
         self.save_membership(&joined.identity, &record)
             .map_err(|error| joined_but_failed(&joined.name, &error))?;

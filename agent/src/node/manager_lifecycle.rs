@@ -58,6 +58,8 @@ pub trait ManagerLifecycle: Send + 'static {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RaftLog {
     Keep,
+    /// Erases it, but keeps the daily backups.
+    Replace,
     Erase,
 }
 

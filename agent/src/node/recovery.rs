@@ -87,7 +87,6 @@ where
     ) -> Result<v1::LocalJoinResponse, NodeError> {
         let member = self.member.as_ref().ok_or_else(|| NodeError::Refused(TOKEN_NEEDED.into()))?;
         let (mut record, credentials) = (member.record.clone(), member.credentials.clone());
-        let has_failed_manager = member.start_manager_at.is_some();
         if !request.advertise_addr.is_empty() {
             record.address = address::advertised(&request.advertise_addr)?;
             record.listen = listen_address(&request.listen_addr, record.address)?;
@@ -97,10 +96,11 @@ where
             record.managers.insert(0, manager.to_string());
         }
         self.record.save(&record)?;
-        if has_failed_manager {
+        // With a new address, the manager may be able to start.
+        if member.start_manager_at.is_some() && record.listen == member.record.listen {
             // This succeeds only if the other managers have a quorum, and so all committed entries.
             join::leave_raft(&credentials, &record.managers).await?;
-            self.managers.stop(RaftLog::Erase).await;
+            self.managers.stop(RaftLog::Replace).await;
         }
         self.shut_down(ShutdownReason::Restart).await;
         self.resume().await?;

@@ -306,6 +306,10 @@ fn check_role(
              node leave, and join it again with `skep join`",
             node.name
         )),
+        // After a disaster recovery, it may still have the log of the old managers.
+        Role::Manager if node.spec.role == Role::Worker && node.status.state.is_down() => {
+            conflict(format!("node {} is down: start it, then promote it", node.name))
+        }
         Role::Worker if node.spec.role == Role::Manager => check_demotion(state, node, answers),
         Role::Manager | Role::Worker => Ok(()),
     }

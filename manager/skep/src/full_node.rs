@@ -12,7 +12,7 @@ use manager::local_role::LocalRole;
 use manager::manager::Manager;
 use manager::raft::log_store::LogStore;
 use manager::raft::snapshot_store::SnapshotStore;
-use manager::raft::{Leadership, Parts, Start};
+use manager::raft::{Parts, Start};
 use manager::{backups, grpc, raft};
 use manager_core::state::change::Change;
 use manager_core::state::{State, lookup};
@@ -149,16 +149,6 @@ impl FullNode {
             (None, None) => raft::recovery::read_state(self.store()?).await.map_err(text),
         }
     }
-
-    fn has_quorum_with_others(&self) -> bool {
-        self.running.as_ref().map(|(_, it)| it.raft_node()).is_some_and(|it| {
-            match it.leadership() {
-                Leadership::Mine { .. } => it.has_quorum() && it.voters().voters.len() > 1,
-                Leadership::Other { .. } => true,
-                Leadership::Unknown => false,
-            }
-        })
-    }
 }
 
 impl ManagerLifecycle for FullNode {
@@ -174,13 +164,16 @@ impl ManagerLifecycle for FullNode {
     }
 
     async fn plan_recovery(&mut self, recovery: &Recovery) -> Result<Vec<String>, String> {
-        if self.has_quorum_with_others() {
-            return Err("the cluster has a leader, and its other managers would continue as a \
-                        second cluster: demote them (skep node demote NODE), or stop them"
-                .to_owned());
-        }
         let state = self.state_to_recover(recovery).await?;
-        Ok(first_manager::recovered_cluster(&state, recovery)?.1.summary)
+        let (identity, recovered) = first_manager::recovered_cluster(&state, recovery)?;
+        let credentials = Credentials::new(identity).map_err(text)?;
+        match raft::recovery::find_quorum(&state, &credentials, recovery.node).await {
+            None => Ok(recovered.summary),
+            Some(address) => Err(format!(
+                "the manager at {address} has a leader, and would continue as a second cluster: \
+                 use `skep rejoin` instead, or stop the other managers"
+            )),
+        }
     }
 
     async fn recover(&mut self, recovery: Recovery) -> Result<InitResult, String> {
@@ -228,9 +221,12 @@ impl ManagerLifecycle for FullNode {
         {
             tracing::error!(%error, "cannot close the database");
         }
-        if log == RaftLog::Erase
-            && let Err(error) = self.data_dir.erase()
-        {
+        let erased = match log {
+            RaftLog::Keep => Ok(()),
+            RaftLog::Replace => self.data_dir.erase_store(),
+            RaftLog::Erase => self.data_dir.erase(),
+        };
+        if let Err(error) = erased {
             tracing::error!(%error, "cannot erase the Raft log");
         }
     }

@@ -22,7 +22,7 @@ pub enum Access {
     RemovedMembers,
     /// Managers only.
     Managers,
-    /// Any caller: the request itself contains a join token.
+    /// Any caller: the request itself contains a join token, or the answer is no secret.
     Unauthenticated,
 }
 
@@ -38,7 +38,7 @@ pub enum CallTarget {
 }
 
 /// The calls of each gRPC service.
-const RULES: [(&str, &str, Access, CallTarget); 14] = [
+const RULES: [(&str, &str, Access, CallTarget); 15] = [
     (
         "Control",
         "ListServices ListTasks ListStacks ListConfigs ListLogins ListVolumes ListNetworks \
@@ -66,6 +66,7 @@ const RULES: [(&str, &str, Access, CallTarget); 14] = [
     ("Raft", "Heartbeats PreVote", Access::Managers, CallTarget::Local),
     ("Raft", "AddLearner TransferLeadership", Access::Managers, CallTarget::Local),
     ("Raft", "RemoveMember", Access::Managers, CallTarget::Leader),
+    ("Raft", "GetQuorum", Access::Unauthenticated, CallTarget::Local),
     (
         "Local",
         "Init Join Recover Rejoin Leave Status CheckLogin",

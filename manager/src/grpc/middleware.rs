@@ -79,11 +79,11 @@ where
         let inner = std::mem::replace(&mut self.inner, spare);
         let MiddlewareLayer { roles, limits } = self.layer.clone();
         Box::pin(async move {
-            let call = match limits.admit(&mut request).await {
+            let local_role = local_role(roles).await;
+            let call = match limits.admit(&mut request, &local_role).await {
                 Ok(call) => call,
                 Err(status) => return Ok(status.into_http()),
             };
-            let local_role = local_role(roles).await;
             match admit(&local_role, request).await {
                 Ok(Admitted::Local { request, stale }) => {
                     let mut response = inner.oneshot(request).await?;
@@ -148,6 +148,13 @@ async fn admit(local_role: &LocalRole, mut request: Request<Body>) -> Result<Adm
         set_headers(&mut request, manager.node, &caller);
     }
     let leads = matches!(raft_node.leadership(), Leadership::Mine { .. });
+    let is_unknown = |node| state.node(node).is_none() && !state.was_removed(node);
+    if leads
+        && access != Access::Unauthenticated
+        && caller.member().is_some_and(|it| is_unknown(it.node))
+    {
+        return Err(Status::permission_denied(UNKNOWN_NODE));
+    }
     if route != CallTarget::Local && !leads {
         return forward_to_leader(raft_node, request, route).await;
     }
@@ -155,6 +162,8 @@ async fn admit(local_role: &LocalRole, mut request: Request<Body>) -> Result<Adm
     Ok(Admitted::Local { request, stale: is_stale.then_some(LEADER_WITHOUT_QUORUM) })
 }
 
+const UNKNOWN_NODE: &str = "the cluster has no record of this node, as after a restore from an \
+     older backup: run `skep leave --force`, then join again";
 const STARTING: &str = "skep is still starting on this machine: try again in a moment";
 const NOT_A_MEMBER: &str = "this machine is not a member of a cluster: create one with \
      `skep init`, or join one with `skep join`";

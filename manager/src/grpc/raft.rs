@@ -2,6 +2,7 @@
 
 use super::Services;
 use super::access::{self, Access};
+use crate::raft::Leadership;
 use proto::v1;
 use proto::v1::raft_server::Raft;
 use runtime::codec::CodecError;
@@ -64,6 +65,13 @@ impl Raft for Services {
         let Some(Caller::Member(member)) = request.extensions().get::<Caller>() else {
             return Err(Status::unauthenticated("only managers can join Raft"));
         };
+        let (state, voters) =
+            self.manager().map(|it| (it.state(), it.raft_node().voters().voters))?;
+        let levels =
+            voters.iter().filter_map(|it| Some(state.node(*it)?.description.feature_level));
+        if levels.min() > Some(request.get_ref().feature_level) {
+            return Err(Status::failed_precondition("the other managers are newer: upgrade skep"));
+        }
         let given = &request.get_ref().address;
         let address = given
             .parse()
@@ -79,6 +87,16 @@ impl Raft for Services {
     ) -> Answer<v1::RemoveMemberResponse> {
         self.manager()?.remove_from_raft(super::ca::member(&request)?).await?;
         Ok(Response::new(v1::RemoveMemberResponse {}))
+    }
+
+    async fn get_quorum(&self, _: Request<v1::QuorumRequest>) -> Answer<v1::QuorumResponse> {
+        let manager = self.manager()?;
+        let has_quorum = match manager.raft_node().leadership() {
+            Leadership::Mine { .. } => manager.raft_node().has_quorum(),
+            Leadership::Other { .. } => true,
+            Leadership::Unknown => false,
+        };
+        Ok(Response::new(v1::QuorumResponse { node: manager.node.0, has_quorum }))
     }
 
     async fn transfer_leadership(

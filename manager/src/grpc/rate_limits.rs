@@ -1,8 +1,9 @@
-//! Rate limits for workers and for callers without a certificate. Each has a token bucket that
-//! gains one second per second. Normal agents use a small part of it.
+//! Rate limits for workers and former nodes. Each has a token bucket that gains one second per
+//! second. `runtime::net` limits callers without a certificate.
 
+use super::access::{self, Access};
+use crate::local_role::LocalRole;
 use common::NodeId;
-use common::node::Role;
 use http::Request;
 use http_body_util::BodyExt as _;
 use proto::v1::{self, agent_message::Of};
@@ -21,9 +22,8 @@ const WRITE_COST: Duration = Duration::from_millis(500);
 const MESSAGE_COST: Duration = Duration::from_millis(2);
 const BYTE_COST: Duration = Duration::from_micros(1);
 
-/// `None`: all callers without a certificate together.
 #[derive(Debug, Clone)]
-pub(super) struct RateLimits(Quota<Option<NodeId>>);
+pub(super) struct RateLimits(Quota<NodeId>);
 
 /// Counts as a running call until all clones are dropped. `None`: the caller has no limits.
 #[derive(Debug, Clone, Default)]
@@ -34,12 +34,19 @@ impl RateLimits {
         RateLimits(Quota::new(CALLS_MAX))
     }
 
-    pub(super) async fn admit(&self, request: &mut Request<Body>) -> Result<Call, Status> {
-        let node = match request.extensions().get::<Caller>() {
-            Some(Caller::Local) => return Ok(Call(None)),
-            Some(Caller::Member(it)) if it.role == Role::Manager => return Ok(Call(None)),
-            Some(Caller::Member(it) | Caller::Expired(it)) => Some(it.node),
-            Some(Caller::Unknown) | None => None,
+    pub(super) async fn admit(
+        &self,
+        request: &mut Request<Body>,
+        local_role: &LocalRole,
+    ) -> Result<Call, Status> {
+        let is_manager = |caller| {
+            let LocalRole::Manager(manager) = local_role else { return false };
+            let votes = |node| manager.raft_node().voters().voters.contains(&node);
+            access::check(Access::Managers, caller, &manager.state(), votes).is_ok()
+        };
+        let limited = request.extensions().get::<Caller>().filter(|it| !is_manager(*it));
+        let Some(node) = limited.and_then(|it| Some(it.member()?.node)) else {
+            return Ok(Call(None));
         };
         let permit = self.0.acquire(node);
         let permit =

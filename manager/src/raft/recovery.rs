@@ -6,14 +6,44 @@ use super::state_machine::StateMachine;
 use super::types::Peer;
 use super::{StorageResult, unreadable};
 use common::NodeId;
+use common::node::Role;
+use futures_util::future::join_all;
 use manager_core::state::State;
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
 use openraft::{
     LeaderId, LogId, Membership, RaftLogReader as _, SnapshotMeta, StoredMembership, Vote,
 };
+use proto::v1::{self, raft_client::RaftClient};
+use runtime::net::{connect, discovery};
 use runtime::store::Store;
+use runtime::tls::{Credentials, Expect};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::time::Duration;
+
+const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+
+/// The address of another manager that still has a quorum. Then a recovery would be a split brain.
+pub async fn find_quorum(
+    state: &State,
+    credentials: &Credentials,
+    own: Option<NodeId>,
+) -> Option<String> {
+    let managers = state.nodes().filter(|it| it.spec.role == Role::Manager);
+    let mut addresses: Vec<String> = managers.map(|it| it.address.to_string()).collect();
+    let discovered = discovery::search(credentials.current().cluster, &addresses).await;
+    addresses.extend(discovered.iter().map(ToString::to_string));
+    let ask = |address: String| {
+        tokio::time::timeout(2 * ANSWER_LIMIT, async move {
+            let channel =
+                connect(&address, Expect::Manager, Some(credentials), ANSWER_LIMIT).await.ok()?;
+            let status =
+                RaftClient::new(channel).get_quorum(v1::QuorumRequest {}).await.ok()?.into_inner();
+            (status.has_quorum && Some(NodeId(status.node)) != own).then_some(address)
+        })
+    };
+    join_all(addresses.into_iter().map(ask)).await.into_iter().find_map(|it| it.ok()?)
+}
 
 /// The state after the whole log. Lost managers may have committed even its last entry.
 pub async fn read_state(store: Store) -> StorageResult<State> {

@@ -58,7 +58,7 @@ async fn call_all(channel: &Channel) -> Vec<(&'static str, Answer<()>)> {
     let no_agent = tokio_stream::empty::<v1::AgentMessage>();
     let token = v1::GetJoinTokenRequest { role: v1::Role::Manager.into(), rotate: true };
     let remove = v1::RemoveNodeRequest { node: "n1".to_owned(), force: true };
-    let learner = v1::AddLearnerRequest { address: "127.0.0.1:1".to_owned() };
+    let learner = v1::AddLearnerRequest { address: "127.0.0.1:1".to_owned(), feature_level: 0 };
     vec![
         ("list nodes", control.list_nodes(v1::ListNodesRequest::default()).await.map(drop)),
         ("rotate a token", control.get_join_token(token).await.map(drop)),

@@ -5,6 +5,7 @@
 use super::rule_builder::{Field, RuleBuilder, SlotSelection};
 use agent_core::network::tunnel::{Tunnel, WIREGUARD_DEVICE};
 use agent_core::network::{BRIDGE_PREFIX, DNS_PORT};
+use common::network::ports;
 use netlink::conntrack::{DST_NAT, DYING};
 use netlink::nftables::{Family, Hook};
 use nix::libc::{
@@ -322,6 +323,8 @@ fn from_containers() -> Vec<RuleBuilder> {
     vec![
         rule().in_set(&[INPUT, DESTINATION], "homes").accept(),
         rule().in_set(&[INPUT], "internal").drop(),
+        // These connections would have the node's address, and use up its limits.
+        is_to_port(rule(), TCP, ports::MANAGER).in_set(&[DESTINATION], "members").drop(),
         // Published ports are also reachable from other networks.
         has_dnat().not_in_set(&[ORIGINAL_DESTINATION], "virtual_ips").accept(),
         rule().in_set(&[DESTINATION], "pool").drop(),

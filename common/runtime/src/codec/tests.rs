@@ -82,8 +82,9 @@ fn wrong_bytes_are_reported() {
     let unknown = key.decode::<u64>(CONTEXT, GOLDEN_SEALED);
     assert!(matches!(unknown, Err(CodecError::Unknown { .. })), "{unknown:?}");
     let trailing = [GOLDEN_CLEAR, &[0]].concat();
-    for bytes in [&trailing, GOLDEN_SEALED, &GOLDEN_CLEAR[..9]] {
-        assert!(matches!(decode::<Early>(bytes), Err(CodecError::Damaged { .. })));
+    assert!(matches!(decode::<Early>(GOLDEN_SEALED), Err(CodecError::Damaged { .. })));
+    for bytes in [&trailing, &GOLDEN_CLEAR[..9]] {
+        assert!(matches!(decode::<Early>(bytes), Err(CodecError::Unknown { .. })));
     }
 }
 

@@ -9,6 +9,7 @@ use futures_util::stream::unfold;
 use std::convert::Infallible;
 use std::fs::{DirBuilder, Permissions};
 use std::io;
+use std::net::IpAddr;
 use std::os::unix::fs::{
     DirBuilderExt as _, FileTypeExt as _, MetadataExt as _, PermissionsExt as _,
 };
@@ -19,7 +20,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Sleep;
 use tokio_rustls::TlsAcceptor;
 use tokio_stream::Stream;
@@ -27,11 +28,13 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
-/// Connections in their handshake or without a certificate: in total, and of one IP address.
-const ANONYMOUS_MAX: usize = 256;
-const ANONYMOUS_PER_ADDRESS_MAX: usize = 32;
+const HANDSHAKES_MAX: usize = 256;
+const HANDSHAKES_PER_ADDRESS_MAX: usize = 32;
+/// Connections without a certificate.
+const ANONYMOUS_MAX: usize = 48;
+const ANONYMOUS_PER_ADDRESS_MAX: usize = 12;
 /// What a client without a certificate may send, and for how long. A join needs about 1 KiB.
-const ANONYMOUS_BYTES_MAX: usize = 8 << 10;
+const ANONYMOUS_BYTES_MAX: usize = 4 << 10;
 const ANONYMOUS_LIMIT: Duration = Duration::from_secs(30);
 const CONNECTIONS_PER_NODE_MAX: usize = 96;
 /// For each IP address: handshakes share a thread with Raft.
@@ -53,7 +56,14 @@ pub struct Connection<S> {
 struct Allowance {
     bytes: usize,
     time: Pin<Box<Sleep>>,
-    _slot: OwnedSemaphorePermit,
+    _slot: Permit,
+}
+
+#[derive(Clone)]
+struct ConnectionLimits {
+    of_node: Quota<NodeId>,
+    anonymous: Quota<()>,
+    anonymous_of_address: Quota<IpAddr>,
 }
 
 /// A TLS connection after the handshake. Clients without a certificate are `Caller::Unknown`.
@@ -95,18 +105,22 @@ async fn accept_tls(
     credentials: &Credentials,
     ready: &mpsc::Sender<io::Result<TlsConnection>>,
 ) {
-    let slots = Arc::new(Semaphore::new(ANONYMOUS_MAX));
-    let (addresses, nodes) =
-        (Quota::new(ANONYMOUS_PER_ADDRESS_MAX), Quota::new(CONNECTIONS_PER_NODE_MAX));
+    let slots = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+    let addresses = Quota::new(HANDSHAKES_PER_ADDRESS_MAX);
+    let limits = ConnectionLimits {
+        of_node: Quota::new(CONNECTIONS_PER_NODE_MAX),
+        anonymous: Quota::new(ANONYMOUS_MAX),
+        anonymous_of_address: Quota::new(ANONYMOUS_PER_ADDRESS_MAX),
+    };
     loop {
         let slot = Arc::clone(&slots).acquire_owned().await;
         let slot = slot.expect("the semaphore is never closed");
         let (stream, peer) = accept(|| listener.accept()).await;
         let Some(permit) = addresses.acquire(peer.ip()) else { continue };
         let (acceptor, ready) = (TlsAcceptor::from(credentials.server_config()), ready.clone());
-        let (token, nodes) = (scope.token(), nodes.clone());
+        let (token, limits) = (scope.token(), limits.clone());
         scope.spawn("tls handshake", OnFailure::Log, async move {
-            let handshake = handshake(acceptor, stream, (slot, permit), &nodes);
+            let handshake = handshake(acceptor, stream, permit, &limits);
             let handshake = tokio::time::timeout(HANDSHAKE_LIMIT, handshake);
             let finished = tokio::select! {
                 finished = handshake => finished.unwrap_or_else(|late| Err(late.into())),
@@ -117,6 +131,8 @@ async fn accept_tls(
                 Ok(connection) => drop(ready.send(Ok(connection)).await),
                 Err(error) => tracing::debug!(%peer, %error, "TLS handshake failed"),
             }
+            // Released only now, so that connections do not pile up if the server is slow.
+            drop(slot);
             Ok(())
         });
     }
@@ -125,8 +141,8 @@ async fn accept_tls(
 async fn handshake(
     acceptor: TlsAcceptor,
     stream: TcpStream,
-    (slot, permit): (OwnedSemaphorePermit, Permit),
-    nodes: &Quota<NodeId>,
+    permit: Permit,
+    limits: &ConnectionLimits,
 ) -> io::Result<TlsConnection> {
     permit.throttle(HANDSHAKE_COST).await;
     set_socket_options(&stream);
@@ -134,11 +150,14 @@ async fn handshake(
     let certificates = stream.get_ref().1.peer_certificates();
     let caller = caller(certificates, crate::clock::wall()).map_err(io::Error::other)?;
     let (permit, anonymous) = if let Some(member) = caller.member() {
-        (nodes.acquire(member.node).ok_or(io::ErrorKind::QuotaExceeded)?, None)
+        (limits.of_node.acquire(member.node), None)
     } else {
         let time = Box::pin(tokio::time::sleep(ANONYMOUS_LIMIT));
+        let slot = limits.anonymous.acquire(()).ok_or(io::ErrorKind::QuotaExceeded)?;
+        let permit = limits.anonymous_of_address.acquire(stream.get_ref().0.peer_addr()?.ip());
         (permit, Some(Allowance { bytes: ANONYMOUS_BYTES_MAX, time, _slot: slot }))
     };
+    let permit = permit.ok_or(io::ErrorKind::QuotaExceeded)?;
     Ok(Connection { stream, caller, _permit: Some(permit), anonymous })
 }
 

@@ -2,7 +2,7 @@
 //! tasks at growing intervals. It is derived from the slot's history.
 
 use common::node::{Availability, Node};
-use common::task::{DesiredState, Task, TaskState};
+use common::task::{DesiredState, Failure, Task, TaskState};
 use common::{NodeId, Timestamp};
 use std::time::Duration;
 
@@ -19,10 +19,14 @@ pub(crate) fn next_start<'a>(
 ) -> Option<Timestamp> {
     let recent @ [.., last] = history.last_chunk::<FAILURES_MIN>()?;
     let failed_at = |task: &Task| failed_at(task, node(task.placement.node()?)?);
-    let ran_for = failed_at(last)?.since(last.ran.unwrap_or(last.created.at));
+    let has_failed_soon = |task: &Task| {
+        // A node that has returned reports the end of its task late.
+        let is_end_unknown = task.desired > DesiredState::Running && task.id != last.id;
+        let started = task.ran.unwrap_or(task.created.at);
+        failed_at(task).is_some_and(|at| is_end_unknown || at.since(started) < STABLE_AFTER)
+    };
     let intervals = recent.windows(2).rev().map(|it| it[1].created.at.since(it[0].created.at));
-    let is_loop = ran_for < STABLE_AFTER
-        && recent.iter().all(|it| it.template == last.template && failed_at(it).is_some())
+    let is_loop = recent.iter().all(|it| it.template == last.template && has_failed_soon(it))
         && intervals.clone().all(|it| it < 2 * INTERVAL_MAX);
     // Twice the last interval. The earlier ones count too, because an outage may have caused it.
     let doubled = intervals.zip([2, 4, 8]).map(|(interval, factor)| interval * factor).min()?;
@@ -33,7 +37,11 @@ pub(crate) fn next_start<'a>(
 fn failed_at(task: &Task, node: &Node) -> Option<Timestamp> {
     if task.desired <= DesiredState::Running {
         // The scheduler has its own intervals for missing images.
-        let failure = task.status.failure.as_ref().filter(|it| !it.is_missing_image());
+        let failure = task
+            .status
+            .failure
+            .as_ref()
+            .filter(|it| !it.is_missing_image() && **it != Failure::CutOff);
         return failure.map(|_| task.status.since.at);
     }
     let has_node_failed = node.status.flaps > 0

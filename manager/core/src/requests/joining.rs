@@ -3,7 +3,7 @@
 use crate::requests::{Answer, RequestError, conflict};
 use crate::state::State;
 use crate::state::change::Change;
-use common::node::{Node, NodeState, Role};
+use common::node::{DownReason, Node, NodeState, Role};
 use common::{Name, NodeId};
 use std::collections::BTreeSet;
 
@@ -46,9 +46,19 @@ pub fn node_to_rejoin<'a>(
         );
     }
     let name = chosen.map_or_else(|| free_name(hostname, |_| false), Name::to_string);
+    if chosen.is_none()
+        && state.nodes().filter(|it| it.description.hostname == hostname).count() > 1
+    {
+        return conflict(format!(
+            "several nodes have the host name {name}: choose one with --name"
+        ));
+    }
+    let is_offline = |it: &NodeState| {
+        it.is_down() && !matches!(it, NodeState::Down(DownReason::EngineUnavailable { .. }))
+    };
     match state.node_named(&name) {
-        Some(node) if node.status.state.is_down() => Ok(node),
-        Some(_) => conflict(format!("{name} is not down: stop it, or choose a node with --name")),
+        Some(node) if is_offline(&node.status.state) => Ok(node),
+        Some(_) => conflict(format!("{name} is running: stop it, or choose a node with --name")),
         None => conflict(format!("there is no node {name}: choose one with --name, or use `join`")),
     }
 }
