@@ -72,7 +72,7 @@ pub fn call_published_port(
     let testbox = binary("testbox").display().to_string();
     std::thread::scope(|scope| {
         let call = |host: &usize| {
-            let address = format!("{}:{port}", lab.host(*host).address());
+            let address = format!("{}:{port}", lab.host(*host).current_address());
             let command = [testbox.clone(), "call".into(), address, each.to_string()];
             scope.spawn(move || {
                 let command: Vec<&str> = command.iter().map(String::as_str).collect();

@@ -193,3 +193,20 @@ pub fn ran_since(lab: &Lab, service: &str, since: WallTime, count: usize) -> Ran
 fn unix_seconds(at: WallTime) -> String {
     format!("{}.{:03}", at.0 / 1000, at.0 % 1000)
 }
+
+/// The start and end of each container, in milliseconds, from the timestamps that it writes to
+/// the folder of its service.
+pub fn runs(lab: &Lab, service: &str) -> Vec<(u64, u64)> {
+    let files = std::fs::read_dir(lab.folder().join(service)).expect("the folder exists");
+    let read = |path: std::path::PathBuf| {
+        let text = std::fs::read_to_string(path).expect("the file can be read");
+        let whole = text.rsplit_once('\n').map_or("", |(whole, _)| whole);
+        let mut stamps = whole.lines().map(|it| it.parse::<u64>().expect("timestamps are numbers"));
+        let first = stamps.next()?;
+        Some((first, stamps.next_back().unwrap_or(first)))
+    };
+    let mut runs: Vec<(u64, u64)> =
+        files.filter_map(|it| read(it.expect("the folder can be read").path())).collect();
+    runs.sort_unstable();
+    runs
+}

@@ -6,6 +6,7 @@
 //! command. Labs need root. Dropping a `Lab` removes everything, also after a panic. If the test
 //! process is killed, its hosts stop, and the next lab with the same name removes the rest.
 
+mod clock;
 mod command;
 mod host;
 mod names;
@@ -14,6 +15,7 @@ mod report;
 mod sweep;
 mod switch;
 
+pub use clock::wrong_clock;
 pub use command::{Output, binary};
 pub use host::{Daemon, Engine, Host};
 pub use nix::sys::signal::Signal;
@@ -93,6 +95,10 @@ impl Lab {
         self.switch.block(&self.host(one).names, &self.host(other).names);
     }
 
+    pub fn cut_one_way(&self, from: usize, to: usize) {
+        self.switch.block_one_way(&self.host(from).names, &self.host(to).names);
+    }
+
     /// Reverts all network failures of a host.
     pub fn heal(&self, index: usize) {
         let host = self.host(index);
@@ -132,6 +138,11 @@ impl Lab {
             report::print(self);
             panic!("timed out after {limit:?}: {what}");
         }
+    }
+
+    /// Prints the logs and the state of all hosts.
+    pub fn report(&self) {
+        report::print(self);
     }
 
     /// Whether an external client reaches a host.

@@ -79,6 +79,11 @@ impl Switch {
         self.run(&["nft", &pair("add", one, other)]).ok();
     }
 
+    pub(super) fn block_one_way(&self, from: &HostNames, to: &HostNames) {
+        let (from, to) = (&from.mac, &to.mac);
+        self.run(&["nft", &format!("add element bridge lab blocked {{ {from} . {to} }}")]).ok();
+    }
+
     pub(super) fn unblock(&self, one: &HostNames, other: &HostNames) {
         // Adds the element first, because deleting a missing one fails.
         self.block(one, other);

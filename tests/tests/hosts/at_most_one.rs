@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 use std::time::Duration;
-use tests::cluster::{WAIT_LIMIT, form_with, leader, ready, running, tasks, text};
+use tests::cluster::{WAIT_LIMIT, form_with, leader, ready, running, runs, tasks, text};
 use tests::hosts::{Daemon, Lab, Signal};
 
 const HOSTS: usize = 5;
@@ -13,22 +13,6 @@ const REPLACEMENT_LIMIT: Duration = Duration::from_secs(25);
 
 fn folder(lab: &Lab, service: &str) -> PathBuf {
     lab.folder().join(service)
-}
-
-/// The start and end of each container, in milliseconds, from the timestamps that it writes.
-fn runs(lab: &Lab, service: &str) -> Vec<(u64, u64)> {
-    let files = std::fs::read_dir(folder(lab, service)).expect("the folder exists");
-    let read = |path: PathBuf| {
-        let text = std::fs::read_to_string(path).expect("the file can be read");
-        let whole = text.rsplit_once('\n').map_or("", |(whole, _)| whole);
-        let mut stamps = whole.lines().map(|it| it.parse::<u64>().expect("timestamps are numbers"));
-        let first = stamps.next()?;
-        Some((first, stamps.next_back().unwrap_or(first)))
-    };
-    let mut runs: Vec<(u64, u64)> =
-        files.filter_map(|it| read(it.expect("the folder can be read").path())).collect();
-    runs.sort_unstable();
-    runs
 }
 
 fn assert_never_twice(lab: &Lab, service: &str) {

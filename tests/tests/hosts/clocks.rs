@@ -1,49 +1,15 @@
 //! Hosts with a wrong clock, such as single-board computers without a clock battery.
 
-use std::process::Command;
-
 use tests::cluster::{
     WAIT_LIMIT, containers, form, ready, running, status, text, token, wait_running,
 };
-use tests::hosts::{Daemon, Host, Lab, Signal};
+use tests::hosts::{Daemon, Host, Lab, Signal, wrong_clock};
 
 const DAY_SECONDS: i64 = 24 * 3_600;
 
-/// Replaces a function of the C library, because namespaces have no wall clock of their own.
-const CLOCK: &str = r#"
-#define _GNU_SOURCE
-#include <sys/syscall.h>
-#include <time.h>
-#include <unistd.h>
-
-int clock_gettime(clockid_t clock, struct timespec *time)
-{
-    int result = syscall(SYS_clock_gettime, clock, time);
-    if (result == 0 && clock == CLOCK_REALTIME)
-        time->tv_sec += OFFSET;
-    return result;
-}
-"#;
-
-/// The command that starts a daemon with a wrong clock.
-fn clock(lab: &Lab, offset_seconds: i64) -> [String; 2] {
-    let source = lab.folder().join("clock.c");
-    let library = lab.folder().join(format!("clock{offset_seconds}.so"));
-    std::fs::write(&source, CLOCK).expect("the test can write to the lab's folder");
-    let compiled = Command::new("cc")
-        .args(["-shared", "-fPIC", "-O2", "-o"])
-        .arg(&library)
-        .arg(format!("-DOFFSET=({offset_seconds}L)"))
-        .arg(&source)
-        .status();
-    let compiled = compiled.expect("cc is installed, because Rust needs it too");
-    assert!(compiled.success(), "the clock library does not compile");
-    ["env".to_owned(), format!("LD_PRELOAD={}", library.display())]
-}
-
 fn start(lab: &Lab, host: &Host, offset_days: i64) {
-    let wrapper = clock(lab, offset_days * DAY_SECONDS);
-    host.start_daemon_through(&wrapper.each_ref().map(String::as_str), Daemon::Full, &[]);
+    let preload = format!("LD_PRELOAD={}", wrong_clock(lab, offset_days * DAY_SECONDS).display());
+    host.start_daemon_through(&["env", &preload], Daemon::Full, &[]);
 }
 
 fn year_in_log(host: &Host) -> i32 {

@@ -1,0 +1,143 @@
+//! What can happen to a host.
+
+use crate::{MANAGERS, below};
+use common::IdGen;
+use std::path::Path;
+use tests::disk::{DiskFaults, Shim};
+use tests::hosts::{Daemon, Host, Lab, Signal, wrong_clock};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    PowerLoss,
+    CutCable,
+    CutToManager,
+    CutOneWay,
+    FrozenDaemon,
+    KilledDaemon,
+    FrozenEngine,
+    RestartedEngine,
+    ClockJump,
+    FullDisk,
+    SlowDisk,
+    NewAddress,
+    RemovedImage,
+}
+
+pub(crate) const KINDS: [Kind; 13] = [
+    Kind::PowerLoss,
+    Kind::CutCable,
+    Kind::CutToManager,
+    Kind::CutOneWay,
+    Kind::FrozenDaemon,
+    Kind::KilledDaemon,
+    Kind::FrozenEngine,
+    Kind::RestartedEngine,
+    Kind::ClockJump,
+    Kind::FullDisk,
+    Kind::SlowDisk,
+    Kind::NewAddress,
+    Kind::RemovedImage,
+];
+
+#[derive(Debug)]
+pub(crate) struct Fault {
+    pub(crate) kind: Kind,
+    pub(crate) host: usize,
+    /// Selects the clock's offset, or the address.
+    variant: usize,
+}
+
+impl Fault {
+    pub(crate) fn choose(host: usize, random: &mut IdGen) -> Fault {
+        Fault { kind: KINDS[below(random, KINDS.len())], host, variant: below(random, 20) }
+    }
+}
+
+pub(crate) struct Machines<'a> {
+    lab: &'a Lab,
+    disks: Vec<Shim>,
+}
+
+impl Machines<'_> {
+    /// Restarts the daemons with disks that can fail.
+    pub(crate) fn new(lab: &Lab) -> Machines<'_> {
+        let disk =
+            |it: &Host| Shim::build(&lab.folder().join(it.name()), Path::new("/var/lib/skep"));
+        let machines = Machines { lab, disks: lab.hosts().map(disk).collect() };
+        for host in lab.hosts() {
+            host.kill_daemon(Signal::SIGTERM);
+            machines.start_daemon(host, 0);
+        }
+        machines
+    }
+
+    fn start_daemon(&self, host: &Host, days_ahead: i64) {
+        let mut command = vec!["env".to_owned()];
+        for (name, value) in self.disks[host.index() - 1].variables() {
+            let clock = (name == "LD_PRELOAD").then(|| wrong_clock(self.lab, days_ahead * 86_400));
+            let clock = clock.map(|it| format!(":{}", it.display())).unwrap_or_default();
+            command.push(format!("{name}={}{clock}", value.display()));
+        }
+        let command: Vec<&str> = command.iter().map(String::as_str).collect();
+        host.start_daemon_through(&command, Daemon::Full, &[]);
+    }
+
+    pub(crate) fn begin(&self, &Fault { kind, host: index, variant }: &Fault) {
+        let (lab, host, disk) = (self.lab, self.lab.host(index), &self.disks[index - 1]);
+        eprintln!("  {}: {kind:?}", host.name());
+        match kind {
+            Kind::PowerLoss => {
+                lab.cut(index);
+                host.kill_daemon(Signal::SIGKILL);
+                lab.power_off(index);
+            }
+            Kind::CutCable => lab.cut_silently(index),
+            Kind::CutToManager => lab.cut_between(index, index % MANAGERS + 1),
+            Kind::CutOneWay => lab.cut_one_way(index, index % MANAGERS + 1),
+            Kind::FrozenDaemon => host.kill_daemon(Signal::SIGSTOP),
+            Kind::KilledDaemon => host.kill_daemon(Signal::SIGKILL),
+            Kind::FrozenEngine => host.freeze_engine(),
+            Kind::RestartedEngine => host.kill_engine(Signal::SIGTERM),
+            Kind::ClockJump => {
+                host.kill_daemon(Signal::SIGTERM);
+                self.start_daemon(host, [-30, -1, 1, 30][variant % 4]);
+            }
+            Kind::FullDisk => disk.set_faults(DiskFaults { sync_ms: 0, is_full: true }),
+            Kind::SlowDisk => disk.set_faults(DiskFaults { sync_ms: 1_500, is_full: false }),
+            Kind::NewAddress => {
+                let (subnet, _) = host.address().rsplit_once('.').expect("it is IPv4");
+                host.change_address(&format!("{subnet}.{}", 10 * variant + index));
+            }
+            Kind::RemovedImage => {
+                host.run(&[
+                    "sh",
+                    "-c",
+                    "docker rm -fv $(docker ps -aq); docker rmi -f $(docker images -q)",
+                ]);
+            }
+        }
+    }
+
+    pub(crate) fn end(&self, &Fault { kind, host: index, .. }: &Fault) {
+        let (lab, host, disk) = (self.lab, self.lab.host(index), &self.disks[index - 1]);
+        match kind {
+            Kind::PowerLoss => {
+                lab.power_on(index);
+                self.start_daemon(host, 0);
+            }
+            Kind::CutCable | Kind::CutToManager | Kind::CutOneWay => lab.heal(index),
+            Kind::FrozenDaemon => host.kill_daemon(Signal::SIGCONT),
+            Kind::KilledDaemon => self.start_daemon(host, 0),
+            Kind::FrozenEngine => host.thaw_engine(),
+            Kind::RestartedEngine => host.start_engine(),
+            Kind::ClockJump => {
+                host.kill_daemon(Signal::SIGTERM);
+                self.start_daemon(host, 0);
+            }
+            Kind::FullDisk | Kind::SlowDisk => {
+                disk.set_faults(DiskFaults { sync_ms: 0, is_full: false })
+            }
+            Kind::NewAddress | Kind::RemovedImage => {}
+        }
+    }
+}
