@@ -59,6 +59,14 @@ impl Daemon {
         std::fs::metadata(database).map_or(0, |it| it.len())
     }
 
+    /// The most memory that the process has used.
+    pub fn peak_memory_bytes(&self) -> u64 {
+        let process = self.process.as_ref().expect("the daemon runs").id();
+        let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
+        let number = status.split_whitespace().skip_while(|it| *it != "VmHWM:").nth(1);
+        number.and_then(|it| it.parse::<u64>().ok()).expect("the kernel prints KiB") << 10
+    }
+
     pub fn socket(&self) -> PathBuf {
         self.folder.join("run/skep.sock")
     }

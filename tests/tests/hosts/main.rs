@@ -7,6 +7,7 @@ mod clocks;
 mod disk;
 mod engine;
 mod failures;
+mod hostile;
 mod identity;
 mod image_commands;
 mod image_faults;
