@@ -88,12 +88,13 @@ impl NameIndex {
 
     fn forward_lookup(&self, client: Client<'_>, name: &str, question: &Question<'_>) -> Answer {
         if let Some(found) = self.services(client, name) {
-            return self.service_addresses(&found, question);
+            return self.service_addresses(client, &found, question);
         }
         if let Some(service) = name.strip_prefix(TASKS_PREFIX) {
             return match self.services(client, service) {
                 Some(found) => {
-                    let serving = found.services.iter().map(|it| self.serving(*it, found.network));
+                    let serving =
+                        found.services.iter().map(|it| self.serving(client, *it, found.network));
                     shuffled(serving, question, TASK_SECONDS)
                 }
                 // `tasks.example.com` may be a public name.
@@ -108,13 +109,18 @@ impl NameIndex {
     }
 
     /// Several services may share an alias: the answer contains all of them.
-    fn service_addresses(&self, found: &NameMatch<'_>, question: &Question<'_>) -> Answer {
+    fn service_addresses(
+        &self,
+        client: Client<'_>,
+        found: &NameMatch<'_>,
+        question: &Question<'_>,
+    ) -> Answer {
         let virtual_ip = |it: &usize| self.virtual_ip(*it, found.network);
         let all_have_virtual_ips = found.services.iter().all(|it| virtual_ip(it).is_some());
         let ttl_seconds = if all_have_virtual_ips { VIRTUAL_IP_SECONDS } else { TASK_SECONDS };
         let addresses = found.services.iter().map(|it| match virtual_ip(it) {
             Some(address) => std::slice::from_ref(address),
-            None => self.serving(*it, found.network),
+            None => self.serving(client, *it, found.network),
         });
         shuffled(addresses, question, ttl_seconds)
     }

@@ -194,8 +194,21 @@ impl NameIndex {
         self.services[service].service.endpoints.get(&network)?.virtual_ip.as_ref()
     }
 
-    pub(super) fn serving(&self, service: usize, network: NetworkId) -> &[IpAddr] {
-        self.services[service].serving.get(&network).map_or(&[], Vec::as_slice)
+    /// While none serves, a task finds itself: some programs listen on their service's name.
+    pub(super) fn serving<'a>(
+        &'a self,
+        client: Client<'a>,
+        service: usize,
+        network: NetworkId,
+    ) -> &'a [IpAddr] {
+        let wanted = &self.services[service];
+        match (wanted.serving.get(&network), client) {
+            (Some(addresses), _) => addresses,
+            (None, Client::Task { task, service }) if service.name == wanted.name => {
+                task.addresses.get(&network).map_or(&[], std::slice::from_ref)
+            }
+            (None, _) => &[],
+        }
     }
 
     /// Name for a reverse lookup. A task has the name of its container.

@@ -180,7 +180,7 @@ fn nodes_and_networks_are_added_and_removed() {
         expect![[r#"
             joined the cluster
                 tunnel from 192.168.0.1, MTU 1450
-                5 sysctls
+                6 sysctls
                 + Neighbor { inner: 10.9.0.2, mac: MacAddress([2, 115, 107, 0, 0, 2]), address: 192.168.0.2 }
                 + Node { inner: 10.9.0.2 }
                 + Pool(10.1.0.0/20)
@@ -192,7 +192,7 @@ fn nodes_and_networks_are_added_and_removed() {
                 + Inner(10.9.0.2)
                 + LocalTask(10.1.1.2)
             created the bridge
-                5 sysctls
+                6 sysctls
                 + Block { subnet: 10.1.2.0/24, through: 10.9.0.2 }
                 + VirtualIps { subnet: 10.1.15.0/24, device: 7 }
                 + VirtualIps(10.1.15.0/24)
@@ -200,12 +200,13 @@ fn nodes_and_networks_are_added_and_removed() {
                 10.1.15.1 routes to {"10.1.1.2": 30, "10.1.2.2": 30}
             published a port
                 + ReturnPath { number: 2, through: 10.9.0.2 }
+                + PublishedTarget(10.1.1.2, Tcp, 80)
                 + Origin(MacAddress([2, 115, 107, 0, 0, 2]), 2)
                 Tcp 8080 routes to {"10.1.1.2:80": 30, "10.1.2.2:80": 30}
                 delete conntrack Untranslated(Tcp, 8080)
             other node removed
                 no tunnel
-                7 sysctls
+                8 sysctls
                 + VirtualIps { subnet: 10.1.15.0/24, device: 7 }
                 - Neighbor { inner: 10.9.0.2, mac: MacAddress([2, 115, 107, 0, 0, 2]), address: 192.168.0.2 }
                 - Node { inner: 10.9.0.2 }
@@ -224,6 +225,7 @@ fn nodes_and_networks_are_added_and_removed() {
                 - Inner(10.9.0.1)
                 - BridgeSubnet("sk0000000000001", 10.1.0.0/20)
                 - LocalTask(10.1.1.2)
+                - PublishedTarget(10.1.1.2, Tcp, 80)
                 10.1.15.1 routes to {}
                 Tcp 8080 routes to {}
                 delete conntrack To(10.1.1.2)
@@ -350,7 +352,7 @@ fn ports_of_internal_networks_are_not_published() {
         expect![[r#"
             all
                 tunnel from 192.168.0.1, MTU 1450
-                10 sysctls
+                12 sysctls
                 + Neighbor { inner: 10.9.0.2, mac: MacAddress([2, 115, 107, 0, 0, 2]), address: 192.168.0.2 }
                 + Node { inner: 10.9.0.2 }
                 + Block { subnet: 10.1.2.0/24, through: 10.9.0.2 }
@@ -367,6 +369,7 @@ fn ports_of_internal_networks_are_not_published() {
                 + BridgeSubnet("sk0000000000001", 10.1.0.0/20)
                 + Internal("sk0000000000001")
                 + LocalTask(10.1.1.2)
+                + PublishedTarget(10.1.1.2, Tcp, 80)
                 + Origin(MacAddress([2, 115, 107, 0, 0, 2]), 2)
                 10.1.15.1 routes to {"10.1.1.2": 30, "10.1.2.2": 30}
         "#]],
@@ -395,7 +398,7 @@ fn encrypted_networks_use_the_encrypted_tunnel() {
         expect![[r#"
             the network is encrypted
                 encrypted tunnel from 240.0.0.1, MTU 1370
-                13 sysctls
+                16 sysctls
                 + Neighbor { inner: 10.9.0.2, mac: MacAddress([2, 115, 107, 0, 0, 2]), address: 192.168.0.2 }
                 + Neighbor { inner: 240.1.0.2, mac: MacAddress([2, 115, 107, 0, 128, 2]), address: 240.0.0.2 }
                 + Node { inner: 10.9.0.2 }
@@ -417,7 +420,7 @@ fn encrypted_networks_use_the_encrypted_tunnel() {
                 WireGuard: ["240.0.0.2 has key 9"]
             encryption is disabled
                 no encrypted tunnel
-                10 sysctls
+                12 sysctls
                 + Neighbor { inner: 10.9.0.2, mac: MacAddress([2, 115, 107, 0, 0, 2]), address: 192.168.0.2 }
                 + Node { inner: 10.9.0.2 }
                 + Block { subnet: 10.1.2.0/24, through: 10.9.0.2 }

@@ -61,7 +61,10 @@ fn unmet(draft: &Draft<'_>, dependency: &Dependency) -> Option<String> {
     };
     let mut tasks = draft.tasks_of(found.id);
     let is_met = match condition {
-        DependencyCondition::Started => tasks.any(|it| it.ran.is_some()),
+        // A short task may end before it is reported as running.
+        DependencyCondition::Started => {
+            tasks.any(|it| it.ran.is_some() || it.status.state == TaskState::Complete)
+        }
         DependencyCondition::Healthy => {
             tasks.any(|it| it.is_live() && it.status.state == TaskState::Running)
         }
