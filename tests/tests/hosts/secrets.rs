@@ -67,7 +67,7 @@ fn memory_contains(host: &Host, needle: &str) -> bool {
         let (range, rest) = line.split_once(' ').expect("each line has a range and its properties");
         let (begin, end) = range.split_once('-').expect("a range has a start and an end");
         let number = |text| u64::from_str_radix(text, 16).expect("addresses are hexadecimal");
-        rest.starts_with('r') && region_contains(&mut memory, number(begin)..number(end), needle)
+        rest.starts_with("rw") && region_contains(&mut memory, number(begin)..number(end), needle)
     })
 }
 
@@ -82,7 +82,7 @@ fn region_contains(memory: &mut File, region: std::ops::Range<u64>, needle: &str
         let kept = chunk.len().saturating_sub(needle.len());
         chunk.drain(..kept);
         let begin = chunk.len();
-        chunk.resize(begin + left.min(CHUNK_BYTES), 0);
+        chunk.append(&mut vec![0; left.min(CHUNK_BYTES)]);
         // Some listed pages belong to the kernel and cannot be read.
         if memory.read_exact(&mut chunk[begin..]).is_err() {
             return false;
