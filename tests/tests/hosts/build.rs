@@ -10,7 +10,7 @@ services:
     build: {context: ., dockerfile_inline: FROM shop-web}
   web:
     build: {context: ., target: program}
-    deploy: {replicas: 2, placement: {max_replicas_per_node: 1}}
+    deploy: {replicas: 4}
 ";
 const DOCKERFILE: &str = "
 FROM scratch AS program
@@ -40,7 +40,7 @@ fn a_stack_is_built_on_one_node_and_runs_on_all() {
     let output = host.skep(&["stack", "deploy", "--build", "-c", &compose, "shop"]).ok();
     assert!(output.contains("Built shop-web for linux/"), "{output}");
     for host in lab.hosts() {
-        assert_eq!(containers(host, "shop_web").len(), 1, "{}", host.name());
+        assert_eq!(containers(host, "shop_web").len(), 2, "{}", host.name());
     }
 
     let build = ["build", "-t", "other:1", "--build-on", "rasp2", FOLDER];

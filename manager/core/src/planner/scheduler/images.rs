@@ -27,7 +27,7 @@ const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(900);
 /// Whether one node has the image of the service that is being placed.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ImageView {
-    /// The node has the image, or has not reported its images yet.
+    /// The node has the image, can copy it, or has not reported its images yet.
     pub(crate) is_available: bool,
     /// Another task on the node is trying to get the image.
     pub(crate) is_being_pulled: bool,
@@ -76,6 +76,8 @@ pub(crate) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut
         let rejected_here = rejected.get(&candidate.node).filter(|_| !has_image);
         let refusal = rejected_here.and_then(|it| refusal(it, draft.now.at, can_copy));
         let other_platform = sharing.missing_platform(candidate.node).filter(|_| !is_available);
+        // Otherwise, all but one task for each node would go to the nodes that have the image.
+        let is_available = is_available || can_copy && rejected.is_empty();
         candidate.image = ImageView {
             is_available,
             is_being_pulled: !is_available && pulling == Some(true),

@@ -144,7 +144,7 @@ fn frees_resources(state: &State, task: &Task) -> bool {
         && replacement.is_some_and(|it| it.desired == DesiredState::Ready)
 }
 
-/// On a node without the image, only one task of a service may try to pull it.
+/// On a node that cannot copy the image, only one task of a service may try to pull it.
 fn second_image_pull(task: &Task, after: &State, known: &DeliveredInputs) -> Option<Violation> {
     let node = task.placement.node()?;
     let image = after.task_spec(task)?.container.image.full();
@@ -152,7 +152,9 @@ fn second_image_pull(task: &Task, after: &State, known: &DeliveredInputs) -> Opt
         let own = after.task_spec(it).map(|it| it.container.image.full());
         it.service == task.service && own == Some(image)
     };
-    if known.images.get(&node)?.contains(image) {
+    let can_copy = after.task_spec(task)?.container.image_share != ImageShare::Never
+        && known.images.values().any(|it| it.contains(image));
+    if known.images.get(&node)?.contains(image) || can_copy {
         return None;
     }
     let should_run = |it: &&&Task| it.desired <= DesiredState::Running && has_same_image(it);
