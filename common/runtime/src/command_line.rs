@@ -47,10 +47,11 @@ pub struct ImageOptions {
 /// Options of `skep rejoin` and `skep-agent rejoin`.
 #[derive(Debug, Default, Args)]
 pub struct RejoinOptions {
-    /// Join token for managers; needed if this machine has lost its data. The node keeps its role
+    /// Manager join token, needed if this machine has lost its data. Use the manager token even for
+    /// a worker; it stays a worker
     #[arg(long, requires = "manager", default_value = "", hide_default_value = true)]
     pub token: String,
-    /// Name of the node that this machine replaces [default: the host name]
+    /// Name of the existing node to rejoin as [default: the host name]
     #[arg(long, requires = "token", default_value = "", hide_default_value = true)]
     pub name: String,
     /// Address at which other nodes reach this one, as IP or IP:PORT [default: detected]

@@ -85,7 +85,7 @@ pub(super) struct Update {
     /// Mark the node as down after this time without heartbeats; 0 means the default, about 2s
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     down_after: Option<Duration>,
-    /// Address at which other nodes reach the node; run this on the node, with `self`
+    /// Address at which other nodes reach this one (only with `skep node update self`)
     #[arg(long, value_name = "ADDRESS")]
     #[arg(conflicts_with_all = ["availability", "role", "labels_put", "labels_remove", "down_after"])]
     advertise_addr: Option<String>,

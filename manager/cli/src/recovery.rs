@@ -24,7 +24,8 @@ Examples:
     Backup {
         #[command(flatten)]
         passphrase: Passphrase,
-        /// Do not encrypt the backup. It then gives full access to the cluster and its secrets
+        /// Do not encrypt the backup. Anyone who can read the file gets full access to the cluster
+        /// and its secrets
         #[arg(long, conflicts_with = "passphrase_file")]
         no_passphrase: bool,
         /// File to write, or - for standard output
@@ -42,7 +43,7 @@ Examples:
         /// Backup file, or - for standard input
         file: PathBuf,
     },
-    /// Connect to the cluster again as the same node
+    /// Reconnect this node after data loss or a change of manager addresses
     ///
     /// The node keeps its name, labels, tasks and volumes. A manager with a damaged database gets a
     /// new copy from the other managers.

@@ -15,7 +15,8 @@ struct NetworkArg {
 #[derive(Debug, Args)]
 #[command(next_help_heading = headings::NETWORKING)]
 pub(crate) struct NetworkFlags {
-    /// Network to attach: NAME or name=NAME,alias=ALIAS; also host (the node's own) or none
+    /// Network to attach: NAME, `host` (the node's network) or `none`; long form:
+    /// name=NAME,alias=ALIAS
     #[arg(long = "network", value_name = "NETWORK", value_parser = parse_network)]
     networks: Vec<NetworkArg>,
 }

@@ -103,7 +103,7 @@ pub(crate) struct RunFlags {
     /// Signal that stops the container, such as SIGINT
     #[arg(long, value_name = "SIGNAL")]
     stop_signal: Option<String>,
-    /// Time that the container has to stop before it is killed [default: 10s]
+    /// Time to wait for the container to stop before killing it [default: 10s]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     stop_grace_period: Option<Duration>,
     /// Run an init process that forwards signals and removes zombie processes
@@ -122,8 +122,8 @@ pub(crate) struct RunFlags {
     /// missing]
     #[arg(long, value_name = "POLICY", value_parser = choice(PullPolicy::VALUES))]
     pull: Option<PullPolicy>,
-    /// Where a node gets a missing image: prefer (other nodes first, then the registry), only
-    /// (other nodes only) or never (registry only) [default: prefer]
+    /// Whether nodes copy images from each other: prefer (copy if possible), only (always copy) or
+    /// never (use the registry) [default: prefer]
     #[arg(long, value_name = "POLICY", value_parser = choice(ImageShare::VALUES))]
     image_share: Option<ImageShare>,
     /// Do not look up the newest image for the tag
@@ -190,9 +190,9 @@ pub(crate) struct ResourceFlags {
     /// Memory reserved for each task
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     reserve_memory: Option<u64>,
-    /// Keep tasks on the node that stores a volume: strict (always), preferred (if possible) or
-    /// none (use any node); for example data=strict [default: strict for one replica, none for
-    /// several]
+    /// Whether tasks run on the node that stores VOLUME. POLICY is strict (always), preferred (if
+    /// possible) or none (any node) [default: `strict` if the service has one replica, otherwise
+    /// `none`]
     #[arg(long = "volume-policy", value_name = "VOLUME=POLICY", value_parser = parse_volume_policy)]
     #[arg(help_heading = headings::STORAGE)]
     volume_policies: Vec<(String, VolumePolicy)>,
