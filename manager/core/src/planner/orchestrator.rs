@@ -86,8 +86,11 @@ pub fn completed_slots(state: &State, service: &Service) -> usize {
             && it.desired <= DesiredState::Running
             && service.spec.task.is_satisfied_by(service.task_spec(it.template))
     };
-    let done = state.tasks_of(service.id).filter(is_done);
-    done.map(|it| it.slot).collect::<BTreeSet<Slot>>().len()
+    // After a rollback, a slot runs again although an earlier task with this spec has completed.
+    let live = state.tasks_of(service.id).filter(|it| it.is_live());
+    let busy: BTreeSet<Slot> = live.map(|it| it.slot).collect();
+    let done = state.tasks_of(service.id).filter(is_done).map(|it| it.slot);
+    done.collect::<BTreeSet<Slot>>().difference(&busy).count()
 }
 
 pub(crate) fn global_services(state: &State) -> impl Iterator<Item = ServiceId> {
