@@ -102,6 +102,14 @@ struct Member {
     start_manager_at: Option<Instant>,
 }
 
+impl Member {
+    /// Whether the node's role has changed, or the CA is rotated.
+    fn has_outdated_certificate(&self) -> bool {
+        let (desired, identity) = (self.agent.membership.borrow(), self.credentials.current());
+        identity.role != desired.role || identity.serial() < desired.first_serial
+    }
+}
+
 pub(crate) struct Node<M, E> {
     options: NodeOptions,
     engine: E,
@@ -260,7 +268,7 @@ where
                 self.managers.set_role(NonManagerRole::Worker { managers });
             }
         }
-        if role != membership.role {
+        if member.has_outdated_certificate() {
             self.renew().await;
         }
     }
@@ -268,10 +276,9 @@ where
     async fn check_renewal(&mut self) {
         let Some(member) = &mut self.member else { return };
         let identity = member.credentials.current();
-        let has_new_role = member.agent.membership.borrow().role != identity.role;
         let due = runtime::identity::renewal_due(&identity.certificate_pem, identity.node.0);
         let is_due = due.is_ok_and(|due| due <= runtime::clock::wall());
-        if is_due || has_new_role {
+        if is_due || member.has_outdated_certificate() {
             self.renew().await;
         } else {
             member.renew_at = next_renewal_check(&identity);
@@ -282,7 +289,8 @@ where
     async fn renew(&mut self) {
         let Some(member) = &mut self.member else { return };
         let before = member.credentials.current();
-        let renewed = join::renew(&member.credentials, &member.record.managers).await;
+        let first_serial = member.agent.membership.borrow().first_serial;
+        let renewed = join::renew(&member.credentials, &member.record.managers, first_serial).await;
         // Its first use revokes the old certificate, so it must be on the disk before.
         let saved = renewed.and_then(|it| Ok(self.identities.save(&it).map(|()| it)?));
         let identity = match saved {

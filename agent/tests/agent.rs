@@ -177,7 +177,13 @@ async fn the_agent_follows_redirects_and_finds_a_new_leader() {
     second.receive_hello().await;
     let managers = vec![first.address.to_string(), second.address.to_string()];
     let role = v1::Role::Worker.into();
-    second.send(Of::Membership(v1::Membership { managers: managers.clone(), role })).await;
+    second
+        .send(Of::Membership(v1::Membership {
+            managers: managers.clone(),
+            role,
+            ..Default::default()
+        }))
+        .await;
     let mut membership = agent.handle.membership.clone();
     membership.wait_for(|it| it.managers == managers).await.unwrap();
     assert_eq!(membership.borrow().node_name, "rasp");

@@ -61,11 +61,6 @@ pub fn make_authority(cluster: ClusterId, now: WallTime) -> Result<CertificateAu
     })
 }
 
-/// The serial number for a renewal. It is a time, so that it also grows after a restore.
-pub fn next_serial(serial_min: u64) -> u64 {
-    runtime::clock::wall().0.max(serial_min.saturating_add(1))
-}
-
 /// Signs a certificate for `subject`. Only the public key is taken from the request, which must
 /// be signed with the matching private key.
 pub fn sign(
@@ -143,11 +138,6 @@ mod tests {
 
     fn subject() -> Subject {
         Subject { node: NodeId(1), cluster: CLUSTER, role: Role::Worker, serial: 0 }
-    }
-
-    #[test]
-    fn serial_numbers_grow_even_with_a_wrong_clock() {
-        assert_eq!(next_serial(u64::MAX - 1), u64::MAX);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 pub mod backups;
 pub mod ca;
+pub mod certificates;
 pub mod cluster_clock;
 pub mod grpc;
 pub mod leader;

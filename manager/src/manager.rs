@@ -1,7 +1,7 @@
 //! A running manager: its Raft node, its leader loop, and the tasks that keep Raft's voters in line
 //! with the managers in the state. It runs for as long as this node has the manager role.
 
-use crate::ca::{self, Subject};
+use crate::ca;
 use crate::leader::{self, LeaderHandle, LeaderWatch};
 use crate::node_streams::NodeStreams;
 use crate::raft::{Feed, Leadership, Parts, ProposeError, RaftNode, RaftNodeError, Start};
@@ -121,14 +121,6 @@ impl Manager {
         })
     }
 
-    /// Boards without a clock battery start in 1970, and their certificates would be expired at
-    /// once. So the time of the last committed change counts if it is later.
-    pub fn sign(&self, csr_der: &[u8], subject: Subject) -> Result<String, Status> {
-        let now = runtime::clock::wall().max(self.state().clock().wall);
-        ca::sign(&self.cluster()?.authority, csr_der, subject, now)
-            .map_err(|error| Status::invalid_argument(error.to_string()))
-    }
-
     pub fn join_token(&self, role: Role) -> Result<JoinToken, Status> {
         let cluster = self.cluster()?;
         let secret = match role {
@@ -149,10 +141,7 @@ impl Manager {
         if !self.raft_node.has_quorum() {
             return Err(ProposeError::NoQuorum.into());
         }
-        if let Some(old) = changes.iter().find_map(|it| self.state().managers_too_old_for(it)) {
-            let text = format!("this needs a newer version of skep on all managers: upgrade {old}");
-            return Err(Status::failed_precondition(text));
-        }
+        self.check_versions(&changes)?;
         let batch = Batch { stamp: self.now(), atomicity: Atomicity::AllOrNothing, changes };
         let committed = tokio::select! {
             committed = self.raft_node.proposer.propose(batch) => committed,
@@ -163,6 +152,14 @@ impl Manager {
             Some((_, conflict)) => Err(Status::failed_precondition(conflict.to_string())),
             None => Ok(()),
         }
+    }
+
+    pub(crate) fn check_versions(&self, changes: &[Change]) -> Result<(), Status> {
+        let state = self.state();
+        let Some(old) = changes.iter().find_map(|it| state.nodes_too_old_for(it)) else {
+            return Ok(());
+        };
+        Err(Status::failed_precondition(format!("this needs a newer skep: upgrade {old} first")))
     }
 
     /// Resolves when there has been no quorum for [`QUORUM_GRACE`].

@@ -16,6 +16,8 @@ pub struct Membership {
     pub managers: Vec<String>,
     /// The desired role. The certificate may still contain the previous one.
     pub role: Role,
+    /// A certificate with a lower serial number must be renewed, because the CA is rotated.
+    pub first_serial: u64,
 }
 
 /// Dropped when no container is left.

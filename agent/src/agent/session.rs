@@ -240,5 +240,6 @@ pub(crate) fn membership(config: &AgentConfig, credentials: &Credentials) -> Mem
         address: config.address,
         managers: config.managers.clone(),
         role: credentials.current().role,
+        first_serial: 0,
     }
 }

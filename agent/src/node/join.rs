@@ -99,8 +99,19 @@ pub async fn leave_raft(credentials: &Credentials, managers: &[String]) -> Resul
     with_any_manager(credentials, managers, request).await.map(drop)
 }
 
-pub async fn renew(credentials: &Credentials, managers: &[String]) -> Result<Identity, JoinError> {
-    with_any_manager(credentials, managers, |channel| renew_at(channel, credentials)).await
+/// A certificate below `first_serial` comes from a replaced leader, and is not accepted.
+pub async fn renew(
+    credentials: &Credentials,
+    managers: &[String],
+    first_serial: u64,
+) -> Result<Identity, JoinError> {
+    let request = |channel| async move {
+        let renewed = renew_at(channel, credentials).await?;
+        let is_current = renewed.serial() >= first_serial;
+        let outdated = || JoinError::Refused("the manager's state is outdated".to_owned());
+        is_current.then_some(renewed).ok_or_else(outdated)
+    };
+    with_any_manager(credentials, managers, request).await
 }
 
 async fn renew_at(channel: Channel, credentials: &Credentials) -> Result<Identity, JoinError> {
@@ -108,13 +119,15 @@ async fn renew_at(channel: Channel, credentials: &Credentials) -> Result<Identit
     let request = v1::RenewRequest { csr_der: certificate.csr_der };
     let answer = call(CaClient::new(channel).renew(request)).await?;
     let current = credentials.current();
+    // Older managers send no authority.
+    let authority_pem = Some(&answer.authority_pem).filter(|it| !it.is_empty());
     Ok(Identity {
+        authority_pem: authority_pem.unwrap_or(&current.authority_pem).clone(),
         node: current.node,
         cluster: current.cluster,
         role: role(answer.role())?,
         certificate_pem: answer.certificate_pem,
         key_pem: Secret::clone(&certificate.key_pem),
-        authority_pem: current.authority_pem.clone(),
     })
 }
 

@@ -23,7 +23,7 @@ use std::path::PathBuf;
 pub(crate) const REMEDY: &str =
     "delete `identity` in the data directory, start skep and run `skep rejoin`";
 const FILE_NAME: &str = "node.pem";
-/// A key and two certificates are much smaller than this.
+/// A key and three certificates are much smaller than this.
 const BYTES_MAX: usize = 4_096;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +33,14 @@ pub struct Identity {
     pub role: Role,
     pub certificate_pem: String,
     pub key_pem: Secret,
+    /// The trusted CAs: one, or two during a rotation.
     pub authority_pem: String,
+}
+
+impl Identity {
+    pub fn serial(&self) -> u64 {
+        member_of(&self.certificate_pem).map_or(0, |it| it.serial)
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -115,13 +122,16 @@ impl IdentityFolder {
 
 fn read(text: &str) -> Result<Identity, String> {
     let (keys, certificates) = (blocks(text, "PRIVATE KEY"), blocks(text, "CERTIFICATE"));
-    let ([key_pem], [certificate_pem, authority_pem]) = (&keys[..], &certificates[..]) else {
+    let ([key_pem], [certificate_pem, authorities @ ..], 2..) =
+        (&keys[..], &certificates[..], certificates.len())
+    else {
         return Err("a key, a certificate and the cluster's certificate are expected".to_owned());
     };
     let describe = |error: BadCertificate| error.to_string();
-    let (own, authority) = (der(certificate_pem), der(authority_pem));
-    let (own, authority) = (own.map_err(describe)?, authority.map_err(describe)?);
-    Certificate::read(&authority).map_err(describe)?;
+    for authority in authorities {
+        Certificate::read(&der(authority).map_err(describe)?).map_err(describe)?;
+    }
+    let own = der(certificate_pem).map_err(describe)?;
     let certificate = Certificate::read(&own).map_err(describe)?;
     let member = certificate.member().map_err(describe)?;
     let key = KeyPair::from_pem(key_pem).map_err(|error| error.to_string())?;
@@ -134,7 +144,7 @@ fn read(text: &str) -> Result<Identity, String> {
         role: member.role,
         certificate_pem: certificate_pem.clone(),
         key_pem: Secret::new(key_pem.clone().into_bytes()),
-        authority_pem: authority_pem.clone(),
+        authority_pem: authorities.concat(),
     })
 }
 

@@ -15,8 +15,9 @@ use common::node::Role;
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::NoServerSessionStorage;
+use rustls::server::danger::ClientCertVerifier as _;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ConfigBuilder, ServerConfig, WantsVerifier};
@@ -82,7 +83,8 @@ pub struct Credentials {
 
 struct TlsIdentity {
     key: Arc<CertifiedKey>,
-    authority: CertificateDer<'static>,
+    authorities: Vec<CertificateDer<'static>>,
+    verifier: Arc<ClientVerifier>,
     server: Arc<ServerConfig>,
 }
 
@@ -112,8 +114,8 @@ impl Credentials {
         self.identity.subscribe()
     }
 
-    pub(crate) fn server_config(&self) -> Arc<ServerConfig> {
-        Arc::clone(&self.tls.borrow().server)
+    pub(crate) fn server(&self) -> ServerIdentity {
+        ServerIdentity(self.tls.subscribe())
     }
 
     fn tls(&self) -> Arc<TlsIdentity> {
@@ -127,26 +129,52 @@ impl fmt::Debug for Credentials {
     }
 }
 
+/// This node's identity, for one incoming connection.
+pub(crate) struct ServerIdentity(watch::Receiver<Arc<TlsIdentity>>);
+
+impl ServerIdentity {
+    pub(crate) fn config(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.0.borrow().server)
+    }
+
+    /// Whether the client's certificate was signed by a CA that is no longer trusted.
+    pub(crate) fn has_lost_trust_in(&mut self, client: &CertificateDer<'_>) -> bool {
+        if !self.0.has_changed().unwrap_or_default() {
+            return false;
+        }
+        let verifier = &self.0.borrow_and_update().verifier;
+        verifier.verify_client_cert(client, &[], UnixTime::now()).is_err()
+    }
+}
+
+impl fmt::Debug for ServerIdentity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ServerIdentity")
+    }
+}
+
 impl TlsIdentity {
     fn new(identity: &Identity) -> Result<TlsIdentity, TlsError> {
         let own = unusable("the certificate", der(&identity.certificate_pem))?;
-        let authority = unusable("the cluster's certificate", der(&identity.authority_pem))?;
+        let authorities = CertificateDer::pem_slice_iter(identity.authority_pem.as_bytes());
+        let authorities: Vec<_> =
+            unusable("the cluster's certificate", authorities.collect::<Result<_, _>>())?;
         let key = PrivateKeyDer::from_pem_slice(identity.key_pem.reveal());
         let key = provider().key_provider.load_private_key(unusable("the key", key)?);
         let key = unusable("the key", key)?;
         // Includes the CA certificate, because joining nodes know only its digest.
-        let key = CertifiedKey::new(vec![own, authority.clone()], key);
+        let key = CertifiedKey::new([vec![own], authorities.clone()].concat(), key);
         key.keys_match().map_err(|_| TlsError::KeyMismatch)?;
         let key = Arc::new(key);
-        let verifier = ClientVerifier::new(&authority, identity.cluster);
+        let verifier = ClientVerifier::new(&authorities, identity.cluster).map(Arc::new);
         let verifier = unusable("the cluster's certificate", verifier)?;
         let mut server = tls13(ServerConfig::builder_with_provider(provider()))
-            .with_client_cert_verifier(Arc::new(verifier))
+            .with_client_cert_verifier(Arc::<ClientVerifier>::clone(&verifier))
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&key))));
         server.alpn_protocols = vec![APPLICATION_PROTOCOL.to_vec()];
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
-        Ok(TlsIdentity { key, authority, server: Arc::new(server) })
+        Ok(TlsIdentity { key, authorities, verifier, server: Arc::new(server) })
     }
 }
 
@@ -162,7 +190,7 @@ pub(crate) fn client_config(
     let identity = credentials.filter(|_| digest.is_none()).map(Credentials::tls);
     let trust = match (digest, &identity) {
         (Some(digest), _) => Trust::Digest(digest),
-        (None, Some(own)) => Trust::Authority(own.authority.clone()),
+        (None, Some(own)) => Trust::Authorities(own.authorities.clone()),
         (None, None) => return Err(TlsError::NotAMember),
     };
     let verifier = Arc::new(ServerVerifier { trust, provider: provider() });

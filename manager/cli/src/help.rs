@@ -1,9 +1,10 @@
 //! The text of `skep --help`, with the commands in groups: clap can only print them as one list.
 
-const COMMAND_GROUPS: [(&str, &[&str]); 5] = [
+const COMMAND_GROUPS: [(&str, &[&str]); 6] = [
     ("Applications", &["stack", "service", "build"]),
     ("Cluster", &["init", "join", "leave", "join-token", "node", "daemon"]),
     ("Resources", &["image", "network", "volume", "config", "secret", "login", "logout"]),
+    ("Security", &["ca"]),
     ("Recovery", &["backup", "restore", "rejoin"]),
     ("Diagnostics", &["netcheck", "version"]),
 ];

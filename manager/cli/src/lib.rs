@@ -3,6 +3,7 @@
 
 mod args;
 mod build;
+mod ca;
 mod cluster;
 mod configs;
 mod error;
@@ -56,6 +57,9 @@ enum Command {
     Swarm(cluster::ClusterCommand),
     #[command(flatten)]
     Recovery(recovery::RecoveryCommand),
+    /// Manage the certificate authority of the cluster
+    #[command(subcommand)]
+    Ca(ca::CaCommand),
     /// Manage nodes
     #[command(
         subcommand,
@@ -152,6 +156,7 @@ where
         Command::Daemon(given) => daemon(given).await.map_err(CliError::Daemon),
         Command::Cluster(given) | Command::Swarm(given) => cluster::run(target, given).await,
         Command::Recovery(given) => recovery::run(target, given).await,
+        Command::Ca(given) => ca::run(target, given).await,
         Command::Node(given) => node::run(target, given).await,
         Command::Service(given) => Box::pin(service::run(target, given)).await,
         Command::Build(given) => Box::pin(build::run(target, *given)).await,

@@ -41,6 +41,16 @@ pub(super) fn to_stderr(bytes: &[u8]) {
     drop(io::stderr().lock().write_all(bytes));
 }
 
+/// Asks whether to continue, unless `--yes` was given.
+pub(super) fn confirm(is_confirmed: bool) -> Result<(), CliError> {
+    if is_confirmed {
+        return Ok(());
+    }
+    let answer = ask("Continue? [y/N] ", Term::read_line, "add --yes to continue")?;
+    let is_yes = ["y", "yes"].contains(&answer.trim().to_lowercase().as_str());
+    is_yes.then_some(()).ok_or_else(|| CliError::Failed("nothing was changed".to_owned()))
+}
+
 /// `alternative`: what to do without a terminal.
 pub(super) fn ask(
     question: &str,

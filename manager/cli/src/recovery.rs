@@ -91,12 +91,7 @@ pub(super) async fn recover(
         v1::RecoverRequest { init: Some(membership.init_request()), backup, dry_run: true };
     let planned = target.local().await?.recover(request.clone()).await?;
     out::lines(planned.into_inner().summary.into_iter())?;
-    if !is_confirmed {
-        let answer = out::ask("Continue? [y/N] ", Term::read_line, "add --yes to continue")?;
-        if !["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
-            return Err(failed("nothing was changed"));
-        }
-    }
+    out::confirm(is_confirmed)?;
     target.local().await?.recover(v1::RecoverRequest { dry_run: false, ..request }).await?;
     out::line(
         "\nThe cluster is running. Workers on the same network reconnect by themselves.\n\

@@ -2,6 +2,7 @@
 
 pub mod addresses;
 pub(crate) mod apply;
+pub mod ca_rotation;
 pub mod change;
 pub mod configs;
 mod feature_level;
@@ -14,6 +15,7 @@ pub mod volumes;
 
 use crate::state::addresses::Addresses;
 use crate::state::addresses::index::{AddressHolder, AddressIndex};
+use crate::state::ca_rotation::CaRotation;
 use common::cluster::Cluster;
 use common::config::ConfigObject;
 use common::network::Network;
@@ -63,6 +65,8 @@ pub struct Tables {
     /// Certificates of a node with a lower serial number are revoked.
     #[serde(default)]
     pub(crate) certificate_serials: BTreeMap<NodeId, u64>,
+    #[serde(default)]
+    pub(crate) ca_rotation: CaRotation,
 }
 
 /// Lookup tables derived from [`Tables`].

@@ -7,6 +7,7 @@ use common::name::Name;
 use common::node::{Node, NodeKind, NodeSpec, Role};
 use common::{IdGen, NodeId, Stamp, Version};
 use manager::ca::{self, Subject};
+use manager::certificates::next_serial;
 use manager::manager::{new_join_secret, new_peer_key};
 use manager_core::planner::TASK_HISTORY_DEFAULT;
 use manager_core::requests::joining::free_name;
@@ -50,10 +51,10 @@ pub(crate) fn recovered_cluster(
     let id = recovery.node.filter(|it| state.node(*it).is_some());
     let id = id.unwrap_or_else(|| IdGen::from_seed(runtime::clock::seed()).node());
     let recovered = recovery::recover(state, new_node(id, &recovery.parameters)?).map_err(text)?;
-    let (node, serial) =
-        (recovered.node, ca::next_serial(state.certificate_serial_min(recovered.node)));
+    let (node, serial) = (recovered.node, next_serial(state, recovered.node));
     let subject = Subject { node, cluster: cluster.id, role: Role::Manager, serial };
-    Ok((identity(&cluster.authority, subject)?, recovered))
+    let authority_pem = state.trusted_authorities();
+    Ok((Identity { authority_pem, ..identity(&cluster.authority, subject)? }, recovered))
 }
 
 fn new_node(id: NodeId, parameters: &InitParameters) -> Result<Node, String> {

@@ -7,13 +7,14 @@ use agent::node::manager_lifecycle::{
 };
 use agent::node::member::MemberRecord;
 use common::IdGen;
+use common::cluster::CertificateAuthority;
 use common::node::{NodeKind, Role};
 use manager::local_role::LocalRole;
 use manager::manager::Manager;
 use manager::raft::log_store::LogStore;
 use manager::raft::snapshot_store::SnapshotStore;
 use manager::raft::{Parts, Start};
-use manager::{backups, grpc, raft};
+use manager::{backups, certificates, grpc, raft};
 use manager_core::state::change::Change;
 use manager_core::state::{State, lookup};
 use runtime::identity::{Identity, has_expired, request_certificate};
@@ -292,15 +293,18 @@ async fn stop(scope: &Scope) {
 /// authority is in every manager's copy of the state.
 async fn renew_own(manager: &Manager, credentials: &Credentials) -> Result<(), String> {
     let mut states = manager.feed().states();
-    let has_cluster = states.wait_for(|it| it.cluster().is_some());
+    let before = credentials.current();
+    // An earlier state may have an authority that was replaced since.
+    let is_trusted = |it: &CertificateAuthority| before.authority_pem.contains(&it.certificate_pem);
+    let has_cluster =
+        states.wait_for(|it| it.cluster().is_some_and(|it| is_trusted(&it.authority)));
     if tokio::time::timeout(OWN_STATE_LIMIT, has_cluster).await.is_err() {
         return Err("this manager's state has no certificate authority yet".to_owned());
     }
     let request = request_certificate().map_err(text)?;
-    let before = credentials.current();
     let subject = runtime::identity::member_of(&before.certificate_pem).map_err(text)?;
-    let signed = manager.sign(&request.csr_der, subject);
-    let certificate_pem = signed.map_err(|status| status.message().to_owned())?;
+    let certificate_pem =
+        certificates::issue(&manager.state(), &request.csr_der, subject).map_err(text)?;
     let renewed =
         Identity { certificate_pem, key_pem: request.key_pem, ..Identity::clone(&before) };
     credentials.replace(renewed).map_err(text)?;

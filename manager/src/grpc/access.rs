@@ -51,7 +51,7 @@ const RULES: [(&str, &str, Access, CallTarget); 15] = [
         "CreateService UpdateService RollBackService ScaleServices RemoveServices DeployStack \
          RemoveStacks CreateConfig SetConfigLabels RemoveConfigs GetSealingKey RemoveVolumes \
          CreateNetwork RemoveNetworks PruneNetworks CheckNetworks UpdateNode RemoveNode \
-         GetJoinToken RemoveImages PruneImages Login Logout",
+         GetJoinToken RemoveImages PruneImages Login Logout GetCa RotateCa",
         Access::Users,
         CallTarget::Leader,
     ),

@@ -3,13 +3,14 @@
 use super::control::{new_ids, refused};
 use super::middleware::ON_BEHALF;
 use super::{Reply, Services};
-use crate::ca::{Subject, next_serial};
+use crate::ca::Subject;
+use crate::certificates::{self, next_serial};
 use crate::manager::Manager;
 use common::node::{Node, NodeKind, NodeSpec, Role};
 use common::token::role_of;
 use common::{Name, NodeId};
 use manager_core::requests::joining;
-use manager_core::state::change::Change;
+use manager_core::state::{State, change::Change};
 use proto::v1;
 use proto::v1::ca_server::Ca;
 use runtime::supervisor::OnFailure;
@@ -38,16 +39,13 @@ impl Ca for Services {
         let (joiner, serial) = if request.is_rejoin {
             let known = joining::node_to_rejoin(&state, role, chosen.as_ref(), &request.hostname);
             let known = known.map_err(refused)?;
-            (
-                read_node(&request, known.id, known.spec.role)?,
-                next_serial(state.certificate_serial_min(known.id)),
-            )
+            (read_node(&request, known.id, known.spec.role)?, next_serial(&state, known.id))
         } else {
-            (read_node(&request, new_ids().node(), role)?, 0)
+            (read_node(&request, new_ids().node(), role)?, state.ca_rotation().first_serial)
         };
         let (node, role) = (joiner.id, joiner.spec.role);
         let subject = Subject { node, cluster: cluster.id, role, serial };
-        let certificate_pem = manager.sign(&request.csr_der, subject)?;
+        let certificate_pem = issue(&state, &request.csr_der, subject)?;
         let name = match state.node(node) {
             Some(known) => {
                 manager.commit(vec![Change::RevokeCertificates { node, below: serial }]).await?;
@@ -62,7 +60,7 @@ impl Ca for Services {
             name: name.to_string(),
             role: v1::Role::from(role).into(),
             certificate_pem,
-            authority_pem: cluster.authority.certificate_pem.clone(),
+            authority_pem: state.trusted_authorities(),
             managers: manager.manager_addresses(),
         }))
     }
@@ -88,12 +86,18 @@ impl Ca for Services {
             node,
             cluster: cluster.id,
             role: record.spec.role,
-            serial: next_serial(state.certificate_serial_min(node)),
+            serial: next_serial(&state, node),
         };
-        let certificate_pem = manager.sign(&request.get_ref().csr_der, subject)?;
+        let certificate_pem = issue(&state, &request.get_ref().csr_der, subject)?;
         let role = v1::Role::from(record.spec.role).into();
-        Ok(Response::new(v1::RenewResponse { certificate_pem, role }))
+        let authority_pem = state.trusted_authorities();
+        Ok(Response::new(v1::RenewResponse { certificate_pem, role, authority_pem }))
     }
+}
+
+fn issue(state: &State, csr_der: &[u8], subject: Subject) -> Reply<String> {
+    certificates::issue(state, csr_der, subject)
+        .map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
 /// A node that uses a renewed certificate has stored it. So copies of earlier ones, as in an old

@@ -6,7 +6,7 @@ use super::{
     Reply, Services, builds, configs, dry_run, image_versions, images, logs, network_checks,
     networks, registries, stacks,
 };
-use super::{status, status_stream, volumes};
+use super::{ca_rotation, status, status_stream, volumes};
 use crate::manager::Manager;
 use common::image::ResolveImage;
 use common::node::{Availability, Role};
@@ -83,6 +83,8 @@ control_service! {
         remove_node(RemoveNodeRequest, contacted) -> Empty = remove_node;
         get_backup(Empty) -> Backup = get_backup;
         get_join_token(GetJoinTokenRequest) -> GetJoinTokenResponse = get_join_token;
+        get_ca(Empty) -> CaStatus = ca_rotation::status;
+        rotate_ca(RotateCaRequest) -> Empty = ca_rotation::start;
     }
     streaming {
         type BuildImageStream = builds::BuildStream;
@@ -278,7 +280,7 @@ async fn remove_node(
     let changes = requests::remove_node(&manager.state(), &given, request.force);
     let (mut changes, state) = (changes.map_err(refused)?, manager.state());
     let new_key = Change::SetPeerKey { key: crate::manager::new_peer_key() };
-    if manager.cluster()?.peer_key.is_some() && state.managers_too_old_for(&new_key).is_none() {
+    if manager.cluster()?.peer_key.is_some() && state.nodes_too_old_for(&new_key).is_none() {
         changes.push(new_key);
     }
     manager.commit(changes).await?;

@@ -270,5 +270,6 @@ fn write_membership(membership: &manager_core::leader::Membership) -> v1::Member
     v1::Membership {
         managers: membership.managers.iter().map(ToString::to_string).collect(),
         role: v1::Role::from(membership.role).into(),
+        first_serial: membership.first_serial,
     }
 }

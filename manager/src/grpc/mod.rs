@@ -3,6 +3,7 @@
 pub mod access;
 mod builds;
 mod ca;
+mod ca_rotation;
 mod configs;
 mod control;
 mod dispatcher;

@@ -45,11 +45,11 @@ impl Client {
         channel.map_err(|error| Status::unavailable(error.to_string()))
     }
 
-    async fn control(&self) -> Answer<ControlClient<Channel>> {
+    pub async fn control(&self) -> Answer<ControlClient<Channel>> {
         self.connect().await.map(ControlClient::new)
     }
 
-    async fn local(&self) -> Answer<LocalClient<Channel>> {
+    pub async fn local(&self) -> Answer<LocalClient<Channel>> {
         self.connect().await.map(LocalClient::new)
     }
 

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use common::WallTime;
 use common::cluster::CertificateAuthority;
-use proto::v1;
+use manager::ca::Subject;
+use proto::v1::{self, control_client::ControlClient};
 use rcgen::{
     CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
@@ -47,9 +48,9 @@ fn identity(node: &Node) -> Identity {
 
 /// Calls each gRPC method of a manager, and returns the results.
 async fn call_all(channel: &Channel) -> Vec<(&'static str, Answer<()>)> {
-    use v1::{ca_client, control_client, dispatcher_client, local_client, raft_client};
+    use v1::{ca_client, dispatcher_client, local_client, raft_client};
     let channel = || channel.clone();
-    let mut control = control_client::ControlClient::new(channel());
+    let mut control = ControlClient::new(channel());
     let mut raft = raft_client::RaftClient::new(channel());
     let mut local = local_client::LocalClient::new(channel());
     let mut dispatcher = dispatcher_client::DispatcherClient::new(channel());
@@ -287,4 +288,61 @@ async fn a_cluster_recovers_after_all_certificates_have_expired() {
     cluster.wait_healthy().await;
     let nodes = cluster.client(0).nodes().await.expect("the manager answers").rows;
     assert_eq!(nodes.len(), 4);
+}
+
+async fn ca_status(cluster: &Cluster) -> v1::CaStatus {
+    let status = async { cluster.client(0).control().await?.get_ca(v1::Empty {}).await };
+    status.await.expect("the cluster stays available").into_inner()
+}
+
+#[tokio::test]
+async fn after_a_rotation_the_old_authority_is_worthless() {
+    let mut cluster = Cluster::formed(3, 2).await;
+    let manager = &cluster.nodes()[0];
+    // A thief signs a certificate that no revocation covers, and keeps a connection open.
+    let (stolen, own) = (authority(manager), identity(manager));
+    let subject = runtime::identity::member_of(&own.certificate_pem).expect("it is valid");
+    let request = request_certificate().expect("a key can be generated");
+    let subject = Subject { serial: u64::MAX, ..subject };
+    let signed = manager::ca::sign(&stolen, &request.csr_der, subject, days_from_now(0));
+    let certificate_pem = signed.expect("it can be signed");
+    let mut forged = Identity { certificate_pem, key_pem: request.key_pem, ..own };
+    let open = connect(manager, Some(&forged)).await.expect("the authority is trusted");
+    let list = async |it| ControlClient::new(it).list_nodes(v1::ListNodesRequest::default()).await;
+    list(open.clone()).await.expect("the thief has full access");
+    let token = cluster.client(0).token(v1::Role::Worker).await.expect("the manager answers");
+
+    cluster.node(3).kill();
+    cluster.node(4).kill();
+    let mut control = cluster.client(0).control().await.expect("the manager answers");
+    control.rotate_ca(v1::RotateCaRequest::default()).await.expect("the rotation starts");
+    control.rotate_ca(v1::RotateCaRequest::default()).await.expect_err("one at a time");
+    let waits_for =
+        |count| async move |it: &Cluster| ca_status(it).await.waiting_for.len() == count;
+    cluster.wait_for("it waits for the nodes that are down", waits_for(2)).await;
+    cluster.start(3).await;
+    cluster.wait_for("it waits for one node", waits_for(1)).await;
+    assert_eq!(ca_status(&cluster).await.step(), v1::ca_status::Step::TrustNew);
+    cluster.client(0).remove_node("n5", true).await.expect("the node is removed");
+    cluster.wait_for("the rotation is complete", waits_for(0)).await;
+
+    let new = ca_status(&cluster).await.certificate_pem;
+    assert_ne!(new, stolen.certificate_pem);
+    assert!(cluster.nodes()[..4].iter().all(|it| identity(it).authority_pem == new));
+    assert_ne!(cluster.client(0).token(v1::Role::Worker).await.expect("it answers"), token);
+    list(open).await.expect_err("the open connection is closed");
+    forged.authority_pem = new;
+    for manager in &cluster.nodes()[..3] {
+        // With TLS 1.3, a client notices the refusal only at its first call.
+        if let Ok(channel) = connect(manager, Some(&forged)).await {
+            list(channel).await.expect_err("the old authority is not trusted");
+        }
+    }
+    // All nodes work after a restart, and new ones can join.
+    (0..4).for_each(|it| cluster.node(it).kill());
+    cluster.nodes()[4].identities().erase().expect("the identity can be erased");
+    cluster.start_all().await;
+    cluster.wait_healthy().await;
+    cluster.join(4, v1::Role::Worker).await;
+    cluster.wait_healthy().await;
 }

@@ -259,6 +259,7 @@ impl Session {
 
     fn read_membership(&mut self, wire: v1::Membership) -> Result<SessionEvent, Malformed> {
         self.membership.role = Role::try_from(wire.role())?;
+        self.membership.first_serial = wire.first_serial;
         // Keep the known managers if this one sends none.
         if !wire.managers.is_empty() {
             self.membership.managers = wire.managers;

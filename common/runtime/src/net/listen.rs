@@ -3,9 +3,10 @@
 use super::quota::{Permit, Quota};
 use super::set_socket_options;
 use crate::supervisor::{OnFailure, Scope};
-use crate::tls::{Caller, Credentials, caller};
+use crate::tls::{Caller, Credentials, ServerIdentity, caller};
 use common::NodeId;
 use futures_util::stream::unfold;
+use rustls::pki_types::CertificateDer;
 use std::convert::Infallible;
 use std::fs::{DirBuilder, Permissions};
 use std::io;
@@ -49,6 +50,8 @@ pub struct Connection<S> {
     caller: Caller,
     _permit: Option<Permit>,
     anonymous: Option<Allowance>,
+    /// The connection ends when the CA of this client certificate is replaced.
+    trust: Option<(ServerIdentity, CertificateDer<'static>)>,
 }
 
 /// What remains for a client without a certificate.
@@ -117,10 +120,10 @@ async fn accept_tls(
         let slot = slot.expect("the semaphore is never closed");
         let (stream, peer) = accept(|| listener.accept()).await;
         let Some(permit) = addresses.acquire(peer.ip()) else { continue };
-        let (acceptor, ready) = (TlsAcceptor::from(credentials.server_config()), ready.clone());
+        let (server, ready) = (credentials.server(), ready.clone());
         let (token, limits) = (scope.token(), limits.clone());
         scope.spawn("tls handshake", OnFailure::Log, async move {
-            let handshake = handshake(acceptor, stream, permit, &limits);
+            let handshake = handshake(server, stream, permit, &limits);
             let handshake = tokio::time::timeout(HANDSHAKE_LIMIT, handshake);
             let finished = tokio::select! {
                 finished = handshake => finished.unwrap_or_else(|late| Err(late.into())),
@@ -139,16 +142,17 @@ async fn accept_tls(
 }
 
 async fn handshake(
-    acceptor: TlsAcceptor,
+    server: ServerIdentity,
     stream: TcpStream,
     permit: Permit,
     limits: &ConnectionLimits,
 ) -> io::Result<TlsConnection> {
     permit.throttle(HANDSHAKE_COST).await;
     set_socket_options(&stream);
-    let stream = acceptor.accept(stream).await?;
+    let stream = TlsAcceptor::from(server.config()).accept(stream).await?;
     let certificates = stream.get_ref().1.peer_certificates();
     let caller = caller(certificates, crate::clock::wall()).map_err(io::Error::other)?;
+    let trust = certificates.and_then(<[_]>::first).map(|it| (server, it.clone()));
     let (permit, anonymous) = if let Some(member) = caller.member() {
         (limits.of_node.acquire(member.node), None)
     } else {
@@ -158,7 +162,7 @@ async fn handshake(
         (permit, Some(Allowance { bytes: ANONYMOUS_BYTES_MAX, time, _slot: slot }))
     };
     let permit = permit.ok_or(io::ErrorKind::QuotaExceeded)?;
-    Ok(Connection { stream, caller, _permit: Some(permit), anonymous })
+    Ok(Connection { stream, caller, _permit: Some(permit), anonymous, trust })
 }
 
 /// Waits for the next connection. Logs the first of several consecutive errors.
@@ -200,8 +204,13 @@ pub fn unix_incoming(
     std::fs::set_permissions(path, Permissions::from_mode(0o600)).map_err(files)?;
     Ok(unfold((listener, file), |(listener, file)| async move {
         let (stream, _) = accept(|| listener.accept()).await;
-        let connection =
-            Connection { stream, caller: Caller::Local, _permit: None, anonymous: None };
+        let connection = Connection {
+            stream,
+            caller: Caller::Local,
+            _permit: None,
+            anonymous: None,
+            trust: None,
+        };
         Some((Ok::<_, io::Error>(connection), (listener, file)))
     }))
 }
@@ -256,6 +265,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for Connection<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if self.trust.as_mut().is_some_and(|(server, client)| server.has_lost_trust_in(client)) {
+            return Poll::Ready(Err(io::ErrorKind::PermissionDenied.into()));
+        }
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
         if let Some(Allowance { bytes, time, .. }) = &mut self.anonymous {

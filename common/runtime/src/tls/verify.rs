@@ -28,7 +28,7 @@ pub(crate) struct ForeignAuthority;
 
 #[derive(Debug)]
 pub(super) enum Trust {
-    Authority(CertificateDer<'static>),
+    Authorities(Vec<CertificateDer<'static>>),
     Digest([u8; 32]),
 }
 
@@ -39,15 +39,15 @@ pub(super) struct ServerVerifier {
 }
 
 impl ServerVerifier {
-    fn authority<'a>(
+    fn authorities<'a>(
         &'a self,
         sent: &'a [CertificateDer<'a>],
-    ) -> Result<&'a CertificateDer<'a>, Error> {
+    ) -> Result<&'a [CertificateDer<'a>], Error> {
         match &self.trust {
-            Trust::Authority(authority) => Ok(authority),
+            Trust::Authorities(authorities) => Ok(authorities),
             Trust::Digest(expected) => {
                 let found = sent.iter().find(|it| digest_of(it) == *expected);
-                found.ok_or_else(|| {
+                found.map(std::slice::from_ref).ok_or_else(|| {
                     CertificateError::Other(OtherError(Arc::new(ForeignAuthority))).into()
                 })
             }
@@ -64,12 +64,11 @@ impl ServerCertVerifier for ServerVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let authority = self.authority(intermediates)?;
-        let roots = roots(authority)?;
+        let roots = roots(self.authorities(intermediates)?)?;
         let verifier =
             WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&self.provider));
         let verifier = verifier.build().map_err(|error| Error::General(error.to_string()))?;
-        let now = lenient_time(now, [end_entity, authority])?;
+        let now = lenient_time(now, end_entity)?;
         verifier.verify_server_cert(end_entity, &[], server_name, ocsp_response, now)
     }
 
@@ -101,21 +100,20 @@ impl ServerCertVerifier for ServerVerifier {
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
     webpki: Arc<dyn ClientCertVerifier>,
-    authority: CertificateDer<'static>,
     cluster: ClusterId,
 }
 
 impl ClientVerifier {
     pub(super) fn new(
-        authority: &CertificateDer<'static>,
+        authorities: &[CertificateDer<'static>],
         cluster: ClusterId,
     ) -> Result<ClientVerifier, Error> {
         let webpki =
-            WebPkiClientVerifier::builder_with_provider(roots(authority)?, super::provider())
+            WebPkiClientVerifier::builder_with_provider(roots(authorities)?, super::provider())
                 .allow_unauthenticated()
                 .build()
                 .map_err(|error| Error::General(error.to_string()))?;
-        Ok(ClientVerifier { webpki, authority: authority.clone(), cluster })
+        Ok(ClientVerifier { webpki, cluster })
     }
 }
 
@@ -134,7 +132,7 @@ impl ClientCertVerifier for ClientVerifier {
         _intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let now = lenient_time(now, [end_entity, &self.authority])?;
+        let now = lenient_time(now, end_entity)?;
         let end = read(end_entity)?.not_after().0 / 1_000;
         let now = UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs().min(end)));
         let verified = self.webpki.verify_client_cert(end_entity, &[], now)?;
@@ -195,20 +193,14 @@ fn read<'a>(certificate: &'a CertificateDer<'a>) -> Result<Certificate<'a>, Erro
     Certificate::read(certificate).map_err(|_| CertificateError::BadEncoding.into())
 }
 
-fn roots(authority: &CertificateDer<'_>) -> Result<Arc<RootCertStore>, Error> {
+fn roots(authorities: &[CertificateDer<'_>]) -> Result<Arc<RootCertStore>, Error> {
     let mut roots = RootCertStore::empty();
-    roots.add(authority.clone().into_owned())?;
+    authorities.iter().try_for_each(|it| roots.add(it.clone()))?;
     Ok(Arc::new(roots))
 }
 
-/// The current time, but not before the start of the certificates' validity.
-fn lenient_time<'a>(
-    now: UnixTime,
-    certificates: [&'a CertificateDer<'a>; 2],
-) -> Result<UnixTime, Error> {
-    let mut seconds = now.as_secs();
-    for certificate in certificates {
-        seconds = seconds.max(read(certificate)?.not_before().0 / 1_000);
-    }
+/// The current time, but not before the start of the certificate's validity.
+fn lenient_time(now: UnixTime, certificate: &CertificateDer<'_>) -> Result<UnixTime, Error> {
+    let seconds = now.as_secs().max(read(certificate)?.not_before().0 / 1_000);
     Ok(UnixTime::since_unix_epoch(Duration::from_secs(seconds)))
 }

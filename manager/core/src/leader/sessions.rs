@@ -73,6 +73,8 @@ pub enum AgentCommand {
 pub struct Membership {
     pub managers: Vec<SocketAddr>,
     pub role: Role,
+    /// The node must renew a certificate with a lower serial number.
+    pub first_serial: u64,
 }
 
 #[derive(Debug)]
@@ -207,7 +209,8 @@ impl Sessions {
 
     pub(super) fn on_event(&mut self, state: &State, event: Event) {
         self.map.on_event(state, event);
-        self.members_changed |= matches!(event, Event::NodeChanged(_) | Event::Resync);
+        self.members_changed |=
+            matches!(event, Event::NodeChanged(_) | Event::ClusterChanged | Event::Resync);
         if let Event::TaskChanged { node, .. } = event {
             self.changed.extend(node);
         } else if matches!(event, Event::VolumesChanged | Event::Resync) {
@@ -294,5 +297,9 @@ impl Sessions {
 
 fn membership(state: &State, role: Role) -> Membership {
     let managers = state.nodes().filter(|it| it.spec.role == Role::Manager);
-    Membership { managers: managers.map(|it| it.address).collect(), role }
+    Membership {
+        managers: managers.map(|it| it.address).collect(),
+        role,
+        first_serial: state.ca_rotation().first_serial,
+    }
 }

@@ -72,6 +72,7 @@ impl State {
             }),
             Change::SetPeerKey { key } => self.change_cluster(|it| it.peer_key = Some(key.clone())),
             Change::RevokeCertificates { node, below } => self.revoke_certificates(*node, *below),
+            Change::RotateCa { new } => self.start_ca_rotation(new),
             Change::Config(change) => self.change_config(change),
             Change::Volume(change) => self.change_volume(change),
             Change::Network(change) => self.change_network(change),
@@ -95,11 +96,7 @@ impl State {
                 let status = NodeStatus { state, since: stamp, schedulable_at, flaps };
                 self.change_node(*node, None, |it| it.status = status)
             }
-            Change::RemoveNode { node, base } => {
-                let event = self.change_node(*node, Some(*base), |_| {})?;
-                self.remove_node(*node);
-                Ok(event)
-            }
+            Change::RemoveNode { node, base } => self.drop_node(*node, *base),
             Change::CreateService { id, spec } => self.create_service(*id, spec),
             Change::SetServiceSpec { service, base, spec } => {
                 self.set_service_spec(*service, *base, spec)
@@ -144,6 +141,7 @@ impl State {
     fn revoke_certificates(&mut self, node: NodeId, below: u64) -> Outcome {
         self.node(node).ok_or(Conflict::NoSuchNode(node))?;
         self.tables.certificate_serials.insert(node, below.max(self.certificate_serial_min(node)));
+        self.continue_ca_rotation();
         Ok(Event::NodeChanged(node))
     }
 
@@ -171,6 +169,13 @@ impl State {
         }
         self.put_node(Arc::new(node));
         Ok(Event::NodeChanged(id))
+    }
+
+    fn drop_node(&mut self, node: NodeId, base: Version) -> Outcome {
+        let event = self.change_node(node, Some(base), |_| {})?;
+        self.remove_node(node);
+        self.continue_ca_rotation();
+        Ok(event)
     }
 
     fn is_last_manager(&self, node: NodeId) -> bool {

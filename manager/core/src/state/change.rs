@@ -2,7 +2,7 @@
 
 use crate::state::addresses::AllocationError;
 use crate::state::configs::CONFIGS_BYTES_MAX;
-use common::cluster::Cluster;
+use common::cluster::{CertificateAuthority, Cluster};
 use common::config::{ConfigKind, ConfigObject};
 use common::network::{NetworkSpec, Protocol, Subnet};
 use common::node::{Node, NodeDescription, NodeKind, NodeSpec, NodeState, Role};
@@ -111,6 +111,8 @@ pub enum Change {
     RevokeCertificates { node: NodeId, below: u64 },
     /// Replaces the key of the datagrams between nodes, which a removed node still has.
     SetPeerKey { key: Secret },
+    /// Starts to replace the certificate authority by this one.
+    RotateCa { new: CertificateAuthority },
 }
 
 /// Changes to configs and secrets.

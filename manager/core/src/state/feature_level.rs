@@ -5,10 +5,12 @@ use crate::state::change::Change;
 use common::node::{NodeState, Role};
 
 impl State {
-    /// The names of the managers that need an upgrade before this change.
-    pub fn managers_too_old_for(&self, change: &Change) -> Option<String> {
+    /// The names of the nodes that need an upgrade before this change.
+    pub fn nodes_too_old_for(&self, change: &Change) -> Option<String> {
+        // Workers apply no changes, but they take part in a rotation.
+        let needs_workers = matches!(change, Change::RotateCa { .. });
         self.node_names(|it| {
-            it.spec.role == Role::Manager
+            (it.spec.role == Role::Manager || needs_workers)
                 && it.status.state != NodeState::Joining
                 && it.description.feature_level < feature_level(change)
         })
@@ -18,6 +20,7 @@ impl State {
 /// A change that sets a new field needs a new level too: an older manager would drop the field.
 fn feature_level(change: &Change) -> u32 {
     match change {
+        Change::RotateCa { .. } => 2,
         Change::RevokeCertificates { .. } | Change::SetPeerKey { .. } => 1,
         Change::InitCluster(_)
         | Change::Config(_)

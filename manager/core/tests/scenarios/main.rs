@@ -3,6 +3,7 @@
 mod addresses;
 mod at_most_one;
 mod builders;
+mod ca_rotation;
 mod configs;
 mod crash_loops;
 mod dependencies;

@@ -1,0 +1,73 @@
+//! A rotation of the CA takes a step only when all nodes have renewed their certificates.
+
+use crate::image_requests::{commit, node};
+use common::cluster::{CertificateAuthority, Cluster, FEATURE_LEVEL};
+use common::secret::Secret;
+use common::{ClusterId, NodeId, Stamp, Version};
+use manager_core::state::State;
+use manager_core::state::change::Change;
+
+const NODES: [NodeId; 2] = [NodeId(1), NodeId(2)];
+
+fn authority(name: &str) -> CertificateAuthority {
+    CertificateAuthority { certificate_pem: name.to_owned(), key_pem: Secret::default() }
+}
+
+/// The second node has an older version of skep.
+fn cluster() -> State {
+    let cluster = Cluster {
+        id: ClusterId(1),
+        version: Version(0),
+        created: Stamp::default(),
+        authority: authority("old "),
+        worker_secret: Secret::default(),
+        manager_secret: Secret::default(),
+        task_history: 2,
+        secrets_key: None,
+        peer_key: None,
+    };
+    let [mut a, b] = [node(NODES[0], "a", "linux/amd64"), node(NODES[1], "b", "linux/amd64")];
+    a.description.feature_level = FEATURE_LEVEL;
+    let mut state = State::default();
+    commit(&mut state, vec![Change::InitCluster(Box::new(cluster))]);
+    commit(&mut state, vec![Change::AddNode(Box::new(a)), Change::AddNode(Box::new(b))]);
+    state
+}
+
+fn rotate() -> Change {
+    Change::RotateCa { new: authority("new ") }
+}
+
+#[test]
+fn each_step_waits_for_all_nodes() {
+    let mut state = cluster();
+    // As after a restore: this certificate is from a rotation that the backup does not contain.
+    commit(
+        &mut state,
+        vec![Change::RevokeCertificates { node: NODES[1], below: 3 << 48 }, rotate()],
+    );
+    for trusted in ["old new ", "new old ", "new "] {
+        for node in NODES {
+            assert!(state.nodes_to_renew().any(|it| it.id == node));
+            assert_eq!(state.trusted_authorities(), trusted);
+            let below = state.ca_rotation().first_serial;
+            commit(&mut state, vec![Change::RevokeCertificates { node, below }]);
+        }
+    }
+    assert_eq!(state.ca_rotation().step, None);
+}
+
+#[test]
+fn a_forged_serial_number_does_not_count_as_a_renewal() {
+    let mut state = cluster();
+    commit(
+        &mut state,
+        vec![Change::RevokeCertificates { node: NODES[1], below: u64::MAX }, rotate()],
+    );
+    assert_eq!(state.nodes_to_renew().count(), 2);
+}
+
+#[test]
+fn workers_must_be_upgraded_too() {
+    assert_eq!(cluster().nodes_too_old_for(&rotate()).as_deref(), Some("b"));
+}
