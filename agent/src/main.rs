@@ -5,7 +5,7 @@ use agent::node::manager_lifecycle::{
     InitParameters, InitResult, ManagerLifecycle, NonManagerRole, RaftLog, Recovery,
 };
 use clap::{Parser, Subcommand};
-use common::node::NodeKind;
+use common::{node::NodeKind, secret::Secret};
 use proto::v1;
 use runtime::command_line::{DaemonOptions, RejoinOptions};
 use std::{io::Write, net::SocketAddr, path::PathBuf, process::ExitCode};
@@ -82,7 +82,8 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
             runtime::telemetry::init(&options.log);
             let socket = options.socket.unwrap_or(socket);
             let environment = agent::node::daemon::environment(docker, run_dir.clone());
-            let options = NodeOptions { data_dir, run_dir, images };
+            let keys = runtime::autolock::KeyFiles::open(&data_dir);
+            let options = NodeOptions { data_dir, run_dir, images, keys };
             let serve = agent::node::daemon::worker_socket;
             agent::node::daemon::run(options, environment, &socket, NoManager, serve).await
         }
@@ -169,6 +170,14 @@ impl ManagerLifecycle for NoManager {
     }
 
     async fn stop(&mut self, _log: RaftLog) {}
+
+    fn change_backup_passphrase(
+        &self,
+        _: Option<&Secret>,
+        _: Option<&Secret>,
+    ) -> std::io::Result<()> {
+        Ok(())
+    }
 
     fn set_role(&self, _role: NonManagerRole) {}
 

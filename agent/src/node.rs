@@ -1,6 +1,7 @@
 //! The lifecycle of a node: not a member, worker, manager, and back. One loop owns the state. The
 //! local socket, the agent and the signal handler send it events.
 
+mod autolock;
 mod commands;
 pub mod daemon;
 pub mod join;
@@ -17,6 +18,7 @@ use crate::node::member::{MemberFile, MemberRecord};
 use crate::{engine::ContainerEngine, node::join::JoinError};
 use common::{backoff, node::Role};
 use proto::v1;
+use runtime::autolock::{KeyFiles, LOCKED, UnlockError};
 use runtime::command_line::ImageOptions;
 use runtime::identity::{Identity, IdentityFolder};
 use runtime::{supervisor::Scope, tls::Credentials};
@@ -38,6 +40,7 @@ pub struct NodeOptions {
     pub data_dir: PathBuf,
     pub run_dir: PathBuf,
     pub images: ImageOptions,
+    pub keys: KeyFiles,
 }
 
 /// What a node needs from outside. Tests use a fake engine and no signals.
@@ -55,6 +58,7 @@ pub enum Command {
     Recover(v1::RecoverRequest, Reply<v1::RecoverResponse>),
     Rejoin(v1::LocalJoinRequest, Reply<v1::LocalJoinResponse>),
     Leave(v1::LeaveRequest, Reply<v1::Empty>),
+    Unlock(v1::UnlockRequest, Reply<v1::Empty>),
     Status(Reply<v1::StatusResponse>),
     CheckLogin(v1::CheckLoginRequest, Reply<v1::Empty>),
 }
@@ -73,6 +77,10 @@ pub enum NodeError {
     Member(#[from] member::MemberError),
     #[error(transparent)]
     Tls(#[from] runtime::tls::TlsError),
+    #[error(transparent)]
+    Unlock(#[from] UnlockError),
+    #[error("{LOCKED}. If the key is lost, `skep leave --force` erases this manager's state")]
+    Locked,
     #[error("this machine is a member of a cluster already: `skep leave` first")]
     AlreadyMember,
     #[error("this machine is not a member of a cluster")]
@@ -135,7 +143,8 @@ where
         engine: E,
         managers: M,
     ) -> Result<Self, NodeError> {
-        let identities = IdentityFolder::at(options.data_dir.join("identity"));
+        let identities =
+            IdentityFolder::at(options.data_dir.join("identity"), options.keys.clone());
         let record = MemberFile::at(options.data_dir.join("member.json"));
         let (scope, member) = (scope.clone(), None);
         let mut node = Node {
@@ -154,6 +163,11 @@ where
 
     /// Starts with the membership on the disk.
     async fn resume(&mut self) -> Result<(), NodeError> {
+        if self.options.keys.is_locked() {
+            tracing::warn!("{LOCKED}");
+            self.managers.set_role(NonManagerRole::Locked);
+            return Ok(());
+        }
         let (Some(identity), Some(record)) = (self.identities.load()?, self.record.load()?) else {
             self.managers.set_role(NonManagerRole::NotMember);
             return Ok(());
@@ -191,6 +205,7 @@ where
                 Event::ManagerStartDue => self.start_manager().await,
                 Event::RenewalDue => self.check_renewal().await,
             }
+            self.reconcile_autolock().await;
         }
     }
 
@@ -269,6 +284,8 @@ where
             }
         }
         if member.has_outdated_certificate() {
+            // Before a promoted node writes the keys of a manager.
+            self.reconcile_autolock().await;
             self.renew().await;
         }
     }

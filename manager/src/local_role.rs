@@ -9,6 +9,8 @@ pub enum LocalRole {
     Starting,
     /// Not a member of a cluster.
     None,
+    /// A manager that waits for the unlock key.
+    Locked,
     Worker {
         managers: Vec<String>,
     },

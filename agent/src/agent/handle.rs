@@ -1,7 +1,7 @@
 //! The handle with which the daemon controls and observes the agent.
 
 use crate::{agent::session::Disconnect, network::Networks, waiting::send_and_wait};
-use common::node::Role;
+use common::{node::Role, secret::Secret};
 pub use proto::v1::disconnect::Reason as DisconnectReason;
 use std::{convert::Infallible, net::SocketAddr, time::Duration};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -18,6 +18,15 @@ pub struct Membership {
     pub role: Role,
     /// A certificate with a lower serial number must be renewed, because the CA is rotated.
     pub first_serial: u64,
+    /// Only for managers, if autolock is on.
+    pub unlock_key: Option<Secret>,
+}
+
+impl Membership {
+    /// Until the first session, the values come from this node's own files.
+    pub fn is_from_manager(&self) -> bool {
+        !self.node_name.is_empty()
+    }
 }
 
 /// Dropped when no container is left.

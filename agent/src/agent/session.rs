@@ -241,5 +241,6 @@ pub(crate) fn membership(config: &AgentConfig, credentials: &Credentials) -> Mem
         managers: config.managers.clone(),
         role: credentials.current().role,
         first_serial: 0,
+        unlock_key: None,
     }
 }

@@ -3,9 +3,7 @@
 
 use super::{Command, DISCONNECT_LIMIT, Node, NodeError, Reply, stop};
 use crate::node::join::{self, JoinError};
-use crate::node::manager_lifecycle::{
-    InitParameters, InitResult, ManagerLifecycle, NonManagerRole, RaftLog,
-};
+use crate::node::manager_lifecycle::{InitParameters, InitResult, ManagerLifecycle, RaftLog};
 use crate::{
     agent::DisconnectReason, engine::ContainerEngine, engine::host::hostname, network::address,
     node::member::MemberRecord,
@@ -42,6 +40,7 @@ where
             Command::Recover(request, reply) => drop(reply.send(self.recover(request).await)),
             Command::Rejoin(request, reply) => drop(reply.send(self.rejoin(request).await)),
             Command::Leave(request, reply) => drop(reply.send(self.leave(request).await)),
+            Command::Unlock(request, reply) => drop(reply.send(self.unlock(request).await)),
             Command::Status(reply) => drop(reply.send(Ok(self.status()))),
             Command::CheckLogin(request, reply) => self.check_login(request, reply),
         }
@@ -59,6 +58,7 @@ where
     }
 
     async fn init(&mut self, request: v1::InitRequest) -> Result<v1::InitResponse, NodeError> {
+        self.check_unlocked()?;
         if self.member.is_some() {
             return Err(NodeError::AlreadyMember);
         }
@@ -91,6 +91,7 @@ where
         request: v1::LocalJoinRequest,
         join_as: JoinAs,
     ) -> Result<v1::LocalJoinResponse, NodeError> {
+        self.check_unlocked()?;
         if self.member.is_some() {
             return Err(NodeError::AlreadyMember);
         }
@@ -123,7 +124,12 @@ where
         let (node, role) = (joined.identity.node.0, joined.identity.role);
         self.managers.stop(RaftLog::Replace).await;
         self.forget_network_keys();
-        self.save_membership(&joined.identity, &record)
+        // The keys of a manager must not reach the disk unencrypted.
+        let locked = joined.unlock_key.as_ref().map_or(Ok(()), |it| self.set_unlock_key(Some(it)));
+        let locked =
+            locked.map_err(|it| NodeError::Failed(format!("cannot turn autolock on: {it}")));
+        locked
+            .and_then(|()| self.save_membership(&joined.identity, &record))
             .map_err(|error| joined_but_failed(&joined.name, &error))?;
         self.resume().await?;
         Ok(v1::LocalJoinResponse { node, name: joined.name, role: v1::Role::from(role).into() })
@@ -141,6 +147,10 @@ where
     }
 
     async fn leave(&mut self, request: v1::LeaveRequest) -> Result<v1::Empty, NodeError> {
+        if request.force && self.options.keys.is_locked() {
+            return self.erase_membership().await.map(|()| v1::Empty {});
+        }
+        self.check_unlocked()?;
         let Some(member) = &self.member else { return Err(NodeError::NotAMember) };
         let stopped = member.start_manager_at.map(|_| STOPPED_MANAGER.to_owned());
         if let (Some(why), false) = (self.managers.is_needed().or(stopped), request.force) {
@@ -161,11 +171,7 @@ where
         member.agent.stop_all(LEAVE_LIMIT).await;
         stop(&member.scope).await;
         self.forget_network_keys();
-        self.managers.stop(RaftLog::Erase).await;
-        self.identities.erase()?;
-        self.record.erase()?;
-        self.managers.set_role(NonManagerRole::NotMember);
-        Ok(())
+        self.erase_membership().await
     }
 
     fn forget_network_keys(&self) {
@@ -177,7 +183,8 @@ where
     fn status(&self) -> v1::StatusResponse {
         let program_version = env!("CARGO_PKG_VERSION").to_owned();
         let Some(member) = &self.member else {
-            return v1::StatusResponse { program_version, ..v1::StatusResponse::default() };
+            let locked = self.options.keys.is_locked();
+            return v1::StatusResponse { program_version, locked, ..v1::StatusResponse::default() };
         };
         let identity = member.credentials.current();
         v1::StatusResponse {
@@ -188,6 +195,7 @@ where
             managers: member.record.managers.clone(),
             engine_failure: member.agent.engine.borrow().to_string(),
             program_version,
+            locked: false,
         }
     }
 }

@@ -37,6 +37,7 @@ pub struct JoinResult {
     pub identity: Identity,
     pub name: String,
     pub managers: Vec<String>,
+    pub unlock_key: Option<Secret>,
 }
 
 /// Verifies the cluster by the authority digest in the token, before the secret is sent. `request`
@@ -64,7 +65,12 @@ pub async fn join(
     if managers.is_empty() {
         managers.push(manager);
     }
-    Ok(JoinResult { identity, name: answer.name, managers })
+    Ok(JoinResult {
+        identity,
+        name: answer.name,
+        managers,
+        unlock_key: answer.unlock_key.map(Secret::new),
+    })
 }
 
 /// Works with any manager: a follower forwards the request to the leader.

@@ -35,9 +35,11 @@ fn code(error: &NodeError) -> Code {
     match error {
         NodeError::Address(NotAnAddress(_) | NotOurs(..) | Ambiguous(_) | AddressError::None)
         | NodeError::Join(JoinError::Token(_)) => Code::InvalidArgument,
-        NodeError::AlreadyMember | NodeError::NotAMember | NodeError::Refused(_) => {
-            Code::FailedPrecondition
-        }
+        NodeError::AlreadyMember
+        | NodeError::NotAMember
+        | NodeError::Locked
+        | NodeError::Unlock(_)
+        | NodeError::Refused(_) => Code::FailedPrecondition,
         NodeError::Address(_)
         | NodeError::Join(_)
         | NodeError::Identity(_)
@@ -70,6 +72,10 @@ impl Local for LocalService {
 
     async fn leave(&self, request: Request<v1::LeaveRequest>) -> Answer<v1::Empty> {
         self.send(|reply| Command::Leave(request.into_inner(), reply)).await
+    }
+
+    async fn unlock(&self, request: Request<v1::UnlockRequest>) -> Answer<v1::Empty> {
+        self.send(|reply| Command::Unlock(request.into_inner(), reply)).await
     }
 
     async fn status(&self, _request: Request<v1::Empty>) -> Answer<v1::StatusResponse> {

@@ -41,6 +41,13 @@ pub trait ManagerLifecycle: Send + 'static {
 
     fn stop(&mut self, log: RaftLog) -> impl Future<Output = ()> + Send;
 
+    /// The passphrase of the daily backups is the unlock key.
+    fn change_backup_passphrase(
+        &self,
+        old: Option<&Secret>,
+        new: Option<&Secret>,
+    ) -> std::io::Result<()>;
+
     /// Publishes the role of a node without a manager to the rest of the program.
     fn set_role(&self, role: NonManagerRole);
 
@@ -66,6 +73,7 @@ pub enum RaftLog {
 #[derive(Debug, Clone)]
 pub enum NonManagerRole {
     NotMember,
+    Locked,
     FailedManager { reason: String },
     Worker { managers: Vec<String> },
 }

@@ -23,6 +23,7 @@ where
         &mut self,
         request: v1::RecoverRequest,
     ) -> Result<v1::RecoverResponse, NodeError> {
+        self.check_unlocked()?;
         let mut init = request.init.unwrap_or_default();
         self.keep_addresses(&mut init.advertise_addr, &mut init.listen_addr);
         let recovery = Recovery {
@@ -66,6 +67,7 @@ where
         &mut self,
         mut request: v1::LocalJoinRequest,
     ) -> Result<v1::LocalJoinResponse, NodeError> {
+        self.check_unlocked()?;
         self.keep_addresses(&mut request.advertise_addr, &mut request.listen_addr);
         if request.token.is_empty() {
             return self.rejoin_with_certificate(request).await;

@@ -4,6 +4,7 @@
 //! payload is `MessagePack` with field names, so that later versions can add fields with a default.
 //! An encrypted value is bound to its database key, so that values cannot be swapped.
 
+use crate::autolock::KeyFiles;
 use crate::store::REMEDY;
 use crate::{clock, files};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
@@ -87,16 +88,16 @@ impl SealKey {
     }
 
     /// Reads the key file, or creates one that only its owner can read.
-    pub fn load_or_create(path: &Path) -> Result<SealKey, CodecError> {
+    pub fn load_or_create(path: &Path, keys: &KeyFiles) -> Result<SealKey, CodecError> {
         let fails = |cause| CodecError::KeyFile { path: path.to_owned(), cause: Arc::new(cause) };
-        let key: [u8; KEY_BYTES] = match files::if_exists(std::fs::read(path)).map_err(fails)? {
+        let key: [u8; KEY_BYTES] = match files::if_exists(keys.read(path)).map_err(fails)? {
             Some(bytes) => bytes.as_slice().try_into().map_err(|_| CodecError::KeyLength {
                 path: path.to_owned(),
                 found_bytes: bytes.len(),
             })?,
             None => {
                 let key = clock::random_bytes();
-                files::write_atomic(path, &key).map_err(fails)?;
+                keys.write(path, &key).map_err(fails)?;
                 key
             }
         };

@@ -5,8 +5,8 @@
 use crate::threads::run_blocking;
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
-use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 /// Creates or replaces a file. Its directory must exist.
@@ -18,6 +18,21 @@ pub fn write_atomic(path: &Path, bytes: &[u8]) -> io::Result<()> {
         write_new(&temporary_path, bytes)?;
         std::fs::rename(&temporary_path, path)?;
         sync_folder_of(path)
+    })
+}
+
+/// Also overwrites the previous content, which would stay readable in the free space of the disk.
+pub fn write_and_shred(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let previous = if_exists(OpenOptions::new().write(true).open(path))?;
+    write_atomic(path, bytes)?;
+    let Some(mut previous) = previous else { return Ok(()) };
+    run_blocking(|| {
+        let metadata = previous.metadata()?;
+        // A hard link is a user's copy.
+        if metadata.nlink() == 0 {
+            io::copy(&mut io::repeat(0).take(metadata.len()), &mut previous)?;
+        }
+        previous.sync_all()
     })
 }
 
@@ -75,6 +90,17 @@ pub(crate) fn sync_folder_of(path: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
     use std::os::unix::fs::PermissionsExt as _;
+
+    #[test]
+    fn the_previous_content_is_shredded() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("key");
+        write_and_shred(&path, b"old").unwrap();
+        let previous = File::open(&path).unwrap();
+        write_and_shred(&path, b"new").unwrap();
+        assert_eq!(io::read_to_string(previous).unwrap(), "\0\0\0");
+        assert_eq!(std::fs::read(&path).unwrap(), b"new");
+    }
 
     #[test]
     fn files_are_replaced_and_erased_after_a_power_cut() {

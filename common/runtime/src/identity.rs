@@ -10,7 +10,7 @@ pub use certificate::{
 };
 pub(crate) use certificate::{Certificate, der};
 
-use crate::files;
+use crate::{autolock::KeyFiles, files};
 use common::node::Role;
 use common::secret::Secret;
 use common::{ClusterId, NodeId};
@@ -62,17 +62,19 @@ pub enum IdentityError {
 #[derive(Debug, Clone)]
 pub struct IdentityFolder {
     folder: PathBuf,
+    keys: KeyFiles,
 }
 
 impl IdentityFolder {
-    pub fn at(folder: PathBuf) -> Self {
-        Self { folder }
+    pub fn at(folder: PathBuf, keys: KeyFiles) -> Self {
+        Self { folder, keys }
     }
 
     /// `None`: this node is not a member of a cluster.
     pub fn load(&self) -> Result<Option<Identity>, IdentityError> {
         let path = self.file();
-        match files::if_exists(std::fs::read_to_string(&path)) {
+        let text = self.keys.read(&path).and_then(|it| io::read_to_string(&it[..]));
+        match files::if_exists(text) {
             Ok(text) => text
                 .map(|it| read(&it))
                 .transpose()
@@ -91,7 +93,7 @@ impl IdentityFolder {
             text.extend_from_slice(block.trim_ascii());
             text.push(b'\n');
         }
-        let written = self.make_folder().and_then(|()| files::write_atomic(&self.file(), &text));
+        let written = self.make_folder().and_then(|()| self.keys.write(&self.file(), &text));
         written.map_err(|cause| self.io("written", cause))
     }
 

@@ -1,5 +1,6 @@
 //! Runtime helpers for both daemons: async tasks, clocks, TLS, connections and storage.
 
+pub mod autolock;
 pub mod backup_file;
 pub mod clock;
 pub mod codec;

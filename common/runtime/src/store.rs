@@ -10,6 +10,7 @@ pub use fake::{Counts, FakeDisk, Fault, Loss};
 pub use sled_disk::SledDisk;
 pub use writer::{WriteCallback, Writer, WriterThread};
 
+use crate::autolock::KeyFiles;
 use crate::codec::{CodecError, SealContext, SealKey};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -163,10 +164,10 @@ pub struct Store {
 }
 
 impl Store {
-    pub fn open(data_dir: &Path) -> Result<(Store, WriterThread), StoreError> {
+    pub fn open(data_dir: &Path, keys: &KeyFiles) -> Result<(Store, WriterThread), StoreError> {
         let disk = SledDisk::open(&data_dir.join("store"))?;
         // After the database, because its lock prevents a second daemon from creating another key.
-        let key = SealKey::load_or_create(&data_dir.join("store.key"))?;
+        let key = SealKey::load_or_create(&data_dir.join("store.key"), keys)?;
         Store::with_disk(Arc::new(disk), key)
     }
 

@@ -5,6 +5,7 @@
 #![expect(clippy::unwrap_used, reason = "an error in any step fails the test")]
 
 use common::IdGen;
+use runtime::autolock::KeyFiles;
 use runtime::store::{KeyRange, Store, Tree, VALUE_BYTES_MAX, Write};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
@@ -28,7 +29,7 @@ fn pair(number: u64) -> Vec<Write> {
 }
 
 async fn write_until_killed(folder: &Path) {
-    let (store, _thread) = Store::open(folder).unwrap();
+    let (store, _thread) = Store::open(folder, &KeyFiles::default()).unwrap();
     let mut out = std::io::stdout().lock();
     for number in count(&store).. {
         store.write(pair(number)).await.unwrap();
@@ -70,7 +71,7 @@ async fn a_killed_process_loses_no_acknowledged_data() {
         writer.kill().unwrap();
         writer.wait().unwrap();
         acknowledged = acknowledged.max(last.expect("the process writes until it is killed") + 1);
-        let (store, thread) = Store::open(folder.path()).unwrap();
+        let (store, thread) = Store::open(folder.path(), &KeyFiles::default()).unwrap();
         let found = count(&store);
         assert!(found >= acknowledged, "round {round}: {found} of {acknowledged}");
         thread.stop().await.unwrap();

@@ -21,6 +21,9 @@ Examples:
     Init {
         #[command(flatten)]
         membership: Membership,
+        /// Turn autolock on: after a restart, managers need a key to start
+        #[arg(long, conflicts_with = "force_new_cluster")]
+        autolock: bool,
         /// Recover from a lost quorum: keep the cluster's state, and make this its only manager
         #[arg(long)]
         force_new_cluster: bool,
@@ -94,14 +97,19 @@ impl Membership {
 
 pub(super) async fn run(target: &Target, command: ClusterCommand) -> Result<(), CliError> {
     match command {
-        ClusterCommand::Init { membership, force_new_cluster: true, yes } => {
+        ClusterCommand::Init { membership, force_new_cluster: true, yes, .. } => {
             super::recovery::recover(target, membership, None, yes).await
         }
-        ClusterCommand::Init { membership, .. } => {
+        ClusterCommand::Init { membership, autolock, .. } => {
             let request = membership.init_request();
             let answer = warn_if_stale(target.local().await?.init(request).await?);
             let node = NodeId(answer.node).to_string();
-            out::write(render::initialized(&node, &answer.worker_token, &answer.address))
+            out::write(render::initialized(&node, &answer.worker_token, &answer.address))?;
+            if autolock {
+                out::line("")?;
+                super::autolock::set(target, v1::autolock_request::Action::Enable).await?;
+            }
+            Ok(())
         }
         ClusterCommand::Join { token, membership, manager } => {
             let request = v1::LocalJoinRequest {

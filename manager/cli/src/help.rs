@@ -4,7 +4,7 @@ const COMMAND_GROUPS: [(&str, &[&str]); 6] = [
     ("Applications", &["stack", "service", "build"]),
     ("Cluster", &["init", "join", "leave", "join-token", "node", "daemon"]),
     ("Resources", &["image", "network", "volume", "config", "secret", "login", "logout"]),
-    ("Security", &["ca"]),
+    ("Security", &["autolock", "unlock", "unlock-key", "ca"]),
     ("Recovery", &["backup", "restore", "rejoin"]),
     ("Diagnostics", &["netcheck", "version"]),
 ];

@@ -2,6 +2,7 @@
 //! `render`. The managers make all decisions.
 
 mod args;
+mod autolock;
 mod build;
 mod ca;
 mod cluster;
@@ -19,6 +20,7 @@ mod render;
 mod service;
 mod service_logs;
 mod stack;
+mod swarm;
 mod target;
 mod views;
 mod volume;
@@ -52,9 +54,11 @@ struct Arguments {
 enum Command {
     #[command(flatten)]
     Cluster(cluster::ClusterCommand),
-    /// Docker's names for `skep init`, `join`, `leave` and `join-token`
+    /// Docker's names for `skep init`, `join` and other commands
     #[command(subcommand, hide = true)]
-    Swarm(cluster::ClusterCommand),
+    Swarm(swarm::SwarmCommand),
+    #[command(flatten)]
+    Autolock(autolock::AutolockCommand),
     #[command(flatten)]
     Recovery(recovery::RecoveryCommand),
     /// Manage the certificate authority of the cluster
@@ -154,7 +158,9 @@ where
     let target = &arguments.host;
     let result = match arguments.command {
         Command::Daemon(given) => daemon(given).await.map_err(CliError::Daemon),
-        Command::Cluster(given) | Command::Swarm(given) => cluster::run(target, given).await,
+        Command::Cluster(given) => cluster::run(target, given).await,
+        Command::Swarm(given) => swarm::run(target, given).await,
+        Command::Autolock(given) => autolock::run(target, given).await,
         Command::Recovery(given) => recovery::run(target, given).await,
         Command::Ca(given) => ca::run(target, given).await,
         Command::Node(given) => node::run(target, given).await,
@@ -239,6 +245,11 @@ mod tests {
         "swarm init --advertise-addr 10.0.0.1",
         "swarm join --token T 10.0.0.1",
         "swarm leave --force",
+        "swarm update --autolock=false",
+        "swarm unlock-key -q --rotate",
+        "swarm ca --rotate -d",
+        "init --autolock",
+        "ca rotate -dy",
         "swarm join-token -q worker",
         "node ls -q --filter role=worker --format json",
         "node inspect --pretty self",

@@ -23,6 +23,7 @@ use common::node::{Availability, Node, NodeState};
 use common::platform::Platform;
 use common::registry::{Registry, RegistryLogin};
 use common::resources::Resources;
+use common::secret::Secret;
 use common::service::{Service, ServicePhase, ServiceSpec, TaskSpec};
 use common::task::Task;
 use common::volume::Volume;
@@ -67,6 +68,9 @@ pub struct Tables {
     pub(crate) certificate_serials: BTreeMap<NodeId, u64>,
     #[serde(default)]
     pub(crate) ca_rotation: CaRotation,
+    /// Managers encrypt their keys with it. `None`: autolock is off.
+    #[serde(default)]
+    pub(crate) unlock_key: Option<Secret>,
 }
 
 /// Lookup tables derived from [`Tables`].
@@ -123,6 +127,10 @@ impl State {
 
     pub fn certificate_serial_min(&self, node: NodeId) -> u64 {
         self.tables.certificate_serials.get(&node).copied().unwrap_or_default()
+    }
+
+    pub fn unlock_key(&self) -> Option<&Secret> {
+        self.tables.unlock_key.as_ref()
     }
 
     pub fn node_named(&self, name: &str) -> Option<&Arc<Node>> {

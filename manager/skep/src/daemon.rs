@@ -31,10 +31,11 @@ where
     S: Future<Output = ShutdownReason> + Send + 'static,
 {
     let roles = local_role.subscribe();
-    let full_node = FullNode::new(DataDir::lock(&options.data_dir)?, local_role);
+    let data = DataDir::lock(&options.data_dir)?;
+    let (keys, full_node) = (data.keys.clone(), FullNode::new(data, local_role));
     let socket = options.socket();
     let DaemonOptions { data_dir, run_dir, images, .. } = options;
-    let node = NodeOptions { data_dir, run_dir, images };
+    let node = NodeOptions { data_dir, run_dir, images, keys };
     let serve_socket = move |scope: &Scope, socket: &Path, routes| {
         let routes = grpc::user_routes(routes, roles.clone());
         Ok(agent::node::local::serve(scope, socket, routes, grpc::middleware(roles))?)

@@ -1,6 +1,7 @@
 //! The files of a manager in the data directory.
 
 use nix::sys::statvfs::statvfs;
+use runtime::autolock::KeyFiles;
 use runtime::files::if_exists;
 use runtime::store::{Store, StoreError, WriterThread};
 use std::fs::{self, File, TryLockError};
@@ -13,6 +14,7 @@ const RESERVE_BYTES: i32 = 16 << 20;
 #[derive(Debug)]
 pub(crate) struct DataDir {
     path: PathBuf,
+    pub(crate) keys: KeyFiles,
     _lock: File,
 }
 
@@ -21,7 +23,7 @@ impl DataDir {
         fs::create_dir_all(path)?;
         let (lock, path) = (File::open(path)?, path.to_owned());
         match lock.try_lock() {
-            Ok(()) => Ok(DataDir { path, _lock: lock }),
+            Ok(()) => Ok(DataDir { keys: KeyFiles::open(&path), path, _lock: lock }),
             Err(TryLockError::WouldBlock) => Err(StoreError::InUse { folder: path }.into()),
             Err(TryLockError::Error(error)) => Err(error.into()),
         }
@@ -32,7 +34,7 @@ impl DataDir {
             if let Err(error) = self.adjust_reserve() {
                 tracing::debug!(%error, "cannot reserve disk space");
             }
-            Store::open(&self.path)
+            Store::open(&self.path, &self.keys)
         })
     }
 

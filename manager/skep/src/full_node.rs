@@ -9,6 +9,7 @@ use agent::node::member::MemberRecord;
 use common::IdGen;
 use common::cluster::CertificateAuthority;
 use common::node::{NodeKind, Role};
+use common::secret::Secret;
 use manager::local_role::LocalRole;
 use manager::manager::Manager;
 use manager::raft::log_store::LogStore;
@@ -89,7 +90,11 @@ impl FullNode {
                 }
             });
         }
-        let backups = backups::write_daily(manager.feed().clone(), self.data_dir.backups());
+        let backups = backups::write_daily(
+            manager.feed().clone(),
+            self.data_dir.backups(),
+            self.data_dir.keys.clone(),
+        );
         scope.spawn_until_cancelled("daily backups", OnFailure::Log, backups);
         self.local_role.send_replace(LocalRole::Manager(Box::new(manager.clone())));
         self.running = Some((scope, manager.clone()));
@@ -232,9 +237,18 @@ impl ManagerLifecycle for FullNode {
         }
     }
 
+    fn change_backup_passphrase(
+        &self,
+        old: Option<&Secret>,
+        new: Option<&Secret>,
+    ) -> std::io::Result<()> {
+        backups::change_passphrase(&self.data_dir.backups(), old, new)
+    }
+
     fn set_role(&self, role: NonManagerRole) {
         self.local_role.send_replace(match role {
             NonManagerRole::FailedManager { reason } => LocalRole::FailedManager { reason },
+            NonManagerRole::Locked => LocalRole::Locked,
             NonManagerRole::NotMember => LocalRole::None,
             NonManagerRole::Worker { managers } => LocalRole::Worker { managers },
         });

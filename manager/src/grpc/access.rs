@@ -51,7 +51,7 @@ const RULES: [(&str, &str, Access, CallTarget); 15] = [
         "CreateService UpdateService RollBackService ScaleServices RemoveServices DeployStack \
          RemoveStacks CreateConfig SetConfigLabels RemoveConfigs GetSealingKey RemoveVolumes \
          CreateNetwork RemoveNetworks PruneNetworks CheckNetworks UpdateNode RemoveNode \
-         GetJoinToken RemoveImages PruneImages Login Logout GetCa RotateCa",
+         GetJoinToken RemoveImages PruneImages Login Logout GetCa RotateCa Autolock",
         Access::Users,
         CallTarget::Leader,
     ),
@@ -69,7 +69,7 @@ const RULES: [(&str, &str, Access, CallTarget); 15] = [
     ("Raft", "GetQuorum", Access::Unauthenticated, CallTarget::Local),
     (
         "Local",
-        "Init Join Recover Rejoin Leave Status CheckLogin",
+        "Init Join Recover Rejoin Leave Unlock Status CheckLogin",
         Access::Socket,
         CallTarget::Local,
     ),

@@ -15,10 +15,14 @@ use proto::v1;
 use proto::v1::ca_server::Ca;
 use runtime::supervisor::OnFailure;
 use runtime::tls::Caller;
+use std::time::Duration;
 use tonic::{Request, Response, Status};
 
 /// Another node may take the chosen name before the commit. Then the join is tried again.
 const NAME_ATTEMPTS: usize = 5;
+/// Longer than a leader keeps its sessions without a quorum.
+const REVOCATION_ATTEMPTS: usize = 5;
+const REVOCATION_RETRY: Duration = Duration::from_secs(1);
 
 #[tonic::async_trait]
 impl Ca for Services {
@@ -62,6 +66,10 @@ impl Ca for Services {
             certificate_pem,
             authority_pem: state.trusted_authorities(),
             managers: manager.manager_addresses(),
+            unlock_key: state
+                .unlock_key()
+                .filter(|_| role == Role::Manager)
+                .map(|it| it.reveal().to_vec()),
         }))
     }
 
@@ -110,8 +118,13 @@ pub(super) fn revoke_earlier_certificates(
         let (leader, change) =
             (manager.clone(), Change::RevokeCertificates { node, below: serial });
         manager.scope.spawn_until_cancelled("revocation", OnFailure::Log, async move {
-            // If this fails, the node's next session repeats it.
-            drop(leader.commit(vec![change]).await);
+            // A rotation of the CA waits for this. Without a leader, the next session repeats it.
+            for _ in 0..REVOCATION_ATTEMPTS {
+                if leader.commit(vec![change.clone()]).await.is_ok() {
+                    return;
+                }
+                tokio::time::sleep(REVOCATION_RETRY).await;
+            }
         });
     }
 }

@@ -6,7 +6,7 @@ use super::{
     Reply, Services, builds, configs, dry_run, image_versions, images, logs, network_checks,
     networks, registries, stacks,
 };
-use super::{ca_rotation, status, status_stream, volumes};
+use super::{autolock, ca_rotation, status, status_stream, volumes};
 use crate::manager::Manager;
 use common::image::ResolveImage;
 use common::node::{Availability, Role};
@@ -83,6 +83,7 @@ control_service! {
         remove_node(RemoveNodeRequest, contacted) -> Empty = remove_node;
         get_backup(Empty) -> Backup = get_backup;
         get_join_token(GetJoinTokenRequest) -> GetJoinTokenResponse = get_join_token;
+        autolock(AutolockRequest) -> AutolockResponse = autolock::change;
         get_ca(Empty) -> CaStatus = ca_rotation::status;
         rotate_ca(RotateCaRequest) -> Empty = ca_rotation::start;
     }

@@ -271,5 +271,6 @@ fn write_membership(membership: &manager_core::leader::Membership) -> v1::Member
         managers: membership.managers.iter().map(ToString::to_string).collect(),
         role: v1::Role::from(membership.role).into(),
         first_serial: membership.first_serial,
+        unlock_key: membership.unlock_key.as_ref().map(|it| it.reveal().to_vec()),
     }
 }

@@ -12,6 +12,7 @@ use http_body::{Body as _, Frame};
 use http_body_util::{BodyExt, Full, Limited, StreamBody};
 use manager_core::state::State;
 use proto::metadata::STALE;
+use runtime::autolock;
 use runtime::tls::Caller;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -131,6 +132,7 @@ async fn admit(local_role: &LocalRole, mut request: Request<Body>) -> Result<Adm
         (_, LocalRole::FailedManager { reason }) => {
             return Err(Status::unavailable(format!("this manager has stopped: {reason}")));
         }
+        (_, LocalRole::Locked) => return Err(Status::failed_precondition(autolock::LOCKED)),
         (_, LocalRole::None) => return Err(Status::failed_precondition(NOT_A_MEMBER)),
         (_, LocalRole::Worker { managers }) => {
             return Err(Status::failed_precondition(worker_error(managers)));

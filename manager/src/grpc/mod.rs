@@ -1,6 +1,7 @@
 //! The gRPC services of a manager. A middleware checks access and forwards calls to the leader.
 
 pub mod access;
+mod autolock;
 mod builds;
 mod ca;
 mod ca_rotation;
@@ -73,6 +74,7 @@ impl Services {
             LocalRole::Manager(manager) => Ok(Manager::clone(manager)),
             LocalRole::Starting
             | LocalRole::None
+            | LocalRole::Locked
             | LocalRole::Worker { .. }
             | LocalRole::FailedManager { .. } => {
                 Err(Status::unavailable("this node is no longer a manager; try another manager"))

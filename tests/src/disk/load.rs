@@ -12,6 +12,7 @@ use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::{
     CommittedLeaderId, Entry, EntryPayload, LogId, RaftLogReader as _, SnapshotMeta, Vote,
 };
+use runtime::autolock::KeyFiles;
 use runtime::store::{Store, StoreError, Tree};
 use std::path::{Path, PathBuf};
 use tokio::sync::watch;
@@ -64,7 +65,7 @@ fn open(folder: &Path, past: &Path, seed: Option<u64>) -> anyhow::Result<Finding
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     runtime.block_on(async {
         let expected = read_past(past)?;
-        let (store, thread) = match Store::open(folder) {
+        let (store, thread) = match Store::open(folder, &KeyFiles::default()) {
             Ok(opened) => opened,
             Err(error) => return Ok(not_opened(&error)),
         };

@@ -12,6 +12,7 @@ use agent::node::{NodeEnvironment, ShutdownReason};
 use common::NodeId;
 use manager::local_role::LocalRole;
 use manager::manager::Manager;
+use runtime::autolock::KeyFiles;
 use runtime::command_line::DaemonOptions;
 use runtime::identity::IdentityFolder;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -83,7 +84,7 @@ impl Node {
     }
 
     pub fn identities(&self) -> IdentityFolder {
-        IdentityFolder::at(self.data_dir().join("identity"))
+        IdentityFolder::at(self.data_dir().join("identity"), KeyFiles::default())
     }
 
     pub fn data_dir(&self) -> &Path {
@@ -109,7 +110,10 @@ impl Node {
     pub fn manager<T>(&self, read: impl FnOnce(&Manager) -> T) -> Option<T> {
         match &*self.daemon.as_ref()?.roles.borrow() {
             LocalRole::Manager(manager) => Some(read(manager)),
-            LocalRole::Starting | LocalRole::None | LocalRole::Worker { .. } => None,
+            LocalRole::Starting
+            | LocalRole::None
+            | LocalRole::Locked
+            | LocalRole::Worker { .. } => None,
             LocalRole::FailedManager { reason } => panic!("{} has failed: {reason}", self.name),
         }
     }

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod at_most_one;
+mod autolock;
 mod build;
 mod clocks;
 mod disk;

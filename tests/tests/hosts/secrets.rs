@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
+use runtime::autolock::KeyFiles;
 use runtime::codec::SealContext;
 use runtime::store::{KeyRange, Record, Store, Tree};
 use serde_json::Value;
@@ -223,7 +224,8 @@ fn backup(host: &Host) -> TempDir {
 
 /// All decrypted values of a database.
 fn decrypted_values(folder: &Path) -> Vec<(Tree, Vec<u8>)> {
-    let (store, _writer) = Store::open(folder).expect("the copy can be opened");
+    let (store, _writer) =
+        Store::open(folder, &KeyFiles::default()).expect("the copy can be opened");
     let mut values = Vec::new();
     for tree in [Tree::RaftState, Tree::RaftLog, Tree::RaftSnapshot] {
         let records = store.disk().scan(tree, &KeyRange::all(), usize::MAX);

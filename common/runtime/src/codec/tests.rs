@@ -110,16 +110,17 @@ fn a_value_can_be_decrypted_only_with_its_key_and_context() {
 fn the_key_file_is_created_once_and_only_for_its_owner() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("store.key");
-    let first = SealKey::load_or_create(&path).unwrap();
-    let again = SealKey::load_or_create(&path).unwrap();
+    let first = SealKey::load_or_create(&path, &KeyFiles::default()).unwrap();
+    let again = SealKey::load_or_create(&path, &KeyFiles::default()).unwrap();
     assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
     let sealed = first.encode(CONTEXT, &example()).unwrap();
     assert_eq!(again.decode::<Early>(CONTEXT, &sealed).unwrap(), example());
 
     std::fs::write(&path, b"short").unwrap();
-    let short = SealKey::load_or_create(&path);
+    let short = SealKey::load_or_create(&path, &KeyFiles::default());
     assert!(matches!(short, Err(CodecError::KeyLength { found_bytes: 5, .. })));
-    let nowhere = SealKey::load_or_create(&folder.path().join("missing/store.key"));
+    let nowhere =
+        SealKey::load_or_create(&folder.path().join("missing/store.key"), &KeyFiles::default());
     assert!(matches!(nowhere, Err(CodecError::KeyFile { .. })));
 }

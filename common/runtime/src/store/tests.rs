@@ -262,7 +262,7 @@ async fn a_value_can_be_read_only_under_its_own_key() {
 async fn a_data_directory_can_be_reopened() {
     let folder = tempfile::tempdir().unwrap();
     for start in 0..3_u32 {
-        let (store, thread) = Store::open(folder.path()).unwrap();
+        let (store, thread) = Store::open(folder.path(), &KeyFiles::default()).unwrap();
         let before = store.read::<u32>(TREE, b"starts").unwrap();
         assert_eq!(before, start.checked_sub(1));
         let write = store.put(TREE, b"starts".to_vec(), &start).unwrap();

@@ -2,6 +2,7 @@
 
 use crate::world::{DAY_MS, TestCluster, days_ago, variant_name};
 use common::node::Role::{Manager, Worker};
+use runtime::autolock::KeyFiles;
 use runtime::identity::{IdentityFolder, renewal_due, validity};
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -10,7 +11,7 @@ fn an_identity_is_stored_until_it_is_erased() {
     let cluster = TestCluster::new(7, days_ago(1));
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("deep/identity");
-    let identities = IdentityFolder::at(path.clone());
+    let identities = IdentityFolder::at(path.clone(), KeyFiles::default());
     assert_eq!(identities.load().unwrap(), None);
     identities.erase().unwrap();
     for role in [Worker, Manager] {
@@ -31,7 +32,7 @@ fn an_identity_is_stored_until_it_is_erased() {
 fn a_power_cut_during_a_save_keeps_the_old_identity() {
     let cluster = TestCluster::new(7, days_ago(1));
     let folder = tempfile::tempdir().unwrap();
-    let identities = IdentityFolder::at(folder.path().to_owned());
+    let identities = IdentityFolder::at(folder.path().to_owned(), KeyFiles::default());
     let (old, new) =
         (cluster.identity(3, Worker, days_ago(0)), cluster.identity(3, Manager, days_ago(0)));
     identities.save(&old).unwrap();
@@ -47,7 +48,7 @@ fn a_power_cut_during_a_save_keeps_the_old_identity() {
 fn a_damaged_identity_is_an_error() {
     let cluster = TestCluster::new(7, days_ago(1));
     let folder = tempfile::tempdir().unwrap();
-    let identities = IdentityFolder::at(folder.path().to_owned());
+    let identities = IdentityFolder::at(folder.path().to_owned(), KeyFiles::default());
     let (one, other) =
         (cluster.identity(3, Worker, days_ago(0)), cluster.identity(4, Worker, days_ago(0)));
     identities.save(&one).unwrap();

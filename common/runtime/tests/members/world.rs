@@ -92,6 +92,10 @@ impl Local for CallerService {
         Err(Status::unimplemented(""))
     }
 
+    async fn unlock(&self, _: Request<v1::UnlockRequest>) -> Result<Response<v1::Empty>, Status> {
+        Err(Status::unimplemented("unlock"))
+    }
+
     async fn leave(&self, _: Request<v1::LeaveRequest>) -> Result<Response<v1::Empty>, Status> {
         Err(Status::unimplemented("leave"))
     }

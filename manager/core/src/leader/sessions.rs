@@ -12,6 +12,7 @@ use common::config::ConfigSet;
 use common::image::NodeImage;
 use common::network::map::MapUpdate;
 use common::node::{DownReason, Node, NodeDescription, NodeKind, Role};
+use common::secret::Secret;
 use common::{NodeId, Timestamp, WallTime};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -75,6 +76,8 @@ pub struct Membership {
     pub role: Role,
     /// The node must renew a certificate with a lower serial number.
     pub first_serial: u64,
+    /// Only for managers, if autolock is on.
+    pub unlock_key: Option<Secret>,
 }
 
 #[derive(Debug)]
@@ -301,5 +304,6 @@ fn membership(state: &State, role: Role) -> Membership {
         managers: managers.map(|it| it.address).collect(),
         role,
         first_serial: state.ca_rotation().first_serial,
+        unlock_key: state.unlock_key().filter(|_| role == Role::Manager).cloned(),
     }
 }

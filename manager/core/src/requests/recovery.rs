@@ -49,6 +49,10 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
             "Do not start them with their old data: they could form a second cluster.".to_owned(),
         );
     }
+    summary.push(match state.unlock_key() {
+        Some(_) => "Autolock is on. Afterwards, save the key from `skep unlock-key`.".to_owned(),
+        None => "Autolock is off.".to_owned(),
+    });
     Ok(Recovered { state: state.dry_run(changes)?, node, summary })
 }
 

@@ -73,6 +73,10 @@ impl State {
             Change::SetPeerKey { key } => self.change_cluster(|it| it.peer_key = Some(key.clone())),
             Change::RevokeCertificates { node, below } => self.revoke_certificates(*node, *below),
             Change::RotateCa { new } => self.start_ca_rotation(new),
+            Change::SetUnlockKey { key } => {
+                self.tables.unlock_key.clone_from(key);
+                Ok(Event::ClusterChanged)
+            }
             Change::Config(change) => self.change_config(change),
             Change::Volume(change) => self.change_volume(change),
             Change::Network(change) => self.change_network(change),

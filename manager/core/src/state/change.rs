@@ -113,6 +113,8 @@ pub enum Change {
     SetPeerKey { key: Secret },
     /// Starts to replace the certificate authority by this one.
     RotateCa { new: CertificateAuthority },
+    /// `None` turns autolock off.
+    SetUnlockKey { key: Option<Secret> },
 }
 
 /// Changes to configs and secrets.

@@ -1,0 +1,71 @@
+//! Autolock on this node: unlocks it, and keeps its key files encrypted with the cluster's key.
+
+use super::manager_lifecycle::{ManagerLifecycle, NonManagerRole, RaftLog};
+use super::{Node, NodeError};
+use crate::engine::ContainerEngine;
+use common::{node::Role, secret::Secret};
+use proto::v1;
+
+impl<M, E, C> Node<M, E>
+where
+    M: ManagerLifecycle,
+    E: Fn() -> C,
+    C: ContainerEngine,
+{
+    pub(super) fn check_unlocked(&self) -> Result<(), NodeError> {
+        if self.options.keys.is_locked() { Err(NodeError::Locked) } else { Ok(()) }
+    }
+
+    pub(super) async fn unlock(
+        &mut self,
+        request: v1::UnlockRequest,
+    ) -> Result<v1::Empty, NodeError> {
+        self.options.keys.unlock(Secret::new(request.unlock_key))?;
+        self.resume().await.map(|()| v1::Empty {})
+    }
+
+    /// If it fails, the next event repeats it, at the latest the hourly check of the certificate.
+    pub(super) async fn reconcile_autolock(&mut self) {
+        let Some(member) = &self.member else { return };
+        let desired = member.agent.membership.borrow().clone();
+        if !desired.is_from_manager() {
+            return;
+        }
+        match (desired.role, member.credentials.current().role) {
+            (Role::Manager, _) => {}
+            // A demoted manager gets no key, but has its database until its certificate is renewed.
+            (Role::Worker, Role::Manager) => return,
+            (Role::Worker, Role::Worker) if self.options.keys.unlock_key().is_none() => return,
+            // What remains from its time as a manager must not be decrypted.
+            (Role::Worker, Role::Worker) => self.managers.stop(RaftLog::Erase).await,
+        }
+        if let Err(error) = self.set_unlock_key(desired.unlock_key.as_ref()) {
+            tracing::error!(%error, "cannot apply the autolock setting");
+        }
+    }
+
+    pub(super) fn set_unlock_key(&self, new: Option<&Secret>) -> std::io::Result<()> {
+        let (keys, old) = (&self.options.keys, self.options.keys.unlock_key());
+        // Backups take seconds. A new key must be on the disk first, and an old one until the end.
+        if new.is_some() {
+            keys.set_unlock_key(new)?;
+        }
+        self.managers.change_backup_passphrase(old.as_ref(), new)?;
+        keys.set_unlock_key(new)?;
+        if old.as_ref() != new {
+            tracing::info!(is_on = new.is_some(), "applied the autolock setting");
+        }
+        Ok(())
+    }
+
+    /// Erases the identity, the Raft log and the known managers. Also works without the unlock key.
+    pub(super) async fn erase_membership(&mut self) -> Result<(), NodeError> {
+        self.managers.stop(RaftLog::Erase).await;
+        self.identities.erase()?;
+        self.record.erase()?;
+        let removed = self.options.keys.remove_lock();
+        removed.map_err(|error| NodeError::Failed(format!("cannot turn autolock off: {error}")))?;
+        self.managers.set_role(NonManagerRole::NotMember);
+        Ok(())
+    }
+}

@@ -1,0 +1,204 @@
+//! Autolock: a manager's keys are encrypted on its disk, with an unlock key that is kept elsewhere.
+//!
+//! A random file key encrypts the key files, and the unlock key encrypts only that one. So a new
+//! unlock key changes a single file, and a power cut cannot leave files with different keys.
+
+use crate::codec::{SealContext, SealKey};
+use crate::{clock, files};
+use common::secret::Secret;
+use ring::digest::{SHA256, digest};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{fs, io};
+
+/// Contains the encrypted file key. Autolock is on while it exists.
+const LOCK_FILE: &str = "autolock";
+const KEY_FILES: [&str; 2] = ["store.key", "identity/node.pem"];
+const HEADER: &[u8] = b"skep autolock 1\n";
+const CONTEXT: SealContext<'static> = SealContext { tree: "autolock", key: HEADER };
+
+pub const LOCKED: &str = "this manager is locked: run `skep unlock` and enter the unlock key";
+
+#[derive(Debug, thiserror::Error)]
+pub enum UnlockError {
+    #[error("this node is not locked")]
+    NotLocked,
+    #[error(
+        "the unlock key is wrong: `skep unlock-key` on another manager shows it. If it was rotated \
+         while this manager was down, enter the previous one"
+    )]
+    WrongKey,
+    #[error("cannot read the file `{LOCK_FILE}` in the data directory: {0}")]
+    Unreadable(#[from] io::Error),
+}
+
+/// Reads and writes the key files of a data directory. Clones share the lock. The default is for
+/// files without autolock.
+#[derive(Debug, Clone, Default)]
+pub struct KeyFiles {
+    data_dir: PathBuf,
+    lock: Arc<Mutex<Lock>>,
+}
+
+#[derive(Debug, Clone, Default)]
+enum Lock {
+    #[default]
+    Off,
+    Locked,
+    Unlocked {
+        file_key: Secret,
+        unlock_key: Secret,
+    },
+}
+
+pub fn new_unlock_key() -> Secret {
+    let digits: String = clock::random_bytes::<20>().map(|it| format!("{it:02x}")).concat();
+    Secret::new(format!("SKEPKEY-1-{digits}").into_bytes())
+}
+
+impl KeyFiles {
+    pub fn open(data_dir: &Path) -> KeyFiles {
+        let lock = if data_dir.join(LOCK_FILE).exists() { Lock::Locked } else { Lock::Off };
+        KeyFiles { data_dir: data_dir.to_owned(), lock: Arc::new(Mutex::new(lock)) }
+    }
+
+    pub fn is_locked(&self) -> bool {
+        matches!(*self.lock(), Lock::Locked)
+    }
+
+    pub fn unlock_key(&self) -> Option<Secret> {
+        match &*self.lock() {
+            Lock::Unlocked { unlock_key, .. } => Some(unlock_key.clone()),
+            Lock::Off | Lock::Locked => None,
+        }
+    }
+
+    pub fn unlock(&self, unlock_key: Secret) -> Result<(), UnlockError> {
+        if !self.is_locked() {
+            return Err(UnlockError::NotLocked);
+        }
+        let file_key = decrypt(&unlock_key, &fs::read(self.data_dir.join(LOCK_FILE))?);
+        let file_key = Secret::new(file_key.ok_or(UnlockError::WrongKey)?);
+        *self.lock() = Lock::Unlocked { file_key, unlock_key };
+        Ok(())
+    }
+
+    /// Encrypts the key files, or decrypts them if there is no key. Also completes an earlier call
+    /// that was interrupted. Writes nothing if nothing has changed.
+    pub fn set_unlock_key(&self, new: Option<&Secret>) -> io::Result<()> {
+        let Some(unlock_key) = new else {
+            self.convert_files(None)?;
+            return if self.unlock_key().is_some() { self.remove_lock() } else { Ok(()) };
+        };
+        let file_key = self.file_key()?.unwrap_or_else(new_unlock_key);
+        if self.unlock_key().as_ref() != new {
+            let content = encrypt(unlock_key, file_key.reveal())?;
+            files::write_and_shred(&self.data_dir.join(LOCK_FILE), &content)?;
+            let (file_key, unlock_key) = (file_key.clone(), unlock_key.clone());
+            *self.lock() = Lock::Unlocked { file_key, unlock_key };
+        }
+        self.convert_files(Some(&file_key))
+    }
+
+    /// Key files that are still encrypted can never be read again.
+    pub fn remove_lock(&self) -> io::Result<()> {
+        files::erase(&self.data_dir.join(LOCK_FILE))?;
+        *self.lock() = Lock::Off;
+        Ok(())
+    }
+
+    pub(crate) fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        let content = fs::read(path)?;
+        if !content.starts_with(HEADER) {
+            return Ok(content);
+        }
+        let decrypted = self.file_key()?.and_then(|it| decrypt(&it, &content));
+        decrypted.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "cannot decrypt it"))
+    }
+
+    pub(crate) fn write(&self, path: &Path, content: &[u8]) -> io::Result<()> {
+        match self.file_key()? {
+            Some(key) => files::write_atomic(path, &encrypt(&key, content)?),
+            None => files::write_atomic(path, content),
+        }
+    }
+
+    fn convert_files(&self, file_key: Option<&Secret>) -> io::Result<()> {
+        for path in KEY_FILES.map(|it| self.data_dir.join(it)) {
+            let Some(stored) = files::if_exists(fs::read(&path))? else { continue };
+            match (stored.starts_with(HEADER), file_key) {
+                (false, Some(key)) => files::write_and_shred(&path, &encrypt(key, &stored)?)?,
+                (true, None) => files::write_atomic(&path, &self.read(&path)?)?,
+                (true, Some(_)) | (false, None) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn file_key(&self) -> io::Result<Option<Secret>> {
+        match &*self.lock() {
+            Lock::Off => Ok(None),
+            Lock::Locked => Err(io::Error::other(LOCKED)),
+            Lock::Unlocked { file_key, .. } => Ok(Some(file_key.clone())),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Lock> {
+        // Each change is one assignment, so the value is valid even after a panic.
+        self.lock.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Both kinds of keys are random, so a fast hash is enough.
+fn cipher(key: &Secret) -> SealKey {
+    let hash = digest(&SHA256, key.reveal());
+    SealKey::from_bytes(hash.as_ref().try_into().expect("SHA-256 digests have 32 bytes"))
+}
+
+fn encrypt(key: &Secret, content: &[u8]) -> io::Result<Vec<u8>> {
+    let encrypted = cipher(key).encode_bytes(CONTEXT, content).map_err(io::Error::other)?;
+    Ok([HEADER, &encrypted].concat())
+}
+
+fn decrypt(key: &Secret, file: &[u8]) -> Option<Vec<u8>> {
+    cipher(key).decode_bytes(CONTEXT, file.strip_prefix(HEADER)?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_current_unlock_key_opens_the_files() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, restart) = (folder.path().join("store.key"), || KeyFiles::open(folder.path()));
+        let (first, second, keys) = (new_unlock_key(), new_unlock_key(), restart());
+        keys.write(&path, b"clear").unwrap();
+        keys.set_unlock_key(Some(&first)).unwrap();
+        keys.set_unlock_key(Some(&second)).unwrap();
+        assert!(!fs::read(&path).unwrap().ends_with(b"clear"));
+
+        let keys = restart();
+        assert!(keys.is_locked() && keys.read(&path).is_err() && keys.write(&path, b"").is_err());
+        assert!(matches!(keys.unlock(first), Err(UnlockError::WrongKey)));
+        keys.unlock(second).unwrap();
+        assert_eq!(keys.read(&path).unwrap(), b"clear");
+
+        keys.set_unlock_key(None).unwrap();
+        assert!(!restart().is_locked());
+        assert_eq!(fs::read(&path).unwrap(), b"clear");
+    }
+
+    #[test]
+    fn an_interrupted_encryption_is_completed() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, key) = (folder.path().join("store.key"), new_unlock_key());
+        KeyFiles::open(folder.path()).set_unlock_key(Some(&key)).unwrap();
+        fs::write(&path, b"clear").unwrap();
+        let keys = KeyFiles::open(folder.path());
+        keys.unlock(key.clone()).unwrap();
+        assert_eq!(keys.read(&path).unwrap(), b"clear");
+        keys.set_unlock_key(Some(&key)).unwrap();
+        assert!(fs::read(&path).unwrap().starts_with(HEADER));
+    }
+}
