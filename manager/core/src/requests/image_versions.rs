@@ -124,14 +124,17 @@ pub fn find(
     if let Some(common) = candidates.with_common_digest(current.and_then(ImageRef::digest)) {
         return version(&common, origin);
     }
+    let consequence = match pinned {
+        Some(_) => "the service keeps its version",
+        None => "later versions with this tag are not rolled out",
+    };
     let warning = newest.map(|_| {
         format!(
-            "{image} has versions for several platforms, but not from the same build, so later \
-             versions with this tag are not rolled out: use `skep build`"
+            "{image} has versions for several platforms, but not from the same build, so \
+             {consequence}: use `skep build` for all platforms"
         )
     });
-    let on_nodes = pinned.filter(|_| origin == Origin::Registry).unwrap_or(image);
-    ImageVersion { warning, ..version(on_nodes, origin) }
+    ImageVersion { warning, ..version(pinned.unwrap_or(image), origin) }
 }
 
 /// The base image of a build, with its newest version on the nodes.

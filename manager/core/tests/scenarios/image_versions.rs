@@ -108,6 +108,21 @@ fn a_build_for_several_platforms_is_one_version() {
     }
 }
 
+#[test]
+fn a_new_build_for_one_of_two_platforms_keeps_the_version() {
+    let (mut state, pinned) = (nodes(), format!("app:1@{}", build_digest(1)));
+    commit(&mut state, vec![Change::AddNode(Box::new(node(NodeId(3), "pi", "linux/arm64")))]);
+    let created = create_service(&state, web(&pinned), &mut IdGen::from_seed(1));
+    commit(&mut state, created.expect("it is valid").changes);
+    let mut arm = image(&format!("app:1 {pinned}"), "sha256:01", 1);
+    arm.platform = "linux/arm64".parse().expect("a platform");
+    let reported = reports(vec![arm], vec![image("app:1", "sha256:02", 2)]);
+    let version = find(&state, &reported, &web("app:1"), ResolveImage::Always);
+    let (image, warning) = version.choose(&[].into());
+    assert_eq!(image.as_given(), pinned);
+    assert!(warning.is_some_and(|it| it.contains("the service keeps its version")));
+}
+
 /// Deploys `me/app:1`. The service had the digests of `history`, and the registry answers the
 /// lookups in order with a digest or `down`. Returns the new digest, and whether there is a warning.
 fn deploy(history: &[&str], on_nodes: &[&NodeImage], registry: &[&str]) -> (String, bool) {
