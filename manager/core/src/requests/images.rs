@@ -119,14 +119,16 @@ pub fn remove(
 ) -> Answer<Removal> {
     let images = all(state, reported);
     let mut removal = Removal::new();
+    let names: Vec<ImageRef> = given.iter().filter_map(|it| it.parse().ok()).collect();
+    let is_given = |tag: &String| names.iter().any(|it| it.full() == tag);
     for given in given {
         for ClusterImage { image, nodes, users } in find(&images, given)? {
-            // On each node, an image stays as long as it has another tag.
+            // On each node, an image stays as long as it has a tag that is not removed.
             let tag = name_in(image, given).filter(|it| it.repository_and_tag().is_some());
             let on_nodes = nodes.iter().flat_map(|it| reported.images(*it));
             let mut on_nodes = on_nodes.filter(|it| it.version == image.version);
             let users = match &tag {
-                Some(tag) if !on_nodes.any(|it| it.tags().eq([tag.full()])) => {
+                Some(tag) if !on_nodes.any(|it| it.is(tag) && it.tags().all(is_given)) => {
                     ImageUsers::of(state, |it| it.full() == tag.full())
                 }
                 Some(_) | None => users.clone(),

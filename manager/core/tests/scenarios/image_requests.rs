@@ -122,6 +122,9 @@ fn a_pinned_version_is_needed_whatever_its_names_are() {
     let mut built = copy.clone();
     built.add_name(&"web:latest".parse().expect("an image"));
     reported.set_images(A, vec![built]);
+    let both = ["web:4", "web:latest"].map(str::to_owned);
+    reported.forget_node(B);
+    assert!(images::remove(&state, &reported, &both, Needed::Refuse).is_err());
     reported.set_images(B, vec![copy.clone()]);
     let remove = |it: &str| images::remove(&state, &reported, &[it.to_owned()], Needed::Refuse);
     assert!(remove("web:4").is_err() && remove("web:latest").is_ok());
