@@ -152,7 +152,10 @@ async fn an_unresponsive_registry() {
     let request = ImageRequest { image, platform, is_update: false, share };
     let (progress, _reports) = mpsc::channel(8);
     let pulled = engine.docker.pull(&request, progress).await;
-    let detail = format!("cannot reach {}: no progress for 20 s", registry.local_addr().unwrap());
+    let detail = format!(
+        "cannot reach {}: check that it runs, and the node's network and DNS: no progress for 20 s",
+        registry.local_addr().unwrap()
+    );
     assert_eq!(pulled, Err(OperationFailure::RegistryUnreachable { detail }));
 }
 

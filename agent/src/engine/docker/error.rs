@@ -113,7 +113,7 @@ impl RegistryError {
         let kinds = [
             (RateLimited, has("toomanyrequests|too many requests")),
             (Unreachable, has("no such host|server misbehaving")),
-            (Untrusted, has("x509|certificate|tls: |http response to https client")),
+            (Untrusted, has("x509: |tls: |http response to https client")),
             (Denied, has("unauthorized|no basic auth|forbidden|authentication required")),
             (Denied, has("denied") && !has("permission denied")),
             (NotFound, has("manifest unknown|not found|no matching manifest")),
@@ -145,7 +145,10 @@ impl RegistryError {
                 shortened(message)
             ),
             RegistryError::Unreachable => {
-                format!("cannot reach {registry}: {}", shortened(message))
+                format!(
+                    "cannot reach {registry}: check that it runs, and the node's network and DNS: {}",
+                    shortened(message)
+                )
             }
         }
     }
