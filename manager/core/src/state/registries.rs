@@ -5,6 +5,7 @@ use crate::state::change::{Conflict, Event, Outcome};
 use common::NodeId;
 use common::image::ImageRef;
 use common::registry::{Registry, RegistryLogin};
+use common::task::TaskState;
 use std::sync::Arc;
 
 impl State {
@@ -16,11 +17,12 @@ impl State {
         self.tables.logins.get(registry)
     }
 
-    /// The login with which a node may pull an image. Nodes get no login to a registry from which
-    /// none of their tasks needs an image.
+    /// The login with which a node may pull an image. A node gets it only while one of its tasks
+    /// with an image from this registry is starting.
     pub fn login_for_pull(&self, node: NodeId, image: &ImageRef) -> Option<&Arc<RegistryLogin>> {
         let registry = image.registry();
-        let mut specs = self.tasks_on(node).filter_map(|it| self.task_spec(it));
+        let starting = self.tasks_on(node).filter(|it| it.status.state < TaskState::Running);
+        let mut specs = starting.filter_map(|it| self.task_spec(it));
         let is_needed = specs.any(|it| it.container.image.registry() == registry);
         self.login(&registry).filter(|_| is_needed)
     }
