@@ -66,13 +66,46 @@ impl RegistryAuthFlag {
         let registries: BTreeSet<Registry> = images.map(ImageRef::registry).collect();
         for registry in registries {
             match docker_config::find(&registry) {
-                Ok(Some(credentials)) => store(target, &registry, &credentials).await?,
+                Ok(Some(credentials)) => offer(target, &registry, &credentials).await?,
                 Ok(None) => {}
                 Err(error) => out::warning(&error.to_string()),
             }
         }
         Ok(())
     }
+}
+
+/// All services use the cluster's login. So only a valid one of the same user replaces it.
+async fn offer(
+    target: &Target,
+    registry: &Registry,
+    new: &RegistryCredentials,
+) -> Result<(), CliError> {
+    let logins = target.control().await?.list_logins(v1::Empty {}).await?.into_inner().logins;
+    let problem = match logins.iter().find(|it| it.registry == registry.to_string()) {
+        None => None,
+        Some(old) if old.user != new.user => Some(format!("it is that of {}", old.user)),
+        Some(_) => verify(target, registry, new).await.err().map(|it| it.to_string()),
+    };
+    let Some(problem) = problem else { return store(target, registry, new).await };
+    out::warning(&format!(
+        "the cluster keeps its login to {registry} ({problem}); `skep login {registry}` replaces it"
+    ));
+    Ok(())
+}
+
+async fn verify(
+    target: &Target,
+    registry: &Registry,
+    credentials: &RegistryCredentials,
+) -> Result<(), CliError> {
+    let request = v1::CheckLoginRequest {
+        registry: registry.to_string(),
+        user: credentials.user.clone(),
+        password: credentials.password.reveal().to_vec(),
+    };
+    warn_if_stale(target.local().await?.check_login(request).await?);
+    Ok(())
 }
 
 pub(super) async fn login(target: &Target, given: Login) -> Result<(), CliError> {
@@ -84,12 +117,7 @@ pub(super) async fn login(target: &Target, given: Login) -> Result<(), CliError>
     let credentials = credentials(&given)?;
     let Login { registry, no_verify, .. } = given;
     if !no_verify {
-        let request = v1::CheckLoginRequest {
-            registry: registry.to_string(),
-            user: credentials.user.clone(),
-            password: credentials.password.reveal().to_vec(),
-        };
-        warn_if_stale(target.local().await?.check_login(request).await?);
+        verify(target, &registry, &credentials).await?;
     }
     store(target, &registry, &credentials).await?;
     out::line("Login Succeeded")

@@ -47,6 +47,9 @@ fn three_nodes_run_a_private_image_after_a_login_and_one_download() {
     wait_error(&lab, "web", &format!("skep login {ADDRESS}"));
     registry.skep_login(first).ok();
     wait_running(&lab, first, "web", 3);
+    // Docker on this node still has the previous password.
+    let stale = skep(&lab, "service update -d --with-registry-auth --label-add a=b web");
+    assert!(stale.stderr.contains("the cluster keeps its login"), "{stale:?}");
     let downloads = registry.downloads();
     let is_once = |blob| downloads.iter().filter(|it| *it == blob).count() == 1;
     assert!(downloads.len() >= 2 && downloads.iter().all(is_once), "{downloads:?}");

@@ -1,6 +1,7 @@
 //! Builds the images of a stack before its deployment.
 
 use crate::build::{self, BuildLog, Context, Dockerfile};
+use crate::login::RegistryAuthFlag;
 use crate::progress::Verbosity;
 use crate::{CliError, Target, out, warn_if_stale};
 use clap::Args;
@@ -29,6 +30,7 @@ impl BuildFlags {
         self,
         target: &Target,
         loaded: &Loaded,
+        registry_auth: &RegistryAuthFlag,
         verbosity: Verbosity,
     ) -> Result<(), CliError> {
         let mode = match (self.build, self.no_build) {
@@ -50,6 +52,8 @@ impl BuildFlags {
         }
         let pending = builds.due.into_iter().map(|it| Ok((it, context(it.build)?)));
         let mut pending = pending.collect::<Result<Vec<_>, CliError>>()?;
+        let bases: Vec<ImageRef> = pending.iter().flat_map(base_images).collect();
+        registry_auth.apply(target, bases.iter()).await?;
         while !pending.is_empty() {
             let (due, context) = pending.remove(next_build(&pending));
             let is_printed = verbosity == Verbosity::Progress;
@@ -67,11 +71,11 @@ fn next_build(pending: &[(DueBuild<'_>, Context)]) -> usize {
         let mut tags = pending.iter().flat_map(|(it, _)| it.build.tags.iter().chain([it.image]));
         tags.any(|it| it.full() == base.full())
     };
-    let ready = pending.iter().position(|(DueBuild { build, .. }, context)| {
-        let target = build.target.as_deref().unwrap_or_default();
-        !context.base_images(&build.args, target).iter().any(is_pending)
-    });
-    ready.unwrap_or_default()
+    pending.iter().position(|it| !base_images(it).iter().any(is_pending)).unwrap_or_default()
+}
+
+fn base_images((DueBuild { build, .. }, context): &(DueBuild<'_>, Context)) -> Vec<ImageRef> {
+    context.base_images(&build.args, build.target.as_deref().unwrap_or_default())
 }
 
 fn context(build: &Build) -> Result<Context, CliError> {

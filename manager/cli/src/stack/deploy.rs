@@ -93,7 +93,7 @@ pub(super) async fn deploy(target: &Target, given: Deploy) -> Result<(), CliErro
     let Deploy { flags, builds, waiting, timeout, registry_auth } = given;
     waiting.check_timeout(timeout)?;
     let loaded = load(&flags)?;
-    builds.run(target, &loaded, waiting.verbosity()).await?;
+    builds.run(target, &loaded, &registry_auth, waiting.verbosity()).await?;
     let plan = send(target, &flags, &loaded, DeployMode::Deploy(&registry_auth)).await?;
     if waiting.verbosity() == Verbosity::Progress {
         out::write(plan.render(Format::Table))?;
