@@ -49,7 +49,8 @@ pub(super) struct Build {
     /// Pull newer versions of the base images
     #[arg(long)]
     pull: bool,
-    /// Build on this node [default: the least busy node of each platform]
+    /// Build on this node [default: for each platform, the node with the build cache, or else
+    /// the least busy one]
     #[arg(long, value_name = "NODE")]
     build_on: Option<String>,
     /// Memory limit of each build step, such as 512m. Setting it switches from BuildKit to the

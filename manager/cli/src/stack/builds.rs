@@ -6,6 +6,7 @@ use crate::progress::Verbosity;
 use crate::{CliError, Target, out, warn_if_stale};
 use clap::Args;
 use common::image::ImageRef;
+use common::units::parse_bytes;
 use compose::Loaded;
 use compose::model::Build;
 use compose::spec::{BuildMode, DueBuild};
@@ -20,9 +21,14 @@ pub(super) struct BuildFlags {
     /// Do not build any images
     #[arg(long, conflicts_with = "build")]
     no_build: bool,
-    /// Build images on this node [default: the least busy node of each platform]
+    /// Build images on this node [default: for each platform, the node with the build cache, or
+    /// else the least busy one]
     #[arg(long, value_name = "NODE", conflicts_with = "no_build")]
     build_on: Option<String>,
+    /// Memory limit of each build step, such as 512m. Setting it switches from BuildKit to the
+    /// classic builder
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes, conflicts_with = "no_build")]
+    build_memory: Option<u64>,
 }
 
 impl BuildFlags {
@@ -58,8 +64,7 @@ impl BuildFlags {
             let (due, context) = pending.remove(next_build(&pending));
             let is_printed = verbosity == Verbosity::Progress;
             let log = if is_printed { BuildLog::Complete } else { BuildLog::Hidden };
-            let node = self.build_on.clone().unwrap_or_default();
-            build::send(target, start(due, node), &context, log).await?;
+            build::send(target, start(due, &self), &context, log).await?;
         }
         Ok(())
     }
@@ -74,7 +79,7 @@ fn next_build(pending: &[(DueBuild<'_>, Context)]) -> usize {
     pending.iter().position(|it| !base_images(it).iter().any(is_pending)).unwrap_or_default()
 }
 
-fn base_images((DueBuild { build, .. }, context): &(DueBuild<'_>, Context)) -> Vec<ImageRef> {
+fn base_images((DueBuild { build, .. }, context): &(DueBuild<'_>, Context)) -> BTreeSet<ImageRef> {
     context.base_images(&build.args, build.target.as_deref().unwrap_or_default())
 }
 
@@ -86,7 +91,7 @@ fn context(build: &Build) -> Result<Context, CliError> {
     Context::open(&build.context, dockerfile)
 }
 
-fn start(DueBuild { image, build, platform }: DueBuild<'_>, node: String) -> v1::BuildStart {
+fn start(DueBuild { image, build, platform }: DueBuild<'_>, flags: &BuildFlags) -> v1::BuildStart {
     let tags = [image].into_iter().chain(&build.tags);
     let options = v1::BuildOptions {
         tags: tags.map(ToString::to_string).collect(),
@@ -96,12 +101,13 @@ fn start(DueBuild { image, build, platform }: DueBuild<'_>, node: String) -> v1:
         network: build.network.clone().unwrap_or_default(),
         no_cache: build.no_cache,
         pull: build.pull,
+        memory_bytes: flags.build_memory.unwrap_or_default(),
         ..v1::BuildOptions::default()
     };
     let default = platform.filter(|_| build.platforms.is_empty());
     v1::BuildStart {
         options: Some(options),
         platforms: build.platforms.iter().chain(default).map(v1::Platform::from).collect(),
-        node,
+        node: flags.build_on.clone().unwrap_or_default(),
     }
 }
