@@ -162,6 +162,11 @@ impl Images {
         let (location, _stream) = self.search(request).await.unzip();
         let (is_puller, refusal) =
             location.as_ref().map(|it| (it.pull, it.refusal.clone())).unwrap_or_default();
+        // The sources have the image only for older processors.
+        let prefers_pull = location.as_ref().is_some_and(|it| it.pull && !it.sources.is_empty());
+        if prefers_pull && self.pull(request, login.clone(), progress.clone()).await.is_ok() {
+            return Ok(());
+        }
         let failure = match location.map(|it| it.sources) {
             None => OperationFailure::ImageCopyFailed { detail: "no manager responds".to_owned() },
             Some(sources) if sources.is_empty() => {

@@ -9,6 +9,7 @@ use common::network::ports;
 use common::node::Node;
 use common::platform::Platform;
 use common::{NodeId, Timestamp};
+use manager_core::leader::Leader;
 use manager_core::leader::image_search::{ImagePulls, PulledImage};
 use proto::v1;
 use runtime::supervisor::OnFailure;
@@ -87,9 +88,9 @@ impl Search {
     /// Sends the location. If the node has to pull the image, returns after that.
     async fn run(&self, locations: &mpsc::Sender<Result<v1::ImageLocation, Status>>) -> Reply<()> {
         let asked = self.manager.now().at;
-        let mut sources = self.sources().await?;
+        let (mut sources, mut needs_pull) = self.sources().await?;
         let mut refusal = None;
-        while sources.is_empty() {
+        while needs_pull {
             refusal = self.pulls().refusal(&self.pulled, asked);
             let is_decided =
                 refusal.is_some() || !self.expects_reports(asked).await? && !self.must_wait(asked);
@@ -97,9 +98,9 @@ impl Search {
                 break;
             }
             tokio::time::sleep(CHECK_PERIOD).await;
-            sources = self.sources().await?;
+            (sources, needs_pull) = self.sources().await?;
         }
-        let may_pull = sources.is_empty() && refusal.is_none() && !self.never_pull;
+        let may_pull = needs_pull && refusal.is_none() && !self.never_pull;
         let turn = may_pull.then(|| Turn(self));
         let refusal = refusal.unwrap_or_default();
         let location = v1::ImageLocation { pull: turn.is_some(), sources, login: None, refusal };
@@ -128,11 +129,14 @@ impl Search {
         }
     }
 
-    async fn sources(&self) -> Reply<Vec<v1::ImagePeer>> {
+    /// Also returns whether a node should pull the image, because no source has the best one.
+    async fn sources(&self) -> Reply<(Vec<v1::ImagePeer>, bool)> {
+        let (may_pull, wanted) = (!self.never_pull, self.pulled.1.clone());
         let (node, image, platform) = (self.node, self.image.clone(), self.platform.clone());
         let sources = self.leader.query(move |leader| {
             let found = leader.image_sources(node, &image, platform.as_ref());
-            found.into_iter().map(|(node, found)| peer(node, found, &image)).collect()
+            let needs_pull = found.is_empty() || may_pull && Leader::prefers_pull(&found, &wanted);
+            (found.into_iter().map(|(node, found)| peer(node, found, &image)).collect(), needs_pull)
         });
         Ok(sources.await?)
     }

@@ -95,6 +95,17 @@ impl Leader {
         sources
     }
 
+    /// Whether the registry may have the image for this platform, while the nodes have it only for
+    /// older processors.
+    pub fn prefers_pull(sources: &[(&Node, &NodeImage)], wanted: &Platform) -> bool {
+        let is_second_choice = |(node, it): &(&Node, &NodeImage)| {
+            // A node like this one has asked the registry already.
+            let has_tried = node.description.platform.arch == wanted.arch;
+            it.is_in_registry() && it.platform.arch != wanted.arch && !has_tried
+        };
+        !sources.is_empty() && sources.iter().all(is_second_choice)
+    }
+
     /// Whether nodes may have the image that have not reported to this leader yet.
     pub fn expects_image_reports(&self, image: &ImageRef) -> bool {
         let mut up = self.state().nodes().filter(|it| !it.status.state.is_down());
@@ -112,9 +123,28 @@ fn prefer(sources: &mut Vec<(&Node, &NodeImage)>, is_better: impl Fn(&NodeImage)
 #[cfg(test)]
 mod tests {
     use super::*;
+    use common::node::{NodeKind, NodeSpec, Role};
 
     fn redis() -> PulledImage {
         ("docker.io/library/redis:7".to_owned(), Platform::default())
+    }
+
+    #[test]
+    fn a_64_bit_node_asks_the_registry_unless_another_one_has() {
+        let platform = |it: &str| it.parse::<Platform>().unwrap();
+        let mut image = NodeImage { platform: platform("linux/arm/v7"), ..NodeImage::default() };
+        image.add_name(&"redis@sha256:d7".parse().unwrap());
+        let (spec, address) = (NodeSpec::of_role(Role::Worker), ([10, 0, 0, 1], 7373).into());
+        let mut source =
+            Node::joining(NodeId(1), "a".parse().unwrap(), spec, (address, NodeKind::Full));
+        for (of_source, wanted, expected) in [
+            ("linux/arm/v7", "linux/arm64", true),
+            ("linux/arm/v7", "linux/arm/v7", false),
+            ("linux/arm64", "linux/arm64", false),
+        ] {
+            source.description.platform = platform(of_source);
+            assert_eq!(Leader::prefers_pull(&[(&source, &image)], &platform(wanted)), expected);
+        }
     }
 
     #[test]
