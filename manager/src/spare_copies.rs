@@ -4,12 +4,12 @@
 use crate::leader::{LeaderHandle, LeaderWatch};
 use crate::manager::Manager;
 use crate::node_streams::{NodeStreamError, StreamResult};
-use manager_core::leader::spare_copies::{SpareCopies, SpareCopy};
+use manager_core::leader::spare_copies::{ImageCopy, SpareCopies};
 use proto::v1;
 use proto::v1::open_stream::Request;
 use std::time::Duration;
 
-const CHECK_PERIOD: Duration = Duration::from_secs(10);
+const CHECK_PERIOD: Duration = Duration::from_secs(5);
 
 pub(crate) async fn run(manager: Manager, mut leader: LeaderWatch) {
     loop {
@@ -47,7 +47,7 @@ async fn request_copies(manager: &Manager, leader: &LeaderHandle) {
     }
 }
 
-async fn request(manager: &Manager, copy: &SpareCopy) -> StreamResult<()> {
+async fn request(manager: &Manager, copy: &ImageCopy) -> StreamResult<()> {
     let request = v1::FindImageRequest {
         reference: copy.image.as_given().to_owned(),
         platform: Some(v1::Platform::from(&copy.platform)),

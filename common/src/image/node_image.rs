@@ -85,7 +85,21 @@ impl NodeImage {
 
     /// Whether a registry has the image under this name.
     pub fn is_in_repository(&self, repository: &str) -> bool {
-        self.digests(repository).any(|it| it != self.version && !it.starts_with(BUILD_DIGEST))
+        self.digests(repository).any(|it| self.is_from_registry(it))
+    }
+
+    /// Whether a registry has this image under the reference. Another name does not help a service.
+    pub fn can_be_pulled_as(&self, image: &ImageRef) -> bool {
+        match image.repository_and_tag() {
+            Some((repository, _)) => self.is_in_repository(repository),
+            None => {
+                image.digest().is_some_and(|it| self.is_confirmed(it) && self.is_from_registry(it))
+            }
+        }
+    }
+
+    fn is_from_registry(&self, digest: &str) -> bool {
+        digest != self.version && !digest.starts_with(BUILD_DIGEST)
     }
 
     fn is_confirmed(&self, digest: &str) -> bool {

@@ -1,13 +1,8 @@
 //! Images that exist on one node only: the other nodes copy them.
 
-use std::time::Duration;
-
 use tests::cluster::{WAIT_LIMIT, containers, form, inspect, tasks, text, wait_running};
 use tests::hosts::Lab;
 use tests::images::testbox;
-
-/// Includes the time in which a new service copies its image itself.
-const SPARE_COPY_LIMIT: Duration = Duration::from_secs(90);
 
 #[test]
 fn an_image_of_one_node_runs_on_all_nodes() {
@@ -52,7 +47,7 @@ fn a_service_survives_the_node_that_has_built_its_image() {
     lab.host(2).load_image(&testbox("consumer:latest").command(&["sleep"]).archive());
     let create = ["service", "create", "-q", "--name", "web", "--constraint"];
     manager.skep(&[&create[..], &["node.hostname==rasp2", "consumer"]].concat()).ok();
-    lab.wait_for("the other node has copied the image", SPARE_COPY_LIMIT, || {
+    lab.wait_for("the other node has copied the image", WAIT_LIMIT, || {
         !manager.docker(&["image", "ls", "-q", "consumer"]).lines().is_empty()
     });
     lab.power_off(2);

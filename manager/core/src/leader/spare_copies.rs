@@ -8,6 +8,7 @@ use common::container::ImageShare;
 use common::image::{ImageRef, NodeImage};
 use common::node::Node;
 use common::platform::Platform;
+use common::service::Service;
 use common::task::TaskState;
 use common::{NodeId, Timestamp};
 use std::collections::BTreeMap;
@@ -15,6 +16,8 @@ use std::time::Duration;
 
 /// The nodes that run a new service copy its image themselves.
 const DEPLOYMENT_TIME: Duration = Duration::from_secs(30);
+/// The node of a running task has reported its image after this time.
+const REPORT_TIME: Duration = Duration::from_secs(2);
 /// A node that is down may only be restarting. Until then, its images still count.
 const RESTART_TIME: Duration = Duration::from_secs(300);
 /// First and longest time until a node is asked for the same copy again.
@@ -22,7 +25,7 @@ const BACKOFF_FIRST: Duration = Duration::from_secs(60);
 const BACKOFF_MAX: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SpareCopy {
+pub struct ImageCopy {
     /// The node that must copy the image.
     pub node: NodeId,
     pub image: ImageRef,
@@ -47,7 +50,7 @@ impl SpareCopies {
         state: &State,
         reported: &ReportedState,
         now: Timestamp,
-    ) -> Option<SpareCopy> {
+    ) -> Option<ImageCopy> {
         self.0.retain(|_, it| now.since(it.latest) < 2 * BACKOFF_MAX);
         if is_task_waiting(state, reported) {
             return None;
@@ -55,7 +58,8 @@ impl SpareCopies {
         let copy = state.active_services().find_map(|service| {
             let container = &service.spec.task.container;
             let is_due = container.image_share != ImageShare::Never
-                && now.since(service.updated.at) >= DEPLOYMENT_TIME;
+                && (now.since(service.updated.at) >= DEPLOYMENT_TIME
+                    || is_deployed(state, service, now));
             is_due.then(|| self.copy_of(&container.image, state, reported, now)).flatten()
         })?;
         let attempts = self.0.entry((copy.node, copy.image.full().to_owned())).or_default();
@@ -69,13 +73,13 @@ impl SpareCopies {
         state: &State,
         reported: &ReportedState,
         now: Timestamp,
-    ) -> Option<SpareCopy> {
+    ) -> Option<ImageCopy> {
         let has_image = |it: &Node| reported.has_image(it.id, image) == Some(true);
         let may_return =
             |it: &Node| it.status.state.is_down() && now.since(it.status.since.at) < RESTART_TIME;
         let sources = reported.image_sources(state.nodes().map(|it| &**it), image);
         let sources: Vec<&NodeImage> = sources.map(|(_, it)| it).collect();
-        if sources.iter().any(|it| it.is_in_registry())
+        if sources.iter().any(|it| it.can_be_pulled_as(image))
             || state.nodes().any(|it| may_return(it) && has_image(it))
         {
             return None;
@@ -87,7 +91,7 @@ impl SpareCopies {
         sources.iter().filter(is_only).find_map(|it| {
             let is_suitable = |node: &Node| !has_image(node) && self.may_try(node.id, image, now);
             let node = state.least_busy_node(&it.platform, is_suitable)?;
-            Some(SpareCopy { node, image: image.clone(), platform: it.platform.clone() })
+            Some(ImageCopy { node, image: image.clone(), platform: it.platform.clone() })
         })
     }
 
@@ -96,6 +100,14 @@ impl SpareCopies {
             now.since(it.latest) >= doubled(BACKOFF_FIRST, BACKOFF_MAX, it.count.saturating_sub(1))
         })
     }
+}
+
+fn is_deployed(state: &State, service: &Service, now: Timestamp) -> bool {
+    let mut tasks = state.tasks_of(service.id).filter(|it| it.is_live()).peekable();
+    tasks.peek().is_some()
+        && tasks.all(|it| {
+            it.template == service.template && it.ran.is_some_and(|at| now.since(at) >= REPORT_TIME)
+        })
 }
 
 /// Whether a node gets an image for a task. Such copies are more important.

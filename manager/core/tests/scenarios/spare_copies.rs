@@ -72,6 +72,16 @@ fn images_from_registries_are_not_copied() {
 }
 
 #[test]
+fn a_registry_with_another_name_for_the_image_does_not_count() {
+    let state = cluster(web("web:1@sha256:01"), NodeState::Ready);
+    let mut renamed = amd64("web:1");
+    renamed.add_name(&"vendor/web@sha256:02".parse().expect("an image"));
+    let mut reported = ReportedState::default();
+    reported.set_images(A, vec![renamed]);
+    assert_eq!(copies(&state, &reported, &[30]), [Some(B)]);
+}
+
+#[test]
 fn services_can_exclude_copies() {
     let mut spec = web("web:1");
     Arc::make_mut(&mut spec.task).container.image_share = ImageShare::Never;
