@@ -24,6 +24,7 @@ use common::{container::ImageShare, network::ports, platform::Platform};
 use proto::v1;
 use receiver::CopyError;
 use runtime::{supervisor::OnFailure, supervisor::Scope, tls::Credentials};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -49,8 +50,11 @@ pub(crate) struct Images {
     transfers: Transfers,
     own_images: OwnImages,
     tagging: Arc<Mutex<()>>,
+    prefetching: Arc<Mutex<()>>,
     /// The base images of running builds.
     kept: Arc<Mutex<Vec<Weak<[ImageRef]>>>>,
+    /// Locked while the image with this full name is copied or pulled.
+    arriving: Arc<Mutex<BTreeMap<String, Weak<Mutex<()>>>>>,
     free_bytes_min: u64,
 }
 
@@ -79,7 +83,9 @@ pub(crate) fn start(
         transfers,
         own_images,
         tagging: Arc::default(),
+        prefetching: Arc::default(),
         kept: Arc::default(),
+        arriving: Arc::default(),
         free_bytes_min: config.images.min_free_space,
     };
     scope.spawn_until_cancelled("free space", OnFailure::Log, images.clone().keep_space_free());
@@ -95,6 +101,16 @@ impl Images {
         login: Option<v1::SealedLogin>,
         progress: mpsc::Sender<PullProgress>,
     ) -> OperationResult {
+        // A task may need an image while it is prefetched.
+        let lock = self.arrival_lock(&request.image).await;
+        let must_wait = lock.try_lock().is_err();
+        let _one_at_a_time = lock.lock().await;
+        if must_wait
+            && !request.is_update
+            && self.has(&request.image, request.platform.as_ref()).await
+        {
+            return Ok(());
+        }
         let before = self.docker.inventory().await;
         Box::pin(self.copy_or_pull(request, login, progress)).await?;
         if let Ok(before) = before {
@@ -105,6 +121,19 @@ impl Images {
             self.record_copy(&request.image, is_foreign).await;
         }
         Ok(())
+    }
+
+    async fn has(&self, image: &ImageRef, platform: Option<&Platform>) -> bool {
+        let Ok(Some((_, found))) = self.docker.find_image(image).await else { return false };
+        platform.is_none_or(|it| it.runs(&found.platform))
+    }
+
+    async fn arrival_lock(&self, image: &ImageRef) -> Arc<Mutex<()>> {
+        let mut arriving = self.arriving.lock().await;
+        arriving.retain(|_, it| it.strong_count() > 0);
+        let lock = arriving.get(image.full()).and_then(Weak::upgrade).unwrap_or_default();
+        arriving.insert(image.full().to_owned(), Arc::downgrade(&lock));
+        lock
     }
 
     /// Adds the tag that a container needs, without making the image the newest of its name.
@@ -219,11 +248,16 @@ impl Images {
         listed.map_or_else(v1::frame::Of::Failure, v1::frame::Of::Images)
     }
 
-    /// Copies an image that no task on this node needs, because only one other node has it.
+    /// Copies an image that no task on this node needs yet.
     pub(crate) async fn copy_spare(&self, request: v1::FindImageRequest) -> Result<(), String> {
         let image = request.reference.parse::<ImageRef>().map_err(|error| error.to_string())?;
         let platform = request.platform.map(Platform::try_from).transpose();
         let platform = platform.map_err(|error| error.to_string())?;
+        // Each copy checks the free space only for itself.
+        let _one_at_a_time = self.prefetching.lock().await;
+        if self.has(&image, platform.as_ref()).await {
+            return Ok(());
+        }
         let (is_update, share) = (false, ImageShare::Only);
         let request = ImageRequest { image, platform, is_update, share };
         // Without a task, no command shows the progress.

@@ -2,10 +2,10 @@
 //! with the managers in the state. It runs for as long as this node has the manager role.
 
 use crate::ca;
+use crate::image_copies;
 use crate::leader::{self, LeaderHandle, LeaderWatch};
 use crate::node_streams::NodeStreams;
 use crate::raft::{Feed, Leadership, Parts, ProposeError, RaftNode, RaftNodeError, Start};
-use crate::spare_copies;
 use common::cluster::{Cluster, FEATURE_LEVEL};
 use common::node::Role;
 use common::secret::Secret;
@@ -73,8 +73,8 @@ impl Manager {
         scope.spawn_until_cancelled("voters", OnFailure::StopScope, voters);
         let registration = manager.clone().register_as_learner();
         scope.spawn_until_cancelled("learner registration", OnFailure::StopScope, registration);
-        let copies = spare_copies::run(manager.clone(), manager.leader.clone());
-        scope.spawn_until_cancelled("spare image copies", OnFailure::Log, copies);
+        let copies = image_copies::run(manager.clone(), manager.leader.clone());
+        scope.spawn_until_cancelled("image copies", OnFailure::Log, copies);
         Ok(manager)
     }
 

@@ -96,8 +96,7 @@ impl Images {
     ) -> OperationResult {
         let ImageRequest { image, platform, is_update, .. } = request;
         let find = async |name| Some(self.docker.find_image(name).await.ok()??.1);
-        let fits = |own: &Platform| platform.as_ref().is_none_or(|it| it.runs(own));
-        if *is_update || !find(image).await.is_some_and(|it| fits(&it.platform)) {
+        if *is_update || !self.has(image, platform.as_ref()).await {
             Box::pin(self.get(request, login, progress)).await?;
         }
         // The leader has chosen a version, but the Dockerfile has only its tag.

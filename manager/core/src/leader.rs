@@ -16,6 +16,7 @@ pub mod log_reader;
 pub mod membership;
 pub mod network_map;
 mod pending_reports;
+pub mod prefetch;
 mod proposal;
 mod sessions;
 pub mod spare_copies;

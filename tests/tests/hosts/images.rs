@@ -1,6 +1,6 @@
 //! Images that exist on one node only: the other nodes copy them.
 
-use tests::cluster::{WAIT_LIMIT, containers, form, inspect, tasks, text, wait_running};
+use tests::cluster::{WAIT_LIMIT, containers, form, inspect, skep, tasks, text, wait_running};
 use tests::hosts::Lab;
 use tests::images::testbox;
 
@@ -18,6 +18,13 @@ fn an_image_of_one_node_runs_on_all_nodes() {
     }
     let rejected = tasks(lab.host(1), "web").iter().any(|it| !text(it, "Error").is_empty());
     assert!(!rejected, "{:?}", tasks(lab.host(1), "web"));
+
+    // The second task waits for an hour, but its node gets the image together with the first one.
+    lab.host(1).load_image(&testbox("consumer:2").layer("version", "2").archive());
+    skep(&lab, "service update -d --update-delay 1h --image consumer:2 web").ok();
+    lab.wait_for("all nodes have the new image", WAIT_LIMIT, || {
+        lab.hosts().all(|it| it.docker(&["image", "inspect", "consumer:2"]).is_ok())
+    });
 }
 
 /// At first, no node has the image. After it was loaded on one node, both nodes run it.

@@ -1,15 +1,19 @@
-//! Requests copies of images that only one node has, while this manager leads.
-//! `manager_core::leader::spare_copies` decides.
+//! Requests copies of images that no task waits for yet, while this manager leads.
+//! `manager_core::leader::{spare_copies, prefetch}` decide.
 
 use crate::leader::{LeaderHandle, LeaderWatch};
 use crate::manager::Manager;
 use crate::node_streams::{NodeStreamError, StreamResult};
+use manager_core::leader::prefetch::Prefetches;
 use manager_core::leader::spare_copies::{ImageCopy, SpareCopies};
 use proto::v1;
 use proto::v1::open_stream::Request;
+use runtime::supervisor::OnFailure;
 use std::time::Duration;
 
 const CHECK_PERIOD: Duration = Duration::from_secs(5);
+/// An update stays due while its image is pulled.
+const PREFETCH_PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) async fn run(manager: Manager, mut leader: LeaderWatch) {
     loop {
@@ -20,14 +24,15 @@ pub(crate) async fn run(manager: Manager, mut leader: LeaderWatch) {
         };
         let Some(leading) = leading else { continue };
         tokio::select! {
-            () = request_copies(&manager, &leading) => {}
+            () = request_spare_copies(&manager, &leading) => {}
+            () = prefetch(&manager, &leading) => {}
             () = manager.without_leadership() => {}
         }
     }
 }
 
 /// One copy at a time. Returns when the leader loop has stopped.
-async fn request_copies(manager: &Manager, leader: &LeaderHandle) {
+async fn request_spare_copies(manager: &Manager, leader: &LeaderHandle) {
     let mut copies = SpareCopies::default();
     loop {
         // Meanwhile, the nodes report their images to a new leader.
@@ -41,13 +46,35 @@ async fn request_copies(manager: &Manager, leader: &LeaderHandle) {
         copies = updated;
         let Some(copy) = next else { continue };
         tracing::info!(image = %copy.image, node = %copy.node, "copying an image to a second node");
-        if let Err(error) = request(manager, &copy).await {
-            tracing::warn!(%error, image = %copy.image, node = %copy.node, "cannot copy the image");
-        }
+        request(manager.clone(), copy).await;
     }
 }
 
-async fn request(manager: &Manager, copy: &ImageCopy) -> StreamResult<()> {
+/// Returns when the leader loop has stopped.
+async fn prefetch(manager: &Manager, leader: &LeaderHandle) {
+    let (mut prefetches, mut states) = (Prefetches::default(), manager.feed().states());
+    while states.wait_for(|it| prefetches.is_due(it)).await.is_ok() {
+        let decided = leader.query(move |leader| {
+            let copies = prefetches.next(leader.state(), leader.reported());
+            (prefetches, copies)
+        });
+        let Ok((updated, copies)) = decided.await else { return };
+        prefetches = updated;
+        for copy in copies {
+            let request = request(manager.clone(), copy);
+            manager.scope.spawn_until_cancelled("image prefetch", OnFailure::Log, request);
+        }
+        tokio::time::sleep(PREFETCH_PAUSE).await;
+    }
+}
+
+async fn request(manager: Manager, copy: ImageCopy) {
+    if let Err(error) = try_request(&manager, &copy).await {
+        tracing::warn!(%error, image = %copy.image, node = %copy.node, "cannot copy the image");
+    }
+}
+
+async fn try_request(manager: &Manager, copy: &ImageCopy) -> StreamResult<()> {
     let request = v1::FindImageRequest {
         reference: copy.image.as_given().to_owned(),
         platform: Some(v1::Platform::from(&copy.platform)),
