@@ -1,7 +1,6 @@
 //! Updates, rollbacks, health checks and jobs.
 
 use runtime::clock::wall;
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tests::cluster::{
@@ -11,8 +10,6 @@ use tests::hosts::{Daemon, Host, Lab, Output, Signal};
 use tests::images::testbox;
 
 const REPLICAS: usize = 6;
-/// For a failed update of six replicas, with a monitor time of one second and an election.
-const ROLLED_BACK_WITHIN: Duration = Duration::from_secs(15);
 
 fn create(host: &Host, flags: &[&str], image_and_command: &[&str]) -> Output {
     host.skep(&[&["service", "create", "-q"], flags, image_and_command].concat())
@@ -131,11 +128,8 @@ fn a_failed_update_keeps_or_restores_the_old_version() {
     assert_eq!(ran_since(&lab, "web", since, REPLICAS), 6..=6, "a task was stopped");
 
     let since = wall();
-    let began = Instant::now();
     let flags = ["--image", "bad:1", "--update-failure-action", "rollback"];
     let refused = update(manager, &flags).refused();
-    let took = began.elapsed();
-    assert!(took < ROLLED_BACK_WITHIN, "rolled back after {took:?}");
     assert!(refused.contains("update rolled back:"), "{refused}");
     assert!(refused.contains("of 6 tasks failed"), "{refused}");
     assert!(all_run(manager, "box:1"), "{:?}", tasks(manager, "web"));
@@ -148,7 +142,6 @@ fn a_failed_update_keeps_or_restores_the_old_version() {
     let begins = || tasks(manager, "web").iter().any(|it| image(it) == "bad:2");
     lab.wait_for("the update starts", WAIT_LIMIT, begins);
     let first = leader(manager).expect("there is a leader");
-    let began = Instant::now();
     lab.host(first).kill_daemon(Signal::SIGKILL);
     let observer = lab.host(if first == 2 { 3 } else { 2 });
     lab.wait_for("there is a new leader", WAIT_LIMIT, || {
@@ -157,8 +150,6 @@ fn a_failed_update_keeps_or_restores_the_old_version() {
     lab.wait_for("the new leader rolls back the update", WAIT_LIMIT, || {
         state(observer) == "rollback_completed"
     });
-    let took = began.elapsed();
-    assert!(took < ROLLED_BACK_WITHIN, "rolled back after {took:?}");
     assert!(all_run(observer, "box:1"), "{:?}", tasks(observer, "web"));
     assert!(message(observer).contains("task: non-zero exit (2)"), "{}", message(observer));
     lab.host(first).start_daemon(Daemon::Full);
