@@ -23,6 +23,11 @@ const INBOX_MAX: usize = 1_024;
 /// Messages queued for one agent. If the queue is full, the agent must reconnect.
 const OUTBOX_MAX: usize = 64;
 const STOP_GRACE: Duration = Duration::from_secs(1);
+/// In Raft, a leader that is cut off from the other managers never learns that it was replaced. It
+/// must release its agents before the new leader marks their nodes as down.
+const QUORUM_LOSS_LIMIT: Duration = Duration::from_millis(2_500);
+const QUORUM_RECHECK: Duration = Duration::from_secs(1);
+const QUORUM_POLL_PERIOD: Duration = Duration::from_millis(200);
 /// With this many tasks or more, planning may block the thread for a long time.
 const MANY_TASKS: usize = 5_000;
 
@@ -122,11 +127,52 @@ async fn lead_when_elected(
         };
         scope.spawn_until_cancelled("leader loop", OnFailure::Log, leader_loop.run());
         handle.send_replace(Some(LeaderHandle { inbox, image_pulls: Arc::default() }));
-        raft_node.wait_for_leadership_loss(term).await;
-        tracing::info!(term, "this manager is no longer the leader");
+        tokio::select! {
+            () = raft_node.wait_for_leadership_loss(term) => {
+                tracing::info!(term, "this manager is no longer the leader");
+            }
+            () = wait_for_quorum_loss(raft_node) => {
+                tracing::warn!(term, "no quorum: the agents must look for another leader");
+            }
+        }
         handle.send_replace(None);
         if let Err(failed) = scope.stop(STOP_GRACE).await {
             tracing::error!(%failed, "the leader loop failed");
+        }
+        tokio::select! {
+            biased;
+            () = raft_node.wait_for_leadership_loss(term) => {}
+            () = wait_for_commit(raft_node) => {}
+        }
+    }
+}
+
+/// Checks twice, because a new voter counts before it has confirmed its first heartbeat.
+async fn wait_for_quorum_loss(raft_node: &RaftNode) {
+    loop {
+        let age = raft_node.quorum_age();
+        let remaining = QUORUM_LOSS_LIMIT.saturating_sub(age);
+        if remaining > QUORUM_RECHECK {
+            tokio::time::sleep(remaining - QUORUM_RECHECK).await;
+            continue;
+        }
+        tokio::time::sleep(QUORUM_RECHECK).await;
+        if raft_node.quorum_age() >= QUORUM_LOSS_LIMIT {
+            return;
+        }
+    }
+}
+
+/// The last plan of the stopped loop may still be in the log. The next loop must start after it.
+async fn wait_for_commit(raft_node: &RaftNode) {
+    loop {
+        tokio::time::sleep(QUORUM_POLL_PERIOD).await;
+        let (stamp, atomicity) = (raft_node.clock.now(), Atomicity::BestEffort);
+        let empty = Batch { stamp, atomicity, changes: Vec::new() };
+        if raft_node.quorum_age() < QUORUM_LOSS_LIMIT
+            && raft_node.proposer.propose(empty).await.is_ok()
+        {
+            return;
         }
     }
 }

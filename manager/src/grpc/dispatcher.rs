@@ -6,6 +6,7 @@ use crate::leader::LeaderHandle;
 use crate::manager::Manager;
 use crate::raft::Leadership;
 use common::image::NodeImage;
+use common::lease::QUORUM_ACK_AGE_MAX;
 use common::node::{DownReason, NodeDescription, NodeKind};
 use common::task::{Failure, Observation};
 use common::{NodeId, TaskId, Timestamp, WallTime};
@@ -111,7 +112,9 @@ impl Dispatcher for Services {
 }
 
 fn leader(manager: &Manager) -> Reply<LeaderHandle> {
-    if let Some(leader) = manager.leader() {
+    // A replaced leader would send outdated assignments, and the agent would stop its newer tasks.
+    let is_confirmed = manager.raft_node().quorum_age() <= QUORUM_ACK_AGE_MAX;
+    if let Some(leader) = manager.leader().filter(|_| is_confirmed) {
         return Ok(leader);
     }
     let mut status = Status::unavailable("this manager is not the leader");

@@ -148,6 +148,12 @@ impl RaftNode {
         self.heartbeats.quorum_at(&self.raft.metrics().borrow(), self.clock.now().at)
     }
 
+    /// The time since [`RaftNode::quorum_at`].
+    pub fn quorum_age(&self) -> Duration {
+        let at = self.quorum_at();
+        self.clock.now().at.since(at)
+    }
+
     /// Resolves once this manager is the leader and has applied all entries that earlier leaders
     /// committed. Returns `None` if Raft has stopped.
     pub async fn wait_for_leadership(&self) -> Option<u64> {

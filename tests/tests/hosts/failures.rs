@@ -1,7 +1,7 @@
 //! Failures of machines, networks, engines and daemons, and their effects on tasks.
 
 use tests::cluster::{
-    WAIT_LIMIT, containers, form, form_with, leader, reachable_managers, ready, rows, text,
+    WAIT_LIMIT, containers, form, form_with, leader, reachable_managers, ready, rows, skep, text,
     wait_running,
 };
 use tests::hosts::{Daemon, Lab, Signal};
@@ -163,4 +163,22 @@ fn nodes_can_be_promoted_demoted_and_removed() {
     lab.wait_for("the node has left", WAIT_LIMIT, || ready(lab.host(2)) == 2);
     first.skep(&["node", "rm", "rasp3"]).ok();
     assert_eq!(rows(first, &["node", "ls"]).len(), 2);
+}
+
+#[test]
+fn a_worker_leaves_a_leader_that_is_cut_off_from_the_other_managers() {
+    let lab = Lab::new("two-leaders", 4);
+    form(&lab, 3);
+    skep(&lab, "service create -q --name web --constraint node.role==worker box:1").ok();
+    let (worker, second) = (lab.host(4), lab.host(2));
+    let before = containers(worker, "web");
+    assert_eq!(leader(second), Some(1));
+    lab.cut_between(1, 2);
+    lab.cut_between(1, 3);
+    lab.wait_for("there is a new leader", WAIT_LIMIT, || leader(second).is_some_and(|it| it != 1));
+    second.skep(&["service", "scale", "-d", "web=2"]).ok();
+    lab.wait_for("the worker runs the new task", WAIT_LIMIT, || {
+        containers(worker, "web").len() == 2
+    });
+    assert!(containers(worker, "web").contains(&before[0]), "its first task was replaced");
 }
