@@ -336,7 +336,10 @@ pub(crate) fn send_disconnect(world: &mut World, node: NodeId, disconnect: Disco
 
 pub(crate) fn on_command(world: &mut World, node: NodeId, id: SessionId, command: AgentCommand) {
     let now = world.now;
-    let is_reachable = world.leader.as_ref().is_some_and(|it| world.reaches(node, it.node));
+    let is_reachable = world
+        .leader_of(id)
+        .or(world.leader.as_ref())
+        .is_some_and(|it| world.reaches(node, it.node));
     let is_broken = world.broken.contains(&id);
     let agent = &mut world.machine_mut(node).agent;
     let Some(session) = agent.session.as_mut().filter(|it| it.id == id) else { return };

@@ -21,7 +21,7 @@ pub(crate) fn inject(world: &mut World) {
     let violation = checks::work::duplicate_containers(world);
     world.violations.extend(violation);
     let id = any(world);
-    match world.rng.below(32) {
+    match world.rng.below(35) {
         0 => lose_machine(world, id),
         1 => lose_agent(world, id),
         2 => toggle_cable(world, id),
@@ -48,6 +48,9 @@ pub(crate) fn inject(world: &mut World) {
         28 if world.one_in(2) => users::remove_network(world),
         28 => users::remove_volume(world),
         29 | 30 => freeze(world, id),
+        31 => toggle_link(world, id),
+        32 => isolate_from_managers(world),
+        33 => world.cut_links.clear(),
         _ => cut_all_power(world),
     }
 }
@@ -58,9 +61,7 @@ fn any(world: &mut World) -> NodeId {
 }
 
 fn cut_power(world: &mut World, id: NodeId) {
-    if world.leader.as_ref().is_some_and(|it| it.node == id) {
-        world.stop_leader();
-    }
+    world.stop_leader_on(id);
     agent::connection_lost(world, id);
     world.machine_mut(id).lose_power();
 }
@@ -84,9 +85,7 @@ fn freeze(world: &mut World, id: NodeId) {
 /// A manager in the same process stops too.
 fn lose_agent(world: &mut World, id: NodeId) {
     world.trace_line(|| format!("{id} loses its agent"));
-    if world.leader.as_ref().is_some_and(|it| it.node == id) {
-        world.stop_leader();
-    }
+    world.stop_leader_on(id);
     agent::connection_lost(world, id);
     world.machine_mut(id).lose_agent();
     agent::start(world, id);
@@ -108,6 +107,22 @@ fn toggle_cable(world: &mut World, id: NodeId) {
     machine.is_cut = !machine.is_cut;
     let cut = machine.is_cut;
     world.trace_line(|| format!("{id} cut: {cut}"));
+}
+
+/// Both nodes still reach all others.
+fn toggle_link(world: &mut World, one: NodeId) {
+    let other = any(world);
+    let link = (one.min(other), one.max(other));
+    let is_cut = one != other && !world.cut_links.remove(&link) && world.cut_links.insert(link);
+    world.trace_line(|| format!("the link between {one} and {other} is cut: {is_cut}"));
+}
+
+/// The workers still reach the leader, while the other managers elect a new one.
+fn isolate_from_managers(world: &mut World) {
+    let Some(leader) = world.leader.as_ref().map(|it| it.node) else { return };
+    world.trace_line(|| format!("{leader} is cut off from the other managers"));
+    let others = world.managers.iter().filter(|it| **it != leader);
+    world.cut_links.extend(others.map(|it| (leader.min(*it), leader.max(*it))));
 }
 
 fn toggle_hang(world: &mut World, id: NodeId) {
@@ -195,6 +210,7 @@ fn image_comes_or_goes(world: &mut World, id: NodeId) {
 pub(crate) fn end(world: &mut World) {
     world.trace_line(|| "the faults end".to_owned());
     world.log.fail_until(0);
+    world.cut_links.clear();
     let all: Vec<NodeId> = world.machines.keys().copied().collect();
     if world.one_in(3) {
         let id = any(world);

@@ -13,6 +13,8 @@ use std::sync::Arc;
 const EPOCH: u64 = 1_000_000;
 /// The clock of a new leader may be behind that of the previous leader by this much.
 const CLOCK_BEHIND_MS: u64 = 3_000;
+/// The real leader gives up sooner after it has lost its quorum.
+const ISOLATED_MS_MAX: u64 = 20_000;
 
 pub(crate) struct LeaderProcess {
     pub(crate) node: NodeId,
@@ -25,6 +27,7 @@ pub(crate) struct LeaderProcess {
     pub(crate) known: DeliveredInputs,
     /// The last time when it had a quorum.
     quorum_at: Timestamp,
+    is_isolated: bool,
 }
 
 /// The inputs that a leader has received, recorded at delivery for the checks.
@@ -125,7 +128,7 @@ impl World {
                 self.last_leader = LastLeader::Silent { node, at };
                 return;
             }
-            self.stop_leader();
+            self.isolate_leader();
         }
         let able: Vec<NodeId> =
             self.managers.iter().copied().filter(|it| self.has_quorum(*it)).collect();
@@ -171,16 +174,55 @@ impl World {
         let sessions = BTreeMap::new();
         let quorum_at = now.at;
         let wake = None;
-        self.leader =
-            Some(LeaderProcess { node, term, core, wake, sessions, behind, known, quorum_at });
+        let is_isolated = false;
+        self.leader = Some(LeaderProcess {
+            node,
+            term,
+            core,
+            wake,
+            sessions,
+            behind,
+            known,
+            quorum_at,
+            is_isolated,
+        });
         self.with_leader(term, |_, _| Vec::new());
     }
 
-    pub(crate) fn stop_leader(&mut self) {
-        if let Some(leading) = self.leader.take() {
-            self.trace_line(|| format!("{} is no longer the leader", leading.node));
-            self.last_leader = LastLeader::Silent { node: leading.node, at: self.now };
+    fn isolate_leader(&mut self) {
+        let Some(leading) = self.take_leader() else { return };
+        let delay = self.between(0, ISOLATED_MS_MAX);
+        self.after(delay, SimEvent::LeaderGivesUp { term: leading.term });
+        self.isolated_leader = Some(LeaderProcess { is_isolated: true, ..leading });
+    }
+
+    /// The manager on this node has stopped.
+    pub(crate) fn stop_leader_on(&mut self, node: NodeId) {
+        self.isolated_leader.take_if(|it| it.node == node);
+        if self.leader.as_ref().is_some_and(|it| it.node == node) {
+            self.take_leader();
         }
+    }
+
+    fn take_leader(&mut self) -> Option<LeaderProcess> {
+        let leading = self.leader.take()?;
+        self.trace_line(|| format!("{} is no longer the leader", leading.node));
+        self.last_leader = LastLeader::Silent { node: leading.node, at: self.now };
+        Some(leading)
+    }
+
+    pub(crate) fn leaders(&self) -> impl Iterator<Item = &LeaderProcess> {
+        self.leader.iter().chain(&self.isolated_leader)
+    }
+
+    /// Runs `act` with the isolated leader in the place of the current one, if it has this term.
+    pub(crate) fn as_leader_of(&mut self, term: u64, act: impl FnOnce(&mut World)) {
+        let Some(isolated) = self.isolated_leader.take_if(|it| it.term == term) else {
+            return act(self);
+        };
+        let current = self.leader.replace(isolated);
+        act(self);
+        self.isolated_leader = std::mem::replace(&mut self.leader, current);
     }
 
     pub(crate) fn hand_over(&mut self) {
@@ -193,7 +235,8 @@ impl World {
     /// Adds the time of the leader's last quorum to a heartbeat, with a random age.
     fn add_quorum_time(&mut self, heartbeat: &mut Heartbeat) {
         let (age, now) = (self.between(0, 600), self.stamp().at);
-        let has_quorum = self.leader.as_ref().is_some_and(|it| self.has_quorum(it.node));
+        let has_quorum =
+            self.leader.as_ref().is_some_and(|it| !it.is_isolated && self.has_quorum(it.node));
         let Some(leading) = &mut self.leader else { return };
         if has_quorum {
             leading.quorum_at = leading.quorum_at.max(Timestamp(now.0 - age));
@@ -252,6 +295,8 @@ impl World {
 
     fn perform(&mut self, term: u64, output: Output) {
         match output {
+            // It stays in the isolated leader's own log.
+            Output::Propose(_) if self.leader.as_ref().is_some_and(|it| it.is_isolated) => {}
             Output::Propose(batch) => {
                 if let Some(leading) = &mut self.leader {
                     let violations = checks::plan::violations(leading, &batch, self.now);

@@ -1,11 +1,15 @@
 //! The simulated network: reachability of nodes, and sessions between agents and the leader.
 
+use crate::leader::LeaderProcess;
 use crate::world::{SimEvent, World};
 use common::NodeId;
 use manager_core::leader::{AgentCommand, Input, SessionId};
 
 impl World {
     pub(crate) fn reaches(&self, a: NodeId, b: NodeId) -> bool {
+        if self.cut_links.contains(&(a.min(b), a.max(b))) {
+            return false;
+        }
         let (a, b) = (self.machine(a), self.machine(b));
         a.has_power() && b.has_power() && (a.node == b.node || !a.is_cut && !b.is_cut)
     }
@@ -16,6 +20,10 @@ impl World {
         }
         let reached = self.managers.iter().filter(|it| self.reaches(node, **it)).count();
         reached * 2 > self.managers.len()
+    }
+
+    pub(crate) fn leader_of(&self, session: SessionId) -> Option<&LeaderProcess> {
+        self.leaders().find(|it| it.sessions.contains_key(&session))
     }
 
     /// An agent that reaches the leader opens a session.
@@ -44,11 +52,8 @@ impl World {
         session: SessionId,
         input: Input,
     ) -> bool {
-        let Some(leading) = &self.leader else { return false };
+        let Some(leading) = self.leader_of(session) else { return false };
         let (leader, term) = (leading.node, leading.term);
-        if leading.sessions.get(&session) != Some(&node) {
-            return false;
-        }
         if !self.reaches(node, leader) || self.broken.contains(&session) {
             // The message is lost, and neither side has noticed it yet.
             self.broken.insert(session);
@@ -71,7 +76,7 @@ impl World {
     /// The agent's side of the stream is closed. The leader notices that with a delay.
     pub(crate) fn drop_session(&mut self, session: SessionId) {
         let delay = self.between(1, 4_000);
-        let Some(leading) = &self.leader else { return };
+        let Some(leading) = self.leader_of(session) else { return };
         let term = leading.term;
         self.after(delay, SimEvent::ToLeader { term, input: Input::SessionClosed { session } });
     }

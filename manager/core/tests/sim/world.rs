@@ -1,4 +1,4 @@
-//! The simulated world: a clock, an event queue, machines, a log, and at most one leader.
+//! The simulated world: a clock, an event queue, machines, a log, and the leaders.
 
 use crate::agent;
 use crate::bootstrap;
@@ -45,6 +45,10 @@ pub(crate) struct World {
     pub(crate) log: Log,
     pub(crate) registry: Registry,
     pub(crate) leader: Option<LeaderProcess>,
+    /// Has lost its quorum, but still serves its sessions, even beside a new leader.
+    pub(crate) isolated_leader: Option<LeaderProcess>,
+    /// Pairs of nodes that do not reach each other, the lower ID first.
+    pub(crate) cut_links: BTreeSet<(NodeId, NodeId)>,
     pub(crate) last_leader: LastLeader,
     pub(crate) terms: u64,
     pub(crate) sessions: u64,
@@ -94,6 +98,7 @@ pub(crate) enum SimEvent {
     Fault,
     Election,
     LeaderWakes { term: u64 },
+    LeaderGivesUp { term: u64 },
     ToLeader { term: u64, input: Input },
     ProposalEnds { term: u64, batch: Batch },
     Published { term: u64, events: Vec<Event> },
@@ -116,6 +121,8 @@ impl World {
             log: Log::default(),
             registry: Registry::default(),
             leader: None,
+            isolated_leader: None,
+            cut_links: BTreeSet::new(),
             last_leader: LastLeader::None,
             terms: 0,
             sessions: 0,
@@ -191,10 +198,11 @@ impl World {
     fn processing_node(&self, sim_event: &SimEvent) -> Option<NodeId> {
         match sim_event {
             SimEvent::LeaderWakes { term }
+            | SimEvent::LeaderGivesUp { term }
             | SimEvent::ToLeader { term, .. }
             | SimEvent::ProposalEnds { term, .. }
             | SimEvent::Published { term, .. } => {
-                self.leader.as_ref().filter(|it| it.term == *term).map(|it| it.node)
+                self.leaders().find(|it| it.term == *term).map(|it| it.node)
             }
             SimEvent::ToAgent { node, .. } | SimEvent::Agent { node, .. } => Some(*node),
             SimEvent::Fault
@@ -222,8 +230,15 @@ impl World {
             SimEvent::Thaw { node } => self.thaw(node),
             SimEvent::Fault => faults::inject(self),
             SimEvent::Election => self.elect(),
-            SimEvent::LeaderWakes { term } => self.with_leader(term, |_, _| Vec::new()),
-            SimEvent::ToLeader { term, input } => self.deliver_to_leader(term, input),
+            SimEvent::LeaderWakes { term } => {
+                self.as_leader_of(term, |it| it.with_leader(term, |_, _| Vec::new()));
+            }
+            SimEvent::LeaderGivesUp { term } => {
+                drop(self.isolated_leader.take_if(|it| it.term == term))
+            }
+            SimEvent::ToLeader { term, input } => {
+                self.as_leader_of(term, |it| it.deliver_to_leader(term, input));
+            }
             SimEvent::ProposalEnds { term, batch } => self.proposal_ends(term, &batch),
             SimEvent::Published { term, events } => self.publish(term, events),
             SimEvent::ToAgent { node, session, command } => {
