@@ -47,8 +47,8 @@ pub struct ImageOptions {
 /// Options of `skep rejoin` and `skep-agent rejoin`.
 #[derive(Debug, Default, Args)]
 pub struct RejoinOptions {
-    /// Manager join token, needed if this machine has lost its data. Use the manager token even for
-    /// a worker; it stays a worker
+    /// Manager join token; only needed if skep's data directory is gone, such as after a reinstall.
+    /// Workers also need the manager token, but remain workers
     #[arg(long, requires = "manager", default_value = "", hide_default_value = true)]
     pub token: String,
     /// Name of the existing node to rejoin as [default: the host name]

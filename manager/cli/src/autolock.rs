@@ -11,7 +11,7 @@ const SETTINGS: Words<Action> = &[("on", Action::Enable), ("off", Action::Disabl
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AutolockCommand {
-    /// Turn autolock on or off: managers then need a key to start
+    /// Turn autolock on or off (when on, managers need a key to start)
     ///
     /// With autolock, the data on a manager's disk is encrypted with an unlock key, so a stolen
     /// disk gives no access to the cluster. After every restart, a manager runs no tasks and does

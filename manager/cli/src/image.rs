@@ -33,8 +33,9 @@ pub(super) enum ImageCommand {
     },
     /// Remove unused images from all nodes
     ///
-    /// By default, removes only dangling images and images that skep pulled or copied. Images that
-    /// are in use or needed for a rollback are always kept.
+    /// Removes dangling images, and unused images that skep has downloaded. Images that you built,
+    /// pushed or pulled yourself are kept unless you use --all. Images needed for a rollback are
+    /// always kept.
     Prune {
         /// Remove all unused images, not just dangling ones and those that skep pulled or copied
         #[arg(long, short)]

@@ -86,7 +86,8 @@ enum Command {
     Network(network::NetworkCommand),
     /// Test the connections between all nodes, and show how to open blocked ports
     Netcheck {
-        /// Also list the network devices, routes and rules that skep has added to each node
+        /// Also list the network interfaces, routes and firewall rules that skep created on each
+        /// node
         #[arg(long)]
         added: bool,
         /// Output format: table or json

@@ -17,7 +17,7 @@ use std::{convert::Infallible, io, path::Path};
 
 #[derive(Debug, Args)]
 pub(super) struct Login {
-    /// User name [default: your Docker login from this machine]
+    /// User name; if omitted, use the credentials saved by `docker login` on this machine
     #[arg(long = "username", short, value_name = "USER")]
     user: Option<String>,
     /// Password; other users of this machine can see it, unlike with `--password-stdin`

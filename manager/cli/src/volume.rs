@@ -28,8 +28,8 @@ pub(super) enum VolumeCommand {
         /// Do not wait until the nodes have deleted the data
         #[arg(long, short)]
         detach: bool,
-        /// Remove only the cluster's record of the volume, not its data. Use this if its node or
-        /// disk is lost; the service then gets a new, empty volume
+        /// Make the cluster forget the volume without deleting its data, even if a service uses it.
+        /// Use this if its node or disk is lost; the service gets a new, empty volume
         #[arg(long, short)]
         force: bool,
         /// Name of a volume

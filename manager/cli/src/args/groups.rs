@@ -122,8 +122,8 @@ pub(crate) struct RunFlags {
     /// missing]
     #[arg(long, value_name = "POLICY", value_parser = choice(PullPolicy::VALUES))]
     pull: Option<PullPolicy>,
-    /// Whether nodes copy images from each other: prefer (copy if possible), only (always copy) or
-    /// never (use the registry) [default: prefer]
+    /// Where nodes get the image: prefer (from another node, otherwise from the registry), only
+    /// (only from another node) or never (only from the registry) [default: prefer]
     #[arg(long, value_name = "POLICY", value_parser = choice(ImageShare::VALUES))]
     image_share: Option<ImageShare>,
     /// Do not look up the newest image for the tag
@@ -190,9 +190,9 @@ pub(crate) struct ResourceFlags {
     /// Memory reserved for each task
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     reserve_memory: Option<u64>,
-    /// Whether tasks run on the node that stores VOLUME. POLICY is strict (always), preferred (if
-    /// possible) or none (any node) [default: `strict` if the service has one replica, otherwise
-    /// `none`]
+    /// Keep tasks on the node that stores VOLUME. POLICY is strict (only run there), preferred (run
+    /// there if possible) or none (run anywhere) [default: `strict` if the service has one replica,
+    /// otherwise `none`]
     #[arg(long = "volume-policy", value_name = "VOLUME=POLICY", value_parser = parse_volume_policy)]
     #[arg(help_heading = headings::STORAGE)]
     volume_policies: Vec<(String, VolumePolicy)>,

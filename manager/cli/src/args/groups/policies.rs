@@ -23,8 +23,8 @@ pub(crate) struct RestartFlags {
     /// Time window in which restarts count towards --restart-max-attempts, such as 10m
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     restart_window: Option<Duration>,
-    /// Start a replacement task only after the old task has stopped. To ensure this, a node that
-    /// cannot reach the managers stops the task within 10s
+    /// Never run a task and its replacement at the same time, even during a network failure. A node
+    /// that loses contact with the managers stops the task within 10s
     #[arg(long, value_name = "BOOL")]
     at_most_one: Option<bool>,
 }
