@@ -11,6 +11,7 @@ pub(crate) enum Kind {
     PowerLoss,
     CutCable,
     CutToManager,
+    CutToAllManagers,
     CutOneWay,
     FrozenDaemon,
     KilledDaemon,
@@ -23,10 +24,11 @@ pub(crate) enum Kind {
     RemovedImage,
 }
 
-pub(crate) const KINDS: [Kind; 13] = [
+pub(crate) const KINDS: [Kind; 14] = [
     Kind::PowerLoss,
     Kind::CutCable,
     Kind::CutToManager,
+    Kind::CutToAllManagers,
     Kind::CutOneWay,
     Kind::FrozenDaemon,
     Kind::KilledDaemon,
@@ -93,6 +95,9 @@ impl Machines<'_> {
             }
             Kind::CutCable => lab.cut_silently(index),
             Kind::CutToManager => lab.cut_between(index, index % MANAGERS + 1),
+            Kind::CutToAllManagers => {
+                (1..=MANAGERS).filter(|it| *it != index).for_each(|it| lab.cut_between(index, it));
+            }
             Kind::CutOneWay => lab.cut_one_way(index, index % MANAGERS + 1),
             Kind::FrozenDaemon => host.kill_daemon(Signal::SIGSTOP),
             Kind::KilledDaemon => host.kill_daemon(Signal::SIGKILL),
@@ -125,7 +130,9 @@ impl Machines<'_> {
                 lab.power_on(index);
                 self.start_daemon(host, 0);
             }
-            Kind::CutCable | Kind::CutToManager | Kind::CutOneWay => lab.heal(index),
+            Kind::CutCable | Kind::CutToManager | Kind::CutToAllManagers | Kind::CutOneWay => {
+                lab.heal(index)
+            }
             Kind::FrozenDaemon => host.kill_daemon(Signal::SIGCONT),
             Kind::KilledDaemon => self.start_daemon(host, 0),
             Kind::FrozenEngine => host.thaw_engine(),
