@@ -118,6 +118,7 @@ fn candidates(
         node: node.id,
         total: node.description.resources,
         load: loads.get(&node.id).copied().unwrap_or_default(),
+        is_only_choice: group.service.spec.mode.is_per_node(),
         ..Candidate::default()
     };
     let mut candidates: Vec<Candidate> = draft.nodes().map(candidate).collect();

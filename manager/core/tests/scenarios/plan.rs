@@ -185,6 +185,12 @@ fn tasks_of_a_lost_node_move_immediately_and_do_not_return() {
 }
 
 #[test]
+fn a_node_that_returns_gets_its_global_tasks_at_once() {
+    let output = crate::world::play("node a\ndown a\nup a\nservice agent global\nplan");
+    assert!(output.contains("on a new"), "{output}");
+}
+
+#[test]
 fn a_node_that_returns_gets_no_new_tasks_for_a_while() {
     check(
         "node a

@@ -24,6 +24,8 @@ pub(crate) struct Candidate {
     /// The values of the labels over which the service is spread.
     pub(crate) zone: Vec<String>,
     pub(crate) recent_failures: u32,
+    /// The task is of a global service, so it cannot go to a more stable node instead.
+    pub(crate) is_only_choice: bool,
     pub(crate) image: ImageView,
     pub(crate) volume_affinity: VolumeAffinity,
     pub(crate) address_error: Option<AllocationError>,
@@ -63,7 +65,7 @@ pub(crate) fn check(
     candidate: &Candidate,
 ) -> Result<(), Refusal> {
     let Some(node) = draft.node(candidate.node) else { return Err(Refusal::Down) };
-    check_ready(node, draft.now.at)?;
+    check_ready(node, candidate, draft.now.at)?;
     if let Some(refusal) = &candidate.volume_affinity.refusal {
         return Err(refusal.clone());
     }
@@ -97,13 +99,14 @@ pub(crate) fn annotate_addresses(draft: &Draft<'_>, spec: &TaskSpec, candidates:
     }
 }
 
-fn check_ready(node: &Node, now: Timestamp) -> Result<(), Refusal> {
+fn check_ready(node: &Node, candidate: &Candidate, now: Timestamp) -> Result<(), Refusal> {
+    let is_avoided = now < node.status.schedulable_at && !candidate.is_only_choice;
     match (&node.status.state, node.spec.availability) {
         (NodeState::Joining, _) => Err(Refusal::Joining),
         (NodeState::Down(_), _) => Err(Refusal::Down),
         (NodeState::Ready, Availability::Pause) => Err(Refusal::Paused),
         (NodeState::Ready, Availability::Drain) => Err(Refusal::Draining),
-        (NodeState::Ready, Availability::Active) if now < node.status.schedulable_at => {
+        (NodeState::Ready, Availability::Active) if is_avoided => {
             Err(Refusal::RecentlyDown { until: node.status.schedulable_at })
         }
         (NodeState::Ready, Availability::Active) => Ok(()),

@@ -7,7 +7,7 @@ use crate::world::LastLeader;
 use common::container::ImageShare;
 use common::node::{Availability, DownReason, NodeState};
 use common::resources::Resources;
-use common::task::{DesiredState, Failure, Task, TaskState};
+use common::task::{DesiredState, Failure, Slot, Task, TaskState};
 use common::update::UpdateOrder;
 use common::{NodeId, Timestamp, Version};
 use manager_core::state::State;
@@ -111,7 +111,11 @@ fn misplaced(task: &Task, after: &State, now: Timestamp) -> Option<Violation> {
     let why = match (&node.status.state, node.spec.availability) {
         (NodeState::Down(_) | NodeState::Joining, _) => "is not ready",
         (_, Availability::Drain | Availability::Pause) => "accepts no tasks",
-        (NodeState::Ready, _) if now < node.status.schedulable_at => "has just returned",
+        (NodeState::Ready, _)
+            if now < node.status.schedulable_at && task.slot != Slot::Node(id) =>
+        {
+            "has just returned"
+        }
         (NodeState::Ready, _) if own != Resources::NONE && total.shortage_for(used).is_some() => {
             "is full"
         }
