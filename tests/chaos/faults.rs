@@ -61,16 +61,16 @@ pub(crate) struct Machines<'a> {
 }
 
 impl Machines<'_> {
-    /// Restarts the daemons with disks that can fail.
     pub(crate) fn new(lab: &Lab) -> Machines<'_> {
         let disk =
             |it: &Host| Shim::build(&lab.folder().join(it.name()), Path::new("/var/lib/skep"));
-        let machines = Machines { lab, disks: lab.hosts().map(disk).collect() };
-        for host in lab.hosts() {
-            host.kill_daemon(Signal::SIGTERM);
-            machines.start_daemon(host, 0);
-        }
-        machines
+        Machines { lab, disks: lab.hosts().map(disk).collect() }
+    }
+
+    /// Restarts the daemon with the program under test, on a disk that can fail.
+    pub(crate) fn upgrade(&self, host: &Host) {
+        host.kill_daemon(Signal::SIGTERM);
+        self.start_daemon(host, 0);
     }
 
     fn start_daemon(&self, host: &Host, days_ahead: i64) {

@@ -11,12 +11,13 @@ use common::IdGen;
 use faults::{Fault, Machines};
 use report::Round;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use tests::calls::call_published_port;
-use tests::cluster::{form, leader};
-use tests::hosts::Lab;
+use tests::cluster::{form_started, leader};
+use tests::hosts::{Daemon, Lab, binary};
+use tests::images::testbox;
 use workload::Workload;
 
 const HOSTS: usize = 5;
@@ -35,6 +36,9 @@ struct Options {
     /// Write a timeline to this SVG file
     #[arg(long, value_name = "FILE")]
     timeline: Option<PathBuf>,
+    /// Create the cluster with this earlier `skep` program, and begin with its upgrade
+    #[arg(long, value_name = "PROGRAM")]
+    upgrade_from: Option<PathBuf>,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -43,7 +47,11 @@ fn main() -> anyhow::Result<ExitCode> {
     eprintln!("seed {seed}: booting {HOSTS} hosts");
     let (lab, mut rounds) = (Lab::new(&format!("chaos-{seed}"), HOSTS), Vec::new());
     let duration = Duration::from_secs(60 * options.minutes);
-    let result = catch_unwind(AssertUnwindSafe(|| run(&lab, seed, duration, &mut rounds)));
+    let first_program = options.upgrade_from.unwrap_or_else(|| binary("skep")).canonicalize()?;
+    let result = catch_unwind(AssertUnwindSafe(|| {
+        create_cluster(&lab, &first_program);
+        run(&lab, seed, duration, &mut rounds);
+    }));
     if let Some(file) = &options.timeline {
         std::fs::write(file, report::timeline(&rounds))?;
     }
@@ -60,11 +68,31 @@ fn main() -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+fn create_cluster(lab: &Lab, program: &Path) {
+    lab.load_image(&testbox("box:1").archive());
+    // The shell replaces the first word of the daemon's command.
+    let wrapper = ["sh", "-c", r#"shift; exec "$0" "$@""#, &program.display().to_string()];
+    lab.hosts().for_each(|it| it.start_daemon_through(&wrapper, Daemon::Full, &[]));
+    form_started(lab, MANAGERS, Daemon::Full);
+}
+
+/// Node by node, while commands change services. No request may fail.
+fn upgrade(lab: &Lab, machines: &Machines<'_>, workload: &mut Workload, random: &mut IdGen) {
+    for host in lab.hosts() {
+        let calls = call_published_port(lab, &[host.index()], PORT, 300, || machines.upgrade(host));
+        assert_eq!(calls.failed, 0, "{}", calls.output);
+        eprintln!("upgraded {}; no request failed", host.name());
+        checks::wait_converged(lab, workload);
+        workload.change(lab, random);
+        checks::wait_converged(lab, workload);
+    }
+}
+
 fn run(lab: &Lab, seed: u64, duration: Duration, rounds: &mut Vec<Round>) {
-    form(lab, MANAGERS);
     let machines = Machines::new(lab);
     let mut workload = Workload::deploy(lab);
     checks::wait_converged(lab, &mut workload);
+    upgrade(lab, &machines, &mut workload, &mut IdGen::from_seed(!seed));
     let (started, mut seeds) = (Instant::now(), IdGen::from_seed(seed));
     while started.elapsed() < duration {
         eprintln!("round {} at {} s", rounds.len() + 1, started.elapsed().as_secs());

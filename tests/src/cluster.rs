@@ -23,6 +23,11 @@ pub fn form_with(lab: &Lab, managers: usize, workers: Daemon) {
         let kind = if host.index() <= managers { Daemon::Full } else { workers };
         host.start_daemon(kind);
     }
+    form_started(lab, managers, workers);
+}
+
+/// For hosts whose daemons run already.
+pub fn form_started(lab: &Lab, managers: usize, workers: Daemon) {
     let first = lab.host(1);
     first.skep(&["init", "--advertise-addr", first.address()]).ok();
     let address = format!("{}:7373", first.address());
