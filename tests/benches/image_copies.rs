@@ -5,6 +5,7 @@
 //! Needs root: `cargo build --release --workspace`, `deploy/test-tools target/release/tools`, and
 //! `cargo bench --profile release -p tests --bench image_copies`. `SKEP_BENCH_MBIT` sets the speed
 //! of the network (default: that of a Raspberry Pi 3 B+), `SKEP_BENCH_ROUNDS` the repetitions.
+//! `SKEP_BENCH_OTHERS=0` leaves out the comparisons.
 
 use std::time::{Duration, Instant};
 
@@ -31,8 +32,12 @@ fn main() {
         let four = image("four:1");
         copy(&lab, "skep, to four nodes", &four, FOUR);
         copy(&lab, "skep, one new layer to four", &four.layer("version", "2"), FOUR);
-        pull(&lab);
-        save_and_load(&lab);
+        load_locally(&lab, "local load, on one node", 1);
+        load_locally(&lab, "local load, on four nodes", 4);
+        if number("SKEP_BENCH_OTHERS", 1) > 0 {
+            pull(&lab);
+            save_and_load(&lab);
+        }
     }
 }
 
@@ -73,6 +78,22 @@ fn copy(lab: &Lab, what: &str, image: &Image, constraint: &str) {
     let create = format!("service create -q --mode global --name {name} --constraint {constraint}");
     measure(lab, what, || drop(skep(lab, &format!("{create} {image}")).ok()));
     assert_no_errors(lab.host(1), &name);
+}
+
+/// Simulated hosts share the cores and the disk. This shows what that costs, without a network.
+fn load_locally(lab: &Lab, what: &str, hosts: usize) {
+    let name = format!("local:{hosts}");
+    let archive = image(&name).archive();
+    measure(lab, what, || {
+        std::thread::scope(|scope| {
+            for host in lab.hosts().skip(1).take(hosts) {
+                scope.spawn(|| {
+                    host.load_image(&archive);
+                    host.docker(&["run", "-d", &name]).ok()
+                });
+            }
+        });
+    });
 }
 
 /// Without the time for the push.
