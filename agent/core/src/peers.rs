@@ -111,7 +111,7 @@ impl Peers {
         let mut ended = datagram.ended.clone();
         ended.retain(|it| self.ended_tasks.may_announce(datagram.from, *it));
         peer.to_acknowledge.extend(&ended);
-        self.ended_tasks.note(&ended, self.observations.version + 1, now);
+        self.ended_tasks.note(&ended, Some(datagram.from), self.observations.version + 1, now);
         match freshness {
             Freshness::Verified => {
                 self.add_failure_reports(&datagram.failure_reports, now);
@@ -133,7 +133,7 @@ impl Peers {
         if !self.has_networks {
             return;
         }
-        self.ended_tasks.note(tasks, self.observations.version + 1, now);
+        self.ended_tasks.note(tasks, None, self.observations.version + 1, now);
         self.ended_tasks.waiting.extend(tasks.iter().map(|it| (*it, now)));
         self.peers.values_mut().for_each(|it| it.queue_ended(tasks));
     }

@@ -25,15 +25,23 @@ pub(super) struct EndedTasks {
 
 #[derive(Debug)]
 pub(super) struct Ended {
+    /// `None`: this node.
+    announced_by: Option<NodeId>,
     received_at: BootTime,
     /// The first version of this node's observations that contains it.
     version: u64,
 }
 
 impl EndedTasks {
-    pub(super) fn note(&mut self, tasks: &[TaskId], version: u64, now: BootTime) {
+    pub(super) fn note(
+        &mut self,
+        tasks: &[TaskId],
+        announced_by: Option<NodeId>,
+        version: u64,
+        now: BootTime,
+    ) {
         for task in tasks {
-            self.ended.entry(*task).or_insert(Ended { received_at: now, version });
+            self.ended.entry(*task).or_insert(Ended { announced_by, received_at: now, version });
         }
     }
 
@@ -46,8 +54,11 @@ impl EndedTasks {
         let tasks = map.services.values().flat_map(|it| &it.tasks);
         self.nodes = tasks.clone().map(|it| (it.id, it.node)).collect();
         let serving: BTreeSet<TaskId> = tasks.filter(|it| it.serves).map(|it| it.id).collect();
-        self.ended
-            .retain(|task, it| serving.contains(task) || it.received_at + MAP_IS_BEHIND > now);
+        self.ended.retain(|task, it| {
+            // The task may have been announced before the map showed its node.
+            let is_forged = it.announced_by.zip(self.nodes.get(task)).is_some_and(|(a, b)| a != *b);
+            !is_forged && (serving.contains(task) || it.received_at + MAP_IS_BEHIND > now)
+        });
     }
 
     /// Whether this node's kernel no longer routes to the task.

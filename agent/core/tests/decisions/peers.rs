@@ -209,6 +209,15 @@ fn ended_tasks_are_kept_until_the_map_is_current() {
     );
 }
 
+/// The map has all tasks on node 1.
+#[test]
+fn a_node_cannot_announce_the_end_of_another_node_s_task() {
+    let known = World::new(3, 7).play("end 2 100; run 100");
+    assert!(known.contains("100 has ended: 2 after"), "{known}");
+    let early = World::new(3, 7).play("serving; end 2 100; run 100; serving 100; run 100");
+    assert!(early.contains("100 has ended, cleared: 1 3 after"), "{early}");
+}
+
 #[test]
 fn many_ended_tasks_need_several_datagrams() {
     let tasks: Vec<String> = (200..300).map(|it| it.to_string()).collect();
