@@ -4,6 +4,7 @@ use crate::message::{Reply, Transport, reply, server_failure};
 use crate::resolver::Resolver;
 use common::IdGen;
 use runtime::clock;
+use runtime::net::quota::Quota;
 use runtime::supervisor::OnFailure;
 use std::convert::Infallible;
 use std::io;
@@ -16,6 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 const CONNECTIONS_MAX: usize = 128;
+const CONNECTIONS_PER_CLIENT_MAX: usize = 48;
 const QUERY_BYTES_MAX: usize = 4_096;
 /// Timeout for the next query, and for sending an answer.
 const IDLE_LIMIT: Duration = Duration::from_secs(5);
@@ -28,6 +30,7 @@ pub(crate) async fn serve(
 ) -> Result<(), Infallible> {
     let token = resolver.scope.token();
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let clients = Quota::new(CONNECTIONS_PER_CLIENT_MAX);
     loop {
         // Further connections wait until one closes.
         let permit = Arc::clone(&permits).acquire_owned();
@@ -39,12 +42,13 @@ pub(crate) async fn serve(
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
+        let Some(share) = clients.acquire(client.ip()) else { continue };
         let own = Arc::clone(&resolver);
         resolver.scope.spawn("dns tcp connection", OnFailure::Log, async move {
             if let Err(error) = answer_queries(&own, stream, client.ip()).await {
                 tracing::debug!(%client, %error, "DNS connection closed");
             }
-            drop(permit);
+            drop((permit, share));
             Ok::<(), Infallible>(())
         });
     }
@@ -62,7 +66,7 @@ async fn answer_queries(
         let answer =
             match reply(&resolver.index(), client, &query, Transport::Tcp, random.next_u64()) {
                 Reply::Send(answer) => answer,
-                Reply::Forward => match resolver.upstream.permit() {
+                Reply::Forward => match resolver.upstream.permit(client) {
                     Some(_permit) => resolver.forward(client, &query, Transport::Tcp).await,
                     None => server_failure(&query),
                 },

@@ -44,7 +44,7 @@ pub(crate) async fn serve(resolver: Arc<Resolver>, socket: Arc<UdpSocket>) -> io
 }
 
 fn forward(resolver: &Arc<Resolver>, socket: &Arc<UdpSocket>, query: &[u8], client: SocketAddr) {
-    let Some(permit) = resolver.upstream.permit() else {
+    let Some(permit) = resolver.upstream.permit(client.ip()) else {
         return send(socket, &server_failure(query), client);
     };
     let (own, socket, query) = (Arc::clone(resolver), Arc::clone(socket), query.to_vec());

@@ -5,6 +5,7 @@ use crate::message::{Transport, is_answer, is_truncated, is_useful, server_failu
 use crate::name_servers::{NameServers, PORT};
 use crate::tcp::{read_message, write_message};
 use runtime::clock;
+use runtime::net::quota::{Permit, Quota};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -18,6 +19,8 @@ const TIMEOUT: Duration = Duration::from_millis(3_600);
 /// A single server is tried twice, because a datagram may be lost.
 const TRIES_MIN: usize = 2;
 const QUERIES_MAX: usize = 256;
+/// One container must not keep all others from resolving names.
+const QUERIES_PER_CLIENT_MAX: usize = 96;
 /// No name server sends longer datagrams.
 const DATAGRAM_BYTES_MAX: usize = 4_096;
 
@@ -25,16 +28,21 @@ const DATAGRAM_BYTES_MAX: usize = 4_096;
 pub(crate) struct Upstream {
     name_servers: NameServers,
     permits: Arc<Semaphore>,
+    clients: Quota<IpAddr>,
 }
 
 impl Upstream {
     pub(crate) fn new(name_servers: NameServers) -> Upstream {
-        Upstream { name_servers, permits: Arc::new(Semaphore::new(QUERIES_MAX)) }
+        Upstream {
+            name_servers,
+            permits: Arc::new(Semaphore::new(QUERIES_MAX)),
+            clients: Quota::new(QUERIES_PER_CLIENT_MAX),
+        }
     }
 
     /// Hold the permit while a query is in progress. `None` if there are too many queries.
-    pub(crate) fn permit(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.permits).try_acquire_owned().ok()
+    pub(crate) fn permit(&self, client: IpAddr) -> Option<(Permit, OwnedSemaphorePermit)> {
+        Some((self.clients.acquire(client)?, Arc::clone(&self.permits).try_acquire_owned().ok()?))
     }
 
     /// Returns a server's answer, or SERVFAIL if none answers. `chosen` are the name servers of the
@@ -98,5 +106,19 @@ async fn exchange_udp(server: SocketAddr, sent: &[u8]) -> io::Result<Vec<u8>> {
             answer.truncate(length);
             return Ok(answer);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_client_cannot_use_up_all_queries() {
+        let upstream = Upstream::new(NameServers::of_host());
+        let flood: Vec<_> =
+            (0..QUERIES_MAX).map(|_| upstream.permit([10, 0, 0, 1].into())).collect();
+        assert_eq!(flood.iter().flatten().count(), QUERIES_PER_CLIENT_MAX);
+        assert!(upstream.permit([10, 0, 0, 2].into()).is_some());
     }
 }
