@@ -49,7 +49,11 @@ impl Raft for Services {
             let manager = services.manager()?;
             let votes = |node| manager.raft_node().voters().voters.contains(&node);
             access::check(Access::Managers, &caller, &manager.state(), votes)?;
-            Ok(manager.raft_node().on_heartbeat(&heartbeat?))
+            let heartbeat = heartbeat?;
+            if caller.member().is_none_or(|it| it.node.0 != heartbeat.leader) {
+                return Err(Status::permission_denied("the heartbeat names another manager"));
+            }
+            Ok(manager.raft_node().on_heartbeat(&heartbeat))
         });
         Ok(Response::new(Box::pin(answers)))
     }
