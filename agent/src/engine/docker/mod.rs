@@ -43,8 +43,8 @@ use tokio::sync::{Mutex, mpsc};
 
 /// Docker Engine 19.03, the oldest one that supports our requests to create containers.
 const API_VERSION_MIN: ClientVersion = ClientVersion { major_version: 1, minor_version: 40 };
-/// An engine that takes longer counts as unresponsive. Stopping has no limit, because the grace
-/// period may be long.
+/// An engine that takes longer counts as unresponsive. The limit for stopping is in
+/// `agent::operations`, because it depends on the grace period.
 const QUICK_LIMIT: Duration = Duration::from_secs(10);
 const OPERATION_LIMIT: Duration = Duration::from_secs(120);
 /// bollard has one timeout for all calls, and some of them take as long as a container runs.
