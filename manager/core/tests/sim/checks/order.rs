@@ -40,7 +40,9 @@ fn is_met(state: &State, dependency: &Dependency) -> bool {
     let Some(service) = state.service_named(dependency.service.as_str()) else { return false };
     let mut tasks = state.tasks_of(service.id);
     match dependency.condition {
-        DependencyCondition::Started => tasks.any(|it| it.ran.is_some()),
+        DependencyCondition::Started => {
+            tasks.any(|it| it.ran.is_some() || it.status.state == TaskState::Complete)
+        }
         DependencyCondition::Healthy => {
             tasks.any(|it| it.is_live() && it.status.state == TaskState::Running)
         }
