@@ -47,8 +47,8 @@ pub struct ImageOptions {
 /// Options of `skep rejoin` and `skep-agent rejoin`.
 #[derive(Debug, Default, Args)]
 pub struct RejoinOptions {
-    /// Manager join token; only needed if skep's data directory is gone, such as after a reinstall.
-    /// Workers also need the manager token, but remain workers
+    /// Join token, only needed if skep's data directory is gone (such as after a reinstall). Use
+    /// the manager token even on a worker; the node keeps its role
     #[arg(long, requires = "manager", default_value = "", hide_default_value = true)]
     pub token: String,
     /// Name of the existing node to rejoin as [default: the host name]

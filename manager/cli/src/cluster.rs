@@ -24,7 +24,7 @@ Examples:
         /// Turn autolock on: after a restart, managers need a key to start
         #[arg(long, conflicts_with = "force_new_cluster")]
         autolock: bool,
-        /// Recover from a lost quorum: keep the cluster's state, and make this its only manager
+        /// Recover from a lost quorum: keep the cluster's state and make this node the only manager
         #[arg(long)]
         force_new_cluster: bool,
         /// Do not ask for confirmation

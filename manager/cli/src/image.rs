@@ -14,7 +14,7 @@ use proto::v1;
 #[derive(Debug, Subcommand)]
 pub(super) enum ImageCommand {
     /// List the images of all nodes, and the services that use them
-    #[command(alias = "list", mut_arg("quiet", |it| it.help("Only print hashes")))]
+    #[command(alias = "list", mut_arg("quiet", |it| it.help("Only print the VERSION column")))]
     Ls(ListImages),
     /// Show detailed information about images
     Inspect(InspectJson),
@@ -33,11 +33,11 @@ pub(super) enum ImageCommand {
     },
     /// Remove unused images from all nodes
     ///
-    /// Removes dangling images, and unused images that skep has downloaded. Images that you built,
-    /// pushed or pulled yourself are kept unless you use --all. Images needed for a rollback are
-    /// always kept.
+    /// Removes dangling images and unused images that skep downloaded for services. Images from a
+    /// build, `skep image push` or `docker pull` are only removed with --all. Images needed for a
+    /// rollback are always kept.
     Prune {
-        /// Remove all unused images, not just dangling ones and those that skep pulled or copied
+        /// Also remove unused images that you built, pushed or pulled yourself
         #[arg(long, short)]
         all: bool,
         /// Do not ask for confirmation
@@ -66,7 +66,7 @@ Examples:
 pub(super) struct ListImages {
     #[command(flatten)]
     list: Ls<ImageFilter>,
-    /// Do not truncate hashes
+    /// Do not truncate the VERSION column
     #[arg(long)]
     no_trunc: bool,
 }

@@ -122,8 +122,8 @@ pub(crate) struct RunFlags {
     /// missing]
     #[arg(long, value_name = "POLICY", value_parser = choice(PullPolicy::VALUES))]
     pull: Option<PullPolicy>,
-    /// Where nodes get the image: prefer (from another node, otherwise from the registry), only
-    /// (only from another node) or never (only from the registry) [default: prefer]
+    /// Copy the image from other nodes instead of pulling it from the registry: prefer (try nodes
+    /// first), only (never use the registry) or never (always use the registry) [default: prefer]
     #[arg(long, value_name = "POLICY", value_parser = choice(ImageShare::VALUES))]
     image_share: Option<ImageShare>,
     /// Do not look up the newest image for the tag
