@@ -231,6 +231,11 @@ fn containers_are_adopted_and_kept_until_the_first_assignments() {
         expect![[r#"
             all 1=run 2=run 3=run: report 1 Running, report 2 Starting, start 2, report 3 Complete, stop 4"#]],
     );
+    // The managers may not have the report that the task ran. Still, it must not run again.
+    check(
+        "restart; listing; listed 1=running; event 1 removed; all 1=run",
+        expect!["all 1=run: report 1 Failed (its container was removed from outside)"],
+    );
     // Assignments arrive before the first listing.
     check(
         "restart; all 1=run 2=run 3=stop; listing; listed 1=running 3=running; done 3 stopped",
