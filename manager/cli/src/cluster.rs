@@ -74,8 +74,8 @@ pub(super) struct Membership {
     /// Address at which other nodes reach this one, as IP or IP:PORT [default: detected]
     #[arg(long, value_name = "ADDRESS", default_value = "", hide_default_value = true)]
     advertise_addr: String,
-    /// Address that a manager listens on [default: all interfaces, on the same port as
-    /// --advertise-addr]
+    /// Address that this node listens on (managers only) [default: all interfaces, on the same port
+    /// as --advertise-addr]
     #[arg(long, value_name = "ADDRESS", default_value = "", hide_default_value = true)]
     listen_addr: String,
     /// Availability of the node: active, pause (no new tasks) or drain (no tasks)

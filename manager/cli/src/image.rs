@@ -14,7 +14,7 @@ use proto::v1;
 #[derive(Debug, Subcommand)]
 pub(super) enum ImageCommand {
     /// List the images of all nodes, and the services that use them
-    #[command(alias = "list", mut_arg("quiet", |it| it.help("Only print the VERSION column")))]
+    #[command(alias = "list", mut_arg("quiet", |it| it.help("Only print image IDs")))]
     Ls(ListImages),
     /// Show detailed information about images
     Inspect(InspectJson),
@@ -33,9 +33,9 @@ pub(super) enum ImageCommand {
     },
     /// Remove unused images from all nodes
     ///
-    /// Removes dangling images and unused images that skep downloaded for services. Images from a
-    /// build, `skep image push` or `docker pull` are only removed with --all. Images needed for a
-    /// rollback are always kept.
+    /// Removes all dangling images. Also removes unused images that skep downloaded for services.
+    /// Tagged images that you built, pushed or pulled yourself are only removed with --all. Images
+    /// needed for a rollback are always kept.
     Prune {
         /// Also remove unused images that you built, pushed or pulled yourself
         #[arg(long, short)]
@@ -66,7 +66,7 @@ Examples:
 pub(super) struct ListImages {
     #[command(flatten)]
     list: Ls<ImageFilter>,
-    /// Do not truncate the VERSION column
+    /// Do not truncate image IDs
     #[arg(long)]
     no_trunc: bool,
 }

@@ -112,7 +112,7 @@ enum Command {
     /// Manage images on all nodes
     #[command(
         subcommand,
-        mut_subcommands(|it| describe_names(it, "IMAGE", "Name of an image, or its VERSION in `skep image ls`"))
+        mut_subcommands(|it| describe_names(it, "IMAGE", "Name or ID of an image"))
     )]
     Image(image::ImageCommand),
     /// Docker's other name for `skep image ls`

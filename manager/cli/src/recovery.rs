@@ -43,13 +43,13 @@ Examples:
         /// Backup file, or - for standard input
         file: PathBuf,
     },
-    /// Reconnect this node after data loss or a change of manager addresses
+    /// Reconnect this node if its cluster state is lost or the managers have moved
     ///
-    /// The node keeps its name, labels, tasks and volumes. A manager with a damaged database gets a
-    /// new copy from the other managers.
+    /// The node keeps its name, labels and tasks, and any volumes that are still on its disk. A
+    /// manager gets a new copy of the cluster state from the other managers.
     #[command(after_help = "\
 Examples:
-  skep rejoin                                    # the database is damaged
+  skep rejoin                                    # the cluster state on this disk is damaged
   skep rejoin 192.168.2.10                       # the managers have moved to another network
   skep rejoin --token SKEP-1-... 192.168.1.10    # this machine has a new SD card")]
     Rejoin(RejoinOptions),

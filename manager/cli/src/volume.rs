@@ -28,8 +28,8 @@ pub(super) enum VolumeCommand {
         /// Do not wait until the nodes have deleted the data
         #[arg(long, short)]
         detach: bool,
-        /// Remove the volume from the cluster's records, even if it is in use (for a lost node or
-        /// disk). The data stays on the old disk; the service gets a new, empty volume
+        /// Forget the volume without deleting its data, even if a service uses it. Use this if its
+        /// node or disk is lost; the service gets a new, empty volume
         #[arg(long, short)]
         force: bool,
         /// Name of a volume

@@ -122,8 +122,8 @@ pub(crate) struct RunFlags {
     /// missing]
     #[arg(long, value_name = "POLICY", value_parser = choice(PullPolicy::VALUES))]
     pull: Option<PullPolicy>,
-    /// Copy the image from other nodes instead of pulling it from the registry: prefer (try nodes
-    /// first), only (never use the registry) or never (always use the registry) [default: prefer]
+    /// Whether to copy the image from other nodes: prefer (other nodes first, then the registry),
+    /// only (other nodes only) or never (registry only) [default: prefer]
     #[arg(long, value_name = "POLICY", value_parser = choice(ImageShare::VALUES))]
     image_share: Option<ImageShare>,
     /// Do not look up the newest image for the tag

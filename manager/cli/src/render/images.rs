@@ -50,7 +50,7 @@ pub(crate) fn list(images: &[ImageView], now: Stamp, width: Width, format: Forma
     };
     let columns: &[Column<'_, ImageView>] = &[
         ("IMAGE", "Image", &|it| names(it).into()),
-        ("VERSION", "Version", &|it| version(it, width).into()),
+        ("IMAGE ID", "ID", &|it| version(it, width).into()),
         ("PLATFORM", "Platform", &|it| it.image.platform.to_string().into()),
         ("SIZE", "Size", &|it| display_bytes(it.image.bytes).to_string().into()),
         ("NODES", "", &|it| match it.nodes.len() {
@@ -90,7 +90,7 @@ fn image(view: &ImageView) -> Object {
     let (tags, others): (Vec<String>, Vec<String>) =
         image.references.iter().cloned().partition(|it| !it.contains('@'));
     object(&[
-        ("Version", &image.version),
+        ("ID", &image.version),
         ("RepoTags", &Some(tags)),
         ("RepoDigests", &Some(others)),
         ("Created", &rfc3339(image.created)),
@@ -172,7 +172,7 @@ mod tests {
             .collect();
         assert_eq!(
             lines[0],
-            ["IMAGE", "VERSION", "PLATFORM", "SIZE", "NODES", "USED BY", "CREATED"]
+            ["IMAGE", "IMAGE ID", "PLATFORM", "SIZE", "NODES", "USED BY", "CREATED"]
         );
         let first = ["web:2, web:latest", "5e5e5e5e5e5e", "linux/arm/v7", "80MiB", "rasp1, rasp2"];
         assert_eq!(lines[1][..5], first);
