@@ -47,8 +47,8 @@ pub struct ImageOptions {
 /// Options of `skep rejoin` and `skep-agent rejoin`.
 #[derive(Debug, Default, Args)]
 pub struct RejoinOptions {
-    /// Join token, only needed if skep's data directory is gone (such as after a reinstall). Use
-    /// the manager token even on a worker; the node keeps its role
+    /// Manager join token (from `skep join-token manager`); a worker needs this token too and stays
+    /// a worker. Only required if skep's data directory is gone, such as after a reinstall
     #[arg(long, requires = "manager", default_value = "", hide_default_value = true)]
     pub token: String,
     /// Name of the existing node to rejoin as [default: the host name]

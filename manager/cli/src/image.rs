@@ -18,24 +18,23 @@ pub(super) enum ImageCommand {
     Ls(ListImages),
     /// Show detailed information about images
     Inspect(InspectJson),
-    /// Remove images from all nodes, unless a service uses them
+    /// Remove images from all nodes
     ///
-    /// Images needed for a service rollback are kept too. If an image has several tags, only the
-    /// tag you name is removed.
+    /// Images that a service uses or needs for a rollback are not removed.
     #[command(alias = "remove")]
     Rm {
         /// Also remove images that services or stopped containers use
         #[arg(long, short)]
         force: bool,
-        /// Image name, or its VERSION in `skep image ls`
+        /// Name or ID of an image
         #[arg(value_name = "IMAGE", required = true)]
         names: Vec<String>,
     },
     /// Remove unused images from all nodes
     ///
-    /// Removes all dangling images. Also removes unused images that skep downloaded for services.
-    /// Tagged images that you built, pushed or pulled yourself are only removed with --all. Images
-    /// needed for a rollback are always kept.
+    /// Removes dangling images and unused images that skep pulled for services. With --all, also
+    /// removes unused images from a build, `skep image push` or `docker pull`. Never removes images
+    /// needed for a rollback.
     Prune {
         /// Also remove unused images that you built, pushed or pulled yourself
         #[arg(long, short)]

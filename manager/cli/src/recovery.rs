@@ -43,7 +43,7 @@ Examples:
         /// Backup file, or - for standard input
         file: PathBuf,
     },
-    /// Reconnect this node if its cluster state is lost or the managers have moved
+    /// Reconnect this node if skep's data on it is lost or the managers have new addresses
     ///
     /// The node keeps its name, labels and tasks, and any volumes that are still on its disk. A
     /// manager gets a new copy of the cluster state from the other managers.

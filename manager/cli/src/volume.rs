@@ -28,8 +28,9 @@ pub(super) enum VolumeCommand {
         /// Do not wait until the nodes have deleted the data
         #[arg(long, short)]
         detach: bool,
-        /// Forget the volume without deleting its data, even if a service uses it. Use this if its
-        /// node or disk is lost; the service gets a new, empty volume
+        /// Remove the volume from the cluster's records only, even if a service uses it. Use this
+        /// if its node or disk is lost. The service gets a new, empty volume; any old data stays on
+        /// the old disk
         #[arg(long, short)]
         force: bool,
         /// Name of a volume
