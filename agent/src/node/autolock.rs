@@ -1,6 +1,6 @@
 //! Autolock on this node: unlocks it, and keeps its key files encrypted with the cluster's key.
 
-use super::manager_lifecycle::{ManagerLifecycle, NonManagerRole, RaftLog};
+use super::manager_lifecycle::{ManagerLifecycle, RaftLog};
 use super::{Node, NodeError};
 use crate::engine::ContainerEngine;
 use common::{node::Role, secret::Secret};
@@ -55,17 +55,6 @@ where
         if old.as_ref() != new {
             tracing::info!(is_on = new.is_some(), "applied the autolock setting");
         }
-        Ok(())
-    }
-
-    /// Erases the identity, the Raft log and the known managers. Also works without the unlock key.
-    pub(super) async fn erase_membership(&mut self) -> Result<(), NodeError> {
-        self.managers.stop(RaftLog::Erase).await;
-        self.identities.erase()?;
-        self.record.erase()?;
-        let removed = self.options.keys.remove_lock();
-        removed.map_err(|error| NodeError::Failed(format!("cannot turn autolock off: {error}")))?;
-        self.managers.set_role(NonManagerRole::NotMember);
         Ok(())
     }
 }

@@ -3,7 +3,9 @@
 
 use super::{Command, DISCONNECT_LIMIT, Node, NodeError, Reply, stop};
 use crate::node::join::{self, JoinError};
-use crate::node::manager_lifecycle::{InitParameters, InitResult, ManagerLifecycle, RaftLog};
+use crate::node::manager_lifecycle::{
+    InitParameters, InitResult, ManagerLifecycle, NonManagerRole, RaftLog,
+};
 use crate::{
     agent::DisconnectReason, engine::ContainerEngine, engine::host::hostname, network::address,
     node::member::MemberRecord,
@@ -197,6 +199,17 @@ where
             program_version,
             locked: false,
         }
+    }
+
+    /// Erases the identity, the Raft log and the known managers. Also works without the unlock key.
+    pub(super) async fn erase_membership(&mut self) -> Result<(), NodeError> {
+        self.managers.stop(RaftLog::Erase).await;
+        self.identities.erase()?;
+        self.record.erase()?;
+        let removed = self.options.keys.remove_lock();
+        removed.map_err(|error| NodeError::Failed(format!("cannot turn autolock off: {error}")))?;
+        self.managers.set_role(NonManagerRole::NotMember);
+        Ok(())
     }
 }
 
