@@ -249,7 +249,7 @@ impl Images {
     }
 
     /// Copies an image that no task on this node needs yet.
-    pub(crate) async fn copy_spare(&self, request: v1::FindImageRequest) -> Result<(), String> {
+    pub(crate) async fn prefetch(&self, request: v1::FindImageRequest) -> Result<(), String> {
         let image = request.reference.parse::<ImageRef>().map_err(|error| error.to_string())?;
         let platform = request.platform.map(Platform::try_from).transpose();
         let platform = platform.map_err(|error| error.to_string())?;

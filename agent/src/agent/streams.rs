@@ -140,7 +140,7 @@ async fn with_images(
             Box::pin(images.build(options, from_manager, to_manager)).await
         }
         Request::ImageDigest(request) => Box::pin(images.find_digest(request)).await,
-        Request::CopyImage(request) => match Box::pin(images.copy_spare(request)).await {
+        Request::CopyImage(request) => match Box::pin(images.prefetch(request)).await {
             Ok(()) => frame::Of::Complete(v1::Empty {}),
             Err(error) => frame::Of::Failure(error),
         },
