@@ -320,3 +320,16 @@ fn no_rollback_to_a_port_that_another_service_publishes_now() {
         "#]],
     );
 }
+
+#[test]
+fn an_unreachable_registry_pauses_an_update_at_the_third_attempt() {
+    let mut scenario =
+        "node a\nimages a\nservice web replicas=1\nsettle\nupdate web image=far:1\nplan".to_owned();
+    let mut is_paused = Vec::new();
+    for pause in [10, 20, 40] {
+        scenario += "\nweb.1 no-registry\nplan";
+        is_paused.push(crate::world::play(&scenario).contains("web paused"));
+        scenario += &format!("\nadvance {pause}s\nplan");
+    }
+    assert_eq!(is_paused, [false, false, true]);
+}

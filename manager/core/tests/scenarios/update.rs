@@ -148,7 +148,7 @@ fn a_missing_image_stops_no_running_task() {
     );
 }
 
-/// The registry may only be unreachable for a while. A new update tries the nodes again.
+/// A new update tries the nodes again.
 #[test]
 fn a_paused_update_is_resumed_by_the_next_one() {
     check(
@@ -158,7 +158,7 @@ fn a_paused_update_is_resumed_by_the_next_one() {
          settle
          update web image=later:1
          plan
-         web.1 no-registry
+         web.1 no-image
          plan
          web.1 no-image
          plan

@@ -4,7 +4,7 @@
 use super::{SlotStage, Stage, policy};
 use crate::planner::draft::Draft;
 use crate::planner::orchestrator::slot::{FailedTask, SlotView};
-use crate::planner::scheduler::{PendingReason, Refusal};
+use crate::planner::scheduler::{PendingReason, Refusal, images};
 use crate::state::change::Change;
 use common::service::{RestartCondition, Service};
 use common::task::{DesiredState, Failure, Slot, Task, TaskState};
@@ -195,8 +195,8 @@ pub(super) fn on_progress(
 }
 
 /// Fails updates whose image no suitable node can get. This happens soon after the request, so the
-/// user still sees the error, such as a wrong image name or an unreachable registry. No running
-/// task was stopped for the update.
+/// user still sees the error: at once for a wrong image name, and after a few attempts for an
+/// unreachable registry. No running task was stopped for the update.
 pub(crate) fn fail_updates_without_image(
     draft: &mut Draft<'_>,
     waiting: &BTreeMap<TaskId, PendingReason>,
@@ -213,7 +213,7 @@ pub(crate) fn fail_updates_without_image(
         let Some(update) = under_way.filter(|_| is_new && is_image_unavailable(why)) else {
             continue;
         };
-        if failed.insert(service.id) {
+        if !images::is_retried_soon(draft, task) && failed.insert(service.id) {
             let image = service.spec.task.container.image.as_given().to_owned();
             fail(draft, service, update, UpdateFailure::ImageUnavailable { image });
         }

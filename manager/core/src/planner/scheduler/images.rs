@@ -21,6 +21,8 @@ use std::time::Duration;
 /// First and longest backoff after a failure that may be temporary. Each failure doubles it.
 const BACKOFF_FIRST: Duration = Duration::from_secs(10);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
+/// A failure that may be temporary fails an update only after so many attempts on a node.
+const UPDATE_ATTEMPTS: u32 = 3;
 /// An older failure does not count: the backoff starts again from the first value.
 const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(900);
 
@@ -185,6 +187,13 @@ pub(crate) fn with_attempt_count(draft: &Draft<'_>, task: &Task, mut failure: Fa
         *count = last.and_then(tries).unwrap_or(0).saturating_add(1);
     }
     failure
+}
+
+/// Whether a node had a failure that may be temporary, and will soon try to get the image again.
+pub(crate) fn is_retried_soon(draft: &Draft<'_>, waiting: &Task) -> bool {
+    let of_template = draft.tasks_of(waiting.service).filter(|it| it.template == waiting.template);
+    let has_attempts_left = |it: &&Task| tries(it).is_some_and(|it| it < UPDATE_ATTEMPTS);
+    of_template.filter(has_attempts_left).any(|it| excludes_node(draft, it))
 }
 
 /// Image failures of the same service and image on the same node.
