@@ -65,6 +65,7 @@ async fn events_and_lists_follow_a_container() {
         engine.docker.start(&id).await.unwrap();
         assert_eq!(engine.docker.list(owner).await, Ok(listed(Phase::Running(Health::Unchecked))));
         engine.docker.stop(&id, None).await.unwrap();
+        assert_eq!(engine.docker.start(&id).await, Err(OperationFailure::AlreadyExited));
         assert_eq!(engine.docker.list(owner).await, Ok(listed(Phase::Exited(exit(3)))));
         engine.docker.remove(&id).await.unwrap();
         assert_eq!(engine.docker.list(owner).await, Ok(Vec::new()));

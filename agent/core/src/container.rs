@@ -138,6 +138,9 @@ pub enum OperationFailure {
     NoLease,
     #[error("a container with this name already exists")]
     NameTaken,
+    /// An earlier request has started it.
+    #[error("the container has already exited")]
+    AlreadyExited,
     #[error("no such container")]
     NoSuchContainer,
     #[error("{detail}")]

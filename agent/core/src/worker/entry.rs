@@ -335,7 +335,9 @@ impl Entry {
                 return None;
             }
             OperationFailure::NameTaken if self.name_taken => {}
-            OperationFailure::NameTaken | OperationFailure::EngineUnreachable { .. } => {
+            OperationFailure::NameTaken
+            | OperationFailure::AlreadyExited
+            | OperationFailure::EngineUnreachable { .. } => {
                 self.name_taken |= failure == OperationFailure::NameTaken;
                 self.is_uncertain = true;
                 return Some(Action::List);
@@ -404,6 +406,7 @@ fn reason(failure: OperationFailure, assignment: &Assignment) -> Failure {
         OperationFailure::Refused { .. }
         | OperationFailure::EngineUnreachable { .. }
         | OperationFailure::NameTaken
+        | OperationFailure::AlreadyExited
         | OperationFailure::NoLease
         | OperationFailure::NoSuchContainer => {
             Failure::EngineRefused { detail: failure.to_string() }

@@ -25,6 +25,7 @@ use crate::engine::{
 };
 use agent_core::container::{ContainerId, ImageRequest, ListedContainer, OperationFailure};
 use agent_core::health::Health;
+use bollard::models::ContainerStateStatusEnum;
 use bollard::query_parameters::{
     ListVolumesOptionsBuilder, RemoveContainerOptionsBuilder, StartContainerOptions,
     StopContainerOptionsBuilder,
@@ -278,6 +279,13 @@ impl ContainerEngine for Docker {
     async fn start(&self, container: &ContainerId) -> OperationResult<Health> {
         let client = self.client_for_task().await?;
         within_operation(async {
+            // An earlier request without a response may have started the container, and the engine
+            // would run it again if it has exited since. The inspection waits for such a request.
+            let inspected = health_checks::inspect(&client, &container.0).await;
+            let state = inspected.map_err(self.failure(Context::Other))?.state;
+            if state.and_then(|it| it.status) == Some(ContainerStateStatusEnum::EXITED) {
+                return Err(OperationFailure::AlreadyExited);
+            }
             let started = client.start_container(&container.0, None::<StartContainerOptions>).await;
             started.map_err(self.failure(Context::Other))?;
             // The container is running now, so an error below must not count as a failed start.
