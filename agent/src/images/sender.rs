@@ -176,9 +176,9 @@ impl Source {
 }
 
 fn check_caller<T>(request: &Request<T>, networks: &Networks) -> Result<(), Status> {
-    match request.extensions().get::<Caller>() {
-        Some(Caller::Member(it)) if networks.is_member(it.node) => Ok(()),
-        Some(Caller::Member(_) | Caller::Local | Caller::Unknown | Caller::Expired(_)) | None => {
+    match &runtime::net::Client::of(request.extensions()).caller {
+        Caller::Member(it) if networks.is_member(it.node) => Ok(()),
+        Caller::Member(_) | Caller::Local | Caller::Unknown | Caller::Expired(_) => {
             Err(Status::unauthenticated("only nodes of the cluster can copy images"))
         }
     }

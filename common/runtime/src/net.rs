@@ -7,7 +7,7 @@ pub mod quota;
 
 pub use error::ConnectError;
 pub use listen::{
-    Connection, ListenError, TlsConnection, UnixConnection, tls_incoming, unix_incoming,
+    Client, Connection, ListenError, TlsConnection, UnixConnection, tls_incoming, unix_incoming,
 };
 
 use crate::tls::{Credentials, Expect, client_config};

@@ -82,6 +82,13 @@ pub fn rule(path: &str) -> Option<(Access, CallTarget)> {
     found.map(|(_, _, access, target)| (*access, *target))
 }
 
+/// Whether a user's call changes something or returns a key, so that the daemon logs the user.
+pub fn is_audited(path: &str) -> bool {
+    let call = path.rsplit('/').next().unwrap_or(path);
+    let only_reads = ["List", "Check", "Watch", "Status", "ServiceLogs", "GetCa", "GetSealingKey"];
+    !only_reads.iter().any(|it| call.starts_with(it))
+}
+
 /// Checks whether `caller` may make a call.
 ///
 /// The local state may lag behind the leader's. So an unknown node is accepted, and only a removed

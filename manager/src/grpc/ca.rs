@@ -13,8 +13,8 @@ use manager_core::requests::joining;
 use manager_core::state::{State, change::Change};
 use proto::v1;
 use proto::v1::ca_server::Ca;
+use runtime::net::Client;
 use runtime::supervisor::OnFailure;
-use runtime::tls::Caller;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
 
@@ -135,7 +135,7 @@ pub(super) fn member<T>(request: &Request<T>) -> Reply<NodeId> {
     if let Some(node) = on_behalf.and_then(|it| it.parse().ok()) {
         return Ok(node);
     }
-    let caller = request.extensions().get::<Caller>().and_then(Caller::member);
+    let caller = Client::of(request.extensions()).caller.member();
     let member = caller.ok_or_else(|| Status::unauthenticated("only nodes may do this"))?;
     Ok(member.node)
 }

@@ -16,6 +16,7 @@ use proto::metadata::{LEADER, STREAM};
 use proto::v1;
 use proto::v1::dispatcher_server::Dispatcher;
 use proto::v1::{agent_message, manager_message};
+use runtime::net::Client;
 use runtime::supervisor::OnFailure;
 use runtime::tls::Caller;
 use std::convert::Infallible;
@@ -38,8 +39,8 @@ impl Dispatcher for Services {
         request: Request<Streaming<v1::AgentMessage>>,
     ) -> Reply<Response<Messages>> {
         let manager = self.manager()?;
-        let caller = request.extensions().get::<Caller>().cloned();
-        let Some(member) = caller.as_ref().and_then(Caller::member).copied() else {
+        let client = Client::of(request.extensions()).clone();
+        let Some(member) = client.caller.member().copied() else {
             return Err(Status::unauthenticated("only nodes of the cluster can open a session"));
         };
         let leader = leader(&manager)?;
@@ -80,7 +81,7 @@ impl Dispatcher for Services {
         request: Request<Streaming<v1::Frame>>,
     ) -> Reply<Response<Self::AttachStream>> {
         let manager = self.manager()?;
-        let Some(Caller::Member(member)) = request.extensions().get::<Caller>() else {
+        let Caller::Member(member) = Client::of(request.extensions()).caller else {
             return Err(Status::unauthenticated("only nodes of the cluster can open a stream"));
         };
         let id = request.metadata().get(STREAM).and_then(|it| it.to_str().ok()?.parse().ok());

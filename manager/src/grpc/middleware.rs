@@ -13,6 +13,7 @@ use http_body_util::{BodyExt, Full, Limited, StreamBody};
 use manager_core::state::State;
 use proto::metadata::STALE;
 use runtime::autolock;
+use runtime::net::Client;
 use runtime::tls::Caller;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -121,7 +122,10 @@ async fn admit(local_role: &LocalRole, mut request: Request<Body>) -> Result<Adm
         let text = format!("this version of skep does not support the call {path}");
         return Err(Status::unimplemented(text));
     };
-    let caller = request.extensions().get::<Caller>().cloned().unwrap_or(Caller::Unknown);
+    let Client { caller, user, .. } = Client::of(request.extensions()).clone();
+    if let Some(user) = user.filter(|_| access::is_audited(&path)) {
+        tracing::info!(user, call = path.trim_start_matches("/skep.v1."), "audit");
+    }
     let manager = match (access, local_role) {
         (Access::Socket, _) => {
             access::check(access, &caller, &State::default(), |_| false)?;

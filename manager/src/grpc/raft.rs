@@ -6,6 +6,7 @@ use crate::raft::Leadership;
 use proto::v1;
 use proto::v1::raft_server::Raft;
 use runtime::codec::CodecError;
+use runtime::net::Client;
 use runtime::tls::Caller;
 use std::pin::Pin;
 use tokio_stream::{Stream, StreamExt};
@@ -43,7 +44,7 @@ impl Raft for Services {
         request: Request<Streaming<v1::RaftHeartbeatRequest>>,
     ) -> Answer<Self::HeartbeatsStream> {
         let services = self.clone();
-        let caller = request.extensions().get::<Caller>().cloned().unwrap_or(Caller::Unknown);
+        let caller = Client::of(request.extensions()).caller.clone();
         // Checks each heartbeat, so that the stream ends when either side is no longer a manager.
         let answers = request.into_inner().map(move |heartbeat| {
             let manager = services.manager()?;
@@ -66,7 +67,7 @@ impl Raft for Services {
         &self,
         request: Request<v1::AddLearnerRequest>,
     ) -> Answer<v1::AddLearnerResponse> {
-        let Some(Caller::Member(member)) = request.extensions().get::<Caller>() else {
+        let Caller::Member(member) = Client::of(request.extensions()).caller else {
             return Err(Status::unauthenticated("only managers can join Raft"));
         };
         let (state, voters) =

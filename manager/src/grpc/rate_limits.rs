@@ -7,8 +7,8 @@ use common::NodeId;
 use http::Request;
 use http_body_util::BodyExt as _;
 use proto::v1::{self, agent_message::Of};
+use runtime::net::Client;
 use runtime::net::quota::{Permit, Quota};
-use runtime::tls::Caller;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
@@ -44,7 +44,7 @@ impl RateLimits {
             let votes = |node| manager.raft_node().voters().voters.contains(&node);
             access::check(Access::Managers, caller, &manager.state(), votes).is_ok()
         };
-        let limited = request.extensions().get::<Caller>().filter(|it| !is_manager(*it));
+        let limited = Some(&Client::of(request.extensions()).caller).filter(|it| !is_manager(*it));
         let Some(node) = limited.and_then(|it| Some(it.member()?.node)) else {
             return Ok(Call(None));
         };

@@ -47,11 +47,28 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub struct Connection<S> {
     stream: S,
-    caller: Caller,
+    client: Client,
     _permit: Option<Permit>,
     anonymous: Option<Allowance>,
     /// The connection ends when the CA of this client certificate is replaced.
     trust: Option<(ServerIdentity, CertificateDer<'static>)>,
+}
+
+/// The other end of a connection. tonic adds it to each request.
+#[derive(Debug, Clone)]
+pub struct Client {
+    pub caller: Caller,
+    /// The source address of a TCP connection.
+    pub address: Option<IpAddr>,
+    /// The user ID of a process on the Unix socket.
+    pub user: Option<u32>,
+}
+
+impl Client {
+    pub fn of(request: &tonic::Extensions) -> &Client {
+        static UNKNOWN: Client = Client { caller: Caller::Unknown, address: None, user: None };
+        request.get().unwrap_or(&UNKNOWN)
+    }
 }
 
 /// What remains for a client without a certificate.
@@ -153,16 +170,18 @@ async fn handshake(
     let certificates = stream.get_ref().1.peer_certificates();
     let caller = caller(certificates, crate::clock::wall()).map_err(io::Error::other)?;
     let trust = certificates.and_then(<[_]>::first).map(|it| (server, it.clone()));
+    let address = stream.get_ref().0.peer_addr()?.ip().to_canonical();
     let (permit, anonymous) = if let Some(member) = caller.member() {
         (limits.of_node.acquire(member.node), None)
     } else {
         let time = Box::pin(tokio::time::sleep(ANONYMOUS_LIMIT));
         let slot = limits.anonymous.acquire(()).ok_or(io::ErrorKind::QuotaExceeded)?;
-        let permit = limits.anonymous_of_address.acquire(stream.get_ref().0.peer_addr()?.ip());
+        let permit = limits.anonymous_of_address.acquire(address);
         (permit, Some(Allowance { bytes: ANONYMOUS_BYTES_MAX, time, _slot: slot }))
     };
     let permit = permit.ok_or(io::ErrorKind::QuotaExceeded)?;
-    Ok(Connection { stream, caller, _permit: Some(permit), anonymous, trust })
+    let client = Client { caller, address: Some(address), user: None };
+    Ok(Connection { stream, client, _permit: Some(permit), anonymous, trust })
 }
 
 /// Waits for the next connection. Logs the first of several consecutive errors.
@@ -204,9 +223,10 @@ pub fn unix_incoming(
     std::fs::set_permissions(path, Permissions::from_mode(0o600)).map_err(files)?;
     Ok(unfold((listener, file), |(listener, file)| async move {
         let (stream, _) = accept(|| listener.accept()).await;
+        let user = stream.peer_cred().ok().map(|it| it.uid());
         let connection = Connection {
             stream,
-            caller: Caller::Local,
+            client: Client { caller: Caller::Local, address: None, user },
             _permit: None,
             anonymous: None,
             trust: None,
@@ -253,9 +273,9 @@ impl Drop for SocketFile {
 }
 
 impl<S> Connected for Connection<S> {
-    type ConnectInfo = Caller;
-    fn connect_info(&self) -> Caller {
-        self.caller.clone()
+    type ConnectInfo = Client;
+    fn connect_info(&self) -> Client {
+        self.client.clone()
     }
 }
 

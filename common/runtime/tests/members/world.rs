@@ -111,16 +111,15 @@ impl Local for CallerService {
         &self,
         request: Request<v1::Empty>,
     ) -> Result<Response<v1::StatusResponse>, Status> {
-        let name = match request.extensions().get::<Caller>() {
-            Some(Caller::Local) => "local".to_owned(),
-            Some(Caller::Unknown) => "unknown".to_owned(),
-            Some(Caller::Member(member)) => {
+        let name = match &runtime::net::Client::of(request.extensions()).caller {
+            Caller::Local => "local".to_owned(),
+            Caller::Unknown => "unknown".to_owned(),
+            Caller::Member(member) => {
                 format!("{} {} of {}", member.role, member.node.0, member.cluster.0)
             }
-            Some(Caller::Expired(member)) => {
+            Caller::Expired(member) => {
                 format!("expired {} of {}", member.node.0, member.cluster.0)
             }
-            None => return Err(Status::internal("the connection has no caller")),
         };
         Ok(Response::new(v1::StatusResponse { name, ..v1::StatusResponse::default() }))
     }
