@@ -55,6 +55,11 @@ impl Node {
         }
     }
 
+    /// Whether its agent has ever described it. A node that never connects is down after a while.
+    pub fn has_connected(&self) -> bool {
+        self.description.feature_level > 0
+    }
+
     pub fn attributes(&self) -> NodeAttributes<'_> {
         NodeAttributes {
             id: self.id,

@@ -269,14 +269,6 @@ impl Leader {
             self.sessions.close(session);
             return;
         };
-        // Constraints on `node.ip` would give it the tasks of the other node.
-        let mut connected =
-            state.nodes().filter(|it| it.id != id && self.session_of(it.id).is_some());
-        if hello.address != node.address
-            && connected.any(|it| it.address.ip() == hello.address.ip())
-        {
-            return self.sessions.close(session);
-        }
         self.reported.set_up_to_date(id, false);
         match hello.images {
             Some(images) => self.reported.set_images(id, images),

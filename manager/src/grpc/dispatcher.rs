@@ -11,6 +11,7 @@ use common::node::{DownReason, NodeDescription, NodeKind};
 use common::task::{Failure, Observation};
 use common::{NodeId, TaskId, Timestamp, WallTime};
 use manager_core::leader::{AgentCommand, Disconnect, Heartbeat, Hello, Input, SessionId};
+use manager_core::requests::joining::check_address;
 use proto::limits;
 use proto::metadata::{LEADER, STREAM};
 use proto::v1;
@@ -53,8 +54,12 @@ impl Dispatcher for Services {
         };
         call.throttle(cost).await;
         let session = SessionId(NEXT_SESSION.fetch_add(1, Ordering::Relaxed));
-        let node = member.node;
-        let opened = Input::SessionOpened { session, node, hello: Box::new(hello?) };
+        let (node, hello) = (member.node, Box::new(hello?));
+        if let Some(source) = client.address {
+            let checked = check_address(&manager.state(), node, hello.address.ip(), source);
+            checked.map_err(|error| Status::permission_denied(error.to_string()))?;
+        }
+        let opened = Input::SessionOpened { session, node, hello };
         let commands = leader.open_session(session, opened).await?;
         super::ca::revoke_earlier_certificates(&manager, member);
         let requests = manager.streams.connect(node, session);

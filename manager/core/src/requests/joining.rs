@@ -6,6 +6,7 @@ use crate::state::change::Change;
 use common::node::{DownReason, Node, NodeState, Role};
 use common::{Name, NodeId};
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 /// Without a `chosen` name, the node gets a free name that is derived from its host name.
 pub fn admit(state: &State, joiner: &Node, chosen: Option<&Name>) -> Answer<(Name, Vec<Change>)> {
@@ -63,6 +64,21 @@ pub fn node_to_rejoin<'a>(
     }
 }
 
+/// A node may take the address of another node only if it connects from there. Otherwise it could
+/// get the tasks and secrets that `node.ip` constraints reserve for the other node.
+pub fn check_address(state: &State, node: NodeId, claimed: IpAddr, source: IpAddr) -> Answer<()> {
+    let owners = || state.nodes().filter(|it| it.address.ip() == claimed && it.has_connected());
+    // A manager's own agent may connect over loopback.
+    if source == claimed || source.is_loopback() || owners().any(|it| it.id == node) {
+        return Ok(());
+    }
+    let Some(Node { name, .. }) = owners().next().map(|it| &**it) else { return Ok(()) };
+    conflict(format!(
+        "{claimed} is the address of node {name}, and this node connects from {source}: run \
+         `skep node rm {name}` if that node is gone, or `skep rejoin --advertise-addr {source}`"
+    ))
+}
+
 /// Whether `node` is the record of an interrupted join of the same machine. It will never connect,
 /// so the new record replaces it.
 fn is_stale_join(node: &Node, joiner: &Node) -> bool {
@@ -104,6 +120,26 @@ mod tests {
         let mut node = Node::joining(NodeId(id), name, spec, address_and_kind);
         node.description.hostname = hostname.to_owned();
         node
+    }
+
+    #[test]
+    fn a_node_cannot_claim_the_address_of_another_node() {
+        let mut nodes = [machine(1, 1, "owner"), machine(2, 2, "other"), machine(3, 1, "joiner")];
+        nodes.iter_mut().for_each(|it| it.status.state = NodeState::Down(DownReason::ShutDown));
+        nodes[..2].iter_mut().for_each(|it| it.description.feature_level = 1);
+        let add = |it: Node| {
+            let name = it.description.hostname.parse().expect("a name");
+            Change::AddNode(Box::new(Node { name, ..it }))
+        };
+        let state = State::default().dry_run(nodes.map(add).into()).expect("the nodes are valid");
+        // The node, and the last bytes of the address that it claims and that it connects from.
+        for (node, claimed, source, is_allowed) in
+            [(1, 1, 9, true), (2, 5, 2, true), (2, 1, 1, true), (2, 1, 2, false), (3, 1, 3, false)]
+        {
+            let [claimed, source] = [claimed, source].map(|it| IpAddr::from([10, 0, 0, it]));
+            let checked = check_address(&state, NodeId(node), claimed, source);
+            assert_eq!(checked.is_ok(), is_allowed, "node {node}: {claimed} from {source}");
+        }
     }
 
     #[test]
