@@ -5,9 +5,9 @@ use crate::secret::Secret;
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 
-/// Raised whenever the cluster state gets a new kind of change or a new field. The leader uses them
-/// only after all managers have reported this level.
-pub const FEATURE_LEVEL: u32 = 2;
+/// Raised whenever the cluster state gets a new kind of change, a new field or a new rule. They are
+/// used only after all managers have reported this level.
+pub const FEATURE_LEVEL: u32 = 3;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {

@@ -15,6 +15,12 @@ impl State {
                 && it.description.feature_level < feature_level(change)
         })
     }
+
+    /// Whether all managers apply changes by the rules of this level.
+    pub(crate) fn has_feature_level(&self, level: u32) -> bool {
+        let mut managers = self.nodes().filter(|it| it.spec.role == Role::Manager);
+        managers.all(|it| it.description.feature_level >= level)
+    }
 }
 
 /// A change that sets a new field needs a new level too: an older manager would drop the field.

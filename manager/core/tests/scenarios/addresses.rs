@@ -382,6 +382,19 @@ fn very_large_routed_subnets_do_not_block_a_network() {
     assert_eq!(world.network("c", "10.77.0.0/24"), Ok("10.77.0.0/24".to_owned()));
 }
 
+#[test]
+fn one_node_cannot_use_up_all_subnets() {
+    let mut world = World::new(2);
+    for (id, routed) in [(1, "0.0.0.0/0"), (2, "10.192.0.0/20")] {
+        let node = world.state.node(NodeId(id)).expect("a node").clone();
+        let mut description = Box::new(node.description.clone());
+        description.subnets = vec![routed.parse().expect("a subnet")];
+        let (kind, address) = (node.kind, node.address);
+        world.must(vec![Change::DescribeNode { node: node.id, description, kind, address }]);
+    }
+    assert_eq!(world.network("a", ""), Ok("10.192.16.0/20".to_owned()));
+}
+
 /// Nodes may join, and other programs may start, after the networks were created.
 #[test]
 fn conflicts_on_a_node_are_reported() {

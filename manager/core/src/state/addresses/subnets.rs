@@ -76,17 +76,22 @@ impl State {
     }
 
     fn free_subnet(&self, spec: &NetworkSpec) -> Allocated<u32> {
-        let of_networks = self.networks().flat_map(|it| self.subnets_of(it));
-        let of_nodes = self.nodes().flat_map(|it| subnets_of_node(it));
-        let taken: Vec<Subnet> = of_networks.chain(of_nodes).collect();
+        let of_networks: Vec<Subnet> = self.networks().flat_map(|it| self.subnets_of(it)).collect();
+        let of_nodes: Vec<Vec<Subnet>> = self.nodes().map(|it| subnets_of_node(it)).collect();
+        let overlaps = |all: &[Subnet], index| all.iter().any(|it| it.overlaps(subnet(index)));
         let next = match self.tables.addresses.last_subnet {
             0 => START,
             last => last + 1,
         };
         let pool = (next..SUBNETS - 1).chain(FIRST..next.min(SUBNETS - 1));
-        let mut all =
+        let all =
             pool.chain(next.max(SUBNETS)..SUBNETS_WITH_SPARE).chain(SUBNETS..SUBNETS_WITH_SPARE);
-        let free = all.find(|it| !taken.iter().any(|other| other.overlaps(subnet(*it))));
+        let unused = all.filter(|it| !overlaps(&of_networks, *it));
+        let routed_on = |index: &u32| of_nodes.iter().filter(|it| overlaps(it, *index)).count();
+        // One node with routes to all private addresses must not prevent every new network.
+        let least_routed = || unused.clone().min_by_key(routed_on);
+        let free = unused.clone().find(|it| routed_on(it) == 0);
+        let free = free.or_else(|| self.has_feature_level(3).then(least_routed).flatten());
         free.ok_or_else(|| {
             let name = &spec.name;
             AllocationError(format!(
