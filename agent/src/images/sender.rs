@@ -49,11 +49,13 @@ pub(super) fn start(
     (docker, transfers, bandwidth, networks): (Docker, Transfers, Bandwidth, Networks),
 ) {
     let (exports, parent) = (Arc::new(Semaphore::new(EXPORTS_MAX)), scope.clone());
+    let nodes = networks.clone();
+    let is_node = move |address| nodes.is_member_address(address);
     let source = Source { docker, transfers, bandwidth, networks, exports, scope: scope.clone() };
     let server = ImageSourceServer::new(source);
     scope.spawn_until_cancelled("image source", OnFailure::Log, async move {
         let listener = bind(address).await;
-        let incoming = runtime::net::tls_incoming(&parent, listener, credentials);
+        let incoming = runtime::net::tls_incoming(&parent, listener, credentials, is_node);
         let served = runtime::net::server().add_service(server).serve_with_incoming(incoming).await;
         if let Err(error) = served {
             tracing::warn!(%error, "this node no longer sends images to others");

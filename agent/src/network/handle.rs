@@ -66,6 +66,10 @@ impl Networks {
         self.map.borrow().peers.contains_key(&node)
     }
 
+    pub(crate) fn is_member_address(&self, address: IpAddr) -> bool {
+        self.map.borrow().peers.values().any(|it| it.address == address)
+    }
+
     /// The controller handles the requests. Without one, drop the receiver.
     pub(super) fn connect(cached: NetworkMap) -> (Networks, mpsc::Receiver<Request>) {
         let (requests, received_requests) = mpsc::channel(REQUESTS_MAX);

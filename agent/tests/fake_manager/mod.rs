@@ -154,7 +154,7 @@ impl FakeManager {
             behaviour: behaviour.subscribe(),
             scope: scope.clone(),
         };
-        let incoming = runtime::net::tls_incoming(&scope, listener, credentials);
+        let incoming = runtime::net::tls_incoming(&scope, listener, credentials, |_| true);
         let token = scope.token();
         scope.spawn("server", OnFailure::StopScope, async move {
             runtime::net::server()

@@ -73,7 +73,9 @@ impl FullNode {
         {
             tracing::error!(%error, "cannot renew the expired certificate: restart skep");
         }
-        let incoming = tls_incoming(&scope, listener, credentials.clone());
+        let feed = manager.feed().clone();
+        let is_node = move |address| feed.state().nodes().any(|it| it.address.ip() == address);
+        let incoming = tls_incoming(&scope, listener, credentials.clone(), is_node);
         let server = runtime::net::server()
             .layer(grpc::middleware(self.local_role.subscribe()))
             .add_routes(grpc::cluster_routes(self.local_role.subscribe()));

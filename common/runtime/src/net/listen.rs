@@ -29,6 +29,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
+/// For all addresses that are not those of nodes. Others must not keep nodes from connecting.
 const HANDSHAKES_MAX: usize = 256;
 const HANDSHAKES_PER_ADDRESS_MAX: usize = 32;
 /// Connections without a certificate.
@@ -101,16 +102,20 @@ pub enum ListenError {
 }
 
 /// Returns TLS connections after their handshakes. A failed handshake does not affect the others.
-pub fn tls_incoming(
+pub fn tls_incoming<F>(
     scope: &Scope,
     listener: TcpListener,
     credentials: Credentials,
-) -> impl Stream<Item = io::Result<TlsConnection>> + use<> {
+    is_node: F,
+) -> impl Stream<Item = io::Result<TlsConnection>> + use<F>
+where
+    F: Fn(IpAddr) -> bool + Send + 'static,
+{
     let (ready, accepted) = mpsc::channel(ACCEPTED_MAX);
     let (handshakes, token) = (scope.clone(), scope.token());
     scope.spawn("tls listener", OnFailure::StopScope, async move {
         tokio::select! {
-            () = accept_tls(&handshakes, &listener, &credentials, &ready) => {}
+            () = accept_tls(&handshakes, &listener, &credentials, is_node, &ready) => {}
             () = token.cancelled() => {}
             () = ready.closed() => {}
         }
@@ -123,6 +128,7 @@ async fn accept_tls(
     scope: &Scope,
     listener: &TcpListener,
     credentials: &Credentials,
+    is_node: impl Fn(IpAddr) -> bool,
     ready: &mpsc::Sender<io::Result<TlsConnection>>,
 ) {
     let slots = Arc::new(Semaphore::new(HANDSHAKES_MAX));
@@ -133,9 +139,11 @@ async fn accept_tls(
         anonymous_of_address: Quota::new(ANONYMOUS_PER_ADDRESS_MAX),
     };
     loop {
-        let slot = Arc::clone(&slots).acquire_owned().await;
-        let slot = slot.expect("the semaphore is never closed");
         let (stream, peer) = accept(|| listener.accept()).await;
+        let slot = Arc::clone(&slots).try_acquire_owned().ok();
+        if slot.is_none() && !is_node(peer.ip().to_canonical()) {
+            continue;
+        }
         let Some(permit) = addresses.acquire(peer.ip()) else { continue };
         let (server, ready) = (credentials.server(), ready.clone());
         let (token, limits) = (scope.token(), limits.clone());

@@ -159,6 +159,27 @@ async fn a_bad_client_does_not_affect_others() {
 }
 
 #[tokio::test]
+async fn idle_connections_from_many_addresses_do_not_keep_nodes_out() {
+    let cluster = TestCluster::new(7, days_ago(1));
+    let scope = Scope::root("test");
+    let server = Credentials::new(cluster.identity(1, Manager, days_ago(0))).unwrap();
+    let client = Credentials::new(cluster.identity(2, Worker, days_ago(0))).unwrap();
+    let address = serve(&scope, &server).await;
+    let mut idle = Vec::new();
+    for number in 0..300_u16 {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 1, 1 + (number % 20) as u8], 0).into()).unwrap();
+        idle.push(socket.connect(address).await.unwrap());
+    }
+    let node = connect(&address.to_string(), Expect::Manager, Some(&client), LIMIT).await;
+    assert_eq!(outcome(node).await, "worker 2 of 7");
+    // The node did not have to wait until their handshakes timed out.
+    let first = idle[0].try_read(&mut [0]).map_err(|it| it.kind());
+    assert_eq!(first, Err(std::io::ErrorKind::WouldBlock));
+    assert_eq!(scope.stop(GRACE).await, Ok(()));
+}
+
+#[tokio::test]
 async fn connection_errors_are_distinguished() {
     let cluster = TestCluster::new(7, days_ago(1));
     let client = Credentials::new(cluster.identity(2, Worker, days_ago(0))).unwrap();

@@ -128,7 +128,8 @@ impl Local for CallerService {
 pub(crate) async fn serve(scope: &Scope, credentials: &Credentials) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let incoming = runtime::net::tls_incoming(scope, listener, credentials.clone());
+    let is_node = |it| it == std::net::Ipv4Addr::LOCALHOST;
+    let incoming = runtime::net::tls_incoming(scope, listener, credentials.clone(), is_node);
     let server = runtime::net::server().add_service(LocalServer::new(CallerService));
     let token = scope.token();
     scope.spawn("server", OnFailure::StopScope, async move {
