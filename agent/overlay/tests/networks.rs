@@ -2,6 +2,7 @@
 
 mod lab;
 
+use agent_core::network::bridge_name;
 use common::network::INGRESS;
 use common::network::Protocol::{Tcp, Udp};
 use common::{NetworkId, NodeId, ServiceId, TaskId};
@@ -128,6 +129,13 @@ fn hosts_are_protected(lab: &Lab) {
     );
     lab.check("m1", Tcp, "127.0.0.1:90", &["m1 sees m1"]);
     lab.check("web2", Tcp, "127.0.0.1:90", &["timeout"]);
+    // skep's own ports, and IPv6, for which the firewall has no rules.
+    lab.run("m1", "iptables -A INPUT -p tcp --dport 7372:7374 -j ACCEPT");
+    for (port, expected) in [(7372, "m1 sees web1"), (7373, "timeout"), (7374, "timeout")] {
+        lab.serve("m1", &format!("0.0.0.0:{port}"));
+        lab.check("web1", Tcp, &format!("10.61.0.1:{port}"), &[expected]);
+    }
+    lab.run("m1", &format!("! ip -6 addr show dev {} | grep inet6", bridge_name(NetworkId(1))));
     // An outside host with a matching VXLAN device, before and after it is a cluster node.
     lab.run(
         "client",
@@ -139,11 +147,13 @@ fn hosts_are_protected(lab: &Lab) {
     lab.run(
         "m1",
         "ip route add 10.99.0.9 dev vxskep; ip neigh add 10.99.0.9 lladdr 02:73:6b:00:00:09 dev \
-         vxskep; bridge fdb add 02:73:6b:00:00:09 dev vxskep dst 10.98.0.9; nft add element ip \
-         skep-3 inners { 10.99.0.9 }",
+         vxskep; bridge fdb add 02:73:6b:00:00:09 dev vxskep dst 10.98.0.9",
     );
+    let inner = |network| format!("inners {{ {} . 10.99.0.9 }}", bridge_name(NetworkId(network)));
+    lab.run("m1", &format!("nft add element ip skep-4 {}", inner(1)));
+    lab.run("m1", &format!("nft add element ip skep-4 {}", inner(4)));
     lab.check("client", Tcp, "10.61.1.10:80", &["timeout"]);
-    lab.run("m1", "nft add element ip skep-3 members { 10.98.0.9 }");
+    lab.run("m1", "nft add element ip skep-4 members { 10.98.0.9 }");
     lab.check("client", Tcp, "10.61.1.10:80", &["web1 sees m9 tunnel"]);
     // Encrypted networks reject unencrypted packets even from cluster nodes.
     lab.run(
@@ -152,14 +162,28 @@ fn hosts_are_protected(lab: &Lab) {
          dev tunnel",
     );
     lab.check("client", Tcp, "10.64.1.18:80", &["timeout"]);
-    lab.run("m1", "nft delete element ip skep-3 encrypted { 10.64.0.0/20 }");
+    lab.run("m1", "nft delete element ip skep-4 encrypted { 10.64.0.0/20 }");
     lab.check("client", Tcp, "10.64.1.18:80", &["safe1 sees m9 tunnel"]);
     // With another address inside the tunnel, only published ports are reachable.
     lab.serve("web1", "0.0.0.0:91");
     lab.check("client", Tcp, "10.61.1.10:91", &["web1 sees m9 tunnel"]);
-    lab.run("m1", "nft delete element ip skep-3 inners { 10.99.0.9 }");
+    lab.run("m1", &format!("nft delete element ip skep-4 {}", inner(1)));
     lab.check("client", Tcp, "10.61.1.10:91", &["timeout"]);
     lab.check("client", Tcp, "10.61.1.10:80", &["web1 sees m9 tunnel"]);
+}
+
+#[test]
+fn a_node_that_is_not_on_a_network_reaches_only_its_published_ports() {
+    let mut lab = Lab::new("outsider", BridgeNetfilter::On);
+    lab.serve("web1", "0.0.0.0:91");
+    lab.check("m3", Tcp, "10.61.1.10:91", &["web1 sees m3 tunnel"]);
+    let machine = lab.machine(1);
+    let segment = machine.view.map.segments.get_mut(&NetworkId(1)).expect("it exists");
+    std::sync::Arc::make_mut(segment).blocks.retain(|_, node| *node != NodeId(3));
+    machine.program();
+    lab.check("m3", Tcp, "10.61.1.10:91", &["timeout"]);
+    let by_m3 = ["web1 sees m3 tunnel", "web2 sees m3 tunnel", "web3 sees m3 tunnel"];
+    lab.check("m3", Tcp, "127.0.0.1:8080", &by_m3);
 }
 
 #[test]
@@ -265,8 +289,8 @@ fn restart_keeps_and_clear_removes_the_configuration() {
         machine.program();
         assert_same(&programmed, &machine.dump());
         for loss in [
-            "nft flush chain ip skep-3 pass",
-            "nft delete table ip skep-3; ip link del vxskep; iptables -F DOCKER-USER",
+            "nft flush chain ip skep-4 pass",
+            "nft delete table ip skep-4; ip link del vxskep; iptables -F DOCKER-USER",
         ] {
             lab.run("m1", loss);
             lab.machine(1).repair();

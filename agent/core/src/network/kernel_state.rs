@@ -69,8 +69,8 @@ pub enum Element {
     Encrypted(Subnet),
     /// A node's address on the host network.
     Member(Ipv4Addr),
-    /// A node's address in a tunnel.
-    Inner(Ipv4Addr),
+    /// A bridge, and the tunnel address of another node that has a subnet of its network.
+    Inner(String, Ipv4Addr),
     /// A bridge and its network's subnet.
     BridgeSubnet(String, Subnet),
     /// Address range of containers that are not tasks. They send DNS queries to the engine's name

@@ -128,8 +128,7 @@ impl Plan<'_> {
 
     fn tunnel(&mut self, tunnel: Tunnel, own: Option<Ipv4Peer>, others: &[Ipv4Peer], mtu: u32) {
         for node in own.iter().chain(others) {
-            let elements = [Element::Inner(node.inner), Element::Pool(single(node.inner))];
-            self.desired.setup.elements.extend(elements);
+            self.desired.setup.elements.insert(Element::Pool(single(node.inner)));
         }
         let Some(own) = own else { return };
         let needs_return_paths = self.needs_return_paths();
@@ -185,7 +184,7 @@ impl Plan<'_> {
                     self.bridged_network(segment, &name, bridge);
                 }
                 if self.routed.contains(id) {
-                    self.remote_subnets(segment);
+                    self.remote_subnets(*id, segment);
                 }
             }
         }
@@ -232,7 +231,7 @@ impl Plan<'_> {
         }
     }
 
-    fn remote_subnets(&mut self, segment: &Segment) {
+    fn remote_subnets(&mut self, network: NetworkId, segment: &Segment) {
         if segment.encrypted {
             let NetworkSetup { entries, elements, .. } = &mut self.desired.setup;
             entries.insert(RouteEntry::Unreachable { subnet: segment.subnet });
@@ -244,6 +243,8 @@ impl Plan<'_> {
             if let Some(through) = peer.filter(|_| self.own.is_some()).map(|it| it.inner) {
                 let entry = RouteEntry::Block { subnet: *block, through };
                 self.desired.setup.entries.insert(entry);
+                let access = self.bridge(network).map(|(name, _)| Element::Inner(name, through));
+                self.desired.setup.elements.extend(access);
             }
         }
     }

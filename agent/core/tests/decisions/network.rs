@@ -188,14 +188,13 @@ fn nodes_and_networks_are_added_and_removed() {
                 + Pool(10.9.0.2/32)
                 + Member(192.168.0.1)
                 + Member(192.168.0.2)
-                + Inner(10.9.0.1)
-                + Inner(10.9.0.2)
                 + LocalTask(10.1.1.2)
             created the bridge
                 6 sysctls
                 + Block { subnet: 10.1.2.0/24, through: 10.9.0.2 }
                 + VirtualIps { subnet: 10.1.15.0/24, device: 7 }
                 + VirtualIps(10.1.15.0/24)
+                + Inner("sk0000000000001", 10.9.0.2)
                 + BridgeSubnet("sk0000000000001", 10.1.0.0/20)
                 10.1.15.1 routes to {"10.1.1.2": 30, "10.1.2.2": 30}
             published a port
@@ -214,7 +213,7 @@ fn nodes_and_networks_are_added_and_removed() {
                 - ReturnPath { number: 2, through: 10.9.0.2 }
                 - Pool(10.9.0.2/32)
                 - Member(192.168.0.2)
-                - Inner(10.9.0.2)
+                - Inner("sk0000000000001", 10.9.0.2)
                 - Origin(MacAddress([2, 115, 107, 0, 0, 2]), 2)
             last network removed
                 - VirtualIps { subnet: 10.1.15.0/24, device: 7 }
@@ -222,7 +221,6 @@ fn nodes_and_networks_are_added_and_removed() {
                 - Pool(10.9.0.1/32)
                 - VirtualIps(10.1.15.0/24)
                 - Member(192.168.0.1)
-                - Inner(10.9.0.1)
                 - BridgeSubnet("sk0000000000001", 10.1.0.0/20)
                 - LocalTask(10.1.1.2)
                 - PublishedTarget(10.1.1.2, Tcp, 80)
@@ -364,8 +362,7 @@ fn ports_of_internal_networks_are_not_published() {
                 + VirtualIps(10.1.15.0/24)
                 + Member(192.168.0.1)
                 + Member(192.168.0.2)
-                + Inner(10.9.0.1)
-                + Inner(10.9.0.2)
+                + Inner("sk0000000000001", 10.9.0.2)
                 + BridgeSubnet("sk0000000000001", 10.1.0.0/20)
                 + Internal("sk0000000000001")
                 + LocalTask(10.1.1.2)
@@ -412,9 +409,9 @@ fn encrypted_networks_use_the_encrypted_tunnel() {
                 + Pool(240.1.0.1/32)
                 + Pool(240.1.0.2/32)
                 + Encrypted(10.1.0.0/20)
-                + Inner(240.1.0.1)
-                + Inner(240.1.0.2)
+                + Inner("sk0000000000001", 240.1.0.2)
                 + Origin(MacAddress([2, 115, 107, 0, 128, 2]), 32770)
+                - Inner("sk0000000000001", 10.9.0.2)
                 WireGuard: ["240.0.0.2 has key 2"]
             the other node has a new key
                 WireGuard: ["240.0.0.2 has key 9"]
@@ -431,11 +428,11 @@ fn encrypted_networks_use_the_encrypted_tunnel() {
                 - Block { subnet: 10.1.2.0/24, through: 240.1.0.2 }
                 - Unreachable { subnet: 10.1.0.0/20 }
                 - ReturnPath { number: 32770, through: 240.1.0.2 }
+                + Inner("sk0000000000001", 10.9.0.2)
                 - Pool(240.1.0.1/32)
                 - Pool(240.1.0.2/32)
                 - Encrypted(10.1.0.0/20)
-                - Inner(240.1.0.1)
-                - Inner(240.1.0.2)
+                - Inner("sk0000000000001", 240.1.0.2)
                 - Origin(MacAddress([2, 115, 107, 0, 128, 2]), 32770)
                 WireGuard: []
         "#]],

@@ -336,11 +336,11 @@ fn from_containers() -> Vec<RuleBuilder> {
 fn from_nodes() -> Vec<RuleBuilder> {
     vec![
         rule().not(OUTPUT, BRIDGES).drop(),
-        rule().in_set(&[SOURCE], "inners").accept(),
+        rule().in_set(&[OUTPUT, SOURCE], "inners").accept(),
         rule().in_set(&[OUTPUT, SOURCE], "homes").accept(),
-        rule().in_set(&[SOURCE], "pool").drop(),
         rule().in_set(&[OUTPUT], "internal").drop(),
-        // Any machine on the local network can forge a tunnel packet with its own address inside.
+        // For nodes that are not on this network, and for machines on the local network that forge
+        // a tunnel packet with their own address inside.
         rule().in_set(&[DESTINATION, PROTOCOL, DESTINATION_PORT], "published").accept(),
         rule().drop(),
     ]
@@ -358,6 +358,10 @@ fn input() -> Vec<RuleBuilder> {
         rule().in_set(&PORT, "held_ports").drop(),
         rule().in_set(&PORT, "refused_ports").jump("refuse"),
         rule().in_set(&[INPUT], "internal").jump("refuse"),
+        // Containers have no use for skep's own ports, and could use up their limits.
+        is_to_port(from(BRIDGES), TCP, ports::MANAGER).drop(),
+        is_to_port(from(BRIDGES), TCP, ports::IMAGES).drop(),
+        is_to_port(from(BRIDGES), UDP, ports::PEER_HEARTBEAT).drop(),
         // The host's own firewall may not expect packets from a tunnel.
         from(TUNNELS).not(PROTOCOL, &[ICMP]).drop(),
     ]

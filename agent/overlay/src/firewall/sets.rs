@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// The name has the version of the rules: a new version is loaded beside the old one and then
 /// replaces it.
-pub(crate) const TABLE: &str = "skep-3";
+pub(crate) const TABLE: &str = "skep-4";
 
 /// How long a client's first refused attempt is remembered. TCP retries after 1 and 3 seconds.
 const RETRY_WINDOW: Duration = Duration::from_secs(10);
@@ -79,7 +79,9 @@ pub(super) fn all() -> Vec<KernelSet> {
         subnets("virtual_ips", Element::VirtualIps),
         subnets("encrypted", Element::Encrypted),
         addresses("members", Element::Member),
-        addresses("inners", Element::Inner),
+        of(set("inners", &[DEVICE, IPV4]), |it| {
+            Some(Element::Inner(text(&it.key)?, address(it.key.get(16..)?)?))
+        }),
         of(Set { has_ranges: true, ..set("homes", &[DEVICE, IPV4]) }, |it| {
             Some(Element::BridgeSubnet(text(&it.key)?, subnet(it, 16)?))
         }),
@@ -157,7 +159,9 @@ pub(super) fn encode(element: &Element) -> (&'static str, SetElement) {
         Element::VirtualIps(subnet) => ("virtual_ips", range(&[], *subnet)),
         Element::Encrypted(subnet) => ("encrypted", range(&[], *subnet)),
         Element::Member(address) => ("members", ipv4(address)),
-        Element::Inner(address) => ("inners", ipv4(address)),
+        Element::Inner(bridge, address) => {
+            ("inners", key([rules::device(bridge), ipv4(address).key].concat()))
+        }
         Element::BridgeSubnet(bridge, subnet) => ("homes", range(&rules::device(bridge), *subnet)),
         Element::Internal(bridge) => ("internal", key(rules::device(bridge))),
         Element::ExternalContainers(subnet) => ("guests", range(&[], *subnet)),
