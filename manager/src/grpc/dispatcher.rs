@@ -6,7 +6,6 @@ use crate::leader::LeaderHandle;
 use crate::manager::Manager;
 use crate::raft::Leadership;
 use common::image::NodeImage;
-use common::lease::QUORUM_ACK_AGE_MAX;
 use common::node::{DownReason, NodeDescription, NodeKind};
 use common::task::{Failure, Observation};
 use common::{NodeId, TaskId, Timestamp, WallTime};
@@ -119,7 +118,7 @@ impl Dispatcher for Services {
 
 fn leader(manager: &Manager) -> Reply<LeaderHandle> {
     // A replaced leader would send outdated assignments, and the agent would stop its newer tasks.
-    let is_confirmed = manager.raft_node().quorum_age() <= QUORUM_ACK_AGE_MAX;
+    let is_confirmed = manager.raft_node().is_confirmed_leader();
     if let Some(leader) = manager.leader().filter(|_| is_confirmed) {
         return Ok(leader);
     }

@@ -164,7 +164,7 @@ async fn admit(local_role: &LocalRole, mut request: Request<Body>) -> Result<Adm
     if route != CallTarget::Local && !leads {
         return forward_to_leader(raft_node, request, route).await;
     }
-    let is_stale = route == CallTarget::LeaderOrStale && !raft_node.has_quorum();
+    let is_stale = route == CallTarget::LeaderOrStale && !raft_node.is_confirmed_leader();
     Ok(Admitted::Local { request, stale: is_stale.then_some(LEADER_WITHOUT_QUORUM) })
 }
 

@@ -1,5 +1,9 @@
 //! Heartbeats between managers. They do not go through the log. So a disk that needs seconds for a
 //! sync does not look like a failed leader.
+//!
+//! Heartbeats compare only terms, although openraft can elect two leaders in one term. That is
+//! safe: a leader acts only after its own first entry is committed, and a majority then refuses
+//! every candidate without that entry.
 
 use super::channel_pool::ChannelPool;
 use super::pre_vote::is_quorum;

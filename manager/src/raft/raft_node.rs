@@ -154,6 +154,11 @@ impl RaftNode {
         self.clock.now().at.since(at)
     }
 
+    /// Whether no other manager can have been elected yet. Valid only on the leader.
+    pub fn is_confirmed_leader(&self) -> bool {
+        self.quorum_age() <= common::lease::QUORUM_ACK_AGE_MAX
+    }
+
     /// Resolves once this manager is the leader and has applied all entries that earlier leaders
     /// committed. Returns `None` if Raft has stopped.
     pub async fn wait_for_leadership(&self) -> Option<u64> {
