@@ -285,12 +285,13 @@ impl Sessions {
             messages.into_iter().flatten().for_each(|it| self.send(id, it));
         }
         if std::mem::take(&mut self.members_changed) {
+            let of_role = [Role::Worker, Role::Manager].map(|it| membership(state, it));
             for (id, session) in &mut self.sessions {
                 let Some(node) = state.node(session.node) else { continue };
-                let membership = membership(state, node.spec.role);
-                if membership != session.membership {
+                let membership = &of_role[node.spec.role as usize];
+                if *membership != session.membership {
                     session.membership = membership.clone();
-                    let message = AgentCommand::Membership(membership);
+                    let message = AgentCommand::Membership(membership.clone());
                     self.out.push(Output::Send { session: *id, message });
                 }
             }
