@@ -274,6 +274,13 @@ pub fn update_node(
         check_role(state, node, role, answers)?;
         spec.role = role;
         warnings.extend(even_managers(state, node, role));
+        if role < node.spec.role && node.status.state.is_down() {
+            warnings.push(format!(
+                "the disk of {} still has the keys of the cluster: if it is lost or stolen, \
+                 remove the node and run `skep ca rotate`",
+                node.name
+            ));
+        }
     }
     for label in update.labels_remove {
         if spec.labels.remove(&label).is_none() {
