@@ -1,7 +1,7 @@
 //! Without a quorum, managers answer reads with a warning, and refuse writes.
 
 use agent::node::ShutdownReason;
-use tests::inprocess::{Client, Cluster, WAIT_LIMIT};
+use tests::inprocess::{Client, Cluster, Node, WAIT_LIMIT};
 
 #[tokio::test]
 async fn one_of_three_managers_answers_reads_but_refuses_writes() {
@@ -80,4 +80,31 @@ async fn the_quorum_is_also_lost_when_followers_shut_down() {
         })
         .await;
     cluster.client(leader).create("more", 1).await.expect("two of three are a quorum");
+}
+
+/// SD cards can lose writes that they have confirmed.
+#[tokio::test]
+async fn the_newest_log_wins_if_a_majority_has_lost_its_last_entries() {
+    let mut cluster = Cluster::formed(3, 0).await;
+    let stores = [0, 1].map(|it| cluster.nodes()[it].data_dir().join("store"));
+    let copies = stores.each_ref().map(|it| it.with_extension("old"));
+    (0..3).for_each(|it| cluster.node(it).kill());
+    for (store, copy) in stores.iter().zip(&copies) {
+        let copied = std::process::Command::new("cp").arg("-a").args([store, copy]).status();
+        assert!(copied.expect("cp runs").success());
+    }
+    cluster.start_all().await;
+    cluster.wait_healthy().await;
+    cluster.client(0).create("web", 1).await.expect("the leader accepts a write");
+    let has_service = |it: &Node| it.manager(|it| it.state().services().count()) == Some(1);
+    cluster.wait_for("all managers have it", async |it| it.nodes().iter().all(has_service)).await;
+    (0..3).for_each(|it| cluster.node(it).kill());
+    for (store, copy) in stores.iter().zip(&copies) {
+        std::fs::remove_dir_all(store).expect("the store can be removed");
+        std::fs::rename(copy, store).expect("the copy can be renamed");
+    }
+    cluster.start(2).await;
+    cluster.start_all().await;
+    cluster.wait_healthy().await;
+    cluster.wait_for("all have it again", async |it| it.nodes().iter().all(has_service)).await;
 }

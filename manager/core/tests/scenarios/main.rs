@@ -9,6 +9,7 @@ mod crash_loops;
 mod dependencies;
 mod disconnect;
 mod failed_updates;
+mod hostile_nodes;
 mod image_requests;
 mod image_versions;
 mod images;
