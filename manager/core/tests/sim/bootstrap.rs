@@ -3,7 +3,7 @@
 use crate::agent;
 use crate::machine::Machine;
 use crate::world::{Registry, World};
-use common::cluster::{CertificateAuthority, Cluster};
+use common::cluster::{CertificateAuthority, Cluster, FEATURE_LEVEL};
 use common::container::MountSource;
 use common::image::ImageRef;
 use common::node::{Node, NodeKind, NodeSpec, Role};
@@ -28,7 +28,8 @@ pub(crate) fn create_cluster(world: &mut World) {
         changes.push(Change::AddNode(Box::new(node(id, role))));
         let mut images = all_images();
         images.retain(|_| id == STEADY_NODE || !world.one_in(4));
-        world.machines.insert(id, Machine::new(id, images));
+        let feature_level = world.between(0, FEATURE_LEVEL.into()) as u32;
+        world.machines.insert(id, Machine::new(id, images, feature_level));
     }
     world.managers = (1..=MANAGERS).map(NodeId).collect();
     let mut images = all_images();

@@ -21,7 +21,7 @@ pub(crate) fn inject(world: &mut World) {
     let violation = checks::work::duplicate_containers(world);
     world.violations.extend(violation);
     let id = any(world);
-    match world.rng.below(35) {
+    match world.rng.below(37) {
         0 => lose_machine(world, id),
         1 => lose_agent(world, id),
         2 => toggle_cable(world, id),
@@ -51,6 +51,8 @@ pub(crate) fn inject(world: &mut World) {
         31 => toggle_link(world, id),
         32 => isolate_from_managers(world),
         33 => world.cut_links.clear(),
+        34 => upgrade(world, id),
+        35 => users::use_newer_feature(world),
         _ => cut_all_power(world),
     }
 }
@@ -165,6 +167,12 @@ fn restart_agent(world: &mut World, id: NodeId) {
         agent::send_disconnect(world, id, Disconnect::Restart);
         lose_agent(world, id);
     }
+}
+
+fn upgrade(world: &mut World, id: NodeId) {
+    world.trace_line(|| format!("{id} is upgraded"));
+    world.machine_mut(id).feature_level = common::cluster::FEATURE_LEVEL;
+    restart_agent(world, id);
 }
 
 fn cut_all_power(world: &mut World) {

@@ -65,6 +65,7 @@ impl World {
             self.trace_line(|| format!("commit {version}: {change:?}"));
         }
         self.violations.extend(checks::commit::violations(&before, &self.log, &self.machines));
+        self.violations.extend(checks::commit::unsupported_changes(self, batch));
         if let Some(leading) = &mut self.leader {
             leading.expect_events();
             let term = leading.term;

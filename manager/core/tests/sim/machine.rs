@@ -46,6 +46,8 @@ pub(crate) struct Machine {
     power: bool,
     pub(crate) is_cut: bool,
     pub(crate) membership: Membership,
+    /// Of the installed version of skep.
+    pub(crate) feature_level: u32,
     pub(crate) engine: Engine,
     pub(crate) agent: Agent,
     /// Kept in memory: a reboot resets it.
@@ -60,9 +62,10 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    pub(crate) fn new(node: NodeId, images: BTreeSet<String>) -> Machine {
+    pub(crate) fn new(node: NodeId, images: BTreeSet<String>, feature_level: u32) -> Machine {
         Machine {
             node,
+ feature_level,
             power: true,
             is_cut: false,
             membership: Membership::Member,
@@ -113,6 +116,7 @@ impl Machine {
         NodeDescription {
             hostname: format!("node{}", self.node.0),
             resources,
+feature_level: self.feature_level,
             ..NodeDescription::default()
         }
     }

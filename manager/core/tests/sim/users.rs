@@ -9,6 +9,7 @@ use common::network::{
 };
 use common::node::{Availability, NodeSpec};
 use common::resources::Resources;
+use common::secret::Secret;
 use common::service::{Dependency, DependencyCondition, Mode, ServiceSpec, TaskSpec};
 use common::update::{FailureAction, Ratio, UpdateOrder, UpdatePolicy};
 use common::volume::VolumePolicy;
@@ -261,6 +262,18 @@ pub(crate) fn remove_node(world: &mut World, id: NodeId) {
         if world.log.state().was_removed(id) {
             world.machine_mut(id).membership = Membership::Removed;
         }
+    }
+}
+
+/// Makes a change that older versions cannot apply, unless the leader refuses it.
+pub(crate) fn use_newer_feature(world: &mut World) {
+    let key = Secret::new(world.now.to_le_bytes().repeat(4));
+    let change = match world.one_in(2) {
+        true => Change::SetPeerKey { key },
+        false => Change::SetUnlockKey { key: Some(key) },
+    };
+    if world.log.state().nodes_too_old_for(&change).is_none() {
+        world.request(vec![change]);
     }
 }
 

@@ -4,9 +4,11 @@ use super::{Rule, Violation};
 use crate::invariants;
 use crate::log::Log;
 use crate::machine::Machine;
+use crate::world::World;
 use common::NodeId;
 use common::task::{Task, TaskState};
 use manager_core::state::State;
+use manager_core::state::change::{Batch, Change};
 use std::collections::BTreeMap;
 
 pub(crate) fn violations(
@@ -33,6 +35,18 @@ pub(crate) fn violations(
         violations.push(Violation { rule: Rule::ManagersAgree, detail });
     }
     violations
+}
+
+/// An older manager would stop at a change that it cannot decode.
+pub(crate) fn unsupported_changes(world: &World, batch: &Batch) -> Option<Violation> {
+    let uses = |is_new: fn(&Change) -> bool| batch.changes.iter().any(is_new);
+    let needed = if uses(|it| matches!(it, Change::SetUnlockKey { .. })) {
+        2
+    } else {
+        u32::from(uses(|it| matches!(it, Change::SetPeerKey { .. })))
+    };
+    let old = world.managers.iter().find(|it| world.machine(**it).feature_level < needed)?;
+    Some(Violation { rule: Rule::ManagersCanApply, detail: format!("{old} is below level {needed}") })
 }
 
 fn moved_backward(old: &Task, new: &Task) -> Option<Violation> {

@@ -18,6 +18,7 @@ pub(crate) enum Rule {
     StatesOnlyAdvance,
     NoRunningTaskRemoved,
     ManagersAgree,
+    ManagersCanApply,
     // When a leader proposes a batch.
     OneProposal,
     NoOldState,
@@ -63,6 +64,7 @@ impl Rule {
             Rule::StatesOnlyAdvance => "states of tasks only advance",
             Rule::NoRunningTaskRemoved => "no running task is removed from the state",
             Rule::ManagersAgree => "all managers have the same state",
+            Rule::ManagersCanApply => "the version of each manager supports all changes",
             Rule::OneProposal => "one proposal at a time",
             Rule::NoOldState => "no plan on a state before the leader's own last commit",
             Rule::StampsIncrease => "the stamps of a leader only increase",
