@@ -306,7 +306,7 @@ where
     async fn renew(&mut self) {
         let Some(member) = &mut self.member else { return };
         let before = member.credentials.current();
-        let first_serial = member.agent.membership.borrow().first_serial;
+        let Membership { first_serial, role: desired, .. } = *member.agent.membership.borrow();
         let renewed = join::renew(&member.credentials, &member.record.managers, first_serial).await;
         // Its first use revokes the old certificate, so it must be on the disk before.
         let saved = renewed.and_then(|it| Ok(self.identities.save(&it).map(|()| it)?));
@@ -341,6 +341,13 @@ where
                 let managers = member.record.managers.clone();
                 self.managers.set_role(NonManagerRole::Worker { managers });
                 self.managers.stop(RaftLog::Erase).await;
+            }
+            // It was demoted and promoted again. Its log may be from before a disaster recovery.
+            (Role::Manager, Role::Manager) if desired == Role::Worker => {
+                if join::leave_raft(&member.credentials, &member.record.managers).await.is_ok() {
+                    self.managers.stop(RaftLog::Replace).await;
+                    self.start_manager().await;
+                }
             }
             (Role::Worker, Role::Worker) | (Role::Manager, Role::Manager) => {}
         }

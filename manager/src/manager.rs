@@ -11,6 +11,7 @@ use common::node::Role;
 use common::secret::Secret;
 use common::token::{JoinToken, SECRET_LENGTH};
 use common::{IdGen, NodeId, Stamp};
+use futures_util::future::join_all;
 use manager_core::leader::membership;
 use manager_core::requests::{self, NodeUpdate, RequestError};
 use manager_core::state::State;
@@ -19,6 +20,7 @@ use proto::v1;
 use proto::v1::control_client::ControlClient;
 use proto::v1::raft_client::RaftClient;
 use runtime::supervisor::{OnFailure, Scope};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +37,7 @@ const QUORUM_POLL_PERIOD: Duration = Duration::from_millis(100);
 /// How long to wait before a blocked or failed change of the voters is tried again.
 const VOTERS_RETRY: Duration = Duration::from_millis(500);
 const ADD_LEARNER_RETRY: Duration = Duration::from_millis(300);
+const MEMBERSHIP_CHECK_PERIOD: Duration = Duration::from_secs(3);
 const DEMOTE_LIMIT: Duration = Duration::from_secs(6);
 const DEMOTE_STEP_LIMIT: Duration = Duration::from_secs(2);
 const DEMOTE_RETRY: Duration = Duration::from_millis(100);
@@ -195,15 +198,19 @@ impl Manager {
         removal.await.map_err(|error| Status::unavailable(error.to_string()))
     }
 
-    /// Checks a user's change of a node against the state and against Raft's reachable voters.
+    /// Checks a user's change of a node against the state, and against the nodes that respond.
     pub fn update_node(
         &self,
         given: &str,
         update: NodeUpdate,
     ) -> Result<(Vec<Change>, Vec<String>), RequestError> {
         let voters = self.raft_node.voters();
-        let is_reachable_voter = |node| voters.answering.contains(&node);
-        requests::update_node(&self.state(), given, update, is_reachable_voter)
+        let state = self.state();
+        let responds = |node| match state.node(node).map(|it| it.spec.role) {
+            Some(Role::Manager) => voters.answering.contains(&node),
+            Some(Role::Worker) | None => self.streams.is_connected(node),
+        };
+        requests::update_node(&state, given, update, responds)
     }
 
     /// Demotes this manager to a worker before it leaves the cluster, if the other managers have a
@@ -303,14 +310,22 @@ impl Manager {
         }
     }
 
-    /// Asks to be added as a learner, until Raft's membership contains this manager.
+    /// Asks to be added as a learner while no leader sends heartbeats. The own log is not enough to
+    /// decide that: Raft may have removed this manager without sending it the entry.
     async fn register_as_learner(self) {
-        while !self.raft_node.is_member(self.node) {
-            for address in self.bootstrap_managers.iter() {
-                if self.request_add_learner(address).await.is_ok() {
-                    break;
+        loop {
+            if self.raft_node.is_member(self.node) {
+                self.without_leadership().await;
+                tokio::time::sleep(MEMBERSHIP_CHECK_PERIOD).await;
+                if !matches!(self.raft_node.leadership(), Leadership::Unknown) {
+                    continue;
                 }
             }
+            let mut addresses = self.manager_addresses();
+            addresses.extend_from_slice(&self.bootstrap_managers);
+            let addresses = BTreeSet::from_iter(addresses);
+            // Only the leader can add a learner. The others refuse.
+            join_all(addresses.iter().map(|it| self.request_add_learner(it))).await;
             tokio::time::sleep(ADD_LEARNER_RETRY).await;
         }
     }

@@ -73,6 +73,10 @@ type Exchange = (ToNode, Streaming<v1::Frame>);
 type Requested = BTreeMap<(NodeId, u64), oneshot::Sender<Exchange>>;
 
 impl NodeStreams {
+    pub(crate) fn is_connected(&self, node: NodeId) -> bool {
+        self.agents.borrow().contains_key(&node)
+    }
+
     pub fn new(states: watch::Receiver<Arc<State>>) -> NodeStreams {
         NodeStreams { states, agents: watch::Sender::default(), requested: Arc::default() }
     }

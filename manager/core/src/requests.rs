@@ -257,7 +257,7 @@ pub struct NodeUpdate {
     pub down_after: Option<Duration>,
 }
 
-/// `answers`: whether a manager responds to the leader.
+/// `answers`: whether a node responds to the leader.
 pub fn update_node(
     state: &State,
     given: &str,
@@ -307,6 +307,7 @@ fn check_role(
     role: Role,
     answers: impl Fn(NodeId) -> bool,
 ) -> Answer<()> {
+    let is_offline = || node.status.state.is_down() || node.has_connected() && !answers(node.id);
     match role {
         Role::Manager if node.kind == NodeKind::AgentOnly => conflict(format!(
             "node {} runs skep-agent, which can only be a worker: install `skep` there, let the \
@@ -314,7 +315,7 @@ fn check_role(
             node.name
         )),
         // After a disaster recovery, it may still have the log of the old managers.
-        Role::Manager if node.spec.role == Role::Worker && node.status.state.is_down() => {
+        Role::Manager if node.spec.role == Role::Worker && is_offline() => {
             conflict(format!("node {} is down: start it, then promote it", node.name))
         }
         Role::Worker if node.spec.role == Role::Manager => check_demotion(state, node, answers),

@@ -65,6 +65,20 @@ async fn promoted_workers_become_voters_and_demoted_managers_do_not_vote() {
     assert!(refused.message().contains("run the command on a manager"), "{refused:?}");
 }
 
+/// The manager does not notice its demotion, and its log still lists it as a voter.
+#[tokio::test]
+async fn a_manager_that_is_demoted_and_promoted_at_once_votes_again() {
+    let mut cluster = Cluster::formed(3, 0).await;
+    let leader = cluster.wait_leader().await;
+    let (changed, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let name = cluster.nodes()[changed].name().to_owned();
+    cluster.client(leader).set_role(&name, v1::Role::Worker).await.expect("it is demoted");
+    cluster.client(leader).set_role(&name, v1::Role::Manager).await.expect("it is promoted");
+    wait_voters(&mut cluster, &[0, 1, 2]).await;
+    cluster.node(other).kill();
+    cluster.client(leader).create("web", 1).await.expect("two of three are a quorum");
+}
+
 #[tokio::test]
 async fn a_demotion_that_would_lose_the_quorum_is_refused() {
     let mut cluster = Cluster::formed(3, 0).await;

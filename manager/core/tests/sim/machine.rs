@@ -65,7 +65,7 @@ impl Machine {
     pub(crate) fn new(node: NodeId, images: BTreeSet<String>, feature_level: u32) -> Machine {
         Machine {
             node,
- feature_level,
+            feature_level,
             power: true,
             is_cut: false,
             membership: Membership::Member,
@@ -116,7 +116,7 @@ impl Machine {
         NodeDescription {
             hostname: format!("node{}", self.node.0),
             resources,
-feature_level: self.feature_level,
+            feature_level: self.feature_level,
             ..NodeDescription::default()
         }
     }

@@ -46,7 +46,10 @@ pub(crate) fn unsupported_changes(world: &World, batch: &Batch) -> Option<Violat
         u32::from(uses(|it| matches!(it, Change::SetPeerKey { .. })))
     };
     let old = world.managers.iter().find(|it| world.machine(**it).feature_level < needed)?;
-    Some(Violation { rule: Rule::ManagersCanApply, detail: format!("{old} is below level {needed}") })
+    Some(Violation {
+        rule: Rule::ManagersCanApply,
+        detail: format!("{old} is below level {needed}"),
+    })
 }
 
 fn moved_backward(old: &Task, new: &Task) -> Option<Violation> {
