@@ -211,6 +211,9 @@ pub struct PreviousVersion {
     /// When this spec became the current one.
     pub since: Stamp,
     pub spec: Arc<ServiceSpec>,
+    /// The update to this version was paused, or rolled back before it had completed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_failed: bool,
 }
 
 impl Service {

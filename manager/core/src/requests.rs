@@ -18,7 +18,6 @@ use common::container::ContainerNetwork;
 use common::network::{Attachment, INGRESS, PortMode};
 use common::node::{Availability, Node, NodeKind, Role, UnsupportedLimit};
 use common::service::{Mode, PreviousVersion, Service, ServiceSpec};
-use common::update::Update;
 use common::{IdGen, Name, NodeId, ServiceId, Version};
 pub use edit::edit_service;
 use spec::check_spec;
@@ -198,9 +197,11 @@ pub fn roll_back(state: &State, given: &str, to: Option<u32>) -> Answer<(Service
     let Some(previous) = previous else {
         let kept: Vec<String> = service.history.iter().map(|it| it.number.to_string()).collect();
         let kept = if kept.is_empty() { "none".to_owned() } else { kept.join(", ") };
-        return conflict(format!(
-            "{name} has no such previous version; available: {kept} (skep service history {name})"
-        ));
+        let problem = match to {
+            None if !service.history.is_empty() => "no other version that has worked; for `--to`",
+            Some(_) | None => "no such previous version; available",
+        };
+        return conflict(format!("{name} has {problem}: {kept} (skep service history {name})"));
     };
     check_previous_version(state, name, previous)?;
     let (from, to, trouble) = (service.number, previous.number, None);
@@ -224,14 +225,15 @@ fn check_previous_version(state: &State, name: &Name, previous: &PreviousVersion
     ))
 }
 
-/// After an automatic rollback, the default must be neither the version that failed nor one that
-/// equals the current version.
+/// The default of a rollback is no version that has failed, and none that equals the current one.
 fn is_excluded(service: &Service, previous: &PreviousVersion) -> bool {
-    let is_automatic = |it: &Update| it.state.is_rollback() && it.trouble.is_some();
     let is_same =
-        || ServiceSpec { mode: service.spec.mode, ..(*previous.spec).clone() } == service.spec;
-    service.update.as_ref().is_some_and(is_automatic)
-        && (previous.number + 1 == service.number || is_same())
+        ServiceSpec { mode: service.spec.mode, ..(*previous.spec).clone() } == service.spec;
+    // Earlier versions of skep did not record failures in the history.
+    let is_rolled_back = service.update.as_ref().is_some_and(|it| {
+        it.state.is_rollback() && it.trouble.is_some() && previous.number + 1 == service.number
+    });
+    previous.has_failed || is_rolled_back || is_same
 }
 
 pub fn remove_services(state: &State, given: &[String]) -> Answer<Vec<Change>> {

@@ -184,6 +184,7 @@ fn services() {
                 template: Version(1),
                 since: STAMP,
                 spec: Arc::new(service_spec(mode, task)),
+                has_failed: true,
             }],
             update: Some(Update {
                 state: UpdateState::RollingBack,

@@ -15,7 +15,8 @@ type Row<'a> = (u32, Stamp, &'a ServiceSpec, String);
 pub(crate) fn list(service: &Service, now: Stamp, format: Format) -> String {
     let current = (service.number, service.renewed, &service.spec, note(service));
     let previous = service.history.iter().rev();
-    let previous = previous.map(|it| (it.number, it.since, &*it.spec, String::new()));
+    let failed = |has_failed| if has_failed { "failed".to_owned() } else { String::new() };
+    let previous = previous.map(|it| (it.number, it.since, &*it.spec, failed(it.has_failed)));
     let rows: Vec<Row<'_>> = std::iter::once(current).chain(previous).collect();
     let columns: &[Column<'_, Row<'_>>] = &[
         ("VERSION", "Version", &|(number, ..)| (*number).into()),

@@ -2,7 +2,7 @@
 
 use expect_test::expect;
 
-use crate::world::check;
+use crate::world::{check, play};
 
 #[test]
 fn a_failed_update_is_rolled_back() {
@@ -328,8 +328,28 @@ fn an_unreachable_registry_pauses_an_update_at_the_third_attempt() {
     let mut is_paused = Vec::new();
     for pause in [10, 20, 40] {
         scenario += "\nweb.1 no-registry\nplan";
-        is_paused.push(crate::world::play(&scenario).contains("web paused"));
+        is_paused.push(play(&scenario).contains("web paused"));
         scenario += &format!("\nadvance {pause}s\nplan");
     }
     assert_eq!(is_paused, [false, false, true]);
+}
+
+/// The steps of an update of one slot to an image that exits.
+fn failing_update(image: &str) -> String {
+    let steps = ["ready", "shutdown", "running", "failed"].map(|it| format!("plan\nweb.1 {it}\n"));
+    format!("update web image={image}\n{}plan\nadvance 6s\nsettle\n", steps.concat())
+}
+
+/// What the planner does in the last steps of a scenario.
+fn output_of(scenario: &str, last_steps: &str) -> String {
+    let scenario = format!("node a\nservice web replicas=1\nsettle\n{scenario}");
+    play(&format!("{scenario}\n{last_steps}")).split_off(play(&scenario).len())
+}
+
+#[test]
+fn a_rollback_skips_all_versions_that_were_paused() {
+    let updates = failing_update("bad:1") + &failing_update("bad:2");
+    let output = output_of(&updates, "rollback web\nsettle\nadvance 6s\nplan\nrollback web");
+    assert!(output.contains("web rollback_completed") && !output.contains("bad:"), "{output}");
+    assert!(output.contains("web has no other version that has worked"), "{output}");
 }

@@ -57,10 +57,11 @@ impl State {
         let is_job = spec.mode.is_job();
         let state = if is_job { UpdateState::Completed } else { UpdateState::Updating };
         let update = Update { state, started: stamp, since: stamp, base, trouble: None };
+        let has_failed = service.update.as_ref().is_some_and(|it| it.state.is_paused());
         if spec.mode == service.spec.mode {
             resume(&mut service, stamp);
         }
-        self.replace_spec(service, spec, update)
+        self.replace_spec(service, spec, update, has_failed)
     }
 
     pub(super) fn roll_back_service(
@@ -84,17 +85,29 @@ impl State {
         let state = if is_job { UpdateState::RolledBack } else { UpdateState::RollingBack };
         let (started, since) = (self.clock(), self.clock());
         let update = Update { state, started, since, base: None, trouble };
-        self.replace_spec(service, spec, update)
+        let is_incomplete = |it: &Update| it.state.is_paused() || it.state == UpdateState::Updating;
+        let has_failed = service.update.as_ref().is_some_and(is_incomplete);
+        self.replace_spec(service, spec, update, has_failed)
     }
 
-    fn replace_spec(&mut self, mut service: Service, spec: ServiceSpec, update: Update) -> Outcome {
+    /// `has_failed`: whether the update to the current spec has failed.
+    fn replace_spec(
+        &mut self,
+        mut service: Service,
+        spec: ServiceSpec,
+        update: Update,
+        has_failed: bool,
+    ) -> Outcome {
         let is_scaled_only = ServiceSpec { mode: spec.mode, ..service.spec.clone() } == spec;
         let is_new_template = service.spec.task != spec.task;
         let old = std::mem::replace(&mut service.spec, spec);
         let (version, stamp) = (self.version(), self.clock());
         if !is_scaled_only {
             let Service { number, template, renewed: since, .. } = service;
-            service.history.push(PreviousVersion { number, template, since, spec: Arc::new(old) });
+            let (spec, has_failed) = (Arc::new(old), has_failed && self.has_feature_level(3));
+            let of_same_update = service.history.iter_mut().filter(|it| it.template == template);
+            of_same_update.for_each(|it| it.has_failed |= has_failed);
+            service.history.push(PreviousVersion { number, template, since, spec, has_failed });
             service.number += 1;
             service.renewed = stamp;
         }

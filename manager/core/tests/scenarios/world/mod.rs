@@ -111,11 +111,10 @@ impl World {
                 let change = Change::RollBackService { service, from, to, trouble: None };
                 self.commit(vec![change]);
             }
-            ["rollback", name] => {
-                let found = requests::roll_back(&self.state, name, None);
-                let (_, _, change) = found.expect("a previous version");
-                self.commit(vec![change]);
-            }
+            ["rollback", name] => match requests::roll_back(&self.state, name, None) {
+                Ok((_, _, change)) => self.commit(vec![change]),
+                Err(refused) => self.show(&[refused.to_string()]),
+            },
             ["settle"] => self.settle(),
             ["scale", name, number] => self.scale(name, number.parse().expect("a number")),
             ["remove", name] => {
