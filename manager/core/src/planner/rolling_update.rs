@@ -18,8 +18,8 @@ use crate::planner::restart::Restart;
 use crate::state::addresses::fixed_addresses;
 use common::service::Service;
 use common::task::{DesiredState, Slot, TaskState};
-use common::update::{UpdateOrder, UpdatePolicy, UpdateState};
-use common::{TaskId, Timestamp};
+use common::update::{UpdateOrder, UpdatePolicy};
+use common::{TaskId, Timestamp, Version};
 use outcome::RolloutDecision;
 use std::collections::BTreeMap;
 
@@ -58,6 +58,15 @@ pub(crate) fn order(service: &Service) -> UpdateOrder {
         Some(_) => UpdateOrder::StopFirst,
         None => policy(service).order,
     }
+}
+
+/// While an update is paused, new slots get the version from before the update, if that still runs.
+pub(crate) fn new_slot_template(draft: &Draft<'_>, service: &Service) -> Version {
+    let base = service.update.as_ref().filter(|it| it.state.is_paused()).and_then(|it| it.base);
+    let base = service.history.iter().find(|it| Some(it.number) == base).map(|it| it.template);
+    let runs =
+        |base: &Version| draft.tasks_of(service.id).any(|it| it.template == *base && it.is_live());
+    base.filter(runs).unwrap_or(service.template)
 }
 
 /// A slot with its tasks before this plan, and its stage.
@@ -215,10 +224,11 @@ impl SlotReconciler<'_, '_> {
     /// Applies the restart policy. The new task gets the template of the last one, unless that has
     /// failed in an update that is paused now.
     fn restart(&mut self, slot: Slot, view: &SlotView) {
-        let is_paused =
-            self.service.update.as_ref().is_some_and(|it| it.state == UpdateState::Paused);
-        let has_failed = is_paused && view.last_is_current && view.failed.is_some();
-        let template = view.previous_template.filter(|_| has_failed).unwrap_or(view.last_template);
+        let is_paused = self.service.update.as_ref().is_some_and(|it| it.state.is_paused());
+        let template = match is_paused && view.last_is_current && view.failed.is_some() {
+            true => view.previous_template.unwrap_or(new_slot_template(self.draft, self.service)),
+            false => view.last_template,
+        };
         match view.restart {
             Restart::Never => {}
             Restart::At(at) => self.outcome = self.outcome.requeue_at(Some(at)),
@@ -226,7 +236,7 @@ impl SlotReconciler<'_, '_> {
         }
     }
 
-    fn create(&mut self, slot: Slot, template: common::Version, desired: DesiredState) {
+    fn create(&mut self, slot: Slot, template: Version, desired: DesiredState) {
         if self.budget == 0 {
             self.outcome = ReconcileOutcome::PlanFull;
             return;

@@ -353,3 +353,26 @@ fn a_rollback_skips_all_versions_that_were_paused() {
     assert!(output.contains("web rollback_completed") && !output.contains("bad:"), "{output}");
     assert!(output.contains("web has no other version that has worked"), "{output}");
 }
+
+#[test]
+fn scaling_a_paused_service_starts_the_version_that_works() {
+    let output = output_of(&failing_update("bad:1"), "scale web 2\nsettle");
+    assert!(output.contains("web.2 on a new") && !output.contains("bad:1"), "{output}");
+}
+
+#[test]
+fn a_paused_rollback_does_not_restart_the_version_that_failed() {
+    let rollback = failing_update("bad:1").replace("update web image=bad:1", "rollback web 2");
+    let scenario = failing_update("bad:1") + "rollback web\nsettle\nadvance 6s\nplan";
+    let output = output_of(&scenario, &rollback);
+    let (_, after_pause) = output.split_once("rollback_paused").expect("the rollback is paused");
+    assert!(after_pause.contains("web.1 on a new") && !after_pause.contains("bad:1"), "{output}");
+}
+
+#[test]
+fn a_paused_rollback_does_not_return_to_the_version_that_it_replaces() {
+    let rollback = failing_update("x").replace("update web image=x", "rollback web");
+    let output = output_of("update web image=bad:1\nsettle", &rollback);
+    let (_, after_pause) = output.split_once("rollback_paused").expect("the rollback is paused");
+    assert!(after_pause.contains("web.1 on a new") && !after_pause.contains("bad:1"), "{output}");
+}

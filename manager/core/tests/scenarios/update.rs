@@ -184,30 +184,35 @@ fn a_paused_update_is_resumed_by_the_next_one() {
             web.1 prepared later:1
             web.1 removed
             --
-            next plan in 9994 ms
-            web.3 new later:1
-            web.3 waits: no suitable node: 2 without the image
+            web.3 on a new
+            --
             --
             next plan in 599999 ms
-            web.1 on a prepared later:1
-            web.3 on b placed
+            web.1 on b prepared later:1
             --
-            next plan in 599999 ms
-            --
-            next plan in 599997 ms
+            next plan in 599998 ms
             web.1 on a shutdown
             web.2 on a prepared later:1
             --
-            next plan in 599997 ms
+            next plan in 599998 ms
             --
-            next plan in 599995 ms
-            web.1 on a running
+            next plan in 599996 ms
+            web.1 on b running
             --
             next plan in 599999 ms
             web.2 on b shutdown
+            web.3 on b prepared later:1
+            --
+            next plan in 599999 ms
             --
             next plan in 599997 ms
             web.2 on a running
+            --
+            next plan in 599999 ms
+            web.3 on a shutdown
+            --
+            next plan in 599997 ms
+            web.3 on b running
             --
             next plan in 5000 ms
             --

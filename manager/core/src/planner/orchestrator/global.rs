@@ -38,13 +38,13 @@ pub(super) fn orchestrate(
 ) -> ReconcileOutcome {
     let wanted = wanted_slots(draft, service);
     slots.retain(|slot, _| wanted.contains(slot));
-    let mut missing = 0;
+    let (mut missing, template) = (0, rolling_update::new_slot_template(draft, service));
     for slot in wanted.into_iter().filter(|it| !slots.contains_key(it)) {
         if budget == 0 {
             return ReconcileOutcome::PlanFull;
         }
         (budget, missing) = (budget - 1, missing + 1);
-        draft.create_task(service, slot);
+        draft.create_task_of(service, (slot, template), DesiredState::Running);
     }
     rolling_update::reconcile_slots(draft, service, &slots, missing, budget)
 }

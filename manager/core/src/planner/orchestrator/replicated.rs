@@ -26,9 +26,10 @@ pub(super) fn orchestrate(
     }
     let missing = replicas.saturating_sub(slots.len());
     let free = (1..).map(Slot::Replica).filter(|it| !slots.contains_key(it));
+    let template = rolling_update::new_slot_template(draft, service);
     for slot in free.take(missing.min(budget)) {
         budget -= 1;
-        draft.create_task(service, slot);
+        draft.create_task_of(service, (slot, template), DesiredState::Running);
     }
     if missing > 0 && budget == 0 {
         return ReconcileOutcome::PlanFull;

@@ -19,7 +19,7 @@ pub(crate) struct SlotView {
     /// Of the newest task.
     pub(crate) last_template: Version,
     pub(crate) last_is_current: bool,
-    /// Of the task that ran before the current update.
+    /// Of the task that ran before the current update, unless that version has failed too.
     pub(crate) previous_template: Option<Version>,
     /// The newest task whose failure counts against the current update.
     pub(crate) failed: Option<FailedTask>,
@@ -87,7 +87,11 @@ fn view(draft: &Draft<'_>, check: &mut UpToDateCheck<'_>, mut tasks: Vec<&Task>)
     let previous = tasks.iter().rev().find(|it| {
         it.ran.is_some() && it.desired > DesiredState::Running && !check.is_current(draft, it)
     });
-    let previous_template = previous.map(|it| it.template);
+    let has_failed = |template: &Version| {
+        let version = check.service.history.iter().rfind(|it| it.template == *template);
+        version.is_some_and(|it| it.has_failed)
+    };
+    let previous_template = previous.map(|it| it.template).filter(|it| !has_failed(it));
     SlotView {
         live,
         is_stopping,
