@@ -2,7 +2,7 @@
 //! tasks at growing intervals. It is derived from the slot's history.
 
 use common::node::{Availability, Node};
-use common::task::{DesiredState, Failure, Task, TaskState};
+use common::task::{DesiredState, Failure, Task};
 use common::{NodeId, Timestamp};
 use std::time::Duration;
 
@@ -21,7 +21,8 @@ pub(crate) fn next_start<'a>(
     let failed_at = |task: &Task| failed_at(task, node(task.placement.node()?)?);
     let has_failed_soon = |task: &Task| {
         // A node that has returned reports the end of its task late.
-        let is_end_unknown = task.desired > DesiredState::Running && task.id != last.id;
+        let is_end_unknown = task.desired > DesiredState::Running && task.id != last.id
+            || task.status.failure == Some(Failure::MachineRestarted);
         let started = task.ran.unwrap_or(task.created.at);
         failed_at(task).is_some_and(|at| is_end_unknown || at.since(started) < STABLE_AFTER)
     };
@@ -45,8 +46,8 @@ fn failed_at(task: &Task, node: &Node) -> Option<Timestamp> {
         return failure.map(|_| task.status.since.at);
     }
     let has_node_failed = node.status.flaps > 0
-        && node.status.since.at > task.ran?
+        && node.status.since.at > task.ran.unwrap_or(task.created.at)
         && node.spec.availability != Availability::Drain;
-    let is_reported = task.status.state != TaskState::Running;
+    let is_reported = task.status.state.is_terminal();
     has_node_failed.then_some(if is_reported { task.status.since.at } else { node.status.since.at })
 }

@@ -28,14 +28,17 @@ fn restarts_slow_down_until_a_task_is_stable() {
 
 #[test]
 fn a_task_that_takes_its_nodes_down_is_not_passed_on_at_once() {
-    let mut scenario =
-        "node a\nnode b\nnode c\nnode d\nnode e\nservice web replicas=1\nplan".to_owned();
-    for node in ["a", "b", "c", "d"] {
-        scenario += &format!("\nweb.1 running\nplan\nadvance 10s\ndown {node}\nplan");
+    // The node may fail while the task is still starting.
+    for start in ["web.1 running\nplan", "plan"] {
+        let mut scenario =
+            "node a\nnode b\nnode c\nnode d\nnode e\nservice web replicas=1\nplan".to_owned();
+        for node in ["a", "b", "c", "d"] {
+            scenario += &format!("\n{start}\nadvance 10s\ndown {node}\nplan");
+        }
+        let output = play(&scenario);
+        assert!(output.contains("web.1 on d new") && !output.contains("on e"), "{output}");
+        assert!(play(&(scenario + "\nadvance 11s\nplan")).contains("web.1 on e new"));
     }
-    let output = play(&scenario);
-    assert!(output.contains("web.1 on d new") && !output.contains("on e"), "{output}");
-    assert!(play(&(scenario + "\nadvance 11s\nplan")).contains("web.1 on e new"));
 }
 
 #[test]
