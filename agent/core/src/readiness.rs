@@ -6,12 +6,17 @@ use std::time::Duration;
 const PUBLISHED_LIMIT: Duration = Duration::from_secs(10);
 /// Shorter, because background workers often use the image of a web server.
 const EXPOSED_LIMIT: Duration = Duration::from_secs(5);
+/// How long the other published ports are waited for if one is open: some may be unused.
+const ALL_PUBLISHED_LIMIT: Duration = Duration::from_secs(2);
 const STATE_LISTEN: &str = "0A";
 
-/// A task is ready when it listens on one of the ports: images expose optional ones too.
+/// A task is ready when it listens on all published ports, or else on one of the exposed ports:
+/// images expose optional ones too.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExpectedPorts {
     ports: BTreeSet<u16>,
+    /// After this time, one of the ports is enough.
+    all_limit: Duration,
     /// After this time, the task counts as ready anyway.
     pub limit: Duration,
 }
@@ -19,21 +24,24 @@ pub struct ExpectedPorts {
 impl ExpectedPorts {
     /// `None`: the task is ready at once.
     pub fn new(published: &[u16], exposed: &[u16]) -> Option<ExpectedPorts> {
-        let (ports, limit) = match (published, exposed) {
+        let (ports, all_limit, limit) = match (published, exposed) {
             ([], []) => return None,
-            ([], _) => (exposed, EXPOSED_LIMIT),
-            _ => (published, PUBLISHED_LIMIT),
+            ([], _) => (exposed, Duration::ZERO, EXPOSED_LIMIT),
+            _ => (published, ALL_PUBLISHED_LIMIT, PUBLISHED_LIMIT),
         };
-        Some(ExpectedPorts { ports: ports.iter().copied().collect(), limit })
+        Some(ExpectedPorts { ports: ports.iter().copied().collect(), all_limit, limit })
     }
 
     /// `sockets`: the container's `/proc/net/tcp` and `tcp6`. Returns the remark for `service ps`,
     /// or `None` if the task is ready.
-    pub fn check(&self, sockets: &str) -> Option<String> {
+    pub fn check(&self, sockets: &str, waited: Duration) -> Option<String> {
         let found = sockets.lines().filter_map(listener).filter(|(_, it)| self.ports.contains(it));
+        let found: BTreeSet<(bool, u16)> = found.collect();
+        let closed = self.ports.iter().find(|it| !found.contains(&(false, **it)));
         let ports: Vec<String> = self.ports.iter().map(u16::to_string).collect();
-        match found.min() {
-            Some((false, _)) => None,
+        match found.first() {
+            Some((false, _)) if waited >= self.all_limit => None,
+            Some((false, _)) => closed.map(|port| format!("port {port} is not open yet")),
             Some((true, port)) => Some(format!("port {port} is bound to localhost: use 0.0.0.0")),
             None => Some(format!(
                 "port {} was not open {} s after the start",
@@ -73,8 +81,18 @@ mod tests {
             ("0: 0200C00A:0050 0300C00A:9C40 01", closed),
         ] {
             let ports = ExpectedPorts::new(&[80, 443], &[22]).unwrap();
-            assert_eq!(ports.check(sockets).as_deref(), expected, "{sockets}");
+            assert_eq!(ports.check(sockets, ALL_PUBLISHED_LIMIT).as_deref(), expected, "{sockets}");
         }
         assert_eq!(ExpectedPorts::new(&[], &[]), None);
+    }
+
+    #[test]
+    fn at_first_all_published_ports_must_be_open() {
+        let (metrics, web) = ("0: 00000000:2382 0:0000 0A\n", "1: 00000000:0050 0:0000 0A\n");
+        let published = ExpectedPorts::new(&[80, 9090], &[]).unwrap();
+        assert!(published.check(metrics, Duration::ZERO).is_some());
+        assert_eq!(published.check(&[metrics, web].concat(), Duration::ZERO), None);
+        let exposed = ExpectedPorts::new(&[], &[80, 9090]).unwrap();
+        assert_eq!(exposed.check(metrics, Duration::ZERO), None);
     }
 }

@@ -26,7 +26,7 @@ impl Docker {
         };
         let started = Instant::now();
         loop {
-            let remark = expected.check(&(read("tcp") + &read("tcp6")))?;
+            let remark = expected.check(&(read("tcp") + &read("tcp6")), started.elapsed())?;
             if started.elapsed() >= expected.limit {
                 return Some(remark);
             }
