@@ -30,7 +30,10 @@ impl Images {
             tracing::warn!(%error, %image, "cannot decrypt the login to the registry");
             None
         });
-        self.docker.pull_with_login(request, login, progress).await
+        tokio::select! {
+            pulled = self.docker.pull_with_login(request, login, progress) => pulled,
+            detail = self.until_full() => Err(OperationFailure::RegistryUnreachable { detail }),
+        }
     }
 
     /// `None`: the cluster has no login to the image's registry, or no manager responds.

@@ -12,6 +12,7 @@ use std::time::Duration;
 const COPIES: u64 = 2;
 /// Images leave this much for the cluster state and for logs.
 const RESERVED_BYTES: u64 = 64 << 20;
+const CHECK_DURING_PULL_EVERY: Duration = Duration::from_millis(250);
 const CHECK_EVERY: Duration = Duration::from_secs(300);
 
 /// The size of the layers above the known ones. It may be too small, because `layer_bytes` has no
@@ -38,6 +39,19 @@ impl Images {
         Box::pin(self.remove_unused(bytes)).await;
         // If the free space is unknown, the engine reports a full disk.
         self.docker.free_space().await.map_or(Ok(()), |free| check_free(&free, bytes))
+    }
+
+    /// Resolves when only the reserve is free, so that a pull can be cancelled.
+    pub(super) async fn until_full(&self) -> String {
+        let Ok(FreeSpace { folder, .. }) = Box::pin(self.docker.free_space()).await else {
+            return std::future::pending().await;
+        };
+        loop {
+            tokio::time::sleep(CHECK_DURING_PULL_EVERY).await;
+            if let Ok(Err(refusal)) = FreeSpace::of(folder.clone()).map(|it| check_free(&it, 0)) {
+                return refusal;
+            }
+        }
     }
 
     /// Protects images until the result is dropped.

@@ -74,11 +74,7 @@ impl Docker {
     pub(crate) async fn free_space(&self) -> EngineResult<FreeSpace> {
         let client = self.client().await?;
         let info = self.quickly(Box::pin(client.info())).await?;
-        let folder = PathBuf::from(info.docker_root_dir.unwrap_or_default());
-        let disk = rustix::fs::statvfs(&folder).map_err(|error| EngineError::Refused {
-            detail: format!("cannot read the free space of {}: {error}", folder.display()),
-        })?;
-        Ok(FreeSpace { bytes: disk.f_bavail.saturating_mul(disk.f_frsize), folder })
+        FreeSpace::of(info.docker_root_dir.unwrap_or_default().into())
     }
 }
 
@@ -87,6 +83,15 @@ pub(crate) struct FreeSpace {
     pub(crate) bytes: u64,
     /// The engine's data root.
     pub(crate) folder: PathBuf,
+}
+
+impl FreeSpace {
+    pub(crate) fn of(folder: PathBuf) -> EngineResult<FreeSpace> {
+        let disk = rustix::fs::statvfs(&folder).map_err(|error| EngineError::Refused {
+            detail: format!("cannot read the free space of {}: {error}", folder.display()),
+        })?;
+        Ok(FreeSpace { bytes: disk.f_bavail.saturating_mul(disk.f_frsize), folder })
+    }
 }
 
 /// The properties that are not in the list. `None`: the image does not exist.
