@@ -78,7 +78,7 @@ fn daily_files(folder: &Path) -> io::Result<impl Iterator<Item = PathBuf>> {
     let entries: Vec<_> = fs::read_dir(folder)?.flatten().collect();
     let daily =
         entries.into_iter().filter(|it| it.file_name().to_string_lossy().starts_with("daily-"));
-    Ok(daily.map(|it| it.path()))
+    Ok(daily.map(|it| it.path()).filter(|it| it.extension().is_some_and(|it| it == "backup")))
 }
 
 #[cfg(test)]
@@ -97,9 +97,9 @@ mod tests {
                 &Batch { stamp, atomicity: Atomicity::BestEffort, changes: Vec::new() },
             );
             write(&state, folder.path(), None).unwrap();
+            fs::write(folder.path().join(format!("daily-9{day}.backup.new")), "partial").unwrap();
         }
-        let files =
-            fs::read_dir(folder.path()).unwrap().map(|it| fs::read(it.unwrap().path()).unwrap());
+        let files = daily_files(folder.path()).unwrap().map(|it| fs::read(it).unwrap());
         let states = files.map(|it| backup_file::unpack(&it, None).unwrap());
         let mut days: Vec<u64> = states.map(|it| decode(&it).unwrap().version().0).collect();
         days.sort_unstable();

@@ -15,7 +15,8 @@ pub fn write_atomic(path: &Path, bytes: &[u8]) -> io::Result<()> {
         let temporary_path = temporary(path);
         // A file left by a power cut can have other permissions. Never write a key into it.
         remove(&temporary_path)?;
-        write_new(&temporary_path, bytes)?;
+        // On a full disk, a partial file would keep the remaining space.
+        write_new(&temporary_path, bytes).inspect_err(|_| drop(remove(&temporary_path)))?;
         std::fs::rename(&temporary_path, path)?;
         sync_folder_of(path)
     })
