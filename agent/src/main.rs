@@ -99,9 +99,15 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
             let joined = client.join(request).await.map_err(request_error)?.into_inner();
             print_line(&format!("This node joined the cluster as a worker named {}.", joined.name))
         }
-        Command::Rejoin(RejoinOptions { token, name, advertise_addr, manager }) => {
-            let request =
-                v1::LocalJoinRequest { token, manager, advertise_addr, name, ..Default::default() };
+        Command::Rejoin(RejoinOptions { token, replace_state, name, advertise_addr, manager }) => {
+            let request = v1::LocalJoinRequest {
+                token,
+                manager,
+                advertise_addr,
+                name,
+                replace_state,
+                ..Default::default()
+            };
             let joined = connect(&socket).await?.rejoin(request).await.map_err(request_error)?;
             print_line(&format!("This node is reconnecting as {}.", joined.get_ref().name))
         }

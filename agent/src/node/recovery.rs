@@ -9,9 +9,10 @@ use crate::network::address;
 use common::secret::Secret;
 use proto::v1;
 
-const TOKEN_NEEDED: &str = "this machine has no certificate: run `skep rejoin --token TOKEN \
-    MANAGER` with the token for managers. If it was the only manager, run `skep init \
-    --force-new-cluster` or `skep restore`";
+const TOKEN_NEEDED: &str = "this machine has no certificate: run `skep rejoin --manager-token \
+    TOKEN MANAGER`. If it was the only manager, run `skep init --force-new-cluster` or `skep \
+    restore`";
+const NOT_DAMAGED: &str = "this node has no damaged cluster state: leave out --replace-state";
 
 impl<M, E, C> Node<M, E>
 where
@@ -91,15 +92,23 @@ where
         let (mut record, credentials) = (member.record.clone(), member.credentials.clone());
         if !request.advertise_addr.is_empty() {
             record.address = address::advertised(&request.advertise_addr)?;
-            record.listen = listen_address(&request.listen_addr, record.address)?;
+            // A manager that listens on one address must not begin to listen on all.
+            let is_specific =
+                request.listen_addr.is_empty() && !record.listen.ip().is_unspecified();
+            record.listen = match is_specific {
+                true => record.address,
+                false => listen_address(&request.listen_addr, record.address)?,
+            };
         }
         if !request.manager.is_empty() {
             let manager = address::resolve(&address::with_port(&request.manager)).await?;
             record.managers.insert(0, manager.to_string());
         }
         self.record.save(&record)?;
-        // With a new address, the manager may be able to start.
-        if member.start_manager_at.is_some() && record.listen == member.record.listen {
+        if request.replace_state {
+            if member.start_manager_at.is_none() {
+                return Err(NodeError::Refused(NOT_DAMAGED.to_owned()));
+            }
             // This succeeds only if the other managers have a quorum, and so all committed entries.
             join::leave_raft(&credentials, &record.managers).await?;
             self.managers.stop(RaftLog::Replace).await;

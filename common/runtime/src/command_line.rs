@@ -47,10 +47,13 @@ pub struct ImageOptions {
 /// Options of `skep rejoin` and `skep-agent rejoin`.
 #[derive(Debug, Default, Args)]
 pub struct RejoinOptions {
-    /// Manager join token (from `skep join-token manager`); a worker needs this token too and stays
-    /// a worker. Only required if skep's data directory is gone, such as after a reinstall
-    #[arg(long, requires = "manager", default_value = "", hide_default_value = true)]
+    /// Token from `skep join-token manager`; only needed if this machine has lost its data
+    #[arg(long = "manager-token", value_name = "TOKEN", requires = "manager")]
+    #[arg(default_value = "", hide_default_value = true)]
     pub token: String,
+    /// Delete this manager's damaged copy of the cluster state, and get a new one
+    #[arg(long, conflicts_with = "token")]
+    pub replace_state: bool,
     /// Name of the existing node to rejoin as [default: the host name]
     #[arg(long, requires = "token", default_value = "", hide_default_value = true)]
     pub name: String,

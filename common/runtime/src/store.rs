@@ -25,8 +25,8 @@ pub const VALUE_BYTES_MAX: usize = 4_096;
 /// Encryption adds this many bytes to a value: a header, a nonce and a tag.
 pub const SEAL_BYTES: usize = 30;
 /// For a database that cannot be used any more.
-pub const REMEDY: &str = "run `skep rejoin` to copy the state from other managers, or else `skep \
-                          restore` with a file from `backups` in the data directory";
+pub const REMEDY: &str = "run `skep rejoin --replace-state` to copy the state from other managers, \
+                          or else `skep restore` with a file from `backups` in the data directory";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tree {

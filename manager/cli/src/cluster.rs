@@ -113,6 +113,7 @@ pub(super) async fn run(target: &Target, command: ClusterCommand) -> Result<(), 
         }
         ClusterCommand::Join { token, membership, manager } => {
             let request = v1::LocalJoinRequest {
+                replace_state: false,
                 token,
                 manager,
                 advertise_addr: membership.advertise_addr,

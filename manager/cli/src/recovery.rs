@@ -45,13 +45,12 @@ Examples:
     },
     /// Reconnect this node if skep's data on it is lost or the managers have new addresses
     ///
-    /// The node keeps its name, labels and tasks, and any volumes that are still on its disk. A
-    /// manager gets a new copy of the cluster state from the other managers.
+    /// The node keeps its name, role, labels and tasks, and any volumes that are still on its disk.
     #[command(after_help = "\
 Examples:
-  skep rejoin                                    # the cluster state on this disk is damaged
-  skep rejoin 192.168.2.10                       # the managers have moved to another network
-  skep rejoin --token SKEP-1-... 192.168.1.10    # this machine has a new SD card")]
+  skep rejoin 192.168.2.10                          # the managers have new addresses
+  skep rejoin --replace-state                       # this manager's database is damaged
+  skep rejoin --manager-token TOKEN 192.168.1.10    # this machine has a new SD card")]
     Rejoin(RejoinOptions),
 }
 
@@ -95,15 +94,22 @@ pub(super) async fn recover(
     target.local().await?.recover(v1::RecoverRequest { dry_run: false, ..request }).await?;
     out::line(
         "\nThe cluster is running. Workers on the same network reconnect by themselves.\n\
-         On machines that have lost their data, run `skep rejoin --token TOKEN MANAGER` with the\n\
-         values from `skep join-token manager`. Then add managers with `skep node promote`.",
+         On machines that have lost their data, run `skep rejoin --manager-token TOKEN MANAGER`\n\
+         with the values from `skep join-token manager`.\n\
+         Then add managers with `skep node promote`.",
     )
 }
 
 pub(super) async fn rejoin(target: &Target, options: RejoinOptions) -> Result<(), CliError> {
-    let RejoinOptions { token, name, advertise_addr, manager } = options;
-    let request =
-        v1::LocalJoinRequest { token, manager, advertise_addr, name, ..Default::default() };
+    let RejoinOptions { token, replace_state, name, advertise_addr, manager } = options;
+    let request = v1::LocalJoinRequest {
+        token,
+        manager,
+        advertise_addr,
+        name,
+        replace_state,
+        ..Default::default()
+    };
     let name = target.local().await?.rejoin(request).await?.into_inner().name;
     out::line(&format!("This node is reconnecting as {name}. `skep node ls` shows its status."))
 }

@@ -125,8 +125,8 @@ pub fn check(
     };
     if member.serial < state.certificate_serial_min(member.node) {
         return Err(denied(
-            "the certificate of this node was replaced by a newer one: run `skep rejoin --token \
-             TOKEN MANAGER`",
+            "the certificate of this node was replaced by a newer one: run `skep rejoin \
+             --manager-token TOKEN MANAGER`",
         ));
     }
     let is_manager = member.role == Role::Manager;

@@ -86,6 +86,7 @@ impl Client {
         manager: &str,
     ) -> Result<(), RequestError> {
         let request = v1::LocalJoinRequest {
+            replace_state: false,
             token: token.to_owned(),
             manager: manager.to_owned(),
             advertise_addr: address.to_owned(),

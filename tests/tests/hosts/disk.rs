@@ -107,8 +107,8 @@ fn a_manager_with_damaged_files_recovers_or_reports_a_remedy() {
             rejoin_with_token(&lab, host);
         } else {
             host.start_daemon(Daemon::Full);
-            if host.skep(&["node", "ls"]).stderr.contains("run `skep rejoin`") {
-                host.skep(&["rejoin"]).ok();
+            if host.skep(&["node", "ls"]).stderr.contains("run `skep rejoin --replace-state`") {
+                host.skep(&["rejoin", "--replace-state"]).ok();
             }
         }
         lab.wait_for(what, WAIT_LIMIT, || ready(manager) == 3 && reachable_managers(manager) == 3);
@@ -125,9 +125,10 @@ fn rejoin_with_token(lab: &Lab, host: &Host) {
     assert!(error.contains("delete it, start skep and run `skep rejoin`"), "{error}");
     host.run(&["rm", "/var/lib/skep/member.json"]).ok();
     host.start_daemon(Daemon::Full);
-    assert!(host.skep(&["rejoin"]).refused().contains("--token"));
+    assert!(host.skep(&["rejoin"]).refused().contains("--manager-token"));
     lab.wait_for("the node is down", WAIT_LIMIT, || status(manager, host.name()) == "Down");
-    let rejoin = |role| host.skep(&["rejoin", "--token", &token(manager, role), manager.address()]);
+    let rejoin =
+        |role| host.skep(&["rejoin", "--manager-token", &token(manager, role), manager.address()]);
     assert!(rejoin("worker").refused().contains("the token for managers"));
     rejoin("manager").ok();
 }

@@ -53,7 +53,7 @@ fn a_backup_restores_the_cluster_on_new_machines() {
     assert!(restore("/root/key -y").ok().contains("This machine is the node rasp1"));
     for host in lab.hosts().skip(1) {
         lab.wait_for("the node is down", WAIT_LIMIT, || status(first, host.name()) == "Down");
-        host.skep(&["rejoin", "--token", &token(first, "manager"), first.address()]).ok();
+        host.skep(&["rejoin", "--manager-token", &token(first, "manager"), first.address()]).ok();
     }
     wait_answering(&lab, 3, 8080, 3);
     eprintln!("restored after {:.1?}", started.elapsed());
