@@ -283,7 +283,7 @@ mod tests {
         "secret ls -q --filter name=p --format json",
         "secret rm a b",
         "volume ls -q --filter node=a --format json",
-        "volume rm --node a --force data other",
+        "volume rm --node a --forget data other",
         "login -u pi --password-stdin ghcr.io",
         "login --no-verify -u pi -p raspberry",
         "login --ls --format json",

@@ -28,11 +28,12 @@ pub(super) enum VolumeCommand {
         /// Do not wait until the nodes have deleted the data
         #[arg(long, short)]
         detach: bool,
-        /// Remove the volume from the cluster's records only, even if a service uses it. Use this
-        /// if its node or disk is lost. The service gets a new, empty volume; any old data stays on
-        /// the old disk
+        /// Do not fail if a volume does not exist
         #[arg(long, short)]
         force: bool,
+        /// Give up a volume whose disk is lost, so that its service starts with an empty one
+        #[arg(long)]
+        forget: bool,
         /// Name of a volume
         #[arg(value_name = "VOLUME", required = true)]
         names: Vec<String>,
@@ -52,10 +53,14 @@ pub(super) async fn run(target: &Target, command: VolumeCommand) -> Result<(), C
         VolumeCommand::Inspect(given) => {
             out::write(volumes::inspect(&find(target, given.names).await?))
         }
-        VolumeCommand::Rm { nodes, detach, force, names } => {
-            let request = v1::RemoveVolumesRequest { volumes: names.clone(), nodes, force };
+        VolumeCommand::Rm { nodes, detach, force, forget, mut names } => {
+            if force {
+                let existing = find(target, Vec::new()).await?;
+                names.retain(|name| existing.iter().any(|it| it.name == *name));
+            }
+            let request = v1::RemoveVolumesRequest { volumes: names.clone(), nodes, forget };
             warn_if_stale(target.control().await?.remove_volumes(request).await?);
-            if !detach && !force {
+            if !detach && !forget {
                 wait(target, &names).await?;
             }
             out::lines(names.iter())

@@ -73,8 +73,8 @@ pub(super) async fn remove(
     manager: &Manager,
     request: v1::RemoveVolumesRequest,
 ) -> Reply<v1::Empty> {
-    let v1::RemoveVolumesRequest { volumes, nodes, force } = request;
-    let changes = volumes::remove(&manager.state(), &VolumeRemoval { volumes, nodes, force });
+    let v1::RemoveVolumesRequest { volumes, nodes, forget } = request;
+    let changes = volumes::remove(&manager.state(), &VolumeRemoval { volumes, nodes, forget });
     manager.commit(changes.map_err(refused)?).await?;
     Ok(v1::Empty {})
 }

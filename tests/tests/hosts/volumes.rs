@@ -131,7 +131,7 @@ fn volumes_can_be_listed_and_removed() {
     lab.wait_for("the task shows the missing volume", WAIT_LIMIT, || {
         task_error(manager).contains("missing volume")
     });
-    manager.skep(&["volume", "rm", "--force", DATA]).ok();
+    manager.skep(&["volume", "rm", "--forget", DATA]).ok();
     wait_running(&lab, manager, DB, 1);
 
     let at = host_of_db(&lab);

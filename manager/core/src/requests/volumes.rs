@@ -14,7 +14,7 @@ pub struct VolumeRemoval {
     /// Remove the volumes only from these nodes. Empty: from all nodes.
     pub nodes: Vec<String>,
     /// Remove the records immediately, without waiting until the nodes have removed the data.
-    pub force: bool,
+    pub forget: bool,
 }
 
 pub fn find<'a>(state: &'a State, given: &str) -> Answer<&'a Volume> {
@@ -32,13 +32,13 @@ pub fn remove(state: &State, removal: &VolumeRemoval) -> Answer<Vec<Change>> {
     let mut changes = Vec::new();
     for given in removal.volumes.iter().filter(|it| seen.insert(it.as_str())) {
         let volume = find(state, given)?;
-        // With `force` the volume may be in use: a service may be waiting for data that is lost.
-        if !removal.force {
+        // With `forget` the volume may be in use: a service may be waiting for data that is lost.
+        if !removal.forget {
             state.check_volume_unused(given)?;
         }
         let nodes = holders(state, volume, &nodes)?;
         let volume = given.clone();
-        changes.push(Change::Volume(match removal.force {
+        changes.push(Change::Volume(match removal.forget {
             true => VolumeChange::Forget { volume, nodes },
             false => VolumeChange::Remove { volume, nodes },
         }));

@@ -130,7 +130,7 @@ fn mount(world: &mut World, task: &mut TaskSpec) {
 pub(crate) fn remove_volume(world: &mut World) {
     let names: Vec<String> = world.log.state().volumes().map(|it| it.name.clone()).collect();
     let Some(name) = names.get(world.rng.below(3) as usize) else { return };
-    let removal = VolumeRemoval { volumes: vec![name.clone()], nodes: Vec::new(), force: false };
+    let removal = VolumeRemoval { volumes: vec![name.clone()], nodes: Vec::new(), forget: false };
     if let Ok(changes) = volumes::remove(world.log.state(), &removal) {
         world.request(changes);
     }

@@ -49,7 +49,7 @@ pub enum Refusal {
     VolumeOnOtherNode { volume: String, on: String },
     #[error(
         "missing volume {volume} (is its disk mounted? To start with an empty volume, use \
-         `skep volume rm {volume} --force`)"
+         `skep volume rm --forget {volume}`)"
     )]
     VolumeMissing { volume: String },
     #[error("with volume {volume} in use by {service}, which is being removed")]

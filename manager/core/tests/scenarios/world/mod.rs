@@ -143,8 +143,8 @@ impl World {
                 self.planner.on_volumes_reported(node);
             }
             [command @ ("remove-volume" | "forget-volume"), name] => {
-                let (volumes, force) = (vec![(*name).to_owned()], *command == "forget-volume");
-                let removal = VolumeRemoval { volumes, nodes: vec![], force };
+                let (volumes, forget) = (vec![(*name).to_owned()], *command == "forget-volume");
+                let removal = VolumeRemoval { volumes, nodes: vec![], forget };
                 let changes = volumes::remove(&self.state, &removal).expect("it is not in use");
                 self.commit(changes);
             }
