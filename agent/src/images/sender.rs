@@ -28,6 +28,9 @@ const EXPORTS_MAX: usize = 2;
 /// Nodes that start tasks at the same moment share one export.
 const JOIN_TIME: Duration = Duration::from_millis(200);
 const BIND_RETRY: Duration = Duration::from_secs(5);
+/// The caller is checked only after its request was read, so requests must be small and few.
+const REQUEST_BYTES_MAX: usize = 4 << 10;
+const STREAMS_MAX: u32 = 16;
 const PARTS_MAX: usize = 2;
 /// The export of an image without its layers is smaller.
 const EMPTY_EXPORT_MAX: usize = 64 << 10;
@@ -52,11 +55,12 @@ pub(super) fn start(
     let nodes = networks.clone();
     let is_node = move |address| nodes.is_member_address(address);
     let source = Source { docker, transfers, bandwidth, networks, exports, scope: scope.clone() };
-    let server = ImageSourceServer::new(source);
+    let server = ImageSourceServer::new(source).max_decoding_message_size(REQUEST_BYTES_MAX);
     scope.spawn_until_cancelled("image source", OnFailure::Log, async move {
         let listener = bind(address).await;
         let incoming = runtime::net::tls_incoming(&parent, listener, credentials, is_node);
-        let served = runtime::net::server().add_service(server).serve_with_incoming(incoming).await;
+        let mut limited = runtime::net::server().max_concurrent_streams(STREAMS_MAX);
+        let served = limited.add_service(server).serve_with_incoming(incoming).await;
         if let Err(error) = served {
             tracing::warn!(%error, "this node no longer sends images to others");
         }
@@ -179,7 +183,7 @@ impl Source {
 
 fn check_caller<T>(request: &Request<T>, networks: &Networks) -> Result<(), Status> {
     match &runtime::net::Client::of(request.extensions()).caller {
-        Caller::Member(it) if networks.is_member(it.node) => Ok(()),
+        Caller::Member(it) if networks.is_member(it) => Ok(()),
         Caller::Member(_) | Caller::Local | Caller::Unknown | Caller::Expired(_) => {
             Err(Status::unauthenticated("only nodes of the cluster can copy images"))
         }

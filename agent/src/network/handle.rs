@@ -62,8 +62,9 @@ pub(crate) struct Networks {
 }
 
 impl Networks {
-    pub(crate) fn is_member(&self, node: NodeId) -> bool {
-        self.map.borrow().peers.contains_key(&node)
+    /// Whether the certificate belongs to a node of the cluster, and was not replaced.
+    pub(crate) fn is_member(&self, member: &runtime::tls::Member) -> bool {
+        self.map.borrow().peers.get(&member.node).is_some_and(|it| member.serial >= it.serial_min)
     }
 
     pub(crate) fn is_member_address(&self, address: IpAddr) -> bool {

@@ -72,6 +72,7 @@ mod tests {
             inner: [10, 0, 0, 1].into(),
             number: 1,
             public_key: None,
+            serial_min: 0,
         };
         let map = NetworkMap {
             key: Some(Secret::new(vec![1, 2, 3])),

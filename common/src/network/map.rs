@@ -32,6 +32,9 @@ pub struct Peer {
     pub number: u16,
     /// For encrypted networks. `None`: the node cannot join any.
     pub public_key: Option<PublicKey>,
+    /// Certificates of the node with a lower serial number are revoked.
+    #[serde(default)]
+    pub serial_min: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -190,7 +193,13 @@ mod tests {
 
     fn peer(number: u16) -> Arc<Peer> {
         let address = |third| IpAddr::from([10, 0, third, number.to_be_bytes()[1]]);
-        Arc::new(Peer { address: address(1), inner: address(2), number, public_key: None })
+        Arc::new(Peer {
+            address: address(1),
+            inner: address(2),
+            number,
+            public_key: None,
+            serial_min: 0,
+        })
     }
 
     fn map(peers: &[(u64, u16)]) -> NetworkMap {

@@ -65,6 +65,7 @@ fn full() -> MapUpdate {
         inner: [10, 255, 240, 7].into(),
         number: 7,
         public_key: Some(PublicKey([7; 32])),
+        serial_min: 9,
     };
     MapUpdate {
         is_complete: true,

@@ -25,7 +25,7 @@ fn view() -> LocalView {
     for number in 1..=2_u8 {
         let (address, inner) = ([192, 168, 0, number].into(), [10, 9, 0, number].into());
         let public_key = Some(PublicKey([number; 32]));
-        let peer = Peer { address, inner, number: number.into(), public_key };
+        let peer = Peer { address, inner, number: number.into(), public_key, serial_min: 0 };
         view.map.peers.insert(NodeId(number.into()), Arc::new(peer));
     }
     let block = |number: u8| {

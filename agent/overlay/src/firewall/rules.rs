@@ -325,6 +325,7 @@ fn from_containers() -> Vec<RuleBuilder> {
         rule().in_set(&[INPUT], "internal").drop(),
         // These connections would have the node's address, and use up its limits.
         is_to_port(rule(), TCP, ports::MANAGER).in_set(&[DESTINATION], "members").drop(),
+        is_to_port(rule(), TCP, ports::IMAGES).in_set(&[DESTINATION], "members").drop(),
         // Published ports are also reachable from other networks.
         has_dnat().not_in_set(&[ORIGINAL_DESTINATION], "virtual_ips").accept(),
         rule().in_set(&[DESTINATION], "pool").drop(),

@@ -386,7 +386,7 @@ fn map(machines: &[Machine]) -> NetworkMap {
         let number = machine.number;
         let (address, inner) = ([10, 98, 0, number].into(), [10, 99, 0, number].into());
         let public_key = Some(machine.public_key());
-        let peer = Peer { address, inner, number: number.into(), public_key };
+        let peer = Peer { address, inner, number: number.into(), public_key, serial_min: 0 };
         (NodeId(number.into()), Arc::new(peer))
     };
     let subnet = |text: String| text.parse::<Subnet>().expect("a subnet");

@@ -32,7 +32,13 @@ fn map(nodes: u8, key: u8) -> NetworkMap {
     };
     let peer = |number: u8| {
         let address = IpAddr::from([127, 0, 0, number]);
-        Arc::new(Peer { address, inner: address, number: number.into(), public_key: None })
+        Arc::new(Peer {
+            address,
+            inner: address,
+            number: number.into(),
+            public_key: None,
+            serial_min: 0,
+        })
     };
     let (slot, node, addresses) = (Slot::Replica(1), NodeId(1), BTreeMap::new());
     let service = MappedService {

@@ -121,7 +121,7 @@ fn peer(state: &State, id: NodeId) -> Option<Peer> {
     let (inner, number) = state.overlay_node_address(id)?;
     let node = state.node(id)?;
     let (address, public_key) = (node.address.ip(), node.description.public_key);
-    Some(Peer { address, inner, number, public_key })
+    Some(Peer { address, inner, number, public_key, serial_min: state.certificate_serial_min(id) })
 }
 
 fn segment(state: &State, id: NetworkId) -> Option<Segment> {

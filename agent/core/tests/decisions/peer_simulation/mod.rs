@@ -60,6 +60,7 @@ fn map(nodes: u64, serving: &[u64]) -> NetworkMap {
             inner: address(2, node),
             number,
             public_key: None,
+            serial_min: 0,
         })
     };
     let subnet: Subnet = "10.1.0.0/20".parse().expect("valid subnet");
