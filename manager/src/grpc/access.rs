@@ -123,12 +123,7 @@ pub fn check(
             ));
         }
     };
-    if member.serial < state.certificate_serial_min(member.node) {
-        return Err(denied(
-            "the certificate of this node was replaced by a newer one: run `skep rejoin \
-             --manager-token TOKEN MANAGER`",
-        ));
-    }
+    check_serial(state, member.node, member.serial)?;
     let is_manager = member.role == Role::Manager;
     if access == Access::RemovedMembers
         || access == Access::Managers && is_manager && votes(member.node)
@@ -145,6 +140,18 @@ pub fn check(
         state.node(member.node).map_or(access == Access::Users, |it| it.spec.role != Role::Manager);
     if matches!(access, Access::Users | Access::Managers) && (!is_manager || is_demoted) {
         return Err(denied("only managers may do this; run the command on a manager"));
+    }
+    Ok(())
+}
+
+/// Handlers that give out certificates or secrets check this again after they have read the
+/// request: a caller can delay it until its certificate is revoked.
+pub fn check_serial(state: &State, node: NodeId, serial: u64) -> Result<(), Status> {
+    if serial < state.certificate_serial_min(node) {
+        return Err(denied(
+            "the certificate of this node was replaced by a newer one: run `skep rejoin \
+             --manager-token TOKEN MANAGER`",
+        ));
     }
     Ok(())
 }

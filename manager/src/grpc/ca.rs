@@ -1,8 +1,8 @@
 //! The CA service: nodes join the cluster and renew their certificates.
 
 use super::control::{new_ids, refused};
-use super::middleware::ON_BEHALF;
-use super::{Reply, Services};
+use super::middleware::{ON_BEHALF, SERIAL};
+use super::{Reply, Services, access};
 use crate::ca::Subject;
 use crate::certificates::{self, next_serial};
 use crate::manager::Manager;
@@ -83,6 +83,9 @@ impl Ca for Services {
         let Some(record) = state.node(node) else {
             return Err(Status::permission_denied("this node is not a member of this cluster"));
         };
+        // Earlier versions forward the call without the serial number.
+        let serial = request.metadata().get(SERIAL).and_then(|it| it.to_str().ok()?.parse().ok());
+        serial.map_or(Ok(()), |it| access::check_serial(&state, node, it))?;
         // A demoted manager keeps its manager certificate until it is no longer a voter. Otherwise
         // two managers could not become one: that change of the voters needs both of them.
         let votes = manager.raft_node().voters().voters.contains(&node);

@@ -1,7 +1,7 @@
 //! The dispatcher service: agents open a session, report to the leader, and receive its commands.
 
 use super::rate_limits::{Call, cost};
-use super::{Reply, Services, image_search};
+use super::{Reply, Services, access, image_search};
 use crate::leader::LeaderHandle;
 use crate::manager::Manager;
 use crate::raft::Leadership;
@@ -54,6 +54,7 @@ impl Dispatcher for Services {
         call.throttle(cost).await;
         let session = SessionId(NEXT_SESSION.fetch_add(1, Ordering::Relaxed));
         let (node, hello) = (member.node, Box::new(hello?));
+        access::check_serial(&manager.state(), node, member.serial)?;
         if let Some(source) = client.address {
             let checked = check_address(&manager.state(), node, hello.address.ip(), source);
             checked.map_err(|error| Status::permission_denied(error.to_string()))?;

@@ -31,6 +31,8 @@ const FORWARDED: &str = "skep-forwarded";
 pub const CONTACTED_NODE: &str = "skep-asked";
 /// The node for which a manager forwards a call.
 pub const ON_BEHALF: &str = "skep-on-behalf";
+/// The serial number of that node's certificate.
+pub const SERIAL: &str = "skep-serial";
 
 /// How long a call waits for a leader before it fails.
 const LEADER_WAIT: Duration = Duration::from_millis(2_800);
@@ -195,10 +197,12 @@ fn set_headers(request: &mut Request<Body>, me: NodeId, caller: &Caller) {
     let headers = request.headers_mut();
     headers.remove(FORWARDED);
     headers.remove(ON_BEHALF);
+    headers.remove(SERIAL);
     let value = |id: NodeId| HeaderValue::from_str(&id.to_string()).expect("an ID is ASCII");
     headers.insert(CONTACTED_NODE, value(me));
     if let Some(member) = caller.member() {
         headers.insert(ON_BEHALF, value(member.node));
+        headers.insert(SERIAL, member.serial.into());
     }
 }
 
