@@ -7,11 +7,14 @@ use common::NodeId;
 use common::image::NodeImage;
 use futures_util::{StreamExt as _, stream};
 use proto::v1::{self, frame, open_stream::Request};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A node that has just failed delays commands by so much.
 const REPORT_LIMIT: Duration = Duration::from_secs(2);
 const CHECK_PERIOD: Duration = Duration::from_millis(20);
+/// Images of one node with the same version. The limit keeps the leader's work linear.
+const COPIES_MAX: usize = 8;
 const NODES_AT_ONCE: usize = 16;
 
 /// Waits until all responding nodes have reported the images that they have now.
@@ -30,10 +33,17 @@ pub(super) async fn refresh(manager: &Manager) {
 async fn refresh_node(manager: &Manager, leader: &LeaderHandle, node: NodeId) -> Option<()> {
     let mut stream = manager.streams.open(node, Request::ListImages(v1::Empty {})).await.ok()?;
     let frame::Of::Images(v1::Images { images }) = stream.next().await.ok()?? else { return None };
+    let images = proto::limits::list(images);
     let mut missing: Vec<NodeImage> = images.into_iter().flat_map(NodeImage::try_from).collect();
     loop {
         let checked = leader.query(move |leader| {
-            missing.retain(|it| !leader.reported().images(node).any(|known| includes(known, it)));
+            let known = leader.reported().images(node).map(|it| ((&it.version, it.tagged), it));
+            let known: BTreeMap<_, _> = known.collect();
+            missing.retain(|listed| {
+                // The report may be newer than the list.
+                let newer = known.range((&listed.version, listed.tagged)..).map(|(_, it)| it);
+                !newer.take(COPIES_MAX).any(|it| includes(it, listed))
+            });
             missing
         });
         missing = checked.await.ok()?;
@@ -44,9 +54,6 @@ async fn refresh_node(manager: &Manager, leader: &LeaderHandle, node: NodeId) ->
     }
 }
 
-/// The report may be newer than the list.
 fn includes(reported: &NodeImage, listed: &NodeImage) -> bool {
-    reported.version == listed.version
-        && reported.tagged >= listed.tagged
-        && reported.references.is_superset(&listed.references)
+    reported.version == listed.version && reported.references.is_superset(&listed.references)
 }

@@ -23,6 +23,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
 use tonic::body::Body;
+use tonic::transport::Channel;
 use tower::{BoxError, Layer, Service, ServiceExt};
 
 /// Marks a forwarded call, which no manager forwards again.
@@ -316,13 +317,13 @@ async fn forward(
     let mut request = request.next_attempt();
     request.headers_mut().insert(FORWARDED, HeaderValue::from_static("1"));
     let error = tokio::select! {
-        answer = channel.oneshot(request) => match answer {
+        answer = call(channel, request, is_stream) => match answer {
             Ok(response) if is_stream => {
                 return Ok(response.map(|it| until_leader_lost(it, raft_node.clone(), leader)));
             }
             Ok(response) => return Ok(response),
             // The client must send a stream again.
-            Err(error) if is_stream || runtime::net::may_have_arrived(&error) => {
+            Err(error) if is_stream || runtime::net::may_have_arrived(&*error) => {
                 ForwardError::Interrupted(error.to_string())
             }
             Err(_) => ForwardError::NotSent,
@@ -333,6 +334,18 @@ async fn forward(
     };
     channels.drop_channel(leader, ChannelKind::Calls);
     Err(error)
+}
+
+/// Reads the whole response unless it is a stream. Otherwise a caller that does not read would
+/// block the connection to the leader, which all calls share.
+async fn call(
+    channel: Channel,
+    request: Request<Body>,
+    is_stream: bool,
+) -> Result<Response<Body>, BoxError> {
+    let (parts, body) = channel.oneshot(request).await?.into_parts();
+    let body = if is_stream { body } else { Body::new(body.collect().await?) };
+    Ok(Response::from_parts(parts, body))
 }
 
 /// Ends a response stream with an error when its leader is lost.

@@ -51,7 +51,9 @@ impl RateLimits {
         let permit = self.0.acquire(node);
         let permit =
             permit.ok_or_else(|| Status::resource_exhausted("too many calls; try again"))?;
-        permit.throttle(CALL_COST).await;
+        // This call makes the leader look at the images of all nodes.
+        let is_expensive = request.uri().path().ends_with("/ListUnusedImages");
+        permit.throttle(if is_expensive { WRITE_COST } else { CALL_COST }).await;
         let call = Call(Some(Arc::new(permit)));
         request.extensions_mut().insert(call.clone());
         *request.body_mut() = call.clone().attach_to(std::mem::take(request.body_mut()));

@@ -180,7 +180,7 @@ pub fn prune(state: &State, reported: &ReportedState) -> Removal {
 /// The versions that a node may remove if its disk is almost full, the oldest first. Not those with
 /// a user's tag: they may have been built for the next deployment.
 pub fn unused(state: &State, reported: &ReportedState, node: NodeId) -> Vec<String> {
-    let unneeded = prune(state, reported).remove(&node).unwrap_or_default();
+    let unneeded = BTreeSet::from_iter(prune(state, reported).remove(&node).unwrap_or_default());
     let images = reported.images(node).filter(|it| unneeded.contains(&it.version));
     let mut images: Vec<&NodeImage> =
         images.filter(|it| it.is_copy || it.tags().next().is_none()).collect();
