@@ -10,7 +10,7 @@ use common::node::Node;
 use common::platform::Platform;
 use common::{NodeId, Timestamp};
 use manager_core::leader::Leader;
-use manager_core::leader::image_search::{ImagePulls, PulledImage};
+use manager_core::leader::image_search::{ImagePulls, PulledImage, WAIT_LIMIT};
 use proto::v1;
 use runtime::supervisor::OnFailure;
 use std::convert::Infallible;
@@ -56,7 +56,7 @@ pub(super) fn find(
     let scope = manager.scope.clone();
     let search = Search { manager, leader, node, image, platform, pulled, never_pull };
     if !request.refusal.is_empty() {
-        search.pulls().refuse(&search.pulled, request.refusal);
+        search.pulls().refuse(node, &search.pulled, request.refusal);
         return Ok(ReceiverStream::new(receiver));
     }
     scope.spawn("image search", OnFailure::Log, async move {
@@ -124,8 +124,13 @@ impl Search {
     fn must_wait(&self, asked: Timestamp) -> bool {
         let now = self.manager.now().at;
         match self.never_pull {
+            _ if now.since(asked) > WAIT_LIMIT => false,
             true => self.pulls().is_expected(&self.pulled, asked, now),
-            false => !self.pulls().begin(&self.pulled, now),
+            // Only a node that needs the image may keep others waiting.
+            false if !self.manager.state().needs_image(self.node, &self.image) => {
+                self.pulls().is_expected(&self.pulled, asked, now)
+            }
+            false => !self.pulls().begin(self.node, &self.pulled, now),
         }
     }
 
@@ -152,7 +157,7 @@ struct Turn<'a>(&'a Search);
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        self.0.pulls().end(&self.0.pulled, self.0.manager.now().at);
+        self.0.pulls().end(self.0.node, &self.0.pulled, self.0.manager.now().at);
     }
 }
 

@@ -13,6 +13,9 @@ use std::time::Duration;
 const REPORT_TIME: Duration = Duration::from_secs(1);
 /// Until then, waiting nodes can read why a pull has failed.
 const REFUSAL_MEMORY: Duration = Duration::from_secs(60);
+/// After this time, a node stops waiting for the pull of another one, which may hang. Shorter than
+/// the progress deadline of updates.
+pub const WAIT_LIMIT: Duration = Duration::from_secs(300);
 
 /// The image pulls of all nodes.
 #[derive(Debug, Clone, Default)]
@@ -22,8 +25,9 @@ pub struct ImagePulls(BTreeMap<PulledImage, Pull>);
 pub type PulledImage = (String, Platform);
 
 /// The latest pull of an image.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 struct Pull {
+    node: NodeId,
     /// `None`: it is running. If no node reports the image after the end, the pull has failed.
     ended: Option<Timestamp>,
     /// Why the registry gives the image to no node.
@@ -32,19 +36,19 @@ struct Pull {
 
 impl ImagePulls {
     /// Whether a node may pull the image now. It must call [`ImagePulls::end`] afterwards.
-    pub fn begin(&mut self, image: &PulledImage, now: Timestamp) -> bool {
+    pub fn begin(&mut self, node: NodeId, image: &PulledImage, now: Timestamp) -> bool {
         self.0.retain(|_, it| it.ended.is_none_or(|at| now.since(at) < REFUSAL_MEMORY));
         if self.is_under_way(image, now) {
             return false;
         }
-        self.0.insert(image.clone(), Pull::default());
+        self.0.insert(image.clone(), Pull { node, ended: None, refusal: None });
         true
     }
 
     /// The registry does not have the image, or refuses access. Other nodes would get the same
     /// answer.
-    pub fn refuse(&mut self, image: &PulledImage, reason: String) {
-        if let Some(pull) = self.0.get_mut(image) {
+    pub fn refuse(&mut self, node: NodeId, image: &PulledImage, reason: String) {
+        if let Some(pull) = self.0.get_mut(image).filter(|it| it.node == node) {
             pull.refusal = Some(reason);
         }
     }
@@ -66,8 +70,8 @@ impl ImagePulls {
         pull.is_some_and(|it| it.ended.is_none_or(|at| now.since(at) < REPORT_TIME))
     }
 
-    pub fn end(&mut self, image: &PulledImage, now: Timestamp) {
-        if let Some(pull) = self.0.get_mut(image) {
+    pub fn end(&mut self, node: NodeId, image: &PulledImage, now: Timestamp) {
+        if let Some(pull) = self.0.get_mut(image).filter(|it| it.node == node) {
             pull.ended = Some(now);
         }
     }
@@ -125,6 +129,8 @@ mod tests {
     use super::*;
     use common::node::{NodeKind, NodeSpec, Role};
 
+    const NODE: NodeId = NodeId(1);
+
     fn redis() -> PulledImage {
         ("docker.io/library/redis:7".to_owned(), Platform::default())
     }
@@ -151,23 +157,24 @@ mod tests {
     fn one_node_at_a_time_pulls_an_image() {
         let (mut pulls, image) = (ImagePulls::default(), redis());
         let at = |seconds: u64| Timestamp(seconds * 1_000);
-        assert!(pulls.begin(&image, at(0)));
-        assert!(!pulls.begin(&image, at(1)));
+        assert!(pulls.begin(NODE, &image, at(0)));
+        assert!(!pulls.begin(NODE, &image, at(1)));
         let arm = Platform { arch: "arm64".to_owned(), ..Platform::default() };
-        assert!(pulls.begin(&(image.0.clone(), arm), at(1)), "it is another download");
-        pulls.end(&image, at(2));
-        assert!(!pulls.begin(&image, at(2)), "the node may report the image soon");
-        assert!(pulls.begin(&image, at(3)), "the pull has failed");
-        assert!(!pulls.begin(&image, at(4)));
+        assert!(pulls.begin(NODE, &(image.0.clone(), arm), at(1)), "it is another download");
+        pulls.end(NODE, &image, at(2));
+        assert!(!pulls.begin(NODE, &image, at(2)), "the node may report the image soon");
+        assert!(pulls.begin(NODE, &image, at(3)), "the pull has failed");
+        assert!(!pulls.begin(NODE, &image, at(4)));
     }
 
     #[test]
     fn waiting_nodes_get_the_answer_of_the_registry() {
         let (mut pulls, image) = (ImagePulls::default(), redis());
         let at = |seconds: u64| Timestamp(seconds * 1_000);
-        pulls.begin(&image, at(0));
-        pulls.refuse(&image, "no such tag".to_owned());
-        pulls.end(&image, at(2));
+        pulls.begin(NODE, &image, at(0));
+        pulls.refuse(NODE, &image, "no such tag".to_owned());
+        pulls.refuse(NodeId(2), &image, "from a node that does not pull".to_owned());
+        pulls.end(NODE, &image, at(2));
         assert_eq!(pulls.refusal(&image, at(1)).as_deref(), Some("no such tag"));
         assert_eq!(pulls.refusal(&image, at(3)), None, "the tag may have been pushed");
     }
@@ -178,9 +185,9 @@ mod tests {
         let at = |seconds: u64| Timestamp(seconds * 1_000);
         assert!(pulls.is_expected(&image, at(5), at(5)), "it may just have been built");
         assert!(!pulls.is_expected(&image, at(5), at(6)));
-        pulls.begin(&image, at(6));
+        pulls.begin(NODE, &image, at(6));
         assert!(pulls.is_expected(&image, at(5), at(60)));
-        pulls.end(&image, at(60));
+        pulls.end(NODE, &image, at(60));
         assert!(pulls.is_expected(&image, at(5), at(60)));
         assert!(!pulls.is_expected(&image, at(5), at(61)));
     }

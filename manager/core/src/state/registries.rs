@@ -27,6 +27,12 @@ impl State {
         self.login(&registry).filter(|_| is_needed)
     }
 
+    /// Whether a task of the node has this image.
+    pub fn needs_image(&self, node: NodeId, image: &ImageRef) -> bool {
+        let mut specs = self.tasks_on(node).filter_map(|it| self.task_spec(it));
+        specs.any(|it| it.container.image.full() == image.full())
+    }
+
     /// Only `apply` calls this method.
     pub(crate) fn set_login(
         &mut self,
