@@ -19,6 +19,11 @@ use failure_reports::FailureReports;
 use heartbeat_schedule::HeartbeatSchedule;
 use peer_state::{Freshness, PeerState};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A node that is reported as failed sends heartbeats to all nodes for this time. So false reports
+/// cannot keep its tasks out of load balancing.
+const REFUTE_FOR: Duration = Duration::from_secs(30);
 
 /// This node's observations, which correct the map.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -45,6 +50,7 @@ pub struct Peers {
     peers: BTreeMap<NodeId, PeerState>,
     ended_tasks: EndedTasks,
     failure_reports: FailureReports,
+    refute_until: BootTime,
     heartbeats: HeartbeatSchedule,
     observations: PeerObservations,
 }
@@ -60,6 +66,7 @@ impl Peers {
             peers: BTreeMap::new(),
             ended_tasks: EndedTasks::default(),
             failure_reports: FailureReports::default(),
+            refute_until: BootTime(0),
             heartbeats: HeartbeatSchedule::default(),
             observations: PeerObservations::default(),
         }
@@ -102,9 +109,13 @@ impl Peers {
         if datagram.to != self.own {
             return;
         }
+        let is_watched = peer.is_watched;
         let freshness = peer.receive(datagram, self.nonce.incarnation, now);
         if freshness == Freshness::Old {
             return;
+        }
+        if datagram.failure_reports.iter().any(|it| it.node == self.own_number) {
+            self.refute_until = now + REFUTE_FOR;
         }
         // A task never restarts, so a replayed announcement of its end is still true.
         peer.acknowledge(&datagram.acknowledged);
@@ -121,8 +132,8 @@ impl Peers {
             }
             // The peer has restarted or was disconnected: answer soon, so that its next datagram
             // can be verified.
-            Freshness::Unverified => self.heartbeats.synchronize(now),
-            Freshness::Old => {}
+            Freshness::Unverified if is_watched => self.heartbeats.synchronize(now),
+            Freshness::Unverified | Freshness::Old => {}
         }
     }
 
@@ -165,12 +176,14 @@ impl Peers {
             let is_leader = self.heartbeat_leader(now).is_none();
             self.heartbeats.record_sent(now, is_leader);
         }
-        let needs_datagram = |it: &PeerState| {
-            is_heartbeat_due && it.is_watched
+        let needs_datagram = |id, it: &PeerState| {
+            // A node must get the reports about it, so that it can refute them.
+            let is_reported = self.observations.unresponsive.contains(id);
+            is_heartbeat_due && (it.is_watched || is_reported || now < self.refute_until)
                 || it.next_send_at().is_some_and(|at| at <= now)
                 || it.has_acknowledgement(|task| self.ended_tasks.is_applied(task))
         };
-        let recipients = self.peers.iter().filter(|(_, it)| needs_datagram(it));
+        let recipients = self.peers.iter().filter(|(id, it)| needs_datagram(*id, it));
         let recipients: Vec<NodeId> = recipients.map(|(id, _)| *id).collect();
         let datagrams = recipients.into_iter().map(|id| self.datagram(id, now)).collect();
         self.stop_waiting(now);
@@ -197,8 +210,8 @@ impl Peers {
     }
 
     fn add_failure_reports(&mut self, reports: &[FailureReport], now: BootTime) {
-        let own = self.own_number;
-        for report in reports.iter().filter(|it| it.node != own && it.reporter != own) {
+        let is_peer = |number| self.peers.values().any(|it| it.number == number);
+        for report in reports.iter().filter(|it| is_peer(it.node) && is_peer(it.reporter)) {
             if self.failure_reports.add(report, now) {
                 self.heartbeats.hurry(now);
             }
@@ -220,8 +233,9 @@ impl Peers {
         // The other watchers of this peer. This node does not count: it has no observation of the
         // peer.
         let watchers = |it: &PeerState| watch::watchers(nodes) - usize::from(it.is_watched);
-        let is_reported =
-            |it: &PeerState| self.failure_reports.reporters(it.number) * 2 > watchers(it);
+        let is_reported = |it: &PeerState| {
+            self.failure_reports.reporters(it.number) * 2 > watchers(it) && !it.refutes_reports(now)
+        };
         let is_unresponsive =
             |it: &PeerState| it.is_unresponsive() || it.is_unknown() && is_reported(it);
         let nodes_where = |which: &dyn Fn(&PeerState) -> bool| -> BTreeSet<NodeId> {
@@ -260,7 +274,7 @@ impl Peers {
             datagram.ended = peer.ended_to_send(now);
             datagram.acknowledged =
                 peer.acknowledgements_to_send(|task| self.ended_tasks.is_applied(task));
-            datagram.failure_reports = self.failure_reports.to_send(now);
+            datagram.failure_reports = self.failure_reports.to_send(peer.number, now);
         }
         datagram
     }

@@ -39,11 +39,14 @@ impl FailureReports {
         self.reports.range((node, 0)..=(node, u16::MAX)).count()
     }
 
-    pub(super) fn to_send(&self, now: BootTime) -> Vec<FailureReport> {
+    /// The reports about the receiver come first.
+    pub(super) fn to_send(&self, receiver: u16, now: BootTime) -> Vec<FailureReport> {
         let report = |(&(node, reporter), reported): (&(u16, u16), &BootTime)| {
             let age_millis = u16::try_from(reported.until(now).as_millis()).unwrap_or(u16::MAX);
             FailureReport { node, reporter, age_millis: age_millis.saturating_add(HOP_AGE_MILLIS) }
         };
-        self.reports.iter().map(report).take(FAILURE_REPORTS_MAX).collect()
+        let reports =
+            self.reports.range((receiver, 0)..).chain(self.reports.range(..(receiver, 0)));
+        reports.map(report).take(FAILURE_REPORTS_MAX).collect()
     }
 }

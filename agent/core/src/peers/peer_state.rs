@@ -44,6 +44,8 @@ pub(super) struct PeerState {
     pub(super) number: u16,
     pub(super) is_watched: bool,
     liveness: Liveness,
+    /// When the last datagram arrived.
+    received: Option<BootTime>,
     verified: Nonce,
     unverified: Nonce,
     /// The node did not acknowledge in time and has sent nothing since: tasks do not wait for it.
@@ -75,6 +77,11 @@ impl PeerState {
         self.liveness == Liveness::Unknown
     }
 
+    /// An unwatched node sends heartbeats to this one only to refute failure reports.
+    pub(super) fn refutes_reports(&self, now: BootTime) -> bool {
+        !self.is_watched && self.received.is_some_and(|at| at + TIMEOUT > now)
+    }
+
     pub(super) fn was_alive_recently(&self, now: BootTime) -> bool {
         matches!(self.liveness, Liveness::Alive(at) if at + RECENT > now)
     }
@@ -89,7 +96,7 @@ impl PeerState {
         if nonce.incarnation == self.verified.incarnation && nonce.at <= self.verified.at {
             return Freshness::Old;
         }
-        self.is_skipped = false;
+        (self.is_skipped, self.received) = (false, Some(now));
         let is_recent =
             |it: &&Nonce| it.incarnation == own_incarnation && it.at + NONCE_MAX_AGE >= now;
         if !datagram.echoed.iter().any(|it| is_recent(&it)) {

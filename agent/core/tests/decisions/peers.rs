@@ -39,9 +39,18 @@ fn large_clusters_spread_failure_reports() {
         12,
         "off 6; run 9000; on 6; run 5000",
         expect![[r#"
-        6 is unresponsive: 1 2 3 4 5 7 8 9 10 11 12 after 872 to 1021 ms
-        6 is unresponsive, cleared: 1 2 3 4 5 7 8 9 10 11 12 after 9365 to 12119 ms"#]],
+            6 is unresponsive: 1 2 3 4 5 7 8 9 10 11 12 after 872 to 1021 ms
+            6 is unresponsive, cleared: 1 2 3 4 5 7 8 9 10 11 12 after 9119 to 9370 ms"#]],
     );
+}
+
+#[test]
+fn a_node_refutes_false_reports_of_its_failure() {
+    let mut world = World::new(20, 1);
+    let at_first = world.play("lie 1 12; run 1000");
+    assert!(at_first.contains("12 is unresponsive, cleared"), "{at_first}");
+    let later = world.play("run 40000");
+    assert!(!later.contains("unresponsive"), "{later}");
 }
 
 #[test]
@@ -59,10 +68,10 @@ fn broken_connection_affects_two_nodes_only() {
         12,
         "cut 2 3; run 5000; repair; run 1000",
         expect![[r#"
-        2 is unresponsive: 3 after 871 to 871 ms
-        2 is unresponsive, cleared: 3 after 5320 to 5320 ms
-        3 is unresponsive: 2 after 870 to 870 ms
-        3 is unresponsive, cleared: 2 after 5319 to 5319 ms"#]],
+            2 is unresponsive: 3 after 871 to 871 ms
+            2 is unresponsive, cleared: 3 after 5320 to 5320 ms
+            3 is unresponsive: 2 after 870 to 870 ms
+            3 is unresponsive, cleared: 2 after 5321 to 5321 ms"#]],
     );
 }
 
@@ -94,7 +103,7 @@ fn restarted_node_uses_reports_of_others() {
     check(
         12,
         "off 6; run 3000; off 5; on 5; run 2000",
-        expect!["6 is unresponsive: 1 2 3 4 5 7 8 9 10 11 12 after 872 to 3120 ms, repeatedly"],
+        expect!["6 is unresponsive: 1 2 3 4 5 7 8 9 10 11 12 after 872 to 3091 ms, repeatedly"],
     );
 }
 

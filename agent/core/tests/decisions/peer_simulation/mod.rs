@@ -5,7 +5,7 @@
 //! start.
 
 use agent_core::lease::BootTime;
-use agent_core::peers::{Datagram, PeerObservations, Peers};
+use agent_core::peers::{Datagram, FailureReport, PeerObservations, Peers};
 use common::network::Subnet;
 use common::network::map::{MappedService, MappedTask, NetworkMap, Peer, Segment};
 use common::task::Slot;
@@ -39,6 +39,8 @@ pub(crate) struct World {
     in_flight: BTreeMap<(u64, u64), (u64, Vec<u8>)>,
     cut: BTreeSet<(u64, u64)>,
     loss_percent: u64,
+    /// A node, and the false reports in all its datagrams.
+    liar: (u64, Vec<FailureReport>),
     recorded: Vec<(u64, u64, Vec<u8>)>,
     /// Observation → (node, time).
     observations: BTreeMap<String, Vec<(u64, u64)>>,
@@ -110,6 +112,7 @@ impl World {
             in_flight: BTreeMap::new(),
             cut: BTreeSet::new(),
             loss_percent: 0,
+            liar: (0, Vec::new()),
             recorded: Vec::new(),
             observations: BTreeMap::new(),
             awake: BTreeSet::new(),
@@ -148,6 +151,11 @@ impl World {
             ("cut", [one, other]) => self.cut.extend([(*one, *other), (*other, *one)]),
             ("repair", []) => self.cut.clear(),
             ("loss", [percent]) => self.loss_percent = *percent,
+            ("lie", [liar, victim]) => {
+                let node = u16::try_from(*victim).expect("there are few nodes");
+                let report = |reporter| FailureReport { node, reporter, age_millis: 0 };
+                self.liar = (*liar, (1..=8).map(report).collect());
+            }
             ("freeze", [node]) => self.node(*node).is_frozen = true,
             ("thaw", [node]) => {
                 self.node(*node).is_frozen = false;
@@ -295,7 +303,10 @@ impl World {
     }
 
     fn send(&mut self, datagrams: Vec<Datagram>) {
-        for datagram in datagrams {
+        for mut datagram in datagrams {
+            if datagram.from.0 == self.liar.0 {
+                datagram.failure_reports.clone_from(&self.liar.1);
+            }
             let (from, to, bytes) = (datagram.from.0, datagram.to.0, datagram.write());
             self.sent += 1;
             self.recorded.push((from, to, bytes.clone()));
