@@ -1,62 +1,121 @@
 //! What must be true. The checks use only what a user can see: the command line, Docker Engine, and
 //! the files and answers of containers.
 
-use crate::workload::{SERVICES, Setting, Workload};
+use crate::workload::{JOBS, SERVICES, Setting, Workload};
 use crate::{HOSTS, MANAGERS, PORT};
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
-use tests::calls::{call_published_port, wait_answering};
-use tests::cluster::{ran_since, reachable_managers, ready, running, runs, skep, tasks, text};
-use tests::hosts::Lab;
+use tests::calls::{answering, call_published_port};
+use tests::cluster::{ran_since, rows, running, runs, skep, tasks, text};
+use tests::hosts::{Host, Lab};
 
-/// skep waits up to five minutes before it uses a node or restarts a task that fails repeatedly.
-const CONVERGENCE_LIMIT: Duration = Duration::from_secs(360);
+const CONVERGENCE_LIMIT: Duration = Duration::from_secs(90);
+/// skep may wait for five minutes after repeated failures, but only if `service ps` says so.
+const BACK_OFF_LIMIT: Duration = Duration::from_secs(330);
+const BACK_OFF_REASONS: [&str; 3] = ["crash loop", "not yet stable", "without the image"];
 const POLL_PERIOD: Duration = Duration::from_millis(700);
 
-pub(crate) fn wait_converged(lab: &Lab, workload: &mut Workload) {
-    let settings = eventually(|| converged(lab));
-    let replicas = settings[&Setting::Replicas].parse().expect("it is a number");
-    workload.confirm(settings);
-    (1..=HOSTS).for_each(|host| wait_answering(lab, host, PORT, replicas));
-    let runs = runs(lab, "once");
-    assert!(runs.windows(2).all(|it| it[0].1 < it[1].0), "at-most-one tasks overlap: {runs:?}");
+type Settings = BTreeMap<Setting, String>;
+
+/// What was true at the last convergence.
+#[derive(Debug, Default)]
+pub(crate) struct History {
+    /// The version of a job with which each task has completed.
+    completed: BTreeMap<String, String>,
+    last_stamp: u64,
 }
 
-fn eventually<T>(check: impl Fn() -> anyhow::Result<T>) -> T {
+pub(crate) fn eventually<T>(mut check: impl FnMut() -> anyhow::Result<T>) -> T {
     let (started, mut next_report) = (Instant::now(), Duration::from_secs(30));
+    let mut back_off = Duration::ZERO;
     loop {
-        match check() {
+        let error = match check() {
             Ok(found) => return found,
-            Err(error) if started.elapsed() > CONVERGENCE_LIMIT => panic!("{error}"),
-            Err(error) if started.elapsed() > next_report => {
-                eprintln!("  waiting: {error}");
-                next_report *= 2;
-            }
-            Err(_) => std::thread::sleep(POLL_PERIOD),
+            Err(error) => error.to_string(),
+        };
+        let waited = started.elapsed();
+        if BACK_OFF_REASONS.iter().any(|it| error.contains(it)) {
+            back_off = waited.min(BACK_OFF_LIMIT);
         }
+        assert!(waited < back_off + CONVERGENCE_LIMIT, "after {waited:.0?}: {error}");
+        if waited > next_report {
+            eprintln!("  waiting: {error}");
+            next_report *= 2;
+        }
+        std::thread::sleep(POLL_PERIOD.max(waited / 10));
     }
 }
 
-fn converged(lab: &Lab) -> anyhow::Result<BTreeMap<Setting, String>> {
-    let first = lab.host(1);
-    ensure!(ready(first) == HOSTS && reachable_managers(first) == MANAGERS, "nodes are missing");
+pub(crate) fn wait_converged(lab: &Lab, workload: &mut Workload, history: &mut History) {
+    eventually(|| has_all_nodes(lab));
+    let settings = eventually(|| {
+        let settings = settings(lab.host(1))?;
+        jobs_are_complete(lab, &settings, history)?;
+        docker_runs_the_tasks(lab, &settings)?;
+        (1..=HOSTS).try_for_each(|host| all_replicas_answer(lab, host, &settings))?;
+        has_all_nodes(lab).map(|()| settings)
+    });
+    workload.confirm(settings);
+    let runs = runs(lab, "once");
+    assert!(runs.windows(2).all(|it| it[0].1 < it[1].0), "at-most-one tasks overlap: {runs:?}");
+    let last_stamp = runs.last().map_or(0, |(_, end)| *end);
+    assert!(last_stamp > history.last_stamp, "the at-most-one task writes no stamps");
+    history.last_stamp = last_stamp;
+}
+
+/// While one node is down, its tasks must move to other nodes, and answer.
+pub(crate) fn wait_failed_over(lab: &Lab, down: usize, client: usize) {
+    let manager = lab.host(down % MANAGERS + 1);
+    eventually(|| {
+        let settings = settings(manager)?;
+        for (service, count) in [("web", settings[&Setting::Replicas].parse()?), ("once", 1)] {
+            let mut found = running(manager, service);
+            found.retain(|it| text(it, "Node") != lab.host(down).name());
+            ensure!(
+                found.len() == count,
+                "no failover: {}",
+                missing_tasks(manager, service, count)
+            );
+        }
+        all_replicas_answer(lab, client, &settings)
+    });
+}
+
+fn has_all_nodes(lab: &Lab) -> anyhow::Result<()> {
+    let nodes = rows(lab.host(1), &["node", "ls"]);
+    let count =
+        |key, values: &[&str]| nodes.iter().filter(|it| values.contains(&text(it, key))).count();
+    let managers = count("ManagerStatus", &["Leader", "Reachable"]);
+    let ready = count("Status", &["Ready"]);
+    ensure!((ready, managers) == (HOSTS, MANAGERS), "{ready} nodes and {managers} managers are up");
     // After this write, no earlier command is pending in the log.
     let write = format!("node update --label-add check={} rasp1", runtime::clock::seed());
     ensure!(skep(lab, &write).is_ok(), "the cluster accepts no writes");
-    let settings = settings(lab)?;
-    let active = HOSTS - usize::from(settings[&Setting::Availability] == "drain");
+    Ok(())
+}
+
+fn missing_tasks(manager: &Host, service: &str, count: usize) -> String {
+    let list = manager.skep(&["service", "ps", "--no-trunc", service]).stdout;
+    format!("{service} does not have {count} tasks:\n{list}")
+}
+
+fn active_hosts(settings: &Settings) -> usize {
+    HOSTS - usize::from(settings[&Setting::Availability] == "drain")
+}
+
+fn docker_runs_the_tasks(lab: &Lab, settings: &Settings) -> anyhow::Result<()> {
+    let (first, active) = (lab.host(1), active_hosts(settings));
+    let counts = [settings[&Setting::Replicas].parse()?, active, 1];
+    let extra = (settings[&Setting::Extra] == "true").then_some(("extra", 1));
     let mut listed = BTreeSet::new();
-    for (service, count) in
-        SERVICES.into_iter().zip([settings[&Setting::Replicas].parse()?, active, 1])
-    {
-        let (found, version) = (running(first, service), &settings[&Setting::Version(service)]);
-        let list = || skep(lab, &format!("service ps --no-trunc {service}")).stdout;
-        ensure!(found.len() == count, "{service} does not have {count} tasks:\n{}", list());
-        listed.extend(
-            found.iter().map(|it| format!("{} {} {version}", text(it, "Node"), text(it, "ID"))),
-        );
+    for (service, count) in SERVICES.into_iter().zip(counts).chain(extra) {
+        let found = running(first, service);
+        ensure!(found.len() == count, "{}", missing_tasks(first, service, count));
+        let version = settings.get(&Setting::Version(service)).map_or("0", |it| it);
+        let describe = |it| format!("{} {} {version}", text(it, "Node"), text(it, "ID"));
+        listed.extend(found.iter().map(describe));
     }
     let mut actual = BTreeSet::new();
     for host in lab.hosts() {
@@ -66,61 +125,90 @@ fn converged(lab: &Lab) -> anyhow::Result<BTreeMap<Setting, String>> {
         ensure!(host.index() <= active || containers.is_empty(), "a drained node has tasks");
         actual.extend(containers);
     }
-    ensure!(
-        listed == actual,
-        "skep lists {:?}, but Docker runs {:?}",
-        &listed - &actual,
-        &actual - &listed
-    );
-    let mut job = tasks(first, "job");
-    job.dedup_by_key(|it| text(it, "Name").to_owned());
-    let completed =
-        job.iter().filter(|it| text(it, "CurrentState").starts_with("Complete")).count();
-    ensure!(completed == 2, "the job has completed {completed} of 2 tasks");
-    Ok(settings)
+    let (missing, surplus) = (&listed - &actual, &actual - &listed);
+    ensure!(listed == actual, "skep lists {missing:?}, but Docker runs {surplus:?}");
+    Ok(())
 }
 
-fn settings(lab: &Lab) -> anyhow::Result<BTreeMap<Setting, String>> {
-    let read = |command: &str, path: &str| {
-        let json: Value = serde_json::from_str(&skep(lab, command).stdout)?;
-        let value =
-            json[0]["Spec"].pointer(path).with_context(|| format!("{command}: no {path}"))?;
+/// A new version of a job must run again, so tasks that have completed with another one do not
+/// count.
+fn jobs_are_complete(lab: &Lab, settings: &Settings, history: &mut History) -> anyhow::Result<()> {
+    for (job, count) in JOBS.into_iter().zip([2, active_hosts(settings)]) {
+        let (mut newest, version) = (tasks(lab.host(1), job), &settings[&Setting::Version(job)]);
+        newest.dedup_by_key(|it| text(it, "Name").to_owned());
+        newest.retain(|it| {
+            text(it, "CurrentState").starts_with("Complete")
+                && history.completed.get(text(it, "ID")).is_none_or(|it| it == version)
+        });
+        ensure!(newest.len() >= count, "{}", missing_tasks(lab.host(1), job, count));
+        history.completed.extend(newest.iter().map(|it| (text(it, "ID").into(), version.clone())));
+    }
+    Ok(())
+}
+
+fn all_replicas_answer(lab: &Lab, host: usize, settings: &Settings) -> anyhow::Result<()> {
+    let (found, replicas) = (answering(lab, host, PORT), settings[&Setting::Replicas].parse()?);
+    ensure!(found == Some(replicas), "{found:?} of {replicas} replicas answer on rasp{host}");
+    Ok(())
+}
+
+fn settings(manager: &Host) -> anyhow::Result<Settings> {
+    let inspect = |line: &str| {
+        let output = manager.skep(&line.split(' ').collect::<Vec<_>>());
+        serde_json::from_str::<Value>(&output.stdout).map_err(|_| anyhow!(output.stderr))
+    };
+    let read = |object: &Value, path: &str| {
+        let value = object["Spec"].pointer(path).with_context(|| format!("no {path}"))?;
         anyhow::Ok(value.to_string().replace('"', ""))
     };
+    let names: Vec<&str> = SERVICES.into_iter().chain(JOBS).collect();
+    let services = inspect(&format!("service inspect {}", names.join(" ")))?;
+    let node = inspect(&format!("node inspect rasp{HOSTS}"))?;
+    let has_extra = match inspect("service inspect extra") {
+        Err(error) if !error.to_string().to_lowercase().contains("no such") => return Err(error),
+        inspected => inspected.is_ok(),
+    };
     let mut settings = BTreeMap::from([
-        (Setting::Replicas, read("service inspect web", "/Mode/Replicated/Replicas")?),
-        (Setting::Availability, read(&format!("node inspect rasp{HOSTS}"), "/Availability")?),
+        (Setting::Replicas, read(&services[0], "/Mode/Replicated/Replicas")?),
+        (Setting::Availability, read(&node[0], "/Availability")?),
+        (Setting::Extra, has_extra.to_string()),
     ]);
-    for service in SERVICES.into_iter().chain(["job"]) {
-        let label = "/TaskTemplate/ContainerSpec/Labels/version";
-        settings
-            .insert(Setting::Version(service), read(&format!("service inspect {service}"), label)?);
+    for (index, name) in names.into_iter().enumerate() {
+        let version = read(&services[index], "/TaskTemplate/ContainerSpec/Labels/version")?;
+        settings.insert(Setting::Version(name), version);
     }
     Ok(settings)
 }
 
 /// Without faults, an update stops one replica at a time, and no request fails.
-pub(crate) fn rolling_update(lab: &Lab, workload: &mut Workload) {
+pub(crate) fn rolling_update(lab: &Lab, workload: &mut Workload, history: &mut History) {
     let (since, replicas) = (runtime::clock::wall(), running(lab.host(1), "web").len());
     let calls = call_published_port(lab, &[1], PORT, 1_000, || {
         skep(lab, "service update -d --force web").ok();
     });
-    wait_converged(lab, workload);
-    assert_eq!(calls.failed, 0, "{}", calls.output);
+    wait_converged(lab, workload, history);
+    assert_eq!(calls.failed, 0, "requests failed during an update: {}", calls.output);
     let counts = ran_since(lab, "web", since, replicas);
     assert!(*counts.start() >= replicas - 1, "{counts:?} of {replicas} replicas ran");
 }
 
 pub(crate) fn nothing_is_left(lab: &Lab) {
-    skep(lab, "service rm web global once job").ok();
-    skep(lab, "network rm back").ok();
+    let services = skep(lab, "service ls -q").ok();
+    skep(lab, &format!("service rm {services}")).ok();
+    eventually(|| {
+        let removed = skep(lab, "network rm back");
+        ensure!(removed.is_ok(), "{}", removed.stderr);
+        Ok(())
+    });
+    // The network's subnet begins with 10.192.
     let list = format!(
-        "docker ps -aq; docker volume ls -q; docker network ls -q -f name=back; \
-         find /run/skep/files -type f; nft list ruleset | grep -w {PORT}"
+        "set -e; docker ps -aq; docker volume ls -q; docker network ls -q -f type=custom; \
+         find /run/skep/files -type f || true; kernel=$(nft list ruleset && ip route show table all); \
+         echo \"$kernel\" | grep -E '\\b({PORT}|10\\.192)\\b' || true"
     );
     for host in lab.hosts() {
         eventually(|| {
-            let left = host.run(&["sh", "-c", &list]).stdout;
+            let left = host.run(&["sh", "-c", &list]).ok();
             ensure!(left.is_empty(), "{} still has {left}", host.name());
             Ok(())
         });

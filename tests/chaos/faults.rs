@@ -1,10 +1,12 @@
 //! What can happen to a host.
 
+use crate::checks::eventually;
+use crate::workload::try_command;
 use crate::{MANAGERS, below};
 use common::IdGen;
 use std::path::Path;
 use tests::disk::{DiskFaults, Shim};
-use tests::hosts::{Daemon, Host, Lab, Signal, wrong_clock};
+use tests::hosts::{Clock, Daemon, Host, Lab, Signal};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -22,9 +24,11 @@ pub(crate) enum Kind {
     SlowDisk,
     NewAddress,
     RemovedImage,
+    /// A manager is demoted, or a worker promoted.
+    RoleChange,
 }
 
-pub(crate) const KINDS: [Kind; 14] = [
+pub(crate) const KINDS: [Kind; 15] = [
     Kind::PowerLoss,
     Kind::CutCable,
     Kind::CutToManager,
@@ -39,6 +43,7 @@ pub(crate) const KINDS: [Kind; 14] = [
     Kind::SlowDisk,
     Kind::NewAddress,
     Kind::RemovedImage,
+    Kind::RoleChange,
 ];
 
 #[derive(Debug)]
@@ -53,30 +58,38 @@ impl Fault {
     pub(crate) fn choose(host: usize, random: &mut IdGen) -> Fault {
         Fault { kind: KINDS[below(random, KINDS.len())], host, variant: below(random, 20) }
     }
+
+    /// Whether the managers must move the tasks of the host.
+    pub(crate) fn takes_node_down(&self) -> bool {
+        use Kind::{CutCable, FrozenDaemon, KilledDaemon, PowerLoss};
+        matches!(self.kind, PowerLoss | CutCable | FrozenDaemon | KilledDaemon)
+    }
 }
 
 pub(crate) struct Machines<'a> {
     lab: &'a Lab,
     disks: Vec<Shim>,
+    clocks: Vec<Clock>,
 }
 
 impl Machines<'_> {
     pub(crate) fn new(lab: &Lab) -> Machines<'_> {
         let disk =
             |it: &Host| Shim::build(&lab.folder().join(it.name()), Path::new("/var/lib/skep"));
-        Machines { lab, disks: lab.hosts().map(disk).collect() }
+        let clocks = lab.hosts().map(|it| Clock::build(&lab.folder().join(it.name()))).collect();
+        Machines { lab, disks: lab.hosts().map(disk).collect(), clocks }
     }
 
     /// Restarts the daemon with the program under test, on a disk that can fail.
     pub(crate) fn upgrade(&self, host: &Host) {
         host.kill_daemon(Signal::SIGTERM);
-        self.start_daemon(host, 0);
+        self.start_daemon(host);
     }
 
-    fn start_daemon(&self, host: &Host, days_ahead: i64) {
+    fn start_daemon(&self, host: &Host) {
         let mut command = vec!["env".to_owned()];
         for (name, value) in self.disks[host.index() - 1].variables() {
-            let clock = (name == "LD_PRELOAD").then(|| wrong_clock(self.lab, days_ahead * 86_400));
+            let clock = (name == "LD_PRELOAD").then(|| &self.clocks[host.index() - 1].library);
             let clock = clock.map(|it| format!(":{}", it.display())).unwrap_or_default();
             command.push(format!("{name}={}{clock}", value.display()));
         }
@@ -103,9 +116,11 @@ impl Machines<'_> {
             Kind::KilledDaemon => host.kill_daemon(Signal::SIGKILL),
             Kind::FrozenEngine => host.freeze_engine(),
             Kind::RestartedEngine => host.kill_engine(Signal::SIGTERM),
-            Kind::ClockJump => {
-                host.kill_daemon(Signal::SIGTERM);
-                self.start_daemon(host, [-30, -1, 1, 30][variant % 4]);
+            Kind::ClockJump => self.clocks[index - 1].set_days_ahead([-30, -1, 1, 30][variant % 4]),
+            Kind::RoleChange => {
+                let role = if index <= MANAGERS { "worker" } else { "manager" };
+                let manager = lab.host(index % MANAGERS + 1);
+                try_command(manager, &format!("node update --role {role} {}", host.name()));
             }
             Kind::FullDisk => disk.set_faults(DiskFaults { sync_ms: 0, is_full: true }),
             Kind::SlowDisk => disk.set_faults(DiskFaults { sync_ms: 1_500, is_full: false }),
@@ -123,24 +138,41 @@ impl Machines<'_> {
         }
     }
 
-    pub(crate) fn end(&self, &Fault { kind, host: index, .. }: &Fault) {
+    /// Role changes need a quorum, so they end last.
+    pub(crate) fn end_all(&self, faults: &[Fault]) {
+        let (roles, others): (Vec<_>, Vec<_>) =
+            faults.iter().partition(|it| it.kind == Kind::RoleChange);
+        others.into_iter().chain(roles).for_each(|it| self.end(it));
+    }
+
+    /// The label makes it a write in any case, after which no earlier change is pending.
+    fn restore_role(&self, host: &Host) {
+        let role = if host.index() <= MANAGERS { "manager" } else { "worker" };
+        eventually(|| {
+            let (name, label) = (host.name(), runtime::clock::seed());
+            let line = format!("node update --role {role} --label-add check={label} {name}");
+            let is_accepted = self.lab.hosts().any(|it| try_command(it, &line));
+            anyhow::ensure!(is_accepted, "no manager accepts `{line}`");
+            Ok(())
+        });
+    }
+
+    fn end(&self, &Fault { kind, host: index, .. }: &Fault) {
         let (lab, host, disk) = (self.lab, self.lab.host(index), &self.disks[index - 1]);
         match kind {
             Kind::PowerLoss => {
                 lab.power_on(index);
-                self.start_daemon(host, 0);
+                self.start_daemon(host);
             }
             Kind::CutCable | Kind::CutToManager | Kind::CutToAllManagers | Kind::CutOneWay => {
                 lab.heal(index)
             }
             Kind::FrozenDaemon => host.kill_daemon(Signal::SIGCONT),
-            Kind::KilledDaemon => self.start_daemon(host, 0),
+            Kind::KilledDaemon => self.start_daemon(host),
             Kind::FrozenEngine => host.thaw_engine(),
             Kind::RestartedEngine => host.start_engine(),
-            Kind::ClockJump => {
-                host.kill_daemon(Signal::SIGTERM);
-                self.start_daemon(host, 0);
-            }
+            Kind::ClockJump => self.clocks[index - 1].set_days_ahead(0),
+            Kind::RoleChange => self.restore_role(host),
             Kind::FullDisk | Kind::SlowDisk => {
                 disk.set_faults(DiskFaults { sync_ms: 0, is_full: false })
             }

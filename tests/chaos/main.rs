@@ -13,9 +13,10 @@ use report::Round;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::mpsc::{TryRecvError, sync_channel};
 use std::time::{Duration, Instant};
-use tests::calls::call_published_port;
-use tests::cluster::{form_started, leader};
+use tests::calls::{Calls, call_host, call_published_port};
+use tests::cluster::{form_started, leader, running, text};
 use tests::hosts::{Daemon, Lab, binary};
 use tests::images::testbox;
 use workload::Workload;
@@ -23,6 +24,12 @@ use workload::Workload;
 const HOSTS: usize = 5;
 const MANAGERS: usize = 3;
 const PORT: u16 = 8080;
+/// Shorter than the detection of a failed node, longer than that, longer than a lease, and longer
+/// than the detection of a hanging engine.
+const FAULT_SECONDS: [u64; 4] = [1, 5, 15, 45];
+/// After each round, no request may fail for this time.
+const CALM_SECONDS: usize = 10;
+const PER_SECOND: usize = 20;
 
 /// Break a simulated cluster at random, and check that it recovers
 #[derive(Parser)]
@@ -57,7 +64,10 @@ fn main() -> anyhow::Result<ExitCode> {
     }
     if result.is_err() {
         lab.report();
-        eprintln!("round {} failed; repeat it: deploy/chaos --seed {seed}", rounds.len() + 1);
+        let (round, minutes) = (rounds.len() + 1, options.minutes);
+        eprintln!(
+            "round {round} failed; repeat it: deploy/chaos --seed {seed} --minutes {minutes}"
+        );
         return Ok(ExitCode::FAILURE);
     }
     eprintln!(
@@ -76,54 +86,108 @@ fn create_cluster(lab: &Lab, program: &Path) {
     form_started(lab, MANAGERS, Daemon::Full);
 }
 
-/// Node by node, while commands change services. No request may fail.
-fn upgrade(lab: &Lab, machines: &Machines<'_>, workload: &mut Workload, random: &mut IdGen) {
-    for host in lab.hosts() {
-        let calls = call_published_port(lab, &[host.index()], PORT, 300, || machines.upgrade(host));
-        assert_eq!(calls.failed, 0, "{}", calls.output);
-        eprintln!("upgraded {}; no request failed", host.name());
-        checks::wait_converged(lab, workload);
-        workload.change(lab, random);
-        checks::wait_converged(lab, workload);
-    }
+struct Chaos<'a> {
+    lab: &'a Lab,
+    machines: Machines<'a>,
+    workload: Workload,
+    history: checks::History,
 }
 
 fn run(lab: &Lab, seed: u64, duration: Duration, rounds: &mut Vec<Round>) {
-    let machines = Machines::new(lab);
-    let mut workload = Workload::deploy(lab);
-    checks::wait_converged(lab, &mut workload);
-    upgrade(lab, &machines, &mut workload, &mut IdGen::from_seed(!seed));
+    let (machines, workload) = (Machines::new(lab), Workload::deploy(lab));
+    let mut chaos = Chaos { lab, machines, workload, history: checks::History::default() };
+    chaos.wait_converged();
+    chaos.upgrade(&mut IdGen::from_seed(!seed));
     let (started, mut seeds) = (Instant::now(), IdGen::from_seed(seed));
     while started.elapsed() < duration {
         eprintln!("round {} at {} s", rounds.len() + 1, started.elapsed().as_secs());
-        rounds.push(round(lab, &machines, &mut workload, &mut IdGen::from_seed(seeds.next_u64())));
+        rounds.push(chaos.round(&mut IdGen::from_seed(seeds.next_u64())));
     }
-    checks::rolling_update(lab, &mut workload);
+    checks::rolling_update(lab, &mut chaos.workload, &mut chaos.history);
     checks::nothing_is_left(lab);
 }
 
-fn round(lab: &Lab, machines: &Machines<'_>, workload: &mut Workload, random: &mut IdGen) -> Round {
-    // The leader is the first victim in half of the rounds. The last host has no fault.
-    let mut hosts: Vec<usize> = (1..=HOSTS).collect();
-    hosts.sort_by_cached_key(|_| random.next_u64());
-    let preferred = [leader(lab.host(1)), None][below(random, 2)];
-    hosts.sort_by_key(|it| Some(*it) != preferred);
-    let count = [1, 1, 2, 2, 3][below(random, 5)];
-    let faults: Vec<Fault> = hosts[..count].iter().map(|it| Fault::choose(*it, random)).collect();
-    // Shorter than the detection of a failure, longer than that, and longer than a lease.
-    let (seconds, started) = ([1, 5, 15][below(random, 3)], Instant::now());
-    let calls = call_published_port(lab, &hosts[HOSTS - 1..], PORT, 100 * seconds, || {
-        workload.change(lab, random);
-        faults.iter().for_each(|it| machines.begin(it));
-        workload.change(lab, random);
-    });
-    faults.iter().for_each(|it| machines.end(it));
-    let broken = started.elapsed();
-    checks::wait_converged(lab, workload);
-    let (recovery, failed) = (started.elapsed() - broken, calls.failed);
-    let requests = failed + calls.answered();
-    eprintln!("  converged after {recovery:.1?}; {failed} of {requests} requests failed");
-    Round { faults, broken, recovery, requests, failed }
+impl Chaos<'_> {
+    fn wait_converged(&mut self) {
+        checks::wait_converged(self.lab, &mut self.workload, &mut self.history);
+    }
+
+    /// Node by node, with a command after each. No request may fail.
+    fn upgrade(&mut self, random: &mut IdGen) {
+        let lab = self.lab;
+        for host in lab.hosts() {
+            let upgrade = || self.machines.upgrade(host);
+            let calls = call_published_port(lab, &[host.index()], PORT, 300, upgrade);
+            assert_eq!(calls.failed, 0, "requests failed during an upgrade: {}", calls.output);
+            eprintln!("upgraded {}; no request failed", host.name());
+            self.workload.change(lab, random);
+            self.wait_converged();
+        }
+    }
+
+    /// In random order, but often the leader or the node of the at-most-one task comes first.
+    fn hosts(&self, random: &mut IdGen) -> Vec<usize> {
+        let (mut hosts, first): (Vec<usize>, _) = ((1..=HOSTS).collect(), self.lab.host(1));
+        hosts.sort_by_cached_key(|_| random.next_u64());
+        let preferred = match below(random, 4) {
+            0 | 1 => leader(first),
+            2 => running(first, "once").first().and_then(|it| text(it, "Node")[4..].parse().ok()),
+            _ => None,
+        };
+        hosts.sort_by_key(|it| Some(*it) != preferred);
+        hosts
+    }
+
+    fn round(&mut self, random: &mut IdGen) -> Round {
+        let (lab, hosts) = (self.lab, self.hosts(random));
+        let (count, client) = ([1, 1, 2, 2, 3][below(random, 5)], hosts[HOSTS - 1]);
+        let faults: Vec<Fault> =
+            hosts[..count].iter().map(|it| Fault::choose(*it, random)).collect();
+        let duration = Duration::from_secs(FAULT_SECONDS[below(random, FAULT_SECONDS.len())]);
+        let started = Instant::now();
+        let (calls, (broken, recovery)) = under_load(lab, client, || {
+            self.workload.change(lab, random);
+            faults.iter().for_each(|it| self.machines.begin(it));
+            self.workload.change(lab, random);
+            std::thread::sleep(duration.saturating_sub(started.elapsed()));
+            if let [fault] = &faults[..]
+                && fault.takes_node_down()
+                && duration.as_secs() > 1
+            {
+                checks::wait_failed_over(lab, fault.host, client);
+            }
+            self.machines.end_all(&faults);
+            let broken = started.elapsed();
+            self.wait_converged();
+            (broken, started.elapsed() - broken)
+        });
+        let (failed, requests) = (calls.failed, calls.failed + calls.answered());
+        eprintln!("  converged after {recovery:.1?}; {failed} of {requests} requests failed");
+        if let Some(error) = calls.output.lines().find(|it| it.starts_with("error")) {
+            eprintln!("  first {error}, through rasp{client}");
+        }
+        // Through the host that had the first fault.
+        let after = call_host(lab, hosts[0], PORT, CALM_SECONDS * PER_SECOND, PER_SECOND);
+        assert_eq!(after.failed, 0, "requests failed without a fault: {}", after.output);
+        Round { faults, broken, recovery, requests, failed }
+    }
+}
+
+/// Sends requests to a host until `during` returns or panics.
+fn under_load<T>(lab: &Lab, host: usize, during: impl FnOnce() -> T) -> (Calls, T) {
+    let (running, ended) = sync_channel::<()>(0);
+    std::thread::scope(|scope| {
+        let client = scope.spawn(move || {
+            let next = || call_host(lab, host, PORT, 5 * PER_SECOND, PER_SECOND);
+            let is_running = || ended.try_recv() == Err(TryRecvError::Empty);
+            Calls::sum(std::iter::from_fn(|| is_running().then(next)))
+        });
+        let result = {
+            let _running = running;
+            during()
+        };
+        (client.join().expect("the client does not panic"), result)
+    })
 }
 
 fn below(random: &mut IdGen, end: usize) -> usize {

@@ -4,10 +4,15 @@ use crate::{HOSTS, MANAGERS, PORT, below};
 use common::IdGen;
 use std::collections::{BTreeMap, BTreeSet};
 use tests::cluster::{WAIT_LIMIT, skep};
-use tests::hosts::{Lab, binary};
+use tests::hosts::{Host, Lab, binary};
 
-/// Replicated, global, and at-most-one. The job is called `job`.
+/// Replicated, global, and at-most-one.
 pub(crate) const SERVICES: [&str; 3] = ["web", "global", "once"];
+/// Replicated and global.
+pub(crate) const JOBS: [&str; 2] = ["job", "sweep"];
+const CREATE: &str = "service create -d --container-label version=0 --restart-delay 1s \
+    --stop-grace-period 1s --update-monitor 1s --update-failure-action continue \
+    --rollback-failure-action continue --name";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Setting {
@@ -16,6 +21,8 @@ pub(crate) enum Setting {
     Version(&'static str),
     /// Of the last host.
     Availability,
+    /// Whether the service `extra` exists.
+    Extra,
 }
 
 #[derive(Debug, Default)]
@@ -24,6 +31,8 @@ pub(crate) struct Workload {
     acknowledged: BTreeMap<Setting, String>,
     /// A command without an answer may take effect or not, even after a later one.
     uncertain: BTreeSet<(Setting, String)>,
+    /// `web` may have any of its earlier versions.
+    is_rolled_back: bool,
 }
 
 impl Workload {
@@ -35,15 +44,14 @@ impl Workload {
         let stamps = lab.folder().join("once");
         std::fs::create_dir(&stamps).expect("the lab's folder is writable");
         let mount = format!("--mount type=bind,src={},dst=/stamps", stamps.display());
-        let create = "service create -d --container-label version=0 --restart-delay 1s \
-            --stop-grace-period 1s --update-monitor 1s --update-failure-action continue --name";
         for service in [
-            &format!("web --replicas 3 --network back -p {PORT}:80 box:1 late-http 80 300"),
+            &format!("web --replicas 3 --network back -p {PORT}:80 box:1 late-http 80 1000"),
             "global --mode global --network back --secret page --mount dst=/cache box:1",
             &format!("once --at-most-one {mount} box:1 stamps /stamps 500"),
             "job --mode replicated-job --replicas 2 box:1 exit 0 500",
+            "sweep --mode global-job box:1 exit 0",
         ] {
-            skep(lab, &format!("{create} {service}")).ok();
+            skep(lab, &format!("{CREATE} {service}")).ok();
         }
         Workload::default()
     }
@@ -51,10 +59,16 @@ impl Workload {
     /// Runs a random command on a random manager.
     pub(crate) fn change(&mut self, lab: &Lab, random: &mut IdGen) {
         let (host, number) = (lab.host(1 + below(random, MANAGERS)), below(random, 1_000));
-        let (setting, value) = match below(random, 7) {
+        let (setting, value) = match below(random, 10) {
             service @ 0..3 => (Setting::Version(SERVICES[service]), number.to_string()),
-            3 => (Setting::Version("job"), number.to_string()),
+            3 => (Setting::Version(JOBS[number % 2]), number.to_string()),
             4 => (Setting::Availability, ["active", "drain"][number % 2].to_owned()),
+            5 => (Setting::Extra, number.is_multiple_of(2).to_string()),
+            6 => {
+                self.is_rolled_back = true;
+                try_command(host, "service rollback -d web");
+                return;
+            }
             _ => (Setting::Replicas, (2 + number % 4).to_string()),
         };
         let line = match setting {
@@ -63,13 +77,10 @@ impl Workload {
                 format!("service update -d --container-label-add version={value} {it}")
             }
             Setting::Availability => format!("node update --availability {value} rasp{HOSTS}"),
+            Setting::Extra if value == "true" => format!("{CREATE} extra --network back box:1"),
+            Setting::Extra => "service rm extra".to_owned(),
         };
-        let program = binary("skep").display().to_string();
-        let words: Vec<&str> =
-            ["timeout", "4", &program].into_iter().chain(line.split(' ')).collect();
-        let is_acknowledged = host.is_on() && host.run(&words).is_ok();
-        eprintln!("  {}: {line}{}", host.name(), if is_acknowledged { "" } else { " (failed)" });
-        if is_acknowledged {
+        if try_command(host, &line) {
             self.acknowledged.insert(setting, value);
         } else {
             self.uncertain.insert((setting, value));
@@ -80,10 +91,21 @@ impl Workload {
     pub(crate) fn confirm(&mut self, found: BTreeMap<Setting, String>) {
         for (setting, promised) in &self.acknowledged {
             let value = &found[setting];
-            let is_possible =
-                value == promised || self.uncertain.contains(&(*setting, value.clone()));
+            let is_possible = value == promised
+                || self.uncertain.contains(&(*setting, value.clone()))
+                || self.is_rolled_back && *setting == Setting::Version("web");
             assert!(is_possible, "{setting:?} is {value}, but {promised} was acknowledged");
         }
-        *self = Workload { acknowledged: found, uncertain: BTreeSet::new() };
+        *self = Workload { acknowledged: found, ..Workload::default() };
     }
+}
+
+/// Whether the command was acknowledged. It may take effect even if not.
+pub(crate) fn try_command(host: &Host, line: &str) -> bool {
+    let program = binary("skep").display().to_string();
+    let words: Vec<&str> = ["timeout", "4", &program].into_iter().chain(line.split(' ')).collect();
+    let is_acknowledged = host.is_on() && host.run(&words).is_ok();
+    let line = line.replace(CREATE, "service create");
+    eprintln!("  {}: {line}{}", host.name(), if is_acknowledged { "" } else { " (failed)" });
+    is_acknowledged
 }

@@ -28,7 +28,7 @@ impl Calls {
         }
     }
 
-    fn sum(all: impl Iterator<Item = Calls>) -> Calls {
+    pub fn sum(all: impl Iterator<Item = Calls>) -> Calls {
         let mut sum = Calls { failed: 0, answers: Vec::new(), output: String::new() };
         let mut answers = std::collections::BTreeMap::new();
         for calls in all {
@@ -58,7 +58,15 @@ impl Calls {
 }
 
 /// Requests per second and caller.
-const PER_SECOND: &str = "100";
+const PER_SECOND: usize = 100;
+
+/// Sends requests from outside the cluster to a published port of a host.
+pub fn call_host(lab: &Lab, host: usize, port: u16, count: usize, per_second: usize) -> Calls {
+    let testbox = binary("testbox").display().to_string();
+    let address = format!("{}:{port}", lab.host(host).current_address());
+    let (count, per_second) = (count.to_string(), per_second.to_string());
+    Calls::read(&lab.run_outside(&[&testbox, "call", &address, &count, &per_second]))
+}
 
 /// Sends requests from outside the cluster to a published port while `during` runs: `each` requests
 /// to each of these hosts at the same time.
@@ -69,16 +77,9 @@ pub fn call_published_port(
     each: usize,
     during: impl FnOnce(),
 ) -> Calls {
-    let testbox = binary("testbox").display().to_string();
     std::thread::scope(|scope| {
-        let call = |host: &usize| {
-            let address = format!("{}:{port}", lab.host(*host).current_address());
-            let command = [testbox.clone(), "call".into(), address, each.to_string()];
-            scope.spawn(move || {
-                let command: Vec<&str> = command.iter().map(String::as_str).collect();
-                Calls::read(&lab.run_outside(&[&command[..], &[PER_SECOND]].concat()))
-            })
-        };
+        let call =
+            |&host: &usize| scope.spawn(move || call_host(lab, host, port, each, PER_SECOND));
         let callers: Vec<_> = hosts.iter().map(call).collect();
         during();
         Calls::sum(callers.into_iter().map(|it| it.join().expect("the caller does not panic")))
@@ -92,13 +93,16 @@ pub fn exec_in_service(lab: &Lab, service: &str, command: &[&str]) -> Output {
     host.docker(&[&["exec", &container, "/testbox"][..], command].concat())
 }
 
-/// Waits until a published port of this host leads to so many tasks.
+/// The number of tasks to which a published port of this host leads. `None` if a request fails.
+pub fn answering(lab: &Lab, host: usize, port: u16) -> Option<usize> {
+    let (testbox, address) = (binary("testbox").display().to_string(), format!("127.0.0.1:{port}"));
+    let output = lab.host(host).run(&["timeout", "1", &testbox, "call", &address, "50", "200"]);
+    let calls = output.is_ok().then(|| Calls::read(&output))?;
+    (calls.failed == 0).then_some(calls.answers.len())
+}
+
 #[track_caller]
 pub fn wait_answering(lab: &Lab, host: usize, port: u16, tasks: usize) {
-    let (testbox, address) = (binary("testbox").display().to_string(), format!("127.0.0.1:{port}"));
-    lab.wait_for(&format!("{tasks} tasks answer"), 2 * WAIT_LIMIT, || {
-        let output = lab.host(host).run(&["timeout", "1", &testbox, "call", &address, "50", "200"]);
-        let calls = output.is_ok().then(|| Calls::read(&output));
-        calls.is_some_and(|it| it.failed == 0 && it.answers.len() == tasks)
-    });
+    let what = format!("{tasks} tasks answer");
+    lab.wait_for(&what, 2 * WAIT_LIMIT, || answering(lab, host, port) == Some(tasks));
 }

@@ -15,7 +15,7 @@ mod report;
 mod sweep;
 mod switch;
 
-pub use clock::wrong_clock;
+pub use clock::Clock;
 pub use command::{Output, binary};
 pub use host::{Daemon, Engine, Host};
 pub use nix::sys::signal::Signal;

@@ -3,12 +3,12 @@
 use tests::cluster::{
     WAIT_LIMIT, containers, form, ready, running, status, text, token, wait_running,
 };
-use tests::hosts::{Daemon, Host, Lab, Signal, wrong_clock};
-
-const DAY_SECONDS: i64 = 24 * 3_600;
+use tests::hosts::{Clock, Daemon, Host, Lab, Signal};
 
 fn start(lab: &Lab, host: &Host, offset_days: i64) {
-    let preload = format!("LD_PRELOAD={}", wrong_clock(lab, offset_days * DAY_SECONDS).display());
+    let clock = Clock::build(&lab.folder().join(host.name()));
+    clock.set_days_ahead(offset_days);
+    let preload = format!("LD_PRELOAD={}", clock.library.display());
     host.start_daemon_through(&["env", &preload], Daemon::Full, &[]);
 }
 
