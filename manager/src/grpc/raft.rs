@@ -72,6 +72,10 @@ impl Raft for Services {
         };
         let (state, voters) =
             self.manager().map(|it| (it.state(), it.raft_node().voters().voters))?;
+        // New features wait only for managers that have reported their version.
+        if state.node(member.node).is_some_and(|it| !it.has_connected()) {
+            return Err(Status::unavailable("the agent of this manager has not connected yet"));
+        }
         let levels =
             voters.iter().filter_map(|it| Some(state.node(*it)?.description.feature_level));
         if levels.min() > Some(request.get_ref().feature_level) {

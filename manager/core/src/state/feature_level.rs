@@ -2,7 +2,7 @@
 
 use crate::state::State;
 use crate::state::change::Change;
-use common::node::{NodeState, Role};
+use common::node::Role;
 
 impl State {
     /// The names of the nodes that need an upgrade before this change.
@@ -11,14 +11,15 @@ impl State {
         let needs_workers = matches!(change, Change::RotateCa { .. });
         self.node_names(|it| {
             (it.spec.role == Role::Manager || needs_workers)
-                && it.status.state != NodeState::Joining
+                && it.has_connected()
                 && it.description.feature_level < feature_level(change)
         })
     }
 
     /// Whether all managers apply changes by the rules of this level.
     pub(crate) fn has_feature_level(&self, level: u32) -> bool {
-        let mut managers = self.nodes().filter(|it| it.spec.role == Role::Manager);
+        let mut managers =
+            self.nodes().filter(|it| it.spec.role == Role::Manager && it.has_connected());
         managers.all(|it| it.description.feature_level >= level)
     }
 }

@@ -26,8 +26,8 @@ fn cluster() -> State {
         secrets_key: None,
         peer_key: None,
     };
-    let [mut a, b] = [node(NODES[0], "a", "linux/amd64"), node(NODES[1], "b", "linux/amd64")];
-    a.description.feature_level = FEATURE_LEVEL;
+    let [mut a, mut b] = [node(NODES[0], "a", "linux/amd64"), node(NODES[1], "b", "linux/amd64")];
+    (a.description.feature_level, b.description.feature_level) = (FEATURE_LEVEL, 1);
     let mut state = State::default();
     commit(&mut state, vec![Change::InitCluster(Box::new(cluster))]);
     commit(&mut state, vec![Change::AddNode(Box::new(a)), Change::AddNode(Box::new(b))]);

@@ -28,7 +28,7 @@ pub(crate) fn create_cluster(world: &mut World) {
         changes.push(Change::AddNode(Box::new(node(id, role))));
         let mut images = all_images();
         images.retain(|_| id == STEADY_NODE || !world.one_in(4));
-        let feature_level = world.between(0, FEATURE_LEVEL.into()) as u32;
+        let feature_level = world.between(1, FEATURE_LEVEL.into()) as u32;
         world.machines.insert(id, Machine::new(id, images, feature_level));
     }
     world.managers = (1..=MANAGERS).map(NodeId).collect();

@@ -272,7 +272,10 @@ pub(crate) fn use_newer_feature(world: &mut World) {
         true => Change::SetPeerKey { key },
         false => Change::SetUnlockKey { key: Some(key) },
     };
-    if world.log.state().nodes_too_old_for(&change).is_none() {
+    // Real managers become voters only after they have connected.
+    let state = world.log.state();
+    let has_connected = |it: &NodeId| state.node(*it).is_some_and(|it| it.has_connected());
+    if world.managers.iter().all(has_connected) && state.nodes_too_old_for(&change).is_none() {
         world.request(vec![change]);
     }
 }
