@@ -52,6 +52,7 @@ fn main() -> anyhow::Result<ExitCode> {
     let options = Options::parse();
     let seed = options.seed.unwrap_or_else(|| runtime::clock::seed() % 1_000_000);
     eprintln!("seed {seed}: booting {HOSTS} hosts");
+    let started = Instant::now();
     let (lab, mut rounds) = (Lab::new(&format!("chaos-{seed}"), HOSTS), Vec::new());
     let duration = Duration::from_secs(60 * options.minutes);
     let first_program = options.upgrade_from.unwrap_or_else(|| binary("skep")).canonicalize()?;
@@ -62,18 +63,16 @@ fn main() -> anyhow::Result<ExitCode> {
     if let Some(file) = &options.timeline {
         std::fs::write(file, report::timeline(&rounds))?;
     }
+    let (count, seconds) = (rounds.len(), started.elapsed().as_secs());
     if result.is_err() {
         lab.report();
-        let (round, minutes) = (rounds.len() + 1, options.minutes);
-        eprintln!(
-            "round {round} failed; repeat it: deploy/chaos --seed {seed} --minutes {minutes}"
-        );
+        eprintln!("seed {seed}: a violation after {count} rounds in {seconds} s");
+        eprintln!("repeat it: deploy/chaos --seed {seed} --minutes {}", options.minutes);
         return Ok(ExitCode::FAILURE);
     }
     eprintln!(
-        "\n{}seed {seed}: {} rounds without a violation",
-        report::table(&rounds),
-        rounds.len()
+        "\n{}seed {seed}: no violation after {count} rounds in {seconds} s",
+        report::table(&rounds)
     );
     Ok(ExitCode::SUCCESS)
 }

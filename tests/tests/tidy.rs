@@ -247,8 +247,8 @@ fn architecture_lists_the_dependencies_between_crates() {
 /// `deploy/planted-bugs` is rarely run, so this test checks that its patches still apply.
 #[test]
 fn the_patches_with_planted_bugs_apply() {
-    let folder = root().join("manager/core/tests/planted");
-    let entries = fs::read_dir(&folder).expect("the folder exists");
+    let folders = ["manager/core/tests/planted", "tests/chaos/planted"].map(|it| root().join(it));
+    let entries = folders.iter().flat_map(|it| fs::read_dir(it).expect("the folder exists"));
     let patches = entries.map(|it| it.expect("the folder can be read").path());
     let patches = patches.filter(|it| it.extension().is_some_and(|it| it == "patch"));
     // The same options as in `deploy/planted-bugs`.
