@@ -20,6 +20,7 @@ use proto::v1;
 use proto::v1::control_client::ControlClient;
 use proto::v1::raft_client::RaftClient;
 use runtime::supervisor::{OnFailure, Scope};
+use runtime::tls::Member;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -182,6 +183,23 @@ impl Manager {
         if let Err(error) = self.raft_node.transfer_leadership().await {
             tracing::info!(%error, "cannot transfer the leadership");
         }
+    }
+
+    /// Whether a node with a manager's certificate may call Raft, whatever its role in the state.
+    ///
+    /// A demoted voter may, because its removal can need its vote. So may a leader that was
+    /// promoted after the last entry that this manager has: its certificate is newer than the
+    /// state. Otherwise this manager could never get that entry.
+    pub(crate) fn is_raft_peer(&self, member: &Member) -> bool {
+        let may_lead = || match self.raft_node.leadership() {
+            Leadership::Mine { .. } => !self.raft_node.is_confirmed_leader(),
+            Leadership::Other { node, .. } => node == member.node,
+            Leadership::Unknown => true,
+        };
+        let state = self.state();
+        let is_newer = member.serial > state.certificate_serial_min(member.node);
+        self.raft_node.voters().voters.contains(&member.node)
+            || is_newer && !state.was_removed(member.node) && may_lead()
     }
 
     /// A voter without its log could elect a leader that lacks committed entries. So it starts

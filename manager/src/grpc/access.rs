@@ -3,7 +3,7 @@
 use common::NodeId;
 use common::node::Role;
 use manager_core::state::State;
-use runtime::tls::Caller;
+use runtime::tls::{Caller, Member};
 use tonic::Status;
 
 /// The callers that may make a call.
@@ -92,13 +92,12 @@ pub fn is_audited(path: &str) -> bool {
 /// Checks whether `caller` may make a call.
 ///
 /// The local state may lag behind the leader's. So an unknown node is accepted, and only a removed
-/// or demoted node is refused. Between managers, a current voter is always accepted, because
-/// Raft may need its vote to remove it from the voters.
+/// or demoted node is refused. Between managers, `is_raft_peer` overrides the state.
 pub fn check(
     access: Access,
     caller: &Caller,
     state: &State,
-    votes: impl FnOnce(NodeId) -> bool,
+    is_raft_peer: impl FnOnce(&Member) -> bool,
 ) -> Result<(), Status> {
     let member = match (access, caller) {
         (Access::Unauthenticated, _) | (Access::Socket | Access::Users, Caller::Local) => {
@@ -126,7 +125,7 @@ pub fn check(
     check_serial(state, member.node, member.serial)?;
     let is_manager = member.role == Role::Manager;
     if access == Access::RemovedMembers
-        || access == Access::Managers && is_manager && votes(member.node)
+        || access == Access::Managers && is_manager && is_raft_peer(member)
     {
         return Ok(());
     }
@@ -166,7 +165,6 @@ mod tests {
     use common::ClusterId;
     use common::node::{Node, NodeKind, NodeSpec};
     use manager_core::state::change::Change;
-    use runtime::tls::Member;
 
     #[test]
     fn callers_have_access_by_the_table() {

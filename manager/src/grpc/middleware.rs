@@ -146,9 +146,8 @@ async fn admit(local_role: &LocalRole, mut request: Request<Body>) -> Result<Adm
         }
     };
     let raft_node = manager.raft_node();
-    let votes = |node| raft_node.voters().voters.contains(&node);
     let state = raft_node.feed.state();
-    access::check(access, &caller, &state, votes)?;
+    access::check(access, &caller, &state, |it| manager.is_raft_peer(it))?;
     let is_forwarded = request.headers().contains_key(FORWARDED) && is_manager(&caller);
     if is_forwarded {
         // A demoted manager may still have a manager certificate, so check its role in the state.

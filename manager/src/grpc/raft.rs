@@ -48,8 +48,9 @@ impl Raft for Services {
         // Checks each heartbeat, so that the stream ends when either side is no longer a manager.
         let answers = request.into_inner().map(move |heartbeat| {
             let manager = services.manager()?;
-            let votes = |node| manager.raft_node().voters().voters.contains(&node);
-            access::check(Access::Managers, &caller, &manager.state(), votes)?;
+            access::check(Access::Managers, &caller, &manager.state(), |it| {
+                manager.is_raft_peer(it)
+            })?;
             let heartbeat = heartbeat?;
             if caller.member().is_none_or(|it| it.node.0 != heartbeat.leader) {
                 return Err(Status::permission_denied("the heartbeat names another manager"));

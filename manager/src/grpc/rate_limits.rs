@@ -41,8 +41,8 @@ impl RateLimits {
     ) -> Result<Call, Status> {
         let is_manager = |caller| {
             let LocalRole::Manager(manager) = local_role else { return false };
-            let votes = |node| manager.raft_node().voters().voters.contains(&node);
-            access::check(Access::Managers, caller, &manager.state(), votes).is_ok()
+            access::check(Access::Managers, caller, &manager.state(), |it| manager.is_raft_peer(it))
+                .is_ok()
         };
         let limited = Some(&Client::of(request.extensions()).caller).filter(|it| !is_manager(*it));
         let Some(node) = limited.and_then(|it| Some(it.member()?.node)) else {

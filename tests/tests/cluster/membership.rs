@@ -79,6 +79,30 @@ async fn a_manager_that_is_demoted_and_promoted_at_once_votes_again() {
     cluster.client(leader).create("web", 1).await.expect("two of three are a quorum");
 }
 
+/// In its outdated state, the leader is a worker.
+#[tokio::test]
+async fn a_manager_that_was_offline_follows_a_leader_that_was_promoted_since() {
+    use v1::Role::{Manager, Worker};
+    let mut cluster = Cluster::formed(3, 2).await;
+    cluster.node(0).kill();
+    let steps: [(&str, v1::Role, &[usize]); 4] = [
+        ("n4", Manager, &[0, 1, 2, 3]),
+        ("n5", Manager, &[0, 1, 2, 3, 4]),
+        ("n2", Worker, &[0, 2, 3, 4]),
+        ("n3", Worker, &[0, 3, 4]),
+    ];
+    for (name, role, expected) in steps {
+        let is_changed = async |it: &Cluster| it.client(2).set_role(name, role).await.is_ok();
+        cluster.wait_for(format!("{name} has its new role"), is_changed).await;
+        wait_voters_of(&mut cluster, expected).await;
+    }
+    cluster.start(0).await;
+    let has_voters = |it: &tests::inprocess::Node| it.manager(|it| it.raft_node().voters().voters);
+    let has_caught_up =
+        async |it: &Cluster| has_voters(&it.nodes()[0]) == has_voters(&it.nodes()[3]);
+    cluster.wait_for("the manager has the current voters", has_caught_up).await;
+}
+
 #[tokio::test]
 async fn a_demotion_that_would_lose_the_quorum_is_refused() {
     let mut cluster = Cluster::formed(3, 0).await;
