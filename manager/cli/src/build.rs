@@ -49,8 +49,7 @@ pub(super) struct Build {
     /// Pull newer versions of the base images
     #[arg(long)]
     pull: bool,
-    /// Node to build on. By default, skep picks one node per platform (such as linux/arm64): the
-    /// one with the build cache, otherwise the least busy one
+    /// Node to build on [default: one node for each platform]
     #[arg(long, value_name = "NODE")]
     build_on: Option<String>,
     /// Memory limit of each build step, such as 512m. Setting it switches from BuildKit to the

@@ -32,9 +32,7 @@ pub(super) enum ImageCommand {
     },
     /// Remove unused images from all nodes
     ///
-    /// Removes dangling images and unused images that skep pulled for services. With --all, also
-    /// removes unused images from a build, `skep image push` or `docker pull`. Never removes images
-    /// needed for a rollback.
+    /// Keeps images that a service needs for a rollback, and tagged images that you added yourself.
     Prune {
         /// Also remove unused images that you built, pushed or pulled yourself
         #[arg(long, short)]

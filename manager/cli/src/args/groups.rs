@@ -122,8 +122,8 @@ pub(crate) struct RunFlags {
     /// missing]
     #[arg(long, value_name = "POLICY", value_parser = choice(PullPolicy::VALUES))]
     pull: Option<PullPolicy>,
-    /// Whether to copy the image from other nodes: prefer (other nodes first, then the registry),
-    /// only (other nodes only) or never (registry only) [default: prefer]
+    /// Copy a missing image from other nodes instead of pulling it: prefer, only or never
+    /// [default: prefer]
     #[arg(long, value_name = "POLICY", value_parser = choice(ImageShare::VALUES))]
     image_share: Option<ImageShare>,
     /// Do not look up the newest image for the tag
