@@ -54,6 +54,7 @@ fn keep_open(address: &str, count: usize, limit: Duration) -> io::Result<()> {
 }
 
 struct Response {
+    due: Duration,
     took: Duration,
     answer: Result<String, String>,
 }
@@ -69,16 +70,16 @@ fn call(address: &str, count: usize, per_second: u32) -> io::Result<()> {
             let began = Instant::now();
             let answer = ask(&address).map_err(|error| error.to_string());
             // The receiver waits for all responses.
-            done.send(Response { took: began.elapsed(), answer }).ok();
+            done.send(Response { due, took: began.elapsed(), answer }).ok();
         });
     }
     drop(done);
     let (mut slowest, mut by_host, mut errors) = (Duration::ZERO, BTreeMap::new(), Vec::new());
-    for Response { took, answer } in calls {
+    for Response { due, took, answer } in calls {
         slowest = slowest.max(took);
         match answer {
             Ok(host) => *by_host.entry(host).or_insert(0_usize) += 1,
-            Err(error) => errors.push(format!("{error} after {} ms", took.as_millis())),
+            Err(error) => errors.push(format!("{error} after {took:.1?}, sent at {due:.1?}")),
         }
     }
     let mut out = io::stdout();
