@@ -89,6 +89,8 @@ enum Timer {
     SaveMap,
     /// From then on, connections to an unavailable service are refused.
     Availability,
+    /// The kernel has connections to delete.
+    Conntrack,
     Repair,
     /// Check whether another program has removed our firewall rules.
     Inspect,
@@ -202,8 +204,8 @@ impl NetworkController {
         while let Some(timer) = self.schedule.take_due(Instant::now()) {
             match timer {
                 Timer::SaveMap => self.map_cache.save(&self.view.map),
-                // `reconcile` always updates it.
-                Timer::Availability => {}
+                // `reconcile` always does that.
+                Timer::Availability | Timer::Conntrack => {}
                 Timer::Repair => self.kernel.needs_repair = true,
                 Timer::Inspect => self.kernel.needs_inspection = true,
             }
@@ -260,6 +262,9 @@ impl NetworkController {
             self.bridges.mark_applied();
             self.peers.mark_applied(self.observed_version);
             self.schedule.request(Timer::Inspect, Instant::now() + INSPECT_EVERY);
+            if let Some(at) = self.kernel.next_program_at() {
+                self.schedule.request(Timer::Conntrack, at);
+            }
         }
         self.dns_server.publish(&self.view);
     }

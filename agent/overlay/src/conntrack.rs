@@ -3,11 +3,42 @@
 
 use crate::error::{Context, KernelError};
 use crate::firewall::protocol_number;
-use agent_core::network::difference::StaleConnections;
+use agent_core::network::difference::{Changes, StaleConnections};
 use common::network::Protocol;
 use netlink::conntrack::{self, DST_NAT, Filter, SEEN_REPLY};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Longer than a TCP handshake, and shorter than the time until its first retry.
+const WITHDRAWN_DELAY: Duration = Duration::from_millis(250);
+
+/// Tasks that have left load balancing, until their unanswered connections are deleted.
+#[derive(Debug, Default)]
+pub(crate) struct Withdrawn(Vec<(Instant, Ipv4Addr)>);
+
+impl Withdrawn {
+    /// Remembers the withdrawn tasks, and returns the entries to delete now.
+    pub(crate) fn update(&mut self, changes: &Changes) -> BTreeSet<StaleConnections> {
+        let (now, mut stale) = (Instant::now(), changes.stale_connections.clone());
+        let targets: BTreeSet<Ipv4Addr> =
+            changes.frontends.values().flat_map(|it| it.targets()).map(|it| it.address).collect();
+        self.0.retain(|(_, address)| !targets.contains(address));
+        for it in &changes.stale_connections {
+            if let StaleConnections::Withdrawn(address) = it {
+                self.0.push((now + WITHDRAWN_DELAY, *address));
+            }
+        }
+        let due = self.0.extract_if(.., |(at, _)| *at <= now);
+        stale.extend(due.map(|(_, address)| StaleConnections::Unanswered(address)));
+        stale
+    }
+
+    pub(crate) fn next_at(&self) -> Option<Instant> {
+        self.0.first().map(|(at, _)| *at)
+    }
+}
 
 /// Deletes the entries, so that the next packet of each connection is routed again.
 pub(crate) async fn delete(which: &BTreeSet<StaleConnections>) -> Result<(), KernelError> {
@@ -28,6 +59,7 @@ fn filter(which: &StaleConnections) -> Option<Filter> {
         StaleConnections::Untranslated(Protocol::Udp, port) => {
             Filter { target: None, protocol: udp, port: Some(*port), without: DST_NAT }
         }
+        StaleConnections::Withdrawn(_) => return None,
         // TCP and SCTP connections without an answer time out on their own.
         StaleConnections::Untranslated(Protocol::Tcp | Protocol::Sctp, _) => return None,
     })

@@ -27,6 +27,7 @@ pub struct KernelNetwork {
     sysctls: Sysctls,
     iptables: Iptables,
     wireguard: WireGuard,
+    withdrawn: conntrack::Withdrawn,
     /// Why encrypted networks do not work. Other networks are not affected.
     encryption_error: Option<KernelError>,
     /// `None` before the first read and after an error.
@@ -54,6 +55,7 @@ impl KernelNetwork {
             sysctls: Sysctls::open(sysctls)?,
             iptables: Iptables::default(),
             wireguard: WireGuard::new(keys),
+            withdrawn: conntrack::Withdrawn::default(),
             encryption_error: None,
             last: None,
         })
@@ -61,6 +63,11 @@ impl KernelNetwork {
 
     pub fn encryption_error(&self) -> Option<&KernelError> {
         self.encryption_error.as_ref()
+    }
+
+    /// When to call [`KernelNetwork::program`] again, even with the same view.
+    pub fn next_program_at(&self) -> Option<tokio::time::Instant> {
+        self.withdrawn.next_at()
     }
 
     /// Applies the view by differences. The first call reads the actual state, so that a restarted
@@ -213,7 +220,7 @@ impl KernelNetwork {
             self.routes.put(*entry).await?;
         }
         self.firewall.apply(actual, changes).await?;
-        conntrack::delete(&changes.stale_connections).await?;
+        conntrack::delete(&self.withdrawn.update(changes)).await?;
         for entry in others {
             self.routes.remove(entry).await?;
         }

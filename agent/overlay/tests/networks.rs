@@ -246,6 +246,26 @@ fn connections_avoid_unresponsive_and_ended_tasks() {
     lab.check("client", Udp, port, &["web3 sees client"]);
 }
 
+#[test]
+fn no_handshake_is_lost_when_a_task_leaves_load_balancing() {
+    let mut lab = Lab::new("leaving", BridgeNetfilter::On);
+    let mut machines = std::mem::take(&mut lab.machines);
+    std::thread::scope(|scope| {
+        let changes = scope.spawn(|| {
+            for _ in 0..100 {
+                for ended in [[TaskId(1), TaskId(2)].into(), BTreeSet::new()] {
+                    machines[0].view.ended = ended;
+                    machines[0].program();
+                }
+            }
+        });
+        while !changes.is_finished() {
+            let answer = lab.ask("client", Tcp, "10.98.0.1:8080");
+            assert!(answer.starts_with("web"), "{answer}");
+        }
+    });
+}
+
 /// A task that has just stopped refuses connections before the node notices.
 #[test]
 fn first_refusal_is_dropped_so_that_clients_retry() {

@@ -37,6 +37,10 @@ impl KernelProgrammer {
         &self.error
     }
 
+    pub(super) fn next_program_at(&self) -> Option<tokio::time::Instant> {
+        self.kernel.as_ref()?.next_program_at()
+    }
+
     /// Returns which networks do not work because of an error.
     pub(super) async fn program(&mut self, view: &LocalView) -> Option<AffectedNetworks> {
         let (error, affected) = match self.program_or_repair(view).await {

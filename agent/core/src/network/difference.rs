@@ -41,6 +41,9 @@ pub enum StaleConnections {
     To(Ipv4Addr),
     /// Connections to an address without a reply yet. Established ones continue.
     Unanswered(Ipv4Addr),
+    /// Like `Unanswered`, for a task that has left load balancing. It may be answering right now,
+    /// so this has to wait a moment.
+    Withdrawn(Ipv4Addr),
     /// UDP flows to an address: a sender may not notice that it gets no replies.
     Datagrams(Ipv4Addr),
     /// UDP flows to a published port that began before it had a target. The entry stays alive while
@@ -144,8 +147,8 @@ impl ActualNetworkState {
                 continue;
             };
             let left = &old.targets() - &new.targets();
-            let left = left.iter().filter(|it| desired.reachable.contains(&it.address));
-            stale.extend(left.map(|it| StaleConnections::Unanswered(it.address)));
+            let left = left.iter().filter(|it| desired.responsive.contains(&it.address));
+            stale.extend(left.map(|it| StaleConnections::Withdrawn(it.address)));
         }
         stale
     }

@@ -261,7 +261,7 @@ fn connections_go_to_serving_tasks() {
             a task stops serving
                 10.1.15.1 routes to {"10.1.1.2": 60}
                 Tcp 8080 routes to {"10.1.1.2:80": 60}
-                delete conntrack Unanswered(10.1.2.2)
+                delete conntrack Withdrawn(10.1.2.2)
             the task is removed
                 delete conntrack To(10.1.2.2)
             no task serves
@@ -269,7 +269,7 @@ fn connections_go_to_serving_tasks() {
                 + Dropped(Port(Tcp, 8080))
                 10.1.15.1 routes to {}
                 Tcp 8080 routes to {}
-                delete conntrack Unanswered(10.1.1.2)
+                delete conntrack Withdrawn(10.1.1.2)
             the service is unavailable
                 + Rejected(Tcp, 8080)
                 - Dropped(Address(10.1.15.1))
