@@ -260,3 +260,41 @@ impl<C: ContainerEngine> Executor<C> {
         outcome
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::fake::{Delays, FakeEngine};
+    use common::{ClusterId, NodeId};
+    use runtime::supervisor::Scope;
+    use std::path::Path;
+
+    #[tokio::test(start_paused = true)]
+    async fn hanging_stops_do_not_block_other_operations_for_ever() {
+        let (engine, owner) = (FakeEngine::new(), Owner { node: NodeId(1), cluster: ClusterId(1) });
+        engine.set_delays(Delays { stop: 1_000 * STOP_LIMIT, ..Delays::default() });
+        let networks = crate::network::start(&Scope::root("test"), None, owner, Path::new(""));
+        let mut operations =
+            Operations::new(Arc::new(engine), None, networks, owner, mpsc::channel(1).0);
+        let (id, started) = (ContainerId("c".to_owned()), tokio::time::Instant::now());
+        let stops = vec![Operation::Stop(id.clone()); RUNNING_MAX[Lane::Stop as usize]];
+        for (task, operation) in
+            (0..).map(TaskId).zip(stops.into_iter().chain([Operation::Remove(id)]))
+        {
+            let (node_name, platform) = Default::default();
+            operations.begin(Job {
+                task,
+                operation,
+                config_mounts: None,
+                guard: None,
+                placeholder_context: PlaceholderContext { node_name, platform },
+                stop_grace: None,
+                addresses: BTreeMap::new(),
+            });
+        }
+        let is_removal =
+            |it: &Input| matches!(it, Input::Finished { outcome: Outcome::Removed(_), .. });
+        while !operations.next().await.iter().any(is_removal) {}
+        assert_eq!(started.elapsed().as_secs(), STOP_LIMIT.as_secs());
+    }
+}

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tests::cluster::{WAIT_LIMIT, containers, form, running, skep, wait_error};
 use tests::hosts::{Daemon, Host, Lab, Signal};
 use tests::images::{Image, large, testbox};
+use tests::registry::{ADDRESS, Registry};
 
 const IMAGE: &str = "app:1";
 const LAYERS: usize = 5;
@@ -206,6 +207,23 @@ fn a_copy_succeeds_after_the_receiver_s_disk_was_full() {
     set_free_space(&lab, 500);
     wait_copied(&lab, lab.host(1), 1);
     wait_clean(&lab);
+}
+
+#[test]
+fn a_pull_is_cancelled_before_the_disk_is_full() {
+    let lab = cluster_with_small_disk("pull-full");
+    let (registry, image) = (Registry::new(&lab), format!("{ADDRESS}/{IMAGE}"));
+    registry.push(&large(&image, LAYERS, LAYER_BYTES));
+    registry.skep_login(lab.host(1)).ok();
+    lab.host(1).limit_speed(SPEED);
+    // Enough for the image, but not for the reserve too.
+    set_free_space(&lab, 70);
+    skep(&lab, &format!("service create -d --name web --constraint node.role==worker {image}"))
+        .ok();
+    wait_error(&lab, "web", "not enough free space in /var/lib/docker");
+    assert!(!registry.downloads().is_empty(), "the pull has not begun");
+    set_free_space(&lab, 500);
+    wait_copied(&lab, lab.host(1), 1);
 }
 
 #[test]
