@@ -51,7 +51,7 @@ pub struct RejoinOptions {
     #[arg(long = "manager-token", value_name = "TOKEN", requires = "manager")]
     #[arg(default_value = "", hide_default_value = true)]
     pub token: String,
-    /// Delete this manager's damaged copy of the cluster state, and get a new one
+    /// Replace this manager's damaged cluster state with a copy from the other managers
     #[arg(long, conflicts_with = "token")]
     pub replace_state: bool,
     /// Name of the existing node to rejoin as [default: the host name]

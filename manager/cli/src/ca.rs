@@ -14,7 +14,7 @@ pub(super) enum CaCommand {
     Show,
     /// Replace the CA, the certificates of all nodes, and the join tokens
     ///
-    /// Run it if the disk of a manager or an unencrypted backup was lost or stolen. Services keep
+    /// Run it if an unencrypted backup or a manager's disk was lost or stolen. Services keep
     /// running. If a rotation is in progress already, the command waits for that one.
     Rotate(Rotate),
 }

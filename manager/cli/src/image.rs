@@ -32,7 +32,8 @@ pub(super) enum ImageCommand {
     },
     /// Remove unused images from all nodes
     ///
-    /// Keeps images that a service needs for a rollback, and tagged images that you added yourself.
+    /// Keeps images that a service needs for a rollback, and tagged images that you built, pushed
+    /// or pulled yourself.
     Prune {
         /// Also remove unused images that you built, pushed or pulled yourself
         #[arg(long, short)]

@@ -43,7 +43,7 @@ Examples:
         /// Backup file, or - for standard input
         file: PathBuf,
     },
-    /// Reconnect this node if skep's data on it is lost or the managers have new addresses
+    /// Reconnect this node to its cluster after data loss or a change of manager addresses
     ///
     /// The node keeps its name, role, labels and tasks, and any volumes that are still on its disk.
     #[command(after_help = "\

@@ -31,7 +31,8 @@ pub(super) enum VolumeCommand {
         /// Do not fail if a volume does not exist
         #[arg(long, short)]
         force: bool,
-        /// Give up a volume whose disk is lost, so that its service starts with an empty one
+        /// Stop waiting for a volume on a lost node or disk; its service then starts with a new,
+        /// empty volume
         #[arg(long)]
         forget: bool,
         /// Name of a volume

@@ -122,8 +122,8 @@ pub(crate) struct RunFlags {
     /// missing]
     #[arg(long, value_name = "POLICY", value_parser = choice(PullPolicy::VALUES))]
     pull: Option<PullPolicy>,
-    /// Copy a missing image from other nodes instead of pulling it: prefer, only or never
-    /// [default: prefer]
+    /// Where a node gets a missing image: prefer (from other nodes, else from the registry), only
+    /// (from other nodes) or never (from the registry) [default: prefer]
     #[arg(long, value_name = "POLICY", value_parser = choice(ImageShare::VALUES))]
     image_share: Option<ImageShare>,
     /// Do not look up the newest image for the tag
