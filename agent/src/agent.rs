@@ -1,6 +1,7 @@
 //! The agent's event loop: passes events to the `Worker`, which decides, and carries out the
 //! worker's actions.
 
+mod access;
 pub(crate) mod configs;
 mod handle;
 pub(crate) mod logs;
@@ -12,6 +13,7 @@ mod task_executor;
 
 pub use handle::{AgentHandle, DisconnectReason, Membership};
 
+use crate::agent::access::Access;
 use crate::agent::session::{SessionEvent, SessionHandle};
 use crate::agent::streams::{Answer, StreamRequest, Streams};
 use crate::engine::watch::{
@@ -98,10 +100,13 @@ pub fn start<C: ContainerEngine>(
             own_images,
         )
     });
+    let access = containers.docker().map(|it| Access::start(scope, it, run_dir));
+    let extras = images.clone().zip(access.clone());
     let agent = Agent {
         worker: Worker::new(host::boot_mark(run_dir)),
-        images: images.clone(),
-        executor: TaskExecutor::new(&containers, images, networks.clone(), owner, &engine, run_dir),
+        images,
+        access,
+        executor: TaskExecutor::new(&containers, extras, networks.clone(), owner, &engine, run_dir),
         outbox: Outbox::default(),
         membership,
         is_removed,
@@ -141,6 +146,7 @@ struct Agent<C> {
     containers: Arc<C>,
     /// `None`: a fake engine.
     images: Option<Images>,
+    access: Option<Access>,
     engine: EngineWatchHandle,
     session: SessionHandle,
     stops: mpsc::Receiver<Done>,
@@ -290,9 +296,16 @@ impl<C: ContainerEngine> Agent<C> {
         }
     }
 
+    fn container_of(&self, request: &v1::TaskRequest) -> Option<access::TaskContainer> {
+        let Some(v1::task_request::Target::Task(task)) = request.target else { return None };
+        let task = common::TaskId(task);
+        let addresses = self.worker.assignment(task)?.addresses.values().copied().collect();
+        Some((self.worker.container(task)?.clone(), addresses))
+    }
+
     fn open_stream(&mut self, requested: StreamRequest) {
         let answer = match &requested.request {
-            Some(Request::Logs(_)) if !self.worker.is_listed() => {
+            Some(Request::Logs(_) | Request::AccessTask(_)) if !self.worker.is_listed() => {
                 return self.streams.postpone(requested);
             }
             Some(Request::Logs(request)) => {
@@ -303,6 +316,10 @@ impl<C: ContainerEngine> Agent<C> {
                 networks: self.networks.clone(),
                 managers: self.membership.borrow().managers.clone(),
             },
+            Some(Request::AccessTask(request)) => {
+                let request = Box::new((request.clone(), self.container_of(request)));
+                self.access.clone().map_or(Answer::Unsupported, |it| Answer::Access(it, request))
+            }
             Some(request) => self.images.clone().map_or(Answer::Unsupported, |images| {
                 Answer::Images(Box::new(images), Box::new(request.clone()))
             }),

@@ -30,6 +30,10 @@ pub struct Assignment {
 }
 
 impl Assignment {
+    pub fn is_one_off(&self) -> bool {
+        self.service_labels.contains_key(crate::service::ONE_OFF_LABEL)
+    }
+
     /// `SERVICE.SLOT`: the task's name in `skep service ps`.
     pub fn slot_name(&self) -> String {
         format!("{}.{}", self.service_name, self.slot)

@@ -16,6 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub const RESTART_DELAY_DEFAULT: Duration = Duration::from_secs(5);
+/// Marks the services of `skep run`. Their containers start only when a client has attached.
+pub const ONE_OFF_LABEL: &str = "skep.one-off";
 
 spec! {
     ServiceSpec, fn of_task;

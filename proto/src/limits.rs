@@ -4,6 +4,8 @@ use crate::v1;
 use prost::Message;
 
 pub const AGENT_MESSAGE_BYTES_MAX: usize = 512 << 10;
+/// Of the data in one `TaskFrame`.
+pub const TASK_DATA_BYTES_MAX: usize = 64 << 10;
 /// For the images of a node, and for its volumes. One message has both.
 const LIST_BYTES_MAX: usize = 240 << 10;
 const LIST_ITEMS_MAX: usize = 4_096;
@@ -52,3 +54,5 @@ fn within<T: Message>(bytes_max: usize, items: impl IntoIterator<Item = T>) -> V
     items.shrink_to_fit();
     items
 }
+/// Frames with data that a client may send before the node has consumed the first.
+pub const TASK_FRAMES_AHEAD_MAX: usize = 4;

@@ -1,6 +1,7 @@
 //! Runs container operations in three lanes, each with its own limit of concurrent operations. So
 //! stops do not wait for hanging starts, and neither of them waits for an image registry.
 
+use crate::agent::access::Access;
 use crate::engine::{ContainerEngine, OperationResult, Owner, PullProgress};
 use crate::images::Images;
 use crate::{
@@ -25,13 +26,15 @@ const STOP_LIMIT: Duration = Duration::from_secs(70);
 const PROGRESS_MAX: usize = 64;
 
 /// The concurrent operations of each [`Lane`].
-const RUNNING_MAX: [usize; 3] = [4, 16, 3];
+const RUNNING_MAX: [usize; 4] = [4, 16, 3, 8];
 
 #[derive(Clone, Copy)]
 enum Lane {
     Launch,
     Stop,
     Pull,
+    /// Starts for `skep run`, which wait for the client.
+    OneOff,
 }
 
 pub(crate) struct Job {
@@ -41,6 +44,7 @@ pub(crate) struct Job {
     /// For at-most-one tasks only.
     pub(crate) guard: Option<LeaseGuard>,
     pub(crate) placeholder_context: PlaceholderContext,
+    pub(crate) is_one_off: bool,
     pub(crate) stop_grace: Option<Duration>,
     pub(crate) addresses: BTreeMap<NetworkId, IpAddr>,
 }
@@ -54,13 +58,16 @@ struct Queue {
 /// The full name of an image, its platform, and where it may come from.
 type ImageKey = (String, Option<Platform>, ImageShare);
 
+/// What a fake engine does not have.
+pub(crate) type DockerExtras = (Images, Access);
+
 type Finished = (Lane, TaskId, Operation, Outcome);
 
 pub(crate) struct Operations<C> {
     executor: Arc<Executor<C>>,
     progress: mpsc::Receiver<PullProgress>,
     /// One per lane.
-    queues: [Queue; 3],
+    queues: [Queue; 4],
     /// The tasks that wait for an image.
     pulling: BTreeMap<ImageKey, Vec<TaskId>>,
     running: Running<Finished>,
@@ -69,13 +76,15 @@ pub(crate) struct Operations<C> {
 impl<C: ContainerEngine> Operations<C> {
     pub(crate) fn new(
         containers: Arc<C>,
-        images: Option<Images>,
+        extras: Option<DockerExtras>,
         networks: Networks,
         owner: Owner,
         engine: mpsc::Sender<EngineRequest>,
     ) -> Operations<C> {
         let (sender, progress) = mpsc::channel(PROGRESS_MAX);
-        let executor = Executor { containers, images, networks, owner, progress: sender, engine };
+        let (images, access) = extras.unzip();
+        let executor =
+            Executor { containers, images, access, networks, owner, progress: sender, engine };
         let queue = |running_max| Queue { waiting: VecDeque::new(), running: 0, running_max };
         Operations {
             executor: Arc::new(executor),
@@ -95,7 +104,8 @@ impl<C: ContainerEngine> Operations<C> {
                 return;
             }
         }
-        let lane = lane(&job.operation);
+        let waits_for_client = job.is_one_off && matches!(job.operation, Operation::Start(_));
+        let lane = if waits_for_client { Lane::OneOff } else { lane(&job.operation) };
         let waiting = &mut self.queues[lane as usize].waiting;
         // Start a created container before creating the next one. A quick stop is urgent.
         if matches!(job.operation, Operation::Start(_) | Operation::StopQuickly(_)) {
@@ -140,7 +150,7 @@ impl<C: ContainerEngine> Operations<C> {
             let executor = Arc::clone(&self.executor);
             self.running.push(async move {
                 let outcome = match lane {
-                    Lane::Launch => executor.launch(&job).await,
+                    Lane::Launch | Lane::OneOff => executor.launch(&job).await,
                     Lane::Stop | Lane::Pull => executor.execute(&job).await,
                 };
                 (lane, job.task, job.operation, outcome)
@@ -165,6 +175,7 @@ struct Executor<C> {
     containers: Arc<C>,
     /// `None`: a fake engine, which exchanges no images with other nodes.
     images: Option<Images>,
+    access: Option<Access>,
     networks: Networks,
     owner: Owner,
     progress: mpsc::Sender<PullProgress>,
@@ -215,6 +226,12 @@ impl<C: ContainerEngine> Executor<C> {
         // The container was created with its first network only.
         if addresses.len() > 1 {
             containers.connect_networks(id, &networks.attachments_for(addresses).await?).await?;
+        }
+        if let Some(access) = self.access.as_ref().filter(|_| job.is_one_off) {
+            access
+                .wait_for_client(id)
+                .await
+                .map_err(|detail| OperationFailure::Refused { detail })?;
         }
         let started = match &job.guard {
             Some(guard) => guard.start(&**containers, id).await,
@@ -288,6 +305,7 @@ mod tests {
                 config_mounts: None,
                 guard: None,
                 placeholder_context: PlaceholderContext { node_name, platform },
+                is_one_off: false,
                 stop_grace: None,
                 addresses: BTreeMap::new(),
             });

@@ -1,6 +1,7 @@
-//! Streams to managers: logs, network checks and images. Each has its own connection, so that a
-//! slow reader delays nothing else.
+//! Streams to managers: logs, network checks, images and access to tasks. Each has its own
+//! connection, so that a slow reader delays nothing else.
 
+use crate::agent::access::{Access, TaskContainer};
 use crate::agent::{logs::Logs, netcheck};
 use crate::engine::ContainerEngine;
 use crate::images::Images;
@@ -33,6 +34,7 @@ pub(crate) enum Answer<C> {
     Logs(Logs<C>),
     NetworkCheck { networks: Networks, managers: Vec<String> },
     Images(Box<Images>, Box<open_stream::Request>),
+    Access(Access, Box<(v1::TaskRequest, Option<TaskContainer>)>),
     Unsupported,
 }
 
@@ -116,6 +118,9 @@ async fn run<C: ContainerEngine>(
         Answer::Images(images, request) => {
             Box::pin(with_images(&images, *request, from_manager, to_manager)).await
         }
+        Answer::Access(access, request) => {
+            Box::pin(access.answer(*request, from_manager, to_manager)).await
+        }
         Answer::Unsupported => frame::Of::Failure(UNSUPPORTED.to_owned()),
     };
     // This fails only if the stream is closed.
@@ -144,6 +149,8 @@ async fn with_images(
             Ok(()) => frame::Of::Complete(v1::Empty {}),
             Err(error) => frame::Of::Failure(error),
         },
-        Request::Logs(_) | Request::NetworkCheck(_) => frame::Of::Failure(UNSUPPORTED.to_owned()),
+        Request::Logs(_) | Request::NetworkCheck(_) | Request::AccessTask(_) => {
+            frame::Of::Failure(UNSUPPORTED.to_owned())
+        }
     }
 }

@@ -1,10 +1,9 @@
 //! Carries out the worker's actions: operations and probes of containers, with the configs and the
 //! lease that they need.
 
-use crate::agent::operations::{Job, Operations};
+use crate::agent::operations::{DockerExtras, Job, Operations};
 use crate::engine::watch::{EngineWatchHandle, NodeReport};
 use crate::engine::{ContainerEngine, Owner};
-use crate::images::Images;
 use crate::waiting::{Running, sleep_until};
 use crate::watchdog::{LeaseGuard, WatchdogHandle};
 use crate::{agent::configs::ConfigStore, network::Networks};
@@ -28,7 +27,7 @@ pub(super) struct TaskExecutor<C> {
 impl<C: ContainerEngine> TaskExecutor<C> {
     pub(super) fn new(
         containers: &Arc<C>,
-        images: Option<Images>,
+        extras: Option<DockerExtras>,
         networks: Networks,
         owner: Owner,
         engine: &EngineWatchHandle,
@@ -38,7 +37,7 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         let socket = containers.docker().map(|it| it.socket().to_owned());
         TaskExecutor {
             watchdog: WatchdogHandle::open(run_dir, owner.node, socket),
-            operations: Operations::new(Arc::clone(&containers), images, networks, owner, requests),
+            operations: Operations::new(Arc::clone(&containers), extras, networks, owner, requests),
             containers,
             probes: Running::default(),
             configs: ConfigStore::open(run_dir),
@@ -66,6 +65,7 @@ impl<C: ContainerEngine> TaskExecutor<C> {
                 node_name,
                 platform: platform.unwrap_or_default(),
             },
+            is_one_off: assignment.is_some_and(|it| it.is_one_off()),
             stop_grace: assignment.map(|it| it.spec.container.stop_grace),
             addresses: assignment.map(|it| it.addresses.clone()).unwrap_or_default(),
         };

@@ -17,6 +17,9 @@ pub(super) enum CliError {
     /// A job failed; the command exits with the exit code of the job's process.
     #[error("{reason}")]
     Job { reason: String, code: u8 },
+    /// A process in a task has failed, and has printed why.
+    #[error("the command exited with {0}")]
+    Process(u8),
     #[error(transparent)]
     NoConnection(#[from] ConnectError),
     #[error("{}", describe(.0))]
@@ -51,6 +54,13 @@ impl CliError {
         }
     }
 
+    pub(super) fn of_process(exit_code: i32) -> Result<(), CliError> {
+        match u8::try_from(exit_code).unwrap_or(FAILURE) {
+            0 => Ok(()),
+            code => Err(CliError::Process(code)),
+        }
+    }
+
     /// Whether a manager or the daemon may have failed, so that another attempt can succeed.
     pub(super) fn is_lost_connection(&self) -> bool {
         match self {
@@ -60,7 +70,10 @@ impl CliError {
                 Code::Internal => status.source().is_some(),
                 _ => false,
             },
-            CliError::Usage(_) | CliError::Failed(_) | CliError::Job { .. } => false,
+            CliError::Usage(_)
+            | CliError::Failed(_)
+            | CliError::Job { .. }
+            | CliError::Process(_) => false,
             CliError::Malformed(_) | CliError::OutputClosed | CliError::Daemon(_) => false,
         }
     }
@@ -69,7 +82,7 @@ impl CliError {
         ExitCode::from(match self {
             CliError::OutputClosed => 0,
             CliError::Usage(_) => USAGE_ERROR,
-            CliError::Job { code, .. } => *code,
+            CliError::Job { code, .. } | CliError::Process(code) => *code,
             CliError::Refused(status) if status.code() == Code::InvalidArgument => USAGE_ERROR,
             CliError::Failed(_) | CliError::NoConnection(_) | CliError::Refused(_) => FAILURE,
             CliError::Malformed(_) | CliError::Daemon(_) => FAILURE,

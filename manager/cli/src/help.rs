@@ -1,7 +1,8 @@
 //! The text of `skep --help`, with the commands in groups: clap can only print them as one list.
 
-const COMMAND_GROUPS: [(&str, &[&str]); 6] = [
+const COMMAND_GROUPS: [(&str, &[&str]); 7] = [
     ("Applications", &["stack", "service", "build"]),
+    ("Tasks", &["exec", "run", "cp", "forward"]),
     ("Cluster", &["init", "join", "leave", "join-token", "node", "daemon"]),
     ("Resources", &["image", "network", "volume", "config", "secret", "login", "logout"]),
     ("Security", &["autolock", "unlock", "unlock-key", "ca"]),

@@ -1,6 +1,7 @@
 //! The `skep` command line: a module for each command group, arguments in `args`, output in
 //! `render`. The managers make all decisions.
 
+mod access;
 mod args;
 mod autolock;
 mod build;
@@ -78,6 +79,8 @@ enum Command {
     Service(service::ServiceCommand),
     /// Build an image from a Dockerfile on the nodes of the cluster
     Build(Box<build::Build>),
+    #[command(flatten)]
+    Access(access::AccessCommand),
     /// Manage networks
     #[command(
         subcommand,
@@ -167,6 +170,7 @@ where
         Command::Node(given) => node::run(target, given).await,
         Command::Service(given) => Box::pin(service::run(target, given)).await,
         Command::Build(given) => Box::pin(build::run(target, *given)).await,
+        Command::Access(given) => access::run(target, given).await,
         Command::Network(given) => network::run(target, given).await,
         Command::Netcheck { added, format } => cluster::netcheck(target, added, format).await,
         Command::Config(given) => configs::run(target, ConfigKind::Config, given).await,
@@ -182,7 +186,7 @@ where
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            if !matches!(error, CliError::OutputClosed) {
+            if !matches!(error, CliError::OutputClosed | CliError::Process(_)) {
                 out::error(&error.to_string());
             }
             error.exit_code()
@@ -302,6 +306,12 @@ mod tests {
         "service rm web",
         "version",
         "version --format json",
+        "exec -it -e A=1 -u root web.2 ls -l",
+        "exec web",
+        "run --rm -it --network back alpine sh -c x",
+        "run --like web",
+        "cp -v data:/ -",
+        "forward db 5432 0:80",
         "build .",
         "build -t a:1 -t b -f x/Dockerfile --build-arg A=1 --build-arg B --label a=b --target c .",
         "build --platform linux/arm64,linux/amd64 --no-cache --pull --build-on a -m 512m -q .",
@@ -322,6 +332,9 @@ mod tests {
         "service create",
         "service ls --format {{.ID}}",
         "service ls --filter x=y",
+        "exec --all web",
+        "run --rm",
+        "forward db 80:0",
         "build",
         "build -t A .",
         "build --platform arm .",

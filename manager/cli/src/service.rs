@@ -232,7 +232,10 @@ pub(super) async fn find(
     Ok((convert_all(answer.services)?, answer.now.map(Stamp::from).unwrap_or_default()))
 }
 
-async fn find_one(target: &Target, service: String) -> Result<(ServiceView, Stamp), CliError> {
+pub(super) async fn find_one(
+    target: &Target,
+    service: String,
+) -> Result<(ServiceView, Stamp), CliError> {
     let request = v1::ListServicesRequest { services: vec![service], with_history: true };
     let (found, now) = find(target, request).await?;
     let missing = || CliError::Failed("the response contains no service".to_owned());

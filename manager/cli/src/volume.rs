@@ -69,7 +69,7 @@ pub(super) async fn run(target: &Target, command: VolumeCommand) -> Result<(), C
     }
 }
 
-async fn find(target: &Target, names: Vec<String>) -> Result<Vec<VolumeView>, CliError> {
+pub(super) async fn find(target: &Target, names: Vec<String>) -> Result<Vec<VolumeView>, CliError> {
     let request = v1::ListVolumesRequest { volumes: names };
     let answer = warn_if_stale(target.control().await?.list_volumes(request).await?);
     Ok(answer.volumes)

@@ -55,7 +55,12 @@ const RULES: [(&str, &str, Access, CallTarget); 15] = [
         Access::Users,
         CallTarget::Leader,
     ),
-    ("Control", "ServiceLogs Watch PushImage BuildImage", Access::Users, CallTarget::LeaderStream),
+    (
+        "Control",
+        "ServiceLogs Watch PushImage BuildImage AccessTask",
+        Access::Users,
+        CallTarget::LeaderStream,
+    ),
     ("Ca", "Join", Access::Unauthenticated, CallTarget::Leader),
     ("Ca", "Renew", Access::ExpiredMembers, CallTarget::Leader),
     ("Dispatcher", "Session", Access::RemovedMembers, CallTarget::Local),

@@ -6,7 +6,7 @@ use super::{
     Reply, Services, builds, configs, dry_run, image_versions, images, logs, network_checks,
     networks, registries, stacks,
 };
-use super::{autolock, ca_rotation, status, status_stream, volumes};
+use super::{autolock, ca_rotation, status, status_stream, task_access, volumes};
 use crate::manager::Manager;
 use common::image::ResolveImage;
 use common::node::{Availability, Role};
@@ -97,6 +97,15 @@ control_service! {
             let contacted = contacted_node(&request);
             let built = builds::build(&self.manager()?, request.into_inner(), contacted).await;
             built.map(Response::new)
+        }
+
+        type AccessTaskStream = task_access::TaskFrames;
+
+        async fn access_task(
+            &self,
+            request: Request<Streaming<v1::TaskFrame>>,
+        ) -> Result<Response<task_access::TaskFrames>, Status> {
+            task_access::open(self.manager()?, request.into_inner()).await.map(Response::new)
         }
 
         type WatchStream = status_stream::StatusStream;

@@ -23,6 +23,7 @@ mod registries;
 mod stacks;
 mod status;
 mod status_stream;
+mod task_access;
 mod volumes;
 
 use crate::local_role::LocalRole;

@@ -14,8 +14,9 @@ use std::time::Duration;
 use tonic::Status;
 use tonic::body::Body;
 
-/// At the same time. Each call can make the manager buffer one message.
-const CALLS_MAX: usize = 48;
+/// At the same time. Each call can make the manager buffer one message. More than a node may
+/// have streams, so that users' commands never keep it from opening a session.
+const CALLS_MAX: usize = 80;
 const CALL_COST: Duration = Duration::from_millis(10);
 /// For anything that may become a Raft log entry without a user's request.
 const WRITE_COST: Duration = Duration::from_millis(500);

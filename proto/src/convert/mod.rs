@@ -13,6 +13,7 @@ mod service;
 mod stack;
 mod status;
 mod task;
+mod task_frames;
 
 #[cfg(test)]
 mod config_round_trip;

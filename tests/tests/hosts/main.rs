@@ -1,5 +1,6 @@
 //! Tests of clusters on simulated hosts, each with its own network, disk and Docker Engine.
 
+mod access;
 mod addresses;
 mod at_most_one;
 mod autolock;

@@ -7,6 +7,7 @@ mod create;
 mod describe;
 mod error;
 mod events;
+mod files;
 mod health_checks;
 mod image_digests;
 mod image_version;
@@ -16,6 +17,7 @@ mod listing;
 mod login;
 mod logs;
 mod probe;
+mod processes;
 mod pull;
 mod readiness;
 
@@ -36,7 +38,9 @@ use common::{
     node::NodeDescription, registry::RegistryCredentials, volume::is_anonymous,
 };
 use error::{Context, engine_error, operation_failure};
+pub(crate) use files::VOLUME_PATH;
 pub(crate) use inventory::FreeSpace;
+pub(crate) use processes::{Attached, Process};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::AtomicBool;
 use std::{path::Path, sync::Arc, time::Duration};

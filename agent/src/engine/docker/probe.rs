@@ -69,7 +69,7 @@ async fn run(client: &Docker, id: &str, check: Check) -> Result<Result<(), Strin
 
 /// Waits until the command has exited. Its output may end earlier: a moment before the engine has
 /// the exit code, or long before if the command closes its output.
-async fn exit_code(client: &Docker, exec: &str) -> Result<Option<i64>, Error> {
+pub(super) async fn exit_code(client: &Docker, exec: &str) -> Result<Option<i64>, Error> {
     let mut pause = PAUSE_FIRST;
     loop {
         let inspected = client.inspect_exec(exec).await?;

@@ -15,6 +15,7 @@ pub(super) mod moment;
 mod mount;
 pub(super) mod network;
 pub(super) mod objects;
+pub(super) mod one_off;
 mod options;
 pub(super) mod pairs;
 mod ports;

@@ -33,6 +33,8 @@ pub(in crate::engine::docker) fn container(
         user: spec.user.clone(),
         tty: Some(spec.tty),
         open_stdin: Some(spec.stdin_open),
+        // The end of the client's input is the end of the process's input.
+        stdin_once: assignment.is_one_off().then_some(true),
         stop_signal: spec.stop_signal.clone(),
         stop_timeout: Some(whole_seconds(spec.stop_grace)),
         exposed_ports: non_empty(

@@ -1,0 +1,147 @@
+//! A user's access to a task on this node: `skep exec`, `run`, `cp` and `forward`.
+
+mod cleanup;
+mod copy;
+mod port;
+mod process;
+
+use crate::engine::docker::{Docker, Process};
+use agent_core::container::ContainerId;
+use cleanup::{Cleanup, Resource};
+use proto::limits::{TASK_DATA_BYTES_MAX, TASK_FRAMES_AHEAD_MAX};
+use proto::v1::task_frame::{Of, Started};
+use proto::v1::task_request::{Operation, Target};
+use proto::v1::{self, frame};
+use runtime::supervisor::Scope;
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tonic::Streaming;
+
+/// Shorter than the time after which a start counts as a hanging engine.
+const ATTACH_LIMIT: Duration = Duration::from_secs(20);
+const DISCONNECTED: &str = "the client has disconnected";
+
+/// Errors are messages for the user.
+type Outcome<T = ()> = Result<T, String>;
+
+#[derive(Clone)]
+pub(crate) struct Access {
+    docker: Docker,
+    cleanup: Cleanup,
+}
+
+/// The container of the requested task, and its addresses.
+pub(crate) type TaskContainer = (ContainerId, Vec<IpAddr>);
+
+struct Input<'a> {
+    frames: mpsc::Receiver<Of>,
+    output: Output<'a>,
+}
+
+impl Input<'_> {
+    async fn next(&mut self) -> Outcome<Of> {
+        let frame = self.frames.recv().await.ok_or(DISCONNECTED)?;
+        if matches!(frame, Of::Data(_)) {
+            self.output.send(Of::Consumed(v1::Empty {})).await?;
+        }
+        Ok(frame)
+    }
+
+    /// `None` at the end of the data.
+    async fn data(&mut self) -> Outcome<Option<Vec<u8>>> {
+        Ok(if let Of::Data(data) = self.next().await? { Some(data) } else { None })
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Output<'a>(&'a mpsc::Sender<v1::Frame>);
+
+impl Output<'_> {
+    async fn send(self, frame: Of) -> Outcome {
+        self.0.send(v1::TaskFrame::from(frame).into()).await.map_err(|_| DISCONNECTED.to_owned())
+    }
+
+    async fn started(self) -> Outcome {
+        self.send(Of::Started(Started::default())).await
+    }
+
+    async fn data(self, data: &[u8]) -> Outcome {
+        for piece in data.chunks(TASK_DATA_BYTES_MAX) {
+            self.send(Of::Data(piece.to_vec())).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Access {
+    pub(crate) fn start(scope: &Scope, docker: &Docker, run_dir: &Path) -> Access {
+        let cleanup = Cleanup::start(scope, docker.clone(), run_dir.join("access"));
+        Access { docker: docker.clone(), cleanup }
+    }
+
+    /// A one-off container must not start before, or its first output would be lost. So it also
+    /// runs at most once: the replacement after a node failure has no client.
+    pub(crate) async fn wait_for_client(&self, id: &ContainerId) -> Outcome {
+        let attached = self.cleanup.wait_for(Resource::Process(Process::Main(id.clone())));
+        let late = |_| "`skep run` is no longer connected".to_owned();
+        tokio::time::timeout(ATTACH_LIMIT, attached).await.map_err(late)
+    }
+
+    /// Returns the last frame.
+    pub(crate) async fn answer(
+        &self,
+        (request, container): (v1::TaskRequest, Option<TaskContainer>),
+        from_manager: &mut Streaming<v1::Frame>,
+        to_manager: &mpsc::Sender<v1::Frame>,
+    ) -> frame::Of {
+        // With room for signals and resizes.
+        let ((queue, frames), output) =
+            (mpsc::channel(4 * TASK_FRAMES_AHEAD_MAX), Output(to_manager));
+        let until_disconnected = async {
+            while let Ok(Some(v1::Frame { of: Some(frame::Of::Task(frame)) })) =
+                from_manager.message().await
+            {
+                if let Some(frame) = frame.of {
+                    // The operation may need no more input.
+                    drop(queue.send(frame).await);
+                }
+            }
+        };
+        let result = tokio::select! {
+            biased;
+            () = until_disconnected => Err(DISCONNECTED.to_owned()),
+            result = self.run(request, container, Input { frames, output }, output) => result,
+        };
+        match result {
+            Ok(code) => frame::Of::Task(Of::ExitCode(code).into()),
+            Err(reason) => frame::Of::Failure(reason),
+        }
+    }
+
+    async fn run(
+        &self,
+        request: v1::TaskRequest,
+        container: Option<TaskContainer>,
+        input: Input<'_>,
+        output: Output<'_>,
+    ) -> Outcome<i32> {
+        let operation = request.operation.ok_or("this node needs a newer version of skep")?;
+        if let Some(Target::Volume(volume)) = request.target {
+            return self.copy_volume(&volume.name, operation, input, output).await.map(|()| 0);
+        }
+        let (id, addresses) = container.ok_or("the task has no container on its node")?;
+        match operation {
+            Operation::Exec(exec) => return self.exec(&id, exec, input, output).await,
+            Operation::Attach(v1::Empty {}) => return self.attach(id, input, output).await,
+            Operation::Download(path) => self.download(&id, &path, output).await?,
+            Operation::Upload(path) => self.upload(&id, &path, input, output).await?,
+            Operation::Connect(port) => {
+                let process = self.docker.process(&id).await.ok_or("the task is not running")?;
+                port::relay(port::connect(process, addresses, port).await?, input, output).await?;
+            }
+        }
+        Ok(0)
+    }
+}

@@ -1,0 +1,77 @@
+//! `skep cp`: tar archives from and to a task or a volume.
+
+use super::cleanup::Resource;
+use super::{Access, Input, Outcome, Output};
+use crate::engine::docker::VOLUME_PATH;
+use agent_core::container::ContainerId;
+use futures_util::StreamExt as _;
+use proto::v1::task_frame::{Of, Started};
+use proto::v1::task_request::Operation;
+use std::path::Path;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+const PIECES_MAX: usize = 2;
+
+impl Access {
+    pub(super) async fn copy_volume(
+        &self,
+        volume: &str,
+        operation: Operation,
+        input: Input<'_>,
+        output: Output<'_>,
+    ) -> Outcome {
+        let helper = ContainerId(format!("skep-cp-{:016x}", runtime::clock::seed()));
+        let _in_use = self.cleanup.register(Resource::Helper(helper.clone()))?;
+        self.docker.create_helper(&helper, volume).await?;
+        let inside = |path: &str| match path.trim_start_matches('/') {
+            // The contents, because the directory's name is not the user's.
+            "" => format!("{VOLUME_PATH}/."),
+            path => format!("{VOLUME_PATH}/{path}"),
+        };
+        match operation {
+            Operation::Download(path) => self.download(&helper, &inside(&path), output).await,
+            Operation::Upload(path) => self.upload(&helper, &inside(&path), input, output).await,
+            Operation::Exec(_) | Operation::Attach(_) | Operation::Connect(_) => {
+                Err("a volume has only files".to_owned())
+            }
+        }
+    }
+
+    pub(super) async fn download(
+        &self,
+        id: &ContainerId,
+        path: &str,
+        output: Output<'_>,
+    ) -> Outcome {
+        let mut archive = Box::pin(self.docker.download(id, path).await?);
+        output.started().await?;
+        while let Some(piece) = archive.next().await {
+            output.data(&piece?).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn upload(
+        &self,
+        id: &ContainerId,
+        path: &str,
+        mut input: Input<'_>,
+        output: Output<'_>,
+    ) -> Outcome {
+        let is_directory = self.docker.is_directory(id, path).await?;
+        let parent = Path::new(path).parent().and_then(Path::to_str).filter(|it| !it.is_empty());
+        let directory = if is_directory { path } else { parent.unwrap_or("/") };
+        output.send(Of::Started(Started { is_directory })).await?;
+        let (pieces, archive) = mpsc::channel(PIECES_MAX);
+        let receive = async move {
+            while let Some(piece) = input.data().await? {
+                // If the engine no longer reads, its answer tells why.
+                drop(pieces.send(Ok(piece.into())).await);
+            }
+            Ok(())
+        };
+        let upload = self.docker.upload(id, directory, ReceiverStream::new(archive));
+        tokio::try_join!(receive, upload).map(drop)
+    }
+}

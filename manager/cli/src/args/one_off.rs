@@ -1,0 +1,107 @@
+//! The flags of `skep run` that describe the container, and the job that runs it once.
+
+use super::groups::words;
+use super::pairs::{EnvVar, environment, parse_env};
+use super::{Invalid, attachments::NetworkFlags, config_refs::ConfigRefFlags, mount::parse_mount};
+use clap::Args;
+use common::Name;
+use common::constraint::Constraint;
+use common::container::{ContainerSpec, HealthCheck, Mount};
+use common::image::BadImage;
+use common::network::{Attachment, INGRESS};
+use common::service::{Mode, ONE_OFF_LABEL, RestartCondition, ServiceSpec, TaskSpec};
+
+#[derive(Debug, Args)]
+pub(crate) struct OneOffFlags {
+    /// Use the image, environment, networks, secrets and volumes of this service
+    #[arg(long, value_name = "SERVICE")]
+    pub(crate) like: Option<String>,
+    /// Name of the job that runs the container [default: a random name]
+    #[arg(long)]
+    name: Option<Name>,
+    /// Command that replaces the entrypoint of the image
+    #[arg(long, value_name = "COMMAND")]
+    entrypoint: Option<String>,
+    /// Environment variable; NAME alone takes the value from your shell
+    #[arg(long, short, value_name = "NAME=VALUE", value_parser = parse_env)]
+    env: Vec<EnvVar>,
+    /// User name or UID, and optionally a group
+    #[arg(long, short, value_name = "USER[:GROUP]")]
+    user: Option<String>,
+    /// Working directory in the container
+    #[arg(long, short, value_name = "PATH")]
+    workdir: Option<String>,
+    /// Volume or path to mount, such as source=data,target=/data
+    #[arg(long = "mount", value_name = "MOUNT", value_parser = parse_mount)]
+    mounts: Vec<Mount>,
+    /// Placement constraint, such as node.hostname==rasp2
+    #[arg(long = "constraint", value_name = "CONSTRAINT")]
+    constraints: Vec<Constraint>,
+    /// Image (not with --like), and optionally a command with arguments
+    #[arg(required_unless_present = "like", trailing_var_arg = true, value_name = "IMAGE")]
+    words: Vec<String>,
+    #[command(flatten)]
+    config_refs: ConfigRefFlags,
+    #[command(flatten)]
+    networks: NetworkFlags,
+}
+
+impl OneOffFlags {
+    /// `like`: the tasks of the service from `--like`.
+    pub(crate) fn spec(
+        &self,
+        like: Option<&TaskSpec>,
+        random: u64,
+    ) -> Result<ServiceSpec, Invalid> {
+        let (mut task, command) = match (like, &self.words[..]) {
+            (Some(like), command) => (without_identity(like), command),
+            (None, [image, command @ ..]) => {
+                let image = image.parse().map_err(|it: BadImage| Invalid(it.to_string()))?;
+                (TaskSpec::of_container(ContainerSpec::of_image(image)), command)
+            }
+            (None, []) => unreachable!("clap requires an image"),
+        };
+        let mut added = TaskSpec::of_container(task.container.clone());
+        self.networks.apply(&mut added)?;
+        task.networks.extend(added.networks);
+        task.constraints.extend(self.constraints.iter().cloned());
+        task.restart.condition = RestartCondition::Never;
+        let container = &mut task.container;
+        container.network = added.container.network;
+        if !command.is_empty() {
+            container.args = Some(command.to_vec());
+        }
+        if let Some(line) = &self.entrypoint {
+            container.entrypoint = Some(words("entrypoint", line)?.unwrap_or_default());
+        }
+        container.env.extend(environment(self.env.iter(), &|name| std::env::var(name).ok()));
+        container.user = self.user.clone().or(container.user.take());
+        container.workdir = self.workdir.clone().or(container.workdir.take());
+        container.mounts.extend(self.mounts.iter().cloned());
+        container.config_refs.extend(self.config_refs.requested());
+        container.health = Some(HealthCheck::Disabled);
+        let name = self.name.clone().unwrap_or_else(|| super::random_name::random_name(random));
+        let mut spec =
+            ServiceSpec::new(name, Mode::ReplicatedJob { completions: 1, concurrent_max: 0 }, task);
+        spec.labels.insert(ONE_OFF_LABEL.to_owned(), "true".to_owned());
+        Ok(spec)
+    }
+}
+
+/// Without what would conflict with the service's own tasks, or attract their traffic.
+fn without_identity(task: &TaskSpec) -> TaskSpec {
+    let mut task = TaskSpec { host_ports: Vec::new(), at_most_one: false, ..task.clone() };
+    task.reservations = Default::default();
+    // A reverse proxy may find its backends by their labels.
+    task.container.labels.clear();
+    task.networks.remove(INGRESS);
+    for it in task.networks.values_mut() {
+        *it = Attachment {
+            aliases: Vec::new(),
+            ipv4_address: None,
+            ipv6_address: None,
+            ..it.clone()
+        };
+    }
+    task
+}
