@@ -28,7 +28,8 @@ pub struct DaemonOptions {
     pub docker: String,
     #[command(flatten)]
     pub images: ImageOptions,
-    /// Log level (error, warn, info, debug or trace), or a filter such as info,openraft=warn
+    /// Log level: error, warn, info, debug or trace; add COMPONENT=LEVEL for one component, as in
+    /// info,agent=debug
     #[arg(long, default_value = "info", value_name = "FILTER")]
     pub log: String,
 }
@@ -47,7 +48,7 @@ pub struct ImageOptions {
 /// Options of `skep rejoin` and `skep-agent rejoin`.
 #[derive(Debug, Default, Args)]
 pub struct RejoinOptions {
-    /// Token from `skep join-token manager`; only needed if this machine has lost its data
+    /// Token from `skep join-token manager`; only needed if the data directory is lost
     #[arg(long = "manager-token", value_name = "TOKEN", requires = "manager")]
     #[arg(default_value = "", hide_default_value = true)]
     pub token: String,

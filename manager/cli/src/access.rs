@@ -23,8 +23,8 @@ use tonic::{Code, Status, Streaming};
 
 /// Frames queued for the node. If the queue is full, the input waits.
 const FRAMES_MAX: usize = 2;
-const TASK_HELP: &str = "Service (web), one of its replicas (web.2), its task on a node \
-    (web.rasp1), or a task ID";
+const TASK_HELP: &str = "Task to use: SERVICE (any replica), SERVICE.NUMBER (such as web.2), \
+    SERVICE.NODE, or a task ID";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AccessCommand {
@@ -35,7 +35,7 @@ Examples:
   skep exec -i db psql < dump.sql
   skep exec --all web nginx -s reload")]
     Exec(exec::Exec),
-    /// Run a command once in a new container, on any node
+    /// Run a command once in a new container, as a job on any node
     #[command(
         override_usage = "skep run [OPTIONS] IMAGE [COMMAND] [ARG...]\n       \
             skep run [OPTIONS] --like SERVICE [COMMAND] [ARG...]",

@@ -14,8 +14,8 @@ pub(super) enum AutolockCommand {
     /// Turn autolock on or off (when on, managers need a key to start)
     ///
     /// With autolock, the data on a manager's disk is encrypted with an unlock key, so a stolen
-    /// disk gives no access to the cluster. After every restart, a manager runs no tasks and does
-    /// not vote until you run `skep unlock` on it.
+    /// disk gives no access to the cluster. After a restart, a manager is locked until you run
+    /// `skep unlock` on it. While locked, it runs no tasks and does not count towards the quorum.
     Autolock {
         /// on or off
         #[arg(value_parser = choice(SETTINGS))]

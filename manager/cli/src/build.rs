@@ -49,7 +49,7 @@ pub(super) struct Build {
     /// Pull newer versions of the base images
     #[arg(long)]
     pull: bool,
-    /// Node to build on [default: one node for each platform]
+    /// Node to build on [default: one node for each CPU architecture]
     #[arg(long, value_name = "NODE")]
     build_on: Option<String>,
     /// Memory limit of each build step, such as 512m. Setting it switches from BuildKit to the

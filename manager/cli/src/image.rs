@@ -32,10 +32,10 @@ pub(super) enum ImageCommand {
     },
     /// Remove unused images from all nodes
     ///
-    /// Keeps images that a service needs for a rollback, and tagged images that you built, pushed
-    /// or pulled yourself.
+    /// Keeps images that a service needs for a rollback, and tagged images that were added
+    /// manually: with a build, `skep image push` or `docker pull`.
     Prune {
-        /// Also remove unused images that you built, pushed or pulled yourself
+        /// Also remove unused images that were added manually
         #[arg(long, short)]
         all: bool,
         /// Do not ask for confirmation

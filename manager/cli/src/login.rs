@@ -20,7 +20,7 @@ pub(super) struct Login {
     /// User name; if omitted, use the credentials saved by `docker login` on this machine
     #[arg(long = "username", short, value_name = "USER")]
     user: Option<String>,
-    /// Password; other users of this machine can see it, unlike with `--password-stdin`
+    /// Password (visible in the process list; prefer --password-stdin)
     #[arg(long, short, value_parser = parse_password, requires = "user")]
     password: Option<Secret>,
     /// Read the password from standard input

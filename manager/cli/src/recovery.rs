@@ -43,7 +43,7 @@ Examples:
         /// Backup file, or - for standard input
         file: PathBuf,
     },
-    /// Reconnect this node to its cluster after data loss or a change of manager addresses
+    /// Reconnect this node if its data directory is lost, or if the managers have new addresses
     ///
     /// The node keeps its name, role, labels and tasks, and any volumes that are still on its disk.
     #[command(after_help = "\

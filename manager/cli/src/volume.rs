@@ -31,7 +31,7 @@ pub(super) enum VolumeCommand {
         /// Do not fail if a volume does not exist
         #[arg(long, short)]
         force: bool,
-        /// Stop waiting for a volume on a lost node or disk; its service then starts with a new,
+        /// Give up a volume whose node or disk is gone, so that its service can start with a new,
         /// empty volume
         #[arg(long)]
         forget: bool,

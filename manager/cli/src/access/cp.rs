@@ -24,9 +24,11 @@ pub(crate) struct Cp {
     /// Do not show progress
     #[arg(long, short)]
     quiet: bool,
-    /// Local path, or NAME:PATH in a service, task or volume; - reads a tar archive
+    /// Local path, NAME:PATH (NAME is a service, task or volume), or `-` to read a tar archive from
+    /// standard input
     source: String,
-    /// Local path, or NAME:PATH in a service, task or volume; - writes a tar archive
+    /// Local path, NAME:PATH (NAME is a service, task or volume), or `-` to write a tar archive to
+    /// standard output
     destination: String,
 }
 

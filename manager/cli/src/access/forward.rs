@@ -22,7 +22,8 @@ pub(crate) struct Forward {
     address: IpAddr,
     #[arg(value_name = "TASK", help = TASK_HELP)]
     task: String,
-    /// TCP port of the task, optionally after another local port; local port 0 picks a free one
+    /// TCP port to forward, such as 80, or 8080:80 (local port 8080 to port 80 of the task); 0:80
+    /// picks a free local port
     #[arg(value_name = "[LOCAL:]PORT", required = true, value_parser = parse_ports)]
     ports: Vec<(u16, u16)>,
 }

@@ -23,7 +23,7 @@ const PLACEMENT_LIMIT: Duration = Duration::from_secs(60);
 pub(crate) struct Run {
     #[command(flatten)]
     terminal: TerminalFlags,
-    /// Remove the job and its container afterwards
+    /// Remove the job and its container when the command exits
     #[arg(long)]
     rm: bool,
     #[command(flatten)]

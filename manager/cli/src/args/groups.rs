@@ -35,7 +35,7 @@ pub(super) fn complete(flag: Arg) -> Arg {
             .default_missing_value("true")
             .hide_possible_values(true),
         // `-1` is an invalid value, not an unknown flag.
-        Some("NUMBER" | "SHARE") => flag.allow_negative_numbers(true),
+        Some("NUMBER" | "RATIO") => flag.allow_negative_numbers(true),
         Some("DURATION") => flag.allow_hyphen_values(true),
         Some(_) | None => flag,
     }
@@ -122,8 +122,8 @@ pub(crate) struct RunFlags {
     /// missing]
     #[arg(long, value_name = "POLICY", value_parser = choice(PullPolicy::VALUES))]
     pull: Option<PullPolicy>,
-    /// Where a node gets a missing image: prefer (from other nodes, else from the registry), only
-    /// (from other nodes) or never (from the registry) [default: prefer]
+    /// Whether nodes copy images from each other: prefer (try other nodes, then the registry), only
+    /// (do not use the registry) or never (always use the registry)
     #[arg(long, value_name = "POLICY", value_parser = choice(ImageShare::VALUES))]
     image_share: Option<ImageShare>,
     /// Do not look up the newest image for the tag

@@ -16,7 +16,7 @@ pub(crate) struct OneOffFlags {
     /// Use the image, environment, networks, secrets and volumes of this service
     #[arg(long, value_name = "SERVICE")]
     pub(crate) like: Option<String>,
-    /// Name of the job that runs the container [default: a random name]
+    /// Name of the job [default: a random name]
     #[arg(long)]
     name: Option<Name>,
     /// Command that replaces the entrypoint of the image
@@ -37,7 +37,7 @@ pub(crate) struct OneOffFlags {
     /// Placement constraint, such as node.hostname==rasp2
     #[arg(long = "constraint", value_name = "CONSTRAINT")]
     constraints: Vec<Constraint>,
-    /// Image (not with --like), and optionally a command with arguments
+    /// Image, optionally followed by a command and its arguments; with --like, omit the image
     #[arg(required_unless_present = "like", trailing_var_arg = true, value_name = "IMAGE")]
     words: Vec<String>,
     #[command(flatten)]

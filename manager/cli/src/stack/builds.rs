@@ -21,7 +21,7 @@ pub(super) struct BuildFlags {
     /// Do not build any images
     #[arg(long, conflicts_with = "build")]
     no_build: bool,
-    /// Node to build on [default: one node for each platform]
+    /// Node to build on [default: one node for each CPU architecture]
     #[arg(long, value_name = "NODE", conflicts_with = "no_build")]
     build_on: Option<String>,
     /// Memory limit of each build step, such as 512m. Setting it switches from BuildKit to the

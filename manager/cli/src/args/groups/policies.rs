@@ -66,9 +66,9 @@ macro_rules! policy_flags {
             #[arg(id = concat!($of, "-monitor"), long = concat!($of, "-monitor"))]
             #[arg(value_name = "DURATION", value_parser = parse_duration)]
             monitor: Option<Duration>,
-            /// Share of new tasks that may fail, from 0 to 1 [default: 0]
+            /// Fraction of new tasks that may fail, such as 0.2 for 20%
             #[arg(id = concat!($of, "-max-failure-ratio"), long = concat!($of, "-max-failure-ratio"))]
-            #[arg(value_name = "SHARE", value_parser = parse_ratio)]
+            #[arg(value_name = "RATIO", value_parser = parse_ratio)]
             failure_ratio_max: Option<Ratio>,
             /// stop-first (stop the old task, then start the new one) or start-first [default:
             /// stop-first]
