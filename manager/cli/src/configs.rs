@@ -82,14 +82,14 @@ pub(super) async fn run(
             if given.quiet {
                 return out::lines(found.iter().map(|it| it.id));
             }
-            out::write(configs::list(kind, (&found, &old), now, given.format))
+            out::write(configs::list(kind, (&found, &old), now).render(&given.format)?)
         }
         ConfigCommand::Inspect(given) => {
             let configs = given.json.names;
             let request = v1::ListConfigsRequest { configs, with_content: true, ..of_kind(kind) };
             let (found, _) = find(target, request).await?;
             if !given.pretty {
-                return out::write(configs::inspect(&found));
+                return out::write(configs::inspect(&found).render(&given.json.format)?);
             }
             let pages: Vec<String> = found.iter().map(configs::pretty).collect();
             out::write(pages.join("\n"))

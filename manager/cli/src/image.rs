@@ -73,7 +73,7 @@ pub(super) async fn run(target: &Target, command: ImageCommand) -> Result<(), Cl
     match command {
         ImageCommand::Ls(given) => list(target, given).await,
         ImageCommand::Inspect(given) => {
-            out::write(images::inspect(&find(target, given.names).await?.0))
+            out::write(images::inspect(&find(target, given.names).await?.0).render(&given.format)?)
         }
         ImageCommand::Rm { force, names } => {
             let request = v1::RemoveImagesRequest { images: names, force };
@@ -108,7 +108,7 @@ pub(super) async fn list(target: &Target, given: ListImages) -> Result<(), CliEr
     if quiet {
         return out::lines(found.iter().map(|it| images::version(it, width)));
     }
-    out::write(images::list(&found, now, width, format))
+    out::write(images::list(&found, now, width).render(&format)?)
 }
 
 /// Also returns the time of the response.

@@ -23,6 +23,7 @@ mod service_logs;
 mod stack;
 mod swarm;
 mod target;
+mod template;
 mod views;
 mod volume;
 
@@ -302,7 +303,7 @@ mod tests {
         "image rm -f web:1 5e0b9e41d6a3",
         "image prune -a -f",
         "image push --platform linux/arm/v7 -",
-        "node ps",
+        "node ps --format {{.ID}}",
         "service rm web",
         "version",
         "version --format json",
@@ -330,7 +331,7 @@ mod tests {
         "node inspect --format table self",
         "node update --availability busy a",
         "service create",
-        "service ls --format {{.ID}}",
+        "service ls --format {{.ID",
         "service ls --filter x=y",
         "exec --all web",
         "run --rm",

@@ -2,7 +2,7 @@
 
 mod docker_config;
 
-use super::args::{choices::parse_switch, format::Format};
+use super::args::{choices::parse_switch, format::ListFormat};
 use super::render::logins;
 use super::{CliError, Target, configs, out, warn_if_stale};
 use clap::{ArgAction, Args};
@@ -32,9 +32,9 @@ pub(super) struct Login {
     /// List all logins, without passwords
     #[arg(long, conflicts_with_all = ["user", "no_verify"])]
     ls: bool,
-    /// Output format of --ls: table or json
+    /// Output format of --ls: table, json or a Go template
     #[arg(long, default_value = "table")]
-    format: Format,
+    format: ListFormat,
     /// Address of the registry
     #[arg(default_value = "docker.io")]
     registry: Registry,
@@ -112,7 +112,7 @@ pub(super) async fn login(target: &Target, given: Login) -> Result<(), CliError>
     if given.ls {
         let answer = warn_if_stale(target.control().await?.list_logins(v1::Empty {}).await?);
         let now = answer.now.map(Stamp::from).unwrap_or_default();
-        return out::write(logins::list(&answer.logins, now, given.format));
+        return out::write(logins::list(&answer.logins, now).render(&given.format)?);
     }
     let credentials = credentials(&given)?;
     let Login { registry, no_verify, .. } = given;

@@ -53,10 +53,10 @@ pub(super) async fn run(target: &Target, command: NetworkCommand) -> Result<(), 
             if given.quiet {
                 return out::lines(found.iter().map(|it| it.network.id));
             }
-            out::write(networks::list(&found, given.format))
+            out::write(networks::list(&found).render(&given.format)?)
         }
         NetworkCommand::Inspect(given) => {
-            out::write(networks::inspect(&find(target, given.names).await?))
+            out::write(networks::inspect(&find(target, given.names).await?).render(&given.format)?)
         }
         NetworkCommand::Rm(Names { names }) => {
             let request = v1::RemoveNetworksRequest { networks: names.clone() };

@@ -102,12 +102,12 @@ pub(super) async fn run(target: &Target, command: NodeCommand) -> Result<(), Cli
             if given.quiet {
                 return out::lines(found.iter().map(|it| it.id));
             }
-            out::write(nodes::list(&found, given.format))
+            out::write(nodes::list(&found).render(&given.format)?)
         }
         NodeCommand::Inspect(given) => {
             let (found, now) = find(target, given.json.names).await?;
             if !given.pretty {
-                return out::write(node_json::inspect(&found));
+                return out::write(node_json::inspect(&found).render(&given.json.format)?);
             }
             let pages: Vec<String> = found.iter().map(|it| nodes::pretty(it, now)).collect();
             out::write(pages.join("\n"))

@@ -3,8 +3,13 @@
 use super::args::objects::{Inspect, Ls, Names};
 use super::args::service::{CreateContext, CreateFlags};
 use super::args::{
-    filter::ServiceFilter, format::Format, headings, moment::Moment, pairs::parse_env_file,
-    scale::Scale, service_update::UpdateFlags,
+    filter::ServiceFilter,
+    format::{Format, ListFormat},
+    headings,
+    moment::Moment,
+    pairs::parse_env_file,
+    scale::Scale,
+    service_update::UpdateFlags,
 };
 use super::render::{history, logs::LineStyle, service_json, service_page, services, tasks};
 use super::views::{ServiceView, convert_all};
@@ -61,9 +66,8 @@ Examples:
     },
     /// List the versions of a service
     History {
-        /// Output format: table or json
-        #[arg(long, default_value = "table")]
-        format: Format,
+        #[arg(long, default_value = "table", help = ListFormat::HELP)]
+        format: ListFormat,
         /// Name, ID or ID prefix of the service
         #[arg(value_name = "SERVICE")]
         service: String,
@@ -163,7 +167,7 @@ pub(super) async fn run(target: &Target, command: ServiceCommand) -> Result<(), 
         ServiceCommand::Ls(given) => {
             let (mut found, _) = find(target, v1::ListServicesRequest::default()).await?;
             found.retain(|it| services::matches(it, &given.filters));
-            print(&found, given.quiet, given.format)
+            print(&found, given.quiet, &given.format)
         }
         ServiceCommand::Ps { style, services } => {
             let request = v1::ListTasksRequest { services, ..Default::default() };
@@ -174,7 +178,7 @@ pub(super) async fn run(target: &Target, command: ServiceCommand) -> Result<(), 
             let request = v1::ListServicesRequest { services, with_history: true };
             let (found, _) = find(target, request).await?;
             if !given.pretty {
-                return out::write(service_json::inspect(&found));
+                return out::write(service_json::inspect(&found).render(&given.json.format)?);
             }
             let pages: Vec<String> = found.iter().map(service_page::pretty).collect();
             out::write(pages.join("\n"))
@@ -185,7 +189,7 @@ pub(super) async fn run(target: &Target, command: ServiceCommand) -> Result<(), 
         }
         ServiceCommand::History { format, service } => {
             let (found, now) = find_one(target, service).await?;
-            out::write(history::list(&found.service, now, format))
+            out::write(history::list(&found.service, now).render(&format)?)
         }
         ServiceCommand::Scale { waiting, scales } => scale(target, &scales, &waiting).await,
         ServiceCommand::Rm(Names { names }) => {
@@ -245,12 +249,12 @@ pub(super) async fn find_one(
 pub(super) fn print(
     services: &[ServiceView],
     only_ids: bool,
-    format: Format,
+    format: &ListFormat,
 ) -> Result<(), CliError> {
     if only_ids {
         return out::lines(services.iter().map(|it| it.service.id));
     }
-    out::write(services::list(services, format))
+    out::write(services::list(services).render(format)?)
 }
 
 pub(super) async fn list_tasks(
@@ -265,7 +269,7 @@ pub(super) async fn list_tasks(
         return out::lines(found.iter().map(|it| it.id));
     }
     let now = answer.now.map(Stamp::from).unwrap_or_default();
-    out::write(tasks::list(&found, now, style.list.format, style.width()))
+    out::write(tasks::list(&found, now, style.width()).render(&style.list.format)?)
 }
 
 async fn update(target: &Target, given: Update) -> Result<(), CliError> {

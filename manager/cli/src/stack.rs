@@ -5,7 +5,7 @@ mod compose_files;
 mod deploy;
 mod removal;
 
-use super::args::format::Format;
+use super::args::format::ListFormat;
 use super::service::{self, list_tasks};
 use super::{
     CliError, Target, node::TaskListFlags, out, progress::WaitFlags, render::stacks,
@@ -37,9 +37,8 @@ Examples:
     /// List stacks
     #[command(alias = "list")]
     Ls {
-        /// Output format: table or json
-        #[arg(long, default_value = "table")]
-        format: Format,
+        #[arg(long, default_value = "table", help = ListFormat::HELP)]
+        format: ListFormat,
     },
     /// List the tasks of a stack
     Ps {
@@ -53,9 +52,8 @@ Examples:
         /// Only print IDs
         #[arg(long, short)]
         quiet: bool,
-        /// Output format: table or json
-        #[arg(long, default_value = "table")]
-        format: Format,
+        #[arg(long, default_value = "table", help = ListFormat::HELP)]
+        format: ListFormat,
         /// Name of the stack
         stack: Name,
     },
@@ -107,7 +105,7 @@ pub(super) async fn run(target: &Target, command: StackCommand) -> Result<(), Cl
         }
         StackCommand::Ls { format } => {
             let answer = warn_if_stale(target.control().await?.list_stacks(v1::Empty {}).await?);
-            out::write(stacks::list(&answer.stacks, format))
+            out::write(stacks::list(&answer.stacks).render(&format)?)
         }
         StackCommand::Ps { style, stack } => {
             let found = services_of(target, &stack).await?;
@@ -116,7 +114,7 @@ pub(super) async fn run(target: &Target, command: StackCommand) -> Result<(), Cl
             list_tasks(target, request, &style).await
         }
         StackCommand::Services { quiet, format, stack } => {
-            service::print(&services_of(target, &stack).await?, quiet, format)
+            service::print(&services_of(target, &stack).await?, quiet, &format)
         }
         StackCommand::Rm { waiting, timeout, stacks } => {
             waiting.check_timeout(timeout)?;

@@ -49,10 +49,10 @@ pub(super) async fn run(target: &Target, command: VolumeCommand) -> Result<(), C
             if given.quiet {
                 return out::lines(found.iter().map(|it| &it.name));
             }
-            out::write(volumes::list(&found, given.format))
+            out::write(volumes::list(&found).render(&given.format)?)
         }
         VolumeCommand::Inspect(given) => {
-            out::write(volumes::inspect(&find(target, given.names).await?))
+            out::write(volumes::inspect(&find(target, given.names).await?).render(&given.format)?)
         }
         VolumeCommand::Rm { nodes, detach, force, forget, mut names } => {
             if force {

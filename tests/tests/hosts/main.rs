@@ -30,6 +30,7 @@ mod shutdown;
 mod smoke;
 mod stack_files;
 mod stacks;
+mod templates;
 mod torture_disks;
 mod torture_kills;
 mod updates;

@@ -1,9 +1,8 @@
 //! `--format`.
 
 use super::{Invalid, invalid};
+use crate::template::Template;
 use std::str::FromStr;
-
-const NO_TEMPLATES: &str = "Go templates are not supported: use `--format json` and jq";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
@@ -18,38 +17,57 @@ impl FromStr for Format {
         match text {
             "table" => Ok(Format::Table),
             "json" => Ok(Format::Json),
-            _ if text.contains("{{") => invalid(NO_TEMPLATES),
             _ => invalid("expected table or json"),
         }
     }
 }
 
-/// For `inspect`, which has no tables.
-pub(super) fn parse_json(text: &str) -> Result<Format, Invalid> {
-    if text == "json" || text.contains("{{") {
-        return text.parse();
-    }
-    invalid("expected json (`--pretty` prints a readable summary)")
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum ListFormat {
+    Plain(Format),
+    Lines(Template),
+    /// With headings, and aligned at the tabs.
+    Table(Template),
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+impl ListFormat {
+    pub(crate) const HELP: &str =
+        "Output format: table, json, or a Go template such as 'table {{.ID}}\\t{{.Name}}'";
+}
 
-    #[test]
-    fn templates_have_their_own_error() {
-        let cases = [
-            ("table", Ok(Format::Table)),
-            ("json", Ok(Format::Json)),
-            ("{{.ID}}", invalid(NO_TEMPLATES)),
-            ("table {{.ID}}", invalid(NO_TEMPLATES)),
-            ("yaml", invalid("expected table or json")),
-        ];
-        for (text, expected) in cases {
-            assert_eq!(text.parse(), expected, "{text}");
+impl FromStr for ListFormat {
+    type Err = Invalid;
+    fn from_str(text: &str) -> Result<ListFormat, Invalid> {
+        if !text.contains("{{") {
+            let unknown = |_| invalid("expected table, json or a template such as {{.Name}}");
+            return text.parse().map(ListFormat::Plain).or_else(unknown);
         }
-        assert_eq!(parse_json("json"), Ok(Format::Json));
-        assert_eq!(parse_json("{{.ID}}"), invalid(NO_TEMPLATES));
-        assert!(parse_json("table").is_err());
+        let parse = |text: &str| {
+            let text = text.trim_matches(' ').replace("\\t", "\t").replace("\\n", "\n");
+            Template::parse(&text).map_err(Invalid)
+        };
+        match text.strip_prefix("table") {
+            Some(rest) => parse(rest).map(ListFormat::Table),
+            None => parse(text).map(ListFormat::Lines),
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum InspectFormat {
+    Json,
+    Lines(Template),
+}
+
+impl FromStr for InspectFormat {
+    type Err = Invalid;
+    fn from_str(text: &str) -> Result<InspectFormat, Invalid> {
+        match text {
+            "json" => Ok(InspectFormat::Json),
+            _ if text.contains("{{") => {
+                Template::parse(text).map(InspectFormat::Lines).map_err(Invalid)
+            }
+            _ => invalid("expected json or a template such as {{.Spec.Name}}"),
+        }
     }
 }

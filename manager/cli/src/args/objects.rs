@@ -1,7 +1,7 @@
 //! Arguments that the commands for services, nodes, networks, configs and volumes share.
 
 use super::filter::Filter;
-use super::format::{Format, parse_json};
+use super::format::{InspectFormat, ListFormat};
 use clap::{Args, Command};
 
 /// Flags of `ls`.
@@ -12,9 +12,8 @@ pub(crate) struct Ls<F: Filter> {
     pub(crate) quiet: bool,
     #[arg(long = "filter", short, value_name = "KEY=VALUE", help = F::HELP, value_parser = F::from_str)]
     pub(crate) filters: Vec<F>,
-    /// Output format: table or json
-    #[arg(long, default_value = "table")]
-    pub(crate) format: Format,
+    #[arg(long, default_value = "table", help = ListFormat::HELP)]
+    pub(crate) format: ListFormat,
 }
 
 /// Arguments of `inspect`, for objects with a readable summary.
@@ -30,9 +29,9 @@ pub(crate) struct Inspect {
 /// Arguments of `inspect`.
 #[derive(Debug, Args)]
 pub(crate) struct InspectJson {
-    /// Only json is supported
-    #[arg(long, short, value_parser = parse_json)]
-    format: Option<Format>,
+    /// Output format: json, or a Go template such as '{{.Spec.Name}}'
+    #[arg(long, short, default_value = "json")]
+    pub(crate) format: InspectFormat,
     /// Accepted for compatibility with Docker; the output is always complete
     #[arg(long, short, hide = true)]
     verbose: bool,

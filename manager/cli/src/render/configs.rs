@@ -1,10 +1,10 @@
 //! Output of `config` and `secret`, in Docker's format.
 
+use super::display_labels;
 use super::json::{Object, object, page};
+use super::output::{Column, Inspected, List};
 use super::service_json::version;
-use super::{Column, display_labels, pretty_json};
 use crate::args::filter::{ConfigFilter, passes};
-use crate::args::format::Format;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use common::calendar::rfc3339;
 use common::config::ConfigKind;
@@ -38,8 +38,7 @@ pub(crate) fn list(
     kind: ConfigKind,
     (configs, old): (&[ConfigView], &BTreeSet<ConfigId>),
     now: Stamp,
-    format: Format,
-) -> String {
+) -> List {
     let ago = |since: Stamp| format!("{} ago", display_age(since.age(now)));
     let (driver, key) = if kind == ConfigKind::Secret { ("DRIVER", "Driver") } else { ("", "") };
     let columns: &[Column<'_, ConfigView>] = &[
@@ -54,7 +53,7 @@ pub(crate) fn list(
         ("", "Labels", &|it| display_labels(&it.labels).into()),
         ("", "Current", &|it| (!old.contains(&it.id)).into()),
     ];
-    super::list(configs, format, columns)
+    List::new(configs, columns)
 }
 
 fn config_object(config: &ConfigView) -> Object {
@@ -73,8 +72,8 @@ fn config_object(config: &ConfigView) -> Object {
 }
 
 /// Secrets have no `Data`, because the managers do not return their content.
-pub(crate) fn inspect(configs: &[ConfigView]) -> String {
-    pretty_json(&configs.iter().map(config_object).collect::<Vec<_>>())
+pub(crate) fn inspect(configs: &[ConfigView]) -> Inspected {
+    Inspected::new(&configs.iter().map(config_object).collect::<Vec<_>>())
 }
 
 pub(crate) fn pretty(config: &ConfigView) -> String {
@@ -124,7 +123,7 @@ mod tests {
             ID              NAME       CREATED         UPDATED
             0000000000001   app.conf   5 minutes ago   10 seconds ago
         "#]]
-        .assert_eq(&list(ConfigKind::Config, (&config, &none), at(300), Format::Table));
+        .assert_eq(&list(ConfigKind::Config, (&config, &none), at(300)).table());
         let mut newer = view(ConfigKind::Config, "app.conf", None);
         (newer.id, newer.version) = (ConfigId(2), Version(9));
         let [older] = config;
@@ -134,22 +133,22 @@ mod tests {
             0000000000001   app.conf (old)   5 minutes ago   10 seconds ago
             0000000000002   app.conf         5 minutes ago   10 seconds ago
         "#]]
-        .assert_eq(&list(ConfigKind::Config, (&both, &superseded(&both)), at(300), Format::Table));
+        .assert_eq(&list(ConfigKind::Config, (&both, &superseded(&both)), at(300)).table());
         expect![[r#"
             {"CreatedAt":"5 minutes ago","Current":false,"ID":"0000000000001","Labels":"env=dev","Name":"app.conf","UpdatedAt":"10 seconds ago"}
             {"CreatedAt":"5 minutes ago","Current":true,"ID":"0000000000002","Labels":"env=dev","Name":"app.conf","UpdatedAt":"10 seconds ago"}
         "#]]
-        .assert_eq(&list(ConfigKind::Config, (&both, &superseded(&both)), at(300), Format::Json));
+        .assert_eq(&list(ConfigKind::Config, (&both, &superseded(&both)), at(300)).json());
         let secret = [view(ConfigKind::Secret, "password", None)];
         expect![[r#"
             ID              NAME       DRIVER    CREATED         UPDATED
             0000000000001   password             5 minutes ago   10 seconds ago
         "#]]
-        .assert_eq(&list(ConfigKind::Secret, (&secret, &none), at(300), Format::Table));
+        .assert_eq(&list(ConfigKind::Secret, (&secret, &none), at(300)).table());
         expect![[r#"
             {"CreatedAt":"5 minutes ago","Current":true,"Driver":"","ID":"0000000000001","Labels":"env=dev","Name":"password","UpdatedAt":"10 seconds ago"}
         "#]]
-        .assert_eq(&list(ConfigKind::Secret, (&secret, &none), at(300), Format::Json));
+        .assert_eq(&list(ConfigKind::Secret, (&secret, &none), at(300)).json());
     }
 
     #[test]
@@ -174,7 +173,7 @@ mod tests {
                 }
             ]
         "#]]
-        .assert_eq(&inspect(std::slice::from_ref(&config)));
+        .assert_eq(&inspect(std::slice::from_ref(&config)).json());
         expect![[r#"
             ID:			0000000000001
             Name:			app.conf
@@ -186,7 +185,7 @@ mod tests {
             a=1
         "#]]
         .assert_eq(&pretty(&config));
-        let secret = inspect(&[view(ConfigKind::Secret, "password", None)]);
+        let secret = inspect(&[view(ConfigKind::Secret, "password", None)]).json();
         assert!(!secret.contains("Data"), "{secret}");
     }
 

@@ -1,7 +1,7 @@
 //! Output of `service history`.
 
-use super::{Column, display_version};
-use crate::args::format::Format;
+use super::display_version;
+use super::output::{Column, List};
 use common::Stamp;
 use common::calendar::rfc3339;
 use common::service::{Service, ServiceSpec};
@@ -12,7 +12,7 @@ use common::update::UpdateState;
 type Row<'a> = (u32, Stamp, &'a ServiceSpec, String);
 
 /// The current version first.
-pub(crate) fn list(service: &Service, now: Stamp, format: Format) -> String {
+pub(crate) fn list(service: &Service, now: Stamp) -> List {
     let current = (service.number, service.renewed, &service.spec, note(service));
     let previous = service.history.iter().rev();
     let failed = |has_failed| if has_failed { "failed".to_owned() } else { String::new() };
@@ -28,7 +28,7 @@ pub(crate) fn list(service: &Service, now: Stamp, format: Format) -> String {
         ("", "Image", &|(.., spec, _)| spec.task.container.image.as_given().into()),
         ("NOTE", "Note", &|(.., note)| note.as_str().into()),
     ];
-    super::list(&rows, format, columns)
+    List::new(&rows, columns)
 }
 
 fn note(service: &Service) -> String {

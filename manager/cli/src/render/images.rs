@@ -1,9 +1,9 @@
 //! Output of `skep image …`: one line for each version of an image.
 
 use super::json::{Object, object};
-use super::{Column, display_image, pretty_json, table};
+use super::output::{Column, Inspected, List};
+use super::{display_image, table};
 use crate::args::filter::{ImageFilter, passes};
-use crate::args::format::Format;
 use crate::views::ImageView;
 use common::calendar::rfc3339;
 use common::units::{display_age, display_bytes};
@@ -42,7 +42,7 @@ pub(crate) fn version(view: &ImageView, width: Width) -> String {
     }
 }
 
-pub(crate) fn list(images: &[ImageView], now: Stamp, width: Width, format: Format) -> String {
+pub(crate) fn list(images: &[ImageView], now: Stamp, width: Width) -> List {
     let age = |it: &ImageView| {
         // Only the wall clock is known.
         let created = Stamp { at: Timestamp(u64::MAX), wall: it.image.created };
@@ -50,6 +50,8 @@ pub(crate) fn list(images: &[ImageView], now: Stamp, width: Width, format: Forma
     };
     let columns: &[Column<'_, ImageView>] = &[
         ("IMAGE", "Image", &|it| names(it).into()),
+        ("", "Repository", &|it| repository_and_tag(it)[0].as_str().into()),
+        ("", "Tag", &|it| repository_and_tag(it)[1].as_str().into()),
         ("IMAGE ID", "ID", &|it| version(it, width).into()),
         ("PLATFORM", "Platform", &|it| it.image.platform.to_string().into()),
         ("SIZE", "Size", &|it| display_bytes(it.image.bytes).to_string().into()),
@@ -61,7 +63,14 @@ pub(crate) fn list(images: &[ImageView], now: Stamp, width: Width, format: Forma
         ("USED BY", "UsedBy", &|it| users(it).into()),
         ("CREATED", "CreatedSince", &|it| age(it).into()),
     ];
-    super::list(images, format, columns)
+    List::new(images, columns)
+}
+
+/// Of the first name.
+fn repository_and_tag(view: &ImageView) -> [String; 2] {
+    let names = names(view);
+    let first = names.split(", ").next().unwrap_or_default();
+    <[&str; 2]>::from(first.rsplit_once(':').unwrap_or((first, "<none>"))).map(str::to_owned)
 }
 
 fn names(view: &ImageView) -> String {
@@ -81,8 +90,8 @@ fn users(view: &ImageView) -> String {
     view.services.iter().cloned().chain(rollbacks).collect::<Vec<_>>().join(", ")
 }
 
-pub(crate) fn inspect(images: &[ImageView]) -> String {
-    pretty_json(&images.iter().map(image).collect::<Vec<_>>())
+pub(crate) fn inspect(images: &[ImageView]) -> Inspected {
+    Inspected::new(&images.iter().map(image).collect::<Vec<_>>())
 }
 
 fn image(view: &ImageView) -> Object {
@@ -165,7 +174,7 @@ mod tests {
     #[test]
     fn ls() {
         let now = Stamp { at: Timestamp(0), wall: WallTime(3_601_000) };
-        let text = list(&sample(), now, Width::Truncated, Format::Table);
+        let text = list(&sample(), now, Width::Truncated).table();
         let lines: Vec<Vec<&str>> = text
             .lines()
             .map(|it| it.split("   ").map(str::trim).filter(|it| !it.is_empty()).collect())

@@ -1,17 +1,16 @@
 //! Output of `login --ls`.
 
-use super::Column;
-use crate::args::format::Format;
+use super::output::{Column, List};
 use common::Stamp;
 use common::units::display_age;
 use proto::v1::LoginView;
 
-pub(crate) fn list(logins: &[LoginView], now: Stamp, format: Format) -> String {
+pub(crate) fn list(logins: &[LoginView], now: Stamp) -> List {
     let age = |it: &LoginView| it.since.map(Stamp::from).unwrap_or_default().age(now);
     let columns: &[Column<'_, LoginView>] = &[
         ("REGISTRY", "Registry", &|it| it.registry.as_str().into()),
         ("USER", "User", &|it| it.user.as_str().into()),
         ("SINCE", "Since", &|it| format!("{} ago", display_age(age(it))).into()),
     ];
-    super::list(logins, format, columns)
+    List::new(logins, columns)
 }

@@ -12,6 +12,7 @@ pub(super) mod netcheck;
 pub(super) mod networks;
 pub(super) mod node_json;
 pub(super) mod nodes;
+mod output;
 mod ports;
 pub(super) mod progress;
 pub(super) mod service_json;
@@ -25,44 +26,25 @@ pub(super) mod volumes;
 #[cfg(test)]
 pub(super) mod samples;
 
-use crate::args::format::Format;
 use common::image::ImageRef;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::Write;
 use tabwriter::TabWriter;
 
-/// A column of a list: its heading in tables, its key in JSON, and its value. A column without a
-/// heading is only in JSON, and a column without a key only in tables.
-type Column<'a, T> = (&'a str, &'a str, &'a dyn Fn(&T) -> Value);
-
-fn list<T>(items: &[T], format: Format, columns: &[Column<'_, T>]) -> String {
-    let cell = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    match format {
-        Format::Table => {
-            let shown = || columns.iter().filter(|(heading, ..)| !heading.is_empty());
-            let header = shown().map(|(heading, ..)| (*heading).to_owned()).collect();
-            let row = |item: &T| shown().map(|(.., value)| cell(value(item))).collect();
-            table(std::iter::once(header).chain(items.iter().map(row)))
-        }
-        Format::Json => json_lines(items.iter().map(|item| {
-            let shown = columns.iter().filter(|(_, key, _)| !key.is_empty());
-            shown.map(|(_, key, value)| (*key, value(item))).collect()
-        })),
-    }
-}
-
-/// Aligns columns like Docker: three spaces between them, and a minimum width of ten.
 fn table(rows: impl Iterator<Item = Vec<String>>) -> String {
-    let mut writer = TabWriter::new(Vec::new()).minwidth(7).padding(3);
-    for row in rows {
-        let cells: Vec<String> = row.iter().map(|it| one_line(it)).collect();
-        writeln!(writer, "{}", cells.join("\t")).expect("writing to a vector cannot fail");
-    }
-    let bytes = writer.into_inner().expect("flushing to a vector cannot fail");
-    let text = String::from_utf8(bytes).expect("padding keeps UTF-8 valid");
+    let line = |row: Vec<String>| row.iter().map(|it| one_line(it)).collect::<Vec<_>>().join("\t");
+    let text = align(&rows.map(|row| line(row) + "\n").collect::<String>());
     // An empty last column leaves trailing spaces.
     text.lines().map(|line| format!("{}\n", line.trim_end())).collect()
+}
+
+/// Aligns at the tabs like Docker: three spaces between columns, and a minimum width of ten.
+fn align(text: &str) -> String {
+    let mut writer = TabWriter::new(Vec::new()).minwidth(7).padding(3);
+    writer.write_all(text.as_bytes()).expect("writing to a vector cannot fail");
+    let bytes = writer.into_inner().expect("flushing to a vector cannot fail");
+    String::from_utf8(bytes).expect("padding keeps UTF-8 valid")
 }
 
 /// Replaces control characters: messages of other programs may contain line breaks or terminal
@@ -74,16 +56,6 @@ pub(super) fn one_line(text: &str) -> String {
 /// One object per line.
 fn json_lines(objects: impl Iterator<Item = Value>) -> String {
     objects.map(|it| format!("{it}\n")).collect()
-}
-
-fn pretty_json<T: serde::Serialize>(value: &T) -> String {
-    let mut bytes = Vec::new();
-    let formatter = serde_json::ser::PrettyFormatter::with_indent(b"    ");
-    let mut serializer = serde_json::Serializer::with_formatter(&mut bytes, formatter);
-    value.serialize(&mut serializer).expect("all keys are strings");
-    let mut text = String::from_utf8(bytes).expect("JSON is UTF-8");
-    text.push('\n');
-    text
 }
 
 /// `a=b,c=d`, as in Docker's lists.

@@ -1,9 +1,9 @@
 //! Output of `network ls` and `network inspect`, in Docker's format.
 
+use super::display_labels;
 use super::json::{Object, object};
-use super::{Column, display_labels, pretty_json};
+use super::output::{Column, Inspected, List};
 use crate::args::filter::{NetworkFilter, passes};
-use crate::args::format::Format;
 use crate::views::NetworkView;
 use common::TaskId;
 use common::calendar::rfc3339;
@@ -25,7 +25,7 @@ pub(crate) fn matches(view: &NetworkView, filters: &[NetworkFilter]) -> bool {
     })
 }
 
-pub(crate) fn list(networks: &[NetworkView], format: Format) -> String {
+pub(crate) fn list(networks: &[NetworkView]) -> List {
     let columns: &[Column<'_, NetworkView>] = &[
         ("NETWORK ID", "ID", &|it| it.network.id.to_string().into()),
         ("NAME", "Name", &|it| it.network.spec.name.as_str().into()),
@@ -38,11 +38,11 @@ pub(crate) fn list(networks: &[NetworkView], format: Format) -> String {
         ("", "Internal", &|it| it.network.spec.internal.to_string().into()),
         ("", "Labels", &|it| display_labels(&it.network.spec.labels).into()),
     ];
-    super::list(networks, format, columns)
+    List::new(networks, columns)
 }
 
-pub(crate) fn inspect(networks: &[NetworkView]) -> String {
-    pretty_json(&networks.iter().map(network).collect::<Vec<_>>())
+pub(crate) fn inspect(networks: &[NetworkView]) -> Inspected {
+    Inspected::new(&networks.iter().map(network).collect::<Vec<_>>())
 }
 
 fn network(view: &NetworkView) -> Object {
@@ -139,7 +139,7 @@ mod tests {
             0000000000001   back      overlay   swarm
             {"CreatedAt":"1970-01-01T00:00:00.000Z","Driver":"overlay","ID":"0000000000001","IPv4":"true","IPv6":"false","Internal":"false","Labels":"a=b","Name":"back","Scope":"swarm"}
         "#]]
-        .assert_eq(&(list(&[sample()], Format::Table) + &list(&[sample()], Format::Json)));
+        .assert_eq(&(list(&[sample()]).table() + &list(&[sample()]).json()));
     }
 
     #[test]
@@ -184,7 +184,7 @@ mod tests {
                 }
             ]
         "#]]
-        .assert_eq(&inspect(&[sample()]));
+        .assert_eq(&inspect(&[sample()]).json());
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Output of `node inspect`: Docker's JSON format, with additional keys of skep.
 
 use super::json::{Object, object};
-use super::pretty_json;
+use super::output::Inspected;
 use super::service_json::{resources, version};
 use crate::views::NodeView;
 use common::calendar::rfc3339;
@@ -9,8 +9,8 @@ use common::node::NodeDescription;
 use proto::v1::node_status::State;
 use proto::v1::node_view::ManagerStatus;
 
-pub(crate) fn inspect(nodes: &[NodeView]) -> String {
-    pretty_json(&nodes.iter().map(node).collect::<Vec<_>>())
+pub(crate) fn inspect(nodes: &[NodeView]) -> Inspected {
+    Inspected::new(&nodes.iter().map(node).collect::<Vec<_>>())
 }
 
 fn node(node: &NodeView) -> Object {
@@ -75,7 +75,7 @@ fn manager_status(node: &NodeView) -> Option<Object> {
         ManagerStatus::Joining => "unknown",
     };
     Some(object(&[
-        ("Leader", &(node.manager == ManagerStatus::Leader)),
+        ("Leader", &Some(node.manager == ManagerStatus::Leader)),
         ("Reachability", &reachability),
         ("Addr", &node.address),
     ]))
@@ -89,6 +89,6 @@ mod tests {
 
     #[test]
     fn inspect_format() {
-        expect_file!["expected/node_inspect.json"].assert_eq(&inspect(&nodes()));
+        expect_file!["expected/node_inspect.json"].assert_eq(&inspect(&nodes()).json());
     }
 }

@@ -1,9 +1,8 @@
 //! Output of `node ls` and `node inspect --pretty`.
 
-use super::Column;
 use super::json::{self, ToJson, page};
+use super::output::{Column, List};
 use crate::args::filter::{NodeFilter, passes};
-use crate::args::format::Format;
 use crate::views::NodeView;
 use common::Stamp;
 use common::calendar::rfc3339;
@@ -24,7 +23,7 @@ pub(crate) fn matches(node: &NodeView, filters: &[NodeFilter]) -> bool {
     })
 }
 
-pub(crate) fn list(nodes: &[NodeView], format: Format) -> String {
+pub(crate) fn list(nodes: &[NodeView]) -> List {
     let columns: &[Column<'_, NodeView>] = &[
         ("ID", "", &|it| format!("{}{}", it.id, if it.is_self { " *" } else { "" }).into()),
         ("", "ID", &|it| it.id.to_string().into()),
@@ -35,7 +34,7 @@ pub(crate) fn list(nodes: &[NodeView], format: Format) -> String {
         ("MANAGER STATUS", "ManagerStatus", &|it| manager_status(it).unwrap_or_default().into()),
         ("ENGINE VERSION", "EngineVersion", &|it| it.description.engine.version.as_str().into()),
     ];
-    super::list(nodes, format, columns)
+    List::new(nodes, columns)
 }
 
 /// Docker's words are the names of the variants, here and for other states.
@@ -129,8 +128,8 @@ mod tests {
             0000000000001 *   rasp1      Ready     Active         Leader           20.10.24
             0000000000002     rasp2      Down      Drain                           20.10.24
         "#]]
-        .assert_eq(&list(&nodes(), Format::Table));
-        expect_file!["expected/node_ls.json"].assert_eq(&list(&nodes(), Format::Json));
+        .assert_eq(&list(&nodes()).table());
+        expect_file!["expected/node_ls.json"].assert_eq(&list(&nodes()).json());
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use super::container_json::container;
 use super::json::{Object, object};
-use super::pretty_json;
+use super::output::Inspected;
 use crate::views::ServiceView;
 use common::calendar::rfc3339;
 use common::container::ContainerNetwork;
@@ -12,8 +12,8 @@ use common::service::{Mode, RestartPolicy, Service, ServiceSpec, TaskSpec};
 use common::update::{Update, UpdatePolicy, UpdateState};
 use std::collections::BTreeMap;
 
-pub(crate) fn inspect(services: &[ServiceView]) -> String {
-    pretty_json(&services.iter().map(service).collect::<Vec<_>>())
+pub(crate) fn inspect(services: &[ServiceView]) -> Inspected {
+    Inspected::new(&services.iter().map(service).collect::<Vec<_>>())
 }
 
 pub(super) fn version(index: u64) -> Object {
@@ -211,10 +211,13 @@ mod tests {
 
     #[test]
     fn inspect_format() {
-        expect_file!["expected/service_inspect_plain.json"].assert_eq(&inspect(&[plain_service()]));
-        expect_file!["expected/service_inspect_full.json"].assert_eq(&inspect(&[full_service()]));
-        expect_file!["expected/service_inspect_odd.json"].assert_eq(&inspect(&[odd_service()]));
-        assert_eq!(inspect(&[]), "[]\n");
+        expect_file!["expected/service_inspect_plain.json"]
+            .assert_eq(&inspect(&[plain_service()]).json());
+        expect_file!["expected/service_inspect_full.json"]
+            .assert_eq(&inspect(&[full_service()]).json());
+        expect_file!["expected/service_inspect_odd.json"]
+            .assert_eq(&inspect(&[odd_service()]).json());
+        assert_eq!(inspect(&[]).json(), "[]\n");
     }
 
     #[test]
@@ -232,7 +235,8 @@ mod tests {
             let mut view = plain_service();
             view.service.update = Some(Update { state, started, since, base: None, trouble });
             view.status.progress = Progress::Progressing { reason: reason.to_owned() };
-            let json: serde_json::Value = inspect(&[view.clone()]).parse().expect("valid JSON");
+            let json: serde_json::Value =
+                inspect(&[view.clone()]).json().parse().expect("valid JSON");
             assert_eq!(json[0]["UpdateStatus"]["Message"], message);
             let page = crate::render::service_page::pretty(&view);
             let is_shown = page.contains(&format!(" Message:\t{message}\n"));

@@ -1,10 +1,10 @@
 //! Output of `service ls`.
 
+use super::display_image;
+use super::output::{Column, List};
 use super::ports::format_ports;
-use super::{Column, display_image};
 use crate::args::choices::ModeKind;
 use crate::args::filter::{ServiceFilter, passes};
-use crate::args::format::Format;
 use crate::views::ServiceView;
 use common::network::PortMode;
 use common::service::{Mode, ServiceSpec};
@@ -29,7 +29,7 @@ pub(crate) fn matches(service: &ServiceView, filters: &[ServiceFilter]) -> bool 
     })
 }
 
-pub(crate) fn list(services: &[ServiceView], format: Format) -> String {
+pub(crate) fn list(services: &[ServiceView]) -> List {
     let columns: &[Column<'_, ServiceView>] = &[
         ("ID", "ID", &|it| it.service.id.to_string().into()),
         ("NAME", "Name", &|it| it.service.spec.name.as_str().into()),
@@ -41,7 +41,7 @@ pub(crate) fn list(services: &[ServiceView], format: Format) -> String {
         }),
         ("PORTS", "Ports", &|it| format_ports(&it.service.ports(), PortMode::Ingress).into()),
     ];
-    super::list(services, format, columns)
+    List::new(services, columns)
 }
 
 fn replicas(ServiceView { service, status }: &ServiceView) -> String {
@@ -65,8 +65,8 @@ mod tests {
         let mut job = full_service();
         job.service.spec.mode = Mode::ReplicatedJob { completions: 5, concurrent_max: 2 };
         let services = [plain_service(), full_service(), job];
-        expect_file!["expected/service_ls.txt"].assert_eq(&list(&services, Format::Table));
-        expect_file!["expected/service_ls.json"].assert_eq(&list(&services, Format::Json));
+        expect_file!["expected/service_ls.txt"].assert_eq(&list(&services).table());
+        expect_file!["expected/service_ls.json"].assert_eq(&list(&services).json());
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Output of `stack ls` and `stack plan`.
 
+use super::json_lines;
+use super::output::{Column, List};
 use super::spec_diff::{Difference, differences};
-use super::{Column, json_lines};
 use crate::args::format::Format;
 use common::NodeId;
 use common::constraint::Constraint;
@@ -9,13 +10,13 @@ use common::stack::{NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, Se
 use proto::v1;
 use serde_json::{Value, json};
 
-pub(crate) fn list(stacks: &[v1::StackView], format: Format) -> String {
+pub(crate) fn list(stacks: &[v1::StackView]) -> List {
     let columns: &[Column<'_, v1::StackView>] = &[
         ("NAME", "Name", &|it| it.name.as_str().into()),
         // Docker prints the number as a string.
         ("SERVICES", "Services", &|it| it.services.to_string().into()),
     ];
-    super::list(stacks, format, columns)
+    List::new(stacks, columns)
 }
 
 /// Everything in a deployment except its services.
@@ -272,6 +273,6 @@ mod tests {
             shop      5
             {"Name":"shop","Services":"5"}
         "#]]
-        .assert_eq(&(list(&stacks, Format::Table) + &list(&stacks, Format::Json)));
+        .assert_eq(&(list(&stacks).table() + &list(&stacks).json()));
     }
 }

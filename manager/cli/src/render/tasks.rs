@@ -1,9 +1,9 @@
 //! Output of `service ps`, `node ps` and `stack ps`.
 
+use super::output::{Column, List};
 use super::ports::format_ports;
-use super::{Column, display_image, display_version, one_line};
+use super::{display_image, display_version, one_line};
 use crate::args::filter::{TaskFilter, passes};
-use crate::args::format::Format;
 use common::Stamp;
 use common::network::PortMode;
 use common::status::TaskView;
@@ -40,7 +40,7 @@ pub(crate) fn sort_tasks(mut tasks: Vec<TaskView>) -> Vec<TaskView> {
     tasks
 }
 
-pub(crate) fn list(tasks: &[TaskView], now: Stamp, format: Format, width: Width) -> String {
+pub(crate) fn list(tasks: &[TaskView], now: Stamp, width: Width) -> List {
     let images: BTreeSet<&str> = tasks.iter().map(|it| it.image.as_str()).collect();
     let names: BTreeSet<String> = images.iter().map(|it| display_image(it)).collect();
     // Digests are only shown if a name has several.
@@ -68,7 +68,7 @@ pub(crate) fn list(tasks: &[TaskView], now: Stamp, format: Format, width: Width)
             false => "".into(),
         }),
     ];
-    super::list(&tasks, format, columns)
+    List::new(&tasks, columns)
 }
 
 /// `Running 3 seconds ago`
@@ -98,19 +98,9 @@ mod tests {
     #[test]
     fn ps() {
         let tasks = sort_tasks(history());
-        expect_file!["expected/ps.txt"].assert_eq(&list(
-            &tasks,
-            NOW,
-            Format::Table,
-            Width::Truncated,
-        ));
-        expect_file!["expected/ps_no_trunc.txt"].assert_eq(&list(
-            &tasks,
-            NOW,
-            Format::Table,
-            Width::Full,
-        ));
-        expect_file!["expected/ps.json"].assert_eq(&list(&tasks, NOW, Format::Json, Width::Full));
+        expect_file!["expected/ps.txt"].assert_eq(&list(&tasks, NOW, Width::Truncated).table());
+        expect_file!["expected/ps_no_trunc.txt"].assert_eq(&list(&tasks, NOW, Width::Full).table());
+        expect_file!["expected/ps.json"].assert_eq(&list(&tasks, NOW, Width::Full).json());
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! Output of `volume ls` and `volume inspect`: Docker's format, with the nodes that have the data.
 
+use super::display_labels;
 use super::json::{Object, object};
-use super::{Column, display_labels, pretty_json};
+use super::output::{Column, Inspected, List};
 use crate::args::filter::{VolumeFilter, passes};
-use crate::args::format::Format;
 use common::calendar::rfc3339;
 use common::{NodeId, Stamp};
 use proto::v1::volume_holder::State;
@@ -29,7 +29,7 @@ fn driver(volume: &VolumeView) -> &str {
     volume.driver.as_deref().unwrap_or("local")
 }
 
-pub(crate) fn list(volumes: &[VolumeView], format: Format) -> String {
+pub(crate) fn list(volumes: &[VolumeView]) -> List {
     let columns: &[Column<'_, VolumeView>] = &[
         ("DRIVER", "Driver", &|it| driver(it).into()),
         ("VOLUME NAME", "Name", &|it| it.name.as_str().into()),
@@ -39,7 +39,7 @@ pub(crate) fn list(volumes: &[VolumeView], format: Format) -> String {
         ("", "Scope", &|_| SCOPE.into()),
         ("", "Labels", &|it| display_labels(&it.labels).into()),
     ];
-    super::list(volumes, format, columns)
+    List::new(volumes, columns)
 }
 
 /// `rasp11`, `rasp12 (removing)`
@@ -70,8 +70,8 @@ pub(crate) fn pending_removal(volume: &VolumeView, holder: &VolumeHolder) -> Str
     }
 }
 
-pub(crate) fn inspect(volumes: &[VolumeView]) -> String {
-    pretty_json(&volumes.iter().map(volume).collect::<Vec<_>>())
+pub(crate) fn inspect(volumes: &[VolumeView]) -> Inspected {
+    Inspected::new(&volumes.iter().map(volume).collect::<Vec<_>>())
 }
 
 fn volume(volume: &VolumeView) -> Object {
@@ -146,10 +146,10 @@ mod tests {
             local     shop_data     rasp11 (down)                      shop_store
             local     shop_cache    rasp12 (lost), rasp13 (removing)   shop_store
         "#]]
-        .assert_eq(&list(&sample(), Format::Table));
+        .assert_eq(&list(&sample()).table());
         expect![[r#"
             {"Driver":"local","Labels":"keep=yes","Name":"shop_data","Nodes":"rasp11 (down)","Scope":"local","Services":"shop_store"}
-        "#]].assert_eq(&list(&sample()[..1], Format::Json));
+        "#]].assert_eq(&list(&sample()[..1]).json());
         expect![[r#"
             [
                 {
@@ -177,7 +177,7 @@ mod tests {
                 }
             ]
         "#]]
-        .assert_eq(&inspect(&sample()[..1]));
+        .assert_eq(&inspect(&sample()[..1]).json());
     }
 
     #[test]

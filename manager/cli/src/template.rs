@@ -1,0 +1,191 @@
+//! The part of Go's templates that people use with Docker's `--format`.
+
+mod functions;
+mod parser;
+mod value;
+
+pub(crate) use value::Value;
+
+use parser::{Command, Node, Operand, Pipeline};
+
+/// Errors are messages for the user.
+type Outcome<T> = Result<T, String>;
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Template(Vec<Node>);
+
+impl Template {
+    pub(crate) fn parse(text: &str) -> Outcome<Template> {
+        parser::parse(text).map(Template)
+    }
+
+    pub(crate) fn render(&self, value: &Value) -> Outcome<String> {
+        let mut renderer = Renderer { variables: vec![("$", value.clone())], text: String::new() };
+        renderer.nodes(&self.0, value).map(|()| renderer.text)
+    }
+}
+
+struct Renderer<'a> {
+    variables: Vec<(&'a str, Value)>,
+    text: String,
+}
+
+impl<'a> Renderer<'a> {
+    fn nodes(&mut self, nodes: &'a [Node], dot: &Value) -> Outcome<()> {
+        let outer_variables = self.variables.len();
+        for node in nodes {
+            match node {
+                Node::Text(text) => self.text += text,
+                Node::Print(pipeline) => {
+                    let value = self.declare(pipeline, dot)?;
+                    if pipeline.variables.is_empty() {
+                        self.check_parent(pipeline, dot)?;
+                        self.text += &value.to_string();
+                    }
+                }
+                Node::If(block) | Node::With(block) => {
+                    let value = self.declare(&block.pipeline, dot)?;
+                    let inner = if matches!(node, Node::With(_)) { &value } else { dot };
+                    match value.is_true() {
+                        true => self.nodes(&block.body, inner)?,
+                        false => self.nodes(&block.otherwise, dot)?,
+                    }
+                }
+                Node::Range(block) => {
+                    let entries = self.evaluate(&block.pipeline, dot)?.into_entries()?;
+                    if entries.is_empty() {
+                        self.nodes(&block.otherwise, dot)?;
+                    }
+                    for (key, value) in entries {
+                        let names = block.pipeline.variables.iter().rev().map(String::as_str);
+                        let before = self.variables.len();
+                        self.variables.extend(names.zip([value.clone(), key]));
+                        self.nodes(&block.body, &value)?;
+                        self.variables.truncate(before);
+                    }
+                }
+            }
+        }
+        self.variables.truncate(outer_variables);
+        Ok(())
+    }
+
+    /// Conditions and loops may read from an empty object, which is left out. To print from one is
+    /// an error, which catches misspelled names.
+    fn check_parent(&self, pipeline: &Pipeline, dot: &Value) -> Outcome<()> {
+        if let [Command { head: Operand::Field(of, name), .. }] = &pipeline.commands[..]
+            && self.operand(of, dot)? == Value::Missing
+        {
+            return Err(format!("cannot read .{name} of a value that is not set"));
+        }
+        Ok(())
+    }
+
+    fn declare(&mut self, pipeline: &'a Pipeline, dot: &Value) -> Outcome<Value> {
+        let value = self.evaluate(pipeline, dot)?;
+        self.variables.extend(pipeline.variables.iter().map(|it| (it.as_str(), value.clone())));
+        Ok(value)
+    }
+
+    /// The result of each command is the last argument of the next one.
+    fn evaluate(&self, pipeline: &Pipeline, dot: &Value) -> Outcome<Value> {
+        let mut result = None;
+        for command in &pipeline.commands {
+            result = Some(self.command(command, result, dot)?);
+        }
+        Ok(result.unwrap_or(Value::Missing))
+    }
+
+    fn command(&self, command: &Command, piped: Option<Value>, dot: &Value) -> Outcome<Value> {
+        let operands = command.arguments.iter().map(|it| self.operand(it, dot));
+        let mut operands = operands.chain(piped.map(Ok));
+        // These evaluate no more arguments than they need.
+        if let Operand::Function(name @ ("and" | "or")) = command.head {
+            let mut last = Value::Missing;
+            for value in operands {
+                last = value?;
+                if last.is_true() == (name == "or") {
+                    break;
+                }
+            }
+            return Ok(last);
+        }
+        match (&command.head, operands.by_ref().collect::<Outcome<Vec<_>>>()?.as_slice()) {
+            (Operand::Function(name), arguments) => functions::call(name, arguments),
+            (head, []) => self.operand(head, dot),
+            (Operand::Field(_, method), [Value::Text(key)]) if method == "Label" => dot.label(key),
+            (_, _) => Err("only functions have arguments".to_owned()),
+        }
+    }
+
+    fn operand(&self, operand: &Operand, dot: &Value) -> Outcome<Value> {
+        match operand {
+            Operand::Dot => Ok(dot.clone()),
+            Operand::Literal(value) => Ok(value.clone()),
+            Operand::Variable(name) => {
+                let found = self.variables.iter().rfind(|(it, _)| it == name);
+                found.map(|(_, it)| it.clone()).ok_or_else(|| format!("{name} is not defined"))
+            }
+            Operand::Function(name) => functions::call(name, &[]),
+            Operand::Nested(pipeline) => self.evaluate(pipeline, dot),
+            Operand::Field(of, name) => self.operand(of, dot)?.field(name),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn render(template: &str) -> Outcome<String> {
+        let object = r#"{"Name": "web app", "Size": 30000000000, "Labels": {"a": "1", "b": "<2>"},
+            "Ports": [{"To": 80, "From": 8080}, {"To": 53}], "Args": ["x", "y"]}"#;
+        Template::parse(template)?.render(&serde_json::from_str(object).expect("it is JSON"))
+    }
+
+    #[test]
+    fn templates_give_what_go_gives() {
+        for (template, expected) in [
+            ("{{.Name}}:{{ .Size }}", "web app:30000000000"),
+            ("{{.Labels}} {{.Args}} {{.Labels.c}}", "map[a:1 b:<2>] [x y] <no value>"),
+            ("{{json .Ports}}", r#"[{"To":80,"From":8080},{"To":53}]"#),
+            (
+                "{{.Name | title}} {{upper .Name | lower}} {{truncate .Name 2}}",
+                "Web App web app we",
+            ),
+            (r#"{{join (split .Name " ") "}}"}} {{len .Args}}"#, "web}}app 2"),
+            (r#"{{(index .Ports 0).To}} {{index .Labels "b"}}{{index .Labels `c`}}"#, "80 <2>"),
+            ("{{range $k, $v := .Labels}}{{$k}}={{$v}},{{end}}", "a=1,b=<2>,"),
+            ("{{range $it := .Ports}}{{println $it.To $.Name}}{{end}}", "80 web app\n53 web app\n"),
+            ("{{range .None.Ports}}x{{else}}none{{end}} {{len .None}}", "none 0"),
+            (r#"{{if eq .Name "a" "b"}}1{{else if gt .Size 5}}2{{else}}3{{end}}"#, "2"),
+            ("{{if and .None .None.State}}1{{end}}{{or .None 7}} {{not .Args}}", "7 false"),
+            ("{{with .Labels}}{{.a}}{{end}} {{$x := 1}}{{$x}}", "1 1"),
+            ("a \n {{- /* b */ -}} c {{-1}}", "ac -1"),
+            (r#"{{printf "%-4s|%3d|%.3s|%q%%\n" "a" 1 .Name "b"}}"#, "a   |  1|web|\"b\"%\n"),
+            (r#"{{print 1 2 "a" 3}}{{pad "x" 1 2}}"#, "1 2a3 x  "),
+        ] {
+            assert_eq!(render(template).as_deref(), Ok(expected), "{template}");
+        }
+    }
+
+    #[test]
+    fn errors_name_the_mistake() {
+        for (template, expected) in [
+            ("{{.Name", "}} is missing"),
+            ("{{if .Name}}", "{{end}} is missing"),
+            ("{{end}}", "without a beginning"),
+            ("{{}}", "a value is missing"),
+            ("{{Name}}", "unknown function Name"),
+            ("{{(len .Name}}", ") is missing"),
+            ("{{upper}}", "wrong arguments for upper"),
+            ("{{index .Args 2}}", "no index 2"),
+            ("{{.None.State}}", "cannot read .State"),
+            ("{{$x}}", "$x is not defined"),
+            ("{{\"a}}", "quote is missing"),
+        ] {
+            let error = render(template).expect_err(template);
+            assert!(error.contains(expected), "{template}: {error}");
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! Converts the text of a template to a tree.
+
+use super::{Outcome, Value, functions};
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Node {
+    Text(String),
+    Print(Pipeline),
+    If(Block),
+    With(Block),
+    Range(Block),
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Block {
+    pub(super) pipeline: Pipeline,
+    pub(super) body: Vec<Node>,
+    pub(super) otherwise: Vec<Node>,
+}
+
+/// `$a, $b := command | command`
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Pipeline {
+    pub(super) variables: Vec<String>,
+    pub(super) commands: Vec<Command>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Command {
+    pub(super) head: Operand,
+    pub(super) arguments: Vec<Operand>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Operand {
+    Dot,
+    Literal(Value),
+    Variable(String),
+    Function(&'static str),
+    Nested(Pipeline),
+    Field(Box<Operand>, String),
+}
+
+/// What ends a sequence of nodes.
+#[derive(PartialEq)]
+enum Stop {
+    EndOfText,
+    End,
+    Else,
+}
+
+pub(super) fn parse(text: &str) -> Outcome<Vec<Node>> {
+    match Parser(text).nodes()? {
+        (nodes, Stop::EndOfText) => Ok(nodes),
+        (_, Stop::End | Stop::Else) => Err("{{end}} or {{else}} without a beginning".to_owned()),
+    }
+}
+
+/// The text that is left.
+#[derive(Clone, Copy)]
+struct Parser<'a>(&'a str);
+
+impl<'a> Parser<'a> {
+    fn nodes(&mut self) -> Outcome<(Vec<Node>, Stop)> {
+        let mut nodes = Vec::new();
+        while let Some((text, action)) = self.0.split_once("{{") {
+            let trimmed = action.strip_prefix("- ");
+            nodes.push(Node::Text(if trimmed.is_some() { text.trim_end() } else { text }.into()));
+            self.0 = trimmed.unwrap_or(action);
+            if self.take("/*") {
+                self.0 = self.0.split_once("*/").ok_or("*/ is missing")?.1;
+                self.close()?;
+            } else if self.take_keyword("end") {
+                return self.close().map(|()| (nodes, Stop::End));
+            } else if self.take_keyword("else") {
+                return Ok((nodes, Stop::Else));
+            } else {
+                nodes.push(self.action()?);
+            }
+        }
+        nodes.push(Node::Text(self.0.to_owned()));
+        Ok((nodes, Stop::EndOfText))
+    }
+
+    fn action(&mut self) -> Outcome<Node> {
+        if self.take_keyword("if") {
+            self.block().map(Node::If)
+        } else if self.take_keyword("with") {
+            self.block().map(Node::With)
+        } else if self.take_keyword("range") {
+            self.block().map(Node::Range)
+        } else {
+            let pipeline = self.pipeline()?;
+            self.close().map(|()| Node::Print(pipeline))
+        }
+    }
+
+    fn block(&mut self) -> Outcome<Block> {
+        let pipeline = self.pipeline()?;
+        self.close()?;
+        let (body, stop) = self.nodes()?;
+        let (otherwise, stop) = match stop {
+            Stop::Else if self.take_keyword("if") => (vec![Node::If(self.block()?)], Stop::End),
+            Stop::Else => self.close().and_then(|()| self.nodes())?,
+            Stop::End | Stop::EndOfText => (Vec::new(), stop),
+        };
+        let block = Block { pipeline, body, otherwise };
+        if stop == Stop::End { Ok(block) } else { Err("{{end}} is missing".to_owned()) }
+    }
+
+    fn close(&mut self) -> Outcome<()> {
+        if self.take("-}}") {
+            self.0 = self.0.trim_start();
+        } else if !self.take("}}") {
+            return Err("}} is missing".to_owned());
+        }
+        Ok(())
+    }
+
+    fn pipeline(&mut self) -> Outcome<Pipeline> {
+        let (mut ahead, mut variables) = (*self, Vec::new());
+        while ahead.take("$") {
+            variables.push(format!("${}", ahead.word()));
+            ahead.take(",");
+        }
+        if ahead.take(":=") {
+            *self = ahead;
+        } else {
+            variables.clear();
+        }
+        let mut commands = Vec::new();
+        while commands.is_empty() || self.take("|") {
+            let head = self.operand()?.ok_or("a value is missing between {{ and }}")?;
+            let arguments = std::iter::from_fn(|| self.operand().transpose());
+            commands.push(Command { head, arguments: arguments.collect::<Outcome<_>>()? });
+        }
+        Ok(Pipeline { variables, commands })
+    }
+
+    /// `None` at the end of a command.
+    fn operand(&mut self) -> Outcome<Option<Operand>> {
+        self.0 = self.0.trim_start();
+        let mut operand = match self.0.chars().next() {
+            None | Some('|' | ')' | '}') => return Ok(None),
+            Some('-') if self.0.starts_with("-}}") => return Ok(None),
+            Some('.') => Operand::Dot,
+            Some(quote @ ('"' | '`')) => Operand::Literal(Value::Text(self.quoted(quote)?)),
+            _ if self.take("$") => Operand::Variable(format!("${}", self.word())),
+            _ if self.take("(") => {
+                let nested = Operand::Nested(self.pipeline()?);
+                self.take(")").then_some(nested).ok_or(") is missing")?
+            }
+            _ => self.literal_or_function()?,
+        };
+        while let Some(rest) = self.0.strip_prefix('.') {
+            self.0 = rest;
+            match self.word() {
+                "" => break,
+                name => operand = Operand::Field(Box::new(operand), name.to_owned()),
+            }
+        }
+        Ok(Some(operand))
+    }
+
+    fn literal_or_function(&mut self) -> Outcome<Operand> {
+        let sign = if self.take("-") { "-" } else { "" };
+        let word = format!("{sign}{}", self.word());
+        if word.is_empty() {
+            return Err(format!("unexpected text: {}", self.0));
+        }
+        serde_json::from_str(&word).map(Operand::Literal).or_else(|_| {
+            let function = functions::NAMES.iter().find(|it| **it == word);
+            let unknown = || format!("unknown function {word}: names of fields begin with a dot");
+            function.map(|it| Operand::Function(it)).ok_or_else(unknown)
+        })
+    }
+
+    fn quoted(&mut self, quote: char) -> Outcome<String> {
+        let (mut characters, mut text) = (self.0[1..].chars(), String::new());
+        loop {
+            match characters.next().ok_or("a closing quote is missing")? {
+                '\\' if quote == '"' => text.extend(characters.next().map(|it| match it {
+                    'n' => '\n',
+                    't' => '\t',
+                    other => other,
+                })),
+                other if other != quote => text.push(other),
+                _ => break,
+            }
+        }
+        self.0 = characters.as_str();
+        Ok(text)
+    }
+
+    fn word(&mut self) -> &'a str {
+        let end = self.0.find(|it: char| !it.is_alphanumeric() && it != '_');
+        let word;
+        (word, self.0) = self.0.split_at(end.unwrap_or(self.0.len()));
+        word
+    }
+
+    /// Skips spaces and the symbol, if it is next.
+    fn take(&mut self, symbol: &str) -> bool {
+        self.0.trim_start().strip_prefix(symbol).inspect(|rest| self.0 = rest).is_some()
+    }
+
+    fn take_keyword(&mut self, keyword: &str) -> bool {
+        let mut ahead = Parser(self.0.trim_start());
+        (ahead.word() == keyword).then(|| *self = ahead).is_some()
+    }
+}
