@@ -105,6 +105,9 @@ where
     <L::Service as tower::Service<http::Request<tonic::body::Body>>>::Future: Send + 'static,
 {
     let incoming = runtime::net::unix_incoming(socket)?;
+    if let Err(error) = share_with_group(socket) {
+        tracing::warn!(%error, "only root can use the socket, not the group {GROUP}");
+    }
     let token = scope.token();
     scope.spawn("local socket", OnFailure::StopScope, async move {
         runtime::net::server()
@@ -114,4 +117,14 @@ where
             .await
     });
     Ok(())
+}
+
+/// If this group exists, its members may use the socket.
+const GROUP: &str = "skep";
+
+fn share_with_group(socket: &Path) -> std::io::Result<()> {
+    use std::os::unix::fs::{PermissionsExt as _, chown};
+    let Some(group) = nix::unistd::Group::from_name(GROUP)? else { return Ok(()) };
+    chown(socket, None, Some(group.gid.as_raw()))?;
+    std::fs::set_permissions(socket, std::fs::Permissions::from_mode(0o660))
 }

@@ -34,6 +34,8 @@ const KEEPALIVE: Duration = Duration::from_secs(5);
 /// Flow control windows. They limit the memory per stream and per connection if a reader is slow.
 const STREAM_WINDOW_BYTES: u32 = 128 << 10;
 const CONNECTION_WINDOW_BYTES: u32 = 256 << 10;
+/// Large enough that streams with slow readers do not block the others.
+const TUNNEL_WINDOW_BYTES: u32 = 64 * STREAM_WINDOW_BYTES;
 /// A second TCP connection attempt starts after this time.
 const SECOND_CONNECT_AFTER: Duration = Duration::from_millis(500);
 const REQUESTS_WAITING_MAX: usize = 64;
@@ -51,7 +53,7 @@ pub async fn connect(
 ) -> Result<Channel, ConnectError> {
     let open = async {
         let stream = connect_tls(address, expect, credentials, timeout).await?;
-        channel(address, stream).await
+        channel(address, stream, CONNECTION_WINDOW_BYTES).await
     };
     // One timeout for all steps: DNS, TCP, TLS and HTTP/2 can each be slow.
     match tokio::time::timeout(timeout, open).await {
@@ -61,11 +63,22 @@ pub async fn connect(
 }
 
 pub async fn connect_local(socket: &Path) -> Result<Channel, ConnectError> {
-    let stream = UnixStream::connect(socket).await.map_err(|error| match error.kind() {
+    channel("the daemon", connect_socket(socket).await?, CONNECTION_WINDOW_BYTES).await
+}
+
+/// A channel over another program's connection, such as SSH. All calls of a command share it.
+pub async fn connect_tunnel<S>(address: &str, stream: S) -> Result<Channel, ConnectError>
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+{
+    channel(address, stream, TUNNEL_WINDOW_BYTES).await
+}
+
+pub async fn connect_socket(socket: &Path) -> Result<UnixStream, ConnectError> {
+    UnixStream::connect(socket).await.map_err(|error| match error.kind() {
         io::ErrorKind::PermissionDenied => ConnectError::Forbidden(socket.to_owned()),
         _ => ConnectError::NoDaemon(socket.to_owned()),
-    })?;
-    channel("the daemon", stream).await
+    })
 }
 
 /// A gRPC server with limits for small machines and many idle connections. Keepalive pings detect
@@ -165,7 +178,7 @@ pub fn may_have_arrived(failure: &(dyn Error + 'static)) -> bool {
     true
 }
 
-async fn channel<S>(address: &str, stream: S) -> Result<Channel, ConnectError>
+async fn channel<S>(address: &str, stream: S, window_bytes: u32) -> Result<Channel, ConnectError>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
@@ -173,7 +186,7 @@ where
     let once = tower::service_fn(move |_| std::future::ready(stream.take().ok_or(AlreadyClosed)));
     Endpoint::from_static("http://skep")
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .initial_connection_window_size(window_bytes)
         .http2_keep_alive_interval(KEEPALIVE)
         .keep_alive_timeout(KEEPALIVE)
         .buffer_size(REQUESTS_WAITING_MAX)

@@ -22,6 +22,9 @@ pub(super) enum CliError {
     Process(u8),
     #[error(transparent)]
     NoConnection(#[from] ConnectError),
+    /// SSH has not reached the daemon.
+    #[error("{0}")]
+    NoTunnel(String),
     #[error("{}", describe(.0))]
     Refused(#[from] Status),
     #[error(
@@ -64,7 +67,7 @@ impl CliError {
     /// Whether a manager or the daemon may have failed, so that another attempt can succeed.
     pub(super) fn is_lost_connection(&self) -> bool {
         match self {
-            CliError::NoConnection(_) => true,
+            CliError::NoConnection(_) | CliError::NoTunnel(_) => true,
             CliError::Refused(status) => match status.code() {
                 Code::Unavailable | Code::Unknown | Code::Cancelled => true,
                 Code::Internal => status.source().is_some(),
@@ -85,7 +88,7 @@ impl CliError {
             CliError::Job { code, .. } | CliError::Process(code) => *code,
             CliError::Refused(status) if status.code() == Code::InvalidArgument => USAGE_ERROR,
             CliError::Failed(_) | CliError::NoConnection(_) | CliError::Refused(_) => FAILURE,
-            CliError::Malformed(_) | CliError::Daemon(_) => FAILURE,
+            CliError::NoTunnel(_) | CliError::Malformed(_) | CliError::Daemon(_) => FAILURE,
         })
     }
 }

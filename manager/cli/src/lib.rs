@@ -8,6 +8,7 @@ mod build;
 mod ca;
 mod cluster;
 mod configs;
+mod context;
 mod error;
 mod help;
 mod image;
@@ -33,7 +34,7 @@ use common::{config::ConfigKind, registry::Registry};
 use error::CliError;
 use runtime::command_line::DaemonOptions;
 use std::process::ExitCode;
-use target::{Target, warn_if_stale};
+use target::{Address, Target, warn_if_stale};
 
 /// Run containers on a cluster of small machines
 #[derive(Debug, Parser)]
@@ -44,10 +45,12 @@ use target::{Target, warn_if_stale};
     after_help = "Run `skep COMMAND --help` for more information on a command."
 )]
 struct Arguments {
-    /// Socket of the skep daemon; must be given before the command
-    #[arg(long, short = 'H', env = "SKEP_HOST", value_name = "SOCKET")]
-    #[arg(default_value = "/run/skep/skep.sock")]
-    host: Target,
+    /// Daemon to connect to: ssh://USER@HOST, or a socket [default: /run/skep/skep.sock]
+    #[arg(long, short = 'H', env = "SKEP_HOST")]
+    host: Option<Address>,
+    /// Name of the context to use; overrides --host and `skep context use` [env: `SKEP_CONTEXT`]
+    #[arg(long, short)]
+    context: Option<String>,
     #[command(subcommand)]
     command: Command,
 }
@@ -135,6 +138,12 @@ Examples:
         #[arg(default_value = "docker.io")]
         registry: Registry,
     },
+    /// Manage contexts: saved connections to clusters
+    #[command(subcommand)]
+    Context(context::ContextCommand),
+    /// Connect standard input and output to the daemon, for `--host ssh://`
+    #[command(hide = true)]
+    DialStdio,
     /// Run the daemon in the foreground; normally systemd starts it
     Daemon(DaemonOptions),
     /// Show the versions of the client and the daemon
@@ -160,9 +169,28 @@ where
         Ok(arguments) => arguments,
         Err(code) => return code,
     };
-    let target = &arguments.host;
-    let result = match arguments.command {
+    let Arguments { host, context, command } = arguments;
+    let result = match command {
         Command::Daemon(given) => daemon(given).await.map_err(CliError::Daemon),
+        Command::Context(given) => context::run(context, host, given),
+        Command::DialStdio => target::ssh::dial_stdio(host.unwrap_or_default()).await,
+        command => {
+            async { call(&Target::new(context::address(context, host)?), command).await }.await
+        }
+    };
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            if !matches!(error, CliError::OutputClosed | CliError::Process(_)) {
+                out::error(&error.to_string());
+            }
+            error.exit_code()
+        }
+    }
+}
+
+async fn call(target: &Target, command: Command) -> Result<(), CliError> {
+    match command {
         Command::Cluster(given) => cluster::run(target, given).await,
         Command::Swarm(given) => swarm::run(target, given).await,
         Command::Autolock(given) => autolock::run(target, given).await,
@@ -183,14 +211,8 @@ where
         Command::Login(given) => login::login(target, given).await,
         Command::Logout { registry } => login::logout(target, &registry).await,
         Command::Version { format } => cluster::version(target, format).await,
-    };
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            if !matches!(error, CliError::OutputClosed | CliError::Process(_)) {
-                out::error(&error.to_string());
-            }
-            error.exit_code()
+        Command::Daemon(_) | Command::Context(_) | Command::DialStdio => {
+            unreachable!("these commands need no connection")
         }
     }
 }

@@ -1,50 +1,67 @@
 //! The connection to the skep daemon (`--host`).
 
+pub(super) mod ssh;
+
 use super::{error::CliError, out};
 use proto::{metadata::STALE, v1::control_client::ControlClient, v1::local_client::LocalClient};
-use std::{path::PathBuf, str::FromStr};
+use std::{fmt, path::PathBuf, str::FromStr};
+use tokio::sync::Mutex;
 use tonic::{Response, transport::Channel};
 
 /// Enough for a list of all tasks of a large cluster.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
+const DEFAULT_SOCKET: &str = "/run/skep/skep.sock";
 
-/// The socket of a daemon on this machine.
+/// Where the daemon is.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Target {
-    socket: PathBuf,
+pub(super) enum Address {
+    Socket(PathBuf),
+    Ssh(ssh::Destination),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum BadTarget {
-    #[error(
-        "remote connections are not supported yet: run the command on a manager, as in \
-         `ssh HOST skep …`"
-    )]
-    OverNetwork,
-    #[error("`{0}` is not a socket: expected a path or a URL such as unix:///run/skep/skep.sock")]
-    NotASocket(String),
-}
+#[error("expected ssh://USER@HOST[:PORT], or the path of a socket such as {DEFAULT_SOCKET}")]
+pub(super) struct BadAddress;
 
-impl FromStr for Target {
-    type Err = BadTarget;
-    fn from_str(text: &str) -> Result<Target, BadTarget> {
-        let path = match text.split_once("://") {
-            Some(("unix", path)) => path,
-            Some(("tcp" | "https" | "http" | "ssh", _)) => return Err(BadTarget::OverNetwork),
-            Some(_) => return Err(BadTarget::NotASocket(text.to_owned())),
-            None if !text.contains('/') && text.contains(':') => {
-                return Err(BadTarget::OverNetwork);
-            }
-            None => text,
-        };
-        if path.is_empty() {
-            return Err(BadTarget::NotASocket(text.to_owned()));
-        }
-        Ok(Target { socket: PathBuf::from(path) })
+impl Default for Address {
+    fn default() -> Address {
+        Address::Socket(DEFAULT_SOCKET.into())
     }
 }
 
+impl FromStr for Address {
+    type Err = BadAddress;
+    fn from_str(text: &str) -> Result<Address, BadAddress> {
+        let path = match text.split_once("://") {
+            Some(("ssh", rest)) => return rest.parse().map(Address::Ssh),
+            Some(("unix", path)) => path,
+            None if text.contains('/') || !text.contains([':', '@']) => text,
+            Some(_) | None => "",
+        };
+        if path.is_empty() { Err(BadAddress) } else { Ok(Address::Socket(path.into())) }
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Address::Socket(path) => write!(out, "unix://{}", path.display()),
+            Address::Ssh(destination) => write!(out, "{destination}"),
+        }
+    }
+}
+
+pub(super) struct Target {
+    address: Address,
+    /// A command logs in once, because it is slow and may need a password.
+    tunnel: Mutex<Option<ssh::Tunnel>>,
+}
+
 impl Target {
+    pub(super) fn new(address: Address) -> Target {
+        Target { address, tunnel: Mutex::default() }
+    }
+
     pub(super) async fn control(&self) -> Result<ControlClient<Channel>, CliError> {
         let client = ControlClient::new(self.connect().await?);
         Ok(client.max_decoding_message_size(RESPONSE_BYTES_MAX))
@@ -55,7 +72,15 @@ impl Target {
     }
 
     async fn connect(&self) -> Result<Channel, CliError> {
-        Ok(runtime::net::connect_local(&self.socket).await?)
+        let destination = match &self.address {
+            Address::Socket(path) => return Ok(runtime::net::connect_local(path).await?),
+            Address::Ssh(destination) => destination,
+        };
+        let mut tunnel = self.tunnel.lock().await;
+        if let Some(channel) = tunnel.as_mut().and_then(ssh::Tunnel::channel_if_open) {
+            return Ok(channel);
+        }
+        Ok(tunnel.insert(Box::pin(ssh::Tunnel::open(destination)).await?).channel.clone())
     }
 }
 
@@ -72,20 +97,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_sockets_are_accepted() {
-        let cases = [
-            ("/run/skep/skep.sock", Ok("/run/skep/skep.sock")),
-            ("unix:///tmp/s", Ok("/tmp/s")),
-            ("skep.sock", Ok("skep.sock")),
-            ("tcp://10.0.0.1:7373", Err(BadTarget::OverNetwork)),
-            ("10.0.0.1:7373", Err(BadTarget::OverNetwork)),
-            ("unix://", Err(BadTarget::NotASocket("unix://".to_owned()))),
-            ("", Err(BadTarget::NotASocket(String::new()))),
-            ("fd://3", Err(BadTarget::NotASocket("fd://3".to_owned()))),
-        ];
-        for (text, expected) in cases {
-            let expected = expected.map(|it| Target { socket: PathBuf::from(it) });
-            assert_eq!(text.parse::<Target>(), expected, "{text}");
+    fn addresses() {
+        for (text, expected) in [
+            ("/run/skep/skep.sock", Some("unix:///run/skep/skep.sock")),
+            ("unix:///tmp/s", Some("unix:///tmp/s")),
+            ("skep.sock", Some("unix://skep.sock")),
+            ("ssh://pi@rasp1:2222/", Some("ssh://pi@rasp1:2222")),
+            ("ssh://[fe80::1]", Some("ssh://[fe80::1]")),
+            ("ssh://-oProxyCommand=x", None),
+            ("ssh://rasp1/run/skep.sock", None),
+            ("ssh://", None),
+            ("pi@rasp1", None),
+            ("tcp://10.0.0.1:7373", None),
+            ("10.0.0.1:7373", None),
+            ("unix://", None),
+        ] {
+            let found = text.parse::<Address>().ok().map(|it| it.to_string());
+            assert_eq!(found.as_deref(), expected, "{text}");
         }
     }
 }

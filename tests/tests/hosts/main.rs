@@ -24,6 +24,7 @@ mod quickstart;
 mod readiness;
 mod recovery;
 mod registry;
+mod remote;
 mod secrets;
 mod services;
 mod shutdown;

@@ -65,7 +65,7 @@ pub enum ConnectError {
          `systemctl start skep`, or `skep daemon`"
     )]
     NoDaemon(PathBuf),
-    #[error("no permission to use {0}: run the command as root, with sudo")]
+    #[error("no permission to use {0}: run the command with sudo, or join the group `skep`")]
     Forbidden(PathBuf),
 }
 
