@@ -24,6 +24,7 @@ pub(super) enum StackCommand {
         alias = "up",
         after_help = "\
 Examples:
+  skep stack deploy                              # compose.yml in this directory
   skep stack deploy -c compose.yml shop
   skep stack deploy -c compose.yml -c production.yml --prune shop
   skep stack deploy -c compose.yml shop web      # only `web` and what it depends on"
@@ -78,7 +79,7 @@ pub(super) struct Config {
     /// Output format
     #[arg(long, default_value = "yaml")]
     format: FileFormat,
-    /// Name of the stack [default: `name` in the Compose file]
+    /// Name of the stack [default: `name` in the Compose file, or the name of its directory]
     stack: Option<Name>,
     /// Only print these services and their dependencies
     #[arg(value_name = "SERVICE")]

@@ -164,7 +164,13 @@ fn name(
     };
     let from_variable =
         || context.environment.get("COMPOSE_PROJECT_NAME").map(|it| (it.to_owned(), None));
-    let Some((name, at)) = given.or_else(from_variable) else {
+    let from_directory = || {
+        let name = context.directory.file_name()?.to_string_lossy().to_lowercase();
+        let name = name.replace(|it: char| !it.is_ascii_alphanumeric() && !"-_".contains(it), "");
+        let name = name.trim_matches(['-', '_']);
+        (!name.is_empty()).then(|| (name.to_owned(), None))
+    };
+    let Some((name, at)) = given.or_else(from_variable).or_else(from_directory) else {
         let hint = "pass it on the command line, or set a top-level `name:` in the compose file";
         return Err(Fault::named_at(None, "the stack has no name").hint(hint));
     };

@@ -46,8 +46,9 @@ fn a_laptop_manages_a_cluster_over_ssh() {
     laptop.write_file("/root/compose.yml", STACK.as_bytes());
     let logins = || manager.program_log("sshd").matches("auth succeeded").count();
     let before = logins();
-    shell("skep stack deploy -c /root/compose.yml shop").ok();
+    shell("mkdir ~/Shop; cp ~/compose.yml ~/Shop; cd ~/Shop; skep stack deploy").ok();
     assert_eq!(logins(), before + 1);
+    assert!(shell("skep status").ok().starts_with("Nothing needs attention"));
     let copy = "skep cp /root/compose.yml shop_web:/; skep exec shop_web /testbox cat /compose.yml";
     assert_eq!(shell(copy).ok(), STACK);
     lab.wait_for("no process is left", WAIT_LIMIT, || {

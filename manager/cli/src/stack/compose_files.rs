@@ -7,11 +7,15 @@ use compose::{FileError, FileReader, Loaded, Problems, Request, STANDARD_INPUT, 
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
+/// Not `compose.override.yml`: it usually has settings for development.
+const DEFAULT_FILES: [&str; 4] =
+    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+
 #[derive(Debug, Args)]
 pub(crate) struct ProjectFlags {
     /// Compose file, or - for standard input; if there are several, later ones override earlier
-    /// ones
-    #[arg(long, short = 'c', value_name = "FILE", required = true)]
+    /// ones [default: compose.yml]
+    #[arg(long, short = 'c', value_name = "FILE")]
     compose_file: Vec<PathBuf>,
     /// File with variables for the Compose files [default: .env in the project directory]
     #[arg(long = "env-file", value_name = "FILE")]
@@ -35,8 +39,15 @@ pub(super) fn load(
 ) -> Result<Loaded, CliError> {
     let current_directory = std::env::current_dir()
         .map_err(|it| CliError::unreadable(Path::new("the current directory"), &it))?;
+    let mut files = flags.compose_file.clone();
+    if files.is_empty() {
+        let directory = flags.project_directory.clone().unwrap_or_default();
+        let found = DEFAULT_FILES.iter().map(|it| directory.join(it)).find(|it| it.exists());
+        let missing = "there is no compose.yml in this directory: name a file with -c FILE";
+        files.push(found.ok_or_else(|| CliError::Usage(missing.to_owned()))?);
+    }
     let request = Request {
-        files: flags.compose_file.clone(),
+        files,
         current_directory,
         project_directory: flags.project_directory.clone(),
         environment: std::env::vars_os()

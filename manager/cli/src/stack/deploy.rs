@@ -32,8 +32,8 @@ pub(crate) struct StackFlags {
     #[arg(long, value_name = "WHEN", default_value = "always")]
     #[arg(value_parser = choice(ResolveImage::VALUES))]
     resolve_image: ResolveImage,
-    /// Name of the stack
-    stack: Name,
+    /// Name of the stack [default: `name` in the Compose file, or the name of its directory]
+    stack: Option<Name>,
     /// Only deploy these services and their dependencies
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
@@ -103,8 +103,8 @@ pub(super) async fn deploy(target: &Target, given: Deploy) -> Result<(), CliErro
         return Ok(());
     }
     let watched = WaitTarget {
-        what: format!("Stack {}", flags.stack),
-        command: format!("skep stack ps {}", flags.stack),
+        what: format!("Stack {}", loaded.project.name),
+        command: format!("skep stack ps {}", loaded.project.name),
         request: v1::WatchRequest { revisions: plan.reached, ..Default::default() },
     };
     wait_until_converged(target, &watched, waiting.verbosity(), timeout).await
@@ -135,7 +135,7 @@ impl StackPlan {
 
 fn load(flags: &StackFlags) -> Result<Loaded, CliError> {
     check_prune(flags.prune, &flags.services)?;
-    compose_files::load(&flags.project, Some(&flags.stack), &flags.services)
+    compose_files::load(&flags.project, flags.stack.as_ref(), &flags.services)
 }
 
 /// Creates the stack spec from the Compose files, and sends it to the managers.
@@ -145,14 +145,15 @@ async fn send(
     loaded: &Loaded,
     mode: DeployMode<'_>,
 ) -> Result<StackPlan, CliError> {
-    let StackFlags { prune, resolve_image, stack, services: selected, project: _ } = flags;
+    let StackFlags { prune, resolve_image, services: selected, .. } = flags;
     let declared = compose::spec::configs(loaded).map_err(compose_files::usage_error)?;
     let configs = read_configs(target, declared).await?;
     let this_node = own_node(target).await?;
     let specs = compose::spec::services(loaded, this_node).map_err(compose_files::usage_error)?;
     specs.warnings.iter().for_each(|it| out::warning(&it.to_string()));
     let Specs { services, networks, .. } = specs;
-    let (name, is_partial) = (stack.clone(), !selected.is_empty());
+    let name = loaded.project.name.parse().expect("the loader has checked the name");
+    let is_partial = !selected.is_empty();
     let spec = StackSpec { name, services, configs, networks, prune: *prune, is_partial };
     let request = v1::DeployStackRequest {
         spec: Some(v1::StackSpec::from(&spec)),

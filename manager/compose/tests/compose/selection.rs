@@ -164,8 +164,11 @@ fn stack_name() {
         &[nameless],
         |it| it.stack = None,
         expect![[r#"
-        the stack has no name; pass it on the command line, or set a top-level `name:` in the compose file
-    "#]],
+            name: mystackone
+            services:
+              a:
+                image: a
+        "#]],
     );
     check_with(
         &[nameless],
