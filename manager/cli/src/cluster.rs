@@ -155,6 +155,12 @@ pub(super) async fn netcheck(target: &Target, added: bool, format: Format) -> Re
     Err(CliError::Failed("some connections between nodes are blocked".to_owned()))
 }
 
+pub(super) async fn status(target: &Target, format: Format) -> Result<(), CliError> {
+    let (nodes, now) = super::node::find(target, Vec::new()).await?;
+    let (services, _) = super::service::find(target, v1::ListServicesRequest::default()).await?;
+    out::write(super::render::status::page(&nodes, &services, now, format))
+}
+
 /// Prints the client's version, and the daemon's if it is running: after an upgrade they may
 /// differ.
 pub(super) async fn version(target: &Target, format: Format) -> Result<(), CliError> {

@@ -91,6 +91,12 @@ enum Command {
         mut_subcommands(|it| describe_names(it, "NETWORK", "Name, ID or ID prefix of a network"))
     )]
     Network(network::NetworkCommand),
+    /// Show the health of the cluster, and what needs attention
+    Status {
+        /// Output format: table or json
+        #[arg(long, default_value = "table")]
+        format: Format,
+    },
     /// Test the connections between all nodes, and show how to open blocked ports
     Netcheck {
         /// Also list the network interfaces, routes and firewall rules that skep created on each
@@ -201,6 +207,7 @@ async fn call(target: &Target, command: Command) -> Result<(), CliError> {
         Command::Build(given) => Box::pin(build::run(target, *given)).await,
         Command::Access(given) => access::run(target, given).await,
         Command::Network(given) => network::run(target, given).await,
+        Command::Status { format } => cluster::status(target, format).await,
         Command::Netcheck { added, format } => cluster::netcheck(target, added, format).await,
         Command::Config(given) => configs::run(target, ConfigKind::Config, given).await,
         Command::Secret(given) => configs::run(target, ConfigKind::Secret, given).await,

@@ -148,7 +148,10 @@ pub(super) async fn run(target: &Target, command: NodeCommand) -> Result<(), Cli
     }
 }
 
-async fn find(target: &Target, nodes: Vec<String>) -> Result<(Vec<NodeView>, Stamp), CliError> {
+pub(super) async fn find(
+    target: &Target,
+    nodes: Vec<String>,
+) -> Result<(Vec<NodeView>, Stamp), CliError> {
     let request = v1::ListNodesRequest { nodes };
     let answer = warn_if_stale(target.control().await?.list_nodes(request).await?);
     Ok((convert_all(answer.nodes)?, answer.now.map(Stamp::from).unwrap_or_default()))

@@ -21,6 +21,7 @@ pub(super) mod service_page;
 pub(super) mod services;
 mod spec_diff;
 pub(super) mod stacks;
+pub(super) mod status;
 pub(super) mod tasks;
 pub(super) mod volumes;
 
