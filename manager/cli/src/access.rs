@@ -124,6 +124,27 @@ impl TaskStream {
         Ok(TaskStream { started, ..stream })
     }
 
+    /// Passes on the output of a process, and returns its exit code.
+    async fn until_exit(
+        &mut self,
+        mut stdout: impl FnMut(&[u8]) -> Result<(), CliError>,
+        mut stderr: impl FnMut(&[u8]),
+    ) -> Result<i32, CliError> {
+        loop {
+            match self.next().await? {
+                Of::Data(data) => stdout(&data)?,
+                Of::StandardError(data) => stderr(&data),
+                Of::ExitCode(code) => return Ok(code),
+                Of::Request(_)
+                | Of::Started(_)
+                | Of::Consumed(_)
+                | Of::EndOfData(_)
+                | Of::Resize(_)
+                | Of::Signal(_) => {}
+            }
+        }
+    }
+
     async fn next(&mut self) -> Result<Of, CliError> {
         loop {
             match self.output.message().await?.and_then(|it| it.of).ok_or_else(interrupted)? {

@@ -2,12 +2,12 @@
 
 use super::terminal::{self, TerminalFlags};
 use super::{Operation, StreamTarget, TASK_HELP, TaskStream, find_tasks};
-use crate::args::pairs::{EnvVar, environment, parse_env};
+use crate::args::process::ProcessFlags;
 use crate::{CliError, Target, out};
 use clap::Args;
 use common::status::TaskView;
 use futures_util::{StreamExt as _, stream};
-use proto::v1::{task_frame::Of, task_request};
+use proto::v1::task_request;
 use std::io::IsTerminal as _;
 
 const SHELL: [&str; 3] = ["sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"];
@@ -22,15 +22,8 @@ pub(crate) struct Exec {
     /// Run the command in all replicas, and begin each line of output with the task's name
     #[arg(long, short, requires = "command", conflicts_with_all = ["interactive", "tty"])]
     all: bool,
-    /// Environment variable; NAME alone takes the value from your shell
-    #[arg(long, short, value_name = "NAME=VALUE", value_parser = parse_env)]
-    env: Vec<EnvVar>,
-    /// User name or UID, and optionally a group
-    #[arg(long, short, value_name = "USER[:GROUP]")]
-    user: Option<String>,
-    /// Working directory in the container
-    #[arg(long, short, value_name = "PATH")]
-    workdir: Option<String>,
+    #[command(flatten)]
+    process: ProcessFlags,
     /// Give the command all capabilities
     #[arg(long)]
     privileged: bool,
@@ -49,9 +42,9 @@ pub(super) async fn run(target: &Target, mut given: Exec) -> Result<(), CliError
     given.terminal.check()?;
     let exec = Operation::Exec(task_request::Exec {
         command: given.command,
-        env: environment(given.env.iter(), &|name| std::env::var(name).ok()),
-        user: given.user,
-        workdir: given.workdir,
+        env: given.process.environment(),
+        user: given.process.user,
+        workdir: given.process.workdir,
         stdin: given.terminal.interactive,
         tty: given.terminal.tty,
         privileged: given.privileged,
@@ -102,23 +95,12 @@ async fn run_with_prefix(
     let mut stream = TaskStream::open(target, StreamTarget::Task(task.id.0), exec.clone()).await?;
     let (mut stdout, mut stderr) =
         (Lines { prefix, rest: Vec::new() }, Lines { prefix, rest: Vec::new() });
-    loop {
-        match stream.next().await? {
-            Of::Data(data) => out::write(stdout.push(&data))?,
-            Of::StandardError(data) => out::to_stderr(&stderr.push(&data)),
-            Of::ExitCode(code) => {
-                out::write(stdout.finish())?;
-                out::to_stderr(&stderr.finish());
-                return CliError::of_process(code);
-            }
-            Of::Request(_)
-            | Of::Started(_)
-            | Of::Consumed(_)
-            | Of::EndOfData(_)
-            | Of::Resize(_)
-            | Of::Signal(_) => {}
-        }
-    }
+    let code = stream
+        .until_exit(|it| out::write(stdout.push(it)), |it| out::to_stderr(&stderr.push(it)))
+        .await?;
+    out::write(stdout.finish())?;
+    out::to_stderr(&stderr.finish());
+    CliError::of_process(code)
 }
 
 /// Collects whole lines, so that those of several tasks do not mix.

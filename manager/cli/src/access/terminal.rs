@@ -59,23 +59,9 @@ pub(super) async fn attach(mut stream: TaskStream, flags: TerminalFlags) -> Resu
         // A read cannot be cancelled, so the thread ends with the program.
         std::thread::spawn(move || input.send_all(io::stdin()));
     }
-    let output = async {
-        loop {
-            match stream.next().await? {
-                Of::Data(data) => out::write(data)?,
-                Of::StandardError(data) => out::to_stderr(&data),
-                Of::ExitCode(code) => return CliError::of_process(code),
-                Of::Request(_)
-                | Of::Started(_)
-                | Of::Consumed(_)
-                | Of::EndOfData(_)
-                | Of::Resize(_)
-                | Of::Signal(_) => {}
-            }
-        }
-    };
+    let exit_code = stream.until_exit(|it| out::write(it), out::to_stderr);
     tokio::select! {
-        result = output => result,
+        code = exit_code => CliError::of_process(code?),
         result = forward_signals(&input, flags) => result,
     }
 }

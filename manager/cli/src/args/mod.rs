@@ -19,6 +19,7 @@ pub(super) mod one_off;
 mod options;
 pub(super) mod pairs;
 mod ports;
+pub(super) mod process;
 mod random_name;
 pub(super) mod scale;
 pub(super) mod service;

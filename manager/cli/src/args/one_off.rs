@@ -1,7 +1,7 @@
 //! The flags of `skep run` that describe the container, and the job that runs it once.
 
 use super::groups::words;
-use super::pairs::{EnvVar, environment, parse_env};
+use super::process::ProcessFlags;
 use super::{Invalid, attachments::NetworkFlags, config_refs::ConfigRefFlags, mount::parse_mount};
 use clap::Args;
 use common::Name;
@@ -22,15 +22,8 @@ pub(crate) struct OneOffFlags {
     /// Command that replaces the entrypoint of the image
     #[arg(long, value_name = "COMMAND")]
     entrypoint: Option<String>,
-    /// Environment variable; NAME alone takes the value from your shell
-    #[arg(long, short, value_name = "NAME=VALUE", value_parser = parse_env)]
-    env: Vec<EnvVar>,
-    /// User name or UID, and optionally a group
-    #[arg(long, short, value_name = "USER[:GROUP]")]
-    user: Option<String>,
-    /// Working directory in the container
-    #[arg(long, short, value_name = "PATH")]
-    workdir: Option<String>,
+    #[command(flatten)]
+    process: ProcessFlags,
     /// Volume or path to mount, such as source=data,target=/data
     #[arg(long = "mount", value_name = "MOUNT", value_parser = parse_mount)]
     mounts: Vec<Mount>,
@@ -74,9 +67,9 @@ impl OneOffFlags {
         if let Some(line) = &self.entrypoint {
             container.entrypoint = Some(words("entrypoint", line)?.unwrap_or_default());
         }
-        container.env.extend(environment(self.env.iter(), &|name| std::env::var(name).ok()));
-        container.user = self.user.clone().or(container.user.take());
-        container.workdir = self.workdir.clone().or(container.workdir.take());
+        container.env.extend(self.process.environment());
+        container.user = self.process.user.clone().or(container.user.take());
+        container.workdir = self.process.workdir.clone().or(container.workdir.take());
         container.mounts.extend(self.mounts.iter().cloned());
         container.config_refs.extend(self.config_refs.requested());
         container.health = Some(HealthCheck::Disabled);
