@@ -139,8 +139,12 @@ fn exec_and_run_work_in_scripts() {
     assert!(cluster.shell("skep exec wep id").refused().contains("no such service"));
     assert!(cluster.shell("skep exec web nothing").code >= 126);
 
-    // The input is blocked, and the process is in the background.
-    cluster.shell("yes | timeout -s KILL 3 skep exec -i web sh -c 'sleep 4242 & wait'").refused();
+    // The process reads none of its input, and has a child in the background.
+    let (client, blocked) =
+        (cluster.client(), "exec skep exec -i web sh -c 'sleep 4242 & wait' </dev/zero");
+    client.start_program("exec", &["sh", "-c", &script(blocked)].map(str::to_owned));
+    cluster.wait_until_worker("the process", "pgrep -fx 'sleep 4242'");
+    client.kill_program("exec");
     cluster.wait_until_worker("the end of the process", "! pgrep -fx 'sleep 4242'");
     let zeros = "skep run --rm -t shell:1 sh -c 'printf \"\\1\\0\\0\\0ab\"; printf cdefgh'";
     assert_eq!(cluster.shell(zeros).ok(), "\x01\0\0\0abcdefgh");
