@@ -198,7 +198,9 @@ pub fn roll_back(state: &State, given: &str, to: Option<u32>) -> Answer<(Service
         let kept: Vec<String> = service.history.iter().map(|it| it.number.to_string()).collect();
         let kept = if kept.is_empty() { "none".to_owned() } else { kept.join(", ") };
         let problem = match to {
-            None if !service.history.is_empty() => "no other version that has worked; for `--to`",
+            None if !service.history.is_empty() => {
+                "no working version to roll back to; choose one with `--to`"
+            }
             Some(_) | None => "no such previous version; available",
         };
         return conflict(format!("{name} has {problem}: {kept} (skep service history {name})"));

@@ -97,7 +97,7 @@ pub(super) fn parse_preference(text: &str) -> Result<String, Invalid> {
 
 pub(super) fn parse_ratio(text: &str) -> Result<Ratio, Invalid> {
     let share = text.parse().ok().and_then(Ratio::from_share);
-    share.ok_or_else(|| bad(text, "a share from 0 to 1 such as 0.25"))
+    share.ok_or_else(|| bad(text, "a ratio from 0 to 1 such as 0.25"))
 }
 
 #[cfg(test)]

@@ -36,12 +36,12 @@ struct Problem {
 #[derive(Clone, Copy, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Count {
-    good: usize,
+    healthy: usize,
     total: usize,
 }
 
 fn count(all: impl Iterator<Item = bool> + Clone) -> Count {
-    Count { good: all.clone().filter(|it| *it).count(), total: all.count() }
+    Count { healthy: all.clone().filter(|it| *it).count(), total: all.count() }
 }
 
 pub(crate) fn page(
@@ -75,8 +75,9 @@ pub(crate) fn page(
 
 fn text(Status { problems, managers, nodes, services }: &Status) -> String {
     let problem = |it: &Problem| format!("- {}\n    {}\n", one_line(&it.text), it.command);
-    let line =
-        |name: &str, it: &Count, state| format!("{name:10}{} of {} {state}\n", it.good, it.total);
+    let line = |name: &str, it: &Count, state| {
+        format!("{name:10}{} of {} {state}\n", it.healthy, it.total)
+    };
     [
         if problems.is_empty() { "Nothing needs attention.\n" } else { "Needs attention:\n" }
             .to_owned(),
@@ -88,11 +89,11 @@ fn text(Status { problems, managers, nodes, services }: &Status) -> String {
     .concat()
 }
 
-fn quorum(Count { good, total }: Count, has_leader: bool) -> Option<Problem> {
+fn quorum(Count { healthy, total }: Count, has_leader: bool) -> Option<Problem> {
     let needed = total / 2 + 1;
-    let text = if good < needed || !has_leader {
+    let text = if healthy < needed || !has_leader {
         format!("no leader: changes and failover need {needed} of {total} managers")
-    } else if good == needed && total > 1 {
+    } else if healthy == needed && total > 1 {
         "the cluster loses its quorum if one more manager fails".to_owned()
     } else {
         return None;
@@ -189,7 +190,7 @@ mod tests {
     fn a_single_manager_is_no_problem() {
         let nodes = [NodeView { manager: ManagerStatus::Leader, ..node(1, "rasp1") }];
         expect![[r#"
-            {"Problems":[],"Managers":{"Good":1,"Total":1},"Nodes":{"Good":1,"Total":1},"Services":{"Good":0,"Total":0}}
+            {"Problems":[],"Managers":{"Healthy":1,"Total":1},"Nodes":{"Healthy":1,"Total":1},"Services":{"Healthy":0,"Total":0}}
         "#]].assert_eq(&page(&nodes, &[], NOW, Format::Json));
     }
 }

@@ -351,7 +351,7 @@ fn a_rollback_skips_all_versions_that_were_paused() {
     let updates = failing_update("bad:1") + &failing_update("bad:2");
     let output = output_of(&updates, "rollback web\nsettle\nadvance 6s\nplan\nrollback web");
     assert!(output.contains("web rollback_completed") && !output.contains("bad:"), "{output}");
-    assert!(output.contains("web has no other version that has worked"), "{output}");
+    assert!(output.contains("web has no working version to roll back to"), "{output}");
 }
 
 #[test]

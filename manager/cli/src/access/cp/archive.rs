@@ -60,7 +60,10 @@ pub(super) fn unpack(archive: impl Read, source: &str, destination: &Path) -> io
     let copy = unpacked.join(name);
     // The next copy to this destination would follow the link, to a place that the task has chosen.
     if let Ok(target) = copy.read_link() {
-        return Err(io::Error::other(format!("it is a link to {}: copy that", target.display())));
+        return Err(io::Error::other(format!(
+            "it is a symbolic link: copy {} instead",
+            target.display()
+        )));
     }
     fs::rename(copy, destination)
 }
@@ -79,7 +82,7 @@ fn unpack_entries(archive: impl Read, name: &Path, directory: &Path) -> io::Resu
         allowance.set(u64::MAX);
         entry.unpack_in(directory)?;
         allowance.set(HEADER_BYTES_MAX);
-        // Its files follow.
+        // The files of a read-only directory could not be written.
         if kind.is_dir() && mode & 0o700 != 0o700 && path != Path::new("") {
             fs::set_permissions(
                 directory.join(path),
