@@ -5,7 +5,11 @@ use crate::waiting::Running;
 use agent_core::network::LocalView;
 use common::{TaskId, network::map::MappedTask};
 use std::collections::BTreeSet;
+use std::time::Duration;
 use tokio::sync::watch;
+
+/// For requests that were routed to a task just before. Many programs exit at once on SIGTERM.
+const DRAIN_TIME: Duration = Duration::from_millis(100);
 
 pub(super) struct Withdrawals {
     peers: Peers,
@@ -47,6 +51,7 @@ impl Withdrawals {
             let peers = self.peers.clone();
             self.running.push(async move {
                 peers.remove_from_load_balancing(new.clone()).await;
+                tokio::time::sleep(DRAIN_TIME).await;
                 new
             });
         }
