@@ -1,5 +1,5 @@
-//! Brings the leader's list of images up to date. Nodes report a new image a moment after `docker
-//! build`, but a deployment may follow at once.
+//! Brings the leader's list of images up to date. Nodes report a change a moment after `docker
+//! build` or `docker rmi`, but a deployment may follow at once.
 
 use crate::leader::LeaderHandle;
 use crate::manager::Manager;
@@ -7,7 +7,8 @@ use common::NodeId;
 use common::image::NodeImage;
 use futures_util::{StreamExt as _, stream};
 use proto::v1::{self, frame, open_stream::Request};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A node that has just failed delays commands by so much.
@@ -35,7 +36,10 @@ async fn refresh_node(manager: &Manager, leader: &LeaderHandle, node: NodeId) ->
     let frame::Of::Images(v1::Images { images }) = stream.next().await.ok()?? else { return None };
     let images = proto::limits::list(images);
     let mut missing: Vec<NodeImage> = images.into_iter().flat_map(NodeImage::try_from).collect();
+    let versions: Arc<BTreeSet<_>> =
+        Arc::new(missing.iter().map(|it| it.version.clone()).collect());
     loop {
+        let versions = Arc::clone(&versions);
         let checked = leader.query(move |leader| {
             let known = leader.reported().images(node).map(|it| ((&it.version, it.tagged), it));
             let known: BTreeMap<_, _> = known.collect();
@@ -44,10 +48,11 @@ async fn refresh_node(manager: &Manager, leader: &LeaderHandle, node: NodeId) ->
                 let newer = known.range((&listed.version, listed.tagged)..).map(|(_, it)| it);
                 !newer.take(COPIES_MAX).any(|it| includes(it, listed))
             });
-            missing
+            (missing, known.keys().any(|(version, _)| !versions.contains(*version)))
         });
-        missing = checked.await.ok()?;
-        if missing.is_empty() {
+        let has_removed_image;
+        (missing, has_removed_image) = checked.await.ok()?;
+        if missing.is_empty() && !has_removed_image {
             return Some(());
         }
         tokio::time::sleep(CHECK_PERIOD).await;
