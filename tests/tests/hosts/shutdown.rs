@@ -99,9 +99,11 @@ fn a_shutdown_is_detected_with_systemd() {
 
     set_state("degraded");
     worker.kill_daemon(Signal::SIGTERM);
+    let sessions = || worker.daemon_log(usize::MAX).matches("connected to the leader").count();
+    let earlier_sessions = sessions();
     worker.start_daemon(Daemon::Full);
     lab.wait_for("the node is ready", WAIT_LIMIT, || {
-        worker.daemon_log(5).contains("connected to the leader") && ready(manager) == 2
+        sessions() > earlier_sessions && ready(manager) == 2
     });
     assert_eq!(all_containers(&lab), before, "a restart has moved tasks");
 
