@@ -23,6 +23,7 @@ const REQUESTS_MAX: usize = 32;
 const FRAMES_MAX: usize = 2;
 /// How long an agent may take to open a stream.
 const OPEN_LIMIT: Duration = Duration::from_secs(6);
+const RECONNECT_LIMIT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NodeStreamError {
@@ -75,6 +76,15 @@ type Requested = BTreeMap<(NodeId, u64), oneshot::Sender<Exchange>>;
 impl NodeStreams {
     pub(crate) fn is_connected(&self, node: NodeId) -> bool {
         self.agents.borrow().contains_key(&node)
+    }
+
+    /// Agents reconnect after an election, and after their own role has changed.
+    pub(crate) async fn wait_for_reconnect(&self, node: NodeId) {
+        if check_node(&self.states.borrow(), node).is_ok() {
+            let mut agents = self.agents();
+            let connected = agents.wait_for(|it| it.contains_key(&node));
+            drop(tokio::time::timeout(RECONNECT_LIMIT, connected).await);
+        }
     }
 
     pub fn new(states: watch::Receiver<Arc<State>>) -> NodeStreams {

@@ -275,10 +275,13 @@ async fn update_node(
         labels_remove: request.labels_remove,
         down_after: request.down_after_millis.map(Duration::from_millis),
     };
-    let id = lookup::node(&manager.state(), &given).map_err(not_found)?.id.0;
+    let id = lookup::node(&manager.state(), &given).map_err(not_found)?.id;
+    if update.role == Some(Role::Manager) {
+        manager.streams.wait_for_reconnect(id).await;
+    }
     let (changes, warnings) = manager.update_node(&given, update).map_err(refused)?;
     manager.commit(changes).await?;
-    Ok(v1::UpdateNodeResponse { id, warnings })
+    Ok(v1::UpdateNodeResponse { id: id.0, warnings })
 }
 
 async fn remove_node(
