@@ -189,7 +189,8 @@ impl Manager {
     ///
     /// A demoted voter may, because its removal can need its vote. So may a leader that was
     /// promoted after the last entry that this manager has: its certificate is newer than the
-    /// state. Otherwise this manager could never get that entry.
+    /// state. Otherwise this manager could never get that entry. For the same reason, the leader
+    /// that sends the log may continue, even if an old entry in it demotes that leader.
     pub(crate) fn is_raft_peer(&self, member: &Member) -> bool {
         let may_lead = || match self.raft_node.leadership() {
             Leadership::Mine { .. } => !self.raft_node.is_confirmed_leader(),
@@ -199,6 +200,7 @@ impl Manager {
         let state = self.state();
         let is_newer = member.serial > state.certificate_serial_min(member.node);
         self.raft_node.voters().voters.contains(&member.node)
+            || self.raft_node.follows(member.node)
             || is_newer && !state.was_removed(member.node) && may_lead()
     }
 

@@ -192,6 +192,12 @@ impl RaftNode {
         self.raft.metrics().borrow().membership_config.membership().get_node(&node).is_some()
     }
 
+    /// Whether the node is the leader of this manager's current term.
+    pub fn follows(&self, node: NodeId) -> bool {
+        let vote = self.raft.metrics().borrow().vote;
+        vote.is_committed() && vote.leader_id().voted_for() == Some(node)
+    }
+
     /// Only the leader sends heartbeats, so for a follower, all other voters do not respond.
     pub fn voters(&self) -> Voters {
         let metrics = self.raft.metrics();
