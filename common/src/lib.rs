@@ -15,6 +15,7 @@ pub mod cluster;
 pub mod config;
 pub mod constraint;
 pub mod container;
+pub mod event;
 pub mod id;
 pub mod image;
 pub mod lease;

@@ -181,6 +181,9 @@ pub struct Service {
     pub number: u32,
     #[serde(default)]
     pub renewed: Stamp,
+    /// The user that has requested the current spec. Empty: unknown, or an automatic rollback.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub author: String,
     /// Previous specs, oldest first: the latest, and all that existing tasks were created from.
     #[serde(default)]
     #[serde(alias = "former")]
@@ -216,6 +219,8 @@ pub struct PreviousVersion {
     /// The update to this version was paused, or rolled back before it had completed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_failed: bool,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub author: String,
 }
 
 impl Service {
@@ -229,6 +234,7 @@ impl Service {
             template: version,
             number: first_number(),
             renewed: created,
+            author: String::new(),
             history: Vec::new(),
             update: None,
             phase: ServicePhase::Active,

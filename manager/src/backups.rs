@@ -92,10 +92,7 @@ mod tests {
         let (folder, mut state) = (tempfile::tempdir().unwrap(), State::default());
         for day in 1..=9 {
             let stamp = Stamp { wall: WallTime(day * 86_400_000), ..Stamp::default() };
-            state.apply(
-                Version(day),
-                &Batch { stamp, atomicity: Atomicity::BestEffort, changes: Vec::new() },
-            );
+            state.apply(Version(day), &Batch::new(stamp, Atomicity::BestEffort, Vec::new()));
             write(&state, folder.path(), None).unwrap();
             fs::write(folder.path().join(format!("daily-9{day}.backup.new")), "partial").unwrap();
         }

@@ -168,7 +168,7 @@ async fn wait_for_commit(raft_node: &RaftNode) {
     loop {
         tokio::time::sleep(QUORUM_POLL_PERIOD).await;
         let (stamp, atomicity) = (raft_node.clock.now(), Atomicity::BestEffort);
-        let empty = Batch { stamp, atomicity, changes: Vec::new() };
+        let empty = Batch::new(stamp, atomicity, Vec::new());
         if raft_node.quorum_age() < QUORUM_LOSS_LIMIT
             && raft_node.proposer.propose(empty).await.is_ok()
         {
@@ -276,7 +276,7 @@ impl LeaderLoop {
         let change =
             Change::Network(NetworkChange::EnableAddressAllocation { key: new_peer_key() });
         let (stamp, atomicity) = (self.raft_node.clock.now(), Atomicity::AllOrNothing);
-        let batch = Batch { stamp, atomicity, changes: vec![change] };
+        let batch = Batch::new(stamp, atomicity, vec![change]);
         let proposer = self.raft_node.proposer.clone();
         self.scope.spawn_until_cancelled("address allocation", OnFailure::Log, async move {
             // If this fails, the next leader proposes it again.

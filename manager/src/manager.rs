@@ -53,6 +53,8 @@ pub struct Manager {
     pub(crate) scope: Scope,
     /// A new manager asks these managers to add it to Raft.
     bootstrap_managers: Arc<[String]>,
+    /// The user whose request this clone handles.
+    author: String,
 }
 
 impl Manager {
@@ -70,8 +72,17 @@ impl Manager {
         scope.spawn_until_cancelled("search for managers", OnFailure::Log, search);
         let streams = NodeStreams::new(raft_node.feed.states());
         let (scope, bootstrap_managers) = (scope.clone(), bootstrap_managers.into());
-        let manager =
-            Manager { node, address, raft_node, leader, streams, scope, bootstrap_managers };
+        let author = String::new();
+        let manager = Manager {
+            node,
+            address,
+            raft_node,
+            leader,
+            streams,
+            scope,
+            bootstrap_managers,
+            author,
+        };
         let scope = &manager.scope;
         let voters = manager.clone().reconcile_voters();
         scope.spawn_until_cancelled("voters", OnFailure::StopScope, voters);
@@ -80,6 +91,11 @@ impl Manager {
         let copies = image_copies::run(manager.clone(), manager.leader.clone());
         scope.spawn_until_cancelled("image copies", OnFailure::Log, copies);
         Ok(manager)
+    }
+
+    /// The event log names this user for all commits of the result.
+    pub(crate) fn on_behalf_of(self, author: &str) -> Manager {
+        Manager { author: author.to_owned(), ..self }
     }
 
     pub fn raft_node(&self) -> &RaftNode {
@@ -146,7 +162,8 @@ impl Manager {
             return Err(ProposeError::NoQuorum.into());
         }
         self.check_versions(&changes)?;
-        let batch = Batch { stamp: self.now(), atomicity: Atomicity::AllOrNothing, changes };
+        let batch = Batch::new(self.now(), Atomicity::AllOrNothing, changes);
+        let batch = Batch { author: self.author.clone(), ..batch };
         let committed = tokio::select! {
             committed = self.raft_node.proposer.propose(batch) => committed,
             () = self.without_quorum() => Err(ProposeError::QuorumLost),

@@ -8,7 +8,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-/// Commands that are never suggested for a misspelled one: `skep events` must not propose `leave`.
+/// Commands that are never suggested for a misspelled one: `skep leaf` must not propose `leave`.
 const DESTRUCTIVE_COMMANDS: [&str; 6] = ["down", "leave", "prune", "remove", "restore", "rm"];
 
 /// Options of `skep daemon` and `skep-agent run`.

@@ -4,11 +4,13 @@ pub mod discovery;
 mod error;
 mod listen;
 pub mod quota;
+mod users;
 
 pub use error::ConnectError;
 pub use listen::{
     Client, Connection, ListenError, TlsConnection, UnixConnection, tls_incoming, unix_incoming,
 };
+pub use users::user_name;
 
 use crate::tls::{Credentials, Expect, client_config};
 use error::{tcp_error, tls_error};

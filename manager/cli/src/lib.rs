@@ -10,6 +10,7 @@ mod cluster;
 mod configs;
 mod context;
 mod error;
+mod events;
 mod help;
 mod image;
 mod login;
@@ -97,6 +98,12 @@ enum Command {
         #[arg(long, default_value = "table")]
         format: Format,
     },
+    /// List what has happened in the cluster, and who did it
+    #[command(after_help = "\
+Examples:
+  skep events --since 1h
+  skep events -f --filter type=node --filter type=task")]
+    Events(events::Events),
     /// Test the connections between all nodes, and show how to open blocked ports
     Netcheck {
         /// Also list the network interfaces, routes and firewall rules that skep created on each
@@ -208,6 +215,7 @@ async fn call(target: &Target, command: Command) -> Result<(), CliError> {
         Command::Access(given) => access::run(target, given).await,
         Command::Network(given) => network::run(target, given).await,
         Command::Status { format } => cluster::status(target, format).await,
+        Command::Events(given) => events::run(target, given).await,
         Command::Netcheck { added, format } => cluster::netcheck(target, added, format).await,
         Command::Config(given) => configs::run(target, ConfigKind::Config, given).await,
         Command::Secret(given) => configs::run(target, ConfigKind::Secret, given).await,
@@ -338,6 +346,7 @@ mod tests {
         "version --format json",
         "exec -it -e A=1 -u root web.2 ls -l",
         "exec web",
+        "events -f --since 1h --filter type=node --filter user=pi --format json",
         "run --rm -it --network back alpine sh -c x",
         "run --like web",
         "cp -v data:/ -",
@@ -423,7 +432,7 @@ mod tests {
                 "error: unexpected argument '--nam' found (a similar argument exists: '--name') \
                  (see `skep service create --help`)",
             ),
-            ("events", "error: unrecognized subcommand 'events' (see `skep --help`)"),
+            ("leav", "error: unrecognized subcommand 'leav' (see `skep --help`)"),
         ];
         for (line, expected) in cases {
             let words = ["skep"].into_iter().chain(line.split_whitespace());

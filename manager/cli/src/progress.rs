@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long managers may be unavailable. The election of a new leader takes much less.
-const UNAVAILABLE_LIMIT: Duration = Duration::from_secs(30);
+pub(super) const UNAVAILABLE_LIMIT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verbosity {

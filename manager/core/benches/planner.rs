@@ -40,7 +40,7 @@ fn run(tasks: u32, nodes: u64, services: u32) -> u64 {
     }
     let stamp = Stamp { at: Timestamp(1_000), wall: WallTime(1_000) };
     let mut state = State::default();
-    let batch = Batch { stamp, atomicity: Atomicity::BestEffort, changes };
+    let batch = Batch::new(stamp, Atomicity::BestEffort, changes);
     let applied = state.apply(Version(1), &batch);
     let mut planner = Planner::new(usize::MAX);
     for event in applied.events {

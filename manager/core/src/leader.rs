@@ -408,7 +408,7 @@ impl Leader {
         if !plan.changes.is_empty() {
             self.sessions.proposal_started();
             let (atomicity, changes) = (Atomicity::BestEffort, plan.changes);
-            self.sessions.out.push(Output::Propose(Batch { stamp, atomicity, changes }));
+            self.sessions.out.push(Output::Propose(Batch::new(stamp, atomicity, changes)));
             self.proposal = ProposalState::Proposed(pending_reports);
         }
     }

@@ -5,6 +5,7 @@ pub(crate) mod apply;
 pub mod ca_rotation;
 pub mod change;
 pub mod configs;
+mod event_log;
 mod feature_level;
 pub mod lookup;
 pub mod networks;
@@ -16,6 +17,7 @@ pub mod volumes;
 use crate::state::addresses::Addresses;
 use crate::state::addresses::index::{AddressHolder, AddressIndex};
 use crate::state::ca_rotation::CaRotation;
+use crate::state::event_log::EventLog;
 use common::cluster::Cluster;
 use common::config::ConfigObject;
 use common::network::Network;
@@ -71,6 +73,8 @@ pub struct Tables {
     /// Managers encrypt their keys with it. `None`: autolock is off.
     #[serde(default)]
     pub(crate) unlock_key: Option<Secret>,
+    #[serde(default)]
+    pub(crate) events: EventLog,
 }
 
 /// Lookup tables derived from [`Tables`].

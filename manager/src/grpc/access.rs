@@ -42,7 +42,7 @@ const RULES: [(&str, &str, Access, CallTarget); 15] = [
     (
         "Control",
         "ListServices ListTasks ListStacks ListConfigs ListLogins ListVolumes ListNetworks \
-         ListNodes ListImages GetBackup",
+         ListNodes ListImages ListEvents GetBackup",
         Access::Users,
         CallTarget::LeaderOrStale,
     ),

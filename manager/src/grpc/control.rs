@@ -1,12 +1,12 @@
 //! The control service: requests from users. Each call converts the request, checks it with
 //! `manager_core`, and commits the changes.
 
-use super::middleware::CONTACTED_NODE;
+use super::middleware::{AUTHOR, CONTACTED_NODE};
 use super::{
     Reply, Services, builds, configs, dry_run, image_versions, images, logs, network_checks,
     networks, registries, stacks,
 };
-use super::{autolock, ca_rotation, status, status_stream, task_access, volumes};
+use super::{autolock, ca_rotation, events, status, status_stream, task_access, volumes};
 use crate::manager::Manager;
 use common::image::ResolveImage;
 use common::node::{Availability, Role};
@@ -38,7 +38,7 @@ macro_rules! control_service {
                 &self,
                 request: Request<v1::$Request>,
             ) -> Result<Response<v1::$Response>, Status> {
-                let manager = self.manager()?;
+                let manager = self.manager()?.on_behalf_of(author(&request));
                 $(let $contacted = contacted_node(&request);)?
                 let handled = $($handle)::+(&manager, request.into_inner() $(, $contacted)?);
                 handled.await.map(Response::new)
@@ -57,6 +57,7 @@ control_service! {
         remove_services(RemoveServicesRequest) -> RemoveServicesResponse = remove_services;
         list_services(ListServicesRequest) -> ListServicesResponse = status::list_services;
         list_tasks(ListTasksRequest, contacted) -> ListTasksResponse = status::list_tasks;
+        list_events(ListEventsRequest) -> ListEventsResponse = events::list;
         deploy_stack(DeployStackRequest) -> DeployStackResponse = stacks::deploy;
         list_stacks(Empty) -> ListStacksResponse = stacks::list;
         remove_stacks(RemoveStacksRequest) -> RemoveServicesResponse = remove_stacks;
@@ -153,6 +154,10 @@ pub(super) fn not_found(error: lookup::NotFound) -> Status {
 /// The node on which the user ran the command. It may have forwarded the call to the leader.
 fn contacted_node<T>(request: &Request<T>) -> Option<NodeId> {
     request.metadata().get(CONTACTED_NODE)?.to_str().ok()?.parse().ok()
+}
+
+fn author<T>(request: &Request<T>) -> &str {
+    request.metadata().get(AUTHOR).and_then(|it| it.to_str().ok()).unwrap_or_default()
 }
 
 /// Replaces `self` by the node on which the user ran the command.

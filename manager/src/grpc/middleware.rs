@@ -10,10 +10,10 @@ use futures_util::stream::poll_fn;
 use http::{HeaderValue, Request, Response};
 use http_body::{Body as _, Frame};
 use http_body_util::{BodyExt, Full, Limited, StreamBody};
-use manager_core::state::State;
+use manager_core::state::{State, lookup};
 use proto::metadata::STALE;
 use runtime::autolock;
-use runtime::net::Client;
+use runtime::net::{Client, user_name};
 use runtime::tls::Caller;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -30,6 +30,8 @@ use tower::{BoxError, Layer, Service, ServiceExt};
 const FORWARDED: &str = "skep-forwarded";
 /// The node on which the user ran the command. `self` in a command means this node.
 pub const CONTACTED_NODE: &str = "skep-asked";
+/// The user that has run the command, such as `pi@rasp1`.
+pub const AUTHOR: &str = "skep-author";
 /// The node for which a manager forwards a call.
 pub const ON_BEHALF: &str = "skep-on-behalf";
 /// The serial number of that node's certificate.
@@ -153,7 +155,9 @@ async fn admit(local_role: &LocalRole, mut request: Request<Body>) -> Result<Adm
         // A demoted manager may still have a manager certificate, so check its role in the state.
         access::check(Access::Managers, &caller, &state, |_| false)?;
     } else {
-        set_headers(&mut request, manager.node, &caller);
+        let node = lookup::node_name(&state, manager.node);
+        let author = user.map(|it| format!("{}@{node}", user_name(it)));
+        set_headers(&mut request, manager.node, &caller, author);
     }
     let leads = matches!(raft_node.leadership(), Leadership::Mine { .. });
     let is_unknown = |node| state.node(node).is_none() && !state.was_removed(node);
@@ -193,8 +197,12 @@ fn is_manager(caller: &Caller) -> bool {
 }
 
 /// Replaces the internal headers, so that callers cannot forge them.
-fn set_headers(request: &mut Request<Body>, me: NodeId, caller: &Caller) {
+fn set_headers(request: &mut Request<Body>, me: NodeId, caller: &Caller, author: Option<String>) {
     let headers = request.headers_mut();
+    headers.remove(AUTHOR);
+    if let Some(author) = author.and_then(|it| HeaderValue::from_str(&it).ok()) {
+        headers.insert(AUTHOR, author);
+    }
     headers.remove(FORWARDED);
     headers.remove(ON_BEHALF);
     headers.remove(SERIAL);

@@ -9,6 +9,7 @@ mod configs;
 mod control;
 mod dispatcher;
 mod dry_run;
+mod events;
 mod image_reports;
 mod image_search;
 mod image_versions;

@@ -157,7 +157,7 @@ mod tests {
         };
         let created = configs::create(&State::default(), new, &mut IdGen::from_seed(1));
         let (_, changes) = created.unwrap();
-        let batch = Batch { stamp: Stamp::default(), atomicity: Atomicity::AllOrNothing, changes };
+        let batch = Batch::new(Stamp::default(), Atomicity::AllOrNothing, changes);
         Proposal { batch, answer: oneshot::channel().0 }
     }
 

@@ -179,7 +179,9 @@ fn services() {
             template: Version(2),
             number: 2,
             renewed: STAMP,
+            author: "alice".to_owned(),
             history: vec![PreviousVersion {
+                author: "pi@rasp1".to_owned(),
                 number: 1,
                 template: Version(1),
                 since: STAMP,

@@ -30,7 +30,7 @@ same_messages! {
 
 messages! {
     "service": v1::Service = Service {
-        id version created updated spec template number renewed history update endpoint;
+        id version created updated spec template number renewed author history update endpoint;
         // Managers send only active services.
         phase: ServicePhase::Active
     }

@@ -1,12 +1,20 @@
 //! The status of services and tasks.
 
-use super::field::{messages, oneof_messages, oneofs, same_messages};
+use super::field::{enums, messages, oneof_messages, oneofs, same_messages};
 use crate::v1::progress::Failed;
 use crate::v1::{self, Empty, progress};
+use common::event::{ClusterEvent, ObjectKind};
 use common::status::{Progress, ServiceStatus, TaskView};
 
 same_messages! {
     "status": ServiceStatus;
+    "event": ClusterEvent;
+}
+
+enums! {
+    "event.kind": v1::cluster_event::Kind = ObjectKind {
+        Cluster Config Network Node Operator Registry Secret Service Stack Task Volume
+    }
 }
 
 messages! {

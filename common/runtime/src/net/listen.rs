@@ -61,7 +61,7 @@ pub struct Client {
     pub caller: Caller,
     /// The source address of a TCP connection.
     pub address: Option<IpAddr>,
-    /// The user ID of a process on the Unix socket.
+    /// The user that has started a process on the Unix socket.
     pub user: Option<u32>,
 }
 
@@ -231,7 +231,7 @@ pub fn unix_incoming(
     std::fs::set_permissions(path, Permissions::from_mode(0o600)).map_err(files)?;
     Ok(unfold((listener, file), |(listener, file)| async move {
         let (stream, _) = accept(|| listener.accept()).await;
-        let user = stream.peer_cred().ok().map(|it| it.uid());
+        let user = stream.peer_cred().ok().map(super::users::login_user);
         let connection = Connection {
             stream,
             client: Client { caller: Caller::Local, address: None, user },

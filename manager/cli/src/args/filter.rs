@@ -2,7 +2,7 @@
 
 use super::choices::{MODES, ModeKind, ROLES, Words, choice, parse_switch};
 use super::{Invalid, invalid, options::any};
-use common::{node::Role, status::DockerDesiredState};
+use common::{event::ObjectKind, node::Role, status::DockerDesiredState};
 use std::str::FromStr;
 
 /// `label=zone` matches every value of the label, `label=zone=west` only that value.
@@ -113,6 +113,15 @@ filters! {
         "dangling" Dangling(bool) = parse_switch,
         "node" Node(String) = any,
         "service" Service(String) = any,
+    }
+
+    EventFilter, "events, for example type=node" {
+        "type" Kind(ObjectKind) = choice(ObjectKind::VALUES),
+        "event" Action(String) = any,
+        "name" Name(String) = any,
+        "service" Service(String) = any,
+        "node" Node(String) = any,
+        "user" Author(String) = any,
     }
 
     NetworkFilter, "networks, for example name=back" {

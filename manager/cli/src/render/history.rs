@@ -8,24 +8,26 @@ use common::service::{Service, ServiceSpec};
 use common::units::display_age;
 use common::update::UpdateState;
 
-/// The number of a version, its start, its spec and a note.
-type Row<'a> = (u32, Stamp, &'a ServiceSpec, String);
+/// The number of a version, its start, its spec, its author and a note.
+type Row<'a> = (u32, Stamp, &'a ServiceSpec, &'a str, String);
 
 /// The current version first.
 pub(crate) fn list(service: &Service, now: Stamp) -> List {
-    let current = (service.number, service.renewed, &service.spec, note(service));
+    let current = (service.number, service.renewed, &service.spec, &*service.author, note(service));
     let previous = service.history.iter().rev();
     let failed = |has_failed| if has_failed { "failed".to_owned() } else { String::new() };
-    let previous = previous.map(|it| (it.number, it.since, &*it.spec, failed(it.has_failed)));
+    let previous =
+        previous.map(|it| (it.number, it.since, &*it.spec, &*it.author, failed(it.has_failed)));
     let rows: Vec<Row<'_>> = std::iter::once(current).chain(previous).collect();
     let columns: &[Column<'_, Row<'_>>] = &[
         ("VERSION", "Version", &|(number, ..)| (*number).into()),
         ("SINCE", "", &|(_, since, ..)| format!("{} ago", display_age(since.age(now))).into()),
         ("", "Since", &|(_, since, ..)| rfc3339(since.wall).into()),
-        ("IMAGE", "", &|(.., spec, _)| {
+        ("IMAGE", "", &|(.., spec, _, _)| {
             display_version(spec.task.container.image.as_given()).into()
         }),
-        ("", "Image", &|(.., spec, _)| spec.task.container.image.as_given().into()),
+        ("", "Image", &|(.., spec, _, _)| spec.task.container.image.as_given().into()),
+        ("USER", "User", &|(.., author, _)| (*author).into()),
         ("NOTE", "Note", &|(.., note)| note.as_str().into()),
     ];
     List::new(&rows, columns)

@@ -4,6 +4,7 @@ pub(super) mod cluster;
 pub(super) mod configs;
 mod container_json;
 pub(super) mod contexts;
+pub(super) mod events;
 pub(super) mod history;
 pub(super) mod images;
 mod json;

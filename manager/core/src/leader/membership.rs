@@ -108,10 +108,7 @@ mod tests {
             .map(|id| node(id, if managers.contains(&id) { Role::Manager } else { Role::Worker }))
             .collect();
         let mut state = State::default();
-        state.apply(
-            Version(1),
-            &Batch { stamp: Stamp::default(), atomicity: Atomicity::AllOrNothing, changes },
-        );
+        state.apply(Version(1), &Batch::new(Stamp::default(), Atomicity::AllOrNothing, changes));
         let set = |ids: &[u64]| ids.iter().copied().map(NodeId).collect();
         let lag = |id| if caught_up.contains(id) { LAG_MAX } else { LAG_MAX + 1 };
         let raft = Voters {
@@ -170,8 +167,7 @@ mod tests {
     #[test]
     fn the_last_manager_cannot_be_demoted() {
         let mut state = State::default();
-        let batch =
-            |changes| Batch { stamp: Stamp::default(), atomicity: Atomicity::BestEffort, changes };
+        let batch = |changes| Batch::new(Stamp::default(), Atomicity::BestEffort, changes);
         let nodes = batch(vec![node(1, Role::Manager), node(2, Role::Manager)]);
         assert_eq!(state.apply(Version(1), &nodes).refused, []);
         let spec = NodeSpec::of_role(Role::Worker);

@@ -163,8 +163,7 @@ mod tests {
             }
             let (name, changes) = admit(&state, &joiner, None).expect("a name is found");
             assert_eq!(name.as_str(), expected);
-            let batch =
-                Batch { stamp: Stamp::default(), atomicity: Atomicity::AllOrNothing, changes };
+            let batch = Batch::new(Stamp::default(), Atomicity::AllOrNothing, changes);
             assert_eq!(state.apply(Version(version), &batch).refused, []);
         }
         assert_eq!(state.nodes().count(), 6);

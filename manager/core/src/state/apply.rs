@@ -5,7 +5,8 @@
 mod services;
 
 use crate::state::change::{Applied, Atomicity, Batch, Change, Conflict, Event, Outcome};
-use crate::state::{State, ports};
+use crate::state::feature_level::EVENT_LOG_LEVEL;
+use crate::state::{State, event_log, ports};
 use common::cluster::Cluster;
 use common::node::{Node, NodeStatus, Role};
 use common::service::ServicePhase;
@@ -20,10 +21,10 @@ impl State {
         let at = self.tables.clock.at.max(batch.stamp.at);
         self.tables.clock = Stamp { at, wall: batch.stamp.wall };
         match batch.atomicity {
-            Atomicity::BestEffort => self.apply_each(&batch.changes),
+            Atomicity::BestEffort => self.apply_each(batch),
             Atomicity::AllOrNothing => {
                 let mut after = self.clone();
-                let mut applied = after.apply_each(&batch.changes);
+                let mut applied = after.apply_each(batch);
                 if applied.refused.is_empty() {
                     let conflict = ports::conflict(self, &after, &applied.events);
                     applied.refused.extend(conflict.map(|it| (0, it)));
@@ -41,7 +42,7 @@ impl State {
     /// The state after these changes, if they can be applied together now.
     pub fn dry_run(&self, changes: Vec<Change>) -> Result<State, Conflict> {
         let mut after = self.clone();
-        let batch = Batch { stamp: self.clock(), atomicity: Atomicity::AllOrNothing, changes };
+        let batch = Batch::new(self.clock(), Atomicity::AllOrNothing, changes);
         let applied = after.apply(Version(self.version().0 + 1), &batch);
         applied.refused.into_iter().next().map_or(Ok(after), |(_, conflict)| Err(conflict))
     }
@@ -51,11 +52,16 @@ impl State {
         self.tables.version = version;
     }
 
-    fn apply_each(&mut self, changes: &[Change]) -> Applied {
+    fn apply_each(&mut self, batch: &Batch) -> Applied {
         let mut applied = Applied::default();
-        for (position, change) in changes.iter().enumerate() {
+        let has_event_log = self.has_feature_level(EVENT_LOG_LEVEL);
+        for (position, change) in batch.changes.iter().enumerate() {
+            let entry = has_event_log.then(|| event_log::describe(self, change)).flatten();
             match self.apply_one(change) {
-                Ok(event) => applied.events.push(event),
+                Ok(event) => {
+                    applied.events.push(event);
+                    entry.into_iter().for_each(|it| self.record(it, &batch.author));
+                }
                 Err(conflict) => applied.refused.push((position, conflict)),
             }
         }

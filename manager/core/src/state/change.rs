@@ -25,6 +25,15 @@ pub struct Batch {
     #[serde(alias = "unity")]
     pub atomicity: Atomicity,
     pub changes: Vec<Change>,
+    /// The user that has requested the changes. Empty: skep has decided them.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub author: String,
+}
+
+impl Batch {
+    pub fn new(stamp: Stamp, atomicity: Atomicity, changes: Vec<Change>) -> Batch {
+        Batch { stamp, atomicity, changes, author: String::new() }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

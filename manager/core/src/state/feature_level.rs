@@ -4,6 +4,11 @@ use crate::state::State;
 use crate::state::change::Change;
 use common::node::Role;
 
+/// From this level on, managers record which version of a service has failed.
+pub(super) const FAILED_VERSIONS_LEVEL: u32 = 3;
+/// From this level on, managers record events and their authors.
+pub(super) const EVENT_LOG_LEVEL: u32 = 4;
+
 impl State {
     /// The names of the nodes that need an upgrade before this change.
     pub fn nodes_too_old_for(&self, change: &Change) -> Option<String> {

@@ -56,8 +56,7 @@ impl World {
 
     fn apply(&mut self, atomicity: Atomicity, changes: Vec<Change>) -> Vec<Conflict> {
         let version = Version(self.state.version().0 + 1);
-        let applied =
-            self.state.apply(version, &Batch { stamp: Stamp::default(), atomicity, changes });
+        let applied = self.state.apply(version, &Batch::new(Stamp::default(), atomicity, changes));
         assert_eq!(invariants::violations(&self.state), Vec::<String>::new());
         for event in applied.events {
             self.builder.on_event(&self.state, event);

@@ -24,7 +24,7 @@ fn leader() -> Leader {
     let mut node = Node::joining(NODE, name, spec, (ADDRESS, NodeKind::AgentOnly));
     node.status.state = NodeState::Ready;
     let changes = vec![Change::AddNode(Box::new(node))];
-    state.apply(Version(1), &Batch { stamp: now(), atomicity: Atomicity::BestEffort, changes });
+    state.apply(Version(1), &Batch::new(now(), Atomicity::BestEffort, changes));
     let mut leader = Leader::new(NodeId(2), Arc::new(state), IdGen::from_seed(1), None, now());
     let hello = Hello {
         description: NodeDescription::default(),

@@ -17,7 +17,7 @@ const B: NodeId = NodeId(2);
 pub(crate) fn commit(state: &mut State, changes: Vec<Change>) {
     let stamp = Stamp::default();
     let version = Version(state.version().0 + 1);
-    let batch = Batch { stamp, atomicity: Atomicity::AllOrNothing, changes };
+    let batch = Batch::new(stamp, Atomicity::AllOrNothing, changes);
     assert_eq!(state.apply(version, &batch).refused, []);
 }
 

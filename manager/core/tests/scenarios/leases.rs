@@ -25,7 +25,7 @@ fn state() -> State {
     let mut node = Node::joining(NODE, name, spec, (ADDRESS, NodeKind::AgentOnly));
     node.status.state = NodeState::Ready;
     let changes = vec![Change::AddNode(Box::new(node))];
-    state.apply(Version(1), &Batch { stamp: at(1_000), atomicity: Atomicity::BestEffort, changes });
+    state.apply(Version(1), &Batch::new(at(1_000), Atomicity::BestEffort, changes));
     state
 }
 

@@ -52,7 +52,7 @@ impl World {
     fn commit(&mut self, change: Change) {
         self.version += 1;
         let stamp = Stamp { at: Timestamp(self.version), ..Stamp::default() };
-        let batch = Batch { stamp, atomicity: Atomicity::AllOrNothing, changes: vec![change] };
+        let batch = Batch::new(stamp, Atomicity::AllOrNothing, vec![change]);
         let applied = self.state.apply(Version(self.version), &batch);
         assert!(applied.refused.is_empty(), "{:?}", applied.refused);
     }

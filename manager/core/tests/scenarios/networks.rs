@@ -43,7 +43,7 @@ impl World {
 
     fn apply(&mut self, changes: Vec<Change>) -> Vec<Conflict> {
         self.version += 1;
-        let batch = Batch { stamp: Stamp::default(), atomicity: Atomicity::AllOrNothing, changes };
+        let batch = Batch::new(Stamp::default(), Atomicity::AllOrNothing, changes);
         let applied = self.state.apply(Version(self.version), &batch);
         assert_eq!(invariants::violations(&self.state), Vec::<String>::new());
         applied.refused.into_iter().map(|(_, conflict)| conflict).collect()

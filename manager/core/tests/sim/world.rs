@@ -290,7 +290,7 @@ impl World {
     }
 
     pub(crate) fn commit_unconditionally(&mut self, changes: Vec<Change>) {
-        let batch = Batch { stamp: self.stamp(), atomicity: Atomicity::AllOrNothing, changes };
+        let batch = Batch::new(self.stamp(), Atomicity::AllOrNothing, changes);
         self.commit(&batch);
     }
 }

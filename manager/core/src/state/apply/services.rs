@@ -2,6 +2,7 @@
 
 use crate::state::State;
 use crate::state::change::{Conflict, Event, Outcome};
+use crate::state::feature_level::FAILED_VERSIONS_LEVEL;
 use common::service::{PreviousVersion, Service, ServicePhase, ServiceSpec};
 use common::update::{Update, UpdateFailure, UpdateState};
 use common::{ServiceId, Stamp, Version};
@@ -104,10 +105,13 @@ impl State {
         let (version, stamp) = (self.version(), self.clock());
         if !is_scaled_only {
             let Service { number, template, renewed: since, .. } = service;
-            let (spec, has_failed) = (Arc::new(old), has_failed && self.has_feature_level(3));
+            let (spec, has_failed) =
+                (Arc::new(old), has_failed && self.has_feature_level(FAILED_VERSIONS_LEVEL));
             let of_same_update = service.history.iter_mut().filter(|it| it.template == template);
             of_same_update.for_each(|it| it.has_failed |= has_failed);
-            service.history.push(PreviousVersion { number, template, since, spec, has_failed });
+            let author = std::mem::take(&mut service.author);
+            let previous = PreviousVersion { number, template, since, spec, has_failed, author };
+            service.history.push(previous);
             service.number += 1;
             service.renewed = stamp;
         }

@@ -175,7 +175,7 @@ impl World {
     fn commit(&mut self, changes: Vec<Change>) {
         self.version += 1;
         self.now = self.now + Duration::from_millis(1);
-        let batch = Batch { stamp: self.stamp(), atomicity: Atomicity::BestEffort, changes };
+        let batch = Batch::new(self.stamp(), Atomicity::BestEffort, changes);
         let applied = self.state.apply(Version(self.version), &batch);
         assert_eq!(applied.refused, vec![], "the state accepts all changes");
         for event in applied.events {

@@ -1,0 +1,35 @@
+//! What has happened in the cluster, as listed by `skep events`.
+
+use crate::id::Version;
+use crate::time::Stamp;
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterEvent {
+    /// The log index of the change. Several events can have the same.
+    pub version: Version,
+    pub stamp: Stamp,
+    pub kind: ObjectKind,
+    /// One word, such as `create` or `down`.
+    pub action: String,
+    pub name: String,
+    /// The user. Empty: skep has made the change.
+    pub author: String,
+    pub detail: String,
+}
+
+string_enum! {
+    ObjectKind {
+        Cluster "cluster",
+        Config "config",
+        Network "network",
+        Node "node",
+        Operator "operator",
+        Registry "registry",
+        Secret "secret",
+        Service "service",
+        Stack "stack",
+        Task "task",
+        Volume "volume",
+    }
+}

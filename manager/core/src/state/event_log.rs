@@ -1,0 +1,245 @@
+//! The event log: which changes are worth an entry, and how many entries are kept. Each manager
+//! derives it from the changes, so it needs no writes of its own.
+
+use crate::state::change::{Change, ConfigChange, NetworkChange, VolumeChange};
+use crate::state::{State, lookup};
+use common::config::{ConfigKind, ConfigObject};
+use common::event::{ClusterEvent, ObjectKind};
+use common::node::{Availability, NodeSpec, NodeState, Role};
+use common::service::{Mode, ServiceSpec};
+use common::task::Failure;
+use common::update::{UpdateFailure, UpdateState};
+use common::{NetworkId, NodeId, ServiceId, TaskId, Version};
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// Of tasks, and as many of other objects.
+const EVENTS_MAX: usize = 500;
+const DETAIL_BYTES_MAX: usize = 200;
+
+type Events = Arc<VecDeque<Arc<ClusterEvent>>>;
+
+/// Two lists, so that a crash loop does not displace the changes of users.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct EventLog {
+    of_tasks: Events,
+    of_others: Events,
+}
+
+/// An event whose change may still be refused.
+pub(super) struct Entry {
+    kind: ObjectKind,
+    action: &'static str,
+    name: String,
+    detail: String,
+    /// The change may replace the spec with this number.
+    replaces: Option<(ServiceId, u32)>,
+}
+
+impl State {
+    /// Oldest first.
+    pub fn events_after(&self, version: Version) -> Vec<&ClusterEvent> {
+        let EventLog { of_tasks, of_others } = &self.tables.events;
+        let all = of_others.iter().chain(of_tasks.iter()).map(|it| &**it);
+        let mut events: Vec<&ClusterEvent> = all.filter(|it| it.version > version).collect();
+        events.sort_by_key(|it| it.version);
+        events
+    }
+
+    pub(super) fn record(&mut self, entry: Entry, author: &str) {
+        let Entry { kind, action, name, mut detail, replaces } = entry;
+        if let Some((id, number)) = replaces
+            && let Some(service) = self.tables.services.get_mut(&id)
+            && service.number != number
+        {
+            author.clone_into(&mut Arc::make_mut(service).author);
+        }
+        detail.truncate(detail.floor_char_boundary(DETAIL_BYTES_MAX));
+        detail.shrink_to_fit();
+        let (version, stamp) = (self.version(), self.clock());
+        let (action, author) = (action.to_owned(), author.to_owned());
+        let event = ClusterEvent { version, stamp, kind, action, name, author, detail };
+        let EventLog { of_tasks, of_others } = &mut self.tables.events;
+        let events = Arc::make_mut(if kind == ObjectKind::Task { of_tasks } else { of_others });
+        if events.len() == EVENTS_MAX {
+            events.pop_front();
+        }
+        events.push_back(Arc::new(event));
+    }
+}
+
+fn entry(kind: ObjectKind, action: &'static str, name: impl ToString) -> Entry {
+    Entry { kind, action, name: name.to_string(), detail: String::new(), replaces: None }
+}
+
+impl Entry {
+    fn with(self, detail: impl ToString) -> Entry {
+        Entry { detail: detail.to_string(), ..self }
+    }
+}
+
+/// `state` is the one before the change. Details never contain values of variables or labels.
+pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
+    use ObjectKind::{Cluster, Node, Registry, Service, Volume};
+    Some(match change {
+        Change::InitCluster(cluster) => entry(Cluster, "create", cluster.id),
+        Change::SetJoinSecret { role, .. } => entry(Cluster, "rotate", "join-token").with(role),
+        Change::RotateCa { .. } => entry(Cluster, "rotate", "ca"),
+        Change::SetUnlockKey { key } => {
+            entry(Cluster, "update", "autolock").with(if key.is_some() { "new key" } else { "off" })
+        }
+        Change::SetLogin { registry, login } => {
+            entry(Registry, if login.is_some() { "login" } else { "logout" }, registry)
+        }
+        Change::Config(change) => of_config(state, change)?,
+        Change::Network(change) => of_network(state, change)?,
+        Change::Volume(VolumeChange::Remove { volume, .. }) => entry(Volume, "remove", volume),
+        Change::Volume(VolumeChange::Forget { volume, .. }) => entry(Volume, "forget", volume),
+        Change::AddNode(node) => entry(Node, "join", &node.name).with(node.spec.role),
+        Change::SetNodeSpec { node, spec, .. } => of_node_spec(state, *node, spec)?,
+        Change::SetNodeState { node, state: new, .. } => of_node_state(state, *node, new)?,
+        Change::RemoveNode { node, .. } => entry(Node, "remove", lookup::node_name(state, *node)),
+        Change::CreateService { id, spec } => {
+            let created = entry(Service, "create", &spec.name).with(image(spec));
+            Entry { replaces: Some((*id, 0)), ..created }
+        }
+        Change::SetServiceSpec { service, spec, .. } => of_service_spec(state, *service, spec)?,
+        Change::RollBackService { service, from, to, trouble } => {
+            let reason = trouble.as_ref().map_or(String::new(), |it| format!(": {it}"));
+            let rollback = entry(Service, "rollback", lookup::service_name(state, *service));
+            let rollback = rollback.with(format!("to version {to}{reason}"));
+            Entry { replaces: Some((*service, *from)), ..rollback }
+        }
+        Change::SetUpdateState { service, state: new, trouble, .. } => {
+            of_update(lookup::service_name(state, *service), *new, trouble.as_ref())?
+        }
+        Change::RemoveService { service, .. } => {
+            entry(Service, "remove", lookup::service_name(state, *service))
+        }
+        Change::ObserveTask { task, node, observed } => {
+            of_failure(state, (*task, *node), observed.failure.as_ref()?)?
+        }
+        Change::Volume(_)
+        | Change::DescribeNode { .. }
+        | Change::DropService { .. }
+        | Change::CreateTask(_)
+        | Change::PlaceTask { .. }
+        | Change::RaiseDesired { .. }
+        | Change::OrphanTask { .. }
+        | Change::RemoveTask { .. }
+        | Change::RevokeCertificates { .. }
+        | Change::SetPeerKey { .. } => return None,
+    })
+}
+
+fn image(spec: &ServiceSpec) -> &str {
+    let image = spec.task.container.image.as_given();
+    image.split_once('@').map_or(image, |(name, _)| name)
+}
+
+fn of_config(state: &State, change: &ConfigChange) -> Option<Entry> {
+    let (action, config): (_, &ConfigObject) = match change {
+        ConfigChange::MakeKey { .. } => return None,
+        ConfigChange::Create(config) => ("create", config),
+        ConfigChange::SetLabels { config, .. } => ("update", state.config(*config)?),
+        ConfigChange::Remove { config } => ("remove", state.config(*config)?),
+    };
+    let kind = match config.kind() {
+        ConfigKind::Config => ObjectKind::Config,
+        ConfigKind::Secret => ObjectKind::Secret,
+    };
+    Some(entry(kind, action, &config.name))
+}
+
+fn of_network(state: &State, change: &NetworkChange) -> Option<Entry> {
+    let name_of = |id: &NetworkId| state.network(*id).map(|it| &it.spec.name);
+    let (action, name) = match change {
+        NetworkChange::Create { spec, .. } => ("create", &spec.name),
+        NetworkChange::Set { spec, .. } => ("update", &spec.name),
+        NetworkChange::Remove { network } => ("remove", name_of(network)?),
+        NetworkChange::EnableAddressAllocation { .. } => return None,
+    };
+    Some(entry(ObjectKind::Network, action, name))
+}
+
+fn of_node_spec(state: &State, node: NodeId, new: &NodeSpec) -> Option<Entry> {
+    let node = state.node(node)?;
+    let availability = (new.availability != node.spec.availability).then_some(new.availability);
+    let role = (new.role != node.spec.role).then_some(new.role);
+    let action = match (role, availability) {
+        (Some(Role::Manager), _) => "promote",
+        (Some(Role::Worker), _) => "demote",
+        (None, Some(Availability::Active)) => "activate",
+        (None, Some(inactive @ (Availability::Pause | Availability::Drain))) => inactive.as_str(),
+        (None, None) => "update",
+    };
+    Some(entry(ObjectKind::Node, action, &node.name))
+}
+
+fn of_node_state(state: &State, node: NodeId, new: &NodeState) -> Option<Entry> {
+    let name = &state.node(node).filter(|it| it.status.state != *new)?.name;
+    match new {
+        NodeState::Joining => None,
+        NodeState::Ready => Some(entry(ObjectKind::Node, "ready", name)),
+        NodeState::Down(reason) => Some(entry(ObjectKind::Node, "down", name).with(reason)),
+    }
+}
+
+fn of_service_spec(state: &State, id: ServiceId, new: &ServiceSpec) -> Option<Entry> {
+    let service = state.service(id)?;
+    let (old, mut details) = (&service.spec, Vec::new());
+    if let (Mode::Replicated { replicas: from }, Mode::Replicated { replicas: to }) =
+        (old.mode, new.mode)
+        && from != to
+    {
+        details.push(format!("replicas {from} -> {to}"));
+    }
+    if image(old) != image(new) {
+        details.push(format!("image {} -> {}", image(old), image(new)));
+    }
+    let is_scaled_only = old != new && ServiceSpec { mode: new.mode, ..old.clone() } == *new;
+    let action = if is_scaled_only { "scale" } else { "update" };
+    let changed = entry(ObjectKind::Service, action, &new.name).with(details.join(", "));
+    Some(Entry { replaces: Some((id, service.number)), ..changed })
+}
+
+fn of_update(service: String, state: UpdateState, reason: Option<&UpdateFailure>) -> Option<Entry> {
+    let (action, detail) = match state {
+        UpdateState::Updating | UpdateState::RollingBack => return None,
+        UpdateState::Completed => ("complete", "the update has completed".to_owned()),
+        UpdateState::RolledBack => ("complete", "the rollback has completed".to_owned()),
+        UpdateState::Paused | UpdateState::RollbackPaused => {
+            ("pause", reason.map(ToString::to_string).unwrap_or_default())
+        }
+    };
+    Some(entry(ObjectKind::Service, action, service).with(detail))
+}
+
+fn of_failure(state: &State, (task, node): (TaskId, NodeId), failure: &Failure) -> Option<Entry> {
+    // The exit code of a task that was stopped is no failure.
+    let name = lookup::slot_name(state, state.task(task).filter(|it| it.is_live())?);
+    let detail = format!("on {}: {failure}", lookup::node_name(state, node));
+    Some(entry(ObjectKind::Task, "fail", name).with(detail))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failures_of_tasks_do_not_displace_other_events() {
+        let mut state = State::default();
+        state.skip_to(Version(1));
+        state.record(entry(ObjectKind::Node, "drain", "rasp1"), "pi@rasp1");
+        for number in 2..1_000 {
+            state.skip_to(Version(number));
+            state.record(entry(ObjectKind::Task, "fail", "web.1").with("ä".repeat(500)), "");
+        }
+        let events = state.events_after(Version(0));
+        assert_eq!(events.len(), EVENTS_MAX + 1);
+        assert_eq!((&*events[0].action, &*events[0].author), ("drain", "pi@rasp1"));
+        assert_eq!((events[1].version, events[1].detail.len()), (Version(500), DETAIL_BYTES_MAX));
+        assert_eq!(state.events_after(Version(997)).len(), 2);
+    }
+}
