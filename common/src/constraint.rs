@@ -76,6 +76,12 @@ impl Constraint {
         Constraint { key, operator: Operator::Equal, value: node.to_string() }
     }
 
+    /// The name and value of the label that a node must have.
+    pub fn required_label(&self) -> Option<(&str, &str)> {
+        let Key::NodeLabel(name) = &self.key else { return None };
+        (self.operator == Operator::Equal).then_some((name, &self.value))
+    }
+
     pub fn matches(&self, node: &NodeAttributes<'_>) -> bool {
         let value = &self.value;
         let is_equal = match &self.key {

@@ -4,6 +4,7 @@ use crate::id::{NodeId, ServiceId, TaskId};
 use crate::network::Port;
 use crate::task::{DesiredState, Failure, Slot, TaskState};
 use crate::time::Stamp;
+use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServiceStatus {
@@ -98,4 +99,33 @@ string_enum! {
         Shutdown "Shutdown",
         Remove "Remove",
     }
+}
+
+/// Why a service is not in its desired state: the answer to `skep why`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Diagnosis {
+    pub service: String,
+    pub status: ServiceStatus,
+    pub findings: Vec<Finding>,
+}
+
+/// One cause, with all tasks that have it.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Finding {
+    /// Empty: the cause concerns the whole service.
+    pub tasks: Vec<String>,
+    pub cause: String,
+    /// Why each node cannot run the tasks, by its name.
+    pub nodes: BTreeMap<String, String>,
+    /// The latest failed tasks, the newest first.
+    pub failures: Vec<TaskView>,
+    /// The best one first.
+    pub remedies: Vec<Remedy>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Remedy {
+    /// Continues "To …".
+    pub purpose: String,
+    pub command: String,
 }

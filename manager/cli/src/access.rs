@@ -189,7 +189,7 @@ async fn find_tasks(target: &Target, given: &str) -> Result<Vec<TaskView>, CliEr
     });
     found.sort_by_key(|it| (it.desired != DesiredState::Running, it.state != TaskState::Running));
     if found.is_empty() {
-        let text = format!("{given} is not running: `skep service ps {service}` shows why");
+        let text = format!("{given} is not running: `skep why {service}` explains it");
         return Err(CliError::Failed(text));
     }
     Ok(found)

@@ -28,6 +28,7 @@ mod target;
 mod template;
 mod views;
 mod volume;
+mod why;
 
 use args::{format::Format, objects::describe_names};
 use clap::{CommandFactory, Parser, Subcommand};
@@ -104,6 +105,13 @@ Examples:
   skep events --since 1h
   skep events -f --filter type=node --filter type=task")]
     Events(events::Events),
+    /// Explain why a service or task is not running, and what helps
+    #[command(after_help = "\
+Examples:
+  skep why                # all services that have a problem
+  skep why web
+  skep why web.2")]
+    Why(why::Why),
     /// Test the connections between all nodes, and show how to open blocked ports
     Netcheck {
         /// Also list the network interfaces, routes and firewall rules that skep created on each
@@ -216,6 +224,7 @@ async fn call(target: &Target, command: Command) -> Result<(), CliError> {
         Command::Network(given) => network::run(target, given).await,
         Command::Status { format } => cluster::status(target, format).await,
         Command::Events(given) => events::run(target, given).await,
+        Command::Why(given) => why::run(target, given).await,
         Command::Netcheck { added, format } => cluster::netcheck(target, added, format).await,
         Command::Config(given) => configs::run(target, ConfigKind::Config, given).await,
         Command::Secret(given) => configs::run(target, ConfigKind::Secret, given).await,

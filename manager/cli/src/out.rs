@@ -23,6 +23,12 @@ pub(super) fn lines(values: impl Iterator<Item = impl ToString>) -> Result<(), C
     write(values.map(|it| it.to_string() + "\n").collect::<String>())
 }
 
+/// The width of the terminal. `None`: the output is a file or a pipe.
+pub(super) fn columns() -> Option<usize> {
+    let terminal = Term::stdout();
+    terminal.size_checked().filter(|_| terminal.is_term()).map(|(_, columns)| columns.into())
+}
+
 pub(super) fn warning(text: &str) {
     note(&format!("warning: {text}"));
 }

@@ -1,11 +1,13 @@
 //! The status of services, tasks, nodes and stacks, as shown to users. Commands, scripts and exit
 //! codes all depend on these functions.
 
+mod diagnosis;
 mod node;
 mod service;
 mod stall_reason;
 mod task;
 
+pub use diagnosis::diagnose;
 pub use node::{NodeView, node};
 pub use service::{Goal, combined, service, slots};
 pub use stall_reason::stall_reason;

@@ -42,7 +42,7 @@ const RULES: [(&str, &str, Access, CallTarget); 15] = [
     (
         "Control",
         "ListServices ListTasks ListStacks ListConfigs ListLogins ListVolumes ListNetworks \
-         ListNodes ListImages ListEvents GetBackup",
+         ListNodes ListImages ListEvents Diagnose GetBackup",
         Access::Users,
         CallTarget::LeaderOrStale,
     ),
@@ -90,7 +90,8 @@ pub fn rule(path: &str) -> Option<(Access, CallTarget)> {
 /// Whether a user's call changes something or returns a key, so that the daemon logs the user.
 pub fn is_audited(path: &str) -> bool {
     let call = path.rsplit('/').next().unwrap_or(path);
-    let only_reads = ["List", "Check", "Watch", "Status", "ServiceLogs", "GetCa", "GetSealingKey"];
+    let only_reads =
+        ["List", "Check", "Diagnose", "Watch", "Status", "ServiceLogs", "GetCa", "GetSealingKey"];
     !only_reads.iter().any(|it| call.starts_with(it))
 }
 

@@ -57,6 +57,7 @@ control_service! {
         remove_services(RemoveServicesRequest) -> RemoveServicesResponse = remove_services;
         list_services(ListServicesRequest) -> ListServicesResponse = status::list_services;
         list_tasks(ListTasksRequest, contacted) -> ListTasksResponse = status::list_tasks;
+        diagnose(DiagnoseRequest) -> DiagnoseResponse = status::diagnose;
         list_events(ListEventsRequest) -> ListEventsResponse = events::list;
         deploy_stack(DeployStackRequest) -> DeployStackResponse = stacks::deploy;
         list_stacks(Empty) -> ListStacksResponse = stacks::list;

@@ -82,6 +82,22 @@ pub(super) async fn list_tasks(
     Ok(v1::ListTasksResponse { tasks, now: Some(v1::Stamp::from(&manager.now())) })
 }
 
+pub(super) async fn diagnose(
+    manager: &Manager,
+    request: v1::DiagnoseRequest,
+) -> Reply<v1::DiagnoseResponse> {
+    let found = read(manager, move |view| {
+        if request.target.is_empty() {
+            let all = select_services(view.state, &[])?;
+            return Ok(all.iter().map(|it| status::diagnose(view, it, None)).collect());
+        }
+        let (service, slot) = lookup::slot(view.state, &request.target).map_err(not_found)?;
+        Ok(vec![status::diagnose(view, service, slot)])
+    });
+    let services = found.await?.iter().map(v1::Diagnosis::from).collect();
+    Ok(v1::DiagnoseResponse { services, now: Some(v1::Stamp::from(&manager.now())) })
+}
+
 type DisplayOrder = (common::ServiceId, common::task::Slot, Reverse<(common::Timestamp, TaskId)>);
 
 /// The requested tasks, or all of them, by service and slot, the newest first.

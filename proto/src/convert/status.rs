@@ -4,11 +4,14 @@ use super::field::{enums, messages, oneof_messages, oneofs, same_messages};
 use crate::v1::progress::Failed;
 use crate::v1::{self, Empty, progress};
 use common::event::{ClusterEvent, ObjectKind};
-use common::status::{Progress, ServiceStatus, TaskView};
+use common::status::{Diagnosis, Finding, Progress, Remedy, ServiceStatus, TaskView};
 
 same_messages! {
     "status": ServiceStatus;
     "event": ClusterEvent;
+    "diagnosis": Diagnosis;
+    "finding": Finding;
+    "remedy": Remedy;
 }
 
 enums! {

@@ -25,6 +25,7 @@ pub(super) mod stacks;
 pub(super) mod status;
 pub(super) mod tasks;
 pub(super) mod volumes;
+pub(super) mod why;
 
 #[cfg(test)]
 pub(super) mod samples;
@@ -54,6 +55,27 @@ fn align(text: &str) -> String {
 /// sequences.
 pub(super) fn one_line(text: &str) -> String {
     text.chars().map(|it| if it.is_control() { ' ' } else { it }).collect()
+}
+
+/// Breaks the text between words, if it is wider than the terminal. Later lines are indented as far
+/// as the text after `prefix`.
+fn wrapped(prefix: &str, text: &str, columns: Option<usize>) -> String {
+    let indent = prefix.chars().count();
+    let room = columns.map_or(usize::MAX, |it| it.saturating_sub(indent));
+    let (mut result, mut used) = (prefix.to_owned(), 0);
+    for word in one_line(text).split(' ') {
+        let length = word.chars().count();
+        if used > 0 && used + 1 + length > room {
+            result += &format!("\n{:indent$}", "");
+            used = 0;
+        } else if used > 0 {
+            result.push(' ');
+            used += 1;
+        }
+        result += word;
+        used += length;
+    }
+    result + "\n"
 }
 
 /// One object per line.

@@ -133,7 +133,7 @@ fn service(ServiceView { service, status }: &ServiceView) -> Option<Problem> {
     let (name, running, desired) = (&service.spec.name, status.running, status.desired);
     Some(Problem {
         text: format!("service {name} runs {running} of {desired} tasks: {reason}"),
-        command: format!("skep service ps --no-trunc {name}"),
+        command: format!("skep why {name}"),
     })
 }
 

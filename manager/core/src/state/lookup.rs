@@ -5,7 +5,7 @@ use common::config::{ConfigKind, ConfigObject};
 use common::network::Network;
 use common::node::Node;
 use common::service::Service;
-use common::task::Task;
+use common::task::{Slot, Task};
 use common::{NodeId, ServiceId};
 use std::sync::Arc;
 
@@ -24,6 +24,22 @@ pub fn service<'a>(state: &'a State, given: &str) -> Result<&'a Arc<Service>, No
 
 pub fn task<'a>(state: &'a State, given: &str) -> Result<&'a Arc<Task>, NotFound> {
     unique("task", given, None, state.tasks().map(|it| (it, it.id.to_string())))
+}
+
+/// A whole service, or one slot: `SERVICE.NUMBER`, `SERVICE.NODE`, or the ID of a task.
+pub fn slot<'a>(
+    state: &'a State,
+    given: &str,
+) -> Result<(&'a Arc<Service>, Option<Slot>), NotFound> {
+    let is_named = |it: &&Arc<Task>| {
+        let on = |node| format!("{}.{}", service_name(state, it.service), node_name(state, node));
+        slot_name(state, it) == given
+            || it.is_live() && it.placement.node().is_some_and(|node| on(node) == given)
+    };
+    service(state, given).map(|it| (it, None)).or_else(|error| {
+        let found = state.tasks().find(is_named).or_else(|| task(state, given).ok());
+        found.and_then(|it| Some((state.service(it.service)?, Some(it.slot)))).ok_or(error)
+    })
 }
 
 pub fn node<'a>(state: &'a State, given: &str) -> Result<&'a Arc<Node>, NotFound> {

@@ -84,6 +84,11 @@ pub fn slots(view: ClusterView<'_>, service: &Service) -> Vec<TaskView> {
     shown.into_iter().map(|(task, _)| task_view(view, task)).collect()
 }
 
+/// The most interesting task of each slot, and whether the slot has converged.
+pub(super) fn shown_tasks<'a>(view: ClusterView<'a>, service: &Service) -> Vec<(&'a Task, bool)> {
+    Slots::of(view, service).shown()
+}
+
 /// The progress of several services, such as those of a stack.
 pub fn combined(services: &[(&str, &Progress)]) -> Progress {
     if let [(_, only)] = services {

@@ -100,20 +100,24 @@ pub(crate) fn annotate_addresses(draft: &Draft<'_>, spec: &TaskSpec, candidates:
 }
 
 fn check_ready(node: &Node, candidate: &Candidate, now: Timestamp) -> Result<(), Refusal> {
-    let is_avoided = now < node.status.schedulable_at && !candidate.is_only_choice;
+    check_availability(node)?;
+    if now < node.status.schedulable_at && !candidate.is_only_choice {
+        return Err(Refusal::RecentlyDown { until: node.status.schedulable_at });
+    }
+    Ok(())
+}
+
+pub(crate) fn check_availability(node: &Node) -> Result<(), Refusal> {
     match (&node.status.state, node.spec.availability) {
         (NodeState::Joining, _) => Err(Refusal::Joining),
         (NodeState::Down(_), _) => Err(Refusal::Down),
         (NodeState::Ready, Availability::Pause) => Err(Refusal::Paused),
         (NodeState::Ready, Availability::Drain) => Err(Refusal::Draining),
-        (NodeState::Ready, Availability::Active) if is_avoided => {
-            Err(Refusal::RecentlyDown { until: node.status.schedulable_at })
-        }
         (NodeState::Ready, Availability::Active) => Ok(()),
     }
 }
 
-fn check_constraints(node: &Node, spec: &TaskSpec) -> Result<(), Refusal> {
+pub(crate) fn check_constraints(node: &Node, spec: &TaskSpec) -> Result<(), Refusal> {
     let unmet = spec.constraints.iter().find(|it| !it.matches(&node.attributes()));
     unmet.map_or(Ok(()), |it| Err(Refusal::Constraint(it.clone())))
 }

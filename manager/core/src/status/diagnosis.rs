@@ -1,0 +1,189 @@
+//! `skep why`: the causes that keep a service from its desired state.
+
+mod remedies;
+
+use super::ClusterView;
+use super::service::{Goal, shown_tasks};
+use super::task::task as task_view;
+use crate::planner::scheduler::{PendingReason, Refusal, filter};
+use crate::state::{lookup, volumes};
+use common::node::{Node, NodeState};
+use common::resources::display_cpus;
+use common::service::{Mode, Service};
+use common::status::{Diagnosis, Finding, Progress};
+use common::task::{Slot, Task, TaskState};
+use common::units::display_bytes;
+use common::{NodeId, Timestamp};
+use remedies::Remedies;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const FAILURES_MAX: usize = 5;
+const FINDINGS_MAX: usize = 10;
+/// The failures of a slot are history once its task has run for so long.
+const RECOVERED_AFTER: Duration = Duration::from_secs(60);
+
+/// `slot`: leaves out the other slots.
+pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) -> Diagnosis {
+    let status = super::service(view, service, Goal::Spec);
+    let remedies = Remedies { state: view.state, service, status: &status };
+    let mut failures: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
+    for task in view.state.tasks_of(service.id).filter(|it| has_failed(service, it)) {
+        failures.entry(task.slot).or_default().push(task);
+    }
+    let recovered_at = recoveries(view, service);
+    let mut findings: Vec<Finding> = of_service(&remedies).into_iter().collect();
+    for (task, is_converged) in shown_tasks(view, service) {
+        if slot.is_some_and(|it| it != task.slot) {
+            continue;
+        }
+        let mut failures = failures.remove(&task.slot).unwrap_or_default();
+        failures.sort_by_key(|it| Reverse((it.status.since.at, it.id)));
+        let recovered_at = recovered_at.get(&task.slot).copied();
+        failures.retain(|it| Some(it.status.since.at) >= recovered_at);
+        let finding = of_task(view, &remedies, (task, is_converged), &failures);
+        finding.into_iter().for_each(|it| add(&mut findings, it, task_name(view, task)));
+    }
+    Diagnosis { service: service.spec.name.to_string(), status, findings }
+}
+
+fn has_failed(service: &Service, task: &Task) -> bool {
+    let is_current = service.spec.task.is_satisfied_by(service.task_spec(task.template));
+    task.status.failure.is_some() && is_current
+}
+
+/// The start of the last task in each slot that has run for long enough.
+fn recoveries(view: ClusterView<'_>, service: &Service) -> BTreeMap<Slot, Timestamp> {
+    let mut starts = BTreeMap::new();
+    for task in view.state.tasks_of(service.id) {
+        let end = if task.status.state.is_terminal() { task.status.since } else { view.now };
+        if let Some(start) = task.ran.filter(|it| end.at.since(*it) >= RECOVERED_AFTER) {
+            let latest = starts.entry(task.slot).or_insert(start);
+            *latest = start.max(*latest);
+        }
+    }
+    starts
+}
+
+fn task_name(view: ClusterView<'_>, task: &Task) -> String {
+    let service = lookup::service_name(view.state, task.service);
+    match task.slot {
+        Slot::Replica(number) => format!("{service}.{number}"),
+        Slot::Node(node) => format!("{service}.{}", lookup::node_name(view.state, node)),
+    }
+}
+
+/// Tasks with the same cause share one finding.
+fn add(findings: &mut Vec<Finding>, new: Finding, task: String) {
+    let is_same = |it: &&mut Finding| it.cause == new.cause && it.nodes == new.nodes;
+    if let Some(same) = findings.iter_mut().find(is_same) {
+        same.tasks.push(task);
+        same.failures.extend(new.failures);
+        same.failures.sort_by_key(|it| Reverse(it.since.at));
+        same.failures.truncate(FAILURES_MAX);
+    } else if findings.len() < FINDINGS_MAX {
+        findings.push(Finding { tasks: vec![task], ..new });
+    }
+}
+
+fn of_service(remedies: &Remedies<'_>) -> Option<Finding> {
+    let Remedies { state, service, status } = *remedies;
+    let is_paused = service.update.as_ref().is_some_and(|it| it.state.is_paused());
+    if let Progress::Failed { reason, .. } = &status.progress
+        && is_paused
+    {
+        let cause = reason.rsplit_once("; `").map_or(&**reason, |(cause, _)| cause).to_owned();
+        return Some(Finding {
+            cause,
+            remedies: remedies.of_paused_update(),
+            ..Finding::default()
+        });
+    }
+    if service.spec.mode == (Mode::Replicated { replicas: 0 }) {
+        let cause = "the service is scaled to 0".to_owned();
+        return Some(Finding { cause, remedies: vec![remedies.start()], ..Finding::default() });
+    }
+    let refusal = |node: &Node| {
+        let unmet = filter::check_constraints(node, &service.spec.task).err();
+        let inactive = filter::check_availability(node).err();
+        Some((node.id, unmet.or(inactive)?))
+    };
+    (service.spec.mode.is_per_node() && status.desired == 0).then(|| {
+        let refusals: Vec<_> = state.nodes().filter_map(|it| refusal(it)).collect();
+        without_node(remedies, &refusals)
+    })
+}
+
+fn of_task(
+    view: ClusterView<'_>,
+    remedies: &Remedies<'_>,
+    (task, is_converged): (&Task, bool),
+    failures: &[&Task],
+) -> Option<Finding> {
+    let shown = task_view(view, task);
+    let failures = if is_converged && shown.state == TaskState::Complete { &[] } else { failures };
+    let failure = failures.first().and_then(|it| Some((*it, it.status.failure.as_ref()?)));
+    let node = task.placement.node().and_then(|it| view.state.node(it));
+    let down_node = node.filter(|it| it.status.state.is_down() && task.is_live());
+    let (cause, remedies) = match (view.waiting.get(&task.id), down_node, failure) {
+        (Some(PendingReason::NoSuitableNode { refusals }), ..) => {
+            let failures = failures.iter().take(1).map(|it| task_view(view, it)).collect();
+            return Some(Finding { failures, ..without_node(remedies, refusals) });
+        }
+        (Some(PendingReason::Dependencies { .. }), ..) => {
+            (shown.remark, remedies.of_dependencies())
+        }
+        (Some(PendingReason::PreviousTask { .. }), ..) => (shown.remark, Vec::new()),
+        (None, Some(node), _) => {
+            let volume = volumes::pinning_volume(view.state, task, node.id);
+            (shown.remark, remedies.of_down_node(node, volume))
+        }
+        (None, None, Some((failed, failure))) => {
+            let restart = if is_converged { "restarted after a failure" } else { "failed" };
+            (format!("{restart}: {failure}"), remedies.of_failure(failed, failure))
+        }
+        (None, None, None) if is_converged && shown.remark.is_empty() => return None,
+        (None, None, None) => {
+            let activity =
+                if shown.remark.is_empty() { shown.state.as_str() } else { &shown.remark };
+            let on = if shown.node_name.is_empty() { "" } else { "on " };
+            let cause = format!("{on}{}: {activity}", shown.node_name);
+            (cause.trim_start_matches(": ").to_owned(), remedies.of_slow_start(shown.state))
+        }
+    };
+    let failures = failures.iter().take(FAILURES_MAX).map(|it| task_view(view, it)).collect();
+    Some(Finding { cause, failures, remedies, ..Finding::default() })
+}
+
+fn without_node(remedies: &Remedies<'_>, refusals: &[(NodeId, Refusal)]) -> Finding {
+    let reason = |(node, refusal): &(NodeId, Refusal)| {
+        let node = remedies.state.node(*node)?;
+        Some((node.name.to_string(), with_numbers(remedies.service, node, refusal)))
+    };
+    Finding {
+        cause: "no suitable node".to_owned(),
+        nodes: refusals.iter().filter_map(reason).collect(),
+        remedies: remedies.of_refusals(refusals),
+        ..Finding::default()
+    }
+}
+
+fn with_numbers(service: &Service, node: &Node, refusal: &Refusal) -> String {
+    let (needed, total) = (service.spec.task.reservations, node.description.resources);
+    if let Refusal::Resources { shortage, free } = refusal {
+        let [memory, cpus] = [
+            [needed, *free, total].map(|it| display_bytes(it.memory_bytes).to_string()),
+            [needed, *free, total].map(|it| format!("{} CPUs", display_cpus(it.cpu_nanos))),
+        ];
+        let [needed, free, total] = if shortage.memory_bytes > 0 { memory } else { cpus };
+        return format!("{refusal}: needs {needed}, but {free} of {total} are unreserved");
+    }
+    if let Refusal::Generic { needed, free, .. } = refusal {
+        return format!("{refusal}: needs {needed}, but {free} are unreserved");
+    }
+    if let (Refusal::Down, NodeState::Down(reason)) = (refusal, &node.status.state) {
+        return format!("down: {reason}");
+    }
+    refusal.to_string()
+}

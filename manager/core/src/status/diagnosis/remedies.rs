@@ -1,0 +1,256 @@
+//! The commands that `skep why` suggests for each cause.
+
+use crate::planner::scheduler::{Refusal, filter};
+use crate::requests;
+use crate::state::State;
+use common::NodeId;
+use common::constraint::Constraint;
+use common::container::MountSource;
+use common::node::Node;
+use common::resources::{Resources, display_cpus};
+use common::service::{Mode, RestartCondition, Service};
+use common::status::{Remedy, ServiceStatus};
+use common::task::{Failure, Task, TaskState};
+
+const REMEDIES_MAX: usize = 3;
+const MEBIBYTE: u64 = 1 << 20;
+/// Docker Engine refuses less than 6 MiB.
+const MEMORY_MEBIBYTES_MIN: u64 = 6;
+const CPU_NANOS_STEP: u64 = 10_000_000;
+
+#[derive(Clone, Copy)]
+pub(super) struct Remedies<'a> {
+    pub(super) state: &'a State,
+    pub(super) service: &'a Service,
+    pub(super) status: &'a ServiceStatus,
+}
+
+fn remedy(purpose: impl Into<String>, command: String) -> Remedy {
+    Remedy { purpose: purpose.into(), command }
+}
+
+/// For a shell.
+fn quoted(word: impl ToString) -> String {
+    let word = word.to_string();
+    let is_plain = word.chars().all(|it| it.is_ascii_alphanumeric() || "-_.,:/=@".contains(it));
+    if is_plain { word } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}
+
+fn forget_volume(volume: &str) -> Remedy {
+    let purpose = "give up the data, and start with an empty volume";
+    remedy(purpose, format!("skep volume rm --forget {}", quoted(volume)))
+}
+
+fn inspect(node: &Node) -> Remedy {
+    let purpose = format!("see the state of {}, which must run again", node.name);
+    remedy(purpose, format!("skep node inspect --pretty {}", node.name))
+}
+
+fn scale(purpose: &str, service: &Service, replicas: u32) -> Remedy {
+    remedy(purpose, format!("skep service scale {}={replicas}", service.spec.name))
+}
+
+impl Remedies<'_> {
+    fn update(&self, purpose: &str, flags: &str) -> Remedy {
+        remedy(purpose, format!("skep service update {flags} {}", self.service.spec.name))
+    }
+
+    fn logs(&self) -> Remedy {
+        remedy("read the logs", format!("skep service logs --tail 50 {}", self.service.spec.name))
+    }
+
+    fn rollback(&self) -> Option<Remedy> {
+        let name = self.service.spec.name.as_str();
+        let (_, to, _) = requests::roll_back(self.state, name, None).ok()?;
+        Some(remedy(format!("return to version {to}"), format!("skep service rollback {name}")))
+    }
+
+    fn scale_down(&self) -> Option<Remedy> {
+        let ServiceStatus { running, desired, .. } = *self.status;
+        let is_replicated = matches!(self.service.spec.mode, Mode::Replicated { .. });
+        (is_replicated && (1..desired).contains(&running))
+            .then(|| scale("run only the replicas that fit", self.service, running))
+    }
+
+    pub(super) fn start(&self) -> Remedy {
+        scale("start it", self.service, 1)
+    }
+
+    pub(super) fn of_paused_update(&self) -> Vec<Remedy> {
+        self.rollback().into_iter().chain([self.update("try again", "--force")]).collect()
+    }
+
+    pub(super) fn of_dependencies(&self) -> Vec<Remedy> {
+        let of_dependency = |name: &str| match self.state.service_named(name) {
+            None => remedy(format!("create {name}"), "skep stack deploy".to_owned()),
+            Some(it) if it.spec.mode == (Mode::Replicated { replicas: 0 }) => {
+                scale(&format!("start {name}"), it, 1)
+            }
+            Some(_) => remedy(format!("see the state of {name}"), format!("skep why {name}")),
+        };
+        self.service.spec.depends_on.iter().map(|it| of_dependency(it.service.as_str())).collect()
+    }
+
+    pub(super) fn of_down_node(&self, node: &Node, volume: Option<&str>) -> Vec<Remedy> {
+        std::iter::once(inspect(node)).chain(volume.map(forget_volume)).collect()
+    }
+
+    pub(super) fn of_slow_start(&self, state: TaskState) -> Vec<Remedy> {
+        Vec::from_iter((state >= TaskState::Starting).then(|| self.logs()))
+    }
+
+    pub(super) fn of_failure(&self, task: &Task, failure: &Failure) -> Vec<Remedy> {
+        let spec = &self.service.spec.task;
+        let has_given_up = matches!(self.status.progress, common::status::Progress::Failed { .. });
+        let again = (has_given_up || spec.restart.condition == RestartCondition::Never)
+            .then(|| self.update("start it again", "--force"));
+        let remedies = match failure {
+            Failure::Exited { out_of_memory: true, .. } if spec.limits.memory_bytes > 0 => {
+                let doubled = 2 * spec.limits.memory_bytes.div_ceil(MEBIBYTE);
+                vec![self.update("double its memory", &format!("--limit-memory {doubled}M"))]
+            }
+            Failure::Exited { .. } => vec![self.logs()],
+            Failure::Unhealthy { .. } => {
+                vec![self.logs(), self.update("turn a wrong health check off", "--no-healthcheck")]
+            }
+            Failure::NoSuchImage { .. }
+            | Failure::RegistryUnreachable { .. }
+            | Failure::ImageCopyFailed { .. } => self.of_missing_image(),
+            Failure::BindSourceMissing { path } => self.of_missing_path(task, path),
+            Failure::EngineRefused { .. } => {
+                let command = format!("skep service inspect --pretty {}", self.service.spec.name);
+                vec![remedy("check its settings", command)]
+            }
+            Failure::MachineRestarted
+            | Failure::ContainerGone
+            | Failure::NodeLost
+            | Failure::CutOff => return again.into_iter().collect(),
+        };
+        remedies.into_iter().chain(self.rollback()).chain(again).take(REMEDIES_MAX).collect()
+    }
+
+    fn of_missing_image(&self) -> Vec<Remedy> {
+        let image = &self.service.spec.task.container.image;
+        let name = image.as_given().split('@').next().unwrap_or_default();
+        vec![
+            remedy("build the image", format!("skep build -t {} .", quoted(name))),
+            remedy("pull a private image", format!("skep login {}", image.registry())),
+            self.update("try again", "--force"),
+        ]
+    }
+
+    fn of_missing_path(&self, task: &Task, path: &str) -> Vec<Remedy> {
+        let node = task.placement.node().and_then(|it| self.state.node(it));
+        let create = node.map(|it| {
+            remedy(format!("create it, on {}", it.name), format!("sudo mkdir -p {}", quoted(path)))
+        });
+        let mut mounts = self.service.spec.task.container.mounts.iter();
+        let mount =
+            mounts.find(|it| matches!(&it.source, MountSource::Bind(it) if it.path == path));
+        let remove = |target| self.update("run without it", &format!("--mount-rm {target}"));
+        create.into_iter().chain(mount.map(|it| remove(quoted(&it.target)))).collect()
+    }
+
+    /// Remedies for the nodes that fulfill the constraints come first: the others are excluded on
+    /// purpose.
+    pub(super) fn of_refusals(&self, refusals: &[(NodeId, Refusal)]) -> Vec<Remedy> {
+        let known = refusals.iter().filter_map(|(id, it)| Some((&**self.state.node(*id)?, it)));
+        let (mut candidates, excluded): (Vec<_>, Vec<_>) = known.partition(|(node, _)| {
+            filter::check_constraints(node, &self.service.spec.task).is_ok()
+        });
+        // Nothing helps on a node without the data.
+        candidates.retain(|(_, it)| !matches!(it, Refusal::VolumeOnOtherNode { .. }));
+        if candidates.is_empty() {
+            candidates = excluded;
+            candidates.retain(|(_, it)| matches!(it, Refusal::Constraint(_)));
+        }
+        candidates.sort_by_key(|(node, it)| (matches!(it, Refusal::Down), &node.name));
+        let mut remedies: Vec<Remedy> = Vec::new();
+        for new in candidates.iter().flat_map(|(node, it)| self.of_refusal(node, it)) {
+            if remedies.len() < REMEDIES_MAX && remedies.iter().all(|it| it.purpose != new.purpose)
+            {
+                remedies.push(new);
+            }
+        }
+        remedies
+    }
+
+    fn of_refusal(&self, node: &Node, refusal: &Refusal) -> Vec<Remedy> {
+        let scale_down = self.scale_down().into_iter();
+        match refusal {
+            Refusal::Down | Refusal::Joining => vec![inspect(node)],
+            Refusal::Paused | Refusal::Draining => {
+                let command = format!("skep node update --availability active {}", node.name);
+                vec![remedy(format!("let {} run tasks", node.name), command)]
+            }
+            Refusal::Constraint(constraint) => self.of_constraint(node, constraint),
+            Refusal::Resources { shortage, free } => {
+                self.reserve_less(*shortage, *free).into_iter().chain(scale_down).collect()
+            }
+            Refusal::Generic { kind, .. } => {
+                let flags = format!("--generic-resource-rm {}", quoted(kind));
+                scale_down.chain([self.update(&format!("run without {kind}"), &flags)]).collect()
+            }
+            Refusal::MaxPerNode(max) => {
+                let flags = format!("--replicas-max-per-node {}", max + self.missing());
+                [self.update("allow more on a node", &flags)]
+                    .into_iter()
+                    .chain(scale_down)
+                    .collect()
+            }
+            Refusal::PortTaken { port, protocol } => {
+                let mut ports = self.service.spec.ports.iter();
+                let taken =
+                    ports.find(|it| (it.published, it.protocol) == (Some(*port), *protocol));
+                let flags =
+                    |target| format!("--publish-rm target={target},protocol={protocol},mode=host");
+                let remove = taken.map(|it| self.update("run without the port", &flags(it.target)));
+                scale_down.chain(remove).collect()
+            }
+            Refusal::VolumeMissing { volume } => vec![forget_volume(volume)],
+            Refusal::ImageMissing { .. } | Refusal::ImageForOtherPlatform(_) => {
+                self.of_missing_image()
+            }
+            Refusal::Address(_) => scale_down
+                .chain([remedy("see the networks", "skep network ls".to_owned())])
+                .collect(),
+            // The node with the volume has its own reason. The other states end by themselves.
+            Refusal::VolumeOnOtherNode { .. }
+            | Refusal::RecentlyDown { .. }
+            | Refusal::VolumeInUse { .. }
+            | Refusal::VolumesNotReported { .. }
+            | Refusal::VolumeBeingRemoved { .. }
+            | Refusal::ImageBeingPulled => Vec::new(),
+        }
+    }
+
+    fn of_constraint(&self, node: &Node, constraint: &Constraint) -> Vec<Remedy> {
+        // Another value of the label was set on purpose.
+        let label = constraint.required_label().filter(|it| !node.spec.labels.contains_key(it.0));
+        let label = label.map(|(name, value)| {
+            let label = quoted(format!("{name}={value}"));
+            remedy("label a node", format!("skep node update --label-add {label} {}", node.name))
+        });
+        let flags = format!("--constraint-rm {}", quoted(constraint));
+        label.into_iter().chain([self.update("remove the constraint", &flags)]).collect()
+    }
+
+    /// A reservation with which all missing tasks fit on the node.
+    fn reserve_less(&self, shortage: Resources, free: Resources) -> Option<Remedy> {
+        let (tasks, mut flags) = (u64::from(self.missing()), Vec::new());
+        if shortage.memory_bytes > 0 {
+            let mebibytes = free.memory_bytes / tasks / MEBIBYTE;
+            let mebibytes = Some(mebibytes).filter(|it| *it >= MEMORY_MEBIBYTES_MIN)?;
+            flags.push(format!("--reserve-memory {mebibytes}M"));
+        }
+        if shortage.cpu_nanos > 0 {
+            let nanos = free.cpu_nanos / tasks / CPU_NANOS_STEP * CPU_NANOS_STEP;
+            flags.push(format!("--reserve-cpu {}", display_cpus(nanos)));
+        }
+        Some(self.update("reserve only what is free", &flags.join(" ")))
+    }
+
+    fn missing(&self) -> u32 {
+        self.status.desired.saturating_sub(self.status.running).max(1)
+    }
+}
