@@ -4,7 +4,7 @@ use protox::prost_reflect::prost_types::{DescriptorProto, FileDescriptorSet};
 use std::error::Error;
 use std::path::Path;
 
-const FILES: [&str; 17] = [
+const FILES: [&str; 18] = [
     "skep/v1/types.proto",
     "skep/v1/configs.proto",
     "skep/v1/volumes.proto",
@@ -15,6 +15,7 @@ const FILES: [&str; 17] = [
     "skep/v1/registries.proto",
     "skep/v1/tasks.proto",
     "skep/v1/events.proto",
+    "skep/v1/usage.proto",
     "skep/v1/control.proto",
     "skep/v1/images.proto",
     "skep/v1/inventory.proto",

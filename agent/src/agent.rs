@@ -10,12 +10,14 @@ pub(crate) mod operations;
 pub(crate) mod session;
 pub(crate) mod streams;
 mod task_executor;
+mod usage;
 
 pub use handle::{AgentHandle, DisconnectReason, Membership};
 
 use crate::agent::access::Access;
 use crate::agent::session::{SessionEvent, SessionHandle};
 use crate::agent::streams::{Answer, StreamRequest, Streams};
+use crate::agent::usage::Measurement;
 use crate::engine::watch::{
     self as engine_watch, EngineRequest, EngineWatchEvent, EngineWatchHandle,
 };
@@ -319,6 +321,14 @@ impl<C: ContainerEngine> Agent<C> {
             Some(Request::AccessTask(request)) => {
                 let request = Box::new((request.clone(), self.container_of(request)));
                 self.access.clone().map_or(Answer::Unsupported, |it| Answer::Access(it, request))
+            }
+            Some(Request::Usage(v1::UsageRequest { tasks, with_cpu })) => {
+                let container = |it| Some((it, self.worker.container(it)?.clone()));
+                let containers =
+                    tasks.iter().filter_map(|it| container(common::TaskId(*it))).collect();
+                self.containers.docker().cloned().map_or(Answer::Unsupported, |docker| {
+                    Answer::Usage(Measurement { docker, containers, with_cpu: *with_cpu })
+                })
             }
             Some(request) => self.images.clone().map_or(Answer::Unsupported, |images| {
                 Answer::Images(Box::new(images), Box::new(request.clone()))

@@ -2,7 +2,7 @@
 //! connection, so that a slow reader delays nothing else.
 
 use crate::agent::access::{Access, TaskContainer};
-use crate::agent::{logs::Logs, netcheck};
+use crate::agent::{logs::Logs, netcheck, usage::Measurement};
 use crate::engine::ContainerEngine;
 use crate::images::Images;
 use crate::network::Networks;
@@ -35,6 +35,7 @@ pub(crate) enum Answer<C> {
     NetworkCheck { networks: Networks, managers: Vec<String> },
     Images(Box<Images>, Box<open_stream::Request>),
     Access(Access, Box<(v1::TaskRequest, Option<TaskContainer>)>),
+    Usage(Measurement),
     Unsupported,
 }
 
@@ -92,7 +93,7 @@ async fn attach<C: ContainerEngine>(
     let attached = client.attach(request).await.map_err(|status| status.message().to_owned())?;
     let mut from_manager = attached.into_inner();
     tokio::select! {
-        () = run(answer, &mut from_manager, &to_manager) => {}
+        () = run(answer, credentials, &mut from_manager, &to_manager) => {}
         // The manager has ended the stream, or the connection is lost.
         () = to_manager.closed() => return Ok(()),
     }
@@ -104,6 +105,7 @@ async fn attach<C: ContainerEngine>(
 
 async fn run<C: ContainerEngine>(
     answer: Answer<C>,
+    credentials: &Credentials,
     from_manager: &mut Streaming<v1::Frame>,
     to_manager: &mpsc::Sender<v1::Frame>,
 ) {
@@ -121,6 +123,7 @@ async fn run<C: ContainerEngine>(
         Answer::Access(access, request) => {
             Box::pin(access.answer(*request, from_manager, to_manager)).await
         }
+        Answer::Usage(it) => frame::Of::Usage(Box::pin(it.run(credentials)).await),
         Answer::Unsupported => frame::Of::Failure(UNSUPPORTED.to_owned()),
     };
     // This fails only if the stream is closed.
@@ -149,8 +152,9 @@ async fn with_images(
             Ok(()) => frame::Of::Complete(v1::Empty {}),
             Err(error) => frame::Of::Failure(error),
         },
-        Request::Logs(_) | Request::NetworkCheck(_) | Request::AccessTask(_) => {
-            frame::Of::Failure(UNSUPPORTED.to_owned())
-        }
+        Request::Logs(_)
+        | Request::NetworkCheck(_)
+        | Request::AccessTask(_)
+        | Request::Usage(_) => frame::Of::Failure(UNSUPPORTED.to_owned()),
     }
 }

@@ -36,8 +36,25 @@ pub(crate) fn description() -> NodeDescription {
 
 /// What programs can still use without swapping.
 pub(crate) fn available_memory_bytes() -> Option<u64> {
+    memory_bytes("MemAvailable:")
+}
+
+pub(crate) fn total_memory_bytes() -> Option<u64> {
+    memory_bytes("MemTotal:")
+}
+
+/// The time that all CPUs have worked since the boot, and the total time, in ticks.
+pub(crate) fn cpu_ticks() -> Option<(u64, u64)> {
+    let text = std::fs::read_to_string("/proc/stat").ok()?;
+    let numbers = text.lines().next()?.split_whitespace().filter_map(|it| it.parse().ok());
+    let ticks: [u64; 8] = numbers.take(8).collect::<Vec<_>>().try_into().ok()?;
+    let ([_, _, _, idle, io_wait, ..], total) = (ticks, ticks.iter().sum());
+    Some((total - idle - io_wait, total))
+}
+
+fn memory_bytes(name: &str) -> Option<u64> {
     let text = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let line = text.lines().find_map(|it| it.strip_prefix("MemAvailable:"))?;
+    let line = text.lines().find_map(|it| it.strip_prefix(name))?;
     Some(line.trim_end_matches("kB").trim().parse::<u64>().ok()? << 10)
 }
 

@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_reserve_stays_free() {
-        let free = FreeSpace { bytes: 264 << 20, folder: "/var/lib/docker".into() };
+        let free = FreeSpace { bytes: 264 << 20, total_bytes: 0, folder: "/var/lib/docker".into() };
         assert_eq!(check_free(&free, 200 << 20), Ok(()));
         let refused = check_free(&free, 202 << 20).unwrap_err();
         assert!(refused.contains("/var/lib/docker on this node: 266MiB needed"), "{refused}");

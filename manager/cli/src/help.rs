@@ -7,7 +7,7 @@ const COMMAND_GROUPS: [(&str, &[&str]); 7] = [
     ("Resources", &["image", "network", "volume", "config", "secret", "login", "logout"]),
     ("Security", &["autolock", "unlock", "unlock-key", "ca"]),
     ("Recovery", &["backup", "restore", "rejoin"]),
-    ("Diagnostics", &["status", "why", "events", "netcheck", "version"]),
+    ("Diagnostics", &["status", "why", "events", "top", "stats", "netcheck", "version"]),
 ];
 
 /// Lists the subcommands of `skep` in groups.

@@ -18,14 +18,17 @@ mod network;
 mod node;
 mod out;
 mod progress;
+mod raw_mode;
 mod recovery;
 mod render;
 mod service;
 mod service_logs;
 mod stack;
+mod stats;
 mod swarm;
 mod target;
 mod template;
+mod top;
 mod views;
 mod volume;
 mod why;
@@ -112,6 +115,10 @@ Examples:
   skep why web
   skep why web.2")]
     Why(why::Why),
+    /// Show the CPU, memory, network and disk usage of tasks
+    Stats(stats::Stats),
+    /// Watch the resource usage of nodes, services and tasks
+    Top,
     /// Test the connections between all nodes, and show how to open blocked ports
     Netcheck {
         /// Also list the network interfaces, routes and firewall rules that skep created on each
@@ -225,6 +232,8 @@ async fn call(target: &Target, command: Command) -> Result<(), CliError> {
         Command::Status { format } => cluster::status(target, format).await,
         Command::Events(given) => events::run(target, given).await,
         Command::Why(given) => why::run(target, given).await,
+        Command::Stats(given) => stats::run(target, given).await,
+        Command::Top => Box::pin(top::run(target)).await,
         Command::Netcheck { added, format } => cluster::netcheck(target, added, format).await,
         Command::Config(given) => configs::run(target, ConfigKind::Config, given).await,
         Command::Secret(given) => configs::run(target, ConfigKind::Secret, given).await,

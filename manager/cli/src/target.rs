@@ -62,6 +62,10 @@ impl Target {
         Target { address, tunnel: Mutex::default() }
     }
 
+    pub(super) fn address(&self) -> &Address {
+        &self.address
+    }
+
     pub(super) async fn control(&self) -> Result<ControlClient<Channel>, CliError> {
         let client = ControlClient::new(self.connect().await?);
         Ok(client.max_decoding_message_size(RESPONSE_BYTES_MAX))

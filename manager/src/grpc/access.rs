@@ -51,7 +51,8 @@ const RULES: [(&str, &str, Access, CallTarget); 15] = [
         "CreateService UpdateService RollBackService ScaleServices RemoveServices DeployStack \
          RemoveStacks CreateConfig SetConfigLabels RemoveConfigs GetSealingKey RemoveVolumes \
          CreateNetwork RemoveNetworks PruneNetworks CheckNetworks UpdateNode RemoveNode \
-         GetJoinToken RemoveImages PruneImages Login Logout GetCa RotateCa Autolock",
+         GetJoinToken RemoveImages PruneImages Login Logout GetCa RotateCa Autolock \
+         ReadUsage",
         Access::Users,
         CallTarget::Leader,
     ),
@@ -90,8 +91,17 @@ pub fn rule(path: &str) -> Option<(Access, CallTarget)> {
 /// Whether a user's call changes something or returns a key, so that the daemon logs the user.
 pub fn is_audited(path: &str) -> bool {
     let call = path.rsplit('/').next().unwrap_or(path);
-    let only_reads =
-        ["List", "Check", "Diagnose", "Watch", "Status", "ServiceLogs", "GetCa", "GetSealingKey"];
+    let only_reads = [
+        "List",
+        "Check",
+        "Diagnose",
+        "ReadUsage",
+        "Watch",
+        "Status",
+        "ServiceLogs",
+        "GetCa",
+        "GetSealingKey",
+    ];
     !only_reads.iter().any(|it| call.starts_with(it))
 }
 

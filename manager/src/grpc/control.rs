@@ -6,7 +6,7 @@ use super::{
     Reply, Services, builds, configs, dry_run, image_versions, images, logs, network_checks,
     networks, registries, stacks,
 };
-use super::{autolock, ca_rotation, events, status, status_stream, task_access, volumes};
+use super::{autolock, ca_rotation, events, status, status_stream, task_access, usage, volumes};
 use crate::manager::Manager;
 use common::image::ResolveImage;
 use common::node::{Availability, Role};
@@ -58,6 +58,7 @@ control_service! {
         list_services(ListServicesRequest) -> ListServicesResponse = status::list_services;
         list_tasks(ListTasksRequest, contacted) -> ListTasksResponse = status::list_tasks;
         diagnose(DiagnoseRequest) -> DiagnoseResponse = status::diagnose;
+        read_usage(ReadUsageRequest) -> ReadUsageResponse = usage::read;
         list_events(ListEventsRequest) -> ListEventsResponse = events::list;
         deploy_stack(DeployStackRequest) -> DeployStackResponse = stacks::deploy;
         list_stacks(Empty) -> ListStacksResponse = stacks::list;

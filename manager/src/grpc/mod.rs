@@ -25,6 +25,7 @@ mod stacks;
 mod status;
 mod status_stream;
 mod task_access;
+mod usage;
 mod volumes;
 
 use crate::local_role::LocalRole;

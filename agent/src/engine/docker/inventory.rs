@@ -81,6 +81,7 @@ impl Docker {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FreeSpace {
     pub(crate) bytes: u64,
+    pub(crate) total_bytes: u64,
     /// The engine's data root.
     pub(crate) folder: PathBuf,
 }
@@ -90,7 +91,8 @@ impl FreeSpace {
         let disk = rustix::fs::statvfs(&folder).map_err(|error| EngineError::Refused {
             detail: format!("cannot read the free space of {}: {error}", folder.display()),
         })?;
-        Ok(FreeSpace { bytes: disk.f_bavail.saturating_mul(disk.f_frsize), folder })
+        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+        Ok(FreeSpace { bytes: bytes(disk.f_bavail), total_bytes: bytes(disk.f_blocks), folder })
     }
 }
 

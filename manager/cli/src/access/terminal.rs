@@ -1,10 +1,9 @@
 //! Connects this terminal, or standard input and output, to a process in a task.
 
 use super::{Input, TaskStream};
-use crate::{CliError, out};
+use crate::{CliError, out, raw_mode::RawMode};
 use clap::Args;
 use nix::sys::signal::Signal;
-use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 use proto::v1::task_frame::{Of, TerminalSize};
 use std::io::{self, IsTerminal as _};
 use tokio::signal::unix::{SignalKind, signal};
@@ -25,25 +24,6 @@ impl TerminalFlags {
             return Err(CliError::Usage("the input is not a terminal: leave out -t".to_owned()));
         }
         Ok(())
-    }
-}
-
-/// Passes every key to the remote terminal, even Ctrl-C, until it is dropped.
-struct RawMode(Termios);
-
-impl RawMode {
-    fn enter() -> Option<RawMode> {
-        let before = tcgetattr(io::stdin()).ok()?;
-        let mut raw = before.clone();
-        cfmakeraw(&mut raw);
-        tcsetattr(io::stdin(), SetArg::TCSANOW, &raw).ok().map(|()| RawMode(before))
-    }
-}
-
-impl Drop for RawMode {
-    fn drop(&mut self) {
-        // The terminal may be gone.
-        tcsetattr(io::stdin(), SetArg::TCSANOW, &self.0).ok();
     }
 }
 

@@ -24,6 +24,8 @@ mod spec_diff;
 pub(super) mod stacks;
 pub(super) mod status;
 pub(super) mod tasks;
+pub(super) mod top;
+pub(super) mod usage;
 pub(super) mod volumes;
 pub(super) mod why;
 

@@ -50,6 +50,21 @@ impl List {
         }))
     }
 
+    /// Leaves out columns, in the order of `optional`, until the table fits the terminal.
+    pub(super) fn narrowed(mut self, optional: &[&str], columns: usize) -> List {
+        for heading in optional {
+            if self.table().lines().all(|it| it.chars().count() <= columns) {
+                break;
+            }
+            self.hide(heading);
+        }
+        self
+    }
+
+    pub(super) fn hide(&mut self, heading: &str) {
+        self.columns.iter_mut().filter(|it| it.0 == heading).for_each(|it| it.0 = "");
+    }
+
     pub(super) fn json(&self) -> String {
         let object = |row| self.fields(row).map(|(key, it)| (key, it.clone())).collect();
         json_lines(self.rows.iter().map(Vec::as_slice).map(object))

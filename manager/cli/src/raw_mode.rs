@@ -1,0 +1,23 @@
+//! The raw mode of the terminal.
+
+use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
+use std::io;
+
+/// The program gets every key at once, even Ctrl-C, until it is dropped.
+pub(crate) struct RawMode(Termios);
+
+impl RawMode {
+    pub(crate) fn enter() -> Option<RawMode> {
+        let before = tcgetattr(io::stdin()).ok()?;
+        let mut raw = before.clone();
+        cfmakeraw(&mut raw);
+        tcsetattr(io::stdin(), SetArg::TCSANOW, &raw).ok().map(|()| RawMode(before))
+    }
+}
+
+impl Drop for RawMode {
+    fn drop(&mut self) {
+        // The terminal may be gone.
+        tcsetattr(io::stdin(), SetArg::TCSANOW, &self.0).ok();
+    }
+}

@@ -1,0 +1,261 @@
+//! The screen of `skep top`, and what its keys do.
+
+use super::one_line;
+use super::usage::{self, Level, Row};
+use proto::v1::{NodeUsage, Usage};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const KEYS: &str = "q quit  Tab view  c m n d a sort  / filter  l logs  s shell  w why";
+const OPTIONAL: &[&str] = &["PIDS", "MEM %", "BLOCK I/O", "NET I/O"];
+const REVERSED: (&str, &str) = ("\x1b[7m", "\x1b[0m");
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Key {
+    Up,
+    Down,
+    Char(char),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    Redraw,
+    Quit,
+    /// The arguments of a skep command.
+    Run(Vec<String>),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Order {
+    Cpu,
+    Memory,
+    Network,
+    Disk,
+    Name,
+}
+
+pub(crate) struct Screen {
+    /// With bytes per second in place of the totals of network and disk.
+    nodes: Vec<NodeUsage>,
+    /// The last totals, by task.
+    totals: BTreeMap<u64, Usage>,
+    /// Replaces the summary in the first line, such as why the figures are old.
+    pub(crate) notice: Option<String>,
+    level: Level,
+    order: Order,
+    filter: String,
+    is_typing: bool,
+    /// The target of a row: the selection follows it when the order changes.
+    selected: String,
+}
+
+impl Screen {
+    pub(crate) fn new() -> Screen {
+        Screen {
+            nodes: Vec::new(),
+            totals: BTreeMap::new(),
+            notice: Some("measuring …".to_owned()),
+            level: Level::Task,
+            order: Order::Cpu,
+            filter: String::new(),
+            is_typing: false,
+            selected: String::new(),
+        }
+    }
+
+    /// `elapsed`: since the last update.
+    pub(crate) fn update(&mut self, mut nodes: Vec<NodeUsage>, elapsed: Duration) {
+        let previous = std::mem::take(&mut self.totals);
+        for task in nodes.iter_mut().flat_map(|it| &mut it.tasks) {
+            let Some(usage) = &mut task.usage else { continue };
+            self.totals.insert(task.task, *usage);
+            let before = previous.get(&task.task).copied().unwrap_or(*usage);
+            for (bytes, before) in [
+                (&mut usage.received_bytes, before.received_bytes),
+                (&mut usage.sent_bytes, before.sent_bytes),
+                (&mut usage.read_bytes, before.read_bytes),
+                (&mut usage.written_bytes, before.written_bytes),
+            ] {
+                *bytes = (bytes.saturating_sub(before) as f64 / elapsed.as_secs_f64()) as u64;
+            }
+        }
+        self.nodes = nodes;
+    }
+
+    /// Also returns the position of the selected row.
+    fn rows(&self) -> (Vec<Row>, usize) {
+        let mut rows = usage::rows(&self.nodes, self.level);
+        let is_on_node = |it: &Row| self.level == Level::Task && it.node.contains(&self.filter);
+        rows.retain(|it| it.name.contains(&self.filter) || is_on_node(it));
+        let amount = |it: &Usage| match self.order {
+            Order::Cpu => it.cpu_percent,
+            Order::Memory => it.memory_bytes as f64,
+            Order::Network => it.received_bytes as f64 + it.sent_bytes as f64,
+            Order::Disk => it.read_bytes as f64 + it.written_bytes as f64,
+            Order::Name => 0.0,
+        };
+        rows.sort_by(|a, b| amount(&b.usage).total_cmp(&amount(&a.usage)));
+        let selected = rows.iter().position(|it| it.target == self.selected).unwrap_or(0);
+        (rows, selected)
+    }
+
+    pub(crate) fn press(&mut self, key: Key) -> Action {
+        let (rows, selected) = self.rows();
+        let run = |words: &[&str]| {
+            let Some(row) = rows.get(selected).filter(|_| self.level != Level::Node) else {
+                return Action::Redraw;
+            };
+            Action::Run(words.iter().chain([&&*row.target]).map(|it| (*it).to_owned()).collect())
+        };
+        let target = |position: usize| rows.get(position).map(|it| it.target.clone());
+        match key {
+            Key::Char('\x03') => return Action::Quit,
+            Key::Char(typed) if self.is_typing => self.edit_filter(typed),
+            Key::Char('q') => return Action::Quit,
+            Key::Char('l') => return run(&["logs", "--follow", "--tail", "50"]),
+            Key::Char('s') => return run(&["exec"]),
+            Key::Char('w') => return run(&["why"]),
+            Key::Up | Key::Char('k') => {
+                self.selected = target(selected.saturating_sub(1)).unwrap_or_default();
+            }
+            Key::Down | Key::Char('j') => {
+                self.selected = target(selected + 1).or(target(selected)).unwrap_or_default();
+            }
+            Key::Char('\t') if self.level == Level::Task => self.level = Level::Service,
+            Key::Char('\t') if self.level == Level::Service => self.level = Level::Node,
+            Key::Char('\t') => self.level = Level::Task,
+            Key::Char('/') => self.is_typing = true,
+            Key::Char('\x1b') => self.filter.clear(),
+            Key::Char('c') => self.order = Order::Cpu,
+            Key::Char('m') => self.order = Order::Memory,
+            Key::Char('n') => self.order = Order::Network,
+            Key::Char('d') => self.order = Order::Disk,
+            Key::Char('a') => self.order = Order::Name,
+            Key::Char(_) => {}
+        }
+        Action::Redraw
+    }
+
+    fn edit_filter(&mut self, typed: char) {
+        match typed {
+            '\r' | '\n' => self.is_typing = false,
+            '\x1b' => (self.filter, self.is_typing) = (String::new(), false),
+            '\x7f' | '\x08' => drop(self.filter.pop()),
+            _ if typed.is_ascii_graphic() => self.filter.push(typed),
+            _ => {}
+        }
+    }
+
+    /// Exactly `height` lines. The nodes get a third of them at most.
+    pub(crate) fn lines(&self, height: usize, width: usize) -> Vec<String> {
+        let table =
+            |rows: &[Row], level| usage::list(rows, level).narrowed(OPTIONAL, width).table();
+        let nodes = table(&usage::rows(&self.nodes, Level::Node), Level::Node);
+        let silent = self.nodes.iter().filter(|it| !it.failure.is_empty());
+        let silent = silent.map(|it| format!("{}: {}", it.name, it.failure));
+        let mut lines = vec![self.summary(), String::new()];
+        lines.extend(
+            silent
+                .chain(nodes.lines().filter(|_| self.level != Level::Node).map(str::to_owned))
+                .take(height / 3),
+        );
+        lines.push(String::new());
+        let (rows, selected) = self.rows();
+        let room = height.saturating_sub(lines.len() + 2).max(1);
+        let first = (selected + 1).saturating_sub(room);
+        let tasks = table(&rows, self.level);
+        lines.extend(tasks.lines().take(1).map(str::to_owned));
+        let marked = (!rows.is_empty()).then_some(lines.len() + selected - first);
+        lines.extend(tasks.lines().skip(1 + first).take(room).map(str::to_owned));
+        lines.resize(height.saturating_sub(1), String::new());
+        lines.push(if self.is_typing {
+            format!("filter: {}_", self.filter)
+        } else {
+            KEYS.to_owned()
+        });
+        let fit = |(position, line): (usize, String)| match one_line(&line) {
+            line if Some(position) == marked => {
+                format!("{}{line:width$.width$}{}", REVERSED.0, REVERSED.1)
+            }
+            line => format!("{line:.width$}"),
+        };
+        lines.into_iter().enumerate().map(fit).collect()
+    }
+
+    fn summary(&self) -> String {
+        let up = self.nodes.iter().filter(|it| it.failure.is_empty()).count();
+        let tasks: usize = self.nodes.iter().map(|it| it.tasks.len()).sum();
+        let order = format!("{:?}", self.order).to_lowercase();
+        let filter =
+            if self.filter.is_empty() { "" } else { &format!(", filter: {}", self.filter) };
+        let summary = format!(
+            "{up} of {} nodes, {tasks} tasks, by {order}{filter}; I/O per second",
+            self.nodes.len()
+        );
+        format!("skep top: {}", self.notice.as_ref().unwrap_or(&summary))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::task::Slot;
+    use proto::v1::TaskUsage;
+
+    fn screen() -> Screen {
+        let task = |number: u32| TaskUsage {
+            task: number.into(),
+            service_name: if number > 30 { "db" } else { "web" }.to_owned(),
+            slot: Some((&Slot::Replica(number)).into()),
+            usage: Some(Usage {
+                cpu_percent: number.into(),
+                memory_bytes: (100 - u64::from(number)) << 20,
+                ..Usage::default()
+            }),
+        };
+        let (name, tasks) = ("rasp1".to_owned(), (1..=31).map(task).collect());
+        Screen { nodes: vec![NodeUsage { name, tasks, ..Default::default() }], ..Screen::new() }
+    }
+
+    #[test]
+    fn keys_select_a_row() {
+        for (keys, selected) in [
+            ("", "db.31"),
+            ("jjk", "web.30"),
+            ("m", "web.1"),
+            ("jm", "web.30"),
+            ("/wex\x7f\r", "web.30"),
+            ("/we\x1b", "db.31"),
+            ("\t", "web "),
+            (&"j".repeat(40), "web.1"),
+        ] {
+            let mut screen = screen();
+            keys.chars().for_each(|it| drop(screen.press(Key::Char(it))));
+            let lines = screen.lines(24, 80);
+            let marked = lines.iter().find_map(|it| it.strip_prefix(REVERSED.0));
+            assert!(marked.is_some_and(|it| it.starts_with(selected)), "{keys:?}: {lines:#?}");
+        }
+    }
+
+    #[test]
+    fn traffic_is_shown_per_second() {
+        let (mut screen, mut nodes) = (Screen::new(), screen().nodes);
+        for sent_bytes in [1 << 30, (1 << 30) + 600] {
+            nodes[0].tasks[0].usage = Some(Usage { sent_bytes, ..Usage::default() });
+            screen.update(nodes.clone(), Duration::from_secs(2));
+        }
+        screen.press(Key::Char('n'));
+        let (rows, _) = screen.rows();
+        assert_eq!((&*rows[0].name, rows[0].usage.sent_bytes), ("web.1", 300));
+    }
+
+    #[test]
+    fn any_terminal_is_large_enough() {
+        for (height, width) in [(1, 1), (5, 20), (24, 80), (50, 200)] {
+            let lines = screen().lines(height, width);
+            assert_eq!(lines.len(), height);
+            let visible = |it: &String| it.replace(REVERSED.0, "").replace(REVERSED.1, "");
+            assert!(lines.iter().all(|it| visible(it).chars().count() <= width));
+        }
+    }
+}
