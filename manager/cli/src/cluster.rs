@@ -2,7 +2,7 @@
 
 use super::args::choices::{AVAILABILITIES, ROLES, choice};
 use super::args::{address::parse_manager, format::Format};
-use super::render::{cluster as render, netcheck as render_netcheck};
+use super::render::{cluster as render, netcheck as render_netcheck, status};
 use super::{CliError, Target, out, warn_if_stale};
 use clap::{Args, Subcommand};
 use common::node::{Availability, Role};
@@ -157,8 +157,20 @@ pub(super) async fn netcheck(target: &Target, added: bool, format: Format) -> Re
 
 pub(super) async fn status(target: &Target, format: Format) -> Result<(), CliError> {
     let (nodes, now) = super::node::find(target, Vec::new()).await?;
-    let (services, _) = super::service::find(target, v1::ListServicesRequest::default()).await?;
-    out::write(super::render::status::page(&nodes, &services, now, format))
+    let has_leader = nodes.iter().any(|it| it.manager == v1::node_view::ManagerStatus::Leader);
+    let usage = async {
+        let usage = super::stats::read(target, v1::ReadUsageRequest::default());
+        if has_leader { usage.await.ok() } else { None }
+    };
+    let (services, usage, events) = tokio::join!(
+        super::service::find(target, v1::ListServicesRequest::default()),
+        usage,
+        super::events::list(target)
+    );
+    // An older leader has neither, and the rest is still useful.
+    let (usage, events) = (&usage.unwrap_or_default(), &events.unwrap_or_default().0);
+    let cluster = status::Cluster { nodes: &nodes, services: &services?.0, usage, events, now };
+    out::write(status::page(cluster, format, out::columns()))
 }
 
 /// Prints the client's version, and the daemon's if it is running: after an upgrade they may

@@ -229,7 +229,7 @@ async fn call(target: &Target, command: Command) -> Result<(), CliError> {
         Command::Build(given) => Box::pin(build::run(target, *given)).await,
         Command::Access(given) => access::run(target, given).await,
         Command::Network(given) => network::run(target, given).await,
-        Command::Status { format } => cluster::status(target, format).await,
+        Command::Status { format } => Box::pin(cluster::status(target, format)).await,
         Command::Events(given) => events::run(target, given).await,
         Command::Why(given) => why::run(target, given).await,
         Command::Stats(given) => stats::run(target, given).await,

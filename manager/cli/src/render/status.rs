@@ -1,12 +1,14 @@
 //! Output of `skep status`.
 
-use super::one_line;
+use super::wrapped;
 use crate::args::format::Format;
 use crate::views::{NodeView, ServiceView};
 use common::Stamp;
+use common::event::{ClusterEvent, ObjectKind};
 use common::node::Availability;
 use common::status::Progress;
-use common::units::display_age;
+use common::units::{display_age, display_bytes};
+use proto::v1::NodeUsage;
 use proto::v1::node_status::State;
 use proto::v1::node_view::ManagerStatus;
 use serde::Serialize;
@@ -14,6 +16,11 @@ use std::collections::BTreeSet;
 
 /// Certificates and the times of logs depend on the clocks.
 const CLOCK_OFFSET_MILLIS_MAX: u64 = 60_000;
+/// Nodes renew their certificates at least 18 days before they expire.
+const CERTIFICATE_DAYS_MIN: i64 = 14;
+/// A disk is almost full if both limits are reached.
+const DISK_FREE_PERCENT_MIN: u64 = 10;
+const DISK_FREE_BYTES_MIN: u64 = 10 << 30;
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -44,12 +51,17 @@ fn count(all: impl Iterator<Item = bool> + Clone) -> Count {
     Count { healthy: all.clone().filter(|it| *it).count(), total: all.count() }
 }
 
-pub(crate) fn page(
-    nodes: &[NodeView],
-    services: &[ServiceView],
-    now: Stamp,
-    format: Format,
-) -> String {
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Cluster<'a> {
+    pub(crate) nodes: &'a [NodeView],
+    pub(crate) services: &'a [ServiceView],
+    pub(crate) usage: &'a [NodeUsage],
+    pub(crate) events: &'a [ClusterEvent],
+    pub(crate) now: Stamp,
+}
+
+pub(crate) fn page(cluster: Cluster<'_>, format: Format, columns: Option<usize>) -> String {
+    let Cluster { nodes, services, usage, now, .. } = cluster;
     let voters = nodes.iter().filter_map(|it| match it.manager {
         ManagerStatus::Leader | ManagerStatus::Reachable => Some(true),
         ManagerStatus::Unreachable => Some(false),
@@ -60,7 +72,10 @@ pub(crate) fn page(
     let problems = quorum(managers, has_leader).into_iter();
     let problems = problems.chain(nodes.iter().filter_map(|it| node_down(it, now)));
     let problems = problems.chain(services.iter().filter_map(service));
-    let problems = problems.chain(nodes.iter().flat_map(node_warnings)).chain(versions(nodes));
+    let problems =
+        problems.chain(usage.iter().flat_map(|it| disk(it).into_iter().chain(certificate(it))));
+    let problems = problems.chain(nodes.iter().flat_map(|it| node_warnings(it, cluster)));
+    let problems = problems.chain(versions(nodes));
     let status = Status {
         problems: problems.collect(),
         managers,
@@ -69,12 +84,13 @@ pub(crate) fn page(
     };
     match format {
         Format::Json => serde_json::to_string(&status).expect("all keys are strings") + "\n",
-        Format::Table => text(&status),
+        Format::Table => text(&status, columns),
     }
 }
 
-fn text(Status { problems, managers, nodes, services }: &Status) -> String {
-    let problem = |it: &Problem| format!("- {}\n    {}\n", one_line(&it.text), it.command);
+fn text(Status { problems, managers, nodes, services }: &Status, columns: Option<usize>) -> String {
+    let problem =
+        |it: &Problem| format!("{}    {}\n", wrapped("- ", &it.text, columns), it.command);
     let line = |name: &str, it: &Count, state| {
         format!("{name:10}{} of {} {state}\n", it.healthy, it.total)
     };
@@ -111,14 +127,39 @@ fn node_down(node: &NodeView, now: Stamp) -> Option<Problem> {
     (node.state == State::Down).then(|| about_node(node, text))
 }
 
-fn node_warnings(node: &NodeView) -> Vec<Problem> {
+fn disk(node: &NodeUsage) -> Option<Problem> {
+    let (free, total) = (node.disk_free_bytes, node.disk_bytes);
+    let is_low = free < (total / 100 * DISK_FREE_PERCENT_MIN).min(DISK_FREE_BYTES_MIN);
+    let [free, total] = [free, total].map(display_bytes);
+    is_low.then(|| Problem {
+        text: format!("the disk of node {} is almost full: {free} of {total} are free", node.name),
+        command: "skep image prune --all".to_owned(),
+    })
+}
+
+fn certificate(node: &NodeUsage) -> Option<Problem> {
+    let (name, days) = (&node.name, node.certificate_seconds_left / 86_400);
+    (node.failure.is_empty() && days < CERTIFICATE_DAYS_MIN).then(|| Problem {
+        text: format!("node {name} has not renewed its certificate: {} days are left", days.max(0)),
+        command: format!("ssh {name} journalctl -u 'skep*' --grep certificate"),
+    })
+}
+
+fn node_warnings(node: &NodeView, cluster: Cluster<'_>) -> Vec<Problem> {
     let (name, availability) = (&node.name, node.spec.availability);
+    let change = cluster.events.iter().rfind(|it| {
+        it.kind == ObjectKind::Node && it.name == *name && it.action == availability.as_str()
+    });
+    let since = change.map_or(String::new(), |it| {
+        let age = display_age(it.stamp.age(cluster.now)).to_lowercase();
+        format!(", set by {} {age} ago", it.author)
+    });
     let offset = node.clock_offset_millis.map(i64::unsigned_abs);
     let clock = offset
         .filter(|it| *it > CLOCK_OFFSET_MILLIS_MAX)
         .map(|it| format!("the clock of node {name} differs from the leader's by {} s", it / 1000));
     let inactive = (availability != Availability::Active).then(|| Problem {
-        text: format!("node {name} gets no new tasks: its availability is {availability:?}"),
+        text: format!("node {name} gets no new tasks: its availability is {availability}{since}"),
         command: format!("skep node update --availability active {name}"),
     });
     let texts = node.obstacles.iter().cloned().chain(clock);
@@ -160,6 +201,14 @@ mod tests {
         nodes.push(NodeView { manager: ManagerStatus::Reachable, ..node(3, "rasp3") });
         nodes[2].clock_offset_millis = Some(-90_000);
         nodes[2].description.program_version = "0.2.0".to_owned();
+        let usage = NodeUsage {
+            name: "rasp3".to_owned(),
+            disk_bytes: 8 << 30,
+            disk_free_bytes: 512 << 20,
+            certificate_seconds_left: 3 * 86_400,
+            ..NodeUsage::default()
+        };
+        let table = |it: Cluster<'_>| page(Cluster { now: NOW, ..it }, Format::Table, Some(80));
         service.status.progress = Progress::Progressing { reason: "no suitable node".to_owned() };
         expect![[r#"
             Needs attention:
@@ -168,10 +217,14 @@ mod tests {
             - node rasp2 has been down for 8 minutes: no heartbeat for 2.0 s
                 skep node inspect --pretty rasp2
             - service monitor runs 1 of 3 tasks: no suitable node
-                skep service ps --no-trunc monitor
+                skep why monitor
+            - the disk of node rasp3 is almost full: 512MiB of 8GiB are free
+                skep image prune --all
+            - node rasp3 has not renewed its certificate: 3 days are left
+                ssh rasp3 journalctl -u 'skep*' --grep certificate
             - port 80/tcp is in use by another program on rasp1
                 skep node inspect --pretty rasp1
-            - node rasp2 gets no new tasks: its availability is Drain
+            - node rasp2 gets no new tasks: its availability is drain
                 skep node update --availability active rasp2
             - the clock of node rasp3 differs from the leader's by 90 s
                 skep node inspect --pretty rasp3
@@ -182,8 +235,16 @@ mod tests {
             Nodes:    2 of 3 ready
             Services: 0 of 1 in their desired state
         "#]]
-        .assert_eq(&page(&nodes, &[service], NOW, Format::Table));
-        assert!(page(&nodes[..2], &[], NOW, Format::Table).contains("need 2 of 2 managers"));
+        .assert_eq(&table(Cluster {
+            nodes: &nodes,
+            services: &[service],
+            usage: &[usage],
+            ..Cluster::default()
+        }));
+        assert!(
+            table(Cluster { nodes: &nodes[..2], ..Cluster::default() })
+                .contains("need 2 of 2 managers")
+        );
     }
 
     #[test]
@@ -191,6 +252,6 @@ mod tests {
         let nodes = [NodeView { manager: ManagerStatus::Leader, ..node(1, "rasp1") }];
         expect![[r#"
             {"Problems":[],"Managers":{"Healthy":1,"Total":1},"Nodes":{"Healthy":1,"Total":1},"Services":{"Healthy":0,"Total":0}}
-        "#]].assert_eq(&page(&nodes, &[], NOW, Format::Json));
+        "#]].assert_eq(&page(Cluster { nodes: &nodes, ..Cluster::default() }, Format::Json, None));
     }
 }
