@@ -99,8 +99,7 @@ fn chunk(task: TaskId, line: LogLine) -> v1::LogChunk {
         stream: stream.into(),
         line: line.line,
         timestamp: line.timestamp,
-        // The manager fills in the names.
-        task_name: String::new(),
-        node_name: String::new(),
+        // The manager fills in the names and IDs.
+        ..v1::LogChunk::default()
     }
 }

@@ -2,7 +2,7 @@
 
 const COMMAND_GROUPS: [(&str, &[&str]); 7] = [
     ("Applications", &["stack", "service", "build"]),
-    ("Tasks", &["exec", "run", "cp", "forward"]),
+    ("Tasks", &["logs", "exec", "run", "cp", "forward"]),
     ("Cluster", &["init", "join", "leave", "join-token", "node", "context", "daemon"]),
     ("Resources", &["image", "network", "volume", "config", "secret", "login", "logout"]),
     ("Security", &["autolock", "unlock", "unlock-key", "ca"]),

@@ -119,6 +119,8 @@ Examples:
     Stats(stats::Stats),
     /// Watch the resource usage of nodes, services and tasks
     Top,
+    /// Print the logs of services or tasks, merged by time
+    Logs(service_logs::Logs),
     /// Test the connections between all nodes, and show how to open blocked ports
     Netcheck {
         /// Also list the network interfaces, routes and firewall rules that skep created on each
@@ -234,6 +236,7 @@ async fn call(target: &Target, command: Command) -> Result<(), CliError> {
         Command::Why(given) => why::run(target, given).await,
         Command::Stats(given) => stats::run(target, given).await,
         Command::Top => Box::pin(top::run(target)).await,
+        Command::Logs(given) => service_logs::run(target, given).await,
         Command::Netcheck { added, format } => cluster::netcheck(target, added, format).await,
         Command::Config(given) => configs::run(target, ConfigKind::Config, given).await,
         Command::Secret(given) => configs::run(target, ConfigKind::Secret, given).await,

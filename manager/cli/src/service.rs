@@ -3,15 +3,10 @@
 use super::args::objects::{Inspect, Ls, Names};
 use super::args::service::{CreateContext, CreateFlags};
 use super::args::{
-    filter::ServiceFilter,
-    format::{Format, ListFormat},
-    headings,
-    moment::Moment,
-    pairs::parse_env_file,
-    scale::Scale,
+    filter::ServiceFilter, format::ListFormat, headings, pairs::parse_env_file, scale::Scale,
     service_update::UpdateFlags,
 };
-use super::render::{history, logs::LineStyle, service_json, service_page, services, tasks};
+use super::render::{history, service_json, service_page, services, tasks};
 use super::views::{ServiceView, convert_all};
 use super::{
     CliError, Target, login::RegistryAuthFlag, node::TaskListFlags, out, progress::WaitFlags,
@@ -83,12 +78,12 @@ Examples:
     /// Remove services
     #[command(alias = "remove")]
     Rm(Names),
-    /// Print the logs of a service or task
+    /// Print the logs of services or tasks, merged by time
     #[command(after_help = "\
 Examples:
   skep service logs -f web
-  skep service logs --tail 100 --since 10m web")]
-    Logs(Logs),
+  skep service logs --tail 100 --since 10m web db")]
+    Logs(service_logs::Logs),
 }
 
 #[derive(Debug, Args)]
@@ -113,52 +108,6 @@ pub(super) struct Update {
     flags: UpdateFlags,
     #[command(flatten, next_help_heading = headings::OUTPUT)]
     waiting: WaitFlags,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct Logs {
-    /// Keep printing new lines
-    #[arg(long, short)]
-    follow: bool,
-    /// Number of lines to print from the end of each task's log, or `all`
-    #[arg(long, short = 'n', value_name = "LINES", default_value = "all")]
-    #[arg(allow_negative_numbers = true, value_parser = parse_tail)]
-    tail: Tail,
-    /// Only print lines since a time, such as 2026-03-01T12:00:00Z or 10m (10 minutes ago)
-    #[arg(long, value_name = "TIME")]
-    since: Option<Moment>,
-    /// Only print lines before a time
-    #[arg(long, value_name = "TIME", conflicts_with = "follow")]
-    until: Option<Moment>,
-    /// Print the time of each line
-    #[arg(long, short)]
-    timestamps: bool,
-    /// Omit task IDs
-    #[arg(long)]
-    no_task_ids: bool,
-    /// Print the lines without task and node names
-    #[arg(long)]
-    raw: bool,
-    /// Output format: table (plain lines) or json (one object per line)
-    #[arg(long, default_value = "table")]
-    format: Format,
-    /// Accepted for compatibility with Docker; skep never truncates IDs
-    #[arg(long, hide = true)]
-    no_trunc: bool,
-    /// Name or ID of a service, or ID of a task
-    #[arg(value_name = "SERVICE|TASK")]
-    target: String,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Tail(Option<u32>);
-
-fn parse_tail(text: &str) -> Result<Tail, &'static str> {
-    match (text, text.parse()) {
-        ("all", _) => Ok(Tail(None)),
-        (_, Ok(lines)) => Ok(Tail(Some(lines))),
-        (_, Err(_)) => Err("expected a number of lines or `all`"),
-    }
 }
 
 pub(super) async fn run(target: &Target, command: ServiceCommand) -> Result<(), CliError> {
@@ -197,7 +146,7 @@ pub(super) async fn run(target: &Target, command: ServiceCommand) -> Result<(), 
             warn_if_stale(target.control().await?.remove_services(request).await?);
             out::lines(names.iter())
         }
-        ServiceCommand::Logs(given) => logs(target, given).await,
+        ServiceCommand::Logs(given) => service_logs::run(target, given).await,
     }
 }
 
@@ -328,23 +277,4 @@ async fn scale(target: &Target, scales: &[Scale], waiting: &WaitFlags) -> Result
         waiting.wait(target, ServiceId(id), None).await?;
     }
     Ok(())
-}
-
-async fn logs(target: &Target, given: Logs) -> Result<(), CliError> {
-    let now = runtime::clock::wall();
-    let seconds = |moment: Option<Moment>| moment.map_or(0, |it| it.seconds(now));
-    let request = v1::ServiceLogsRequest {
-        targets: vec![given.target],
-        follow: given.follow,
-        tail: given.tail.0,
-        since_seconds: seconds(given.since),
-        until_seconds: seconds(given.until),
-        resume_after: Vec::new(),
-    };
-    let style = LineStyle {
-        is_raw: given.raw,
-        has_timestamps: given.timestamps,
-        has_task_ids: !given.no_task_ids,
-    };
-    service_logs::print(target, request, given.format, style).await
 }

@@ -1,8 +1,12 @@
-//! Prints the log stream of `skep service logs`, and reconnects if a manager fails.
+//! `skep logs`, `service logs` and `stack logs`. They reconnect if a manager fails.
 
-use super::args::format::Format;
+mod merge;
+
+use super::args::{format::Format, moment::Moment};
 use super::render::logs::{self, LineStyle};
 use super::{CliError, Target, out, warn_if_stale};
+use clap::Args;
+use merge::Merger;
 use proto::{v1, v1::log_chunk::Stream};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
@@ -14,22 +18,102 @@ const RESUME_RETRY: Duration = Duration::from_millis(500);
 /// since it has most likely stopped.
 const POSITIONS_MAX: usize = 4_096;
 
+#[derive(Debug, Args)]
+pub(super) struct LogFlags {
+    /// Keep printing new lines
+    #[arg(long, short)]
+    follow: bool,
+    /// Number of lines to print from the end of each task's log, or `all`
+    #[arg(long, short = 'n', value_name = "LINES", default_value = "all")]
+    #[arg(allow_negative_numbers = true, value_parser = parse_tail)]
+    tail: Tail,
+    /// Only print lines since a time, such as 2026-03-01T12:00:00Z or 10m (10 minutes ago)
+    #[arg(long, value_name = "TIME")]
+    since: Option<Moment>,
+    /// Only print lines before a time
+    #[arg(long, value_name = "TIME", conflicts_with = "follow")]
+    until: Option<Moment>,
+    /// Print the time of each line
+    #[arg(long, short)]
+    timestamps: bool,
+    /// Omit task IDs
+    #[arg(long)]
+    no_task_ids: bool,
+    /// Print the lines without task and node names
+    #[arg(long)]
+    raw: bool,
+    /// Print the IDs of the node, service and task before each line
+    #[arg(long)]
+    details: bool,
+    /// Print IDs instead of the names of services and nodes
+    #[arg(long)]
+    no_resolve: bool,
+    /// Output format: table (plain lines) or json (one object per line)
+    #[arg(long, default_value = "table")]
+    format: Format,
+    /// Accepted for compatibility with Docker; skep never truncates IDs
+    #[arg(long, hide = true)]
+    no_trunc: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Logs {
+    #[command(flatten)]
+    flags: LogFlags,
+    /// Name or ID of a service, or ID of a task
+    #[arg(value_name = "SERVICE|TASK", required = true)]
+    targets: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Tail(Option<u32>);
+
+fn parse_tail(text: &str) -> Result<Tail, &'static str> {
+    match (text, text.parse()) {
+        ("all", _) => Ok(Tail(None)),
+        (_, Ok(lines)) => Ok(Tail(Some(lines))),
+        (_, Err(_)) => Err("expected a number of lines or `all`"),
+    }
+}
+
+pub(super) async fn run(target: &Target, given: Logs) -> Result<(), CliError> {
+    print(target, given.targets, &given.flags).await
+}
+
 /// Prints the log until it ends. With `--follow`, continues if a manager fails.
 pub(super) async fn print(
     target: &Target,
-    mut request: v1::ServiceLogsRequest,
-    format: Format,
-    style: LineStyle,
+    targets: Vec<String>,
+    given: &LogFlags,
 ) -> Result<(), CliError> {
+    let now = runtime::clock::wall();
+    let seconds = |moment: Option<Moment>| moment.map_or(0, |it| it.seconds(now));
+    let mut request = v1::ServiceLogsRequest {
+        targets,
+        follow: given.follow,
+        tail: given.tail.0,
+        since_seconds: seconds(given.since),
+        until_seconds: seconds(given.until),
+        resume_after: Vec::new(),
+    };
     let mut stream = LogStream {
-        format,
-        style,
+        format: given.format,
+        style: LineStyle {
+            is_raw: given.raw,
+            has_timestamps: given.timestamps,
+            has_task_ids: !given.no_task_ids,
+            has_details: given.details,
+            has_names: !given.no_resolve,
+        },
+        merger: Merger::new(given.follow),
         positions: BTreeMap::new(),
         last_response: None,
         is_disconnected: false,
     };
     loop {
-        let Err(error) = stream.read(target, &request).await else { return Ok(()) };
+        let result = stream.read(target, &request).await;
+        stream.flush()?;
+        let Err(error) = result else { return Ok(()) };
         if !request.follow || !stream.may_resume(&error) {
             return Err(error);
         }
@@ -45,6 +129,7 @@ pub(super) async fn print(
 struct LogStream {
     format: Format,
     style: LineStyle,
+    merger: Merger,
     /// The timestamp of the last line of each task.
     positions: BTreeMap<u64, String>,
     /// `None` before the first response.
@@ -63,14 +148,26 @@ impl LogStream {
         let mut chunks = warn_if_stale(control.service_logs(request.clone()).await?);
         (self.last_response, self.is_disconnected) = (Some(Instant::now()), false);
         loop {
-            let next = chunks.message().await;
+            let next = match self.merger.due_at() {
+                Some(at) if at <= Instant::now() => Err(()),
+                Some(at) => tokio::time::timeout_at(at, chunks.message()).await.map_err(drop),
+                None => Ok(chunks.message().await),
+            };
+            let Ok(next) = next else {
+                self.flush()?;
+                continue;
+            };
             self.last_response = Some(Instant::now());
             let Some(chunk) = next? else { return Ok(()) };
-            self.show(&chunk)?;
             if request.follow && !chunk.timestamp.is_empty() {
-                self.save_position(chunk.task, chunk.timestamp);
+                self.save_position(chunk.task, chunk.timestamp.clone());
             }
+            self.merger.add(chunk, Instant::now());
         }
+    }
+
+    fn flush(&mut self) -> Result<(), CliError> {
+        self.merger.take().into_iter().try_for_each(|it| self.show(&it))
     }
 
     fn save_position(&mut self, task: u64, timestamp: String) {

@@ -7,6 +7,7 @@ mod removal;
 
 use super::args::format::ListFormat;
 use super::service::{self, list_tasks};
+use super::service_logs;
 use super::{
     CliError, Target, node::TaskListFlags, out, progress::WaitFlags, render::stacks,
     views::ServiceView, warn_if_stale,
@@ -55,6 +56,13 @@ Examples:
         quiet: bool,
         #[arg(long, default_value = "table", help = ListFormat::HELP)]
         format: ListFormat,
+        /// Name of the stack
+        stack: Name,
+    },
+    /// Print the logs of all services of a stack, merged by time
+    Logs {
+        #[command(flatten)]
+        flags: service_logs::LogFlags,
         /// Name of the stack
         stack: Name,
     },
@@ -116,6 +124,11 @@ pub(super) async fn run(target: &Target, command: StackCommand) -> Result<(), Cl
         }
         StackCommand::Services { quiet, format, stack } => {
             service::print(&services_of(target, &stack).await?, quiet, &format)
+        }
+        StackCommand::Logs { flags, stack } => {
+            let found = services_of(target, &stack).await?;
+            let services = found.iter().map(|it| it.service.id.to_string()).collect();
+            service_logs::print(target, services, &flags).await
         }
         StackCommand::Rm { waiting, timeout, stacks } => {
             waiting.check_timeout(timeout)?;

@@ -147,11 +147,15 @@ impl LogForwarder<'_> {
     }
 
     async fn forward(&mut self, subscription: SubscriptionId, lines: v1::LogLines) {
+        let state = self.manager.state();
         for mut chunk in lines.chunks {
             let source = self.reader.line(subscription, TaskId(chunk.task), &chunk.timestamp);
             let Some(LineSource { task_name, node_name }) = source else { continue };
             chunk.task_name = task_name.to_owned();
             chunk.node_name = node_name.to_owned();
+            let task = state.task(TaskId(chunk.task));
+            chunk.service = task.map_or(0, |it| it.service.0);
+            chunk.node = task.and_then(|it| it.placement.node()).map_or(0, |it| it.0);
             self.send(chunk).await;
         }
     }

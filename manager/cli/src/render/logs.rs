@@ -1,6 +1,6 @@
 //! Output of `service logs`.
 
-use common::TaskId;
+use common::{NodeId, ServiceId, TaskId};
 use proto::v1::LogChunk;
 use proto::v1::log_chunk::Stream;
 use serde_json::json;
@@ -11,6 +11,8 @@ pub(crate) struct LineStyle {
     pub(crate) is_raw: bool,
     pub(crate) has_timestamps: bool,
     pub(crate) has_task_ids: bool,
+    pub(crate) has_details: bool,
+    pub(crate) has_names: bool,
 }
 
 /// One JSON object per line. Invalid UTF-8 becomes U+FFFD.
@@ -38,10 +40,20 @@ pub(crate) fn line(chunk: &LogChunk, style: LineStyle) -> Vec<u8> {
         bytes.extend_from_slice(chunk.timestamp.as_bytes());
         bytes.push(b' ');
     }
+    let (service, task, node) = (ServiceId(chunk.service), TaskId(chunk.task), NodeId(chunk.node));
     if !style.is_raw {
-        let LogChunk { task, task_name, node_name, .. } = chunk;
-        let id = if style.has_task_ids { format!(".{}", TaskId(*task)) } else { String::new() };
-        bytes.extend_from_slice(format!("{task_name}{id}@{node_name}    | ").as_bytes());
+        let id = if style.has_task_ids { format!(".{task}") } else { String::new() };
+        let slot = chunk.task_name.rsplit('.').next().unwrap_or_default();
+        let source = match style.has_names {
+            true => format!("{}{id}@{}    | ", chunk.task_name, chunk.node_name),
+            false => format!("{service}.{slot}{id}@{node}    | "),
+        };
+        bytes.extend_from_slice(source.as_bytes());
+    }
+    if style.has_details {
+        let at = "com.docker.swarm";
+        let details = format!("{at}.node.id={node},{at}.service.id={service},{at}.task.id={task} ");
+        bytes.extend_from_slice(details.as_bytes());
     }
     bytes.extend_from_slice(&chunk.line);
     bytes.push(b'\n');
@@ -66,6 +78,8 @@ mod tests {
             stream: stream.into(),
             line: line.to_vec(),
             timestamp: "2026-03-01T12:00:00.1Z".to_owned(),
+            service: 2,
+            node: 3,
         }
     }
 
@@ -75,6 +89,8 @@ mod tests {
             is_raw,
             has_timestamps,
             has_task_ids,
+            has_details: false,
+            has_names: true,
         };
         let cases = [
             (style(false, false, true), "web.1.0000000000001@rasp1    | hi\n"),
@@ -84,6 +100,10 @@ mod tests {
                 "2026-03-01T12:00:00.1Z web.1.0000000000001@rasp1    | hi\n",
             ),
             (style(true, false, true), "hi\n"),
+            (
+                LineStyle { has_names: false, ..style(false, false, false) },
+                "0000000000002.1@0000000000003    | hi\n",
+            ),
             (style(true, true, true), "2026-03-01T12:00:00.1Z hi\n"),
         ];
         for (style, expected) in cases {

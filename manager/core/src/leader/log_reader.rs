@@ -125,10 +125,11 @@ impl LogReader {
         let is_available = |node| is_connected(node) && state.is_up(node);
         let mut wanted: BTreeMap<(NodeId, Query), Vec<&Arc<Task>>> = BTreeMap::new();
         let mut missing: BTreeMap<NodeId, Vec<TaskId>> = BTreeMap::new();
-        let tasks: Vec<&Arc<Task>> =
-            self.targets.iter().flat_map(|it| tasks_of(state, *it)).collect();
+        // A task may belong to several targets.
+        let tasks = self.targets.iter().flat_map(|it| tasks_of(state, *it));
+        let tasks: BTreeMap<TaskId, &Arc<Task>> = tasks.map(|it| (it.id, it)).collect();
         self.forget_removed_tasks(tasks.len(), state);
-        for task in tasks {
+        for task in tasks.into_values() {
             let Some(node) = task.placement.node() else { continue };
             match self.progress.get(&task.id) {
                 Some(TaskLogState::Subscribed | TaskLogState::Complete) => {}

@@ -1,0 +1,85 @@
+//! Merges the logs of several tasks by time. Lines wait a moment for those of other nodes, but
+//! never for a node that is slow or dead.
+
+use proto::v1::LogChunk;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Longer logs are sorted in parts of this size.
+const BYTES_MAX: usize = 48 << 20;
+/// Of a line in memory, without its text.
+const OVERHEAD_BYTES: usize = 320;
+
+pub(super) struct Merger {
+    /// Lines are printed when no more have arrived for this time.
+    pause_max: Duration,
+    wait_max: Duration,
+    lines: Vec<LogChunk>,
+    bytes: usize,
+    /// When the first and the last of the lines have arrived.
+    arrived: Option<(Instant, Instant)>,
+}
+
+impl Merger {
+    pub(super) fn new(is_following: bool) -> Merger {
+        let (pause, wait) = if is_following { (200, 1_000) } else { (1_000, 30_000) };
+        let (pause_max, wait_max) = (Duration::from_millis(pause), Duration::from_millis(wait));
+        Merger { pause_max, wait_max, lines: Vec::new(), bytes: 0, arrived: None }
+    }
+
+    pub(super) fn add(&mut self, line: LogChunk, now: Instant) {
+        self.bytes += line.line.len() + OVERHEAD_BYTES;
+        self.lines.push(line);
+        self.arrived = Some((self.arrived.map_or(now, |(first, _)| first), now));
+    }
+
+    pub(super) fn due_at(&self) -> Option<Instant> {
+        let (first, last) = self.arrived?;
+        let due = (first + self.wait_max).min(last + self.pause_max);
+        Some(if self.bytes > BYTES_MAX { first } else { due })
+    }
+
+    /// The lines of each task keep their order, even if the clock of its node went back.
+    pub(super) fn take(&mut self) -> Vec<LogChunk> {
+        (self.bytes, self.arrived) = (0, None);
+        let mut lines = std::mem::take(&mut self.lines);
+        let mut latest: BTreeMap<u64, &str> = BTreeMap::new();
+        let mut order: Vec<(&str, usize)> = Vec::with_capacity(lines.len());
+        for (position, line) in lines.iter().enumerate() {
+            let latest = latest.entry(line.task).or_default();
+            *latest = (*latest).max(&line.timestamp);
+            order.push((latest, position));
+        }
+        order.sort_unstable();
+        let order: Vec<usize> = order.into_iter().map(|(_, position)| position).collect();
+        order.into_iter().map(|it| std::mem::take(&mut lines[it])).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn line(task: u64, second: u32) -> LogChunk {
+        LogChunk { task, timestamp: format!("{second:02}"), ..LogChunk::default() }
+    }
+
+    #[test]
+    fn lines_are_sorted_by_time_but_not_within_a_task() {
+        let mut merger = Merger::new(false);
+        for (task, second) in [(1, 1), (1, 5), (1, 3), (1, 8), (2, 2), (2, 4), (2, 6)] {
+            merger.add(line(task, second), Instant::now());
+        }
+        let times: Vec<String> = merger.take().into_iter().map(|it| it.timestamp).collect();
+        assert_eq!(times, ["01", "02", "04", "05", "03", "06", "08"]);
+        assert_eq!(merger.due_at(), None);
+    }
+
+    #[test]
+    fn a_task_that_never_pauses_is_printed_every_second() {
+        let (mut merger, start) = (Merger::new(true), Instant::now());
+        (0..10).for_each(|it| merger.add(line(1, it), start + Duration::from_millis(100) * it));
+        assert_eq!(merger.due_at(), Some(start + Duration::from_secs(1)));
+    }
+}
