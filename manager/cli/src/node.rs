@@ -57,9 +57,12 @@ Examples:
 pub(super) struct TaskListFlags {
     #[command(flatten)]
     pub(super) list: Ls<TaskFilter>,
-    /// Do not truncate errors and image names
+    /// Print all columns and complete image names, even in a narrow terminal
     #[arg(long)]
     no_trunc: bool,
+    /// Print IDs instead of the names of services and nodes
+    #[arg(long)]
+    pub(super) no_resolve: bool,
 }
 
 impl TaskListFlags {

@@ -3,7 +3,11 @@
 use super::args::objects::{Inspect, Ls, Names};
 use super::args::service::{CreateContext, CreateFlags};
 use super::args::{
-    filter::ServiceFilter, format::ListFormat, headings, pairs::parse_env_file, scale::Scale,
+    filter::ServiceFilter,
+    format::{Format, ListFormat},
+    headings,
+    pairs::parse_env_file,
+    scale::Scale,
     service_update::UpdateFlags,
 };
 use super::render::{history, service_json, service_page, services, tasks};
@@ -218,7 +222,16 @@ pub(super) async fn list_tasks(
         return out::lines(found.iter().map(|it| it.id));
     }
     let now = answer.now.map(Stamp::from).unwrap_or_default();
-    out::write(tasks::list(&found, now, style.width()).render(&style.list.format)?)
+    if style.no_resolve {
+        found.iter_mut().for_each(tasks::replace_names_by_ids);
+    }
+    let list = tasks::list(&found, now, style.width());
+    out::write(match (&style.list.format, out::columns(), style.width()) {
+        (ListFormat::Plain(Format::Table), Some(columns), tasks::Width::Truncated) => {
+            tasks::for_terminal(list, &found, columns)
+        }
+        (format, ..) => list.render(format)?,
+    })
 }
 
 async fn update(target: &Target, given: Update) -> Result<(), CliError> {

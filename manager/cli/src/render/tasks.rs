@@ -2,7 +2,7 @@
 
 use super::output::{Column, List};
 use super::ports::format_ports;
-use super::{display_image, display_version, one_line};
+use super::{display_image, display_version, one_line, wrapped};
 use crate::args::filter::{TaskFilter, passes};
 use common::Stamp;
 use common::network::PortMode;
@@ -12,7 +12,7 @@ use common::units::display_age;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-/// Maximum length of a truncated error.
+/// Of an error in templates, as in Docker. Tables never truncate it.
 const ERROR_WIDTH: usize = 30;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,7 +61,8 @@ pub(crate) fn list(tasks: &[TaskView], now: Stamp, width: Width) -> List {
         ("NODE", "Node", &|(it, _)| it.node_name.as_str().into()),
         ("DESIRED STATE", "DesiredState", &|(it, _)| it.docker_desired_state().as_str().into()),
         ("CURRENT STATE", "CurrentState", &|(it, _)| current_state(it, now).into()),
-        ("ERROR", "Error", &|(it, _)| quoted(&it.remark, width).into()),
+        ("ERROR", "", &|(it, _)| quoted(&it.remark, Width::Full).into()),
+        ("", "Error", &|(it, _)| quoted(&it.remark, width).into()),
         // A task that does not run publishes no ports.
         ("PORTS", "Ports", &|(it, _)| match it.state == TaskState::Running {
             true => format_ports(&it.host_ports, PortMode::Host).into(),
@@ -69,6 +70,28 @@ pub(crate) fn list(tasks: &[TaskView], now: Stamp, width: Width) -> List {
         }),
     ];
     List::new(&tasks, columns)
+}
+
+/// If the table is too wide, errors move below their rows, and columns are left out.
+pub(crate) fn for_terminal(mut list: List, tasks: &[TaskView], columns: usize) -> String {
+    let table = list.table();
+    if table.lines().all(|it| it.chars().count() <= columns) {
+        return table;
+    }
+    list.hide("ERROR");
+    let table = list.narrowed(&["PORTS", "DESIRED STATE", "IMAGE", "ID"], columns).table();
+    let remarks = std::iter::once("").chain(tasks.iter().map(|it| it.remark.as_str()));
+    let row = |(line, remark): (&str, &str)| match remark {
+        "" => format!("{line}\n"),
+        _ => format!("{line}\n{}", wrapped("    ", remark, Some(columns))),
+    };
+    table.lines().zip(remarks).map(row).collect()
+}
+
+/// For `--no-resolve`.
+pub(crate) fn replace_names_by_ids(task: &mut TaskView) {
+    task.service_name = task.service.to_string();
+    task.node_name = task.node.map(|it| it.to_string()).unwrap_or_default();
 }
 
 /// `Running 3 seconds ago`
@@ -101,6 +124,8 @@ mod tests {
         expect_file!["expected/ps.txt"].assert_eq(&list(&tasks, NOW, Width::Truncated).table());
         expect_file!["expected/ps_no_trunc.txt"].assert_eq(&list(&tasks, NOW, Width::Full).table());
         expect_file!["expected/ps.json"].assert_eq(&list(&tasks, NOW, Width::Full).json());
+        let narrow = for_terminal(list(&tasks, NOW, Width::Truncated), &tasks, 80);
+        expect_file!["expected/ps_80_columns.txt"].assert_eq(&narrow);
     }
 
     #[test]
