@@ -5,7 +5,7 @@ use super::render::progress::{Line, PrintedLines, lines};
 use super::views::{WatchedService, convert_all};
 use super::{CliError, Target, out};
 use clap::{ArgAction, Args};
-use common::{ServiceId, status::Progress};
+use common::{ServiceId, status::Progress, units::parse_duration};
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use proto::v1;
 use std::{io::IsTerminal, time::Duration};
@@ -42,6 +42,9 @@ pub(super) struct WaitFlags {
     /// Do not show progress
     #[arg(long, short)]
     quiet: bool,
+    /// Maximum time to wait (0 is unlimited); a timeout does not cancel the change
+    #[arg(long, value_name = "DURATION", default_value = "30m", value_parser = parse_duration)]
+    timeout: Duration,
 }
 
 impl WaitFlags {
@@ -74,15 +77,11 @@ impl WaitFlags {
                 },
             },
         };
-        wait_until_converged(target, &watched, self.verbosity(), None).await
+        wait_until_converged(target, &watched, self.verbosity(), self.limit()).await
     }
 
-    /// `--timeout` limits the wait, so it contradicts `--detach`.
-    pub(super) fn check_timeout(&self, timeout: Option<Duration>) -> Result<(), CliError> {
-        if self.detach && timeout.is_some() {
-            return Err(CliError::Usage("--timeout cannot be used with --detach".to_owned()));
-        }
-        Ok(())
+    pub(super) fn limit(&self) -> Option<Duration> {
+        Some(self.timeout).filter(|it| !it.is_zero())
     }
 }
 

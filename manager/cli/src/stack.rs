@@ -13,10 +13,9 @@ use super::{
     views::ServiceView, warn_if_stale,
 };
 use clap::{Args, Subcommand, ValueEnum};
-use common::{Name, units::parse_duration};
+use common::Name;
 use compose_files::ProjectFlags;
 use proto::v1;
-use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum StackCommand {
@@ -71,9 +70,6 @@ Examples:
     Rm {
         #[command(flatten)]
         waiting: WaitFlags,
-        /// Stop waiting after this time, such as 5m; the change continues
-        #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
-        timeout: Option<Duration>,
         /// Name of a stack
         #[arg(value_name = "STACK", required = true)]
         stacks: Vec<Name>,
@@ -130,13 +126,12 @@ pub(super) async fn run(target: &Target, command: StackCommand) -> Result<(), Cl
             let services = found.iter().map(|it| it.service.id.to_string()).collect();
             service_logs::print(target, services, &flags).await
         }
-        StackCommand::Rm { waiting, timeout, stacks } => {
-            waiting.check_timeout(timeout)?;
+        StackCommand::Rm { waiting, stacks } => {
             let removed = rm(target, stacks).await?;
             if waiting.detach {
                 return Ok(());
             }
-            removal::wait(target, &removed, waiting.verbosity(), timeout).await
+            removal::wait(target, &removed, waiting.verbosity(), waiting.limit()).await
         }
     }
 }

@@ -10,13 +10,12 @@ use clap::{Arg, Args};
 use common::config::{ConfigKind, NewConfig};
 use common::image::ResolveImage;
 use common::stack::{NetworkPlan, ServicePlan, StackSpec};
-use common::{Name, NodeId, units::parse_duration};
+use common::{Name, NodeId};
 use compose::Loaded;
 use compose::model::Content;
 use compose::spec::{DeclaredConfig, Specs};
 use proto::v1;
 use std::collections::BTreeSet;
-use std::time::Duration;
 use zeroize::Zeroizing;
 
 /// The help texts are those of `stack deploy`; `describe_plan` replaces them for `stack plan`.
@@ -47,9 +46,6 @@ pub(crate) struct Deploy {
     builds: BuildFlags,
     #[command(flatten)]
     waiting: WaitFlags,
-    /// Stop waiting after this time, such as 5m; the change continues
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
-    timeout: Option<Duration>,
     #[command(flatten)]
     registry_auth: RegistryAuthFlag,
 }
@@ -90,8 +86,7 @@ pub(super) async fn plan(target: &Target, given: Plan) -> Result<(), CliError> {
 }
 
 pub(super) async fn deploy(target: &Target, given: Deploy) -> Result<(), CliError> {
-    let Deploy { flags, builds, waiting, timeout, registry_auth } = given;
-    waiting.check_timeout(timeout)?;
+    let Deploy { flags, builds, waiting, registry_auth } = given;
     let loaded = load(&flags)?;
     builds.run(target, &loaded, &registry_auth, waiting.verbosity()).await?;
     let plan = send(target, &flags, &loaded, DeployMode::Deploy(&registry_auth)).await?;
@@ -107,7 +102,7 @@ pub(super) async fn deploy(target: &Target, given: Deploy) -> Result<(), CliErro
         command: format!("skep stack ps {}", loaded.project.name),
         request: v1::WatchRequest { revisions: plan.reached, ..Default::default() },
     };
-    wait_until_converged(target, &watched, waiting.verbosity(), timeout).await
+    wait_until_converged(target, &watched, waiting.verbosity(), waiting.limit()).await
 }
 
 #[derive(Debug, Clone, Copy)]
