@@ -18,6 +18,8 @@ use std::time::Duration;
 pub const RESTART_DELAY_DEFAULT: Duration = Duration::from_secs(5);
 /// Marks the services of `skep run`. Their containers start only when a client has attached.
 pub const ONE_OFF_LABEL: &str = "skep.one-off";
+/// Marks the jobs of `x-before-update`. They belong to a stack only while it is deployed.
+pub const UPDATE_HOOK_LABEL: &str = "skep.before-update";
 
 spec! {
     ServiceSpec, fn of_task;
@@ -40,6 +42,10 @@ spec! {
 impl ServiceSpec {
     pub fn new(name: Name, mode: Mode, task: TaskSpec) -> ServiceSpec {
         ServiceSpec::of_task(name, mode, Arc::new(task))
+    }
+
+    pub fn is_update_hook(&self) -> bool {
+        self.labels.contains_key(UPDATE_HOOK_LABEL)
     }
 }
 

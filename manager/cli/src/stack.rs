@@ -9,8 +9,13 @@ use super::args::format::ListFormat;
 use super::service::{self, list_tasks};
 use super::service_logs;
 use super::{
-    CliError, Target, node::TaskListFlags, out, progress::WaitFlags, render::stacks,
-    views::ServiceView, warn_if_stale,
+    CliError, Target,
+    node::TaskListFlags,
+    out,
+    progress::WaitFlags,
+    render::{history, stacks},
+    views::ServiceView,
+    warn_if_stale,
 };
 use clap::{Args, Subcommand, ValueEnum};
 use common::Name;
@@ -55,6 +60,23 @@ Examples:
         quiet: bool,
         #[arg(long, default_value = "table", help = ListFormat::HELP)]
         format: ListFormat,
+        /// Name of the stack
+        stack: Name,
+    },
+    /// List the versions of a stack
+    History {
+        #[arg(long, default_value = "table", help = ListFormat::HELP)]
+        format: ListFormat,
+        /// Name of the stack
+        stack: Name,
+    },
+    /// Roll back all services of a stack, with their configs and secrets
+    Rollback {
+        /// Version to restore, as listed by `skep stack history` [default: the previous one]
+        #[arg(long, value_name = "VERSION")]
+        to: Option<u32>,
+        #[command(flatten)]
+        waiting: WaitFlags,
         /// Name of the stack
         stack: Name,
     },
@@ -120,6 +142,14 @@ pub(super) async fn run(target: &Target, command: StackCommand) -> Result<(), Cl
         }
         StackCommand::Services { quiet, format, stack } => {
             service::print(&services_of(target, &stack).await?, quiet, &format)
+        }
+        StackCommand::History { format, stack } => {
+            let request = v1::ListStackVersionsRequest { stack: stack.to_string() };
+            let answer = warn_if_stale(target.control().await?.list_stack_versions(request).await?);
+            out::write(history::of_stack(&answer).render(&format)?)
+        }
+        StackCommand::Rollback { to, waiting, stack } => {
+            deploy::roll_back(target, &stack, to, &waiting).await
         }
         StackCommand::Logs { flags, stack } => {
             let found = services_of(target, &stack).await?;

@@ -12,12 +12,14 @@ pub mod networks;
 pub mod obstacles;
 pub(crate) mod ports;
 pub mod registries;
+pub mod stack_history;
 pub mod volumes;
 
 use crate::state::addresses::Addresses;
 use crate::state::addresses::index::{AddressHolder, AddressIndex};
 use crate::state::ca_rotation::CaRotation;
 use crate::state::event_log::EventLog;
+use crate::state::stack_history::StackVersion;
 use common::cluster::Cluster;
 use common::config::ConfigObject;
 use common::network::Network;
@@ -29,7 +31,7 @@ use common::secret::Secret;
 use common::service::{Service, ServicePhase, ServiceSpec, TaskSpec};
 use common::task::Task;
 use common::volume::Volume;
-use common::{ConfigId, NetworkId, NodeId, ServiceId, Stamp, TaskId, Version};
+use common::{ConfigId, Name, NetworkId, NodeId, ServiceId, Stamp, TaskId, Version};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -75,6 +77,8 @@ pub struct Tables {
     pub(crate) unlock_key: Option<Secret>,
     #[serde(default)]
     pub(crate) events: EventLog,
+    #[serde(default)]
+    pub(crate) stacks: BTreeMap<Name, Vec<Arc<StackVersion>>>,
 }
 
 /// Lookup tables derived from [`Tables`].
@@ -161,7 +165,10 @@ impl State {
 
     /// The specs of all services, and the previous ones to which they can roll back.
     pub(crate) fn specs_with_history(&self) -> impl Iterator<Item = &ServiceSpec> {
-        self.services().flat_map(|it| it.history.iter().map(|it| &*it.spec).chain([&it.spec]))
+        let of_stacks = self.tables.stacks.values().flatten().flat_map(|it| &it.services);
+        let of_services =
+            self.services().flat_map(|it| it.history.iter().map(|it| &*it.spec).chain([&it.spec]));
+        of_services.chain(of_stacks)
     }
 
     pub fn task(&self, id: TaskId) -> Option<&Arc<Task>> {

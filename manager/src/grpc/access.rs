@@ -42,7 +42,7 @@ const RULES: [(&str, &str, Access, CallTarget); 15] = [
     (
         "Control",
         "ListServices ListTasks ListStacks ListConfigs ListLogins ListVolumes ListNetworks \
-         ListNodes ListImages ListEvents Diagnose GetBackup",
+         ListNodes ListImages ListEvents ListStackVersions Diagnose GetBackup",
         Access::Users,
         CallTarget::LeaderOrStale,
     ),
@@ -52,7 +52,7 @@ const RULES: [(&str, &str, Access, CallTarget); 15] = [
          RemoveStacks CreateConfig SetConfigLabels RemoveConfigs GetSealingKey RemoveVolumes \
          CreateNetwork RemoveNetworks PruneNetworks CheckNetworks UpdateNode RemoveNode \
          GetJoinToken RemoveImages PruneImages Login Logout GetCa RotateCa Autolock \
-         ReadUsage",
+         ReadUsage RollBackStack",
         Access::Users,
         CallTarget::Leader,
     ),

@@ -62,6 +62,9 @@ control_service! {
         list_events(ListEventsRequest) -> ListEventsResponse = events::list;
         deploy_stack(DeployStackRequest) -> DeployStackResponse = stacks::deploy;
         list_stacks(Empty) -> ListStacksResponse = stacks::list;
+        list_stack_versions(ListStackVersionsRequest) -> ListStackVersionsResponse
+            = stacks::history;
+        roll_back_stack(RollBackStackRequest) -> DeployStackResponse = stacks::roll_back;
         remove_stacks(RemoveStacksRequest) -> RemoveServicesResponse = remove_stacks;
         create_config(CreateConfigRequest) -> CreateConfigResponse = configs::create;
         list_configs(ListConfigsRequest) -> ListConfigsResponse = configs::list;
@@ -173,6 +176,10 @@ pub(super) fn resolve(given: &str, contacted: Option<NodeId>) -> String {
 pub(super) fn read_spec<W, T: TryFrom<W, Error = Malformed>>(spec: Option<W>) -> Reply<T> {
     let spec = spec.ok_or_else(|| Status::invalid_argument("no specification"))?;
     Ok(T::try_from(spec)?)
+}
+
+pub(super) fn read_name(name: &str) -> Reply<common::Name> {
+    name.parse().map_err(|it: common::name::BadName| Status::invalid_argument(it.to_string()))
 }
 
 pub(super) fn new_ids() -> IdGen {

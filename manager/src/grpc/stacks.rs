@@ -1,12 +1,13 @@
-//! Stack requests: deploy and list.
+//! Stack requests: deploy, list and roll back.
 
-use super::control::{new_ids, read_spec, refused};
+use super::control::{new_ids, read_name, read_spec, refused};
 use super::{Reply, dry_run, image_versions};
 use crate::manager::Manager;
 use common::Name;
 use common::image::ResolveImage;
 use common::stack::{PlannedAction, ServicePlan, StackSpec};
-use manager_core::requests::stacks;
+use manager_core::requests::stacks::{self, Deployment};
+use manager_core::state::State;
 use proto::v1;
 
 pub(super) async fn deploy(
@@ -17,23 +18,64 @@ pub(super) async fn deploy(
     let mut spec: StackSpec = read_spec(request.spec)?;
     let mut warnings = image_versions::resolve(manager, &mut spec.services, resolve).await?;
     let state = manager.state();
-    let deployment = stacks::deploy(&state, spec, &mut new_ids()).map_err(refused)?;
-    warnings.extend(deployment.warnings);
-    let mut reached = Vec::new();
-    if !request.plan_only {
-        let after = dry_run::apply_changes(&state, &deployment.changes);
-        let kept = deployment.services.iter().filter(|it| is_kept(it));
-        let services = kept.filter_map(|it| after.service_named(it.name.as_str()));
-        reached.extend(services.map(|it| dry_run::target_revision(it)));
-        manager.commit(deployment.changes).await?;
+    let mut deployment = stacks::deploy(&state, spec, &mut new_ids()).map_err(refused)?;
+    warnings.append(&mut deployment.warnings);
+    deployment.warnings = warnings;
+    match request.plan_only {
+        true => Ok(plan(&deployment)),
+        false => commit(manager, &state, deployment).await,
     }
-    Ok(v1::DeployStackResponse {
+}
+
+pub(super) async fn roll_back(
+    manager: &Manager,
+    request: v1::RollBackStackRequest,
+) -> Reply<v1::DeployStackResponse> {
+    let state = manager.state();
+    let deployment =
+        stacks::roll_back(&state, &read_name(&request.stack)?, request.to, &mut new_ids());
+    commit(manager, &state, deployment.map_err(refused)?).await
+}
+
+async fn commit(
+    manager: &Manager,
+    state: &State,
+    deployment: Deployment,
+) -> Reply<v1::DeployStackResponse> {
+    let after = dry_run::apply_changes(state, &deployment.changes);
+    let kept = deployment.services.iter().filter(|it| is_kept(it));
+    let services = kept.filter_map(|it| after.service_named(it.name.as_str()));
+    let reached = services.map(|it| dry_run::target_revision(it)).collect();
+    let response = v1::DeployStackResponse { reached, ..plan(&deployment) };
+    manager.commit(deployment.changes).await?;
+    Ok(response)
+}
+
+fn plan(deployment: &Deployment) -> v1::DeployStackResponse {
+    v1::DeployStackResponse {
         services: deployment.services.iter().map(v1::ServicePlan::from).collect(),
         new_configs: deployment.new_configs.iter().map(ToString::to_string).collect(),
-        warnings,
+        warnings: deployment.warnings.clone(),
         networks: deployment.networks.iter().map(v1::NetworkPlan::from).collect(),
-        reached,
-    })
+        reached: Vec::new(),
+    }
+}
+
+pub(super) async fn history(
+    manager: &Manager,
+    request: v1::ListStackVersionsRequest,
+) -> Reply<v1::ListStackVersionsResponse> {
+    let state = manager.state();
+    let history = stacks::history(&state, &read_name(&request.stack)?).map_err(refused)?;
+    let versions = history.iter().map(|it| v1::StackVersion {
+        number: it.number,
+        since: Some((&it.since).into()),
+        author: it.author.clone(),
+        restored: it.restored,
+        services: it.services.iter().map(v1::ServiceSpec::from).collect(),
+    });
+    let now = Some((&manager.now()).into());
+    Ok(v1::ListStackVersionsResponse { versions: versions.collect(), now })
 }
 
 fn is_kept(plan: &ServicePlan) -> bool {

@@ -1,7 +1,7 @@
 //! The `Watch` call: streams the status of services. The status is determined when the client can
 //! receive it, so a slow client skips intermediate ones.
 
-use super::control::not_found;
+use super::control::{not_found, read_name};
 use super::status::{read, select_services};
 use crate::manager::Manager;
 use crate::raft::ProposeError;
@@ -94,10 +94,7 @@ fn select(state: &State, request: &v1::WatchRequest) -> Result<Vec<Arc<Service>>
     if request.stack.is_empty() {
         return select_services(state, &given);
     }
-    let stack = request.stack.parse();
-    let stack =
-        stack.map_err(|it: common::name::BadName| Status::invalid_argument(it.to_string()))?;
-    let of_stack = stacks::services(state, &stack);
+    let of_stack = stacks::services(state, &read_name(&request.stack)?);
     if of_stack.is_empty() {
         let (kind, given) = ("stack", request.stack.clone());
         return Err(not_found(lookup::NotFound::Nothing { kind, given }));

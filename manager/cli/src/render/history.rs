@@ -1,4 +1,4 @@
-//! Output of `service history`.
+//! Output of `service history` and `stack history`.
 
 use super::display_version;
 use super::output::{Column, List};
@@ -7,6 +7,7 @@ use common::calendar::rfc3339;
 use common::service::{Service, ServiceSpec};
 use common::units::display_age;
 use common::update::UpdateState;
+use proto::v1;
 
 /// The number of a version, its start, its spec, its author and a note.
 type Row<'a> = (u32, Stamp, &'a ServiceSpec, &'a str, String);
@@ -44,4 +45,41 @@ fn note(service: &Service) -> String {
         UpdateState::RolledBack => "rolled back to",
     };
     update.trouble.as_ref().map_or(state.to_owned(), |it| format!("{state}: {it}"))
+}
+
+/// The current version first.
+pub(crate) fn of_stack(history: &v1::ListStackVersionsResponse) -> List {
+    type Row<'a> = (&'a v1::StackVersion, Option<&'a v1::StackVersion>);
+    let previous = std::iter::once(None).chain(history.versions.iter().map(Some));
+    let mut rows: Vec<Row<'_>> = history.versions.iter().zip(previous).collect();
+    rows.reverse();
+    let stamp = |it: Option<v1::Stamp>| it.map(Stamp::from).unwrap_or_default();
+    let age = |it: &v1::StackVersion| display_age(stamp(it.since).age(stamp(history.now)));
+    let columns: &[Column<'_, Row<'_>>] = &[
+        ("VERSION", "Version", &|(it, _)| it.number.into()),
+        ("SINCE", "", &|(it, _)| format!("{} ago", age(it)).into()),
+        ("", "Since", &|(it, _)| rfc3339(stamp(it.since).wall).into()),
+        ("USER", "User", &|(it, _)| it.author.as_str().into()),
+        ("SERVICES", "Services", &|(it, _)| it.services.len().into()),
+        ("CHANGES", "Changes", &|(it, previous)| changes(it, *previous).into()),
+    ];
+    List::new(&rows, columns)
+}
+
+/// `+shop_cache ~shop_web -shop_mail`, with the signs of `stack plan`.
+fn changes(version: &v1::StackVersion, previous: Option<&v1::StackVersion>) -> String {
+    if let Some(number) = version.restored {
+        return format!("rollback to version {number}");
+    }
+    let old = match previous {
+        Some(previous) => &previous.services[..],
+        None if version.number == 1 => &[],
+        None => return String::new(),
+    };
+    let is_in = |all: &[v1::ServiceSpec], name: &str| all.iter().any(|it| it.name == name);
+    let changed = version.services.iter().filter(|it| !old.contains(it));
+    let changed = changed.map(|it| (if is_in(old, &it.name) { '~' } else { '+' }, it));
+    let removed = old.iter().filter(|it| !is_in(&version.services, &it.name)).map(|it| ('-', it));
+    let all = changed.chain(removed).map(|(sign, it)| format!("{sign}{}", it.name));
+    all.collect::<Vec<_>>().join(" ")
 }

@@ -80,94 +80,133 @@ fn check_prune(prune: bool, services: &[String]) -> Result<(), CliError> {
 }
 
 pub(super) async fn plan(target: &Target, given: Plan) -> Result<(), CliError> {
-    let loaded = load(&given.flags)?;
-    let plan = send(target, &given.flags, &loaded, DeployMode::Plan).await?;
+    let loaded = load(target, &given.flags)?;
+    let deployment = Deployment::prepare(target, &given.flags, &loaded).await?;
+    let plan = deployment.send(target, &deployment.spec, DeployMode::Plan).await?;
+    plan.warnings.iter().for_each(|it| out::warning(it));
     out::write(plan.render(given.format))
 }
 
 pub(super) async fn deploy(target: &Target, given: Deploy) -> Result<(), CliError> {
     let Deploy { flags, builds, waiting, registry_auth } = given;
-    let loaded = load(&flags)?;
+    let loaded = load(target, &flags)?;
     builds.run(target, &loaded, &registry_auth, waiting.verbosity()).await?;
-    let plan = send(target, &flags, &loaded, DeployMode::Deploy(&registry_auth)).await?;
-    if waiting.verbosity() == Verbosity::Progress {
-        out::write(plan.render(Format::Table))?;
-    }
-    // A request without services would watch all services of the cluster.
-    if waiting.detach || plan.reached.is_empty() {
-        return Ok(());
-    }
-    let watched = WaitTarget {
-        what: format!("Stack {}", loaded.project.name),
-        command: format!("skep stack ps {}", loaded.project.name),
-        request: v1::WatchRequest { revisions: plan.reached, ..Default::default() },
-    };
-    wait_until_converged(target, &watched, waiting.verbosity(), waiting.limit()).await
+    let deployment = Deployment::prepare(target, &flags, &loaded).await?;
+    let images = deployment.spec.services.iter().map(|it| &it.task.container.image);
+    registry_auth.apply(target, images).await?;
+    let plan = deployment.send(target, &deployment.spec, DeployMode::Deploy).await?;
+    plan.follow(target, &deployment.spec.name, &waiting).await
 }
 
-#[derive(Debug, Clone, Copy)]
-enum DeployMode<'a> {
+pub(super) async fn roll_back(
+    target: &Target,
+    stack: &Name,
+    to: Option<u32>,
+    waiting: &WaitFlags,
+) -> Result<(), CliError> {
+    let request = v1::RollBackStackRequest { stack: stack.to_string(), to };
+    let answer = warn_if_stale(target.control().await?.roll_back_stack(request).await?);
+    StackPlan::read(answer, None)?.follow(target, stack, waiting).await
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum DeployMode {
     Plan,
-    Deploy(&'a RegistryAuthFlag),
+    Deploy,
 }
 
-struct StackPlan {
-    /// The local node, which has the files that relative paths refer to.
+pub(super) struct StackPlan {
     this_node: Option<NodeId>,
-    services: Vec<ServicePlan>,
+    pub(super) services: Vec<ServicePlan>,
     new_configs: Vec<String>,
     networks: Vec<NetworkPlan>,
-    reached: Vec<v1::ServiceRevision>,
+    pub(super) reached: Vec<v1::ServiceRevision>,
+    warnings: Vec<String>,
 }
 
 impl StackPlan {
+    fn read(answer: v1::DeployStackResponse, this_node: Option<NodeId>) -> Result<Self, CliError> {
+        let v1::DeployStackResponse { services, new_configs, warnings, networks, reached } = answer;
+        let (services, networks) = (convert_all(services)?, convert_all(networks)?);
+        Ok(StackPlan { this_node, services, new_configs, networks, reached, warnings })
+    }
+
     fn render(&self, format: Format) -> String {
-        let StackPlan { this_node, services, new_configs, networks, reached: _ } = self;
+        let StackPlan { this_node, services, new_configs, networks, .. } = self;
         let context = stacks::PlanContext { new_configs, networks, this_node: *this_node };
         stacks::plan(services, &context, format)
     }
+
+    /// Prints the changes, and waits until they are complete.
+    async fn follow(
+        self,
+        target: &Target,
+        stack: &Name,
+        waiting: &WaitFlags,
+    ) -> Result<(), CliError> {
+        self.warnings.iter().for_each(|it| out::warning(it));
+        if waiting.verbosity() == Verbosity::Progress {
+            out::write(self.render(Format::Table))?;
+        }
+        // A request without services would watch all services of the cluster.
+        if waiting.detach || self.reached.is_empty() {
+            return Ok(());
+        }
+        let watched = WaitTarget {
+            what: format!("Stack {stack}"),
+            command: format!("skep stack ps {stack}"),
+            request: v1::WatchRequest { revisions: self.reached, ..Default::default() },
+        };
+        wait_until_converged(target, &watched, waiting.verbosity(), waiting.limit()).await
+    }
 }
 
-fn load(flags: &StackFlags) -> Result<Loaded, CliError> {
+fn load(_: &Target, flags: &StackFlags) -> Result<Loaded, CliError> {
     check_prune(flags.prune, &flags.services)?;
     compose_files::load(&flags.project, flags.stack.as_ref(), &flags.services)
 }
 
-/// Creates the stack spec from the Compose files, and sends it to the managers.
-async fn send(
-    target: &Target,
-    flags: &StackFlags,
-    loaded: &Loaded,
-    mode: DeployMode<'_>,
-) -> Result<StackPlan, CliError> {
-    let StackFlags { prune, resolve_image, services: selected, .. } = flags;
-    let declared = compose::spec::configs(loaded).map_err(compose_files::usage_error)?;
-    let configs = read_configs(target, declared).await?;
-    let this_node = own_node(target).await?;
-    let specs = compose::spec::services(loaded, this_node).map_err(compose_files::usage_error)?;
-    specs.warnings.iter().for_each(|it| out::warning(&it.to_string()));
-    let Specs { services, networks, .. } = specs;
-    let name = loaded.project.name.parse().expect("the loader has checked the name");
-    let is_partial = !selected.is_empty();
-    let spec = StackSpec { name, services, configs, networks, prune: *prune, is_partial };
-    let request = v1::DeployStackRequest {
-        spec: Some(v1::StackSpec::from(&spec)),
-        plan_only: matches!(mode, DeployMode::Plan),
-        resolve_image: v1::ResolveImage::from(*resolve_image).into(),
-    };
-    if let DeployMode::Deploy(registry_auth) = mode {
-        let images = spec.services.iter().map(|it| &it.task.container.image);
-        registry_auth.apply(target, images).await?;
+/// The Compose files, converted for the managers.
+pub(super) struct Deployment {
+    pub(super) spec: StackSpec,
+    /// The local node, which has the files that relative paths refer to.
+    this_node: Option<NodeId>,
+    resolve_image: ResolveImage,
+}
+
+impl Deployment {
+    async fn prepare(
+        target: &Target,
+        flags: &StackFlags,
+        loaded: &Loaded,
+    ) -> Result<Self, CliError> {
+        let declared = compose::spec::configs(loaded).map_err(compose_files::usage_error)?;
+        let configs = read_configs(target, declared).await?;
+        let this_node = own_node(target).await?;
+        let specs =
+            compose::spec::services(loaded, this_node).map_err(compose_files::usage_error)?;
+        specs.warnings.iter().for_each(|it| out::warning(&it.to_string()));
+        let Specs { services, networks, .. } = specs;
+        let name = loaded.project.name.parse().expect("the loader has checked the name");
+        let (prune, is_partial) = (flags.prune, !flags.services.is_empty());
+        let spec = StackSpec { name, services, configs, networks, prune, is_partial };
+        Ok(Deployment { spec, this_node, resolve_image: flags.resolve_image })
     }
-    let answer = warn_if_stale(target.control().await?.deploy_stack(request).await?);
-    answer.warnings.iter().for_each(|it| out::warning(it));
-    Ok(StackPlan {
-        this_node,
-        services: convert_all(answer.services)?,
-        new_configs: answer.new_configs,
-        networks: convert_all(answer.networks)?,
-        reached: answer.reached,
-    })
+
+    pub(super) async fn send(
+        &self,
+        target: &Target,
+        spec: &StackSpec,
+        mode: DeployMode,
+    ) -> Result<StackPlan, CliError> {
+        let request = v1::DeployStackRequest {
+            spec: Some(v1::StackSpec::from(spec)),
+            plan_only: mode == DeployMode::Plan,
+            resolve_image: v1::ResolveImage::from(self.resolve_image).into(),
+        };
+        let answer = warn_if_stale(target.control().await?.deploy_stack(request).await?);
+        StackPlan::read(answer, self.this_node)
+    }
 }
 
 async fn own_node(target: &Target) -> Result<Option<NodeId>, CliError> {

@@ -6,6 +6,7 @@ use crate::requests::{self, Answer, RequestError, configs, conflict, invalid, ne
 use crate::state::State;
 use crate::state::change::{Change, ConfigChange};
 use crate::state::lookup::{self, NotFound};
+use crate::state::stack_history::StackVersion;
 use common::config::{ConfigObject, NewConfig};
 use common::service::{Service, ServiceSpec};
 use common::stack::{
@@ -62,7 +63,7 @@ pub fn deploy(state: &State, spec: StackSpec, ids: &mut IdGen) -> Answer<Deploym
         }
         deployment.networks.push(NetworkPlan { name, action });
     }
-    let mut named = BTreeSet::new();
+    let (mut named, has_hook) = (BTreeSet::new(), specs.iter().any(ServiceSpec::is_update_hook));
     for mut spec in specs {
         if spec.stack.as_ref() != Some(&stack) {
             let name = &spec.name;
@@ -74,15 +75,64 @@ pub fn deploy(state: &State, spec: StackSpec, ids: &mut IdGen) -> Answer<Deploym
         resolve_configs(&after, &mut spec)?;
         plan_service(&after, &stack, spec, ids, &mut deployment)?;
     }
-    let orphans = services(state, &stack).into_iter().filter(|it| !named.contains(&it.spec.name));
-    for orphan in orphans.filter(|_| !is_partial) {
+    for orphan in orphans(state, &stack, &named).filter(|_| !is_partial) {
         plan_orphan(state, orphan, prune, &mut deployment);
     }
-    deployment.services.sort_by(|a, b| a.name.cmp(&b.name));
-    // Some conflicts depend on all changes, such as a port that moves from one service to another.
-    state.dry_run(deployment.changes.clone())?;
+    let after = deployment.finish(state)?;
+    let previous = state.stack_history(&stack).last().map_or(&[][..], |it| &it.services);
+    let is_new = !has_hook && after.stack_specs(&stack) != previous;
+    let record = Change::RecordStack { stack, restored: None };
+    if is_new && state.nodes_too_old_for(&record).is_none() {
+        deployment.changes.push(record);
+    }
     deployment.warnings.extend(services_on_old_networks(state, &deployment.networks, &named));
     Ok(deployment)
+}
+
+/// Restores the version `to`, or the previous one, with its configs and secrets.
+pub fn roll_back(
+    state: &State,
+    stack: &Name,
+    to: Option<u32>,
+    ids: &mut IdGen,
+) -> Answer<Deployment> {
+    let history = history(state, stack)?;
+    let version = match to {
+        Some(number) => history.iter().find(|it| it.number == number),
+        None => history.iter().nth_back(1),
+    };
+    let Some(version) = version else {
+        let which = if to.is_some() { "such" } else { "previous" };
+        return conflict(format!(
+            "{stack} has no {which} version: see `skep stack history {stack}`"
+        ));
+    };
+    let mut deployment = Deployment::default();
+    for spec in &version.services {
+        plan_service(state, stack, spec.clone(), ids, &mut deployment)?;
+    }
+    let named = version.services.iter().map(|it| it.name.clone()).collect();
+    orphans(state, stack, &named).for_each(|it| plan_orphan(state, it, true, &mut deployment));
+    deployment.finish(state)?;
+    let (stack, restored) = (stack.clone(), Some(version.number));
+    deployment.changes.push(Change::RecordStack { stack, restored });
+    Ok(deployment)
+}
+
+pub fn history<'a>(state: &'a State, stack: &Name) -> Answer<&'a [Arc<StackVersion>]> {
+    if services(state, stack).is_empty() {
+        return Err(NotFound::Nothing { kind: "stack", given: stack.to_string() }.into());
+    }
+    Ok(state.stack_history(stack))
+}
+
+fn orphans<'a>(
+    state: &'a State,
+    stack: &Name,
+    named: &'a BTreeSet<Name>,
+) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
+    let services = services(state, stack).into_iter();
+    services.filter(|it| !named.contains(&it.spec.name) && !it.spec.is_update_hook())
 }
 
 /// Warnings about services on replaced networks that are not part of this deployment.
@@ -207,6 +257,12 @@ impl Deployment {
         *after = after.dry_run(vec![change.clone()])?;
         self.changes.push(change);
         Ok(())
+    }
+
+    /// Some conflicts depend on all changes, such as a port that moves from one service to another.
+    fn finish(&mut self, state: &State) -> Answer<State> {
+        self.services.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(state.dry_run(self.changes.clone())?)
     }
 
     fn warn(&mut self, service: &Name, warnings: Vec<String>) {

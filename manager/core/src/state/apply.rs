@@ -10,7 +10,7 @@ use crate::state::{State, event_log, ports};
 use common::cluster::Cluster;
 use common::node::{Node, NodeStatus, Role};
 use common::service::ServicePhase;
-use common::task::{Failure, Observation, Placement, Task, TaskState, TaskStatus};
+use common::task::{DesiredState, Failure, Observation, Placement, Task, TaskState, TaskStatus};
 use common::{NodeId, Stamp, TaskId, Version};
 use std::sync::Arc;
 
@@ -57,7 +57,7 @@ impl State {
         let has_event_log = self.has_feature_level(EVENT_LOG_LEVEL);
         for (position, change) in batch.changes.iter().enumerate() {
             let entry = has_event_log.then(|| event_log::describe(self, change)).flatten();
-            match self.apply_one(change) {
+            match self.apply_one(change, &batch.author) {
                 Ok(event) => {
                     applied.events.push(event);
                     entry.into_iter().for_each(|it| self.record(it, &batch.author));
@@ -68,7 +68,7 @@ impl State {
         applied
     }
 
-    fn apply_one(&mut self, change: &Change) -> Outcome {
+    fn apply_one(&mut self, change: &Change, author: &str) -> Outcome {
         let stamp = self.clock();
         match change {
             Change::InitCluster(cluster) => self.init_cluster(cluster),
@@ -121,21 +121,14 @@ impl State {
             Change::DropService { service } => self.drop_service(*service),
             Change::CreateTask(task) => self.create_task(task),
             Change::PlaceTask { task, node } => self.place_task(*task, *node),
-            Change::RaiseDesired { task, desired } => {
-                let mut task = self.copy_of(*task)?;
-                task.desired = task.desired.max(*desired);
-                Ok(self.save_task(task))
-            }
+            Change::RaiseDesired { task, desired } => self.raise_desired(*task, *desired),
             Change::ObserveTask { task, node, observed } => {
                 self.observe_task(*task, *node, observed)
             }
             Change::OrphanTask { task } => self.orphan_task(*task),
-            Change::RemoveTask { task } => {
-                let task = self.copy_of(*task)?;
-                self.remove_task(task.id);
-                Ok(task_event(&task))
-            }
+            Change::RemoveTask { task } => self.drop_task(*task),
             Change::SetLogin { registry, login } => self.set_login(registry, login.as_ref()),
+            Change::RecordStack { stack, restored } => self.record_stack(stack, *restored, author),
         }
     }
 
@@ -255,6 +248,18 @@ impl State {
             self.record_volumes_of(&task, node);
         }
         Ok(self.save_task(task))
+    }
+
+    fn raise_desired(&mut self, id: TaskId, desired: DesiredState) -> Outcome {
+        let mut task = self.copy_of(id)?;
+        task.desired = task.desired.max(desired);
+        Ok(self.save_task(task))
+    }
+
+    fn drop_task(&mut self, id: TaskId) -> Outcome {
+        let task = self.copy_of(id)?;
+        self.remove_task(id);
+        Ok(task_event(&task))
     }
 
     fn orphan_task(&mut self, id: TaskId) -> Outcome {

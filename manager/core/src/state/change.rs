@@ -124,6 +124,9 @@ pub enum Change {
     RotateCa { new: CertificateAuthority },
     /// `None` turns autolock off.
     SetUnlockKey { key: Option<Secret> },
+
+    /// Adds the stack, as it is now, to its history. `restored`: the version of a rollback.
+    RecordStack { stack: Name, restored: Option<u32> },
 }
 
 /// Changes to configs and secrets.

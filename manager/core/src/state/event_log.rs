@@ -81,7 +81,7 @@ impl Entry {
 
 /// `state` is the one before the change. Details never contain values of variables or labels.
 pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
-    use ObjectKind::{Cluster, Node, Registry, Service, Volume};
+    use ObjectKind::{Cluster, Node, Registry, Service, Stack, Volume};
     Some(match change {
         Change::InitCluster(cluster) => entry(Cluster, "create", cluster.id),
         Change::SetJoinSecret { role, .. } => entry(Cluster, "rotate", "join-token").with(role),
@@ -116,6 +116,10 @@ pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
         }
         Change::RemoveService { service, .. } => {
             entry(Service, "remove", lookup::service_name(state, *service))
+        }
+        Change::RecordStack { stack, restored: None } => entry(Stack, "deploy", stack),
+        Change::RecordStack { stack, restored: Some(to) } => {
+            entry(Stack, "rollback", stack).with(format!("to version {to}"))
         }
         Change::ObserveTask { task, node, observed } => {
             of_failure(state, (*task, *node), observed.failure.as_ref()?)?

@@ -169,7 +169,9 @@ impl State {
     pub(super) fn remove_service(&mut self, id: ServiceId, base: Version) -> Outcome {
         let mut service = self.active_service(id, Some(base))?;
         (service.phase, service.updated) = (ServicePhase::Removing, self.clock());
+        let stack = service.spec.stack.clone();
         self.put_service(Arc::new(service));
+        stack.iter().for_each(|it| self.forget_removed_stack(it));
         Ok(Event::ServiceChanged(id))
     }
 

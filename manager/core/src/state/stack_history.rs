@@ -1,0 +1,59 @@
+//! The previous versions of stacks. They keep their configs, secrets and networks in use.
+
+use crate::state::State;
+use crate::state::change::{Event, Outcome};
+use common::service::ServiceSpec;
+use common::{Name, Stamp};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+const VERSIONS_MAX: usize = 10;
+
+/// A stack right after a deployment or a rollback.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StackVersion {
+    pub number: u32,
+    pub since: Stamp,
+    pub author: String,
+    /// The number of the version that a rollback has restored.
+    pub restored: Option<u32>,
+    /// Sorted by name.
+    pub services: Vec<ServiceSpec>,
+}
+
+impl State {
+    /// Oldest first.
+    pub fn stack_history(&self, stack: &Name) -> &[Arc<StackVersion>] {
+        self.tables.stacks.get(stack).map_or(&[], Vec::as_slice)
+    }
+
+    /// The specs of the stack's services, sorted by name.
+    pub(crate) fn stack_specs(&self, stack: &Name) -> Vec<ServiceSpec> {
+        let specs = self.active_services().map(|it| &it.spec);
+        let specs = specs.filter(|it| it.stack.as_ref() == Some(stack) && !it.is_update_hook());
+        let mut specs: Vec<ServiceSpec> = specs.cloned().collect();
+        specs.sort_by(|a, b| a.name.cmp(&b.name));
+        specs
+    }
+
+    pub(super) fn record_stack(
+        &mut self,
+        stack: &Name,
+        restored: Option<u32>,
+        author: &str,
+    ) -> Outcome {
+        let number = self.stack_history(stack).last().map_or(1, |it| it.number + 1);
+        let (since, author, services) = (self.clock(), author.to_owned(), self.stack_specs(stack));
+        let versions = self.tables.stacks.entry(stack.clone()).or_default();
+        versions.push(Arc::new(StackVersion { number, since, author, restored, services }));
+        versions.drain(..versions.len().saturating_sub(VERSIONS_MAX));
+        Ok(Event::ClusterChanged)
+    }
+
+    /// The history of a stack ends with its last service.
+    pub(super) fn forget_removed_stack(&mut self, stack: &Name) {
+        if !self.active_services().any(|it| it.spec.stack.as_ref() == Some(stack)) {
+            self.tables.stacks.remove(stack);
+        }
+    }
+}
