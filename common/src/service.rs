@@ -1,10 +1,10 @@
 //! Services: the desired state that users request.
 
 use crate::constraint::Constraint;
-use crate::container::ContainerSpec;
+use crate::container::{ContainerSpec, HealthCheck};
 use crate::id::{NetworkId, ServiceId, Version};
 use crate::name::Name;
-use crate::network::{Attachment, EndpointMode, Port, PortMode, Protocol};
+use crate::network::{Attachment, EndpointMode, INGRESS, Port, PortMode, Protocol};
 use crate::resources::{GenericResources, Resources};
 use crate::time::Stamp;
 use crate::update::{Update, UpdatePolicy};
@@ -111,6 +111,22 @@ impl TaskSpec {
     /// placement and restart settings allow that.
     pub fn is_satisfied_by(&self, other: &TaskSpec) -> bool {
         self.fixed_fields() == other.fixed_fields()
+    }
+
+    /// For a command that runs once beside the service: without what would conflict with the
+    /// service's own tasks, or attract their traffic.
+    pub fn for_one_off(&self) -> TaskSpec {
+        let mut task = TaskSpec { host_ports: Vec::new(), at_most_one: false, ..self.clone() };
+        task.reservations = Resources::NONE;
+        task.restart.condition = RestartCondition::Never;
+        task.container.health = Some(HealthCheck::Disabled);
+        // A reverse proxy may find its backends by their labels.
+        task.container.labels.clear();
+        task.networks.remove(INGRESS);
+        for it in task.networks.values_mut() {
+            (it.aliases, it.ipv4_address, it.ipv6_address) = (Vec::new(), None, None);
+        }
+        task
     }
 
     /// The fields that cannot change while a task runs.

@@ -104,6 +104,19 @@ pub(super) fn address(context: Option<String>, host: Option<Address>) -> Result<
     contexts.address(&contexts.selected(context))
 }
 
+/// For `x-context` in a Compose file.
+pub(super) fn require(name: &str, actual: &Address) -> Result<(), CliError> {
+    let wanted = Contexts::load()?.address(name);
+    let remedy = match wanted {
+        Ok(wanted) if wanted == *actual => return Ok(()),
+        Ok(_) => format!("use `skep --context {name} stack …`"),
+        Err(_) => format!("create it with `skep context create {name} HOST`"),
+    };
+    Err(CliError::Failed(format!(
+        "the stack is meant for the context {name} (x-context), not for {actual}: {remedy}"
+    )))
+}
+
 pub(super) fn run(
     given: Option<String>,
     host: Option<Address>,

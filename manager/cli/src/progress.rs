@@ -117,6 +117,24 @@ pub(super) async fn wait_until_converged(
     result
 }
 
+/// Unlike other waits, this one cannot be detached, and Ctrl-C is a failure.
+pub(super) async fn wait_for_jobs(
+    target: &Target,
+    jobs: &[String],
+    flags: &WaitFlags,
+) -> Result<(), CliError> {
+    let watched = WaitTarget {
+        what: jobs.join(", "),
+        command: "skep why".to_owned(),
+        request: v1::WatchRequest { services: jobs.to_vec(), ..Default::default() },
+    };
+    let (mut screen, mut pending) = (Screen::open(flags.verbosity()), String::new());
+    let followed = follow(target, &watched, &mut screen, &mut pending);
+    let result = tokio::time::timeout(flags.limit().unwrap_or(Duration::MAX), followed).await;
+    screen.close();
+    result.unwrap_or_else(|_| Err(CliError::Failed(format!("timed out: {pending}"))))
+}
+
 /// Shows the status until the services have converged or failed. Connects again if a manager fails.
 async fn follow(
     target: &Target,

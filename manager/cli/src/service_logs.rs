@@ -18,7 +18,7 @@ const RESUME_RETRY: Duration = Duration::from_millis(500);
 /// since it has most likely stopped.
 const POSITIONS_MAX: usize = 4_096;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(super) struct LogFlags {
     /// Keep printing new lines
     #[arg(long, short)]
@@ -65,7 +65,7 @@ pub(super) struct Logs {
     targets: Vec<String>,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 struct Tail(Option<u32>);
 
 fn parse_tail(text: &str) -> Result<Tail, &'static str> {

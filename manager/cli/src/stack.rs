@@ -3,6 +3,7 @@
 mod builds;
 mod compose_files;
 mod deploy;
+mod hooks;
 mod removal;
 
 use super::args::format::ListFormat;

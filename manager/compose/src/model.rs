@@ -24,6 +24,8 @@ pub type Pairs = BTreeMap<String, String>;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Project {
     pub name: String,
+    /// `x-context`: the only context in which the stack may be deployed.
+    pub context: Option<String>,
     pub services: Named<Service>,
     /// The networks used by services. Includes `default` if a service names no network.
     pub networks: Named<Network>,
@@ -99,6 +101,8 @@ pub enum Content {
         value: Secret,
     },
     Inline(Secret),
+    /// `x-generate: password`: random, unless the secret exists.
+    GeneratedPassword,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -113,6 +117,8 @@ pub struct Service {
     pub rollback: UpdatePolicy,
     /// `x-sticky`: connections from one client go to the same task.
     pub sticky: bool,
+    /// `x-before-update`: a command that must succeed before tasks are created or replaced.
+    pub before_update: Option<Vec<String>>,
     /// An additional network alias of the service.
     pub container_name: Option<String>,
     pub depends_on: Named<Dependency>,

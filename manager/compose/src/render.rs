@@ -4,7 +4,8 @@ use crate::schema::is_empty_or_false;
 use crate::yaml_node::{Entry, Style, Text, Value, YamlNode};
 
 /// The top-level keys in output order.
-const TOP: [&str; 6] = ["name", "services", "networks", "volumes", "configs", "secrets"];
+const TOP: [&str; 7] =
+    ["name", "x-context", "services", "networks", "volumes", "configs", "secrets"];
 
 /// YAML limits simple keys to 1024 characters. Longer keys need the `? ` prefix.
 const SIMPLE_KEY_BYTES_MAX: usize = 1000;

@@ -1,5 +1,6 @@
 version: "3.8"
 name: all
+x-context: home
 include:
   - path: sub/part.yml
     project_directory: .
@@ -219,6 +220,7 @@ services:
     working_dir: /w
     x-image-share: only
     x-sticky: true
+    x-before-update: migrate --all
   db:
     image: db
     x-at-most-one: true
@@ -256,7 +258,7 @@ services:
         reservations:
           memory: 32m
     configs: [from-variable, inline, outside]
-    secrets: [from-variable, inline, outside]
+    secrets: [from-variable, inline, outside, generated]
     volumes: ["outside:/o"]
     network_mode: none
     extends:
@@ -313,6 +315,8 @@ configs:
     external:
       name: o
 secrets:
+  generated:
+    x-generate: password
   secret:
     name: s
     file: ./secret

@@ -4,8 +4,9 @@ use super::{Invalid, invalid};
 use crate::template::Template;
 use std::str::FromStr;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Format {
+    #[default]
     Table,
     /// One object per line, with Docker's key names.
     Json,

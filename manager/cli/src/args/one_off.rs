@@ -6,10 +6,9 @@ use super::{Invalid, attachments::NetworkFlags, config_refs::ConfigRefFlags, mou
 use clap::Args;
 use common::Name;
 use common::constraint::Constraint;
-use common::container::{ContainerSpec, HealthCheck, Mount};
+use common::container::{ContainerSpec, Mount};
 use common::image::BadImage;
-use common::network::{Attachment, INGRESS};
-use common::service::{Mode, ONE_OFF_LABEL, RestartCondition, ServiceSpec, TaskSpec};
+use common::service::{Mode, ONE_OFF_LABEL, ServiceSpec, TaskSpec};
 
 #[derive(Debug, Args)]
 pub(crate) struct OneOffFlags {
@@ -47,10 +46,10 @@ impl OneOffFlags {
         random: u64,
     ) -> Result<ServiceSpec, Invalid> {
         let (mut task, command) = match (like, &self.words[..]) {
-            (Some(like), command) => (without_identity(like), command),
+            (Some(like), command) => (like.for_one_off(), command),
             (None, [image, command @ ..]) => {
                 let image = image.parse().map_err(|it: BadImage| Invalid(it.to_string()))?;
-                (TaskSpec::of_container(ContainerSpec::of_image(image)), command)
+                (TaskSpec::of_container(ContainerSpec::of_image(image)).for_one_off(), command)
             }
             (None, []) => unreachable!("clap requires an image"),
         };
@@ -58,7 +57,6 @@ impl OneOffFlags {
         self.networks.apply(&mut added)?;
         task.networks.extend(added.networks);
         task.constraints.extend(self.constraints.iter().cloned());
-        task.restart.condition = RestartCondition::Never;
         let container = &mut task.container;
         container.network = added.container.network;
         if !command.is_empty() {
@@ -72,29 +70,10 @@ impl OneOffFlags {
         container.workdir = self.process.workdir.clone().or(container.workdir.take());
         container.mounts.extend(self.mounts.iter().cloned());
         container.config_refs.extend(self.config_refs.requested());
-        container.health = Some(HealthCheck::Disabled);
         let name = self.name.clone().unwrap_or_else(|| super::random_name::random_name(random));
         let mut spec =
             ServiceSpec::new(name, Mode::ReplicatedJob { completions: 1, concurrent_max: 0 }, task);
         spec.labels.insert(ONE_OFF_LABEL.to_owned(), "true".to_owned());
         Ok(spec)
     }
-}
-
-/// Without what would conflict with the service's own tasks, or attract their traffic.
-fn without_identity(task: &TaskSpec) -> TaskSpec {
-    let mut task = TaskSpec { host_ports: Vec::new(), at_most_one: false, ..task.clone() };
-    task.reservations = Default::default();
-    // A reverse proxy may find its backends by their labels.
-    task.container.labels.clear();
-    task.networks.remove(INGRESS);
-    for it in task.networks.values_mut() {
-        *it = Attachment {
-            aliases: Vec::new(),
-            ipv4_address: None,
-            ipv6_address: None,
-            ..it.clone()
-        };
-    }
-    task
 }

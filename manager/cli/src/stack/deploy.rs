@@ -2,6 +2,7 @@
 
 use super::builds::BuildFlags;
 use super::compose_files::{self, ProjectFlags};
+use super::hooks;
 use crate::args::{choices::choice, format::Format};
 use crate::login::RegistryAuthFlag;
 use crate::progress::{Verbosity, WaitFlags, WaitTarget, wait_until_converged};
@@ -81,7 +82,7 @@ fn check_prune(prune: bool, services: &[String]) -> Result<(), CliError> {
 
 pub(super) async fn plan(target: &Target, given: Plan) -> Result<(), CliError> {
     let loaded = load(target, &given.flags)?;
-    let deployment = Deployment::prepare(target, &given.flags, &loaded).await?;
+    let deployment = Deployment::prepare(target, &given.flags, &loaded, DeployMode::Plan).await?;
     let plan = deployment.send(target, &deployment.spec, DeployMode::Plan).await?;
     plan.warnings.iter().for_each(|it| out::warning(it));
     out::write(plan.render(given.format))
@@ -91,10 +92,12 @@ pub(super) async fn deploy(target: &Target, given: Deploy) -> Result<(), CliErro
     let Deploy { flags, builds, waiting, registry_auth } = given;
     let loaded = load(target, &flags)?;
     builds.run(target, &loaded, &registry_auth, waiting.verbosity()).await?;
-    let deployment = Deployment::prepare(target, &flags, &loaded).await?;
+    let deployment = Deployment::prepare(target, &flags, &loaded, DeployMode::Deploy).await?;
     let images = deployment.spec.services.iter().map(|it| &it.task.container.image);
     registry_auth.apply(target, images).await?;
+    let jobs = hooks::run(target, &deployment, &loaded.project, &waiting).await?;
     let plan = deployment.send(target, &deployment.spec, DeployMode::Deploy).await?;
+    hooks::remove(target, jobs).await?;
     plan.follow(target, &deployment.spec.name, &waiting).await
 }
 
@@ -120,7 +123,7 @@ pub(super) struct StackPlan {
     pub(super) services: Vec<ServicePlan>,
     new_configs: Vec<String>,
     networks: Vec<NetworkPlan>,
-    pub(super) reached: Vec<v1::ServiceRevision>,
+    reached: Vec<v1::ServiceRevision>,
     warnings: Vec<String>,
 }
 
@@ -161,9 +164,13 @@ impl StackPlan {
     }
 }
 
-fn load(_: &Target, flags: &StackFlags) -> Result<Loaded, CliError> {
+fn load(target: &Target, flags: &StackFlags) -> Result<Loaded, CliError> {
     check_prune(flags.prune, &flags.services)?;
-    compose_files::load(&flags.project, flags.stack.as_ref(), &flags.services)
+    let loaded = compose_files::load(&flags.project, flags.stack.as_ref(), &flags.services)?;
+    if let Some(context) = &loaded.project.context {
+        crate::context::require(context, target.address())?;
+    }
+    Ok(loaded)
 }
 
 /// The Compose files, converted for the managers.
@@ -179,9 +186,10 @@ impl Deployment {
         target: &Target,
         flags: &StackFlags,
         loaded: &Loaded,
+        mode: DeployMode,
     ) -> Result<Self, CliError> {
         let declared = compose::spec::configs(loaded).map_err(compose_files::usage_error)?;
-        let configs = read_configs(target, declared).await?;
+        let configs = read_configs(target, declared, mode).await?;
         let this_node = own_node(target).await?;
         let specs =
             compose::spec::services(loaded, this_node).map_err(compose_files::usage_error)?;
@@ -220,15 +228,28 @@ async fn own_node(target: &Target) -> Result<Option<NodeId>, CliError> {
 async fn read_configs(
     target: &Target,
     declared: Vec<DeclaredConfig>,
+    mode: DeployMode,
 ) -> Result<Vec<NewConfig>, CliError> {
     if declared.is_empty() {
         return Ok(Vec::new());
     }
     let key = configs::sealing_key(target).await?;
-    let new_config = |DeclaredConfig { kind, name, labels, content }| {
-        configs::new_config(&key, kind, (name, labels), &read(kind, &content)?)
-    };
-    declared.into_iter().map(new_config).collect()
+    let (secrets, mut of_stack) = (configs::list(target, ConfigKind::Secret).await?, Vec::new());
+    for DeclaredConfig { kind, name, labels, content } in declared {
+        let is_generated = content == Content::GeneratedPassword;
+        if is_generated && secrets.iter().any(|it| it.name == name) {
+            continue;
+        }
+        let config = configs::new_config(&key, kind, (name, labels), &read(kind, &content)?)?;
+        if is_generated && mode == DeployMode::Deploy {
+            // It does not belong to the stack: a database keeps its password after `stack rm`.
+            target.control().await?.create_config(v1::CreateConfigRequest::from(&config)).await?;
+            out::note(&format!("Generated the secret {}", config.name));
+        } else {
+            of_stack.push(config);
+        }
+    }
+    Ok(of_stack)
 }
 
 /// The configs and secrets of a stack, such as `secret db-password`. All versions have the same
@@ -247,6 +268,11 @@ pub(super) async fn config_names(target: &Target, stack: &Name) -> Result<Vec<St
 fn read(kind: ConfigKind, content: &Content) -> Result<Zeroizing<Vec<u8>>, CliError> {
     match content {
         Content::File(path) => configs::read(kind, path),
+        Content::GeneratedPassword => {
+            // Hexadecimal digits need no escaping in URLs and configuration files.
+            let random = Zeroizing::new(runtime::clock::random_bytes::<16>());
+            Ok(Zeroizing::new(format!("{:032x}", u128::from_le_bytes(*random)).into_bytes()))
+        }
         Content::Environment { value, .. } | Content::Inline(value) => {
             Ok(Zeroizing::new(value.reveal().to_vec()))
         }

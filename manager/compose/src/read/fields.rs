@@ -113,6 +113,11 @@ impl<'a> Fields<'a> {
     }
 
     /// A flag that is off by default.
+    /// For a key that only some kinds of objects have.
+    pub(super) fn is_given(&self, key: &'static str) -> bool {
+        self.object.key(key).is_some() && self.node(key).is_some()
+    }
+
     pub(super) fn is_set(&self, key: &'static str) -> bool {
         self.flag(key).unwrap_or(false)
     }

@@ -104,7 +104,7 @@ impl Fields<'_> {
     }
 
     /// A string is split into words like in a shell. A list is used unchanged.
-    fn command(&self, key: &'static str) -> Option<Vec<String>> {
+    pub(super) fn command(&self, key: &'static str) -> Option<Vec<String>> {
         let node = self.node(key)?;
         match &node.value {
             Value::Text(text) => self.report.ok(shell_words::split(&text.text).map_err(|reason| {

@@ -36,6 +36,7 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
         update: deploy::update(&deploy.section("update_config")),
         rollback: deploy::update(&deploy.section("rollback_config")),
         sticky: fields.is_set("x-sticky"),
+        before_update: fields.command("x-before-update").filter(|it| !it.is_empty()),
         container_name: fields.non_empty_text("container_name"),
         depends_on: fields.each("depends_on", |_, it| Some(dependency(it))),
         network: network::network(fields),

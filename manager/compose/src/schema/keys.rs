@@ -21,7 +21,7 @@ const MANAGER_STORE: &str = "the managers store the secrets";
 const TEMPLATE_DRIVER: Key = Refused("fill in the template before deploying");
 
 pub(crate) static TOP: Object = object("a compose file").with(&[
-    ("version name", Value),
+    ("version name x-context", Value),
     ("include", List(&INCLUDE)),
     ("services", Named(&SERVICE)),
     ("networks", Named(&NETWORK)),
@@ -60,7 +60,7 @@ static CONFIG: Object = object("a config").with(&[
 ]);
 
 static SECRET: Object = object("a secret").with(&[
-    ("name file environment content labels", Value),
+    ("name file environment content labels x-generate", Value),
     ("external", Mapping(&EXTERNAL)),
     ("driver", Refused(MANAGER_STORE)),
     ("driver_opts", Ignored(MANAGER_STORE)),
@@ -71,7 +71,7 @@ pub(super) static SERVICE: Object = Object {
     name: "a service",
     options: OPTIONS,
     keys: &[
-        ("image container_name profiles scale restart", Value),
+        ("image container_name profiles scale restart x-before-update", Value),
         ("cpus mem_limit mem_reservation pids_limit", Value),
         ("expose label_file links network_mode tmpfs", Value),
         ("x-at-most-one x-sticky", Flag),

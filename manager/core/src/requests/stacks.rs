@@ -12,7 +12,7 @@ use common::service::{Service, ServiceSpec};
 use common::stack::{
     NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan, StackSpec,
 };
-use common::task::Task;
+use common::task::{Task, TaskState};
 use common::{IdGen, Name, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -78,6 +78,9 @@ pub fn deploy(state: &State, spec: StackSpec, ids: &mut IdGen) -> Answer<Deploym
     for orphan in orphans(state, &stack, &named).filter(|_| !is_partial) {
         plan_orphan(state, orphan, prune, &mut deployment);
     }
+    if !has_hook {
+        deployment.changes.extend(remove_hooks(state, &stack));
+    }
     let after = deployment.finish(state)?;
     let previous = state.stack_history(&stack).last().map_or(&[][..], |it| &it.services);
     let is_new = !has_hook && after.stack_specs(&stack) != previous;
@@ -99,7 +102,7 @@ pub fn roll_back(
     let history = history(state, stack)?;
     let version = match to {
         Some(number) => history.iter().find(|it| it.number == number),
-        None => history.iter().nth_back(1),
+        None => history.iter().nth_back(usize::from(!is_changed_by_hand(state, stack))),
     };
     let Some(version) = version else {
         let which = if to.is_some() { "such" } else { "previous" };
@@ -113,10 +116,28 @@ pub fn roll_back(
     }
     let named = version.services.iter().map(|it| it.name.clone()).collect();
     orphans(state, stack, &named).for_each(|it| plan_orphan(state, it, true, &mut deployment));
+    deployment.changes.extend(remove_hooks(state, stack));
     deployment.finish(state)?;
     let (stack, restored) = (stack.clone(), Some(version.number));
     deployment.changes.push(Change::RecordStack { stack, restored });
     Ok(deployment)
+}
+
+/// Whether a user has updated one of the services since the last version of the stack.
+fn is_changed_by_hand(state: &State, stack: &Name) -> bool {
+    let Some(last) = state.stack_history(stack).last() else { return false };
+    let is_newer = |it: &&Arc<Service>| {
+        it.renewed.at > last.since.at && !it.author.is_empty() && !it.spec.is_update_hook()
+    };
+    services(state, stack).iter().any(is_newer) && state.stack_specs(stack) != last.services
+}
+
+/// Jobs of `x-before-update` end with the deployment. A migration that still runs is not disturbed.
+fn remove_hooks(state: &State, stack: &Name) -> Vec<Change> {
+    let runs = |it: &Service| state.tasks_of(it.id).any(|it| it.status.state == TaskState::Running);
+    let hooks =
+        services(state, stack).into_iter().filter(|it| it.spec.is_update_hook() && !runs(it));
+    hooks.map(|it| Change::RemoveService { service: it.id, base: it.version }).collect()
 }
 
 pub fn history<'a>(state: &'a State, stack: &Name) -> Answer<&'a [Arc<StackVersion>]> {
