@@ -20,7 +20,7 @@ use super::{
 };
 use clap::{Args, Subcommand, ValueEnum};
 use common::Name;
-use compose_files::ProjectFlags;
+use compose_files::{ProjectFlags, StackArgument};
 use proto::v1;
 
 #[derive(Debug, Subcommand)]
@@ -32,6 +32,7 @@ pub(super) enum StackCommand {
 Examples:
   skep stack deploy                              # compose.yml in this directory
   skep stack deploy -c compose.yml shop
+  skep stack deploy https://example.com/shop/compose.yml
   skep stack deploy -c compose.yml -c production.yml --prune shop
   skep stack deploy -c compose.yml shop web      # only `web` and what it depends on"
     )]
@@ -106,8 +107,13 @@ pub(super) struct Config {
     /// Output format
     #[arg(long, default_value = "yaml")]
     format: FileFormat,
-    /// Name of the stack [default: `name` in the Compose file, or the name of its directory]
-    stack: Option<Name>,
+    /// Only merge the files, and leave variables as they are
+    #[arg(long, conflicts_with = "services")]
+    skip_interpolation: bool,
+    /// Name of the stack, or the URL of a Compose file [default: `name` in the Compose file, or the
+    /// name of its directory]
+    #[arg(value_name = "STACK|URL")]
+    stack: Option<StackArgument>,
     /// Only print these services and their dependencies
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
@@ -123,14 +129,7 @@ pub(super) async fn run(target: &Target, command: StackCommand) -> Result<(), Cl
     match command {
         StackCommand::Deploy(given) => deploy::deploy(target, *given).await,
         StackCommand::Plan(given) => deploy::plan(target, *given).await,
-        StackCommand::Config(given) => {
-            let Config { project, format, stack, services } = *given;
-            let loaded = compose_files::load(&project, stack.as_ref(), &services)?;
-            out::write(match format {
-                FileFormat::Yaml => loaded.render(),
-                FileFormat::Json => loaded.render_json(),
-            })
-        }
+        StackCommand::Config(given) => out::write(config(*given)?),
         StackCommand::Ls { format } => {
             let answer = warn_if_stale(target.control().await?.list_stacks(v1::Empty {}).await?);
             out::write(stacks::list(&answer.stacks).render(&format)?)
@@ -165,6 +164,18 @@ pub(super) async fn run(target: &Target, command: StackCommand) -> Result<(), Cl
             removal::wait(target, &removed, waiting.verbosity(), waiting.limit()).await
         }
     }
+}
+
+fn config(given: Config) -> Result<String, CliError> {
+    let Config { project, format, skip_interpolation, stack, services } = given;
+    let load = || compose_files::load(&project, stack.as_ref(), &services);
+    let merge = || compose_files::merge(&project, stack.as_ref());
+    Ok(match (format, skip_interpolation) {
+        (FileFormat::Yaml, false) => load()?.render(),
+        (FileFormat::Json, false) => load()?.render_json(),
+        (FileFormat::Yaml, true) => merge()?.render(),
+        (FileFormat::Json, true) => merge()?.render_json(),
+    })
 }
 
 /// The services of a stack, sorted by name. Without services, the stack does not exist.

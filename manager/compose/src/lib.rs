@@ -39,5 +39,7 @@ mod short_syntax;
 pub mod spec;
 mod yaml_node;
 
-pub use load::{FileError, FileReader, Loaded, Request, STANDARD_INPUT, Strictness, load};
+pub use load::{
+    FileError, FileReader, Loaded, Merged, Request, STANDARD_INPUT, Strictness, load, merge_only,
+};
 pub use problem::{Problem, Problems};

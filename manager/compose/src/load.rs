@@ -116,6 +116,41 @@ pub fn load(request: &Request, files: &dyn FileReader) -> Result<Loaded, Problem
     Ok(Loaded { project, warnings, resolved, sources, strictness: request.strictness })
 }
 
+/// Compose files that are merged, but still have their variables and the short syntax.
+#[derive(Debug)]
+pub struct Merged(YamlNode);
+
+impl Merged {
+    pub fn render(&self) -> String {
+        unescape(&render::yaml(&self.0))
+    }
+
+    pub fn render_json(&self) -> String {
+        unescape(&render::json(&self.0))
+    }
+}
+
+/// `render` protects each `$` from interpolation.
+fn unescape(text: &str) -> String {
+    text.replace("$$", "$")
+}
+
+/// Without the values of variables, nothing can be checked. `extends` is not resolved.
+pub fn merge_only(request: &Request, files: &dyn FileReader) -> Result<Merged, Problems> {
+    let mut loader = Loader::new(request, files);
+    let tree = file_context(&mut loader, request).and_then(|context| {
+        let files =
+            request.files.iter().map(|it| loader.parsed(&loader.absolute(it), &context, None));
+        let files: Vec<YamlNode> = files.collect::<Result<_, _>>()?;
+        Ok(files.into_iter().reduce(merge::merge_files).expect("`file_context` requires a file"))
+    });
+    let tree = loader.report.ok(tree);
+    loader.report.finish(&loader.sources, request.strictness)?;
+    let mut tree = tree.expect("a failure is an error in the report");
+    merge::apply_removals(&mut tree);
+    Ok(Merged(tree))
+}
+
 fn project(loader: &mut Loader<'_>, request: &Request) -> Result<(Project, YamlNode), Fault> {
     let context = file_context(loader, request)?;
     let (context, name) = name(loader, request, context)?;

@@ -1,7 +1,7 @@
 //! `skep stack deploy` and `skep stack plan`.
 
 use super::builds::BuildFlags;
-use super::compose_files::{self, ProjectFlags};
+use super::compose_files::{self, ProjectFlags, StackArgument};
 use super::hooks;
 use crate::args::{choices::choice, format::Format};
 use crate::login::RegistryAuthFlag;
@@ -32,8 +32,10 @@ pub(crate) struct StackFlags {
     #[arg(long, value_name = "WHEN", default_value = "always")]
     #[arg(value_parser = choice(ResolveImage::VALUES))]
     resolve_image: ResolveImage,
-    /// Name of the stack [default: `name` in the Compose file, or the name of its directory]
-    stack: Option<Name>,
+    /// Name of the stack, or the URL of a Compose file [default: `name` in the Compose file, or the
+    /// name of its directory]
+    #[arg(value_name = "STACK|URL")]
+    stack: Option<StackArgument>,
     /// Only deploy these services and their dependencies
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
@@ -95,9 +97,8 @@ pub(super) async fn deploy(target: &Target, given: Deploy) -> Result<(), CliErro
     let deployment = Deployment::prepare(target, &flags, &loaded, DeployMode::Deploy).await?;
     let images = deployment.spec.services.iter().map(|it| &it.task.container.image);
     registry_auth.apply(target, images).await?;
-    let jobs = hooks::run(target, &deployment, &loaded.project, &waiting).await?;
+    hooks::run(target, &deployment, &loaded.project, &waiting).await?;
     let plan = deployment.send(target, &deployment.spec, DeployMode::Deploy).await?;
-    hooks::remove(target, jobs).await?;
     plan.follow(target, &deployment.spec.name, &waiting).await
 }
 
@@ -116,13 +117,15 @@ pub(super) async fn roll_back(
 pub(super) enum DeployMode {
     Plan,
     Deploy,
+    /// With the versions of images that a plan has chosen.
+    DeployResolved,
 }
 
 pub(super) struct StackPlan {
     this_node: Option<NodeId>,
     pub(super) services: Vec<ServicePlan>,
     new_configs: Vec<String>,
-    networks: Vec<NetworkPlan>,
+    pub(super) networks: Vec<NetworkPlan>,
     reached: Vec<v1::ServiceRevision>,
     warnings: Vec<String>,
 }
@@ -207,10 +210,15 @@ impl Deployment {
         spec: &StackSpec,
         mode: DeployMode,
     ) -> Result<StackPlan, CliError> {
+        let resolve = if mode == DeployMode::DeployResolved {
+            ResolveImage::Never
+        } else {
+            self.resolve_image
+        };
         let request = v1::DeployStackRequest {
             spec: Some(v1::StackSpec::from(spec)),
             plan_only: mode == DeployMode::Plan,
-            resolve_image: v1::ResolveImage::from(self.resolve_image).into(),
+            resolve_image: v1::ResolveImage::from(resolve).into(),
         };
         let answer = warn_if_stale(target.control().await?.deploy_stack(request).await?);
         StackPlan::read(answer, self.this_node)
