@@ -330,6 +330,10 @@ impl<C: ContainerEngine> Agent<C> {
                     Answer::Usage(Measurement { docker, containers, with_cpu: *with_cpu })
                 })
             }
+            Some(Request::CreateVolume(request)) => {
+                let answer = |docker| Answer::CreateVolume(docker, Box::new(request.clone()));
+                self.containers.docker().cloned().map_or(Answer::Unsupported, answer)
+            }
             Some(request) => self.images.clone().map_or(Answer::Unsupported, |images| {
                 Answer::Images(Box::new(images), Box::new(request.clone()))
             }),

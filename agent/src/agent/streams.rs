@@ -3,7 +3,7 @@
 
 use crate::agent::access::{Access, TaskContainer};
 use crate::agent::{logs::Logs, netcheck, usage::Measurement};
-use crate::engine::ContainerEngine;
+use crate::engine::{ContainerEngine, docker::Docker};
 use crate::images::Images;
 use crate::network::Networks;
 use proto::v1::{frame, open_stream};
@@ -36,6 +36,7 @@ pub(crate) enum Answer<C> {
     Images(Box<Images>, Box<open_stream::Request>),
     Access(Access, Box<(v1::TaskRequest, Option<TaskContainer>)>),
     Usage(Measurement),
+    CreateVolume(Docker, Box<v1::CreateVolumeRequest>),
     Unsupported,
 }
 
@@ -124,6 +125,12 @@ async fn run<C: ContainerEngine>(
             Box::pin(access.answer(*request, from_manager, to_manager)).await
         }
         Answer::Usage(it) => frame::Of::Usage(Box::pin(it.run(credentials)).await),
+        Answer::CreateVolume(docker, request) => {
+            match Box::pin(docker.create_volume(*request)).await {
+                Ok(()) => frame::Of::Complete(v1::Empty {}),
+                Err(error) => frame::Of::Failure(error.to_string()),
+            }
+        }
         Answer::Unsupported => frame::Of::Failure(UNSUPPORTED.to_owned()),
     };
     // This fails only if the stream is closed.
@@ -155,6 +162,7 @@ async fn with_images(
         Request::Logs(_)
         | Request::NetworkCheck(_)
         | Request::AccessTask(_)
-        | Request::Usage(_) => frame::Of::Failure(UNSUPPORTED.to_owned()),
+        | Request::Usage(_)
+        | Request::CreateVolume(_) => frame::Of::Failure(UNSUPPORTED.to_owned()),
     }
 }

@@ -81,6 +81,8 @@ pub(super) struct Membership {
     /// Availability of the node: active, pause (no new tasks) or drain (no tasks)
     #[arg(long, default_value = "active", value_parser = choice(AVAILABILITIES))]
     availability: Availability,
+    #[command(flatten)]
+    unsupported: crate::args::unsupported_flags::UnsupportedClusterFlags,
     /// Name of the node [default: the host name]
     #[arg(long)]
     name: Option<Name>,
@@ -88,7 +90,7 @@ pub(super) struct Membership {
 
 impl Membership {
     pub(super) fn init_request(self) -> v1::InitRequest {
-        let Membership { advertise_addr, listen_addr, availability, name } = self;
+        let Membership { advertise_addr, listen_addr, availability, name, .. } = self;
         let name = name.map(|it| it.to_string()).unwrap_or_default();
         let availability = v1::Availability::from(availability).into();
         v1::InitRequest { advertise_addr, listen_addr, name, availability }

@@ -26,6 +26,8 @@ Examples:
         /// Label
         #[arg(long = "label", short, value_name = "NAME=VALUE", value_parser = parse_label)]
         labels: Vec<(String, String)>,
+        #[command(flatten)]
+        unsupported: crate::args::unsupported_flags::UnsupportedConfigFlags,
         /// Unique name
         name: Name,
         /// File with the content; `-` is standard input
@@ -66,7 +68,7 @@ pub(super) async fn run(
     command: ConfigCommand,
 ) -> Result<(), CliError> {
     match command {
-        ConfigCommand::Create { labels, name, file } => {
+        ConfigCommand::Create { labels, name, file, .. } => {
             let plaintext = read(kind, &file)?;
             let key = sealing_key(target).await?;
             let labels = labels.into_iter().collect();

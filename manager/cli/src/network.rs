@@ -1,13 +1,17 @@
 //! `skep network …`.
 
 use super::args::objects::{InspectJson, Ls, Names};
+use super::args::unsupported_flags::UnsupportedConnectFlags;
 use super::args::{filter::NetworkFilter, network::CreateNetwork};
 use super::views::{NetworkView, convert_all};
 use super::{CliError, Target, out, render::networks, warn_if_stale};
+use super::{progress::WaitFlags, service};
 use clap::{Args, Subcommand};
-use common::NetworkId;
+use common::network::{Attachment, Network};
+use common::{NetworkId, image::ResolveImage};
 use proto::v1;
 use std::io::{IsTerminal, stdin};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum NetworkCommand {
@@ -20,13 +24,53 @@ pub(super) enum NetworkCommand {
     Inspect(InspectJson),
     /// Remove networks, unless a service uses them
     #[command(alias = "remove")]
-    Rm(Names),
+    Rm {
+        /// Do not fail if a network does not exist
+        #[arg(long, short)]
+        force: bool,
+        #[command(flatten)]
+        networks: Names,
+    },
+    /// Connect a service to a network; this replaces its tasks
+    Connect {
+        /// Additional DNS name of the service on the network
+        #[arg(long = "alias", value_name = "NAME")]
+        aliases: Vec<String>,
+        /// Fixed address, for a service with one task
+        #[arg(long, value_name = "ADDRESS")]
+        ip: Option<IpAddr>,
+        #[command(flatten)]
+        unsupported: UnsupportedConnectFlags,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Disconnect a service from a network; this replaces its tasks
+    Disconnect {
+        /// Do not fail if the service is not connected
+        #[arg(long, short)]
+        force: bool,
+        #[command(flatten)]
+        connection: Connection,
+    },
     /// Remove all networks that no service uses
     Prune {
         /// Do not ask for confirmation
         #[arg(long, short)]
         force: bool,
+        /// Only remove matching networks, for example label=test (keys as in `network ls`)
+        #[arg(long = "filter", value_name = "KEY=VALUE")]
+        filters: Vec<NetworkFilter>,
     },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Connection {
+    #[command(flatten)]
+    waiting: WaitFlags,
+    /// Name, ID or ID prefix of the network
+    network: String,
+    /// Name, ID or ID prefix of the service
+    service: String,
 }
 
 #[derive(Debug, Args)]
@@ -58,19 +102,75 @@ pub(super) async fn run(target: &Target, command: NetworkCommand) -> Result<(), 
         NetworkCommand::Inspect(given) => {
             out::write(networks::inspect(&find(target, given.names).await?).render(&given.format)?)
         }
-        NetworkCommand::Rm(Names { names }) => {
-            let request = v1::RemoveNetworksRequest { networks: names.clone() };
-            warn_if_stale(target.control().await?.remove_networks(request).await?);
-            out::lines(names.iter())
+        NetworkCommand::Rm { force, networks: Names { mut names } } => {
+            if force {
+                let all = find(target, Vec::new()).await?;
+                names.retain(|name| all.iter().any(|it| is_named(&it.network, name)));
+            }
+            remove(target, names).await
         }
-        NetworkCommand::Prune { force } => {
+        NetworkCommand::Prune { force, filters } => {
             if !force && !confirm("This removes all networks that no service uses")? {
                 return Ok(());
             }
-            let answer = warn_if_stale(target.control().await?.prune_networks(v1::Empty {}).await?);
-            out::lines(answer.networks.iter())
+            prune(target, &filters).await
+        }
+        NetworkCommand::Connect { aliases, ip, connection, .. } => {
+            let attachment = Attachment { aliases, ipv4_address: ip, ..Attachment::default() };
+            reconnect(target, connection, |networks, name| {
+                networks
+                    .insert(name.to_owned(), attachment)
+                    .is_none()
+                    .then_some(())
+                    .ok_or("already")
+            })
+            .await
+        }
+        NetworkCommand::Disconnect { force, connection } => {
+            reconnect(target, connection, |networks, name| {
+                (networks.remove(name).is_some() || force).then_some(()).ok_or("not")
+            })
+            .await
         }
     }
+}
+
+fn is_named(network: &Network, given: &str) -> bool {
+    network.spec.name.as_str() == given || network.id.to_string().starts_with(given)
+}
+
+async fn remove(target: &Target, names: Vec<String>) -> Result<(), CliError> {
+    let request = v1::RemoveNetworksRequest { networks: names.clone() };
+    warn_if_stale(target.control().await?.remove_networks(request).await?);
+    out::lines(names.iter())
+}
+
+async fn prune(target: &Target, filters: &[NetworkFilter]) -> Result<(), CliError> {
+    let mut request = v1::PruneNetworksRequest::default();
+    if !filters.is_empty() {
+        let all = find(target, Vec::new()).await?;
+        let excluded = all.iter().filter(|it| !networks::matches(it, filters));
+        request.keep = excluded.map(|it| it.network.id.0).collect();
+    }
+    let answer = warn_if_stale(target.control().await?.prune_networks(request).await?);
+    out::lines(answer.networks.iter())
+}
+
+/// The error of `change` completes "the service is … connected".
+async fn reconnect(
+    target: &Target,
+    Connection { waiting, network, service: name }: Connection,
+    change: impl FnOnce(&mut BTreeMap<String, Attachment>, &str) -> Result<(), &'static str>,
+) -> Result<(), CliError> {
+    let service = service::find_one(target, name.clone()).await?.0.service;
+    let found = find(target, vec![network.clone()]).await?;
+    let network = found.first().map_or(&*network, |it| it.network.spec.name.as_str());
+    let mut spec = service.spec.clone();
+    change(&mut Arc::make_mut(&mut spec.task).networks, network)
+        .map_err(|it| CliError::Failed(format!("{name} is {it} connected to {network}")))?;
+    let update =
+        service::send_update(target, (&name, &service), (spec, ResolveImage::Never), &waiting);
+    Box::pin(update).await
 }
 
 async fn find(target: &Target, networks: Vec<String>) -> Result<Vec<NetworkView>, CliError> {

@@ -17,7 +17,12 @@ use super::{
     service_logs, warn_if_stale,
 };
 use clap::{Args, Subcommand};
-use common::{ServiceId, Stamp, service::ServiceSpec, status::TaskView};
+use common::{
+    ServiceId, Stamp,
+    image::ResolveImage,
+    service::{Service, ServiceSpec},
+    status::TaskView,
+};
 use proto::v1;
 
 #[derive(Debug, Subcommand)]
@@ -117,11 +122,7 @@ pub(super) struct Update {
 pub(super) async fn run(target: &Target, command: ServiceCommand) -> Result<(), CliError> {
     match command {
         ServiceCommand::Create(given) => create(target, *given).await,
-        ServiceCommand::Ls(given) => {
-            let (mut found, _) = find(target, v1::ListServicesRequest::default()).await?;
-            found.retain(|it| services::matches(it, &given.filters));
-            print(&found, given.quiet, &given.format)
-        }
+        ServiceCommand::Ls(given) => print(find(target, Default::default()).await?.0, &given),
         ServiceCommand::Ps { style, services } => {
             let request = v1::ListTasksRequest { services, ..Default::default() };
             list_tasks(target, request, &style).await
@@ -200,14 +201,14 @@ pub(super) async fn find_one(
 }
 
 pub(super) fn print(
-    services: &[ServiceView],
-    only_ids: bool,
-    format: &ListFormat,
+    mut found: Vec<ServiceView>,
+    flags: &Ls<ServiceFilter>,
 ) -> Result<(), CliError> {
-    if only_ids {
-        return out::lines(services.iter().map(|it| it.service.id));
+    found.retain(|it| services::matches(it, &flags.filters));
+    if flags.quiet {
+        return out::lines(found.iter().map(|it| it.service.id));
     }
-    out::write(services::list(services).render(format)?)
+    out::write(services::list(&found).render(&flags.format)?)
 }
 
 pub(super) async fn list_tasks(
@@ -243,16 +244,25 @@ async fn update(target: &Target, given: Update) -> Result<(), CliError> {
     let service = &found.service;
     let spec = flags.spec(&service.spec, &|name| std::env::var(name).ok())?;
     registry_auth.apply(target, [&spec.task.container.image].into_iter()).await?;
+    send_update(target, (&name, service), (spec, flags.resolve_image()), &waiting).await
+}
+
+pub(super) async fn send_update(
+    target: &Target,
+    (name, service): (&str, &Service),
+    (spec, resolve_image): (ServiceSpec, ResolveImage),
+    waiting: &WaitFlags,
+) -> Result<(), CliError> {
     let request = v1::UpdateServiceRequest {
         id: service.id.0,
         version: service.version.0,
         old: Some(v1::ServiceSpec::from(&service.spec)),
         new: Some(v1::ServiceSpec::from(&spec)),
-        resolve_image: v1::ResolveImage::from(flags.resolve_image()).into(),
+        resolve_image: v1::ResolveImage::from(resolve_image).into(),
     };
     let answer = warn_if_stale(Box::pin(target.control().await?.update_service(request)).await?);
     answer.warnings.iter().for_each(|it| out::warning(it));
-    out::line(&name)?;
+    out::line(name)?;
     // If only the replica count changes, the command does not fail with an earlier update.
     let same_mode = ServiceSpec { mode: service.spec.mode, ..spec.clone() };
     let is_scaled_only = spec != service.spec && same_mode == service.spec;

@@ -6,7 +6,7 @@ mod deploy;
 mod hooks;
 mod removal;
 
-use super::args::format::ListFormat;
+use super::args::{filter::ServiceFilter, format::ListFormat, objects::Ls};
 use super::service::{self, list_tasks};
 use super::service_logs;
 use super::{
@@ -57,11 +57,8 @@ Examples:
     },
     /// List the services of a stack
     Services {
-        /// Only print IDs
-        #[arg(long, short)]
-        quiet: bool,
-        #[arg(long, default_value = "table", help = ListFormat::HELP)]
-        format: ListFormat,
+        #[command(flatten)]
+        list: Ls<ServiceFilter>,
         /// Name of the stack
         stack: Name,
     },
@@ -140,8 +137,8 @@ pub(super) async fn run(target: &Target, command: StackCommand) -> Result<(), Cl
             let request = v1::ListTasksRequest { services, ..Default::default() };
             list_tasks(target, request, &style).await
         }
-        StackCommand::Services { quiet, format, stack } => {
-            service::print(&services_of(target, &stack).await?, quiet, &format)
+        StackCommand::Services { list, stack } => {
+            service::print(services_of(target, &stack).await?, &list)
         }
         StackCommand::History { format, stack } => {
             let request = v1::ListStackVersionsRequest { stack: stack.to_string() };

@@ -13,6 +13,8 @@ pub(super) enum SwarmCommand {
     Autolock(autolock::AutolockCommand),
     /// Change the settings of the cluster
     Update {
+        #[command(flatten)]
+        unsupported: crate::args::unsupported_flags::UnsupportedClusterFlags,
         /// Turn autolock on or off
         #[arg(long, action = ArgAction::Set, value_parser = parse_switch, num_args = 0..=1)]
         #[arg(require_equals = true, default_missing_value = "true", required = true)]
@@ -20,6 +22,11 @@ pub(super) enum SwarmCommand {
     },
     /// Print or replace the certificate authority (CA) of the cluster
     Ca {
+        #[command(flatten)]
+        unsupported: crate::args::unsupported_flags::UnsupportedClusterFlags,
+        /// Accepted for compatibility with Docker
+        #[arg(long, short, hide = true)]
+        quiet: bool,
         /// Replace the CA, the certificates of all nodes, and the join tokens
         #[arg(long)]
         rotate: bool,
@@ -32,10 +39,10 @@ pub(super) async fn run(target: &Target, command: SwarmCommand) -> Result<(), Cl
     match command {
         SwarmCommand::Cluster(given) => cluster::run(target, given).await,
         SwarmCommand::Autolock(given) => autolock::run(target, given).await,
-        SwarmCommand::Update { autolock } => {
+        SwarmCommand::Update { autolock, .. } => {
             autolock::set(target, if autolock { Action::Enable } else { Action::Disable }).await
         }
-        SwarmCommand::Ca { rotate, options } => {
+        SwarmCommand::Ca { rotate, options, .. } => {
             let given = if rotate { ca::CaCommand::Rotate(options) } else { ca::CaCommand::Show };
             ca::run(target, given).await
         }

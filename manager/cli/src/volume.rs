@@ -2,8 +2,11 @@
 
 use super::args::filter::VolumeFilter;
 use super::args::objects::{InspectJson, Ls};
+use super::args::{pairs::parse_label, unsupported_flags::UnsupportedVolumeFlags};
+use super::network::confirm;
 use super::{CliError, Target, out, progress::POLL_INTERVAL, render::volumes, warn_if_stale};
-use clap::Subcommand;
+use clap::{Args, Subcommand};
+use common::Name;
 use proto::v1::volume_holder::State;
 use proto::v1::{self, VolumeHolder, VolumeView};
 use std::time::Duration;
@@ -14,6 +17,21 @@ const REMOVAL_LIMIT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum VolumeCommand {
+    /// Create a volume on a node; services also create their volumes themselves
+    Create(Create),
+    /// Remove the volumes that no service uses, and their data
+    Prune {
+        /// Remove named volumes. Without this flag there is nothing to remove, because skep deletes
+        /// anonymous volumes by itself
+        #[arg(long, short)]
+        all: bool,
+        /// Only remove matching volumes, for example label=test (keys: name, driver, label)
+        #[arg(long = "filter", value_name = "KEY=VALUE")]
+        filters: Vec<VolumeFilter>,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        force: bool,
+    },
     /// List named volumes and the nodes that store them
     #[command(alias = "list", mut_arg("quiet", |it| it.help("Only print names")))]
     Ls(Ls<VolumeFilter>),
@@ -41,8 +59,40 @@ pub(super) enum VolumeCommand {
     },
 }
 
+#[derive(Debug, Args)]
+pub(super) struct Create {
+    /// Node that stores the data
+    #[arg(long, default_value = "self")]
+    node: String,
+    /// Volume driver
+    #[arg(long, short, default_value = "local")]
+    driver: String,
+    /// Driver option, such as type=tmpfs
+    #[arg(long = "opt", short, value_name = "NAME=VALUE", value_parser = parse_label)]
+    options: Vec<(String, String)>,
+    /// Volume label
+    #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_label)]
+    labels: Vec<(String, String)>,
+    #[command(flatten)]
+    unsupported: UnsupportedVolumeFlags,
+    /// Name of the volume
+    name: Name,
+}
+
 pub(super) async fn run(target: &Target, command: VolumeCommand) -> Result<(), CliError> {
     match command {
+        VolumeCommand::Create(Create { node, driver, options, labels, name, .. }) => {
+            let (options, labels) = (options.into_iter().collect(), labels.into_iter().collect());
+            let request =
+                v1::CreateVolumeRequest { name: name.to_string(), node, driver, options, labels };
+            warn_if_stale(target.control().await?.create_volume(request).await?);
+            out::line(name.as_str())
+        }
+        VolumeCommand::Prune { all: false, .. } => {
+            out::note("No anonymous volumes are left. Add --all to remove unused named volumes.");
+            Ok(())
+        }
+        VolumeCommand::Prune { filters, force, .. } => prune(target, &filters, force).await,
         VolumeCommand::Ls(given) => {
             let mut found = find(target, Vec::new()).await?;
             found.retain(|it| volumes::matches(it, &given.filters));
@@ -67,6 +117,25 @@ pub(super) async fn run(target: &Target, command: VolumeCommand) -> Result<(), C
             out::lines(names.iter())
         }
     }
+}
+
+async fn prune(target: &Target, filters: &[VolumeFilter], force: bool) -> Result<(), CliError> {
+    if filters.iter().any(|it| matches!(it, VolumeFilter::Node(_))) {
+        let text = "prune removes a volume from all nodes: use `skep volume rm --node NODE`";
+        return Err(CliError::Usage(text.to_owned()));
+    }
+    let all = find(target, Vec::new()).await?.into_iter();
+    let unused = all.filter(|it| it.services.is_empty() && volumes::matches(it, filters));
+    let names: Vec<String> = unused.map(|it| it.name).collect();
+    if names.is_empty()
+        || !force && !confirm(&format!("This deletes the data of {}", names.join(", ")))?
+    {
+        return Ok(());
+    }
+    let request = v1::RemoveVolumesRequest { volumes: names.clone(), ..Default::default() };
+    warn_if_stale(target.control().await?.remove_volumes(request).await?);
+    wait(target, &names).await?;
+    out::lines(names.iter())
 }
 
 pub(super) async fn find(target: &Target, names: Vec<String>) -> Result<Vec<VolumeView>, CliError> {

@@ -52,7 +52,7 @@ const RULES: [(&str, &str, Access, CallTarget); 15] = [
          RemoveStacks CreateConfig SetConfigLabels RemoveConfigs GetSealingKey RemoveVolumes \
          CreateNetwork RemoveNetworks PruneNetworks CheckNetworks UpdateNode RemoveNode \
          GetJoinToken RemoveImages PruneImages Login Logout GetCa RotateCa Autolock \
-         ReadUsage RollBackStack",
+         ReadUsage RollBackStack CreateVolume",
         Access::Users,
         CallTarget::Leader,
     ),

@@ -77,8 +77,9 @@ control_service! {
         create_network(CreateNetworkRequest) -> CreateNetworkResponse = networks::create;
         list_networks(ListNetworksRequest) -> ListNetworksResponse = networks::list;
         remove_networks(RemoveNetworksRequest) -> Empty = networks::remove;
-        prune_networks(Empty) -> PruneNetworksResponse = networks::prune;
+        prune_networks(PruneNetworksRequest) -> PruneNetworksResponse = networks::prune;
         check_networks(Empty) -> CheckNetworksResponse = network_checks::check;
+        create_volume(CreateVolumeRequest, contacted) -> Empty = volumes::create;
         list_volumes(ListVolumesRequest) -> ListVolumesResponse = volumes::list;
         remove_volumes(RemoveVolumesRequest) -> Empty = volumes::remove;
         list_images(ListImagesRequest) -> ListImagesResponse = images::list;

@@ -75,8 +75,12 @@ pub(super) async fn remove(
     Ok(v1::Empty {})
 }
 
-pub(super) async fn prune(manager: &Manager, _: v1::Empty) -> Reply<v1::PruneNetworksResponse> {
-    let (names, changes) = networks::prune(&manager.state());
+pub(super) async fn prune(
+    manager: &Manager,
+    request: v1::PruneNetworksRequest,
+) -> Reply<v1::PruneNetworksResponse> {
+    let keep: Vec<_> = request.keep.into_iter().map(common::NetworkId).collect();
+    let (names, changes) = networks::prune(&manager.state(), &keep);
     manager.commit(changes).await?;
     Ok(v1::PruneNetworksResponse { networks: names.iter().map(ToString::to_string).collect() })
 }

@@ -1,14 +1,16 @@
-//! Volume requests: list and remove.
+//! Volume requests: create, list and remove.
 
-use super::control::refused;
+use super::control::{refused, resolve};
 use super::{Reply, status};
 use crate::manager::Manager;
 use common::NodeId;
+use common::container::VolumeMount;
 use common::volume::{Volume, VolumeHolder, VolumeHolderPhase};
 use manager_core::requests::volumes::{self, VolumeRemoval};
 use manager_core::state::lookup;
 use manager_core::status::ClusterView;
 use proto::v1;
+use proto::v1::open_stream::Request;
 use proto::v1::volume_holder::State as HolderState;
 
 pub(super) async fn list(
@@ -67,6 +69,32 @@ fn holder(
         is_home: volume.home == Some(node),
         node_down: !cluster.state.is_up(node),
     }
+}
+
+pub(super) async fn create(
+    manager: &Manager,
+    request: v1::CreateVolumeRequest,
+    contacted: Option<NodeId>,
+) -> Reply<v1::Empty> {
+    let v1::CreateVolumeRequest { name, node, driver, options, labels } = request.clone();
+    let mount = VolumeMount {
+        name: Some(name),
+        driver: Some(driver),
+        options,
+        labels,
+        ..Default::default()
+    };
+    let created = volumes::create(&manager.state(), &resolve(&node, contacted), mount);
+    let (node, changes) = created.map_err(refused)?;
+    manager.check_versions(&changes)?;
+    let on_node =
+        async { manager.streams.open(node, Request::CreateVolume(request)).await?.next().await };
+    let name = lookup::node_name(&manager.state(), node);
+    on_node
+        .await
+        .map_err(|error| tonic::Status::failed_precondition(format!("{name}: {error}")))?;
+    manager.commit(changes).await?;
+    Ok(v1::Empty {})
 }
 
 pub(super) async fn remove(

@@ -76,6 +76,21 @@ impl Docker {
         let info = self.quickly(Box::pin(client.info())).await?;
         FreeSpace::of(info.docker_root_dir.unwrap_or_default().into())
     }
+
+    pub(crate) async fn create_volume(
+        &self,
+        given: proto::v1::CreateVolumeRequest,
+    ) -> EngineResult {
+        let request = bollard::models::VolumeCreateRequest {
+            name: Some(given.name),
+            driver: Some(given.driver),
+            driver_opts: Some(given.options.into_iter().collect()),
+            labels: Some(given.labels.into_iter().collect()),
+            ..Default::default()
+        };
+        let client = self.client().await?;
+        self.quickly(Box::pin(client.create_volume(request))).await.map(drop)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -41,6 +41,8 @@ pub(crate) struct CreateNetwork {
     /// Accepted for compatibility with Docker; every network spans the cluster
     #[arg(long, hide = true, value_parser = ["swarm"])]
     scope: Option<String>,
+    #[command(flatten)]
+    unsupported: super::unsupported_flags::UnsupportedNetworkFlags,
     /// Unique name of the network
     name: Name,
 }

@@ -67,8 +67,8 @@ fn removal(network: NetworkId) -> Change {
 
 /// Removes all unused networks and returns their names. Attachable networks stay: they may have
 /// external containers, which only the nodes know.
-pub fn prune(state: &State) -> (Vec<Name>, Vec<Change>) {
-    let is_unused = |id| state.services_on_network(id).next().is_none();
+pub fn prune(state: &State, keep: &[NetworkId]) -> (Vec<Name>, Vec<Change>) {
+    let is_unused = |id| !keep.contains(&id) && state.services_on_network(id).next().is_none();
     let unused = state.networks().filter(|it| !it.spec.attachable && is_unused(it.id));
     unused.map(|it| (it.spec.name.clone(), removal(it.id))).unzip()
 }

@@ -5,6 +5,7 @@ use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::lookup::{self, NotFound};
 use common::NodeId;
+use common::container::VolumeMount;
 use common::volume::Volume;
 use std::collections::BTreeSet;
 
@@ -20,6 +21,27 @@ pub struct VolumeRemoval {
 pub fn find<'a>(state: &'a State, given: &str) -> Answer<&'a Volume> {
     let nothing = || NotFound::Nothing { kind: "volume", given: given.to_owned() };
     Ok(state.volume(given).ok_or_else(nothing)?)
+}
+
+/// Returns the node that must create the volume. As in Docker, it may have it already.
+pub fn create(state: &State, node: &str, mount: VolumeMount) -> Answer<(NodeId, Vec<Change>)> {
+    let node = lookup::node(state, node)?.id;
+    let Some(name) = mount.local_name().map(str::to_owned) else {
+        return super::invalid(
+            "a network volume must exist on every node: put its driver and options in the service's \
+             `--mount`, or under `volumes` in the Compose file",
+        );
+    };
+    match state.volume(&name) {
+        Some(volume) if volume.is_leaving(node) => {
+            conflict(format!("{name} is being removed: try again"))
+        }
+        Some(volume) if volume.holders.contains_key(&node) => Ok((node, Vec::new())),
+        Some(_) => conflict(format!("{name} exists on another node: see `skep volume ls`")),
+        None => {
+            Ok((node, vec![Change::Volume(VolumeChange::Create { volume: name, node, mount })]))
+        }
+    }
 }
 
 /// Removes all of them, or none if one is in use.

@@ -4,6 +4,7 @@ use crate::state::addresses::AllocationError;
 use crate::state::configs::CONFIGS_BYTES_MAX;
 use common::cluster::{CertificateAuthority, Cluster};
 use common::config::{ConfigKind, ConfigObject};
+use common::container::VolumeMount;
 use common::network::{NetworkSpec, Protocol, Subnet};
 use common::node::{Node, NodeDescription, NodeKind, NodeSpec, NodeState, Role};
 use common::registry::{Registry, RegistryLogin};
@@ -163,6 +164,8 @@ pub enum VolumeChange {
     /// Requested by a user with `--force`: drops these nodes from the record without waiting for
     /// the removal.
     Forget { volume: String, nodes: BTreeSet<NodeId> },
+    /// Requested by a user. The node has created it.
+    Create { volume: String, node: NodeId, mount: VolumeMount },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

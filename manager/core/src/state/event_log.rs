@@ -94,6 +94,7 @@ pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
         }
         Change::Config(change) => of_config(state, change)?,
         Change::Network(change) => of_network(state, change)?,
+        Change::Volume(VolumeChange::Create { volume, .. }) => entry(Volume, "create", volume),
         Change::Volume(VolumeChange::Remove { volume, .. }) => entry(Volume, "remove", volume),
         Change::Volume(VolumeChange::Forget { volume, .. }) => entry(Volume, "forget", volume),
         Change::AddNode(node) => entry(Node, "join", &node.name).with(node.spec.role),

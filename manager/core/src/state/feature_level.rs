@@ -1,7 +1,7 @@
 //! Clusters with several versions of skep: a change is proposed only if all managers can apply it.
 
 use crate::state::State;
-use crate::state::change::Change;
+use crate::state::change::{Change, VolumeChange};
 use common::node::Role;
 
 /// From this level on, managers record which version of a service has failed.
@@ -32,7 +32,7 @@ impl State {
 /// A change that sets a new field needs a new level too: an older manager would drop the field.
 fn feature_level(change: &Change) -> u32 {
     match change {
-        Change::RecordStack { .. } => 4,
+        Change::RecordStack { .. } | Change::Volume(VolumeChange::Create { .. }) => 4,
         Change::RotateCa { .. } | Change::SetUnlockKey { .. } => 2,
         Change::RevokeCertificates { .. } | Change::SetPeerKey { .. } => 1,
         Change::InitCluster(_)

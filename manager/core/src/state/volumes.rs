@@ -106,6 +106,10 @@ impl State {
                     }
                 }
             }
+            VolumeChange::Create { volume, node, mount } => {
+                self.node(*node).ok_or(Conflict::NoSuchNode(*node))?;
+                self.add_holder((volume, mount), *node).home.get_or_insert(*node);
+            }
             VolumeChange::MoveHome { volume, node } => {
                 self.volume_mut(volume)?.home = Some(*node);
             }
@@ -150,15 +154,21 @@ impl State {
         let policy = self.service(task.service).map(|it| policy(it, &spec, name));
         let sets_home = policy.is_some_and(|it| it != VolumePolicy::None) && task.is_live();
         if self.node(node).is_some() {
-            let since = self.clock();
-            let new = || Arc::new(Volume::of_mount(name, mount, since));
-            let volume = self.tables.volumes.entry(name.to_owned()).or_insert_with(new);
-            let volume = Arc::make_mut(volume);
-            let holder = VolumeHolder { since, phase: VolumeHolderPhase::Kept };
-            volume.holders.entry(node).or_insert(holder);
+            let volume = self.add_holder((name, mount), node);
             volume.home = volume.home.or(sets_home.then_some(node));
         }
         true
+    }
+
+    fn add_holder(&mut self, (name, mount): (&str, &VolumeMount), node: NodeId) -> &mut Volume {
+        let since = self.clock();
+        let new = || Arc::new(Volume::of_mount(name, mount, since));
+        let volume = Arc::make_mut(self.tables.volumes.entry(name.to_owned()).or_insert_with(new));
+        volume
+            .holders
+            .entry(node)
+            .or_insert(VolumeHolder { since, phase: VolumeHolderPhase::Kept });
+        volume
     }
 
     /// For a removed node: its copies are gone with its disks.

@@ -209,7 +209,7 @@ fn networks_in_use_cannot_be_removed() {
     assert_eq!(spec.task.networks["back"].network, Some(id));
     let error = world.remove("back").expect_err("it is in use");
     assert!(error.contains("network back is in use by web"), "{error}");
-    let (names, changes) = networks::prune(&world.state);
+    let (names, changes) = networks::prune(&world.state, &[]);
     assert_eq!(names, [name("idle")]);
     world.must(changes);
     let service = world.state.service_named("web").expect("a service");
