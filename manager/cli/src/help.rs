@@ -31,6 +31,8 @@ pub(super) fn group_commands(skep: clap::Command) -> clap::Command {
 }
 
 #[cfg(test)]
+mod docker_flags;
+#[cfg(test)]
 mod reference;
 
 #[cfg(test)]
