@@ -4,7 +4,7 @@ use protox::prost_reflect::prost_types::{DescriptorProto, FileDescriptorSet};
 use std::error::Error;
 use std::path::Path;
 
-const FILES: [&str; 18] = [
+const FILES: [&str; 19] = [
     "skep/v1/types.proto",
     "skep/v1/configs.proto",
     "skep/v1/volumes.proto",
@@ -16,6 +16,7 @@ const FILES: [&str; 18] = [
     "skep/v1/tasks.proto",
     "skep/v1/events.proto",
     "skep/v1/usage.proto",
+    "skep/v1/operators.proto",
     "skep/v1/control.proto",
     "skep/v1/images.proto",
     "skep/v1/inventory.proto",

@@ -88,6 +88,8 @@ id! {
     ConfigId config
     /// Identifies a network. A network with other settings for its tasks gets a new ID.
     NetworkId network
+    /// Identifies an operator in its certificate.
+    OperatorId operator
 }
 
 /// The index of the Raft log entry that last changed an object.

@@ -38,6 +38,8 @@ pub mod units;
 pub mod update;
 pub mod volume;
 
-pub use id::{ClusterId, ConfigId, IdGen, NetworkId, NodeId, ServiceId, TaskId, Version};
+pub use id::{
+    ClusterId, ConfigId, IdGen, NetworkId, NodeId, OperatorId, ServiceId, TaskId, Version,
+};
 pub use name::Name;
 pub use time::{Stamp, Timestamp, WallTime};

@@ -1,9 +1,9 @@
 //! The cluster's certificate authority: creates it and signs node certificates. Its key is in the
 //! replicated state, so every manager can sign.
 
-use common::cluster::CertificateAuthority;
+use common::cluster::{CertificateAuthority, Cluster};
 use common::secret::Secret;
-use common::{ClusterId, WallTime};
+use common::{ClusterId, OperatorId, WallTime};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
     DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
@@ -18,6 +18,8 @@ use time::{Duration, OffsetDateTime};
 const CLOCK_PLAUSIBLE: WallTime = WallTime(1_735_689_600_000);
 const DAY: Duration = Duration::days(1);
 const NODE_VALIDITY: Duration = Duration::days(90);
+/// Nothing renews it, but `skep operator rm` ends it at once.
+const OPERATOR_VALIDITY: Duration = Duration::days(5 * 365);
 const AUTHORITY_VALIDITY: Duration = Duration::days(20 * 365);
 
 #[derive(Debug, thiserror::Error)]
@@ -69,6 +71,42 @@ pub fn sign(
     subject: Subject,
     now: WallTime,
 ) -> Result<String, CaError> {
+    let mut params = CertificateParams::new(vec![node_name(subject.node), role_name(subject.role)])
+        .map_err(|error| CaError::Request(error.to_string()))?;
+    params.distinguished_name = name(&[
+        (DnType::CommonName, subject.node.to_string()),
+        (DnType::OrganizationName, subject.cluster.to_string()),
+        (DnType::OrganizationalUnitName, format!("skep-{}", subject.role)),
+    ]);
+    params.extended_key_usages =
+        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    params.serial_number = (subject.serial > 0).then(|| subject.serial.into());
+    sign_request(authority, csr_der, params, (now, NODE_VALIDITY))
+}
+
+/// The certificate is only valid for clients.
+pub fn sign_for_operator(
+    cluster: &Cluster,
+    csr_der: &[u8],
+    operator: OperatorId,
+    now: WallTime,
+) -> Result<String, CaError> {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = name(&[
+        (DnType::CommonName, operator.to_string()),
+        (DnType::OrganizationName, cluster.id.to_string()),
+        (DnType::OrganizationalUnitName, runtime::identity::OPERATOR_UNIT.to_owned()),
+    ]);
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    sign_request(&cluster.authority, csr_der, params, (now, OPERATOR_VALIDITY))
+}
+
+fn sign_request(
+    authority: &CertificateAuthority,
+    csr_der: &[u8],
+    mut params: CertificateParams,
+    (now, validity): (WallTime, Duration),
+) -> Result<String, CaError> {
     let unusable = |error: &dyn std::fmt::Display| CaError::Authority(error.to_string());
     let key_pem = std::str::from_utf8(authority.key_pem.reveal()).map_err(|it| unusable(&it))?;
     let key = KeyPair::from_pem(key_pem).map_err(|it| unusable(&it))?;
@@ -81,19 +119,9 @@ pub fn sign(
         return Err(CaError::Request("its key is not a P-256 key".to_owned()));
     }
     let issued = date(now).max(creation_time(authority)?);
-    let mut params = CertificateParams::new(vec![node_name(subject.node), role_name(subject.role)])
-        .map_err(|error| CaError::Request(error.to_string()))?;
-    params.distinguished_name = name(&[
-        (DnType::CommonName, subject.node.to_string()),
-        (DnType::OrganizationName, subject.cluster.to_string()),
-        (DnType::OrganizationalUnitName, format!("skep-{}", subject.role)),
-    ]);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages =
-        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     params.not_before = issued - DAY;
-    params.not_after = params.not_before + NODE_VALIDITY;
-    params.serial_number = (subject.serial > 0).then(|| subject.serial.into());
+    params.not_after = params.not_before + validity;
     request.params = params;
     let certificate =
         request.signed_by(&issuer).map_err(|error| CaError::Request(error.to_string()))?;

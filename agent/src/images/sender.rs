@@ -184,7 +184,11 @@ impl Source {
 fn check_caller<T>(request: &Request<T>, networks: &Networks) -> Result<(), Status> {
     match &runtime::net::Client::of(request.extensions()).caller {
         Caller::Member(it) if networks.is_member(it) => Ok(()),
-        Caller::Member(_) | Caller::Local | Caller::Unknown | Caller::Expired(_) => {
+        Caller::Member(_)
+        | Caller::Local
+        | Caller::Unknown
+        | Caller::Expired(_)
+        | Caller::Operator(_) => {
             Err(Status::unauthenticated("only nodes of the cluster can copy images"))
         }
     }

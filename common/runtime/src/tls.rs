@@ -38,6 +38,8 @@ pub enum Caller {
     /// A node with an expired certificate, for example after a long time offline. It may only
     /// request a new certificate.
     Expired(Member),
+    /// A user with a certificate. Only the cluster state tells whether it is still valid.
+    Operator(common::OperatorId),
 }
 
 impl Caller {
@@ -45,7 +47,7 @@ impl Caller {
     pub fn member(&self) -> Option<&Member> {
         match self {
             Caller::Member(member) | Caller::Expired(member) => Some(member),
-            Caller::Local | Caller::Unknown => None,
+            Caller::Local | Caller::Unknown | Caller::Operator(_) => None,
         }
     }
 }
@@ -95,6 +97,16 @@ impl Credentials {
             identity: watch::Sender::new(Arc::new(identity)),
             tls: watch::Sender::new(Arc::new(tls)),
         })
+    }
+
+    /// Only for connections to managers: an operator is not a node.
+    pub fn of_operator(
+        certificate_pem: String,
+        key_pem: common::secret::Secret,
+        authority_pem: String,
+    ) -> Result<Self, TlsError> {
+        let (node, cluster, role) = (NodeId::default(), Default::default(), Role::Worker);
+        Self::new(Identity { node, cluster, role, certificate_pem, key_pem, authority_pem })
     }
 
     /// Replaces the identity for all new connections. On an error, the old identity stays in use.

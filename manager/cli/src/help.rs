@@ -5,7 +5,7 @@ const COMMAND_GROUPS: [(&str, &[&str]); 7] = [
     ("Tasks", &["logs", "exec", "run", "cp", "forward"]),
     ("Cluster", &["init", "join", "leave", "join-token", "node", "context", "daemon"]),
     ("Resources", &["image", "network", "volume", "config", "secret", "login", "logout"]),
-    ("Security", &["autolock", "unlock", "unlock-key", "ca"]),
+    ("Security", &["operator", "autolock", "unlock", "unlock-key", "ca"]),
     ("Recovery", &["backup", "restore", "rejoin"]),
     ("Diagnostics", &["status", "why", "events", "top", "stats", "netcheck", "version"]),
 ];

@@ -16,6 +16,7 @@ mod image;
 mod login;
 mod network;
 mod node;
+mod operator;
 mod out;
 mod progress;
 mod raw_mode;
@@ -50,7 +51,8 @@ use target::{Address, Target, warn_if_stale};
     after_help = "Run `skep COMMAND --help` for more information on a command."
 )]
 struct Arguments {
-    /// Daemon to connect to: ssh://USER@HOST, or a socket [default: /run/skep/skep.sock]
+    /// Daemon to connect to: ssh://USER@HOST, operator://FILE, or a socket [default:
+    /// /run/skep/skep.sock]
     #[arg(long, short = 'H', env = "SKEP_HOST")]
     host: Option<Address>,
     /// Name of the context to use; overrides --host and `skep context use` [env: `SKEP_CONTEXT`]
@@ -74,6 +76,9 @@ enum Command {
     /// Manage the certificate authority of the cluster
     #[command(subcommand)]
     Ca(ca::CaCommand),
+    /// Manage operators: users that connect with a certificate instead of SSH
+    #[command(subcommand)]
+    Operator(operator::OperatorCommand),
     /// Manage nodes
     #[command(
         subcommand,
@@ -226,6 +231,7 @@ async fn call(target: &Target, command: Command) -> Result<(), CliError> {
         Command::Autolock(given) => autolock::run(target, given).await,
         Command::Recovery(given) => recovery::run(target, given).await,
         Command::Ca(given) => ca::run(target, given).await,
+        Command::Operator(given) => operator::run(target, given).await,
         Command::Node(given) => node::run(target, given).await,
         Command::Service(given) => Box::pin(service::run(target, given)).await,
         Command::Build(given) => Box::pin(build::run(target, *given)).await,

@@ -99,6 +99,10 @@ async fn verify(
     registry: &Registry,
     credentials: &RegistryCredentials,
 ) -> Result<(), CliError> {
+    if let crate::target::Address::Operator(_) = target.address() {
+        out::note("Operators cannot test a login: the next pull shows whether it works.");
+        return Ok(());
+    }
     let request = v1::CheckLoginRequest {
         registry: registry.to_string(),
         user: credentials.user.clone(),

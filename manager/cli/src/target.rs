@@ -17,10 +17,14 @@ const DEFAULT_SOCKET: &str = "/run/skep/skep.sock";
 pub(super) enum Address {
     Socket(PathBuf),
     Ssh(ssh::Destination),
+    /// A file from `skep operator add`.
+    Operator(PathBuf),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("expected ssh://USER@HOST[:PORT], or the path of a socket such as {DEFAULT_SOCKET}")]
+#[error(
+    "expected ssh://USER@HOST[:PORT], operator://FILE, or the path of a socket such as {DEFAULT_SOCKET}"
+)]
 pub(super) struct BadAddress;
 
 impl Default for Address {
@@ -34,6 +38,9 @@ impl FromStr for Address {
     fn from_str(text: &str) -> Result<Address, BadAddress> {
         let path = match text.split_once("://") {
             Some(("ssh", rest)) => return rest.parse().map(Address::Ssh),
+            Some(("operator", file)) => {
+                return std::path::absolute(file).map(Address::Operator).map_err(|_| BadAddress);
+            }
             Some(("unix", path)) => path,
             None if text.contains('/') || !text.contains([':', '@']) => text,
             Some(_) | None => "",
@@ -46,6 +53,7 @@ impl fmt::Display for Address {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Address::Socket(path) => write!(out, "unix://{}", path.display()),
+            Address::Operator(file) => write!(out, "operator://{}", file.display()),
             Address::Ssh(destination) => write!(out, "{destination}"),
         }
     }
@@ -78,6 +86,7 @@ impl Target {
     async fn connect(&self) -> Result<Channel, CliError> {
         let destination = match &self.address {
             Address::Socket(path) => return Ok(runtime::net::connect_local(path).await?),
+            Address::Operator(file) => return Box::pin(crate::operator::connect(file)).await,
             Address::Ssh(destination) => destination,
         };
         let mut tunnel = self.tunnel.lock().await;

@@ -10,6 +10,7 @@ mod feature_level;
 pub mod lookup;
 pub mod networks;
 pub mod obstacles;
+pub mod operators;
 pub(crate) mod ports;
 pub mod registries;
 pub mod stack_history;
@@ -19,6 +20,7 @@ use crate::state::addresses::Addresses;
 use crate::state::addresses::index::{AddressHolder, AddressIndex};
 use crate::state::ca_rotation::CaRotation;
 use crate::state::event_log::EventLog;
+use crate::state::operators::Operator;
 use crate::state::stack_history::StackVersion;
 use common::cluster::Cluster;
 use common::config::ConfigObject;
@@ -79,6 +81,8 @@ pub struct Tables {
     pub(crate) events: EventLog,
     #[serde(default)]
     pub(crate) stacks: BTreeMap<Name, Vec<Arc<StackVersion>>>,
+    #[serde(default)]
+    pub(crate) operators: BTreeMap<Name, Operator>,
 }
 
 /// Lookup tables derived from [`Tables`].

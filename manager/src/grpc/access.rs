@@ -1,17 +1,19 @@
 //! Access rules of all gRPC calls, in one table.
 
-use common::NodeId;
 use common::node::Role;
+use common::{NodeId, OperatorId};
 use manager_core::state::State;
 use runtime::tls::{Caller, Member};
 use tonic::Status;
+
+pub const OPERATOR_REMOVED: &str = "this operator was removed from the cluster";
 
 /// The callers that may make a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
     /// Callers on the daemon's Unix socket, which file permissions protect.
     Socket,
-    /// Callers on the Unix socket, and managers that forward a user's call.
+    /// Callers on the Unix socket, operators, and managers that forward a user's call.
     Users,
     /// Any node of the cluster.
     Members,
@@ -42,7 +44,8 @@ const RULES: [(&str, &str, Access, CallTarget); 15] = [
     (
         "Control",
         "ListServices ListTasks ListStacks ListConfigs ListLogins ListVolumes ListNetworks \
-         ListNodes ListImages ListEvents ListStackVersions Diagnose GetBackup",
+         ListNodes ListImages ListEvents ListStackVersions ListOperators \
+         Diagnose GetBackup",
         Access::Users,
         CallTarget::LeaderOrStale,
     ),
@@ -52,7 +55,7 @@ const RULES: [(&str, &str, Access, CallTarget); 15] = [
          RemoveStacks CreateConfig SetConfigLabels RemoveConfigs GetSealingKey RemoveVolumes \
          CreateNetwork RemoveNetworks PruneNetworks CheckNetworks UpdateNode RemoveNode \
          GetJoinToken RemoveImages PruneImages Login Logout GetCa RotateCa Autolock \
-         ReadUsage RollBackStack CreateVolume",
+         ReadUsage RollBackStack CreateVolume AddOperator RemoveOperators",
         Access::Users,
         CallTarget::Leader,
     ),
@@ -88,21 +91,23 @@ pub fn rule(path: &str) -> Option<(Access, CallTarget)> {
     found.map(|(_, _, access, target)| (*access, *target))
 }
 
-/// Whether a user's call changes something or returns a key, so that the daemon logs the user.
-pub fn is_audited(path: &str) -> bool {
+/// Whether a user's call changes nothing, returns no key, and gives no access to a task.
+pub fn only_reads(path: &str) -> bool {
     let call = path.rsplit('/').next().unwrap_or(path);
-    let only_reads = [
-        "List",
-        "Check",
-        "Diagnose",
-        "ReadUsage",
-        "Watch",
-        "Status",
-        "ServiceLogs",
-        "GetCa",
-        "GetSealingKey",
-    ];
-    !only_reads.iter().any(|it| call.starts_with(it))
+    let others =
+        ["Diagnose", "ReadUsage", "CheckNetworks", "Watch", "Status", "ServiceLogs", "GetCa"];
+    call.starts_with("List") || others.contains(&call)
+}
+
+/// The name of an operator that may make this call.
+pub fn check_operator(state: &State, id: OperatorId, path: &str) -> Result<String, Status> {
+    match state.operator(id) {
+        None => Err(denied(OPERATOR_REMOVED)),
+        Some((name, it)) if it.is_read_only && !only_reads(path) => {
+            Err(denied(&format!("the operator {name} may only read")))
+        }
+        Some((name, _)) => Ok(name.to_string()),
+    }
 }
 
 /// Checks whether `caller` may make a call.
@@ -119,10 +124,11 @@ pub fn check(
         (Access::Unauthenticated, _) | (Access::Socket | Access::Users, Caller::Local) => {
             return Ok(());
         }
+        (Access::Users, Caller::Operator(id)) if state.operator(*id).is_some() => return Ok(()),
         (Access::Socket, _) => {
-            return Err(denied("this call is allowed only on the daemon's Unix socket"));
+            return Err(denied("this command works only on the node itself, or with ssh://"));
         }
-        (_, Caller::Local) => {
+        (_, Caller::Local | Caller::Operator(_)) => {
             return Err(denied("this call is allowed only for nodes of the cluster"));
         }
         (_, Caller::Unknown) => {

@@ -6,7 +6,9 @@ use super::{
     Reply, Services, builds, configs, dry_run, image_versions, images, logs, network_checks,
     networks, registries, stacks,
 };
-use super::{autolock, ca_rotation, events, status, status_stream, task_access, usage, volumes};
+use super::{
+    autolock, ca_rotation, events, operators, status, status_stream, task_access, usage, volumes,
+};
 use crate::manager::Manager;
 use common::image::ResolveImage;
 use common::node::{Availability, Role};
@@ -91,6 +93,9 @@ control_service! {
         get_backup(Empty) -> Backup = get_backup;
         get_join_token(GetJoinTokenRequest) -> GetJoinTokenResponse = get_join_token;
         autolock(AutolockRequest) -> AutolockResponse = autolock::change;
+        add_operator(AddOperatorRequest) -> AddOperatorResponse = operators::add;
+        list_operators(Empty) -> ListOperatorsResponse = operators::list;
+        remove_operators(RemoveOperatorsRequest) -> Empty = operators::remove;
         get_ca(Empty) -> CaStatus = ca_rotation::status;
         rotate_ca(RotateCaRequest) -> Empty = ca_rotation::start;
     }

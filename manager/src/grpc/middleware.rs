@@ -1,15 +1,14 @@
 //! The middleware of all gRPC calls: checks access, and forwards calls to the leader if needed.
 
 use super::access::{self, Access, CallTarget};
+use super::cut_off::{Revocation, cut_off};
 use super::rate_limits::RateLimits;
 use crate::local_role::LocalRole;
 use crate::raft::{ChannelKind, Leadership, ProposeError, RaftNode};
 use bytes::Bytes;
 use common::NodeId;
-use futures_util::stream::poll_fn;
 use http::{HeaderValue, Request, Response};
-use http_body::{Body as _, Frame};
-use http_body_util::{BodyExt, Full, Limited, StreamBody};
+use http_body_util::{BodyExt, Full, Limited};
 use manager_core::state::{State, lookup};
 use proto::metadata::STALE;
 use runtime::autolock;
@@ -91,17 +90,20 @@ where
                 Ok(call) => call,
                 Err(status) => return Ok(status.into_http()),
             };
-            match admit(&local_role, request).await {
-                Ok(Admitted::Local { request, stale }) => {
-                    let mut response = inner.oneshot(request).await?;
-                    if let Some(reason) = stale {
-                        response.headers_mut().insert(STALE, HeaderValue::from_static(reason));
+            let revocation = Revocation::of(&Client::of(request.extensions()).caller, &local_role);
+            let response =
+                match admit(&local_role, request.map(|it| revocation.attach_to(it))).await {
+                    Ok(Admitted::Local { request, stale }) => {
+                        let mut response = inner.oneshot(request).await?;
+                        if let Some(reason) = stale {
+                            response.headers_mut().insert(STALE, HeaderValue::from_static(reason));
+                        }
+                        response
                     }
-                    Ok(response.map(|it| call.attach_to(it)))
-                }
-                Ok(Admitted::Forwarded(response)) => Ok(response.map(|it| call.attach_to(it))),
-                Err(status) => Ok(status.into_http()),
-            }
+                    Ok(Admitted::Forwarded(response)) => response,
+                    Err(status) => return Ok(status.into_http()),
+                };
+            Ok(response.map(|it| call.attach_to(revocation.attach_to(it))))
         })
     }
 }
@@ -123,13 +125,14 @@ enum Admitted {
 
 async fn admit(local_role: &LocalRole, mut request: Request<Body>) -> Result<Admitted, Status> {
     let path = request.uri().path().to_owned();
-    let Some((access, route)) = access::rule(&path) else {
+    let Some((access, mut route)) = access::rule(&path) else {
         let text = format!("this version of skep does not support the call {path}");
         return Err(Status::unimplemented(text));
     };
     let Client { caller, user, .. } = Client::of(request.extensions()).clone();
-    if let Some(user) = user.filter(|_| access::is_audited(&path)) {
-        tracing::info!(user, call = path.trim_start_matches("/skep.v1."), "audit");
+    let (call, only_reads) = (path.trim_start_matches("/skep.v1."), access::only_reads(&path));
+    if let Some(user) = user.filter(|_| !only_reads) {
+        tracing::info!(user, call, "audit");
     }
     let manager = match (access, local_role) {
         (Access::Socket, _) => {
@@ -149,14 +152,20 @@ async fn admit(local_role: &LocalRole, mut request: Request<Body>) -> Result<Adm
     };
     let raft_node = manager.raft_node();
     let state = raft_node.feed.state();
+    let author = author(&state, manager.node, Client::of(request.extensions()), &path)?;
+    if matches!(caller, Caller::Operator(_)) && !only_reads {
+        tracing::info!(operator = author, call, "audit");
+        // Without a leader, this manager cannot know whether the operator was removed.
+        if route == CallTarget::LeaderOrStale {
+            route = CallTarget::Leader;
+        }
+    }
     access::check(access, &caller, &state, |it| manager.is_raft_peer(it))?;
     let is_forwarded = request.headers().contains_key(FORWARDED) && is_manager(&caller);
     if is_forwarded {
         // A demoted manager may still have a manager certificate, so check its role in the state.
         access::check(Access::Managers, &caller, &state, |_| false)?;
     } else {
-        let node = lookup::node_name(&state, manager.node);
-        let author = user.map(|it| format!("{}@{node}", user_name(it)));
         set_headers(&mut request, manager.node, &caller, author);
     }
     let leads = matches!(raft_node.leadership(), Leadership::Mine { .. });
@@ -172,6 +181,20 @@ async fn admit(local_role: &LocalRole, mut request: Request<Body>) -> Result<Adm
     }
     let is_stale = route == CallTarget::LeaderOrStale && !raft_node.is_confirmed_leader();
     Ok(Admitted::Local { request, stale: is_stale.then_some(LEADER_WITHOUT_QUORUM) })
+}
+
+/// The name of the user for the event log. Refuses operators that may not make the call.
+fn author(
+    state: &State,
+    me: NodeId,
+    client: &Client,
+    path: &str,
+) -> Result<Option<String>, Status> {
+    if let Caller::Operator(operator) = client.caller {
+        return access::check_operator(state, operator, path).map(Some);
+    }
+    let user = client.user.filter(|_| !access::only_reads(path));
+    Ok(user.map(|it| format!("{}@{}", user_name(it), lookup::node_name(state, me))))
 }
 
 const UNKNOWN_NODE: &str = "the cluster has no record of this node, as after a restore from an \
@@ -192,7 +215,7 @@ fn worker_error(managers: &[String]) -> String {
 fn is_manager(caller: &Caller) -> bool {
     match caller {
         Caller::Member(member) => member.role == common::node::Role::Manager,
-        Caller::Local | Caller::Unknown | Caller::Expired(_) => false,
+        Caller::Local | Caller::Unknown | Caller::Expired(_) | Caller::Operator(_) => false,
     }
 }
 
@@ -326,7 +349,9 @@ async fn forward(
     let error = tokio::select! {
         answer = call(channel, request, is_stream) => match answer {
             Ok(response) if is_stream => {
-                return Ok(response.map(|it| until_leader_lost(it, raft_node.clone(), leader)));
+                let raft_node = raft_node.clone();
+                let lost = async move { until_lost(&raft_node, leader).await };
+                return Ok(response.map(|it| cut_off(it, lost, Status::unavailable(LEADER_LOST))));
             }
             Ok(response) => return Ok(response),
             // The client must send a stream again.
@@ -353,23 +378,6 @@ async fn call(
     let (parts, body) = channel.oneshot(request).await?.into_parts();
     let body = if is_stream { body } else { Body::new(body.collect().await?) };
     Ok(Response::from_parts(parts, body))
-}
-
-/// Ends a response stream with an error when its leader is lost.
-fn until_leader_lost(mut body: Body, raft_node: RaftNode, leader: NodeId) -> Body {
-    // `None` after the error was sent.
-    let mut lost = Some(Box::pin(async move { until_lost(&raft_node, leader).await }));
-    Body::new(StreamBody::new(poll_fn(move |context| {
-        let Some(waiting) = &mut lost else { return Poll::Ready(None) };
-        if waiting.as_mut().poll(context).is_pending() {
-            return Pin::new(&mut body).poll_frame(context);
-        }
-        lost = None;
-        let mut trailers = http::HeaderMap::new();
-        // Without this status, the client would only see a broken stream.
-        drop(Status::unavailable(LEADER_LOST).add_header(&mut trailers));
-        Poll::Ready(Some(Ok(Frame::trailers(trailers))))
-    })))
 }
 
 /// Resolves shortly after `leader` has lost the leadership. Raft's heartbeats show this even if the

@@ -1,14 +1,15 @@
-//! Rate limits for workers and former nodes. Each has a token bucket that gains one second per
-//! second. `runtime::net` limits callers without a certificate.
+//! Rate limits for workers, former nodes and operators. Each has a token bucket that gains one
+//! second per second. `runtime::net` limits callers without a certificate.
 
 use super::access::{self, Access};
 use crate::local_role::LocalRole;
-use common::NodeId;
+use common::{NodeId, OperatorId};
 use http::Request;
 use http_body_util::BodyExt as _;
 use proto::v1::{self, agent_message::Of};
 use runtime::net::Client;
 use runtime::net::quota::{Permit, Quota};
+use runtime::tls::Caller;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
@@ -17,6 +18,8 @@ use tonic::body::Body;
 /// At the same time. Each call can make the manager buffer one message. More than a node may
 /// have streams, so that users' commands never keep it from opening a session.
 const CALLS_MAX: usize = 80;
+/// Fewer than a node may have streams, so that one operator cannot use them up.
+const OPERATOR_CALLS_MAX: usize = 40;
 const CALL_COST: Duration = Duration::from_millis(10);
 /// For anything that may become a Raft log entry without a user's request.
 const WRITE_COST: Duration = Duration::from_millis(500);
@@ -24,7 +27,10 @@ const MESSAGE_COST: Duration = Duration::from_millis(2);
 const BYTE_COST: Duration = Duration::from_micros(1);
 
 #[derive(Debug, Clone)]
-pub(super) struct RateLimits(Quota<NodeId>);
+pub(super) struct RateLimits {
+    of_nodes: Quota<NodeId>,
+    of_operators: Quota<OperatorId>,
+}
 
 /// Counts as a running call until all clones are dropped. `None`: the caller has no limits.
 #[derive(Debug, Clone, Default)]
@@ -32,7 +38,7 @@ pub(super) struct Call(Option<Arc<Permit>>);
 
 impl RateLimits {
     pub(super) fn new() -> RateLimits {
-        RateLimits(Quota::new(CALLS_MAX))
+        RateLimits { of_nodes: Quota::new(CALLS_MAX), of_operators: Quota::new(OPERATOR_CALLS_MAX) }
     }
 
     pub(super) async fn admit(
@@ -45,11 +51,12 @@ impl RateLimits {
             access::check(Access::Managers, caller, &manager.state(), |it| manager.is_raft_peer(it))
                 .is_ok()
         };
-        let limited = Some(&Client::of(request.extensions()).caller).filter(|it| !is_manager(*it));
-        let Some(node) = limited.and_then(|it| Some(it.member()?.node)) else {
-            return Ok(Call(None));
+        let caller = &Client::of(request.extensions()).caller;
+        let permit = match (caller, caller.member()) {
+            (Caller::Operator(operator), _) => self.of_operators.acquire(*operator),
+            (_, Some(member)) if !is_manager(caller) => self.of_nodes.acquire(member.node),
+            _ => return Ok(Call(None)),
         };
-        let permit = self.0.acquire(node);
         let permit =
             permit.ok_or_else(|| Status::resource_exhausted("too many calls; try again"))?;
         // This call makes the leader look at the images of all nodes.

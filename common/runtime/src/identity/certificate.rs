@@ -2,11 +2,14 @@
 
 use super::IdentityError;
 use common::node::Role;
-use common::{ClusterId, NodeId, WallTime};
+use common::{ClusterId, NodeId, OperatorId, WallTime};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use std::str::FromStr;
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer as _, X509Certificate};
+
+/// The organizational unit in the certificates of operators.
+pub const OPERATOR_UNIT: &str = "skep-operator";
 
 /// The DNS name of a role in certificates. TLS clients check it.
 pub fn role_name(role: Role) -> String {
@@ -67,6 +70,14 @@ impl<'a> Certificate<'a> {
             // The first certificate of a node has a long, random number.
             serial: u64::try_from(&self.0.serial).unwrap_or(0),
         })
+    }
+
+    /// `None`: it is not the certificate of an operator.
+    pub(crate) fn operator(&self) -> Option<(OperatorId, ClusterId)> {
+        let subject = self.0.subject();
+        one(subject.iter_organizational_unit(), "role").ok().filter(|it| *it == OPERATOR_UNIT)?;
+        let operator = one(subject.iter_common_name(), "operator").ok()?.parse().ok()?;
+        Some((operator, one(subject.iter_organization(), "cluster").ok()?.parse().ok()?))
     }
 
     pub(crate) fn not_before(&self) -> WallTime {

@@ -4,7 +4,7 @@ use super::quota::{Permit, Quota};
 use super::set_socket_options;
 use crate::supervisor::{OnFailure, Scope};
 use crate::tls::{Caller, Credentials, ServerIdentity, caller};
-use common::NodeId;
+use common::{NodeId, OperatorId};
 use futures_util::stream::unfold;
 use rustls::pki_types::CertificateDer;
 use std::convert::Infallible;
@@ -83,6 +83,7 @@ struct Allowance {
 #[derive(Clone)]
 struct ConnectionLimits {
     of_node: Quota<NodeId>,
+    of_operator: Quota<OperatorId>,
     anonymous: Quota<()>,
     anonymous_of_address: Quota<IpAddr>,
 }
@@ -135,6 +136,7 @@ async fn accept_tls(
     let addresses = Quota::new(HANDSHAKES_PER_ADDRESS_MAX);
     let limits = ConnectionLimits {
         of_node: Quota::new(CONNECTIONS_PER_NODE_MAX),
+        of_operator: Quota::new(CONNECTIONS_PER_NODE_MAX),
         anonymous: Quota::new(ANONYMOUS_MAX),
         anonymous_of_address: Quota::new(ANONYMOUS_PER_ADDRESS_MAX),
     };
@@ -181,6 +183,8 @@ async fn handshake(
     let address = stream.get_ref().0.peer_addr()?.ip().to_canonical();
     let (permit, anonymous) = if let Some(member) = caller.member() {
         (limits.of_node.acquire(member.node), None)
+    } else if let Caller::Operator(operator) = caller {
+        (limits.of_operator.acquire(operator), None)
     } else {
         let time = Box::pin(tokio::time::sleep(ANONYMOUS_LIMIT));
         let slot = limits.anonymous.acquire(()).ok_or(io::ErrorKind::QuotaExceeded)?;

@@ -136,8 +136,11 @@ impl ClientCertVerifier for ClientVerifier {
         let end = read(end_entity)?.not_after().0 / 1_000;
         let now = UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs().min(end)));
         let verified = self.webpki.verify_client_cert(end_entity, &[], now)?;
-        let member = member(end_entity)?;
-        if member.cluster != self.cluster {
+        let cluster = match read(end_entity)?.operator() {
+            Some((_, cluster)) => cluster,
+            None => member(end_entity)?.cluster,
+        };
+        if cluster != self.cluster {
             return Err(CertificateError::ApplicationVerificationFailure.into());
         }
         Ok(verified)
@@ -178,8 +181,12 @@ pub(crate) fn caller(
     now: WallTime,
 ) -> Result<Caller, Error> {
     let Some([end_entity, ..]) = certificates else { return Ok(Caller::Unknown) };
+    let certificate = read(end_entity)?;
+    let has_expired = certificate.not_after() < now;
+    if let Some((operator, _)) = certificate.operator() {
+        return Ok(if has_expired { Caller::Unknown } else { Caller::Operator(operator) });
+    }
     let member = member(end_entity)?;
-    let has_expired = read(end_entity)?.not_after() < now;
     Ok(if has_expired { Caller::Expired(member) } else { Caller::Member(member) })
 }
 

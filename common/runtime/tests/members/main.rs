@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "the line of the panic shows what failed")]
 
 #[path = "../../../../manager/src/ca.rs"]
-#[expect(unreachable_pub, reason = "the manager uses it as a public module")]
+#[expect(unreachable_pub, dead_code, reason = "the manager uses all of it as a public module")]
 mod ca;
 mod connections;
 mod identities;

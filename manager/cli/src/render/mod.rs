@@ -14,6 +14,7 @@ pub(super) mod netcheck;
 pub(super) mod networks;
 pub(super) mod node_json;
 pub(super) mod nodes;
+pub(super) mod operators;
 mod output;
 mod ports;
 pub(super) mod progress;

@@ -88,7 +88,7 @@ fn remedy(exit_code: Option<i32>) -> &'static str {
 pub(crate) async fn dial_stdio(address: Address) -> Result<(), CliError> {
     let socket = match &address {
         Address::Socket(path) => path,
-        Address::Ssh(_) => Path::new(DEFAULT_SOCKET),
+        Address::Ssh(_) | Address::Operator(_) => Path::new(DEFAULT_SOCKET),
     };
     let failed = |error: io::Error| CliError::Failed(format!("lost the connection: {error}"));
     let mut daemon = runtime::net::connect_socket(socket).await?.into_std().map_err(failed)?;

@@ -129,6 +129,7 @@ impl State {
             Change::RemoveTask { task } => self.drop_task(*task),
             Change::SetLogin { registry, login } => self.set_login(registry, login.as_ref()),
             Change::RecordStack { stack, restored } => self.record_stack(stack, *restored, author),
+            Change::SetOperator { name, operator } => self.set_operator(name, operator.as_ref()),
         }
     }
 

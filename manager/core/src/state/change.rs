@@ -2,6 +2,7 @@
 
 use crate::state::addresses::AllocationError;
 use crate::state::configs::CONFIGS_BYTES_MAX;
+use crate::state::operators::Operator;
 use common::cluster::{CertificateAuthority, Cluster};
 use common::config::{ConfigKind, ConfigObject};
 use common::container::VolumeMount;
@@ -128,6 +129,8 @@ pub enum Change {
 
     /// Adds the stack, as it is now, to its history. `restored`: the version of a rollback.
     RecordStack { stack: Name, restored: Option<u32> },
+    /// `None` removes the operator.
+    SetOperator { name: Name, operator: Option<Operator> },
 }
 
 /// Changes to configs and secrets.

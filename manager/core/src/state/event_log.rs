@@ -81,7 +81,7 @@ impl Entry {
 
 /// `state` is the one before the change. Details never contain values of variables or labels.
 pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
-    use ObjectKind::{Cluster, Node, Registry, Service, Stack, Volume};
+    use ObjectKind::{Cluster, Node, Operator, Registry, Service, Stack};
     Some(match change {
         Change::InitCluster(cluster) => entry(Cluster, "create", cluster.id),
         Change::SetJoinSecret { role, .. } => entry(Cluster, "rotate", "join-token").with(role),
@@ -92,11 +92,11 @@ pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
         Change::SetLogin { registry, login } => {
             entry(Registry, if login.is_some() { "login" } else { "logout" }, registry)
         }
+        Change::SetOperator { name, operator: None } => entry(Operator, "remove", name),
+        Change::SetOperator { name, .. } => entry(Operator, "create", name),
         Change::Config(change) => of_config(state, change)?,
         Change::Network(change) => of_network(state, change)?,
-        Change::Volume(VolumeChange::Create { volume, .. }) => entry(Volume, "create", volume),
-        Change::Volume(VolumeChange::Remove { volume, .. }) => entry(Volume, "remove", volume),
-        Change::Volume(VolumeChange::Forget { volume, .. }) => entry(Volume, "forget", volume),
+        Change::Volume(change) => of_volume(change)?,
         Change::AddNode(node) => entry(Node, "join", &node.name).with(node.spec.role),
         Change::SetNodeSpec { node, spec, .. } => of_node_spec(state, *node, spec)?,
         Change::SetNodeState { node, state: new, .. } => of_node_state(state, *node, new)?,
@@ -125,8 +125,7 @@ pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
         Change::ObserveTask { task, node, observed } => {
             of_failure(state, (*task, *node), observed.failure.as_ref()?)?
         }
-        Change::Volume(_)
-        | Change::DescribeNode { .. }
+        Change::DescribeNode { .. }
         | Change::DropService { .. }
         | Change::CreateTask(_)
         | Change::PlaceTask { .. }
@@ -166,6 +165,18 @@ fn of_network(state: &State, change: &NetworkChange) -> Option<Entry> {
         NetworkChange::EnableAddressAllocation { .. } => return None,
     };
     Some(entry(ObjectKind::Network, action, name))
+}
+
+fn of_volume(change: &VolumeChange) -> Option<Entry> {
+    let (action, volume) = match change {
+        VolumeChange::Create { volume, .. } => ("create", volume),
+        VolumeChange::Remove { volume, .. } => ("remove", volume),
+        VolumeChange::Forget { volume, .. } => ("forget", volume),
+        VolumeChange::Found { .. } | VolumeChange::MoveHome { .. } | VolumeChange::Gone { .. } => {
+            return None;
+        }
+    };
+    Some(entry(ObjectKind::Volume, action, volume))
 }
 
 fn of_node_spec(state: &State, node: NodeId, new: &NodeSpec) -> Option<Entry> {

@@ -32,7 +32,9 @@ impl State {
 /// A change that sets a new field needs a new level too: an older manager would drop the field.
 fn feature_level(change: &Change) -> u32 {
     match change {
-        Change::RecordStack { .. } | Change::Volume(VolumeChange::Create { .. }) => 4,
+        Change::RecordStack { .. }
+        | Change::SetOperator { .. }
+        | Change::Volume(VolumeChange::Create { .. }) => 4,
         Change::RotateCa { .. } | Change::SetUnlockKey { .. } => 2,
         Change::RevokeCertificates { .. } | Change::SetPeerKey { .. } => 1,
         Change::InitCluster(_)
