@@ -1,16 +1,20 @@
-//! The text of `skep --help`, with the commands in groups: clap can only print them as one list.
+//! `skep --help`, shell completion and manual pages.
 
-const COMMAND_GROUPS: [(&str, &[&str]); 7] = [
+use crate::{CliError, out};
+use std::path::Path;
+
+const COMMAND_GROUPS: [(&str, &[&str]); 8] = [
     ("Applications", &["stack", "service", "build"]),
     ("Tasks", &["logs", "exec", "run", "cp", "forward"]),
-    ("Cluster", &["init", "join", "leave", "join-token", "node", "context", "daemon"]),
+    ("Cluster", &["init", "join", "leave", "join-token", "node", "context"]),
+    ("Installation", &["daemon", "completion"]),
     ("Resources", &["image", "network", "volume", "config", "secret", "login", "logout"]),
     ("Security", &["operator", "autolock", "unlock", "unlock-key", "ca"]),
     ("Recovery", &["backup", "restore", "rejoin"]),
     ("Diagnostics", &["status", "why", "events", "top", "stats", "netcheck", "version"]),
 ];
 
-/// Lists the subcommands of `skep` in groups.
+/// Lists the subcommands of `skep` in groups: clap can only print them as one list.
 pub(super) fn group_commands(skep: clap::Command) -> clap::Command {
     let header = *skep.get_styles().get_header();
     let literal = *skep.get_styles().get_literal();
@@ -28,6 +32,17 @@ pub(super) fn group_commands(skep: clap::Command) -> clap::Command {
     template += &format!("\n{header}Options:{header:#}\n");
     template += "{options}{after-help}";
     skep.help_template(template)
+}
+
+pub(super) fn completion(shell: clap_complete::Shell) -> Result<(), CliError> {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut crate::command(), "skep", &mut script);
+    out::write(script)
+}
+
+pub(super) fn manual(directory: &Path) -> Result<(), CliError> {
+    let written = clap_mangen::generate_to(crate::command(), directory);
+    written.map_err(|it| CliError::Failed(format!("cannot write to {}: {it}", directory.display())))
 }
 
 #[cfg(test)]

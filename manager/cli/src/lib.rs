@@ -179,6 +179,15 @@ Examples:
     /// Connect standard input and output to the daemon, for `--host ssh://`
     #[command(hide = true)]
     DialStdio,
+    /// Print the completion script for a shell
+    #[command(after_help = "Example:\n  source <(skep completion bash)")]
+    Completion {
+        /// Name of the shell
+        shell: clap_complete::Shell,
+    },
+    /// Write the manual pages into a directory
+    #[command(hide = true)]
+    Manual { directory: std::path::PathBuf },
     /// Run the daemon in the foreground; normally systemd starts it
     Daemon(DaemonOptions),
     /// Show the versions of the client and the daemon
@@ -208,6 +217,8 @@ where
     let result = match command {
         Command::Daemon(given) => daemon(given).await.map_err(CliError::Daemon),
         Command::Context(given) => context::run(context, host, given),
+        Command::Completion { shell } => help::completion(shell),
+        Command::Manual { directory } => help::manual(&directory),
         Command::DialStdio => target::ssh::dial_stdio(host.unwrap_or_default()).await,
         command => {
             async { call(&Target::new(context::address(context, host)?), command).await }.await
@@ -253,7 +264,11 @@ async fn call(target: &Target, command: Command) -> Result<(), CliError> {
         Command::Login(given) => login::login(target, given).await,
         Command::Logout { registry } => login::logout(target, &registry).await,
         Command::Version { format } => cluster::version(target, format).await,
-        Command::Daemon(_) | Command::Context(_) | Command::DialStdio => {
+        Command::Daemon(_)
+        | Command::Context(_)
+        | Command::DialStdio
+        | Command::Completion { .. }
+        | Command::Manual { .. } => {
             unreachable!("these commands need no connection")
         }
     }
