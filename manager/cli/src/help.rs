@@ -7,7 +7,7 @@ const COMMAND_GROUPS: [(&str, &[&str]); 8] = [
     ("Applications", &["stack", "service", "build"]),
     ("Tasks", &["logs", "exec", "run", "cp", "forward"]),
     ("Cluster", &["init", "join", "leave", "join-token", "node", "context"]),
-    ("Installation", &["daemon", "completion"]),
+    ("Installation", &["add", "upgrade", "daemon", "completion"]),
     ("Resources", &["image", "network", "volume", "config", "secret", "login", "logout"]),
     ("Security", &["operator", "autolock", "unlock", "unlock-key", "ca"]),
     ("Recovery", &["backup", "restore", "rejoin"]),

@@ -13,6 +13,7 @@ mod error;
 mod events;
 mod help;
 mod image;
+mod install;
 mod login;
 mod network;
 mod node;
@@ -73,6 +74,8 @@ enum Command {
     Autolock(autolock::AutolockCommand),
     #[command(flatten)]
     Recovery(recovery::RecoveryCommand),
+    #[command(flatten)]
+    Install(install::InstallCommand),
     /// Manage the certificate authority of the cluster
     #[command(subcommand)]
     Ca(ca::CaCommand),
@@ -243,6 +246,7 @@ async fn call(target: &Target, command: Command) -> Result<(), CliError> {
         Command::Recovery(given) => recovery::run(target, given).await,
         Command::Ca(given) => ca::run(target, given).await,
         Command::Operator(given) => operator::run(target, given).await,
+        Command::Install(given) => Box::pin(install::run(target, given)).await,
         Command::Node(given) => node::run(target, given).await,
         Command::Service(given) => Box::pin(service::run(target, given)).await,
         Command::Build(given) => Box::pin(build::run(target, *given)).await,

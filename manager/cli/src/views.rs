@@ -77,6 +77,7 @@ pub(super) struct NodeView {
     pub(super) since: Stamp,
     pub(super) manager: ManagerStatus,
     pub(super) is_self: bool,
+    pub(super) is_connected: Option<bool>,
     pub(super) clock_offset_millis: Option<i64>,
     pub(super) images: Vec<String>,
     /// Conflicts on the node with the cluster's networks and ports.
@@ -150,6 +151,7 @@ impl TryFrom<v1::NodeView> for NodeView {
             since: stamp(status.since),
             manager,
             is_self: view.is_self,
+            is_connected: view.is_connected,
             clock_offset_millis: view.clock_offset_millis,
             images: view.images,
             obstacles: view.obstacles,

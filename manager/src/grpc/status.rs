@@ -145,6 +145,7 @@ pub(super) async fn list_nodes(
             node: Some(v1::Node::from(&*node)),
             manager_status: manager_status(manager.raft_node(), manager.node, &node).into(),
             is_self: contacted == Some(node.id),
+            is_connected: manager.leader().map(|_| manager.streams.is_connected(node.id)),
             clock_offset_millis,
             images,
             obstacles,

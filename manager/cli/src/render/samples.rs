@@ -311,6 +311,7 @@ pub(crate) fn node(id: u64, name: &str) -> NodeView {
         since: at(500),
         manager: ManagerStatus::None,
         is_self: false,
+        is_connected: Some(true),
         clock_offset_millis: None,
         images: Vec::new(),
         obstacles: Vec::new(),

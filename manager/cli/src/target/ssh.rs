@@ -5,15 +5,16 @@ use super::{Address, BadAddress, DEFAULT_SOCKET};
 use crate::{CliError, out};
 use std::io::{self, Read as _};
 use std::{fmt, net::Shutdown, path::Path, process::Stdio, str::FromStr};
-use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tonic::transport::Channel;
 
 /// Precedes the daemon's first bytes. A login script may print other lines before it.
 const CONNECTED: &str = "skep is connected\n";
 /// `ssh` must survive Ctrl-C, so that the command can pass it on or clean up.
-const RUN_SSH: &str = "trap '' INT; exec ssh -T -o ConnectTimeout=10 -o ServerAliveInterval=3 \
-    -o ServerAliveCountMax=3 \"$@\"";
+const RUN_SSH: &str = "trap '' INT; exec ssh \"$@\"";
+const OPTIONS: [&str; 4] =
+    ["-T", "-oConnectTimeout=10", "-oServerAliveInterval=3", "-oServerAliveCountMax=3"];
 const SSH_FAILED: i32 = 255;
 const NO_SUCH_COMMAND: i32 = 127;
 
@@ -37,6 +38,36 @@ impl fmt::Display for Destination {
     }
 }
 
+impl Destination {
+    /// The same user and port on another machine.
+    pub(crate) fn with_host(&self, host: std::net::IpAddr) -> Destination {
+        let (user, rest) = self.0.split_at(self.0.rfind('@').map_or(0, |it| it + 1));
+        let port = rest.rfind(':').filter(|_| !rest.ends_with(']')).map_or("", |it| &rest[it..]);
+        let host = if host.is_ipv6() { format!("[{host}]") } else { host.to_string() };
+        Destination(format!("{user}{host}{port}"))
+    }
+
+    /// Runs a script of `sh`, and returns its output. Its errors go to the user.
+    pub(crate) async fn run(&self, script: &str, input: &[u8]) -> Result<String, CliError> {
+        let failed = |error| CliError::Failed(format!("cannot run ssh: {error}"));
+        let remote = format!("sh -c '{}'", script.replace('\'', r"'\''"));
+        let mut ssh = Command::new("ssh");
+        ssh.args(OPTIONS).args([self.to_string(), remote]).kill_on_drop(true);
+        let mut ssh = ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map_err(failed)?;
+        let mut pipe = ssh.stdin.take().expect("it is a pipe");
+        // If the script does not read, its exit code tells why.
+        let write = async move { drop(pipe.write_all(input).await) };
+        let output = tokio::join!(write, ssh.wait_with_output()).1.map_err(failed)?;
+        match output.status.code() {
+            Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+            code @ (Some(SSH_FAILED) | None) => {
+                Err(CliError::Failed(format!("cannot connect to {self}: {}", remedy(code))))
+            }
+            Some(_) => Err(CliError::Failed(format!("the command on {self} has failed"))),
+        }
+    }
+}
+
 pub(super) struct Tunnel {
     pub(super) channel: Channel,
     ssh: Child,
@@ -52,7 +83,7 @@ impl Tunnel {
              else exec skep dial-stdio; fi'"
         );
         let mut ssh = Command::new("sh");
-        ssh.args(["-c", RUN_SSH, "ssh", &url, &remote]).kill_on_drop(true);
+        ssh.args(["-c", RUN_SSH, "ssh"]).args(OPTIONS).args([&url, &remote]).kill_on_drop(true);
         let mut ssh = ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map_err(failed)?;
         let (input, output) = ssh.stdin.take().zip(ssh.stdout.take()).expect("both are pipes");
         let (mut output, mut line) = (BufReader::new(output), Vec::new());
