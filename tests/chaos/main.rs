@@ -13,9 +13,8 @@ use report::Round;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::mpsc::{TryRecvError, sync_channel};
 use std::time::{Duration, Instant};
-use tests::calls::{Calls, call_host, call_published_port};
+use tests::calls::{call_host, call_published_port, under_load};
 use tests::cluster::{form_started, leader, running, text};
 use tests::hosts::{Daemon, Lab, binary};
 use tests::images::testbox;
@@ -144,7 +143,7 @@ impl Chaos<'_> {
             hosts[..count].iter().map(|it| Fault::choose(*it, random)).collect();
         let duration = Duration::from_secs(FAULT_SECONDS[below(random, FAULT_SECONDS.len())]);
         let started = Instant::now();
-        let (calls, (broken, recovery)) = under_load(lab, client, || {
+        let (calls, (broken, recovery)) = under_load(lab, &[client], PORT, PER_SECOND, || {
             self.workload.change(lab, random);
             faults.iter().for_each(|it| self.machines.begin(it));
             self.workload.change(lab, random);
@@ -170,23 +169,6 @@ impl Chaos<'_> {
         assert_eq!(after.failed, 0, "requests failed without a fault: {}", after.output);
         Round { faults, broken, recovery, requests, failed }
     }
-}
-
-/// Sends requests to a host until `during` returns or panics.
-fn under_load<T>(lab: &Lab, host: usize, during: impl FnOnce() -> T) -> (Calls, T) {
-    let (running, ended) = sync_channel::<()>(0);
-    std::thread::scope(|scope| {
-        let client = scope.spawn(move || {
-            let next = || call_host(lab, host, PORT, 5 * PER_SECOND, PER_SECOND);
-            let is_running = || ended.try_recv() == Err(TryRecvError::Empty);
-            Calls::sum(std::iter::from_fn(|| is_running().then(next)))
-        });
-        let result = {
-            let _running = running;
-            during()
-        };
-        (client.join().expect("the client does not panic"), result)
-    })
 }
 
 fn below(random: &mut IdGen, end: usize) -> usize {

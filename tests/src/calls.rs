@@ -2,6 +2,7 @@
 
 use crate::cluster::{WAIT_LIMIT, containers};
 use crate::hosts::{Lab, Output, binary};
+use std::sync::mpsc::{TryRecvError, sync_channel};
 
 /// The results of `testbox call`.
 #[derive(Debug)]
@@ -83,6 +84,32 @@ pub fn call_published_port(
         let callers: Vec<_> = hosts.iter().map(call).collect();
         during();
         Calls::sum(callers.into_iter().map(|it| it.join().expect("the caller does not panic")))
+    })
+}
+
+/// Sends requests to each of the hosts until `during` returns or panics.
+pub fn under_load<T>(
+    lab: &Lab,
+    hosts: &[usize],
+    port: u16,
+    per_second: usize,
+    during: impl FnOnce() -> T,
+) -> (Calls, T) {
+    std::thread::scope(|scope| {
+        let start = |&host: &usize| {
+            let (running, ended) = sync_channel::<()>(0);
+            let client = scope.spawn(move || {
+                let next = || call_host(lab, host, port, 5 * per_second, per_second);
+                let is_running = || ended.try_recv() == Err(TryRecvError::Empty);
+                Calls::sum(std::iter::from_fn(|| is_running().then(next)))
+            });
+            (running, client)
+        };
+        let (running, clients): (Vec<_>, Vec<_>) = hosts.iter().map(start).unzip();
+        let result = during();
+        drop(running);
+        let calls = clients.into_iter().map(|it| it.join().expect("the client does not panic"));
+        (Calls::sum(calls), result)
     })
 }
 

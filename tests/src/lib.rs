@@ -8,4 +8,5 @@ pub mod hosts;
 pub mod images;
 pub mod inprocess;
 pub mod registry;
+pub mod terminal;
 pub mod torture;

@@ -137,6 +137,13 @@ impl Host {
         self.run(&[&[program.as_str()][..], arguments].concat())
     }
 
+    /// Runs a script in `/root`, with `skep` in its PATH. It stops at the first error.
+    pub fn shell(&self, script: &str) -> Output {
+        let skep = binary("skep");
+        let folder = skep.parent().expect("a program has a parent folder").display();
+        self.run(&["sh", "-ec", &format!("export HOME=/root PATH=$PATH:{folder}; cd; {script}")])
+    }
+
     /// Runs `docker` with this host's engine.
     pub fn docker(&self, arguments: &[&str]) -> Output {
         self.docker_with_input(arguments, &[])

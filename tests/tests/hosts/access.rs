@@ -5,6 +5,7 @@ use nix::sys::signal::Signal;
 use tests::cluster::{WAIT_LIMIT, form_with, leader, skep, wait_running};
 use tests::hosts::{Daemon, Host, Lab, binary};
 use tests::images::Image;
+use tests::terminal::Terminal;
 
 const PROGRAMS: [&str; 6] = ["sh", "cat", "sleep", "stty", "httpd", "id"];
 
@@ -47,48 +48,15 @@ fn script(line: &str) -> String {
     format!("PATH={}:$PATH; cd /root; {line}", skep.parent().expect("it is a file").display())
 }
 
-/// A real terminal, with a shell on the client.
-struct Terminal<'a>(&'a Lab, &'a Host);
-
-impl Terminal<'_> {
-    fn open(cluster: &Cluster) -> Terminal<'_> {
-        let terminal = Terminal(&cluster.0, cluster.client());
-        let shell = script("PS1='client> ' exec sh");
-        terminal.tmux(&["new-session", "-d", "-x", "100", "-y", "30", &shell]);
-        terminal.expect("client>");
-        terminal
-    }
-
-    fn tmux(&self, arguments: &[&str]) -> String {
-        self.1.run(&[&["env", "SHELL=/bin/sh", "tmux", "-S", "/run/tmux"], arguments].concat()).ok()
-    }
-
-    fn enter(&self, line: &str) {
-        self.tmux(&["send-keys", line, "Enter"]);
-    }
-
-    fn screen(&self) -> String {
-        self.tmux(&["capture-pane", "-p", "-J"])
-    }
-
-    /// Waits until the screen ends with these lines.
-    fn expect(&self, text: &str) {
-        self.0.wait_for(&format!("{text:?} on the screen"), WAIT_LIMIT, || {
-            let screen = self.screen();
-            screen.lines().map(str::trim_end).collect::<Vec<_>>().join("\n").ends_with(text)
-        });
-    }
-
-    fn exec(&self) {
-        self.enter("skep exec -e 'PS1=task> ' web");
-        self.expect("\ntask>");
-    }
+fn exec(terminal: &Terminal<'_>) {
+    terminal.enter("skep exec -e 'PS1=task> ' web");
+    terminal.expect("\ntask>");
 }
 
 #[test]
 fn exec_behaves_like_a_local_shell_and_leaves_no_process() {
     let cluster = Cluster::new("exec");
-    let terminal = Terminal::open(&cluster);
+    let terminal = Terminal::open(&cluster.0, cluster.client(), (100, 30));
     let sleeps = "pgrep -fx 'sleep 4242'";
     let start_sleep = || {
         terminal.enter("sleep 4242");
@@ -96,7 +64,7 @@ fn exec_behaves_like_a_local_shell_and_leaves_no_process() {
     };
     let wait_no_sleep = || cluster.wait_until_worker("its end", &format!("! {sleeps}"));
 
-    terminal.exec();
+    exec(&terminal);
     for (columns, rows) in [("100", "30"), ("70", "20")] {
         terminal.tmux(&["resize-window", "-x", columns, "-y", rows]);
         terminal.enter(&format!(
@@ -114,7 +82,7 @@ fn exec_behaves_like_a_local_shell_and_leaves_no_process() {
     terminal.enter("echo $?");
     terminal.expect("\n7\nclient>");
 
-    terminal.exec();
+    exec(&terminal);
     start_sleep();
     cluster.0.host(3).kill_daemon(Signal::SIGKILL);
     terminal.expect("client>");
@@ -123,7 +91,7 @@ fn exec_behaves_like_a_local_shell_and_leaves_no_process() {
     wait_no_sleep();
 
     wait_running(&cluster.0, cluster.client(), "web", 1);
-    terminal.exec();
+    exec(&terminal);
     terminal.enter("trap '' HUP");
     start_sleep();
     terminal.tmux(&["kill-server"]);
