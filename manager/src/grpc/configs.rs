@@ -10,6 +10,7 @@ use manager_core::state::lookup;
 use proto::convert::ConfigView;
 use proto::v1;
 use runtime::sealing::new_secrets_key;
+use std::collections::BTreeSet;
 use tonic::Status;
 
 pub(super) async fn create(
@@ -35,6 +36,8 @@ pub(super) async fn list(
     for given in &request.configs {
         configs.push(lookup::config(&state, kind, given).map_err(not_found)?);
     }
+    let mut seen = BTreeSet::new();
+    configs.retain(|it| seen.insert(it.id));
     let views = configs.into_iter().map(|config| match request.with_content {
         true => ConfigView::with_content(config),
         false => ConfigView::without_content(config),

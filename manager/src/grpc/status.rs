@@ -14,7 +14,7 @@ use manager_core::status::{self, ClusterView, Goal, NodeView};
 use proto::v1;
 use proto::v1::node_view::ManagerStatus;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Reads in the leader loop. Without one, `read` gets only the replicated state.
@@ -42,7 +42,10 @@ pub(super) fn select_services(state: &State, given: &[String]) -> Reply<Vec<Arc<
         services.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
         return Ok(services);
     }
-    given.iter().map(|it| lookup::service(state, it).cloned().map_err(not_found)).collect()
+    let services = given.iter().map(|it| lookup::service(state, it).cloned().map_err(not_found));
+    let (mut services, mut seen) = (services.collect::<Reply<Vec<_>>>()?, BTreeSet::new());
+    services.retain(|it| seen.insert(it.id));
+    Ok(services)
 }
 
 pub(super) async fn list_services(
@@ -110,10 +113,10 @@ fn select_tasks<'a>(
     if request.services.is_empty() && request.nodes.is_empty() {
         tasks.extend(state.tasks());
     }
-    for given in &request.services {
+    for given in BTreeSet::from_iter(&request.services) {
         tasks.extend(state.tasks_of(lookup::service(state, given).map_err(not_found)?.id));
     }
-    for given in &request.nodes {
+    for given in BTreeSet::from_iter(&request.nodes) {
         let node = lookup::node(state, &resolve(given, contacted)).map_err(not_found)?;
         tasks.extend(state.tasks_on(node.id));
     }
