@@ -53,7 +53,7 @@ impl DataDir {
 
     /// Without its key, what remains of the database on the disk is unreadable.
     pub(crate) fn erase_store(&self) -> io::Result<()> {
-        if_exists(fs::remove_dir_all(self.path.join("store")))?;
+        if_exists(fs::remove_dir_all(self.store_folder()))?;
         runtime::files::erase(&self.path.join("store.key"))
     }
 
@@ -61,6 +61,10 @@ impl DataDir {
         self.erase_store()?;
         if_exists(fs::remove_file(self.path.join("reserve")))?;
         if_exists(fs::remove_dir_all(self.backups())).map(drop)
+    }
+
+    pub(crate) fn store_folder(&self) -> PathBuf {
+        self.path.join("store")
     }
 
     pub(crate) fn backups(&self) -> PathBuf {

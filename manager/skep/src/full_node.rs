@@ -148,6 +148,21 @@ impl FullNode {
         Ok(InitResult { credentials, record, worker_token })
     }
 
+    /// A manager that has lost only its identity still has the cluster's state.
+    async fn check_store_is_dispensable(&mut self) -> Result<(), String> {
+        let folder = self.data_dir.store_folder();
+        let Some(Ok(store)) = folder.exists().then(|| self.store()) else { return Ok(()) };
+        let state = raft::recovery::read_state(store).await.unwrap_or_default();
+        if state.active_services().next().is_none() {
+            return Ok(());
+        }
+        Err(format!(
+            "this machine still has the services of a cluster: `skep init --force-new-cluster` \
+             continues with them. To discard them, stop skep and delete {}",
+            folder.display()
+        ))
+    }
+
     async fn state_to_recover(&mut self, recovery: &Recovery) -> Result<State, String> {
         match (&recovery.backup, &self.running) {
             (Some(backup), _) => {
@@ -166,6 +181,7 @@ impl ManagerLifecycle for FullNode {
 
     async fn init_cluster(&mut self, parameters: InitParameters) -> Result<InitResult, String> {
         self.check(parameters.listen).await?;
+        self.check_store_is_dispensable().await?;
         let (identity, changes) = first_manager::new_cluster(&parameters)?;
         self.erase_store().await?;
         self.run_first_manager(&parameters, identity, Start::NewCluster, changes).await
