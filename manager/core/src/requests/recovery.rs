@@ -5,6 +5,7 @@ use crate::state::State;
 use crate::state::change::Change;
 use common::NodeId;
 use common::calendar::rfc3339;
+use common::cluster::FEATURE_LEVEL;
 use common::node::{Node, NodeSpec, Role};
 
 #[derive(Debug)]
@@ -17,6 +18,14 @@ pub struct Recovered {
 
 /// The machine continues as the node with its ID or its name. Otherwise it is a new node.
 pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
+    if state.has_feature_level(FEATURE_LEVEL + 1)
+        && state.nodes().any(|it| it.spec.role == Role::Manager && it.has_connected())
+    {
+        return super::conflict(
+            "a newer version of skep has written this state, and this one would lose parts of it: \
+            upgrade skep first",
+        );
+    }
     let known = state.node(machine.id).or_else(|| state.node_named(machine.name.as_str()));
     let (node, name) = known.map_or((machine.id, &machine.name), |it| (it.id, &it.name));
     let mut summary = vec![
@@ -49,6 +58,7 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
             "Do not start them with their old data: they could form a second cluster.".to_owned(),
         );
     }
+    summary.push("Repeat any later `node rm`, `operator rm` or rotation of keys.".to_owned());
     summary.push(match state.unlock_key() {
         Some(_) => "Autolock is on. Afterwards, save the key from `skep unlock-key`.".to_owned(),
         None => "Autolock is off.".to_owned(),
