@@ -33,6 +33,8 @@ pub(crate) struct Workload {
     uncertain: BTreeSet<(Setting, String)>,
     /// `web` may have any of its earlier versions.
     is_rolled_back: bool,
+    /// An unacknowledged rollback may take effect even after a later update.
+    may_roll_back: bool,
 }
 
 impl Workload {
@@ -65,8 +67,10 @@ impl Workload {
             4 => (Setting::Availability, ["active", "drain"][number % 2].to_owned()),
             5 => (Setting::Extra, number.is_multiple_of(2).to_string()),
             6 => {
-                self.is_rolled_back = true;
-                try_command(host, "service rollback -d web");
+                match try_command(host, "service rollback -d web") {
+                    true => self.is_rolled_back = true,
+                    false => self.may_roll_back = true,
+                }
                 return;
             }
             _ => (Setting::Replicas, (2 + number % 4).to_string()),
@@ -81,6 +85,7 @@ impl Workload {
             Setting::Extra => "service rm extra".to_owned(),
         };
         if try_command(host, &line) {
+            self.is_rolled_back &= setting != Setting::Version("web");
             self.acknowledged.insert(setting, value);
         } else {
             self.uncertain.insert((setting, value));
@@ -93,7 +98,8 @@ impl Workload {
             let value = &found[setting];
             let is_possible = value == promised
                 || self.uncertain.contains(&(*setting, value.clone()))
-                || self.is_rolled_back && *setting == Setting::Version("web");
+                || (self.is_rolled_back || self.may_roll_back)
+                    && *setting == Setting::Version("web");
             assert!(is_possible, "{setting:?} is {value}, but {promised} was acknowledged");
         }
         *self = Workload { acknowledged: found, ..Workload::default() };

@@ -47,6 +47,7 @@ fn floods_neither_stop_nor_fill_a_manager() {
         times[times.len() / 2],
         times[times.len() - 1]
     );
+    assert!(manager.log().len() < 1 << 20);
     assert!(memory < 128 && stored < 8 + seconds / 4);
     assert_eq!(manager.client().nodes().expect("the manager answers").rows.len(), 2);
 }
