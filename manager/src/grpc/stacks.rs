@@ -9,6 +9,9 @@ use common::stack::{PlannedAction, ServicePlan, StackSpec};
 use manager_core::requests::stacks::{self, Deployment};
 use manager_core::state::State;
 use proto::v1;
+use tonic::Code;
+
+const ATTEMPTS_MAX: u32 = 3;
 
 pub(super) async fn deploy(
     manager: &Manager,
@@ -16,14 +19,23 @@ pub(super) async fn deploy(
 ) -> Reply<v1::DeployStackResponse> {
     let resolve = ResolveImage::try_from(request.resolve_image())?;
     let mut spec: StackSpec = read_spec(request.spec)?;
-    let mut warnings = image_versions::resolve(manager, &mut spec.services, resolve).await?;
-    let state = manager.state();
-    let mut deployment = stacks::deploy(&state, spec, &mut new_ids()).map_err(refused)?;
-    warnings.append(&mut deployment.warnings);
-    deployment.warnings = warnings;
-    match request.plan_only {
-        true => Ok(plan(&deployment)),
-        false => commit(manager, &state, deployment).await,
+    let warnings = image_versions::resolve(manager, &mut spec.services, resolve).await?;
+    let mut attempts = 1;
+    loop {
+        let state = manager.state();
+        let mut deployment =
+            stacks::deploy(&state, spec.clone(), &mut new_ids()).map_err(refused)?;
+        deployment.warnings.splice(..0, warnings.clone());
+        if request.plan_only {
+            return Ok(plan(&deployment));
+        }
+        match commit(manager, &state, deployment).await {
+            // The planner may just have removed a config or network that the stack needs again.
+            Err(it) if it.code() == Code::FailedPrecondition && attempts < ATTEMPTS_MAX => {
+                attempts += 1
+            }
+            result => return result,
+        }
     }
 }
 
