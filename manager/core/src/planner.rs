@@ -82,6 +82,7 @@ impl Planner {
             }
             // A changed node affects the services that run on it, and every global service.
             Event::NodeChanged(node) => {
+                self.volumes_due.insert(node);
                 self.dirty.extend(state.tasks_on(node).map(|it| it.service));
                 self.dirty.extend(orchestrator::global_services(state));
             }
@@ -90,7 +91,12 @@ impl Planner {
                 self.dirty.extend(state.services().map(|it| it.id));
                 self.volumes_due.extend(state.nodes().map(|it| it.id));
             }
-            Event::VolumesChanged => self.volumes_due.extend(state.nodes().map(|it| it.id)),
+            Event::VolumesChanged => {
+                self.volumes_due.extend(state.nodes().map(|it| it.id));
+                // A forgotten volume no longer pins its tasks.
+                let down = state.nodes().filter(|it| it.status.state.is_down());
+                self.dirty.extend(down.flat_map(|it| state.tasks_on(it.id)).map(|it| it.service));
+            }
             Event::ConfigChanged(_) | Event::NetworkChanged(_) => self.unused_due = true,
             // Tasks that wait for an image are placed in every plan.
             Event::ClusterChanged | Event::LoginsChanged => {}

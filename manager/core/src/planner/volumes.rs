@@ -60,7 +60,8 @@ pub(crate) fn record_reported_volumes(draft: &mut Draft<'_>, node: NodeId) {
         tasks.iter().flat_map(|it| volumes_to_rehome(draft, it, node)).collect();
     let mut changes: Vec<VolumeChange> =
         moved.into_iter().map(|volume| VolumeChange::MoveHome { volume, node }).collect();
-    if let Some(names) = draft.reported.volumes_of(node) {
+    // The old report of a down node would bring back a volume that a user has forgotten.
+    if let Some(names) = draft.reported.volumes_of(node).filter(|_| draft.state.is_up(node)) {
         let specs = tasks.iter().filter_map(|it| draft.state.task_spec(it));
         let is_new = |name: &str| names.contains(name) && !draft.state.has_volume(node, name);
         let found: BTreeSet<&str> = specs

@@ -204,6 +204,30 @@ fn a_missing_volume_is_not_replaced_by_an_empty_one() {
 }
 
 #[test]
+fn a_task_leaves_its_down_node_when_its_volume_is_forgotten() {
+    check(
+        "node a
+         node b
+         service db replicas=1 volume=data
+         settle
+         down a
+         plan
+         forget-volume data
+         advance 10s
+         plan",
+        expect![[r#"
+            db.1 on a new
+            --
+            --
+            --
+            db.1 on a shutdown
+            db.1 on b new
+            next plan in 86389998 ms
+        "#]],
+    );
+}
+
+#[test]
 fn a_removed_volume_stays_listed_until_its_node_has_deleted_it() {
     check(
         "node a
