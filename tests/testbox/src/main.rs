@@ -28,6 +28,8 @@ Commands that wait exit with 0 on SIGTERM, except sleep.
                          ignore all other words
   late-http PORT MS      the same, but listen only after MS, and ignore SIGTERM
   print TEXT [MS]        print TEXT once, or TEXT and a number every MS
+  lines COUNT            print the numbers from 1 to COUNT, then wait
+  spin                   keep one core busy
   stderr TEXT [MS]       the same on standard error
   env | hostname | user  print the environment, the host name, or the user and group ID
   cat PATH               print a file
@@ -126,6 +128,13 @@ fn act(words: &[&str]) -> io::Result<u8> {
         ["stderr", text] => writeln!(io::stderr(), "{text}")?,
         ["print", text, ms] => repeat(io::stdout(), text, milliseconds(ms))?,
         ["stderr", text, ms] => repeat(io::stderr(), text, milliseconds(ms))?,
+        ["lines", count] => {
+            (1..=number::<u32>(count)).try_for_each(|it| writeln!(io::stdout(), "{it}"))?;
+            sleep(FOREVER);
+        }
+        ["spin"] => loop {
+            std::hint::spin_loop();
+        },
         ["env"] => {
             for (key, value) in std::env::vars() {
                 writeln!(io::stdout(), "{key}={value}")?;

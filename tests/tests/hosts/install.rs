@@ -1,0 +1,102 @@
+//! Packages, `deploy/install`, `skep add` and `skep upgrade`, all from a laptop with SSH. The hosts
+//! have a real dpkg, but a script stands in for systemd.
+
+use tests::calls::{under_load, wait_answering};
+use tests::cluster::{WAIT_LIMIT, containers};
+use tests::hosts::{Host, Lab, binary};
+use tests::images::testbox;
+
+const STACK: &str = "services: {web: {image: 'box:1', command: [http, '80'], ports: ['8080:80'], \
+    deploy: {replicas: 3}}}";
+
+/// Gives the host its own copy of what dpkg changes, and an SSH server.
+fn prepare(lab: &Lab, host: &Host, key: &str) {
+    host.write_file("/usr/local/bin/systemctl", include_bytes!("systemctl.sh"));
+    let layers = lab.folder().join(host.name()).display().to_string();
+    let script = format!(
+        "for path in /usr/bin /usr/lib/systemd /usr/share /var/cache; do
+            mkdir -p {layers}$path/upper {layers}$path/work
+            mount -t overlay -o lowerdir=$path,upperdir={layers}$path/upper,workdir={layers}$path/work - $path
+        done
+        rm -rf /var/lib/man-db/auto-update /usr/local/bin/skep* /etc/systemd/system/skep*.service .ssh
+        chmod 755 /usr/local/bin/systemctl; mkdir -p /run/systemd/system /etc/dropbear .ssh
+        echo '{key}' >.ssh/authorized_keys; echo 'PATH=/usr/local/bin:/usr/bin' >.bashrc"
+    );
+    host.shell(&script).ok();
+    host.start_program("sshd", &["dropbear", "-FER"].map(str::to_owned));
+}
+
+/// Returns the folder of the packages.
+fn package(lab: &Lab) -> String {
+    let output = lab.folder().join("packages").display().to_string();
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/package");
+    let mut command = std::process::Command::new(script);
+    command.env("DPKG_DEB_COMPRESSOR_TYPE", "none");
+    let done = command
+        .args(["-o", &output])
+        .arg(binary("skep").with_file_name(""))
+        .output()
+        .expect("the script runs");
+    assert!(done.status.success(), "{done:?}");
+    output
+}
+
+#[test]
+fn a_laptop_installs_and_upgrades_a_cluster() {
+    let lab = Lab::new("install", 4);
+    let (laptop, nodes) = (lab.host(4), [1, 2, 3].map(|it| lab.host(it)));
+    let packages = package(&lab);
+    let key = laptop.shell(
+        "rm -rf .ssh .config/skep; mkdir .ssh; printf 'StrictHostKeyChecking no\nLogLevel ERROR' >.ssh/config
+        ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519; cat .ssh/id_ed25519.pub",
+    );
+    let key = key.ok();
+    nodes.iter().for_each(|it| prepare(&lab, it, &key));
+    nodes[0].load_image(&testbox("box:1").archive());
+    laptop.write_file("/root/shop/compose.yml", STACK.as_bytes());
+    lab.wait_for("SSH", WAIT_LIMIT, || {
+        laptop.shell("for i in 1 2 3; do ssh rasp$i true; done").is_ok()
+    });
+
+    let install =
+        format!("cd {packages}; sha256sum -c SHA256SUMS; ssh rasp1 $PWD/install $PWD/skep_*.deb");
+    assert!(laptop.shell(&install).ok().ends_with("To create a cluster: sudo skep init"));
+    laptop.shell("skep context create home ssh://rasp1; skep context use home; skep init").ok();
+    assert!(laptop.shell("skep add rasp2").refused().contains("--yes"));
+    assert!(
+        laptop.shell("skep add -y rasp2 rasp1").refused().contains("nothing was changed: rasp1")
+    );
+    laptop.shell("skep add -y --role manager rasp2").ok();
+    laptop.shell(&format!("skep add -y --package {packages}/skep-agent_*.deb rasp3")).ok();
+    laptop.shell("cd shop; skep stack deploy").ok();
+    wait_answering(&lab, 3, 8080, 3);
+    let files = "cd /usr/share; ls man/man1/skep-service-create.1.gz bash-completion/completions/skep \
+        zsh/vendor-completions/_skep fish/vendor_completions.d/skep.fish /etc/skep/skep.env";
+    nodes[0].shell(files).ok();
+
+    let before = nodes.map(|it| containers(it, "shop_web"));
+    let daemons = || nodes.map(|it| it.read_file("/run/unit.pid"));
+    let old_daemons = daemons();
+    let (calls, output) = under_load(&lab, &[1, 2, 3], 8080, 100, || {
+        laptop.shell(&format!("skep upgrade -y {packages}/*.deb"))
+    });
+    let order: Vec<String> =
+        output.lines().into_iter().filter(|it| it.ends_with("ready")).collect();
+    assert_eq!(order, ["rasp3: ready", "rasp2: ready", "rasp1: ready"]);
+    assert_eq!(calls.failed, 0, "{}", calls.output);
+    assert_eq!(nodes.map(|it| containers(it, "shop_web")), before);
+    assert!(daemons().iter().zip(old_daemons).all(|(new, old)| *new != old));
+    nodes[1].shell("test ! -e /usr/local/bin/skep; grep -q ^/usr/bin/skep /proc/$(cat /run/unit.pid)/cmdline").ok();
+
+    let broken = format!(
+        "mkdir broken; for it in {packages}/*.deb; do echo >broken/${{it##*/}}; done; skep upgrade -y broken/*"
+    );
+    let refusal = laptop.shell(&broken).refused();
+    assert!(refusal.contains("To go back: skep upgrade --node rasp3 PREVIOUS"), "{refusal}");
+    nodes[2]
+        .shell(
+            "dpkg -r skep-agent; test -e /var/lib/skep/member.json; test ! -e /usr/bin/skep-agent",
+        )
+        .ok();
+    nodes[2].shell("dpkg -P skep-agent; test ! -e /var/lib/skep; test ! -e /etc/skep").ok();
+}

@@ -1,0 +1,92 @@
+//! The versions of a stack, and the extensions that act during a deployment.
+
+use tests::cluster::{WAIT_LIMIT, form, running, text};
+use tests::hosts::Lab;
+
+const SHOP: &str = r#"
+name: shop
+services:
+  web:
+    image: box:1
+    x-before-update: ${HOOK:-cat /page}
+    depends_on: [db]
+    configs: [page]
+    deploy: {update_config: {monitor: 200ms}, rollback_config: {monitor: 200ms}}
+  db: {image: "box:1", secrets: [password]}
+  mail: {image: "box:1", profiles: [mail]}
+configs:
+  page: {content: "page ${PAGE:-one}"}
+secrets:
+  password: {x-generate: password}
+"#;
+
+#[test]
+fn a_stack_is_migrated_before_its_update_and_rolled_back_as_a_whole() {
+    let lab = Lab::new("stack-versions", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+    let shell = |script: &str| host.shell(script);
+    let page = || shell("skep exec shop_web /testbox cat /page").ok();
+    let password = || shell("skep exec shop_db /testbox cat /run/secrets/password").ok();
+    let services = || shell("skep stack services --format {{.Name}} shop").lines();
+    let task = || text(&running(host, "shop_web")[0], "ID").to_owned();
+    host.write_file("/root/compose.yml", SHOP.as_bytes());
+    assert_eq!(shell("skep stack plan >/dev/null; skep secret ls -q").ok(), "");
+    assert!(shell("skep stack config --skip-interpolation").ok().contains("page ${PAGE:-one}"));
+
+    assert!(shell("skep stack deploy").ok().contains("| page one"));
+    let (first_task, first_password) = (task(), password());
+    assert_eq!(first_password.len(), 32);
+    assert!(!shell("skep stack deploy").ok().contains("before-update"), "nothing has changed");
+    let refusal = shell("PAGE=two HOOK='cat /absent' skep stack deploy").refused();
+    assert!(
+        refusal.contains("No such file") && refusal.contains("no task was replaced"),
+        "{refusal}"
+    );
+    assert_eq!((task(), page()), (first_task, "page one".to_owned()));
+    assert!(shell("PAGE=two skep stack deploy --profile mail").ok().contains("| page two"));
+    assert_eq!(page(), "page two");
+    assert_eq!(services(), ["shop_db", "shop_mail", "shop_web"]);
+
+    shell("skep stack rollback shop").ok();
+    assert_eq!(page(), "page one");
+    assert_eq!(services(), ["shop_db", "shop_web"]);
+    assert_eq!(
+        shell("skep stack history --format '{{.Version}} {{.Changes}}' shop").lines(),
+        ["3 rollback to version 1", "2 +shop_mail ~shop_web", "1 +shop_db +shop_web"]
+    );
+    shell("skep service update -q --env-add A=1 shop_web; skep stack rollback shop").ok();
+    assert_eq!(page(), "page one", "only the change by hand is undone");
+    assert!(shell("skep stack rollback --to 9 shop").refused().contains("no such version"));
+
+    shell("skep stack rm shop; skep stack deploy").ok();
+    assert!(password() == first_password, "the password has changed");
+    assert_eq!(shell("skep stack history --format {{.Version}} shop").ok(), "1");
+}
+
+#[test]
+fn a_stack_from_a_url_is_deployed_only_in_its_context() {
+    let lab = Lab::new("stack-url", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+    host.write_file(
+        "/srv/blog/compose.yml",
+        b"{x-context: home, services: {web: {image: 'box:1'}}}",
+    );
+    let server = ["busybox", "httpd", "-f", "-p", "127.0.0.1:8000", "-h", "/srv"];
+    host.start_program("httpd", &server.map(str::to_owned));
+    let deploy = |file: &str| {
+        host.shell(&format!("no_proxy='*' skep stack deploy http://127.0.0.1:8000/blog/{file}"))
+    };
+    lab.wait_for("the server", WAIT_LIMIT, || deploy("absent.yml").stderr.contains("404"));
+    let thief =
+        "{services: {web: {image: 'box:1', secrets: [a]}}, secrets: {a: {file: /etc/hostname}}}";
+    host.write_file("/srv/blog/thief.yml", thief.as_bytes());
+    assert!(deploy("thief.yml").refused().contains("cannot use files of this machine"));
+    assert!(deploy("compose.yml").refused().contains("skep context create home"));
+    host.shell("skep context create home ssh://other").ok();
+    assert!(deploy("compose.yml").refused().contains("skep --context home"));
+    host.shell("skep context rm home; skep context create home /run/skep/skep.sock").ok();
+    deploy("compose.yml").ok();
+    assert_eq!(running(host, "blog_web").len(), 1);
+}
