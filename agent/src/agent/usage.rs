@@ -26,7 +26,7 @@ impl Measurement {
         let sample =
             tokio::time::sleep(if self.with_cpu { CPU_SAMPLE_MIN } else { Duration::ZERO });
         let (tasks, disk, ()) =
-            tokio::join!(join_all(tasks), Box::pin(docker.free_space()), sample);
+            tokio::join!(join_all(tasks), Box::pin(docker.free_space_in_known_folder()), sample);
         let cpu_percent = before.zip(host::cpu_ticks()).map(|(before, after)| {
             let total = after.1.saturating_sub(before.1).max(1);
             100.0 * after.0.saturating_sub(before.0) as f64 / total as f64

@@ -74,7 +74,16 @@ impl Docker {
     pub(crate) async fn free_space(&self) -> EngineResult<FreeSpace> {
         let client = self.client().await?;
         let info = self.quickly(Box::pin(client.info())).await?;
-        FreeSpace::of(info.docker_root_dir.unwrap_or_default().into())
+        let folder = PathBuf::from(info.docker_root_dir.unwrap_or_default());
+        *self.data_root.lock().await = Some(folder.clone());
+        FreeSpace::of(folder)
+    }
+
+    /// For display. Asking the engine for its folder takes longer than all the rest of a status.
+    pub(crate) async fn free_space_in_known_folder(&self) -> EngineResult<FreeSpace> {
+        let known = self.data_root.lock().await.clone();
+        let Some(folder) = known else { return self.free_space().await };
+        FreeSpace::of(folder)
     }
 
     pub(crate) async fn create_volume(

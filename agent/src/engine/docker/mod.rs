@@ -64,6 +64,8 @@ pub struct Docker {
     /// upgraded.
     client: Arc<Mutex<Option<bollard::Docker>>>,
     inspected_images: Arc<Mutex<inventory::InspectedImages>>,
+    /// Where the engine had its data when it was last asked.
+    data_root: Arc<Mutex<Option<std::path::PathBuf>>>,
     /// Whether containers of an earlier membership may exist.
     has_leftovers: Arc<AtomicBool>,
 }
@@ -80,6 +82,7 @@ impl Docker {
             address: address.to_owned(),
             client,
             inspected_images,
+            data_root: Arc::default(),
             has_leftovers: Arc::default(),
         }
     }
