@@ -16,7 +16,7 @@ const CREATE: &str = r#"
         -e A=1 -e B=2 -l tier=back --secret password --constraint node.role==worker \
         --mount source=data,target=/data --limit-memory 64m box:1 print hello"#;
 
-const COMMANDS: [&str; 29] = [
+const COMMANDS: [&str; 31] = [
     r"service ls --format '{{.Name}}'",
     r"service ls --format '{{.Name}} {{.Replicas}}'",
     r"service ls --format '{{.Name}}\t{{.Image}}\t{{.Mode}}'",
@@ -30,6 +30,8 @@ const COMMANDS: [&str; 29] = [
     r"service inspect -f '{{.Spec.Mode.Replicated.Replicas}}' web database",
     r"service inspect -f '{{range .Endpoint.Ports}}{{.PublishedPort}}{{end}}' web database",
     r"service inspect -f '{{json .Endpoint.Ports}}' database",
+    r"service inspect -f '{{json .Endpoint.Spec}}' database",
+    r"service ps web -f desired-state=Running --format '{{.Name}}'",
     r"service inspect -f '{{range .Spec.TaskTemplate.ContainerSpec.Env}}{{println .}}{{end}}' database",
     r#"service inspect -f '{{join .Spec.TaskTemplate.ContainerSpec.Args " "}}' database"#,
     r#"service inspect -f '{{index .Spec.Labels "tier"}} {{len .Spec.Labels}}' web database"#,

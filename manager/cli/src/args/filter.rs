@@ -82,7 +82,7 @@ filters! {
         "id" Id(String) = any,
         "name" Name(String) = any,
         "node" Node(String) = any,
-        "desired-state" Desired(DockerDesiredState) = choice(DESIRED_STATES),
+        "desired-state" Desired(DockerDesiredState) = desired_state,
     }
 
     NodeFilter, "nodes, for example node.label=zone=west" {
@@ -134,11 +134,17 @@ filters! {
 }
 
 const DESIRED_STATES: Words<DockerDesiredState> = &[
+    ("ready", DockerDesiredState::Ready),
     ("running", DockerDesiredState::Running),
     ("complete", DockerDesiredState::Complete),
     ("shutdown", DockerDesiredState::Shutdown),
     ("remove", DockerDesiredState::Remove),
 ];
+
+/// Scripts write `Running` too, as `ps` prints it.
+fn desired_state(text: &str) -> Result<DockerDesiredState, Invalid> {
+    choice(DESIRED_STATES)(&text.to_lowercase())
+}
 
 fn label(text: &str) -> Result<LabelFilter, Invalid> {
     let (name, value) = text.split_once('=').map_or((text, None), |(it, value)| (it, Some(value)));

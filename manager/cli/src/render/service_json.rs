@@ -65,7 +65,6 @@ fn message(state: UpdateState) -> &'static str {
 }
 
 fn spec(spec: &ServiceSpec) -> Object {
-    let ports: Vec<Object> = spec.ports.iter().map(port).collect();
     object(&[
         ("Name", &spec.name.as_str()),
         ("Labels", &Some(spec.labels.clone())),
@@ -73,8 +72,13 @@ fn spec(spec: &ServiceSpec) -> Object {
         ("Mode", &mode(spec.mode)),
         ("UpdateConfig", &update_policy(&spec.update)),
         ("RollbackConfig", &update_policy(&spec.rollback)),
-        ("EndpointSpec", &object(&[("Mode", &spec.endpoint.as_str()), ("Ports", &ports)])),
+        ("EndpointSpec", &endpoint_spec(spec)),
     ])
+}
+
+fn endpoint_spec(spec: &ServiceSpec) -> Object {
+    let ports: Vec<Object> = spec.ports.iter().map(port).collect();
+    object(&[("Mode", &spec.endpoint.as_str()), ("Ports", &ports)])
 }
 
 fn mode(mode: Mode) -> Object {
@@ -148,6 +152,7 @@ fn endpoint(service: &Service) -> Object {
     let virtual_ips =
         virtual_ips.map(|(id, it)| object(&[("NetworkID", &id.to_string()), ("Addr", it)]));
     object(&[
+        ("Spec", &endpoint_spec(&service.spec)),
         ("Ports", &service.ports().iter().map(port).collect::<Vec<_>>()),
         ("VirtualIPs", &virtual_ips.collect::<Vec<_>>()),
     ])
