@@ -43,7 +43,7 @@ pub(super) enum ContextCommand {
     /// Remove contexts
     #[command(alias = "remove")]
     Rm {
-        /// Also remove the current context
+        /// Remove a context even if it is the current one
         #[arg(long, short)]
         force: bool,
         /// Name of a context

@@ -32,10 +32,10 @@ pub(super) enum ImageCommand {
     },
     /// Remove unused images from all nodes
     ///
-    /// Keeps images that a service needs for a rollback, and tagged images that were added
-    /// manually: with a build, `skep image push` or `docker pull`.
+    /// Images that a service needs for a rollback are always kept. Tagged images that you have
+    /// built, pushed or pulled yourself are only removed with --all.
     Prune {
-        /// Also remove unused images that were added manually
+        /// Also remove unused images that you have built, pushed or pulled yourself
         #[arg(long, short)]
         all: bool,
         /// Do not ask for confirmation

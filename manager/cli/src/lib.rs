@@ -116,7 +116,7 @@ Examples:
   skep events --since 1h
   skep events -f --filter type=node --filter type=task")]
     Events(events::Events),
-    /// Explain why a service or task is not running, and what helps
+    /// Explain why a service or task is not running, and how to fix it
     #[command(after_help = "\
 Examples:
   skep why                # all services that have a problem

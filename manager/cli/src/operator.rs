@@ -18,7 +18,7 @@ const FILE_BYTES: usize = 4 << 10;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum OperatorCommand {
-    /// Add an operator, and write the file with which it connects
+    /// Add an operator, and write their credentials to a file
     #[command(after_help = "\
 Examples:
   skep operator add alice
@@ -39,7 +39,7 @@ Examples:
         #[arg(long, default_value = "table", help = ListFormat::HELP)]
         format: ListFormat,
     },
-    /// Remove operators; their files no longer work
+    /// Remove operators, and revoke their credentials
     #[command(alias = "remove")]
     Rm {
         /// Name of an operator

@@ -19,10 +19,9 @@ const REMOVAL_LIMIT: Duration = Duration::from_secs(10);
 pub(super) enum VolumeCommand {
     /// Create a volume on a node; services also create their volumes themselves
     Create(Create),
-    /// Remove the volumes that no service uses, and their data
+    /// Remove unused named volumes and their data; only works with --all
     Prune {
-        /// Remove named volumes. Without this flag there is nothing to remove, because skep deletes
-        /// anonymous volumes by itself
+        /// Required: confirms that named volumes are to be removed
         #[arg(long, short)]
         all: bool,
         /// Only remove matching volumes, for example label=test (keys: name, driver, label)
@@ -49,8 +48,8 @@ pub(super) enum VolumeCommand {
         /// Do not fail if a volume does not exist
         #[arg(long, short)]
         force: bool,
-        /// Give up a volume whose node or disk is gone, so that its service can start with a new,
-        /// empty volume
+        /// Remove the cluster's record of a volume whose node or disk is gone, even if a service
+        /// uses it; the service can then start with a new, empty volume
         #[arg(long)]
         forget: bool,
         /// Name of a volume

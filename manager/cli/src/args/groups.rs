@@ -122,8 +122,8 @@ pub(crate) struct RunFlags {
     /// missing]
     #[arg(long, value_name = "POLICY", value_parser = choice(PullPolicy::VALUES))]
     pull: Option<PullPolicy>,
-    /// Whether nodes copy images from each other: prefer (try other nodes, then the registry), only
-    /// (do not use the registry) or never (always use the registry)
+    /// Whether nodes copy the image from other nodes: prefer (other nodes first, then the
+    /// registry), only (other nodes only) or never (registry only)
     #[arg(long, value_name = "POLICY", value_parser = choice(ImageShare::VALUES))]
     image_share: Option<ImageShare>,
     /// Do not look up the newest image for the tag
@@ -190,9 +190,9 @@ pub(crate) struct ResourceFlags {
     /// Memory reserved for each task
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     reserve_memory: Option<u64>,
-    /// Keep tasks on the node that stores VOLUME. POLICY is strict (only run there), preferred (run
-    /// there if possible) or none (run anywhere) [default: `strict` if the service has one replica,
-    /// otherwise `none`]
+    /// Where tasks that use VOLUME may run: strict (only on the node that stores it), preferred (on
+    /// that node if possible) or none (on any node) [default: `strict` if the service has one
+    /// replica, otherwise `none`]
     #[arg(long = "volume-policy", value_name = "VOLUME=POLICY", value_parser = parse_volume_policy)]
     #[arg(help_heading = headings::STORAGE)]
     volume_policies: Vec<(String, VolumePolicy)>,

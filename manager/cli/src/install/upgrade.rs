@@ -23,8 +23,8 @@ pub(crate) struct Upgrade {
     /// Only upgrade this node, and skip the check that all nodes are healthy
     #[arg(long = "node", value_name = "NODE")]
     nodes: Vec<String>,
-    /// User for SSH, who must be root or have sudo without a password [default: the user in
-    /// `skep --host ssh://USER@HOST`]
+    /// User for SSH, who must be root or have sudo without a password [default: the user of the
+    /// current SSH connection to the cluster]
     #[arg(long, value_name = "USER")]
     ssh_user: Option<String>,
     /// Do not ask for confirmation
