@@ -3,7 +3,7 @@
 use super::args::choices::{AVAILABILITIES, ROLES, choice};
 use super::args::{address::parse_manager, format::Format};
 use super::render::{cluster as render, netcheck as render_netcheck, status};
-use super::{CliError, Target, out, warn_if_stale};
+use super::{CliError, Target, out, target::Address, warn_if_stale};
 use clap::{Args, Subcommand};
 use common::node::{Availability, Role};
 use common::{Name, NodeId};
@@ -98,6 +98,11 @@ impl Membership {
 }
 
 pub(super) async fn run(target: &Target, command: ClusterCommand) -> Result<(), CliError> {
+    if let Address::Ssh(destination) = target.address()
+        && !matches!(command, ClusterCommand::JoinToken { .. })
+    {
+        out::note(&format!("This command acts on {destination}."));
+    }
     match command {
         ClusterCommand::Init { membership, force_new_cluster: true, yes, .. } => {
             super::recovery::recover(target, membership, None, yes).await
