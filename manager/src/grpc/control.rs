@@ -24,6 +24,8 @@ use std::slice::from_mut;
 use std::time::Duration;
 use tonic::{Request, Response, Status, Streaming};
 
+const ATTEMPTS_MAX: u32 = 4;
+
 /// Implements the service. Each listed call passes the local manager and the request to a function.
 /// Some functions also need the node on which the user ran the command.
 macro_rules! control_service {
@@ -188,6 +190,20 @@ pub(super) fn read_name(name: &str) -> Reply<common::Name> {
     name.parse().map_err(|it: common::name::BadName| Status::invalid_argument(it.to_string()))
 }
 
+/// Another change may come between the check of a request and its commit.
+pub(super) async fn retry_on_conflict<T, F>(attempt: impl Fn() -> F) -> Reply<T>
+where
+    F: Future<Output = Reply<T>>,
+{
+    for _ in 1..ATTEMPTS_MAX {
+        match attempt().await {
+            Err(status) if status.code() == tonic::Code::FailedPrecondition => {}
+            result => return result,
+        }
+    }
+    attempt().await
+}
+
 pub(super) fn new_ids() -> IdGen {
     IdGen::from_seed(runtime::clock::seed())
 }
@@ -299,9 +315,12 @@ async fn update_node(
     if update.role == Some(Role::Manager) {
         manager.streams.wait_for_reconnect(id).await;
     }
-    let (changes, warnings) = manager.update_node(&given, update).map_err(refused)?;
-    manager.commit(changes).await?;
-    Ok(v1::UpdateNodeResponse { id: id.0, warnings })
+    retry_on_conflict(|| async {
+        let (changes, warnings) = manager.update_node(&given, update.clone()).map_err(refused)?;
+        manager.commit(changes).await?;
+        Ok(v1::UpdateNodeResponse { id: id.0, warnings })
+    })
+    .await
 }
 
 async fn remove_node(

@@ -1,6 +1,6 @@
 //! Stack requests: deploy, list and roll back.
 
-use super::control::{new_ids, read_name, read_spec, refused};
+use super::control::{new_ids, read_name, read_spec, refused, retry_on_conflict};
 use super::{Reply, dry_run, image_versions};
 use crate::manager::Manager;
 use common::Name;
@@ -9,9 +9,6 @@ use common::stack::{PlannedAction, ServicePlan, StackSpec};
 use manager_core::requests::stacks::{self, Deployment};
 use manager_core::state::State;
 use proto::v1;
-use tonic::Code;
-
-const ATTEMPTS_MAX: u32 = 3;
 
 pub(super) async fn deploy(
     manager: &Manager,
@@ -20,23 +17,18 @@ pub(super) async fn deploy(
     let resolve = ResolveImage::try_from(request.resolve_image())?;
     let mut spec: StackSpec = read_spec(request.spec)?;
     let warnings = image_versions::resolve(manager, &mut spec.services, resolve).await?;
-    let mut attempts = 1;
-    loop {
+    // The planner may just have removed a config or network that the stack needs again.
+    retry_on_conflict(|| async {
         let state = manager.state();
         let mut deployment =
             stacks::deploy(&state, spec.clone(), &mut new_ids()).map_err(refused)?;
         deployment.warnings.splice(..0, warnings.clone());
-        if request.plan_only {
-            return Ok(plan(&deployment));
+        match request.plan_only {
+            true => Ok(plan(&deployment)),
+            false => commit(manager, &state, deployment).await,
         }
-        match commit(manager, &state, deployment).await {
-            // The planner may just have removed a config or network that the stack needs again.
-            Err(it) if it.code() == Code::FailedPrecondition && attempts < ATTEMPTS_MAX => {
-                attempts += 1
-            }
-            result => return result,
-        }
-    }
+    })
+    .await
 }
 
 pub(super) async fn roll_back(
