@@ -65,7 +65,7 @@ const OF_SERVICES: &[Case<'_>] = &[
     ("image", "NEW --pull never absent:1", "without the image", "skep build"),
     (
         "crash",
-        "NEW box:1; skep service update -q --args 'stderr oops' crash || true",
+        "NEW box:1; skep service update -q --update-monitor 1m --args 'stderr oops' crash || true",
         "update paused",
         "rollback",
     ),
