@@ -4,7 +4,7 @@ use protox::prost_reflect::prost_types::{DescriptorProto, FileDescriptorSet};
 use std::error::Error;
 use std::path::Path;
 
-const FILES: [&str; 19] = [
+const FILES: [&str; 20] = [
     "skep/v1/types.proto",
     "skep/v1/configs.proto",
     "skep/v1/volumes.proto",
@@ -17,6 +17,7 @@ const FILES: [&str; 19] = [
     "skep/v1/events.proto",
     "skep/v1/usage.proto",
     "skep/v1/operators.proto",
+    "skep/v1/alerts.proto",
     "skep/v1/control.proto",
     "skep/v1/images.proto",
     "skep/v1/inventory.proto",
@@ -27,7 +28,9 @@ const FILES: [&str; 19] = [
 ];
 
 /// Messages with secrets or keys. They have their own `Debug`, which hides these fields.
-const HIDDEN: [&str; 10] = [
+const HIDDEN: [&str; 12] = [
+    ".skep.v1.AddReceiverRequest",
+    ".skep.v1.OpenDashboardResponse",
     ".skep.v1.Backup",
     ".skep.v1.CreateConfigRequest",
     ".skep.v1.ConfigView",

@@ -10,20 +10,20 @@ pub(crate) mod operations;
 pub(crate) mod session;
 pub(crate) mod streams;
 mod task_executor;
-mod usage;
 
 pub use handle::{AgentHandle, DisconnectReason, Membership};
 
 use crate::agent::access::Access;
 use crate::agent::session::{SessionEvent, SessionHandle};
 use crate::agent::streams::{Answer, StreamRequest, Streams};
-use crate::agent::usage::Measurement;
+use crate::engine::docker::Docker;
 use crate::engine::watch::{
     self as engine_watch, EngineRequest, EngineWatchEvent, EngineWatchHandle,
 };
 use crate::engine::{ContainerEngine, Owner, host, own_images::OwnImages};
 use crate::images::{self, Images};
 use crate::network::{self, Networks};
+use crate::usage::{Usage, sampler::Sampler, sampler::Targets};
 use crate::{agent::logs::Logs, agent::task_executor::TaskExecutor, waiting::send_if_new};
 use agent_core::reports::Outbox;
 use agent_core::worker::{Action, Input, Worker};
@@ -52,6 +52,7 @@ pub struct AgentConfig {
     pub data_dir: PathBuf,
     pub managers: Vec<String>,
     pub images: ImageOptions,
+    pub usage: Usage,
 }
 
 /// Runs the agent until `scope` is stopped. The containers keep running after that.
@@ -79,28 +80,15 @@ pub fn start<C: ContainerEngine>(
         foreign_ports,
         own_images.clone(),
     );
-    let peers = networks.unresponsive_peers.subscribe();
+    let (sampled, loads) = start_sampler(scope, containers.docker(), &credentials, &config.usage);
+    let reports = (networks.unresponsive_peers.subscribe(), loads);
     let session =
-        session::start(scope, &config, &credentials, &engine, peers, received_disconnects);
+        session::start(scope, &config, &credentials, &engine, reports, received_disconnects);
     let membership = watch::Sender::new(session::membership(&config, &credentials));
     let is_removed = watch::Sender::new(false);
-    let handle = AgentHandle {
-        networks: networks.clone(),
-        membership: membership.subscribe(),
-        engine: engine.health.clone(),
-        is_removed: is_removed.subscribe(),
-        stops,
-        disconnects,
-    };
-    let images = containers.docker().map(|it| {
-        images::start(
-            scope,
-            &config,
-            (it, &networks),
-            &credentials,
-            membership.subscribe(),
-            own_images,
-        )
+    let members = membership.subscribe();
+    let images = (containers.docker()).map(|it| {
+        images::start(scope, &config, (it, &networks), &credentials, members, own_images)
     });
     let access = containers.docker().map(|it| Access::start(scope, it, run_dir));
     let extras = images.clone().zip(access.clone());
@@ -120,9 +108,34 @@ pub fn start<C: ContainerEngine>(
         session,
         stops: received_stops,
         unmarked_run_dir: Some(config.run_dir),
+        usage: config.usage,
+        sampled,
+    };
+    let handle = AgentHandle {
+        networks: agent.networks.clone(),
+        membership: agent.membership.subscribe(),
+        engine: agent.engine.health.clone(),
+        is_removed: agent.is_removed.subscribe(),
+        stops,
+        disconnects,
     };
     scope.spawn_until_cancelled("agent", OnFailure::StopScope, agent.run());
     handle
+}
+
+/// A fake engine has nothing to sample.
+fn start_sampler(
+    scope: &Scope,
+    docker: Option<&Docker>,
+    credentials: &Credentials,
+    usage: &Usage,
+) -> (watch::Sender<Targets>, watch::Receiver<v1::Loads>) {
+    let (targets, (loads, for_leader)) = (watch::Sender::default(), watch::channel(<_>::default()));
+    if let Some(docker) = docker.cloned() {
+        let sampler = Sampler::new(docker, credentials.clone(), usage.clone(), loads);
+        scope.spawn_until_cancelled("sampler", OnFailure::Log, sampler.run(targets.subscribe()));
+    }
+    (targets, for_leader)
 }
 
 #[derive(Debug)]
@@ -154,6 +167,8 @@ struct Agent<C> {
     stops: mpsc::Receiver<Done>,
     /// The directory in which the boot mark still has to be written.
     unmarked_run_dir: Option<PathBuf>,
+    usage: Usage,
+    sampled: watch::Sender<Targets>,
 }
 
 impl<C: ContainerEngine> Agent<C> {
@@ -169,6 +184,7 @@ impl<C: ContainerEngine> Agent<C> {
                 }
             }
             self.report();
+            self.update_sampler();
         }
     }
 
@@ -225,7 +241,11 @@ impl<C: ContainerEngine> Agent<C> {
 
     fn on_session(&mut self, event: SessionEvent) {
         match event {
-            SessionEvent::Opened => self.outbox.resync(self.worker.task_reports()),
+            SessionEvent::Opened => {
+                self.outbox.resync(self.worker.task_reports());
+                self.sampled.send_modify(|it| it.scaled.clear());
+            }
+            SessionEvent::ScaledServices(all) => self.sampled.send_modify(|it| it.scaled = all),
             SessionEvent::ReportsAcknowledged(number) => self.outbox.acknowledged(number),
             SessionEvent::Configs(set) => self.executor.configs.update(set),
             SessionEvent::Map(update) => self.networks.update_map(update),
@@ -282,6 +302,18 @@ impl<C: ContainerEngine> Agent<C> {
         }
     }
 
+    fn update_sampler(&self) {
+        self.sampled.send_if_modified(|targets| {
+            let running = self.worker.running().map(|(it, _)| it.task);
+            let has_changed = !running.eq(targets.running.iter().map(|(it, _)| it.task));
+            if has_changed {
+                let running = self.worker.running();
+                targets.running = running.map(|(it, id)| (Arc::clone(it), id.clone())).collect();
+            }
+            has_changed
+        });
+    }
+
     fn leave(&mut self, done: Option<Done>) {
         if self.leaving.is_none() {
             self.decide(Input::Assignments(AssignmentSet::Complete(Vec::new())));
@@ -322,13 +354,9 @@ impl<C: ContainerEngine> Agent<C> {
                 let request = Box::new((request.clone(), self.container_of(request)));
                 self.access.clone().map_or(Answer::Unsupported, |it| Answer::Access(it, request))
             }
-            Some(Request::Usage(v1::UsageRequest { tasks, with_cpu })) => {
-                let container = |it| Some((it, self.worker.container(it)?.clone()));
-                let containers =
-                    tasks.iter().filter_map(|it| container(common::TaskId(*it))).collect();
-                self.containers.docker().cloned().map_or(Answer::Unsupported, |docker| {
-                    Answer::Usage(Measurement { docker, containers, with_cpu: *with_cpu })
-                })
+            Some(Request::Usage(request)) => Answer::Usage(self.usage.clone(), request.clone()),
+            Some(Request::LoadHistory(service)) => {
+                Answer::LoadHistory(self.usage.history(common::ServiceId(*service)))
             }
             Some(Request::CreateVolume(request)) => {
                 let answer = |docker| Answer::CreateVolume(docker, Box::new(request.clone()));

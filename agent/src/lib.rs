@@ -7,5 +7,6 @@ pub mod engine;
 mod images;
 mod network;
 pub mod node;
+pub mod usage;
 mod waiting;
 pub mod watchdog;

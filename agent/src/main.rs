@@ -78,13 +78,17 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let socket = PathBuf::from(arguments.host.trim_start_matches("unix://"));
     match arguments.command {
         Command::Run(options) => {
-            let DaemonOptions { data_dir, run_dir, docker, images, .. } = options;
+            let DaemonOptions { data_dir, run_dir, docker, images, metrics_addr, .. } = options;
             runtime::telemetry::init(&options.log);
             let socket = options.socket.unwrap_or(socket);
             let environment = agent::node::daemon::environment(docker, run_dir.clone());
             let keys = runtime::autolock::KeyFiles::open(&data_dir);
-            let options = NodeOptions { data_dir, run_dir, images, keys };
-            let serve = agent::node::daemon::worker_socket;
+            let usage = agent::usage::Usage::default();
+            let options = NodeOptions { data_dir, run_dir, images, keys, usage: usage.clone() };
+            let serve = |scope: &_, socket: &_, routes| {
+                agent::node::daemon::worker_socket(scope, socket, routes)?;
+                agent::usage::metrics::serve(scope, metrics_addr, usage, |_| {})
+            };
             agent::node::daemon::run(options, environment, &socket, NoManager, serve).await
         }
         Command::Join { token, advertise_addr, name, manager } => {

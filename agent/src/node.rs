@@ -41,6 +41,7 @@ pub struct NodeOptions {
     pub run_dir: PathBuf,
     pub images: ImageOptions,
     pub keys: KeyFiles,
+    pub usage: crate::usage::Usage,
 }
 
 /// What a node needs from outside. Tests use a fake engine and no signals.
@@ -252,6 +253,7 @@ where
             data_dir: self.options.data_dir.clone(),
             managers: record.managers.clone(),
             images: self.options.images,
+            usage: self.options.usage.clone(),
         };
         let agent = crate::agent::start(&scope, config, (self.engine)(), credentials.clone());
         let renew_at = next_renewal_check(&identity);

@@ -20,6 +20,7 @@ pub struct ClusterEvent {
 
 string_enum! {
     ObjectKind {
+        Alert "alert",
         Cluster "cluster",
         Config "config",
         Network "network",

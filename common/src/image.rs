@@ -73,6 +73,15 @@ impl ImageRef {
         }
     }
 
+    /// The parts of `app:1.4.2-slim` before, at and after the patch number: `app:1.4.`, 2, `-slim`.
+    pub fn patch(&self) -> Option<(&str, u32, &str)> {
+        let name = self.name();
+        let (_, tag) = name.rsplit_once(':').filter(|_| has_tag(name))?;
+        let (version, suffix) = tag.split_at(tag.find(['-', '_']).unwrap_or(tag.len()));
+        let [_, _, patch] = version.split('.').collect::<Vec<_>>()[..] else { return None };
+        Some((&name[..name.len() - suffix.len() - patch.len()], patch.parse().ok()?, suffix))
+    }
+
     pub fn digest(&self) -> Option<&str> {
         self.full.split_once('@').map(|(_, digest)| digest)
     }

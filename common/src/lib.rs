@@ -8,17 +8,22 @@
 #[macro_use]
 mod macros;
 
+pub mod alert;
 pub mod assignment;
+pub mod automation;
 pub mod backoff;
 pub mod calendar;
 pub mod cluster;
 pub mod config;
 pub mod constraint;
 pub mod container;
+pub mod cron;
 pub mod event;
 pub mod id;
 pub mod image;
 pub mod lease;
+pub mod load;
+pub mod metrics;
 pub mod name;
 pub mod network;
 pub mod node;

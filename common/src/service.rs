@@ -1,7 +1,9 @@
 //! Services: the desired state that users request.
 
+use crate::automation::{AutoUpdate, Automation, Autoscale, Schedule};
 use crate::constraint::Constraint;
 use crate::container::{ContainerSpec, HealthCheck};
+use crate::cron::TimeZone;
 use crate::id::{NetworkId, ServiceId, Version};
 use crate::name::Name;
 use crate::network::{Attachment, EndpointMode, INGRESS, Port, PortMode, Protocol};
@@ -18,6 +20,8 @@ use std::time::Duration;
 pub const RESTART_DELAY_DEFAULT: Duration = Duration::from_secs(5);
 /// Marks the services of `skep run`. Their containers start only when a client has attached.
 pub const ONE_OFF_LABEL: &str = "skep.one-off";
+/// Docker's label with the image as the compose file names it.
+pub const STACK_IMAGE_LABEL: &str = "com.docker.stack.image";
 /// Marks the jobs of `x-before-update`. They belong to a stack only while it is deployed.
 pub const UPDATE_HOOK_LABEL: &str = "skep.before-update";
 
@@ -37,6 +41,15 @@ spec! {
     endpoint: EndpointMode,
     /// Whether a client's connections go to the same task, for as long as that task runs.
     sticky: bool,
+    /// The leader sets the number of replicas by their load.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    autoscale: Option<Autoscale>,
+    /// The job runs at these times, instead of once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schedule: Option<Schedule>,
+    /// The leader looks for a newer image at these times.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    auto_update: Option<AutoUpdate>,
 }
 
 impl ServiceSpec {
@@ -46,6 +59,15 @@ impl ServiceSpec {
 
     pub fn is_update_hook(&self) -> bool {
         self.labels.contains_key(UPDATE_HOOK_LABEL)
+    }
+
+    pub fn has_automation(&self) -> bool {
+        self.autoscale.is_some() || self.schedule.is_some() || self.auto_update.is_some()
+    }
+
+    pub fn time_zones_mut(&mut self) -> impl Iterator<Item = &mut TimeZone> {
+        let of_schedule = self.schedule.iter_mut().map(|it| &mut it.zone);
+        of_schedule.chain(self.auto_update.iter_mut().map(|it| &mut it.zone))
     }
 }
 
@@ -69,6 +91,17 @@ impl Mode {
 
     pub fn is_per_node(self) -> bool {
         matches!(self, Mode::Global | Mode::GlobalJob)
+    }
+
+    /// The job with the same number of tasks.
+    pub fn as_job(self) -> Mode {
+        match self {
+            Mode::Replicated { replicas } => {
+                Mode::ReplicatedJob { completions: replicas, concurrent_max: 0 }
+            }
+            Mode::Global | Mode::GlobalJob => Mode::GlobalJob,
+            Mode::ReplicatedJob { .. } => self,
+        }
     }
 
     pub fn is_same_kind(self, other: Mode) -> bool {
@@ -217,6 +250,8 @@ pub struct Service {
     #[serde(default)]
     #[serde(alias = "endowment")]
     pub endpoint: ServiceEndpoint,
+    #[serde(default, skip_serializing_if = "Automation::is_unused")]
+    pub automation: Automation,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -261,6 +296,7 @@ impl Service {
             update: None,
             phase: ServicePhase::Active,
             endpoint: ServiceEndpoint::default(),
+            automation: Automation::default(),
         }
     }
 
@@ -281,6 +317,32 @@ impl Service {
             let assigned = || self.endpoint.ports.get(&(port.protocol, port.target)).copied();
             Some((port.published.or_else(assigned)?, port))
         })
+    }
+
+    /// `1–6`, with the reason if the autoscaler does not follow the load.
+    pub fn describe_autoscaling(&self) -> Option<String> {
+        let Autoscale { min, max, .. } = self.spec.autoscale.as_ref()?;
+        Some(
+            match (self.automation.is_scaling_held, self.automation.replicas_wanted, self.spec.mode)
+            {
+                (true, ..) => format!("{min}–{max}, paused"),
+                (_, Some(wanted), Mode::Replicated { replicas }) => {
+                    format!("{min}–{max}, wants {wanted}, room for {replicas}")
+                }
+                (..) => format!("{min}–{max}"),
+            },
+        )
+    }
+
+    /// Whether the current spec is from an automatic update.
+    pub fn is_updated_automatically(&self) -> bool {
+        self.automation.image_update == Some(self.number)
+    }
+
+    /// Whether a task of a scheduled job belongs to an earlier run.
+    pub fn is_of_earlier_run(&self, created: Stamp) -> bool {
+        let started = || self.automation.current_run().and_then(|it| it.started);
+        self.spec.schedule.is_some() && started().is_none_or(|it| created.at <= it.at)
     }
 
     pub fn task_spec(&self, template: Version) -> &Arc<TaskSpec> {

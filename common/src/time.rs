@@ -26,13 +26,18 @@ impl Add<Duration> for Timestamp {
     }
 }
 
-/// Wall-clock time in milliseconds since 1970, for display only. Boards without a clock battery
-/// boot in 1970, so no decision depends on it.
+/// Wall-clock time in milliseconds since 1970, for display and schedules. Boards without a clock
+/// battery boot in 1970, so no other decision depends on it.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 #[serde(transparent)]
 pub struct WallTime(pub u64);
+
+impl WallTime {
+    /// 2025-01-01. skep is newer than that, so an earlier clock has not been set.
+    pub const PLAUSIBLE: WallTime = WallTime(1_735_689_600_000);
+}
 
 /// Cluster time and wall-clock time of the same moment, set by the leader.
 #[derive(

@@ -14,8 +14,6 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateSigningRequestDer};
 use time::{Duration, OffsetDateTime};
 
-/// 2025-01-01. skep is newer than that, so an earlier clock has not been set.
-const CLOCK_PLAUSIBLE: WallTime = WallTime(1_735_689_600_000);
 const DAY: Duration = Duration::days(1);
 const NODE_VALIDITY: Duration = Duration::days(90);
 /// Nothing renews it, but `skep operator rm` ends it at once.
@@ -43,7 +41,7 @@ pub type Subject = runtime::tls::Member;
 
 /// The certificate is valid from one day before `now`: the clocks of other nodes may be behind.
 pub fn make_authority(cluster: ClusterId, now: WallTime) -> Result<CertificateAuthority, CaError> {
-    if now < CLOCK_PLAUSIBLE {
+    if now < WallTime::PLAUSIBLE {
         return Err(CaError::ClockNotSet);
     }
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("the algorithm is supported");
@@ -219,7 +217,7 @@ mod tests {
 
     #[test]
     fn no_authority_is_created_before_the_clock_is_set() {
-        for now in [WallTime(0), WallTime(CLOCK_PLAUSIBLE.0 - 1)] {
+        for now in [WallTime(0), WallTime(WallTime::PLAUSIBLE.0 - 1)] {
             assert!(matches!(make_authority(CLUSTER, now), Err(CaError::ClockNotSet)));
         }
     }

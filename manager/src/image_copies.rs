@@ -1,7 +1,7 @@
 //! Requests copies of images that no task waits for yet, while this manager leads.
 //! `manager_core::leader::{spare_copies, prefetch}` decide.
 
-use crate::leader::{LeaderHandle, LeaderWatch};
+use crate::leader::LeaderHandle;
 use crate::manager::Manager;
 use crate::node_streams::{NodeStreamError, StreamResult};
 use manager_core::leader::prefetch::Prefetches;
@@ -15,19 +15,10 @@ const CHECK_PERIOD: Duration = Duration::from_secs(5);
 /// An update stays due while its image is pulled.
 const PREFETCH_PAUSE: Duration = Duration::from_millis(100);
 
-pub(crate) async fn run(manager: Manager, mut leader: LeaderWatch) {
-    loop {
-        let leading = match leader.wait_for(Option::is_some).await {
-            Ok(leading) => leading.clone(),
-            // The manager has stopped.
-            Err(_) => return,
-        };
-        let Some(leading) = leading else { continue };
-        tokio::select! {
-            () = request_spare_copies(&manager, &leading) => {}
-            () = prefetch(&manager, &leading) => {}
-            () = manager.without_leadership() => {}
-        }
+pub(crate) async fn run(manager: Manager, leader: LeaderHandle) {
+    tokio::select! {
+        () = request_spare_copies(&manager, &leader) => {}
+        () = prefetch(&manager, &leader) => {}
     }
 }
 

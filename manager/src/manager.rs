@@ -6,6 +6,7 @@ use crate::image_copies;
 use crate::leader::{self, LeaderHandle, LeaderWatch};
 use crate::node_streams::NodeStreams;
 use crate::raft::{Feed, Leadership, Parts, ProposeError, RaftNode, RaftNodeError, Start};
+use crate::{alerts, image_updates};
 use common::cluster::{Cluster, FEATURE_LEVEL};
 use common::node::Role;
 use common::secret::Secret;
@@ -16,6 +17,7 @@ use manager_core::leader::membership;
 use manager_core::requests::{self, NodeUpdate, RequestError};
 use manager_core::state::State;
 use manager_core::state::change::{Atomicity, Batch, Change};
+use manager_core::status::Quorum;
 use proto::v1;
 use proto::v1::control_client::ControlClient;
 use proto::v1::raft_client::RaftClient;
@@ -51,6 +53,8 @@ pub struct Manager {
     leader: LeaderWatch,
     pub(crate) streams: NodeStreams,
     pub(crate) scope: Scope,
+    pub(crate) dashboard: dashboard::Dashboard,
+    pub(crate) delivery_failures: alerts::Failures,
     /// A new manager asks these managers to add it to Raft.
     bootstrap_managers: Arc<[String]>,
     /// The user whose request this clone handles.
@@ -79,6 +83,8 @@ impl Manager {
             raft_node,
             leader,
             streams,
+            dashboard: dashboard::Dashboard::new(scope.clone()),
+            delivery_failures: alerts::Failures::default(),
             scope,
             bootstrap_managers,
             author,
@@ -88,9 +94,29 @@ impl Manager {
         scope.spawn_until_cancelled("voters", OnFailure::StopScope, voters);
         let registration = manager.clone().register_as_learner();
         scope.spawn_until_cancelled("learner registration", OnFailure::StopScope, registration);
-        let copies = image_copies::run(manager.clone(), manager.leader.clone());
-        scope.spawn_until_cancelled("image copies", OnFailure::Log, copies);
+        manager.spawn_while_leading("image copies", image_copies::run);
+        manager.spawn_while_leading("image updates", image_updates::run);
+        manager.spawn_while_leading("alerts", alerts::run);
         Ok(manager)
+    }
+
+    /// Starts the work whenever this manager becomes the leader, and drops it when that ends.
+    fn spawn_while_leading<F>(&self, name: &'static str, work: fn(Manager, LeaderHandle) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let (manager, mut leader) = (self.clone(), self.leader.clone());
+        self.scope.spawn_until_cancelled(name, OnFailure::Log, async move {
+            // An error means that the manager has stopped.
+            while let Ok(Some(leading)) =
+                leader.wait_for(Option::is_some).await.map(|it| it.clone())
+            {
+                tokio::select! {
+                    () = Box::pin(work(manager.clone(), leading)) => {}
+                    _ = leader.changed() => {}
+                }
+            }
+        });
     }
 
     /// The event log names this user for all commits of the result.
@@ -123,6 +149,18 @@ impl Manager {
     pub async fn without_leadership(&self) {
         // An error means that the manager has stopped.
         drop(self.leader.clone().wait_for(Option::is_none).await);
+    }
+
+    pub(crate) fn quorum(&self) -> Quorum {
+        let leader = match self.raft_node.leadership() {
+            Leadership::Mine { .. } => Some(self.node),
+            Leadership::Other { node, .. } => Some(node),
+            Leadership::Unknown => None,
+        };
+        let raft = self.raft_node.voters();
+        let responds = |it: &&NodeId| Some(**it) == leader || raft.answering.contains(it);
+        let reachable = raft.voters.iter().filter(responds).count();
+        Quorum { reachable, voters: raft.voters.len(), has_leader: leader.is_some() }
     }
 
     pub(crate) fn address(&self) -> SocketAddr {

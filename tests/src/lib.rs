@@ -1,6 +1,7 @@
 //! Helpers for the system tests: clusters of simulated hosts or in one process, test images, and
 //! disk faults.
 
+pub mod browser;
 pub mod calls;
 pub mod cluster;
 pub mod disk;

@@ -14,4 +14,5 @@ pub mod peers;
 pub mod readiness;
 pub mod reports;
 pub mod task_machine;
+pub mod usage;
 pub mod worker;

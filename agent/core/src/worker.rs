@@ -169,6 +169,12 @@ impl Worker {
         })
     }
 
+    /// The tasks whose containers run.
+    pub fn running(&self) -> impl Iterator<Item = (&Arc<Assignment>, &ContainerId)> {
+        let running = self.tasks.values().filter(|it| it.is_running());
+        running.filter_map(|it| Some((it.assignment.as_ref()?, it.container.id()?)))
+    }
+
     pub fn is_listed(&self) -> bool {
         self.is_listed
     }

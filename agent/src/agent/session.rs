@@ -14,11 +14,13 @@ use common::node::{NodeKind, Role};
 use common::{
     IdGen, NodeId, assignment::AssignmentSet, config::ConfigSet, network::map::MapUpdate,
 };
+use common::{ServiceId, load::ScalingMetrics};
 use proto::v1;
 use runtime::identity::Identity;
 use runtime::net::discovery;
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::{Credentials, Expect};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::{collections::BTreeSet, convert::Infallible, net::SocketAddr, time::Duration};
 use stream::Stream;
@@ -47,6 +49,7 @@ pub(crate) enum SessionEvent {
     /// The managers have committed the task reports of the message with this number.
     ReportsAcknowledged(u64),
     Membership(Membership),
+    ScaledServices(BTreeMap<ServiceId, ScalingMetrics>),
     StreamRequested(StreamRequest),
     NodeRemoved,
 }
@@ -74,6 +77,7 @@ pub(crate) struct Session {
     pub(crate) health: watch::Receiver<String>,
     /// Nodes that have stopped sending heartbeats to this one.
     pub(crate) unresponsive_peers: watch::Receiver<BTreeSet<NodeId>>,
+    pub(crate) loads: watch::Receiver<v1::Loads>,
     pub(crate) rng: IdGen,
 }
 
@@ -100,7 +104,7 @@ pub(crate) fn start(
     config: &AgentConfig,
     credentials: &Credentials,
     engine: &EngineWatchHandle,
-    unresponsive_peers: watch::Receiver<BTreeSet<NodeId>>,
+    (unresponsive_peers, loads): (watch::Receiver<BTreeSet<NodeId>>, watch::Receiver<v1::Loads>),
     disconnects: mpsc::Receiver<Disconnect>,
 ) -> SessionHandle {
     let (events, received_events) = mpsc::channel(EVENTS_MAX);
@@ -118,6 +122,7 @@ pub(crate) fn start(
         reported: None,
         health: engine.health.clone(),
         unresponsive_peers,
+        loads,
         rng: IdGen::from_seed(runtime::clock::seed()),
     };
     scope.spawn_until_cancelled("session", OnFailure::StopScope, session.run(disconnects));

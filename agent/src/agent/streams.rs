@@ -2,10 +2,11 @@
 //! connection, so that a slow reader delays nothing else.
 
 use crate::agent::access::{Access, TaskContainer};
-use crate::agent::{logs::Logs, netcheck, usage::Measurement};
+use crate::agent::{logs::Logs, netcheck};
 use crate::engine::{ContainerEngine, docker::Docker};
 use crate::images::Images;
 use crate::network::Networks;
+use crate::usage::Usage;
 use proto::v1::{frame, open_stream};
 use proto::{metadata::STREAM, v1, v1::dispatcher_client::DispatcherClient};
 use runtime::supervisor::{OnFailure, Scope};
@@ -35,7 +36,8 @@ pub(crate) enum Answer<C> {
     NetworkCheck { networks: Networks, managers: Vec<String> },
     Images(Box<Images>, Box<open_stream::Request>),
     Access(Access, Box<(v1::TaskRequest, Option<TaskContainer>)>),
-    Usage(Measurement),
+    Usage(Usage, v1::UsageRequest),
+    LoadHistory(v1::LoadHistory),
     CreateVolume(Docker, Box<v1::CreateVolumeRequest>),
     Unsupported,
 }
@@ -94,7 +96,7 @@ async fn attach<C: ContainerEngine>(
     let attached = client.attach(request).await.map_err(|status| status.message().to_owned())?;
     let mut from_manager = attached.into_inner();
     tokio::select! {
-        () = run(answer, credentials, &mut from_manager, &to_manager) => {}
+        () = run(answer, &mut from_manager, &to_manager) => {}
         // The manager has ended the stream, or the connection is lost.
         () = to_manager.closed() => return Ok(()),
     }
@@ -106,7 +108,6 @@ async fn attach<C: ContainerEngine>(
 
 async fn run<C: ContainerEngine>(
     answer: Answer<C>,
-    credentials: &Credentials,
     from_manager: &mut Streaming<v1::Frame>,
     to_manager: &mpsc::Sender<v1::Frame>,
 ) {
@@ -124,7 +125,8 @@ async fn run<C: ContainerEngine>(
         Answer::Access(access, request) => {
             Box::pin(access.answer(*request, from_manager, to_manager)).await
         }
-        Answer::Usage(it) => frame::Of::Usage(Box::pin(it.run(credentials)).await),
+        Answer::Usage(usage, request) => frame::Of::Usage(usage.measure(request).await),
+        Answer::LoadHistory(history) => frame::Of::LoadHistory(history),
         Answer::CreateVolume(docker, request) => {
             match Box::pin(docker.create_volume(*request)).await {
                 Ok(()) => frame::Of::Complete(v1::Empty {}),
@@ -163,6 +165,7 @@ async fn with_images(
         | Request::NetworkCheck(_)
         | Request::AccessTask(_)
         | Request::Usage(_)
+        | Request::LoadHistory(_)
         | Request::CreateVolume(_) => frame::Of::Failure(UNSUPPORTED.to_owned()),
     }
 }

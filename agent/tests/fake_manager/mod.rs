@@ -90,6 +90,7 @@ impl Cluster {
             data_dir: self.run_dir.path().to_owned(),
             managers: managers.iter().map(|it| it.address.to_string()).collect(),
             images: Default::default(),
+            usage: Default::default(),
         };
         let credentials = self.credentials(NODE, Role::Worker);
         let handle = agent::agent::start(&scope, config, containers, credentials);
@@ -119,6 +120,7 @@ pub(crate) struct ManagerBehaviour {
 }
 
 pub(crate) enum Received {
+    Loads,
     Hello(v1::Hello),
     Heartbeat(v1::Heartbeat),
     Reports(Vec<(TaskId, Observation)>),
@@ -358,6 +360,7 @@ fn read(of: agent_message::Of) -> (Received, Option<manager_message::Of>) {
             let names = images.images.into_iter().flat_map(|it| it.references);
             (Received::Images(names.collect()), None)
         }
+        agent_message::Of::Loads(_) => (Received::Loads, None),
         agent_message::Of::Volumes(volumes) => (Received::Volumes(volumes.names), None),
         agent_message::Of::Description(description) => (Received::Description(description), None),
         agent_message::Of::Disconnect(disconnect) => {

@@ -28,6 +28,10 @@ pub struct DaemonOptions {
     pub docker: String,
     #[command(flatten)]
     pub images: ImageOptions,
+    /// Serve Prometheus metrics on this address, such as 0.0.0.0:7379; they need no login
+    /// [default: off]
+    #[arg(long, value_name = "IP:PORT", env = "SKEP_METRICS_ADDR")]
+    pub metrics_addr: Option<std::net::SocketAddr>,
     /// Log level: error, warn, info, debug or trace; add COMPONENT=LEVEL for one component, as in
     /// info,agent=debug
     #[arg(long, default_value = "info", value_name = "FILTER")]

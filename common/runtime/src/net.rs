@@ -2,6 +2,7 @@
 
 pub mod discovery;
 mod error;
+pub mod http;
 mod listen;
 pub mod quota;
 mod users;
@@ -26,7 +27,6 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Instant;
 use tokio::time::error::Elapsed;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint, Server};
 
 /// A connection is closed if sent data is not acknowledged within this time.
@@ -54,8 +54,7 @@ pub async fn connect(
     timeout: Duration,
 ) -> Result<Channel, ConnectError> {
     let open = async {
-        let stream = connect_tls(address, expect, credentials, timeout).await?;
-        channel(address, stream, CONNECTION_WINDOW_BYTES).await
+        connect_over(connect_tcp(address, timeout).await?, address, expect, credentials).await
     };
     // One timeout for all steps: DNS, TCP, TLS and HTTP/2 can each be slow.
     match tokio::time::timeout(timeout, open).await {
@@ -94,14 +93,14 @@ pub fn server() -> Server {
         .http2_keepalive_timeout(Some(KEEPALIVE))
 }
 
-async fn connect_tls(
+/// Like [`connect`], for a caller that has opened the TCP connection itself.
+pub async fn connect_over(
+    stream: TcpStream,
     address: &str,
     expect: Expect,
     credentials: Option<&Credentials>,
-    timeout: Duration,
-) -> Result<TlsStream<TcpStream>, ConnectError> {
+) -> Result<Channel, ConnectError> {
     let (config, name) = client_config(expect, credentials)?;
-    let stream = connect_tcp(address, timeout).await?;
     set_socket_options(&stream);
     let connector = TlsConnector::from(Arc::new(config));
     let failed = |error| tls_error(address, error, expect);
@@ -113,7 +112,7 @@ async fn connect_tls(
     if is_closed {
         return Err(failed(io::ErrorKind::UnexpectedEof.into()));
     }
-    Ok(stream)
+    channel(address, stream, CONNECTION_WINDOW_BYTES).await
 }
 
 /// Tries all IP addresses of a host name. Each gets a share of the timeout, so that one address

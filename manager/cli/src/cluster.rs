@@ -163,21 +163,8 @@ pub(super) async fn netcheck(target: &Target, added: bool, format: Format) -> Re
 }
 
 pub(super) async fn status(target: &Target, format: Format) -> Result<(), CliError> {
-    let (nodes, now) = super::node::find(target, Vec::new()).await?;
-    let has_leader = nodes.iter().any(|it| it.manager == v1::node_view::ManagerStatus::Leader);
-    let usage = async {
-        let usage = super::stats::read(target, v1::ReadUsageRequest::default());
-        if has_leader { usage.await.ok() } else { None }
-    };
-    let (services, usage, events) = tokio::join!(
-        super::service::find(target, v1::ListServicesRequest::default()),
-        usage,
-        super::events::list(target)
-    );
-    // An older leader has neither, and the rest is still useful.
-    let (usage, events) = (&usage.unwrap_or_default(), &events.unwrap_or_default().0);
-    let cluster = status::Cluster { nodes: &nodes, services: &services?.0, usage, events, now };
-    out::write(status::page(cluster, format, out::columns()))
+    let status = warn_if_stale(target.control().await?.list_problems(v1::Empty {}).await?);
+    out::write(status::page(&status, format, out::columns()))
 }
 
 /// Prints the client's version, and the daemon's if it is running: after an upgrade they may

@@ -3,15 +3,16 @@
 use crate::{CliError, out};
 use std::path::Path;
 
-const COMMAND_GROUPS: [(&str, &[&str]); 8] = [
-    ("Applications", &["stack", "service", "build"]),
+const COMMAND_GROUPS: [(&str, &[&str]); 9] = [
+    ("Applications", &["stack", "service", "build", "cron", "outdated"]),
     ("Tasks", &["logs", "exec", "run", "cp", "forward"]),
     ("Cluster", &["init", "join", "leave", "join-token", "node", "context"]),
     ("Installation", &["add", "upgrade", "daemon", "completion"]),
     ("Resources", &["image", "network", "volume", "config", "secret", "login", "logout"]),
     ("Security", &["operator", "autolock", "unlock", "unlock-key", "ca"]),
     ("Recovery", &["backup", "restore", "rejoin"]),
-    ("Diagnostics", &["status", "why", "events", "top", "stats", "netcheck", "version"]),
+    ("Monitoring", &["status", "dashboard", "alert", "events", "top", "stats"]),
+    ("Diagnostics", &["why", "netcheck", "version"]),
 ];
 
 /// Lists the subcommands of `skep` in groups: clap can only print them as one list.

@@ -20,10 +20,10 @@ pub(super) enum ImageCommand {
     Inspect(InspectJson),
     /// Remove images from all nodes
     ///
-    /// Images that a service uses or needs for a rollback are not removed.
+    /// Without --force, it refuses to remove an image that is in use or needed for a rollback.
     #[command(alias = "remove")]
     Rm {
-        /// Also remove images that services or stopped containers use
+        /// Remove images even if a service, a stopped container or a rollback needs them
         #[arg(long, short)]
         force: bool,
         /// Name or ID of an image
@@ -32,10 +32,10 @@ pub(super) enum ImageCommand {
     },
     /// Remove unused images from all nodes
     ///
-    /// Images that a service needs for a rollback are always kept. Tagged images that you have
-    /// built, pushed or pulled yourself are only removed with --all.
+    /// Removes unused images that have no tag, or that skep pulled or copied for a service. Images
+    /// that are needed for a rollback are always kept.
     Prune {
-        /// Also remove unused images that you have built, pushed or pulled yourself
+        /// Also remove unused images that you have built, pushed, or pulled with `docker pull`
         #[arg(long, short)]
         all: bool,
         /// Do not ask for confirmation

@@ -24,6 +24,7 @@ use common::{
     status::TaskView,
 };
 use proto::v1;
+use proto::v1::automate_service_request::Action;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ServiceCommand {
@@ -80,7 +81,7 @@ Examples:
     Scale {
         #[command(flatten)]
         waiting: WaitFlags,
-        /// Service and its new number of replicas
+        /// Service and its new number of replicas. This pauses autoscaling; SERVICE=auto resumes it
         #[arg(value_name = "SERVICE=REPLICAS", required = true)]
         scales: Vec<Scale>,
     },
@@ -121,7 +122,7 @@ pub(super) struct Update {
 
 pub(super) async fn run(target: &Target, command: ServiceCommand) -> Result<(), CliError> {
     match command {
-        ServiceCommand::Create(given) => create(target, *given).await,
+        ServiceCommand::Create(given) => Box::pin(create(target, *given)).await,
         ServiceCommand::Ls(given) => print(find(target, Default::default()).await?.0, &given),
         ServiceCommand::Ps { style, services } => {
             let request = v1::ListTasksRequest { services, ..Default::default() };
@@ -283,21 +284,31 @@ async fn rollback(
 }
 
 async fn scale(target: &Target, scales: &[Scale], waiting: &WaitFlags) -> Result<(), CliError> {
-    let request = v1::ScaleServicesRequest {
-        scales: scales
-            .iter()
-            .map(|Scale { service, replicas }| v1::scale_services_request::Scale {
-                service: service.clone(),
-                replicas: *replicas,
-            })
-            .collect(),
-    };
-    let answer = warn_if_stale(target.control().await?.scale_services(request).await?);
-    for Scale { service, replicas } in scales {
-        out::line(&format!("{service} scaled to {replicas}"))?;
+    let mut fixed = Vec::new();
+    for Scale { service, replicas } in scales.iter().cloned() {
+        if let Some(replicas) = replicas {
+            fixed.push(v1::scale_services_request::Scale { service, replicas });
+        } else {
+            automate(target, &service, Action::ResumeScaling).await?;
+            out::line(&format!("{service} is scaled automatically"))?;
+        }
     }
+    let request = v1::ScaleServicesRequest { scales: fixed.clone() };
+    let answer = warn_if_stale(target.control().await?.scale_services(request).await?);
+    out::lines(fixed.iter().map(|it| format!("{} scaled to {}", it.service, it.replicas)))?;
     for id in answer.ids {
         waiting.wait(target, ServiceId(id), None).await?;
     }
     Ok(())
+}
+
+/// Returns the number of the newest scheduled run.
+pub(super) async fn automate(target: &Target, name: &str, action: Action) -> Result<u32, CliError> {
+    let request = v1::AutomateServiceRequest { service: name.to_owned(), action: action.into() };
+    Ok(warn_if_stale(target.control().await?.automate_service(request).await?).run)
+}
+
+pub(super) async fn outdated(target: &Target, format: &ListFormat) -> Result<(), CliError> {
+    let answer = warn_if_stale(target.control().await?.list_newer_images(v1::Empty {}).await?);
+    out::write(super::render::automation::newer_images(&answer.images).render(format)?)
 }

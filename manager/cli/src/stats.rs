@@ -4,6 +4,7 @@ use super::args::format::ListFormat;
 use super::render::usage::{self, Level};
 use super::{CliError, Target, out};
 use clap::Args;
+use common::node::UnsupportedLimit;
 use proto::v1;
 
 #[derive(Debug, Args)]
@@ -25,6 +26,11 @@ pub(super) async fn run(target: &Target, given: Stats) -> Result<(), CliError> {
     let nodes = read(target, v1::ReadUsageRequest { with_tasks: true }).await?;
     for node in nodes.iter().filter(|it| !it.failure.is_empty()) {
         out::warning(&format!("no figures of {}: {}", node.name, node.failure));
+    }
+    let lacks_memory = |it: &v1::TaskUsage| it.usage.is_some_and(|it| it.is_memory_unknown);
+    for node in nodes.iter().filter(|it| it.tasks.iter().any(lacks_memory)) {
+        let remedy = UnsupportedLimit::MemoryLimit;
+        out::warning(&format!("{} does not count the memory of tasks, and {remedy}", node.name));
     }
     let mut rows = usage::rows(&nodes, given.by);
     rows.retain(|row| {

@@ -3,6 +3,7 @@
 //! Paths are absolute. `None` means that the files set no value: the cluster or the image provides
 //! the default.
 
+use common::automation::{AutoUpdate, Autoscale, Schedule};
 use common::container;
 use common::image::ImageRef;
 pub use common::network::{Attachment, Port};
@@ -117,6 +118,9 @@ pub struct Service {
     pub rollback: UpdatePolicy,
     /// `x-sticky`: connections from one client go to the same task.
     pub sticky: bool,
+    pub autoscale: Option<Autoscale>,
+    pub schedule: Option<Schedule>,
+    pub auto_update: Option<AutoUpdate>,
     /// `x-before-update`: a command that must succeed before tasks are created or replaced.
     pub before_update: Option<Vec<String>>,
     /// An additional network alias of the service.

@@ -1,5 +1,6 @@
 //! Converts the resolved tree to the typed model. Reports invalid values with their position.
 
+mod automation;
 mod deploy;
 mod fields;
 mod mounts;

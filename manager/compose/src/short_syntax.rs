@@ -25,9 +25,7 @@ const RESOURCE: &[(&str, Rule)] = &[("labels", pairs), ("driver_opts", pairs)];
 
 const SERVICE: &[(&str, Rule)] = &[
     ("build", |node, report| {
-        if node.as_text().is_some() {
-            wrap(node, |path| under("context", path));
-        }
+        text_under("context", node);
         apply(node, report, &[("args", pairs), ("labels", pairs)]);
     }),
     ("environment", pairs),
@@ -54,11 +52,9 @@ const SERVICE: &[(&str, Rule)] = &[
     ("ports", ports::expand),
     ("volumes", |node, report| items(node, report, mounts::volume)),
     ("devices", |node, report| items(node, report, mounts::device)),
-    ("extends", |node, _| {
-        if node.as_text().is_some() {
-            wrap(node, |name| under("service", name));
-        }
-    }),
+    ("extends", |node, _| text_under("service", node)),
+    ("x-schedule", |node, _| text_under("cron", node)),
+    ("x-update", |node, _| text_under("at", node)),
     ("deploy", |node, report| apply(node, report, &[("labels", pairs)])),
     ("ulimits", ulimits),
     ("gpus", gpus),
@@ -86,6 +82,13 @@ fn each(node: &mut YamlNode, report: &Report, rules: &[(&str, Rule)]) {
 /// A mapping with one key.
 fn under(key: &str, value: YamlNode) -> YamlNode {
     YamlNode::map_of(value.at, vec![(key, value)])
+}
+
+/// Converts a single value to a mapping with this key.
+fn text_under(key: &str, node: &mut YamlNode) {
+    if node.as_text().is_some() {
+        wrap(node, |text| under(key, text));
+    }
 }
 
 /// Puts a node into a new one, which gets its merge mode.

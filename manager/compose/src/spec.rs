@@ -18,13 +18,13 @@ use crate::model::{Link, Pairs, Service};
 use crate::problem::{Fault, Problem, Problems, Report, quote};
 use common::name::BadName;
 use common::network::NetworkSpec;
+use common::service::STACK_IMAGE_LABEL;
 use common::service::{Dependency, DependencyCondition, ServiceSpec};
 use common::{Name, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Docker's labels, so that existing tools recognize the stack.
+/// Docker's label, so that existing tools recognize the stack.
 const STACK_LABEL: &str = "com.docker.stack.namespace";
-const IMAGE_LABEL: &str = "com.docker.stack.image";
 /// Networks that exist on every node. Swarm files use them as external networks.
 const NODE_NETWORKS: [&str; 2] = ["host", "none"];
 
@@ -69,7 +69,7 @@ impl ServiceConverter<'_> {
         let task = self.task();
         let read = self.service;
         let mut labels = stack_labels(self.loaded, &read.labels);
-        labels.insert(IMAGE_LABEL.to_owned(), task.container.image.to_string());
+        labels.insert(STACK_IMAGE_LABEL.to_owned(), task.container.image.to_string());
         Some(ServiceSpec {
             labels,
             stack: Some(stack(self.loaded)),
@@ -79,6 +79,9 @@ impl ServiceConverter<'_> {
             ports: self.ports(),
             endpoint: read.endpoint,
             sticky: read.sticky,
+            autoscale: read.autoscale.clone(),
+            schedule: read.schedule.clone(),
+            auto_update: read.auto_update.clone(),
             ..ServiceSpec::new(name?, read.mode, task)
         })
     }

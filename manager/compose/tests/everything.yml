@@ -6,6 +6,18 @@ include:
     project_directory: .
     env_file: part.env
 services:
+  nightly:
+    image: backup:1.0.0
+    x-update:
+      at: "04:00"
+      timezone: UTC
+      follow: patch
+    x-schedule:
+      cron: "0 3 * * *"
+      timezone: Europe/Berlin
+      overlap: queue
+      missed: skip
+      keep: 3
   web:
     annotations:
       a: b
@@ -220,6 +232,13 @@ services:
     working_dir: /w
     x-image-share: only
     x-sticky: true
+    x-scale:
+      min: 2
+      max: 6
+      cpu: 60%
+      memory: 80%
+      requests: 50/s
+      down_delay: 1m
     x-before-update: migrate --all
   db:
     image: db

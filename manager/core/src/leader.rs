@@ -7,10 +7,12 @@
 //! Only the committed [`State`] survives a change of leader. The agents report everything else to
 //! the new leader, which assumes that the previous leader granted leases until the change.
 
+pub mod alert_monitor;
 pub mod assignments;
 pub mod builders;
 pub mod config_assignments;
 pub mod image_search;
+pub mod image_updates;
 pub mod liveness;
 pub mod log_reader;
 pub mod membership;
@@ -18,6 +20,7 @@ pub mod network_map;
 mod pending_reports;
 pub mod prefetch;
 mod proposal;
+mod scaled_services;
 mod sessions;
 pub mod spare_copies;
 
@@ -33,6 +36,7 @@ use crate::state::State;
 use crate::state::change::{Atomicity, Batch, Event};
 use common::image::NodeImage;
 use common::lease::QUORUM_ACK_AGE_MAX;
+use common::load::{Load, NodeLoad};
 use common::node::{DownReason, NodeDescription, NodeKind, NodeState};
 use common::task::{Observation, Task};
 use common::{IdGen, NodeId, Stamp, TaskId, Timestamp, Version};
@@ -78,6 +82,7 @@ pub enum Input {
     TaskReports { session: SessionId, number: u64, reports: Vec<(TaskId, Observation)> },
     Images { session: SessionId, images: Vec<NodeImage> },
     Volumes { session: SessionId, names: BTreeSet<String> },
+    Loads { session: SessionId, node: Option<NodeLoad>, tasks: Vec<(TaskId, Load)> },
     Described { session: SessionId, description: Box<NodeDescription> },
     Disconnect { session: SessionId, disconnect: Disconnect },
 }
@@ -191,6 +196,11 @@ impl Leader {
                     self.volumes_reported(node, names);
                 }
             }
+            Input::Loads { session, node: load, tasks } => {
+                if let Some(node) = self.sessions.node(session) {
+                    self.loads_reported(node, load, tasks, now);
+                }
+            }
             Input::Described { session, description } => {
                 if let Some(node) = self.sessions.node(session) {
                     self.node_described(node, *description, None);
@@ -205,6 +215,23 @@ impl Leader {
         self.reported.set_volumes(node, names);
         self.planner.on_volumes_reported(node);
         self.plan_due = true;
+    }
+
+    fn loads_reported(
+        &mut self,
+        node: NodeId,
+        load: Option<NodeLoad>,
+        tasks: Vec<(TaskId, Load)>,
+        now: Stamp,
+    ) {
+        load.into_iter().for_each(|it| self.reported.set_node_load(node, it));
+        for (id, load) in tasks {
+            if let Some(task) = self.state.task(id).filter(|it| it.placement.node() == Some(node)) {
+                self.reported.add_task_load(id, load, now.at);
+                self.planner.on_load_reported(task.service);
+                self.plan_due = true;
+            }
+        }
     }
 
     fn disconnect(&mut self, session: SessionId, disconnect: Disconnect) {
@@ -241,6 +268,7 @@ impl Leader {
                 | Event::ConfigChanged(_)
                 | Event::NetworkChanged(_)
                 | Event::LoginsChanged
+                | Event::AlertsChanged
                 | Event::VolumesChanged => {}
             }
         }

@@ -2,6 +2,7 @@
 //! the same path.
 
 mod at_most_one;
+mod autoscaler;
 pub(crate) mod crash_loop;
 mod dependencies;
 pub mod draft;
@@ -30,7 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Maximum of new tasks per plan, to limit the size of a log entry. The next plan creates the rest.
 pub const CREATED_PER_PLAN_MAX: usize = 1_000;
 
-/// Keeps only which services and nodes to check next. That may be lost at any time:
+/// Keeps only what to check next, and the recent load of services. That may be lost at any time:
 /// [`Event::Resync`] marks everything for a check.
 #[derive(Debug, Default)]
 pub struct Planner {
@@ -40,6 +41,7 @@ pub struct Planner {
     /// Nodes that reported their volumes, or whose tasks with volumes changed.
     volumes_due: BTreeSet<NodeId>,
     created_max: usize,
+    autoscaler: autoscaler::Autoscaler,
 }
 
 #[derive(Debug, Default)]
@@ -71,6 +73,7 @@ impl Planner {
             Event::ServiceChanged(service) => {
                 self.unused_due = true;
                 self.mark_changed(state, service);
+                self.autoscaler.mark_due(service);
                 // The new spec may pin its tasks to a volume.
                 let tasks = state.tasks_of(service).filter(|it| mounts_volumes(state, it));
                 self.volumes_due.extend(tasks.filter_map(|it| it.placement.node()));
@@ -99,7 +102,7 @@ impl Planner {
             }
             Event::ConfigChanged(_) | Event::NetworkChanged(_) => self.unused_due = true,
             // Tasks that wait for an image are placed in every plan.
-            Event::ClusterChanged | Event::LoginsChanged => {}
+            Event::ClusterChanged | Event::LoginsChanged | Event::AlertsChanged => {}
         }
     }
 
@@ -121,6 +124,11 @@ impl Planner {
     /// Call this when a node has reported its volumes.
     pub fn on_volumes_reported(&mut self, node: NodeId) {
         self.volumes_due.insert(node);
+    }
+
+    /// Call this when a node has reported the load of one of the service's tasks.
+    pub fn on_load_reported(&mut self, service: ServiceId) {
+        self.autoscaler.mark_due(service);
     }
 
     pub fn mark_dirty(&mut self, service: ServiceId) {
@@ -155,6 +163,7 @@ impl Planner {
                 later.insert(id);
             }
         }
+        self.autoscaler.plan(&mut draft);
         if std::mem::take(&mut self.unused_due) {
             for config in draft.state.unused_configs() {
                 draft.push(Change::Config(ConfigChange::Remove { config }));

@@ -1,5 +1,6 @@
 //! User requests: validated against the state and converted to changes.
 
+pub mod automation;
 pub mod configs;
 mod edit;
 pub mod image_versions;
@@ -89,6 +90,7 @@ pub fn create_service(
 ) -> Answer<CreatedService> {
     configs::resolve(state, &mut spec)?;
     check_spec(&spec)?;
+    automation::limit_replicas(&mut spec);
     if state.service_named(spec.name.as_str()).is_some() {
         return name_exists("service", &spec.name);
     }
@@ -152,8 +154,9 @@ pub fn scale(state: &State, scales: &[(String, u32)]) -> Answer<Vec<Change>> {
             }
         }
         check_spec(&spec)?;
+        let hold = automation::hold_scaling(service);
         let (service, base, spec) = (service.id, service.version, Box::new(spec));
-        changes.push(Change::SetServiceSpec { service, base, spec });
+        changes.extend([Change::SetServiceSpec { service, base, spec }].into_iter().chain(hold));
     }
     Ok(changes)
 }

@@ -1,7 +1,9 @@
 //! The replicated cluster state: ordered tables, and indexes derived from them.
 
 pub mod addresses;
+pub mod alerts;
 pub(crate) mod apply;
+pub mod automation;
 pub mod ca_rotation;
 pub mod change;
 pub mod configs;
@@ -83,6 +85,8 @@ pub struct Tables {
     pub(crate) stacks: BTreeMap<Name, Vec<Arc<StackVersion>>>,
     #[serde(default)]
     pub(crate) operators: BTreeMap<Name, Operator>,
+    #[serde(default)]
+    pub(crate) alerts: Arc<alerts::Alerts>,
 }
 
 /// Lookup tables derived from [`Tables`].

@@ -3,12 +3,14 @@
 
 mod diagnosis;
 mod node;
+mod problems;
 mod service;
 mod stall_reason;
 mod task;
 
 pub use diagnosis::diagnose;
 pub use node::{NodeView, node};
+pub use problems::{Quorum, problems};
 pub use service::{Goal, combined, service, slots};
 pub use stall_reason::stall_reason;
 pub use task::task;

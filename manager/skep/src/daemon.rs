@@ -34,11 +34,15 @@ where
     let data = DataDir::lock(&options.data_dir)?;
     let (keys, full_node) = (data.keys.clone(), FullNode::new(data, local_role));
     let socket = options.socket();
-    let DaemonOptions { data_dir, run_dir, images, .. } = options;
-    let node = NodeOptions { data_dir, run_dir, images, keys };
+    let DaemonOptions { data_dir, run_dir, images, metrics_addr, .. } = options;
+    let usage = agent::usage::Usage::default();
+    let node = NodeOptions { data_dir, run_dir, images, keys, usage: usage.clone() };
     let serve_socket = move |scope: &Scope, socket: &Path, routes| {
         let routes = grpc::user_routes(routes, roles.clone());
-        Ok(agent::node::local::serve(scope, socket, routes, grpc::middleware(roles))?)
+        agent::node::local::serve(scope, socket, routes, grpc::middleware(roles.clone()))?;
+        agent::usage::metrics::serve(scope, metrics_addr, usage, move |metrics| {
+            manager::metrics::add(metrics, &roles.borrow());
+        })
     };
     Box::pin(agent::node::daemon::run(node, environment, &socket, full_node, serve_socket)).await
 }

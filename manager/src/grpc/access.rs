@@ -40,12 +40,13 @@ pub enum CallTarget {
 }
 
 /// The calls of each gRPC service.
-const RULES: [(&str, &str, Access, CallTarget); 15] = [
+const RULES: [(&str, &str, Access, CallTarget); 16] = [
+    ("Control", "OpenDashboard StopDashboard", Access::Users, CallTarget::Local),
     (
         "Control",
         "ListServices ListTasks ListStacks ListConfigs ListLogins ListVolumes ListNetworks \
          ListNodes ListImages ListEvents ListStackVersions ListOperators \
-         Diagnose GetBackup",
+         Diagnose GetBackup ListProblems ListReceivers",
         Access::Users,
         CallTarget::LeaderOrStale,
     ),
@@ -55,7 +56,8 @@ const RULES: [(&str, &str, Access, CallTarget); 15] = [
          RemoveStacks CreateConfig SetConfigLabels RemoveConfigs GetSealingKey RemoveVolumes \
          CreateNetwork RemoveNetworks PruneNetworks CheckNetworks UpdateNode RemoveNode \
          GetJoinToken RemoveImages PruneImages Login Logout GetCa RotateCa Autolock \
-         ReadUsage RollBackStack CreateVolume AddOperator RemoveOperators",
+         ReadUsage RollBackStack CreateVolume AddOperator RemoveOperators \
+         ReadLoadHistory AutomateService ListNewerImages AddReceiver RemoveReceivers TestReceivers",
         Access::Users,
         CallTarget::Leader,
     ),
@@ -94,9 +96,8 @@ pub fn rule(path: &str) -> Option<(Access, CallTarget)> {
 /// Whether a user's call changes nothing, returns no key, and gives no access to a task.
 pub fn only_reads(path: &str) -> bool {
     let call = path.rsplit('/').next().unwrap_or(path);
-    let others =
-        ["Diagnose", "ReadUsage", "CheckNetworks", "Watch", "Status", "ServiceLogs", "GetCa"];
-    call.starts_with("List") || others.contains(&call)
+    let others = ["Diagnose", "CheckNetworks", "Watch", "Status", "ServiceLogs", "GetCa"];
+    call.starts_with("List") || call.starts_with("Read") || others.contains(&call)
 }
 
 /// The name of an operator that may make this call.

@@ -6,6 +6,7 @@ use super::{
     Reply, Services, builds, configs, dry_run, image_versions, images, logs, network_checks,
     networks, registries, stacks,
 };
+use super::{alerts, automation, dashboard};
 use super::{
     autolock, ca_rotation, events, operators, status, status_stream, task_access, usage, volumes,
 };
@@ -34,7 +35,7 @@ macro_rules! control_service {
             $call:ident($Request:ident $(, $contacted:ident)?) -> $Response:ident
                 = $($handle:ident)::+;
         )*}
-        streaming { $($streams:tt)* }
+        others { $($others:tt)* }
     ) => {
         #[tonic::async_trait]
         impl Control for Services {
@@ -47,7 +48,7 @@ macro_rules! control_service {
                 let handled = $($handle)::+(&manager, request.into_inner() $(, $contacted)?);
                 handled.await.map(Response::new)
             })*
-            $($streams)*
+            $($others)*
         }
     };
 }
@@ -64,6 +65,15 @@ control_service! {
         diagnose(DiagnoseRequest) -> DiagnoseResponse = status::diagnose;
         read_usage(ReadUsageRequest) -> ReadUsageResponse = usage::read;
         list_events(ListEventsRequest) -> ListEventsResponse = events::list;
+        read_load_history(ReadLoadHistoryRequest) -> LoadHistory = usage::history;
+        automate_service(AutomateServiceRequest) -> AutomateServiceResponse = automation::act;
+        list_newer_images(Empty) -> ListNewerImagesResponse = automation::newer_images;
+        list_problems(Empty) -> ListProblemsResponse = alerts::list_problems;
+        add_receiver(AddReceiverRequest) -> Empty = alerts::add;
+        list_receivers(Empty) -> ListReceiversResponse = alerts::list;
+        remove_receivers(ReceiverNames) -> Empty = alerts::remove;
+        test_receivers(ReceiverNames) -> ListReceiversResponse = alerts::test;
+        stop_dashboard(Empty) -> Empty = dashboard::stop;
         deploy_stack(DeployStackRequest) -> DeployStackResponse = stacks::deploy;
         list_stacks(Empty) -> ListStacksResponse = stacks::list;
         list_stack_versions(ListStackVersionsRequest) -> ListStackVersionsResponse
@@ -101,7 +111,14 @@ control_service! {
         get_ca(Empty) -> CaStatus = ca_rotation::status;
         rotate_ca(RotateCaRequest) -> Empty = ca_rotation::start;
     }
-    streaming {
+    others {
+        async fn open_dashboard(
+            &self,
+            request: Request<v1::OpenDashboardRequest>,
+        ) -> Result<Response<v1::OpenDashboardResponse>, Status> {
+            dashboard::open(self, request).await.map(Response::new)
+        }
+
         type BuildImageStream = builds::BuildStream;
 
         async fn build_image(

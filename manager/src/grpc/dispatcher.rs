@@ -207,6 +207,11 @@ fn read(
         Of::Volumes(volumes) => {
             Input::Volumes { session, names: limits::list(volumes.names).into_iter().collect() }
         }
+        Of::Loads(v1::Loads { node, tasks }) => {
+            let tasks = tasks.into_iter().map(|(id, it)| Ok((TaskId(id), it.try_into()?)));
+            let node = node.map(TryInto::try_into).transpose()?;
+            Input::Loads { session, node, tasks: tasks.collect::<Reply<_>>()? }
+        }
         Of::Description(description) => {
             let description = Box::new(read_description(description)?);
             Input::Described { session, description }
@@ -270,6 +275,7 @@ fn write(command: AgentCommand) -> v1::ManagerMessage {
         }
         AgentCommand::StatusesCommitted(number) => Of::TaskReportsCommitted(number),
         AgentCommand::Membership(membership) => Of::Membership(write_membership(&membership)),
+        AgentCommand::ScaledServices(services) => Of::ScaledServices((&services).into()),
         AgentCommand::Removed => Of::Removed(v1::Empty {}),
     };
     v1::ManagerMessage { of: Some(of) }

@@ -1,19 +1,22 @@
 //! The gRPC services of a manager. A middleware checks access and forwards calls to the leader.
 
 pub mod access;
+mod alerts;
 mod autolock;
+mod automation;
 mod builds;
 mod ca;
 mod ca_rotation;
 mod configs;
 mod control;
 mod cut_off;
+mod dashboard;
 mod dispatcher;
 mod dry_run;
 mod events;
 mod image_reports;
 mod image_search;
-mod image_versions;
+pub(crate) mod image_versions;
 mod images;
 mod logs;
 pub mod middleware;
@@ -27,6 +30,7 @@ mod stacks;
 mod status;
 mod status_stream;
 mod task_access;
+mod time_zones;
 mod usage;
 mod volumes;
 

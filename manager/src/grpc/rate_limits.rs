@@ -89,9 +89,10 @@ impl Call {
 pub(super) fn cost(message: &v1::AgentMessage) -> Duration {
     let base = match message.of {
         Some(Of::Hello(_) | Of::Description(_) | Of::Disconnect(_)) => WRITE_COST,
-        Some(Of::Heartbeat(_) | Of::TaskReports(_) | Of::Images(_) | Of::Volumes(_)) | None => {
-            MESSAGE_COST
-        }
+        Some(
+            Of::Heartbeat(_) | Of::TaskReports(_) | Of::Images(_) | Of::Volumes(_) | Of::Loads(_),
+        )
+        | None => MESSAGE_COST,
     };
     base + BYTE_COST * u32::try_from(proto::limits::size(message)).unwrap_or(u32::MAX)
 }

@@ -143,7 +143,7 @@ pub(super) async fn list_nodes(
         Ok(with_status.collect::<Vec<_>>())
     });
     let nodes = found.await?.into_iter().map(|(node, status)| {
-        let NodeView { images, clock_offset_millis, obstacles } = status;
+        let NodeView { images, clock_offset_millis, obstacles, load } = status;
         v1::NodeView {
             node: Some(v1::Node::from(&*node)),
             manager_status: manager_status(manager.raft_node(), manager.node, &node).into(),
@@ -152,6 +152,7 @@ pub(super) async fn list_nodes(
             clock_offset_millis,
             images,
             obstacles,
+            load: load.as_ref().map(v1::NodeLoad::from),
         }
     });
     Ok(v1::ListNodesResponse { nodes: nodes.collect(), now: Some(v1::Stamp::from(&manager.now())) })

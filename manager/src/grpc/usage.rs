@@ -1,18 +1,22 @@
-//! Resource usage: the leader asks all nodes at once. Nodes measure nothing without a request.
+//! Resource usage: the leader asks all nodes at once.
 
 use super::Reply;
+use super::control::not_found;
 use crate::manager::Manager;
 use crate::node_streams::{NodeStreamError, StreamResult};
+use common::load::{HISTORY_POINTS, Load};
 use common::task::TaskState;
 use common::{NodeId, TaskId};
 use futures_util::future::join_all;
 use manager_core::state::{State, lookup};
+use proto::v1::read_load_history_request::Of;
 use proto::v1::{self, frame, open_stream::Request};
 use std::time::Duration;
+use tonic::Status;
 
 const LIMIT: Duration = Duration::from_secs(1);
-/// Docker Engine takes two samples, a second apart.
-const LIMIT_WITH_TASKS: Duration = Duration::from_secs(5);
+/// The agents take two samples, half a second apart.
+const LIMIT_WITH_TASKS: Duration = Duration::from_secs(3);
 
 pub(super) async fn read(
     manager: &Manager,
@@ -55,4 +59,33 @@ async fn of_node(
         true
     });
     Ok(usage)
+}
+
+pub(super) async fn history(
+    manager: &Manager,
+    request: v1::ReadLoadHistoryRequest,
+) -> Reply<v1::LoadHistory> {
+    let state = manager.state();
+    let (service, nodes): (u64, Vec<NodeId>) = match &request.of {
+        Some(Of::Node(given)) => (0, vec![lookup::node(&state, given).map_err(not_found)?.id]),
+        Some(Of::Service(given)) => {
+            let service = lookup::service(&state, given).map_err(not_found)?;
+            (service.id.0, state.nodes().map(|it| it.id).collect())
+        }
+        None => return Err(Status::invalid_argument("no service and no node")),
+    };
+    let read = async |node| {
+        let mut stream = manager.streams.open(node, Request::LoadHistory(service)).await.ok()?;
+        let frame::Of::LoadHistory(history) = stream.next().await.ok()?? else { return None };
+        Some(history.loads)
+    };
+    let histories = join_all(nodes.into_iter().map(|it| tokio::time::timeout(LIMIT, read(it))));
+    let mut sums: Vec<Load> = Vec::new();
+    for loads in histories.await.into_iter().flatten().flatten() {
+        sums.resize(sums.len().max(loads.len().min(HISTORY_POINTS)), Load::default());
+        for (sum, load) in sums.iter_mut().zip(loads) {
+            *sum = *sum + Load::try_from(load)?;
+        }
+    }
+    Ok(v1::LoadHistory { loads: sums.iter().map(v1::Load::from).collect() })
 }

@@ -188,6 +188,10 @@ impl RaftNode {
     }
 
     /// Whether the Raft membership contains this manager, as a voter or a learner.
+    pub fn term(&self) -> u64 {
+        self.raft.metrics().borrow().current_term
+    }
+
     pub fn is_member(&self, node: NodeId) -> bool {
         self.raft.metrics().borrow().membership_config.membership().get_node(&node).is_some()
     }

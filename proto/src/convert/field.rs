@@ -7,6 +7,7 @@ use super::Malformed;
 use crate::v1;
 use common::config::{Blob, Digest};
 use common::constraint::Constraint;
+use common::cron::Cron;
 use common::image::ImageRef;
 use common::network::{PublicKey, Subnet};
 use common::time::millis;
@@ -68,7 +69,7 @@ macro_rules! texts {
         )*}
     };
 }
-texts! { Constraint ImageRef IpAddr Name Subnet }
+texts! { Constraint Cron ImageRef IpAddr Name Subnet }
 
 fields! {
     Duration as u64: |wire, _| Ok(Duration::from_millis(wire)), |it| millis(*it);

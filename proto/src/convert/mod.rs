@@ -3,6 +3,7 @@
 //! They check every message: enums have a known value, required fields exist, and strings are
 //! valid. Other modules do not need protobuf types.
 
+mod automation;
 mod config;
 mod container;
 mod field;

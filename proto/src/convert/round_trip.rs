@@ -5,6 +5,7 @@ mod container;
 use super::Malformed;
 use crate::v1;
 use common::assignment::{Assignment, AssignmentSet};
+use common::automation::{Automation, Autoscale, Schedule};
 use common::container::ContainerSpec;
 use common::network::{Attachment, EndpointMode, Port, PortMode, Protocol, PublicKey};
 use common::node::{
@@ -146,6 +147,9 @@ fn service_spec(mode: Mode, task: TaskSpec) -> ServiceSpec {
         ports: ports(),
         endpoint: EndpointMode::DnsRoundRobin,
         sticky: true,
+        autoscale: Some(Autoscale { max: 6, cpu_percent: Some(60), ..Autoscale::default() }),
+        schedule: Some(Schedule::new("0 3 * * *".parse().expect("a schedule"))),
+        auto_update: None,
     }
 }
 
@@ -180,6 +184,7 @@ fn services() {
             number: 2,
             renewed: STAMP,
             author: "alice".to_owned(),
+            automation: Automation { next_run: Some(STAMP.wall), ..Automation::default() },
             history: vec![PreviousVersion {
                 author: "pi@rasp1".to_owned(),
                 number: 1,

@@ -30,7 +30,8 @@ same_messages! {
 
 messages! {
     "service": v1::Service = Service {
-        id version created updated spec template number renewed author history update endpoint;
+        id version created updated spec template number renewed author history update endpoint
+        automation;
         // Managers send only active services.
         phase: ServicePhase::Active
     }

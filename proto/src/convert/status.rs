@@ -16,7 +16,7 @@ same_messages! {
 
 enums! {
     "event.kind": v1::cluster_event::Kind = ObjectKind {
-        Cluster Config Network Node Operator Registry Secret Service Stack Task Volume
+        Alert Cluster Config Network Node Operator Registry Secret Service Stack Task Volume
     }
 }
 

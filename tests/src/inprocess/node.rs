@@ -141,6 +141,7 @@ impl Node {
             socket: Some(self.socket()),
             docker: "none: the engine is fake".to_owned(),
             images: Default::default(),
+            metrics_addr: None,
             log: "off".to_owned(),
         };
         let daemon =

@@ -4,6 +4,7 @@ use std::fs::{File, OpenOptions};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::Duration;
 
 use super::client::Client;
 use super::engine::FakeDocker;
@@ -65,6 +66,16 @@ impl Daemon {
         let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
         let number = status.split_whitespace().skip_while(|it| *it != "VmHWM:").nth(1);
         number.and_then(|it| it.parse::<u64>().ok()).expect("the kernel prints KiB") << 10
+    }
+
+    /// The CPU time of the process, and the bytes that it has written to disks. 0 after its end.
+    pub fn cpu_and_written(&self) -> (Duration, u64) {
+        let id = self.process.as_ref().map_or(0, Child::id);
+        let read = |file| std::fs::read_to_string(format!("/proc/{id}/{file}")).unwrap_or_default();
+        let ticks: u64 = read("stat").split(' ').skip(13).take(2).flat_map(str::parse::<u64>).sum();
+        let written =
+            read("io").lines().find_map(|it| it.strip_prefix("write_bytes: ")?.parse().ok());
+        (Duration::from_millis(10 * ticks), written.unwrap_or(0))
     }
 
     pub fn socket(&self) -> PathBuf {

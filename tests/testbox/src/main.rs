@@ -15,6 +15,7 @@ use std::time::Duration;
 use nix::sys::signal::{SigSet, Signal};
 
 mod caller;
+mod load;
 mod roles;
 
 const USAGE: &str = "usage: testbox COMMAND
@@ -136,9 +137,7 @@ fn act(words: &[&str]) -> io::Result<u8> {
             std::hint::spin_loop();
         },
         ["env"] => {
-            for (key, value) in std::env::vars() {
-                writeln!(io::stdout(), "{key}={value}")?;
-            }
+            std::env::vars().try_for_each(|(key, it)| writeln!(io::stdout(), "{key}={it}"))?
         }
         ["hostname"] => writeln!(io::stdout(), "{}", hostname())?,
         ["user"] => {
@@ -156,13 +155,16 @@ fn act(words: &[&str]) -> io::Result<u8> {
         }
         ["memory", mebibytes] => use_memory(number(mebibytes)),
         ["get", address] => io::stdout().write_all(fetch(address)?.as_bytes())?,
+        ["produce", port, ms] => load::produce(number(port), milliseconds(ms))?,
+        ["consume", to, clients, seconds] => load::consume(to, number(clients), number(seconds))?,
+        ["webhook", port] => load::print_requests(number(port))?,
         ["reach", address] => return Ok(u8::from(!reaches(address))),
         ["-c", line] => return act(&line.split_whitespace().collect::<Vec<_>>()),
         ["sleep"] | ["graceful", ..] | ["ignore-term"] => sleep(FOREVER),
         _ => {
             let code = roles::act(words)?.map_or_else(|| caller::act(words), |it| Ok(Some(it)))?;
             if code.is_none() {
-                report(&format!("{USAGE}{}{}", roles::USAGE, caller::USAGE));
+                report(&format!("{USAGE}{}{}{}", roles::USAGE, caller::USAGE, load::USAGE));
             }
             return Ok(code.unwrap_or(CODE_USAGE));
         }

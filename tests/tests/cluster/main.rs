@@ -1,6 +1,7 @@
 //! Tests of clusters in one process, with real connections and disks. Only the container engines
 //! are fake.
 
+mod alerts;
 mod certificates;
 mod configs;
 mod failures;

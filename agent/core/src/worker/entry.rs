@@ -60,7 +60,7 @@ impl Entry {
         self.observed.as_ref().is_some_and(|it| it.state.is_terminal())
     }
 
-    fn is_running(&self) -> bool {
+    pub(super) fn is_running(&self) -> bool {
         matches!(self.container, ContainerStatus::Running(..))
     }
 

@@ -128,6 +128,11 @@ impl Session {
         if self.events.send(SessionEvent::Opened).await.is_err() {
             return SessionEnd::Final;
         }
+        // A new leader needs the load of the node now.
+        let node = self.loads.borrow_and_update().node;
+        if node.is_some() {
+            stream.send(agent_message::Of::Loads(v1::Loads { node, ..Default::default() }));
+        }
         let mut heartbeat = Heartbeat::begin(Instant::now());
         loop {
             tokio::select! {
@@ -158,6 +163,9 @@ impl Session {
                 Ok(()) = self.health.changed() => self.send_heartbeat(&stream, &mut heartbeat),
                 Ok(()) = self.unresponsive_peers.changed() => {
                     self.send_heartbeat(&stream, &mut heartbeat);
+                }
+                Ok(()) = self.loads.changed(), if stream.has_room() => {
+                    stream.send(agent_message::Of::Loads(self.loads.borrow_and_update().clone()));
                 }
                 disconnect = disconnects.recv() => {
                     if let Some(Disconnect { reason, sent }) = disconnect {
@@ -248,6 +256,7 @@ impl Session {
             Of::RemoveVolumes(volumes) => {
                 SessionEvent::VolumesToRemove(volumes.names.into_iter().collect())
             }
+            Of::ScaledServices(scaled) => SessionEvent::ScaledServices(scaled.try_into()?),
             Of::TaskReportsCommitted(number) => SessionEvent::ReportsAcknowledged(number),
             Of::OpenStream(v1::OpenStream { id, request }) => {
                 let manager = manager.to_owned();

@@ -20,7 +20,6 @@ mod probe;
 mod processes;
 mod pull;
 mod readiness;
-mod stats;
 
 use crate::engine::{
     ContainerEngine, EngineError, EngineEvent, EngineResult, ExistingNetwork, LogLine, LogQuery,

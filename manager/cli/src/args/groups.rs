@@ -1,6 +1,7 @@
 //! Flags that `service create` and `service update` share. A flag that is not given leaves the spec
 //! unchanged.
 
+mod automation;
 mod capabilities;
 mod policies;
 
@@ -9,6 +10,7 @@ use super::{
     Invalid, headings, invalid, pairs::parse_label, scale::parse_replicas,
     unsupported_flags::UnsupportedFlags,
 };
+use automation::{AutoscaleFlags, ScheduleFlags};
 use capabilities::CapabilityFlags;
 use clap::{Arg, Args};
 use common::container::{
@@ -348,6 +350,10 @@ pub(crate) struct PolicyFlags {
     #[command(flatten)]
     rollback: RollbackPolicyFlags,
     #[command(flatten)]
+    autoscale: AutoscaleFlags,
+    #[command(flatten)]
+    pub(super) times: ScheduleFlags,
+    #[command(flatten)]
     unsupported: UnsupportedFlags,
 }
 
@@ -355,6 +361,8 @@ impl PolicyFlags {
     pub(super) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), Invalid> {
         self.update.apply(&mut spec.update);
         self.rollback.apply(&mut spec.rollback);
+        self.autoscale.apply(spec)?;
+        self.times.apply(spec)?;
         let task = Arc::make_mut(&mut spec.task);
         self.restart.apply(task);
         self.log.apply(&mut task.container.logging);

@@ -13,4 +13,6 @@ pub(crate) const LOGGING: &str = "Logging";
 pub(crate) const RESTART_POLICY: &str = "Restart policy";
 pub(crate) const UPDATE_POLICY: &str = "Update policy";
 pub(crate) const ROLLBACK_POLICY: &str = "Rollback policy";
+pub(crate) const AUTOSCALING: &str = "Autoscaling";
+pub(crate) const SCHEDULES: &str = "Schedule and automatic updates";
 pub(crate) const OUTPUT: &str = "Output";

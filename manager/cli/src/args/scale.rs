@@ -6,7 +6,8 @@ use std::str::FromStr;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Scale {
     pub(crate) service: String,
-    pub(crate) replicas: u32,
+    /// `None`: `auto`, which resumes autoscaling.
+    pub(crate) replicas: Option<u32>,
 }
 
 impl FromStr for Scale {
@@ -14,7 +15,8 @@ impl FromStr for Scale {
     fn from_str(text: &str) -> Result<Scale, Invalid> {
         match text.split_once('=') {
             Some((service, replicas)) if !service.is_empty() => {
-                Ok(Scale { service: service.to_owned(), replicas: parse_replicas(replicas)? })
+                let replicas = (replicas != "auto").then(|| parse_replicas(replicas));
+                Ok(Scale { service: service.to_owned(), replicas: replicas.transpose()? })
             }
             Some(_) | None => invalid("expected SERVICE=REPLICAS, such as web=3"),
         }
@@ -37,7 +39,7 @@ mod tests {
 
     #[test]
     fn scales() {
-        let web = Scale { service: "web".to_owned(), replicas: 0 };
+        let web = Scale { service: "web".to_owned(), replicas: Some(0) };
         assert_eq!("web=0".parse(), Ok(web));
         for text in ["web", "=3", "web=", "web=3x", "web=4294967296"] {
             assert!(text.parse::<Scale>().is_err(), "{text}");

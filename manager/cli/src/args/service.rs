@@ -14,6 +14,7 @@ use super::{
 use clap::Args;
 use common::container::{ContainerSpec, Device, Mount};
 use common::image::{BadImage, ImageRef, ResolveImage};
+use common::service::RestartCondition;
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::{Name, constraint::Constraint};
 use std::{net::IpAddr, path::PathBuf, sync::Arc};
@@ -143,6 +144,11 @@ impl CreateFlags {
         let random_name = || super::random_name::random_name(context.random);
         let name = self.name.clone().unwrap_or_else(random_name);
         let mut spec = ServiceSpec::new(name, mode, task);
+        if self.policies.times.schedule.is_some() {
+            spec.mode = mode.as_job();
+            // As with cron, the next run is the next attempt.
+            Arc::make_mut(&mut spec.task).restart.condition = RestartCondition::Never;
+        }
         self.replicas.apply(&mut spec, &self.replicas_max_per_node)?;
         self.publish.apply(&mut spec);
         self.policies.apply(&mut spec)?;

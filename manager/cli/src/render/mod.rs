@@ -1,5 +1,6 @@
 //! Renders responses as text or JSON. Pure functions: nothing here prints.
 
+pub(super) mod automation;
 pub(super) mod cluster;
 pub(super) mod configs;
 mod container_json;

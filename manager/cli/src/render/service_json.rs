@@ -1,5 +1,6 @@
 //! Output of `service inspect`, in Docker's JSON format.
 
+use super::automation::{auto_update, autoscale, schedule};
 use super::container_json::container;
 use super::json::{Object, object};
 use super::output::Inspected;
@@ -73,6 +74,9 @@ fn spec(spec: &ServiceSpec) -> Object {
         ("UpdateConfig", &update_policy(&spec.update)),
         ("RollbackConfig", &update_policy(&spec.rollback)),
         ("EndpointSpec", &endpoint_spec(spec)),
+        ("Autoscale", &spec.autoscale.as_ref().map(|it| autoscale(it, object))),
+        ("Schedule", &spec.schedule.as_ref().map(|it| schedule(it, object))),
+        ("AutoUpdate", &spec.auto_update.as_ref().map(|it| auto_update(it, object))),
     ])
 }
 

@@ -1,5 +1,6 @@
 //! Output of `service inspect --pretty`, in Docker's order.
 
+use super::automation::{auto_update, autoscale, schedule};
 use super::json::{self, ToJson, page};
 use super::{container_json, display_version};
 use crate::views::ServiceView;
@@ -16,6 +17,10 @@ use std::time::Duration;
 /// Lines `NAME:\tVALUE`, like Docker.
 fn lines(table: &[(&str, &dyn ToJson)]) -> String {
     json::lines(table, |name, value| format!("{name}:\t{value}\n"))
+}
+
+fn indented(table: &[(&str, &dyn ToJson)]) -> String {
+    json::lines(table, |name, value| format!(" {name}:\t{value}\n"))
 }
 
 fn duration(duration: Duration) -> String {
@@ -46,6 +51,9 @@ pub(crate) fn pretty(view: &ServiceView) -> String {
         ("Labels", labels.collect()),
         ("", mode(spec.mode)),
         ("", lines(&[("Running", &running)])),
+        ("Autoscale", spec.autoscale.iter().map(|it| autoscale(it, indented)).collect()),
+        ("Schedule", spec.schedule.iter().map(|it| schedule(it, indented)).collect()),
+        ("AutoUpdate", spec.auto_update.iter().map(|it| auto_update(it, indented)).collect()),
         ("UpdateStatus", update_status(view)),
         ("", lines(&[("At Most One", &task.at_most_one)])),
         ("Placement", placement(task)),

@@ -47,6 +47,12 @@ pub(crate) fn list(services: &[ServiceView]) -> List {
 fn replicas(ServiceView { service, status }: &ServiceView) -> String {
     let ServiceStatus { running, desired, completed, .. } = status;
     let ServiceSpec { mode, task, .. } = &service.spec;
+    if let Some(schedule) = &service.spec.schedule {
+        return format!("{running}/{desired} ({})", schedule.cron);
+    }
+    if let Some(limits) = service.describe_autoscaling() {
+        return format!("{running}/{desired} ({limits})");
+    }
     match task.replicas_max_per_node {
         _ if mode.is_job() => format!("{running}/{desired} ({completed}/{desired} completed)"),
         Some(max) => format!("{running}/{desired} (max {max} per node)"),

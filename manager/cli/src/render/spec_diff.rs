@@ -12,6 +12,11 @@ use std::time::Duration;
 /// (path of a service's field, key in Compose files). Longer paths come first, since the first
 /// match is used.
 const COMPOSE_KEYS: &[(&str, &str)] = &[
+    ("auto_update.zone.name", "x-update.timezone"),
+    ("auto_update", "x-update"),
+    ("autoscale.cpu_percent", "x-scale.cpu"),
+    ("autoscale.memory_percent", "x-scale.memory"),
+    ("autoscale", "x-scale"),
     ("endpoint", "deploy.endpoint_mode"),
     ("labels", "deploy.labels"),
     ("mode.Replicated.replicas", "deploy.replicas"),
@@ -20,6 +25,8 @@ const COMPOSE_KEYS: &[(&str, &str)] = &[
     ("rollback.failure_ratio_max", "deploy.rollback_config.max_failure_ratio"),
     ("rollback.on_failure", "deploy.rollback_config.failure_action"),
     ("rollback", "deploy.rollback_config"),
+    ("schedule.zone.name", "x-schedule.timezone"),
+    ("schedule", "x-schedule"),
     ("sticky", "x-sticky"),
     ("task.at_most_one", "x-at-most-one"),
     ("task.constraints", "deploy.placement.constraints"),

@@ -29,6 +29,7 @@ impl Row {
     fn add(&mut self, task: &TaskUsage) {
         let (sum, it) = (&mut self.usage, task.usage.unwrap_or_default());
         sum.cpu_percent += it.cpu_percent;
+        sum.is_memory_unknown |= it.is_memory_unknown;
         for (sum, number) in [
             (&mut sum.memory_bytes, it.memory_bytes),
             (&mut sum.memory_limit_bytes, it.memory_limit_bytes),
@@ -85,7 +86,9 @@ fn of_node(node: &NodeUsage) -> Row {
     node.tasks.iter().for_each(|it| row.add(it));
     let Usage { cpu_percent, memory_bytes, memory_limit_bytes, .. } =
         node.usage.unwrap_or_default();
-    row.usage = Usage { cpu_percent, memory_bytes, memory_limit_bytes, ..row.usage };
+    let is_memory_unknown = false;
+    row.usage =
+        Usage { cpu_percent, memory_bytes, memory_limit_bytes, is_memory_unknown, ..row.usage };
     row
 }
 
@@ -102,6 +105,7 @@ fn size(bytes: u64) -> String {
 pub(crate) fn list(rows: &[Row], level: Level) -> List {
     let pair = |a: u64, b: u64| format!("{} / {}", size(a), size(b)).into();
     let share = |it: &Usage| 100.0 * it.memory_bytes as f64 / it.memory_limit_bytes.max(1) as f64;
+    let memory = |it: &Row, value| if it.usage.is_memory_unknown { "--".into() } else { value };
     let place: Column<'_, Row> = match level {
         Level::Task => ("NODE", "Node", &|it| it.node.as_str().into()),
         Level::Service | Level::Node => ("TASKS", "Tasks", &|it| it.tasks.into()),
@@ -117,10 +121,12 @@ pub(crate) fn list(rows: &[Row], level: Level) -> List {
         place,
         ("CPU %", "CPUPerc", &|it| format!("{:.2}%", it.usage.cpu_percent).into()),
         ("MEM USAGE / LIMIT", "MemUsage", &|it| {
-            pair(it.usage.memory_bytes, it.usage.memory_limit_bytes)
+            memory(it, pair(it.usage.memory_bytes, it.usage.memory_limit_bytes))
         }),
-        ("MEM %", "MemPerc", &|it| format!("{:.2}%", share(&it.usage)).into()),
-        ("", "MemBytes", &|it| it.usage.memory_bytes.into()),
+        ("MEM %", "MemPerc", &|it| memory(it, format!("{:.2}%", share(&it.usage)).into())),
+        ("", "MemBytes", &|it| {
+            (!it.usage.is_memory_unknown).then_some(it.usage.memory_bytes).into()
+        }),
         ("NET I/O", "NetIO", &|it| pair(it.usage.received_bytes, it.usage.sent_bytes)),
         ("BLOCK I/O", "BlockIO", &|it| pair(it.usage.read_bytes, it.usage.written_bytes)),
         last,

@@ -68,7 +68,7 @@ pub(super) fn mode(service: &Fields<'_>, deploy: &Fields<'_>) -> Mode {
         let hint = "remove `replicas` or use `mode: replicated`";
         service.report.error(Fault::new(at, text).hint(hint));
     }
-    mode
+    if service.node("x-schedule").is_some() { mode.as_job() } else { mode }
 }
 
 /// Reads an older key of the service and the newer key at `path`, which `newer` contains. If both
@@ -161,6 +161,9 @@ fn restart_policy(service: &Fields<'_>, deploy: &Fields<'_>, mode: Mode) -> Rest
     let default = RestartPolicy::default();
     // A job that has completed successfully must not restart.
     let condition = if mode.is_job() { RestartCondition::OnFailure } else { default.condition };
+    // As with cron, the next run is the next attempt.
+    let is_scheduled = service.node("x-schedule").is_some();
+    let condition = if is_scheduled { RestartCondition::Never } else { condition };
     let default = RestartPolicy { condition, ..default };
     // Always parsed, to report its errors.
     let restart = restart(service, &default);

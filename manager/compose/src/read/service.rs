@@ -1,7 +1,7 @@
 //! Reads one service.
 
 use super::fields::Fields;
-use super::{deploy, mounts, network, options};
+use super::{automation, deploy, mounts, network, options};
 use crate::model::{Build, ConfigRef, Dependency, Service};
 use crate::problem::{Fault, quote};
 use crate::yaml_node::YamlNode;
@@ -36,6 +36,9 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
         update: deploy::update(&deploy.section("update_config")),
         rollback: deploy::update(&deploy.section("rollback_config")),
         sticky: fields.is_set("x-sticky"),
+        autoscale: fields.object("x-scale").and_then(|it| automation::autoscale(&it)),
+        schedule: fields.object("x-schedule").and_then(|it| automation::schedule(&it)),
+        auto_update: fields.object("x-update").and_then(|it| automation::auto_update(&it)),
         before_update: fields.command("x-before-update").filter(|it| !it.is_empty()),
         container_name: fields.non_empty_text("container_name"),
         depends_on: fields.each("depends_on", |_, it| Some(dependency(it))),
@@ -47,6 +50,10 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
         secrets: config_refs(fields, "secrets"),
         build: fields.object("build").and_then(|it| build(fields, &it)),
     };
+    if service.auto_update.is_some() && service.before_update.is_some() {
+        let text = "`x-update` would start a new image without running `x-before-update`";
+        fields.report.error(Fault::new(fields.at("x-update"), text).hint("remove one of them"));
+    }
     has_image.then_some(service)
 }
 

@@ -75,6 +75,9 @@ pub(super) static SERVICE: Object = Object {
         ("cpus mem_limit mem_reservation pids_limit", Value),
         ("expose label_file links network_mode tmpfs", Value),
         ("x-at-most-one x-sticky", Flag),
+        ("x-scale", Mapping(&AUTOSCALE)),
+        ("x-schedule", Mapping(&SCHEDULE)),
+        ("x-update", Mapping(&AUTO_UPDATE)),
         ("build", Mapping(&BUILD)),
         ("configs secrets", List(&CONFIG_REF)),
         ("depends_on", Named(&DEPENDENCY)),
@@ -108,6 +111,14 @@ pub(super) static SERVICE: Object = Object {
         ("volumes_from", Refused("list the volumes under `volumes` in both services")),
     ],
 };
+
+static AUTOSCALE: Object =
+    object("`x-scale`").with(&[("min max cpu memory requests down_delay", Value)]);
+
+static SCHEDULE: Object =
+    object("`x-schedule`").with(&[("cron timezone overlap missed keep", Value)]);
+
+static AUTO_UPDATE: Object = object("`x-update`").with(&[("at timezone follow", Value)]);
 
 static BUILD: Object = object("`build`").with(&[
     ("context dockerfile dockerfile_inline args target labels platforms tags network", Value),

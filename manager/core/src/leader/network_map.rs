@@ -62,7 +62,10 @@ impl NetworkMapBuilder {
                 self.services.extend(self.map.services.keys());
                 self.services.extend(state.services().map(|it| it.id));
             }
-            Event::ConfigChanged(_) | Event::VolumesChanged | Event::LoginsChanged => {}
+            Event::ConfigChanged(_)
+            | Event::VolumesChanged
+            | Event::LoginsChanged
+            | Event::AlertsChanged => {}
         }
     }
 

@@ -1,6 +1,7 @@
 //! Sessions of connected agents, with what each agent has received.
 
 use super::Output;
+use super::scaled_services::ScaledServices;
 use crate::leader::assignments::{self, SentAssignments};
 use crate::leader::config_assignments::{self, SentConfigs};
 use crate::leader::network_map::NetworkMapBuilder;
@@ -14,6 +15,7 @@ use common::network::map::MapUpdate;
 use common::node::{DownReason, Node, NodeDescription, NodeKind, Role};
 use common::secret::Secret;
 use common::{NodeId, Timestamp, WallTime};
+use common::{ServiceId, load::ScalingMetrics};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -58,8 +60,17 @@ pub enum Disconnect {
 /// them: everything after the welcome, then only changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AgentCommand {
-    Welcome { node_name: String, heartbeat_period: Duration, membership: Membership },
-    HeartbeatAck { number: u64, lease: bool },
+    /// The services whose tasks the agent samples every second. None, until this arrives.
+    ScaledServices(BTreeMap<ServiceId, ScalingMetrics>),
+    Welcome {
+        node_name: String,
+        heartbeat_period: Duration,
+        membership: Membership,
+    },
+    HeartbeatAck {
+        number: u64,
+        lease: bool,
+    },
     Configs(ConfigSet),
     NetworkMap(MapUpdate),
     Assignments(AssignmentSet),
@@ -109,6 +120,7 @@ pub(super) struct Sessions {
     by_node: BTreeMap<NodeId, SessionId>,
     changed: BTreeSet<NodeId>,
     members_changed: bool,
+    scaled: ScaledServices,
     /// Common to all sessions: every agent has received the same version.
     map: NetworkMapBuilder,
     /// What the leader returns from the current call.
@@ -122,6 +134,7 @@ impl Sessions {
             by_node: BTreeMap::new(),
             changed: BTreeSet::new(),
             members_changed: false,
+            scaled: ScaledServices::new(state),
             map: NetworkMapBuilder::new(state),
             out: Vec::new(),
         }
@@ -175,6 +188,9 @@ impl Sessions {
         self.sessions.insert(id, session);
         self.by_node.insert(node.id, id);
         self.changed.insert(node.id);
+        if !self.scaled.services.is_empty() {
+            self.send(id, AgentCommand::ScaledServices(self.scaled.services.clone()));
+        }
     }
 
     /// The agent has closed its side of the stream.
@@ -212,12 +228,21 @@ impl Sessions {
 
     pub(super) fn on_event(&mut self, state: &State, event: Event) {
         self.map.on_event(state, event);
+        self.scaled.on_event(state, event);
         self.members_changed |=
             matches!(event, Event::NodeChanged(_) | Event::ClusterChanged | Event::Resync);
         if let Event::TaskChanged { node, .. } = event {
             self.changed.extend(node);
         } else if matches!(event, Event::VolumesChanged | Event::Resync) {
             self.changed.extend(self.by_node.keys());
+        }
+    }
+
+    fn send_scaled_services(&mut self) {
+        let Some(services) = self.scaled.take_change() else { return };
+        for session in self.sessions.keys().copied() {
+            let message = AgentCommand::ScaledServices(services.clone());
+            self.out.push(Output::Send { session, message });
         }
     }
 
@@ -267,6 +292,7 @@ impl Sessions {
 
     pub(super) fn send_changes(&mut self, state: &State) {
         self.send_map(state);
+        self.send_scaled_services();
         for node in std::mem::take(&mut self.changed) {
             let Some(id) = self.of_node(node) else { continue };
             let Some(session) = self.sessions.get_mut(&id) else { continue };

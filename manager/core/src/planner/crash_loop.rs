@@ -9,7 +9,7 @@ use std::time::Duration;
 /// The back-off begins after so many failures in a row. Slots keep more tasks as history.
 const FAILURES_MIN: usize = 4;
 /// A task that has run for so long ends the back-off.
-const STABLE_AFTER: Duration = Duration::from_secs(60);
+pub(crate) const STABLE_AFTER: Duration = Duration::from_secs(60);
 pub(crate) const INTERVAL_MAX: Duration = Duration::from_secs(300);
 
 /// The earliest time for the next task. `history`: the slot's tasks, oldest first.

@@ -4,6 +4,7 @@
 mod global;
 mod job;
 mod replicated;
+pub(crate) mod schedule;
 pub(crate) mod slot;
 
 use crate::planner::dependencies;
@@ -50,6 +51,8 @@ pub(crate) fn orchestrate(
         return ReconcileOutcome::Done;
     }
     let slots = slot::slots(draft, service);
+    let is_scheduled = service.spec.schedule.is_some();
+    let orchestrate_job = if is_scheduled { schedule::orchestrate } else { job::orchestrate };
     match service.spec.mode {
         Mode::Replicated { replicas } => {
             replicated::orchestrate(draft, service, slots, replicas as usize, budget)
@@ -58,11 +61,11 @@ pub(crate) fn orchestrate(
         Mode::ReplicatedJob { completions, concurrent_max } => {
             let wanted: BTreeSet<Slot> = (1..=completions).map(Slot::Replica).collect();
             raise_all(draft, service, DesiredState::Remove, |it| !wanted.contains(&it.slot));
-            job::orchestrate(draft, service, (&slots, wanted), concurrent_max, budget)
+            orchestrate_job(draft, service, (&slots, wanted), concurrent_max, budget)
         }
         Mode::GlobalJob => {
             let wanted = global::wanted_slots(draft, service);
-            job::orchestrate(draft, service, (&slots, wanted), job::NO_LIMIT, budget)
+            orchestrate_job(draft, service, (&slots, wanted), job::NO_LIMIT, budget)
         }
     }
 }
@@ -70,6 +73,7 @@ pub(crate) fn orchestrate(
 /// How many tasks the service should have now. For global services, that depends on the nodes.
 pub fn desired_tasks(state: &State, service: &Service) -> usize {
     match service.spec.mode {
+        _ if service.spec.schedule.is_some() && !service.automation.is_running() => 0,
         Mode::Replicated { replicas } => replicas as usize,
         Mode::ReplicatedJob { completions, .. } => completions as usize,
         Mode::Global | Mode::GlobalJob => global::desired_tasks(state, service),
@@ -84,6 +88,7 @@ pub fn completed_slots(state: &State, service: &Service) -> usize {
     let is_done = |it: &&Arc<Task>| {
         it.status.state == TaskState::Complete
             && it.desired <= DesiredState::Running
+            && !service.is_of_earlier_run(it.created)
             && service.spec.task.is_satisfied_by(service.task_spec(it.template))
     };
     // After a rollback, a slot runs again although an earlier task with this spec has completed.

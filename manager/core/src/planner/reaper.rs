@@ -42,7 +42,11 @@ fn surplus(draft: &Draft<'_>, service: &Service) -> Vec<TaskId> {
     let history = draft.state.cluster().map_or(TASK_HISTORY_DEFAULT, |it| it.task_history);
     // The restart policy counts attempts in the history, so keep at least as many as it allows.
     let attempts = service.spec.task.restart.attempts_max.map_or(0, |it| it.saturating_add(1));
-    let limit = (history.max(attempts) as usize).min(HISTORY_MAX.max(history as usize));
+    // The tasks of a scheduled job stay for as long as their run is listed.
+    let runs = service.spec.schedule.as_ref().map_or(1, |it| it.keep + 1);
+    let first_run = service.automation.runs.iter().find_map(|it| it.started);
+    let limit = history.max(attempts).saturating_mul(runs) as usize;
+    let limit = limit.min(HISTORY_MAX.max(history as usize));
     let mut ended: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
     for task in draft.tasks_of(service.id) {
         let never_placed = task.placement.node().is_none() && !task.is_live();
@@ -54,7 +58,9 @@ fn surplus(draft: &Draft<'_>, service: &Service) -> Vec<TaskId> {
     let mut surplus = Vec::new();
     for tasks in ended.values_mut() {
         tasks.sort_by_key(|it| (it.created.at, it.id));
-        let count = tasks.len().saturating_sub(limit);
+        let unlisted =
+            tasks.partition_point(|task| Some(task.created.at) < first_run.map(|it| it.at));
+        let count = tasks.len().saturating_sub(limit).max(unlisted);
         surplus.extend(
             tasks.iter().take(count).filter(|it| !images::excludes_node(draft, it)).map(|it| it.id),
         );

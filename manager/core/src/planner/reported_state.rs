@@ -3,6 +3,7 @@
 
 use common::image::{ImageRef, NodeImage};
 use common::lease::LEASE_WITH_MARGIN;
+use common::load::{Load, NodeLoad};
 use common::node::Node;
 use common::task::{Observation, TaskState};
 use common::{NodeId, Stamp, TaskId, Timestamp};
@@ -20,6 +21,9 @@ pub struct ReportedState {
     pub(super) leader_since: Timestamp,
     /// When this leader last granted a node a lease.
     leases: BTreeMap<NodeId, Timestamp>,
+    node_loads: BTreeMap<NodeId, NodeLoad>,
+    /// The last two samples of autoscaled tasks, and when the last one has arrived.
+    task_loads: BTreeMap<TaskId, ([Load; 2], Timestamp)>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -102,6 +106,32 @@ impl ReportedState {
 
     pub fn forget_task(&mut self, task: TaskId) {
         self.latest.remove(&task);
+        self.task_loads.remove(&task);
+    }
+
+    pub fn add_task_load(&mut self, task: TaskId, load: Load, now: Timestamp) {
+        let previous = self.task_loads.get(&task).map(|([_, it], _)| *it).unwrap_or_default();
+        self.task_loads.insert(task, ([previous, load], now));
+    }
+
+    /// The lower of the last two samples, so that a single peak does not count, and its time.
+    pub(crate) fn sustained_load(&self, task: TaskId) -> Option<(Load, Timestamp)> {
+        let ([previous, last], at) = self.task_loads.get(&task)?;
+        let load = Load {
+            millicores: previous.millicores.min(last.millicores),
+            memory_bytes: previous.memory_bytes.min(last.memory_bytes),
+            requests: previous.requests.min(last.requests),
+        };
+        Some((load, *at))
+    }
+
+    pub fn set_node_load(&mut self, node: NodeId, load: NodeLoad) {
+        self.node_loads.insert(node, load);
+    }
+
+    /// `None`: the node has not reported to this leader yet.
+    pub fn node_load(&self, node: NodeId) -> Option<NodeLoad> {
+        self.node_loads.get(&node).copied()
     }
 
     pub fn set_clock_offset(&mut self, node: NodeId, millis: i64) {
@@ -143,5 +173,6 @@ impl ReportedState {
         self.images.remove(&node);
         self.volumes.remove(&node);
         self.clock_offset_millis.remove(&node);
+        self.node_loads.remove(&node);
     }
 }

@@ -28,6 +28,12 @@ pub(crate) fn decide(draft: &Draft<'_>, spec: &ServiceSpec, history: &[&Task]) -
 fn by_policy(spec: &ServiceSpec, history: &[&Task], now: Timestamp) -> Restart {
     let policy = &spec.task.restart;
     let Some(last) = history.last() else { return Restart::Now };
+    // A scheduled run must not happen twice, unless its policy allows restarts.
+    let is_single_attempt = spec.schedule.is_some() && policy.condition == RestartCondition::Never;
+    if is_single_attempt && last.desired > DesiredState::Running && last.placement.node().is_some()
+    {
+        return Restart::Never;
+    }
     // The planner stopped the task, because its node is down or draining: replace it at once.
     if last.desired > DesiredState::Running {
         return Restart::Now;

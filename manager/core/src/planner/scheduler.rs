@@ -53,6 +53,22 @@ pub(crate) fn place(draft: &mut Draft<'_>) -> BTreeMap<TaskId, PendingReason> {
     waiting
 }
 
+/// How many more tasks of the service the nodes can take, up to `limit`.
+pub(crate) fn room(draft: &Draft<'_>, service: &Service, limit: u32) -> u32 {
+    let group = TaskGroup { service, template: service.template, spec: &service.spec.task };
+    let mut room = 0;
+    for mut candidate in candidates(draft, &draft.loads(), group) {
+        // A pull only delays the other tasks.
+        candidate.image.is_being_pulled = false;
+        while room < limit && filter::check(draft, group.spec, &candidate).is_ok() {
+            candidate.take(group.spec);
+            candidate.image.is_being_pulled = false;
+            room += 1;
+        }
+    }
+    room
+}
+
 fn place_group(
     draft: &mut Draft<'_>,
     loads: &mut BTreeMap<NodeId, Load>,

@@ -21,10 +21,14 @@ pub fn edit_service(
             service.spec.name
         ));
     }
+    let is_scaled_by_hand = old.mode != new.mode && old.autoscale == new.autoscale;
     let [current, old, new] = [&service.spec, &old, &new]
         .map(|it| serde_json::to_value(it).expect("a spec can be serialized"));
     let spec = serde_json::from_value(merge(current, &old, new));
-    update_service(state, (id, base), spec.map_err(|it| RequestError::Invalid(it.to_string()))?)
+    let spec = spec.map_err(|it| RequestError::Invalid(it.to_string()))?;
+    let (mut changes, warnings) = update_service(state, (id, base), spec)?;
+    changes.extend(super::automation::hold_scaling(service).filter(|_| is_scaled_by_hand));
+    Ok((changes, warnings))
 }
 
 /// Changes in `current` what differs between `old` and `new`.

@@ -8,6 +8,8 @@ mod placeholders;
 
 use super::RequestError;
 use crate::requests::configs;
+use common::automation::{Autoscale, Follow, RUNS_KEPT_MAX};
+use common::container::ContainerNetwork;
 use common::network::{Attachment, EndpointMode, Port, PortMode};
 use common::resources::display_cpus;
 use common::service::{Mode, ServiceSpec, TaskSpec};
@@ -26,6 +28,8 @@ pub(super) fn check_spec(spec: &ServiceSpec) -> Result<(), RequestError> {
     let checked = check_mode(spec.mode)
         .and_then(|()| check_updates(&spec.update, &spec.rollback))
         .and_then(|()| check_order(spec))
+        .and_then(|()| check_autoscale(spec))
+        .and_then(|()| check_schedules(spec))
         .and_then(|()| check_resources(&spec.task))
         .and_then(|()| check_placement(&spec.task))
         .and_then(|()| check_ports(spec))
@@ -94,6 +98,59 @@ fn check_order(spec: &ServiceSpec) -> Checked {
         "a service of at most one task per slot cannot be {action} start-first: choose the order \
          stop-first"
     ))
+}
+
+fn check_autoscale(spec: &ServiceSpec) -> Checked {
+    let Some(Autoscale { min, max, cpu_percent, memory_percent, requests, .. }) = spec.autoscale
+    else {
+        return Ok(());
+    };
+    let (targets, task) = ([cpu_percent, memory_percent, requests], &spec.task);
+    let too_high = || "a task cannot exceed its limit: choose a target of 90% or less".to_owned();
+    let has_memory = task.limits.memory_bytes > 0 || task.reservations.memory_bytes > 0;
+    refuse_if([
+        (!matches!(spec.mode, Mode::Replicated { .. }), &|| {
+            "only a replicated service can be scaled automatically".to_owned()
+        }),
+        (min == 0, &|| "autoscaling needs a minimum of 1: only tasks have a load".to_owned()),
+        (max < min || max > REPLICAS_MAX, &|| {
+            format!("autoscaling needs a maximum from {min} to {REPLICAS_MAX} replicas")
+        }),
+        (targets.iter().all(Option::is_none) || targets.contains(&Some(0)), &|| {
+            "autoscaling needs a target above 0 for CPU, memory or requests".to_owned()
+        }),
+        (task.limits.cpu_nanos > 0 && cpu_percent > Some(90), &too_high),
+        (task.limits.memory_bytes > 0 && memory_percent > Some(90), &too_high),
+        (memory_percent.is_some() && !has_memory, &|| {
+            "a memory target is a percentage of the memory limit: set one".to_owned()
+        }),
+        (requests.is_some() && task.container.network != ContainerNetwork::Engine, &|| {
+            "requests are only counted for tasks with a network of their own".to_owned()
+        }),
+    ])
+}
+
+fn check_schedules(spec: &ServiceSpec) -> Checked {
+    let (schedule, image) = (spec.schedule.as_ref(), &spec.task.container.image);
+    let follow = spec.auto_update.as_ref().map(|it| it.follow);
+    refuse_if([
+        (schedule.is_some() && !spec.mode.is_job(), &|| {
+            "only a job can have a schedule: use the mode replicated-job or global-job".to_owned()
+        }),
+        (schedule.is_some_and(|it| !(1..=RUNS_KEPT_MAX).contains(&it.keep)), &|| {
+            format!("a schedule can keep 1 to {RUNS_KEPT_MAX} runs")
+        }),
+        (follow.is_some() && spec.mode.is_job() && schedule.is_none(), &|| {
+            "a job without a schedule cannot be updated automatically: it would run again"
+                .to_owned()
+        }),
+        (follow.is_some() && image.without_digest().is_none(), &|| {
+            format!("{} has no tag that automatic updates could follow", image.as_given())
+        }),
+        (follow == Some(Follow::Patch) && image.patch().is_none(), &|| {
+            format!("{} has no patch number to follow, as 1.4.2 has: follow the tag", image.name())
+        }),
+    ])
 }
 
 fn check_resources(task: &TaskSpec) -> Checked {
@@ -171,7 +228,7 @@ fn check_ports(spec: &ServiceSpec) -> Checked {
 
 /// A fixed address requires a service with a single task.
 fn check_addresses(spec: &ServiceSpec) -> Checked {
-    let is_single = task_count(spec.mode).is_some_and(|it| it <= 1);
+    let is_single = task_count(spec.mode).is_some_and(|it| it <= 1) && spec.autoscale.is_none();
     let fixed = |it: &Attachment| it.ipv4_address.or(it.ipv6_address);
     match spec.task.networks.values().find_map(fixed) {
         Some(address) if !is_single => Err(format!(

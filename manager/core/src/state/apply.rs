@@ -130,6 +130,8 @@ impl State {
             Change::SetLogin { registry, login } => self.set_login(registry, login.as_ref()),
             Change::RecordStack { stack, restored } => self.record_stack(stack, *restored, author),
             Change::SetOperator { name, operator } => self.set_operator(name, operator.as_ref()),
+            Change::Automate { service, change } => self.automate(*service, change),
+            Change::Alert(change) => self.change_alerts(change),
         }
     }
 

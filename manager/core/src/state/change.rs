@@ -3,6 +3,7 @@
 use crate::state::addresses::AllocationError;
 use crate::state::configs::CONFIGS_BYTES_MAX;
 use crate::state::operators::Operator;
+use crate::state::{alerts::AlertChange, automation::AutomationChange};
 use common::cluster::{CertificateAuthority, Cluster};
 use common::config::{ConfigKind, ConfigObject};
 use common::container::VolumeMount;
@@ -131,6 +132,10 @@ pub enum Change {
     RecordStack { stack: Name, restored: Option<u32> },
     /// `None` removes the operator.
     SetOperator { name: Name, operator: Option<Operator> },
+    /// Autoscaling, scheduled runs and automatic updates.
+    Automate { service: ServiceId, change: AutomationChange },
+    /// Changes alerts and their receivers.
+    Alert(AlertChange),
 }
 
 /// Changes to configs and secrets.
@@ -195,6 +200,7 @@ pub enum Event {
     VolumesChanged,
     NetworkChanged(NetworkId),
     LoginsChanged,
+    AlertsChanged,
     // Anything may have changed: a snapshot was installed, or events were lost.
     Resync,
 }

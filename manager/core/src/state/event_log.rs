@@ -1,11 +1,14 @@
 //! The event log: which changes are worth an entry, and how many entries are kept. Each manager
 //! derives it from the changes, so it needs no writes of its own.
 
+use super::{alerts::AlertChange, automation::AutomationChange};
 use crate::state::change::{Change, ConfigChange, NetworkChange, VolumeChange};
 use crate::state::{State, lookup};
+use common::calendar::rfc3339;
 use common::config::{ConfigKind, ConfigObject};
 use common::event::{ClusterEvent, ObjectKind};
 use common::node::{Availability, NodeSpec, NodeState, Role};
+use common::service::Service;
 use common::service::{Mode, ServiceSpec};
 use common::task::Failure;
 use common::update::{UpdateFailure, UpdateState};
@@ -17,6 +20,8 @@ use std::sync::Arc;
 /// Of tasks, and as many of other objects.
 const EVENTS_MAX: usize = 500;
 const DETAIL_BYTES_MAX: usize = 200;
+/// These are kept together with the events of tasks.
+const FREQUENT_ACTIONS: [&str; 4] = ["autoscale", "due", "succeed", "fail"];
 
 type Events = Arc<VecDeque<Arc<ClusterEvent>>>;
 
@@ -58,10 +63,11 @@ impl State {
         detail.truncate(detail.floor_char_boundary(DETAIL_BYTES_MAX));
         detail.shrink_to_fit();
         let (version, stamp) = (self.version(), self.clock());
+        let is_frequent = kind == ObjectKind::Task || FREQUENT_ACTIONS.contains(&action);
         let (action, author) = (action.to_owned(), author.to_owned());
         let event = ClusterEvent { version, stamp, kind, action, name, author, detail };
         let EventLog { of_tasks, of_others } = &mut self.tables.events;
-        let events = Arc::make_mut(if kind == ObjectKind::Task { of_tasks } else { of_others });
+        let events = Arc::make_mut(if is_frequent { of_tasks } else { of_others });
         if events.len() == EVENTS_MAX {
             events.pop_front();
         }
@@ -122,6 +128,8 @@ pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
         Change::RecordStack { stack, restored: Some(to) } => {
             entry(Stack, "rollback", stack).with(format!("to version {to}"))
         }
+        Change::Automate { service, change } => of_automation(state.service(*service)?, change)?,
+        Change::Alert(change) => of_alert(change)?,
         Change::ObserveTask { task, node, observed } => {
             of_failure(state, (*task, *node), observed.failure.as_ref()?)?
         }
@@ -230,6 +238,50 @@ fn of_update(service: String, state: UpdateState, reason: Option<&UpdateFailure>
         }
     };
     Some(entry(ObjectKind::Service, action, service).with(detail))
+}
+
+fn of_automation(service: &Service, change: &AutomationChange) -> Option<Entry> {
+    let event = |action| entry(ObjectKind::Service, action, &service.spec.name);
+    Some(match change {
+        AutomationChange::Scale { from, to, reason, .. } if from == to => {
+            event("autoscale").with(reason)
+        }
+        AutomationChange::Scale { from, to, reason, .. } => {
+            event("autoscale").with(format!("replicas {from} -> {to}: {reason}"))
+        }
+        AutomationChange::HoldScaling(true) => event("pause").with("autoscaling"),
+        AutomationChange::HoldScaling(false) => event("resume").with("autoscaling"),
+        AutomationChange::PauseSchedule(true) => event("pause").with("schedule"),
+        AutomationChange::PauseSchedule(false) => event("resume").with("schedule"),
+        AutomationChange::Tick { missed: Some((gap, count)), .. } => {
+            event("miss").with(format!("missed runs since {}: {count}", rfc3339(gap.first)))
+        }
+        AutomationChange::Tick { run: Some(due), .. } | AutomationChange::RunInGap { due } => {
+            event("due").with(rfc3339(*due))
+        }
+        AutomationChange::RunNow => event("run"),
+        AutomationChange::EndRun { number, failure: None } => {
+            event("succeed").with(format!("run {number}"))
+        }
+        AutomationChange::EndRun { number, failure: Some(failure) } => {
+            event("fail").with(format!("run {number}: {failure}"))
+        }
+        AutomationChange::UpdateImage { image, .. } => {
+            event("update").with(format!("newer image {image}"))
+        }
+        AutomationChange::Tick { .. } | AutomationChange::PlanImageCheck { .. } => return None,
+    })
+}
+
+fn of_alert(change: &AlertChange) -> Option<Entry> {
+    let event = |action, name: &str| entry(ObjectKind::Alert, action, name);
+    Some(match change {
+        AlertChange::SetReceiver { name, receiver: Some(_) } => event("create", name.as_str()),
+        AlertChange::SetReceiver { name, receiver: None } => event("remove", name.as_str()),
+        AlertChange::Fire { cause, text, .. } => event("fire", cause.0.as_str()).with(text),
+        AlertChange::Resolve { cause } => event("resolve", cause.0.as_str()).with(&cause.1),
+        AlertChange::Delivered { .. } => return None,
+    })
 }
 
 fn of_failure(state: &State, (task, node): (TaskId, NodeId), failure: &Failure) -> Option<Entry> {

@@ -32,6 +32,12 @@ impl State {
 /// A change that sets a new field needs a new level too: an older manager would drop the field.
 fn feature_level(change: &Change) -> u32 {
     match change {
+        Change::CreateService { spec, .. } | Change::SetServiceSpec { spec, .. }
+            if spec.has_automation() =>
+        {
+            5
+        }
+        Change::Automate { .. } | Change::Alert(_) => 5,
         Change::RecordStack { .. }
         | Change::SetOperator { .. }
         | Change::Volume(VolumeChange::Create { .. }) => 4,

@@ -2,6 +2,7 @@
 
 use crate::state::State;
 use crate::state::change::{Event, Outcome};
+use common::service::Mode;
 use common::service::ServiceSpec;
 use common::{Name, Stamp};
 use serde::{Deserialize, Serialize};
@@ -32,6 +33,10 @@ impl State {
         let specs = self.active_services().map(|it| &it.spec);
         let specs = specs.filter(|it| it.stack.as_ref() == Some(stack) && !it.is_update_hook());
         let mut specs: Vec<ServiceSpec> = specs.cloned().collect();
+        // Autoscaling makes no new version.
+        for ServiceSpec { mode, autoscale, .. } in &mut specs {
+            *mode = autoscale.as_ref().map_or(*mode, |it| Mode::Replicated { replicas: it.min });
+        }
         specs.sort_by(|a, b| a.name.cmp(&b.name));
         specs
     }

@@ -22,12 +22,13 @@ pub(crate) fn local_volumes(spec: &TaskSpec) -> impl Iterator<Item = (&str, &Vol
 }
 
 /// The volume's policy from the spec. By default, a service with one replica is pinned to the
-/// volume's data, and the replicas of a larger service each use their node's own copy.
+/// volume's data, and the replicas of a larger service each use their node's own copy. Autoscaling
+/// must not switch between the two.
 pub(crate) fn policy(service: &Service, spec: &TaskSpec, volume: &str) -> VolumePolicy {
     let is_single = match service.spec.mode {
         // Each task of a global service belongs to one node and cannot move.
         Mode::Global | Mode::GlobalJob => return VolumePolicy::None,
-        Mode::Replicated { replicas: wanted } => wanted <= 1,
+        Mode::Replicated { replicas: wanted } => wanted <= 1 || service.spec.autoscale.is_some(),
         Mode::ReplicatedJob { completions: wanted, .. } => wanted <= 1,
     };
     let given = spec.volume_policies.get(volume).copied();

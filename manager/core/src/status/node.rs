@@ -3,6 +3,7 @@
 use super::ClusterView;
 use crate::state::obstacles;
 use common::image::NodeImage;
+use common::load::NodeLoad;
 use common::node::Node;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -12,6 +13,8 @@ pub struct NodeView {
     pub clock_offset_millis: Option<i64>,
     /// Conflicts on the node with the cluster's networks and ports.
     pub obstacles: Vec<String>,
+    /// `None`: the node is down, or has not reported it yet.
+    pub load: Option<NodeLoad>,
 }
 
 pub fn node(view: ClusterView<'_>, node: &Node) -> NodeView {
@@ -23,5 +26,6 @@ pub fn node(view: ClusterView<'_>, node: &Node) -> NodeView {
         images: view.reported.images(node.id).flat_map(NodeImage::tags).cloned().collect(),
         clock_offset_millis: view.reported.clock_offset_millis(node.id),
         obstacles,
+        load: view.reported.node_load(node.id).filter(|_| view.state.is_up(node.id)),
     }
 }

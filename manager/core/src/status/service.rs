@@ -213,6 +213,10 @@ fn progress(
     if let Some(reason) = failed_update(service, goal) {
         return Progress::Failed { reason, exit_code: None };
     }
+    // A deployment does not wait for a scheduled run.
+    if service.spec.schedule.is_some() {
+        return Progress::Converged;
+    }
     let update = service.update.as_ref().map(|it| it.state).filter(|it| it.is_under_way());
     let ended = slots.count(SlotState::Converged) + slots.count(SlotState::Failed);
     let is_settled = slots.stopping == 0 && slots.current.len() == desired && ended == desired;

@@ -388,6 +388,7 @@ pub(crate) fn on_command(world: &mut World, node: NodeId, id: SessionId, command
         | AgentCommand::Configs(_)
         | AgentCommand::NetworkMap(_) => {}
         AgentCommand::Removed => leave(world, node),
+        AgentCommand::ScaledServices(_) => {}
     }
     report(world, node);
 }

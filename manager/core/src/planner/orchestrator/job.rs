@@ -44,7 +44,7 @@ pub(super) fn orchestrate(
     outcome
 }
 
-fn restart(view: &SlotView) -> Restart {
+pub(super) fn restart(view: &SlotView) -> Restart {
     if view.live.iter().any(|it| it.is_current) {
         Restart::Never
     } else if view.last_is_current {

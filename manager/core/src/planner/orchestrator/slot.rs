@@ -47,7 +47,7 @@ pub(crate) struct LiveTask {
 pub(crate) fn slots(draft: &Draft<'_>, service: &Service) -> BTreeMap<Slot, SlotView> {
     let mut tasks_by_slot: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
     for task in draft.tasks_of(service.id) {
-        if task.desired != DesiredState::Remove {
+        if task.desired != DesiredState::Remove && !service.is_of_earlier_run(task.created) {
             tasks_by_slot.entry(task.slot).or_default().push(task);
         }
     }
@@ -135,7 +135,8 @@ struct UpToDateCheck<'a> {
 
 impl UpToDateCheck<'_> {
     fn is_current(&mut self, draft: &Draft<'_>, task: &Task) -> bool {
-        if task.template == self.service.template {
+        // A scheduled run ends with the spec that it has started with.
+        if task.template == self.service.template || self.service.spec.schedule.is_some() {
             return true;
         }
         let spec = &self.service.spec.task;

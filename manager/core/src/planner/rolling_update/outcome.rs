@@ -100,7 +100,10 @@ fn fail(
 ) -> RolloutDecision {
     let is_stalled = matches!(trouble, UpdateFailure::NoProgress { .. });
     let has_failed = matches!(trouble, UpdateFailure::TasksFailed { .. });
-    let rollback = match policy(service).on_failure {
+    // No user watches an automatic update.
+    let is_automatic = service.is_updated_automatically();
+    let action = if is_automatic { FailureAction::Rollback } else { policy(service).on_failure };
+    let rollback = match action {
         // A rollback without progress has no alternative, so it keeps waiting. But a user who
         // has chosen a version without an image can choose another one.
         _ if update.state.is_rollback()

@@ -1,6 +1,7 @@
 //! Applies changes to services: specs, the history of previous specs, and updates.
 
 use crate::state::State;
+use crate::state::automation;
 use crate::state::change::{Conflict, Event, Outcome};
 use crate::state::feature_level::FAILED_VERSIONS_LEVEL;
 use common::service::{PreviousVersion, Service, ServicePhase, ServiceSpec};
@@ -36,7 +37,11 @@ impl State {
         Ok(spec)
     }
 
-    fn active_service(&self, id: ServiceId, base: Option<Version>) -> Result<Service, Conflict> {
+    pub(crate) fn active_service(
+        &self,
+        id: ServiceId,
+        base: Option<Version>,
+    ) -> Result<Service, Conflict> {
         let service = self.service(id).filter(|it| it.phase == ServicePhase::Active);
         let service = service.ok_or_else(|| Conflict::not_found("service", id))?;
         if base.is_some_and(|base| base != service.version) {
@@ -102,6 +107,7 @@ impl State {
         let is_scaled_only = ServiceSpec { mode: spec.mode, ..service.spec.clone() } == spec;
         let is_new_template = service.spec.task != spec.task;
         let old = std::mem::replace(&mut service.spec, spec);
+        automation::adapt_to_spec(&mut service, &old);
         let (version, stamp) = (self.version(), self.clock());
         if !is_scaled_only {
             let Service { number, template, renewed: since, .. } = service;
@@ -161,6 +167,9 @@ impl State {
         (update.state, update.since) = (state, self.clock());
         if trouble.is_some() {
             update.trouble = trouble.cloned();
+        }
+        if state == UpdateState::Completed && service.is_updated_automatically() {
+            self.notify_of_image_update(&service);
         }
         self.put_service(Arc::new(service));
         Ok(Event::ServiceChanged(id))

@@ -1,0 +1,91 @@
+//! The resource usage of this node and its tasks, read from the kernel. Asking Docker Engine would
+//! cost a hundred times as much.
+
+mod cgroup;
+mod machine;
+pub mod metrics;
+pub(crate) mod sampler;
+
+use crate::engine::host;
+use agent_core::container::ContainerId;
+use agent_core::usage::History;
+use cgroup::Cgroup;
+use common::assignment::Assignment;
+use common::load::{NodeLoad, ScalingMetrics};
+use common::{ServiceId, TaskId};
+use proto::v1;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+const CPU_SAMPLE_MIN: Duration = Duration::from_millis(500);
+
+/// What the sampler has found. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub struct Usage(watch::Sender<Sampled>);
+
+#[derive(Debug, Default)]
+struct Sampled {
+    tasks: BTreeMap<TaskId, Arc<RunningTask>>,
+    history: History,
+    node: NodeLoad,
+}
+
+#[derive(Debug)]
+struct RunningTask {
+    assignment: Arc<Assignment>,
+    container: ContainerId,
+    cgroup: Cgroup,
+}
+
+impl Usage {
+    fn tasks(&self) -> Vec<Arc<RunningTask>> {
+        self.0.borrow().tasks.values().cloned().collect()
+    }
+
+    pub(crate) fn history(&self, service: ServiceId) -> v1::LoadHistory {
+        let sampled = self.0.borrow();
+        v1::LoadHistory { loads: sampled.history.of(service).map(|it| (&it).into()).collect() }
+    }
+
+    /// For `skep stats` and `top`, which want the figures of this moment.
+    pub(crate) async fn measure(&self, request: v1::UsageRequest) -> v1::NodeUsage {
+        let mut tasks = self.tasks();
+        tasks.retain(|it| request.tasks.contains(&it.assignment.task.0));
+        let cpu = ScalingMetrics { cpu: true, ..ScalingMetrics::default() };
+        let before: Vec<_> = tasks.iter().map(|it| it.cgroup.sample(cpu)).collect();
+        let ticks = host::cpu_ticks();
+        tokio::time::sleep(if request.with_cpu { CPU_SAMPLE_MIN } else { Duration::ZERO }).await;
+        let node = self.0.borrow().node;
+        let tasks = tasks.iter().zip(before).map(|(task, before)| {
+            let load = task.cgroup.sample(ScalingMetrics::ALL).load_since(&before);
+            let ([received_bytes, sent_bytes], [read_bytes, written_bytes]) =
+                (task.cgroup.network_bytes(), task.cgroup.disk_bytes());
+            let limit = Some(task.assignment.spec.limits.memory_bytes).filter(|it| *it > 0);
+            let usage = v1::Usage {
+                cpu_percent: f64::from(load.millicores) / 10.0,
+                memory_bytes: load.memory_bytes.unwrap_or(0),
+                is_memory_unknown: load.memory_bytes.is_none(),
+                memory_limit_bytes: limit.unwrap_or(node.memory_total_bytes),
+                received_bytes,
+                sent_bytes,
+                read_bytes,
+                written_bytes,
+                processes: task.cgroup.processes().unwrap_or(0),
+            };
+            v1::TaskUsage { task: task.assignment.task.0, usage: Some(usage), ..Default::default() }
+        });
+        let (memory_bytes, memory_limit_bytes) = machine::memory_bytes();
+        let cpu_percent = machine::cpu_percent(ticks, host::cpu_ticks());
+        let usage =
+            v1::Usage { cpu_percent, memory_bytes, memory_limit_bytes, ..Default::default() };
+        v1::NodeUsage {
+            usage: Some(usage),
+            disk_bytes: node.disk_bytes,
+            disk_free_bytes: node.disk_free_bytes,
+            tasks: proto::limits::list(tasks),
+            ..Default::default()
+        }
+    }
+}

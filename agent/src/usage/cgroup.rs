@@ -1,0 +1,115 @@
+//! The counters of one container, from cgroup v1 or v2 and from its network namespace.
+
+use agent_core::usage::{self, CgroupPath, Sample};
+use common::load::ScalingMetrics;
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
+use std::time::Duration;
+
+pub(super) const ROOT: &str = "/sys/fs/cgroup";
+/// Enough for all files that are read here.
+const FILE_BYTES_MAX: usize = 4096;
+
+#[derive(Debug)]
+pub(super) struct Cgroup {
+    root: String,
+    pid: i32,
+    /// The content of `/proc/PID/cgroup`.
+    groups: String,
+    /// Stays open, because opening it would take longer than reading it every second.
+    cpu: Option<File>,
+}
+
+impl Cgroup {
+    pub(super) fn new(root: &str, pid: i32, groups: String) -> Cgroup {
+        let cgroup = Cgroup { root: root.to_owned(), pid, groups, cpu: None };
+        Cgroup { cpu: cgroup.open("cpuacct", ["cpuacct.usage", "cpu.stat"]), ..cgroup }
+    }
+
+    pub(super) fn sample(&self, which: ScalingMetrics) -> Sample {
+        Sample {
+            at: runtime::clock::since_boot(),
+            cpu: which.cpu.then(|| self.cpu_time()).flatten(),
+            memory_bytes: which.memory.then(|| self.working_set_bytes()).flatten(),
+            connections: which.requests.then(|| self.connections()).flatten(),
+        }
+    }
+
+    pub(super) fn cpu_time(&self) -> Option<Duration> {
+        let text = read(self.cpu.as_ref()?)?;
+        let of_v1 = text.trim().parse().ok().map(Duration::from_nanos);
+        of_v1.or_else(|| usage::field(&text, "usage_usec").map(Duration::from_micros))
+    }
+
+    /// `None` on a Raspberry Pi without `cgroup_enable=memory`.
+    pub(super) fn memory_bytes(&self) -> Option<u64> {
+        self.read("memory", ["memory.usage_in_bytes", "memory.current"])?.trim().parse().ok()
+    }
+
+    /// Without the page cache that the kernel can free, as in `docker stats`.
+    pub(super) fn working_set_bytes(&self) -> Option<u64> {
+        let stat = self.read("memory", ["memory.stat"; 2])?;
+        let cache = ["total_inactive_file", "inactive_file"].map(|it| usage::field(&stat, it));
+        Some(self.memory_bytes()?.saturating_sub(cache[0].or(cache[1]).unwrap_or(0)))
+    }
+
+    pub(super) fn processes(&self) -> Option<u64> {
+        self.read("pids", ["pids.current"; 2])?.trim().parse().ok()
+    }
+
+    /// Read and written.
+    pub(super) fn disk_bytes(&self) -> [u64; 2] {
+        let text = self.read("blkio", ["blkio.throttle.io_service_bytes", "io.stat"]);
+        usage::disk_bytes(&text.unwrap_or_default())
+    }
+
+    /// Received and sent.
+    pub(super) fn network_bytes(&self) -> [u64; 2] {
+        let text = self.read_network("dev").unwrap_or_default();
+        usage::interfaces(&text).fold([0, 0], |sum, (_, it)| [sum[0] + it[0], sum[1] + it[1]])
+    }
+
+    pub(super) fn connections(&self) -> Option<u64> {
+        usage::accepted_connections(&self.read_network("snmp")?)
+    }
+
+    fn read_network(&self, name: &str) -> Option<String> {
+        read(&File::open(format!("/proc/{}/net/{name}", self.pid)).ok()?)
+    }
+
+    fn read(&self, controller: &str, names: [&str; 2]) -> Option<String> {
+        read(&self.open(controller, names)?)
+    }
+
+    fn open(&self, controller: &str, [of_v1, of_v2]: [&str; 2]) -> Option<File> {
+        let path = match CgroupPath::of(&self.groups, controller)? {
+            CgroupPath::V1(folder) => format!("{}{folder}/{of_v1}", self.root),
+            CgroupPath::V2(folder) => format!("{}{folder}/{of_v2}", self.root),
+        };
+        File::open(path).ok()
+    }
+}
+
+fn read(file: &File) -> Option<String> {
+    let mut bytes = [0; FILE_BYTES_MAX];
+    let length = file.read_at(&mut bytes, 0).ok()?;
+    Some(String::from_utf8_lossy(&bytes[..length]).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cgroup_v2_is_read_and_missing_memory_is_not_zero() {
+        let root = tempfile::tempdir().unwrap();
+        let write = |name, text| std::fs::write(root.path().join(name), text).unwrap();
+        write("cpu.stat", "usage_usec 1500\nuser_usec 1000\n");
+        let cgroup = Cgroup::new(root.path().to_str().unwrap(), 0, "0::/\n".to_owned());
+        let sample = cgroup.sample(ScalingMetrics::ALL);
+        assert_eq!((sample.cpu, sample.memory_bytes), (Some(Duration::from_micros(1500)), None));
+        write("memory.current", "5000\n");
+        write("memory.stat", "anon 3000\ninactive_file 1000\n");
+        assert_eq!(cgroup.working_set_bytes(), Some(4000));
+    }
+}

@@ -1,0 +1,118 @@
+//! A small HTTP server, for metrics and the dashboard.
+
+use super::quota::{Permit, Quota};
+use crate::supervisor::{OnFailure, Scope};
+use futures_util::future::BoxFuture;
+use http::{HeaderValue, Request, Response, StatusCode, header};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsAcceptor;
+use tonic::body::Body;
+
+const CONNECTIONS_MAX: usize = 64;
+const CONNECTIONS_PER_ADDRESS_MAX: usize = 24;
+/// For each IP address: the server shares a thread with Raft and heartbeats.
+const CONNECTION_COST: Duration = Duration::from_millis(25);
+const REQUEST_COST: Duration = Duration::from_millis(50);
+/// For the TLS handshake, and for the head of each request.
+const REQUEST_LIMIT: Duration = Duration::from_secs(10);
+const BUFFER_BYTES_MAX: usize = 32 << 10;
+const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+/// A phone in a pocket may stop acknowledging data.
+const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(30);
+
+pub type Handler =
+    Arc<dyn Fn(Request<Incoming>) -> BoxFuture<'static, Response<Body>> + Send + Sync>;
+
+/// Serves until the scope is cancelled. Returns the address with the actual port.
+pub fn serve(
+    scope: &Scope,
+    address: SocketAddr,
+    tls: Option<TlsAcceptor>,
+    handler: Handler,
+) -> std::io::Result<SocketAddr> {
+    let listener = std::net::TcpListener::bind(address)?;
+    listener.set_nonblocking(true)?;
+    let listener = TcpListener::from_std(listener)?;
+    let address = listener.local_addr()?;
+    let accepting = accept(scope.clone(), listener, tls, handler);
+    scope.spawn_until_cancelled("http listener", OnFailure::Log, accepting);
+    Ok(address)
+}
+
+pub fn response(status: StatusCode, content_type: &'static str, text: String) -> Response<Body> {
+    let mut response = Response::new(Body::new(text));
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    // Clients without a login must not keep their connections.
+    if status.is_client_error() {
+        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    }
+    response
+}
+
+async fn accept(scope: Scope, listener: TcpListener, tls: Option<TlsAcceptor>, handler: Handler) {
+    let (all, of_address) = (Quota::new(CONNECTIONS_MAX), Quota::new(CONNECTIONS_PER_ADDRESS_MAX));
+    loop {
+        let Ok((stream, client)) = listener.accept().await else {
+            tokio::time::sleep(ACCEPT_RETRY).await;
+            continue;
+        };
+        let Some((permit, slot)) = of_address.acquire(client.ip()).zip(all.acquire(())) else {
+            continue;
+        };
+        let connection = connect(stream, tls.clone(), Arc::new(permit), Arc::clone(&handler));
+        scope.spawn_until_cancelled("http connection", OnFailure::Log, async move {
+            Box::pin(connection).await;
+            drop(slot);
+        });
+    }
+}
+
+async fn connect(
+    stream: TcpStream,
+    tls: Option<TlsAcceptor>,
+    permit: Arc<Permit>,
+    handler: Handler,
+) {
+    permit.throttle(CONNECTION_COST).await;
+    let handler: Handler = Arc::new(move |request| {
+        let (permit, handler) = (Arc::clone(&permit), Arc::clone(&handler));
+        Box::pin(async move {
+            permit.throttle(REQUEST_COST).await;
+            handler(request).await
+        })
+    });
+    // The connection also works without these options.
+    drop(stream.set_nodelay(true));
+    drop(socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED_LIMIT)));
+    let Some(tls) = tls else { return answer(Box::new(stream), handler).await };
+    if let Ok(Ok(stream)) = tokio::time::timeout(REQUEST_LIMIT, tls.accept(stream)).await {
+        answer(Box::new(stream), handler).await;
+    }
+}
+
+/// A connection with or without TLS.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+async fn answer(stream: Box<dyn Stream>, handler: Handler) {
+    let service = hyper::service::service_fn(move |request| {
+        let response = handler(request);
+        async { Ok::<_, Infallible>(response.await) }
+    });
+    let mut server = http1::Builder::new();
+    server.timer(TokioTimer::new()).header_read_timeout(REQUEST_LIMIT);
+    let served =
+        server.max_buf_size(BUFFER_BYTES_MAX).serve_connection(TokioIo::new(stream), service);
+    if let Err(error) = served.await {
+        tracing::debug!(%error, "an HTTP connection has failed");
+    }
+}

@@ -1,0 +1,99 @@
+//! Problems that need a user's attention, and the notifications about them.
+
+use crate::secret::Secret;
+use crate::{Name, Stamp};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// A line of `skep status`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Problem {
+    pub kind: ProblemKind,
+    /// The name of the node or service. Empty: the whole cluster.
+    pub subject: String,
+    pub text: String,
+    /// Shows more, or mends it.
+    pub command: String,
+}
+
+string_enum! {
+    /// The most urgent first.
+    #[derive(PartialOrd, Ord)]
+    ProblemKind {
+        Quorum "quorum",
+        NodeDown "node-down",
+        CrashLoop "crash-loop",
+        UpdateFailed "update-failed",
+        JobFailed "job-failed",
+        ReplicasMissing "replicas-missing",
+        /// A job runs, or a service changes although it has its replicas.
+        Progressing "progressing",
+        NoRoom "no-room",
+        DiskFull "disk-full",
+        TooHot "too-hot",
+        UnderVoltage "under-voltage",
+        Certificate "certificate",
+        NodeWarning "node-warning",
+        Versions "versions",
+    }
+}
+
+/// Where alerts are sent.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Receiver {
+    pub kind: ReceiverKind,
+    /// It can contain a password or a token.
+    pub url: Secret,
+    /// The part of the URL that lists may show.
+    pub host: String,
+}
+
+string_enum! {
+    ReceiverKind {
+        Ntfy "ntfy",
+        Webhook "webhook",
+        Gotify "gotify",
+        Email "email",
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Notification {
+    /// Unique in the cluster. A repeated delivery has the same number.
+    pub number: u64,
+    pub stamp: Stamp,
+    pub status: AlertStatus,
+    /// Such as `node-down`.
+    pub cause: String,
+    pub subject: String,
+    pub text: String,
+    pub command: String,
+    /// The receivers that have not accepted it yet.
+    pub pending: BTreeSet<Name>,
+}
+
+string_enum! {
+    AlertStatus {
+        Firing "firing",
+        Resolved "resolved",
+        /// It has no end: an image was updated, or a user tests the receiver.
+        Info "info",
+    }
+}
+
+impl ProblemKind {
+    pub fn is_of_service(self) -> bool {
+        (ProblemKind::CrashLoop..=ProblemKind::NoRoom).contains(&self)
+    }
+}
+
+impl Notification {
+    /// `[firing] node-down rasp2`
+    pub fn title(&self) -> String {
+        format!("[{}] {} {}", self.status, self.cause, self.subject).trim_end().to_owned()
+    }
+
+    pub fn body(&self) -> String {
+        format!("{}\n{}", self.text, self.command).trim_end().to_owned()
+    }
+}

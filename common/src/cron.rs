@@ -1,0 +1,244 @@
+//! Cron expressions, and their times in a time zone.
+
+use crate::WallTime;
+use jiff::civil::{Date, DateTime};
+use jiff::{SignedDuration, Timestamp, tz};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::str::FromStr;
+
+const MONTHS: &str = "jan feb mar apr may jun jul aug sep oct nov dec";
+const WEEKDAYS: &str = "sun mon tue wed thu fri sat";
+const SHORTCUTS: [(&str, &str); 7] = [
+    ("@hourly", "0 * * * *"),
+    ("@daily", "0 0 * * *"),
+    ("@midnight", "0 0 * * *"),
+    ("@weekly", "0 0 * * 0"),
+    ("@monthly", "0 0 1 * *"),
+    ("@yearly", "0 0 1 1 *"),
+    ("@annually", "0 0 1 1 *"),
+];
+/// February 29 can be eight years away.
+const SEARCH_DAYS_MAX: usize = 8 * 366;
+const MINUTE: SignedDuration = SignedDuration::from_mins(1);
+
+/// `0 3 * * *`, `@daily`, or a time of day such as `04:00`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Cron {
+    text: String,
+    minutes: Numbers,
+    hours: Numbers,
+    days: Numbers,
+    months: Numbers,
+    weekdays: Numbers,
+    /// As in crontab: if both the day and the weekday are restricted, one of them is enough.
+    is_either_day: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("`{given}` is not a schedule such as \"0 3 * * *\", @daily or 04:00: {reason}")]
+pub struct BadCron {
+    given: String,
+    reason: String,
+}
+
+/// A time zone with its rule, so that all managers compute the same times.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct TimeZone {
+    /// `Europe/Berlin`. Empty in a request: the time zone of the leader.
+    pub name: String,
+    /// In the format of POSIX: `CET-1CEST,M3.5.0,M10.5.0/3`. The leader adds it to requests.
+    pub rule: String,
+}
+
+/// A set of numbers below 64.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Numbers(u64);
+
+impl Cron {
+    /// The first time after `after`. A time that daylight saving skips becomes the next valid
+    /// minute. A time that it repeats counts once.
+    pub fn next(&self, zone: &TimeZone, after: WallTime) -> Option<WallTime> {
+        let (zone, after) = (zone.parsed(), timestamp(after));
+        let start = zone.to_datetime(after);
+        let dates = std::iter::successors(Some(start.date()), |it| it.tomorrow().ok());
+        let dates = dates.take(SEARCH_DAYS_MAX).filter(|it| self.has_date(*it));
+        let times = dates.flat_map(|date| {
+            let hours = self.hours.iter().filter(move |it| date.at(*it, 59, 0, 0) > start);
+            hours.flat_map(move |hour| self.minutes.iter().map(move |it| date.at(hour, it, 0, 0)))
+        });
+        let mut times = times.filter(|it| *it > start).filter_map(|it| first_instant(&zone, it));
+        let next = times.find(|it| *it > after)?;
+        u64::try_from(next.as_millisecond()).ok().map(WallTime)
+    }
+
+    fn has_date(&self, date: Date) -> bool {
+        let day = self.days.has(date.day());
+        let weekday = self.weekdays.has(date.weekday().to_sunday_zero_offset());
+        let is_day = if self.is_either_day { day || weekday } else { day && weekday };
+        self.months.has(date.month()) && is_day
+    }
+}
+
+impl TimeZone {
+    pub fn named(name: impl Into<String>) -> TimeZone {
+        TimeZone { name: name.into(), rule: String::new() }
+    }
+
+    pub fn is_valid(&self) -> bool {
+        tz::TimeZone::posix(&self.rule).is_ok()
+    }
+
+    /// `today 03:00`, `tomorrow 03:00`, `yesterday 03:00` or `2026-03-01 03:00`.
+    pub fn display(&self, time: WallTime, now: WallTime) -> String {
+        let zone = self.parsed();
+        let [time, now] = [time, now].map(|it| zone.to_datetime(timestamp(it)));
+        let day = match now.date().duration_until(time.date()).as_hours() {
+            -24 => "yesterday".to_owned(),
+            0 => "today".to_owned(),
+            24 => "tomorrow".to_owned(),
+            _ => time.date().to_string(),
+        };
+        format!("{day} {:02}:{:02}", time.hour(), time.minute())
+    }
+
+    fn parsed(&self) -> tz::TimeZone {
+        tz::TimeZone::posix(&self.rule).unwrap_or(tz::TimeZone::UTC)
+    }
+}
+
+fn timestamp(time: WallTime) -> Timestamp {
+    let millis = i64::try_from(time.0).unwrap_or(i64::MAX);
+    Timestamp::from_millisecond(millis).unwrap_or(Timestamp::MAX)
+}
+
+fn first_instant(zone: &tz::TimeZone, time: DateTime) -> Option<Timestamp> {
+    let minutes = std::iter::successors(Some(time), |it| it.checked_add(MINUTE).ok());
+    let mut instants = minutes.map(|it| zone.to_ambiguous_timestamp(it));
+    instants.find(|it| !matches!(it.offset(), tz::AmbiguousOffset::Gap { .. }))?.earlier().ok()
+}
+
+impl Numbers {
+    fn has(self, number: i8) -> bool {
+        self.0 >> number & 1 == 1
+    }
+
+    fn iter(self) -> impl Iterator<Item = i8> {
+        (0..60).filter(move |it| self.has(*it))
+    }
+
+    /// `*`, `5`, `1-5`, `*/15`, or a list of those. `names` stand for `min` and the next numbers.
+    fn parse(field: &str, (min, max): (usize, usize), names: &str) -> Result<Numbers, String> {
+        let number = |text: &str| {
+            let named = names.split_whitespace().position(|it| it.eq_ignore_ascii_case(text));
+            let number = named.map(|it| it + min).or(text.parse().ok());
+            let number = number.filter(|it| (min..=max).contains(it));
+            number.ok_or_else(|| format!("`{text}` is not a number from {min} to {max}"))
+        };
+        let mut bits = 0;
+        for part in field.split(',') {
+            let (range, step) = part.split_once('/').unwrap_or((part, "1"));
+            let step = step.parse().ok().filter(|it| (1..=max).contains(it));
+            let step = step.ok_or_else(|| format!("the step of `{part}` must be 1 to {max}"))?;
+            let (first, last) = match range.split_once('-') {
+                Some((first, last)) => (number(first)?, number(last)?),
+                None if range == "*" => (min, max),
+                None if range == part => (number(range)?, number(range)?),
+                None => (number(range)?, max),
+            };
+            // Sunday is both 0 and 7.
+            let last = if names == WEEKDAYS && last == 0 && first > 0 { 7 } else { last };
+            if first > last {
+                return Err(format!("the range `{range}` ends before it begins"));
+            }
+            bits = (first..=last).step_by(step).fold(bits, |bits, it| bits | 1 << it);
+        }
+        Ok(Numbers(bits))
+    }
+}
+
+fn parse(text: &str) -> Result<Cron, String> {
+    let shortcut = SHORTCUTS.iter().find(|(name, _)| *name == text).map_or(text, |(_, it)| it);
+    let fields = match text.split_once(':') {
+        Some((hour, minute)) => vec![minute, hour, "*", "*", "*"],
+        None => shortcut.split_whitespace().collect(),
+    };
+    let [minutes, hours, days, months, weekdays] = fields[..] else {
+        return Err("it needs five fields: minute, hour, day, month and weekday".to_owned());
+    };
+    let Numbers(weekday_bits) = Numbers::parse(weekdays, (0, 7), WEEKDAYS)?;
+    let cron = Cron {
+        text: text.to_owned(),
+        minutes: Numbers::parse(minutes, (0, 59), "")?,
+        hours: Numbers::parse(hours, (0, 23), "")?,
+        days: Numbers::parse(days, (1, 31), "")?,
+        months: Numbers::parse(months, (1, 12), MONTHS)?,
+        weekdays: Numbers(weekday_bits | weekday_bits >> 7),
+        is_either_day: !days.starts_with('*') && !weekdays.starts_with('*'),
+    };
+    let first = cron.next(&TimeZone::default(), WallTime(0));
+    first.map(|_| cron).ok_or_else(|| "no year has this date".to_owned())
+}
+
+impl FromStr for Cron {
+    type Err = BadCron;
+
+    fn from_str(text: &str) -> Result<Cron, BadCron> {
+        parse(text.trim()).map_err(|reason| BadCron { given: text.to_owned(), reason })
+    }
+}
+
+serde_as_text! { Cron }
+
+impl fmt::Display for Cron {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::calendar::{parse_rfc3339, rfc3339};
+
+    const BERLIN: &str = "CET-1CEST,M3.5.0,M10.5.0/3";
+
+    #[test]
+    fn next_times() {
+        let cases = [
+            ("0 3 * * *", "", "2026-03-01T03:00", "2026-03-02T03:00"),
+            ("04:05", "", "2026-03-01T04:04:59", "2026-03-01T04:05"),
+            ("*/20 9-17 * * MON-fri", "", "2026-03-06T17:40", "2026-03-09T09:00"),
+            ("0 0 * * sat-sun", "", "2026-03-07T00:00", "2026-03-08T00:00"),
+            ("0 0 13 * 5", "", "2026-03-01T00:00", "2026-03-06T00:00"),
+            ("0 0 29 feb *", "", "2026-03-01T00:00", "2028-02-29T00:00"),
+            ("@weekly", "", "2026-03-01T00:00", "2026-03-08T00:00"),
+            // 02:30 does not exist on March 29, and exists twice on October 25.
+            ("30 2 * * *", BERLIN, "2026-03-28T12:00", "2026-03-29T01:00"),
+            ("30 2 * * *", BERLIN, "2026-03-29T01:00", "2026-03-30T00:30"),
+            ("30 2 * * *", BERLIN, "2026-10-24T12:00", "2026-10-25T00:30"),
+            ("30 2 * * *", BERLIN, "2026-10-25T01:10", "2026-10-26T01:30"),
+        ];
+        for (cron, rule, after, expected) in cases {
+            let zone = TimeZone { name: String::new(), rule: rule.to_owned() };
+            let after = WallTime(parse_rfc3339(after).unwrap().cast_unsigned() * 1000);
+            let next = cron.parse::<Cron>().unwrap().next(&zone, after).unwrap();
+            assert_eq!(rfc3339(next), format!("{expected}:00.000Z"), "{cron}");
+        }
+    }
+
+    #[test]
+    fn invalid_expressions() {
+        let cases = [
+            ("* * * *", "five fields"),
+            ("60 * * * *", "from 0 to 59"),
+            ("24:00", "from 0 to 23"),
+            ("*/0 * * * *", "step"),
+            ("5-1 * * * *", "ends before"),
+            ("0 0 30 2 *", "no year"),
+        ];
+        for (text, reason) in cases {
+            assert!(text.parse::<Cron>().unwrap_err().to_string().contains(reason), "{text}");
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Resource usage that agents report to the leader, for autoscaling and alerts.
+
+use std::time::Duration;
+
+/// Agents keep the load of the last hour.
+pub const HISTORY_STEP: Duration = Duration::from_secs(10);
+pub const HISTORY_POINTS: usize = 360;
+
+/// The load of a task during one sampling interval, or the sum of several tasks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Load {
+    /// 1000 is one busy core.
+    pub millicores: u32,
+    /// `None`: the kernel does not count it, or it was not sampled.
+    pub memory_bytes: Option<u64>,
+    /// New TCP connections per second.
+    pub requests: u32,
+}
+
+impl std::ops::Add for Load {
+    type Output = Load;
+
+    fn add(self, other: Load) -> Load {
+        let memory = [self.memory_bytes, other.memory_bytes].into_iter().flatten();
+        Load {
+            millicores: self.millicores.saturating_add(other.millicores),
+            memory_bytes: memory.reduce(u64::saturating_add),
+            requests: self.requests.saturating_add(other.requests),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct NodeLoad {
+    /// 100: all cores are busy.
+    pub cpu_percent: u32,
+    pub memory_bytes: u64,
+    pub memory_total_bytes: u64,
+    /// Of the disk with Docker Engine's data.
+    pub disk_bytes: u64,
+    pub disk_free_bytes: u64,
+    pub temperature_celsius: Option<u32>,
+    pub is_under_voltage: bool,
+    /// Negative: the node's certificate has expired.
+    pub certificate_seconds_left: i64,
+}
+
+/// What the agent samples every second, because the task's service is scaled by it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct ScalingMetrics {
+    pub cpu: bool,
+    pub memory: bool,
+    pub requests: bool,
+}
+
+impl ScalingMetrics {
+    pub const ALL: ScalingMetrics = ScalingMetrics { cpu: true, memory: true, requests: true };
+
+    pub fn is_empty(self) -> bool {
+        self == ScalingMetrics::default()
+    }
+}

@@ -1,0 +1,135 @@
+//! Autoscaling, schedules and automatic updates.
+
+use super::{set, set_option};
+use crate::args::{Invalid, choices::choice, headings, invalid};
+use clap::Args;
+use common::automation::{
+    AutoUpdate, Autoscale, Follow, MissedRuns, Overlap, Schedule, parse_percent, parse_rate,
+};
+use common::cron::{Cron, TimeZone};
+use common::service::ServiceSpec;
+use common::units::parse_duration;
+use std::time::Duration;
+
+#[derive(Debug, Default, PartialEq, Args)]
+#[command(next_help_heading = headings::AUTOSCALING)]
+pub(crate) struct AutoscaleFlags {
+    /// Maximum number of replicas; 0 turns autoscaling off
+    #[arg(long, value_name = "NUMBER")]
+    scale_max: Option<u32>,
+    /// Minimum number of replicas [default: 1]
+    #[arg(long, value_name = "NUMBER")]
+    scale_min: Option<u32>,
+    /// Target CPU usage per task, such as 60%; 100% is its CPU limit or reservation, or else one
+    /// core
+    #[arg(long, value_name = "PERCENT", value_parser = parse_percent)]
+    scale_cpu: Option<u32>,
+    /// Target memory usage per task, such as 80%; 100% is its memory limit or reservation
+    #[arg(long, value_name = "PERCENT", value_parser = parse_percent)]
+    scale_memory: Option<u32>,
+    /// Target load per task, in new TCP connections per second, such as 50
+    #[arg(long, value_name = "RATE", value_parser = parse_rate)]
+    scale_requests: Option<u32>,
+    /// How long the load must be low before a replica is removed [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    scale_down_delay: Option<Duration>,
+}
+
+impl AutoscaleFlags {
+    pub(super) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), Invalid> {
+        match (self.scale_max, &spec.autoscale) {
+            _ if *self == AutoscaleFlags::default() => {}
+            (Some(0), _) => spec.autoscale = None,
+            (None, None) => return invalid("autoscaling requires --scale-max"),
+            (Some(_), _) | (None, Some(_)) => {
+                let policy: &mut Autoscale = spec.autoscale.get_or_insert_default();
+                set(&mut policy.min, &self.scale_min);
+                set(&mut policy.max, &self.scale_max);
+                set(&mut policy.down_delay, &self.scale_down_delay);
+                set_option(&mut policy.cpu_percent, &self.scale_cpu);
+                set_option(&mut policy.memory_percent, &self.scale_memory);
+                set_option(&mut policy.requests, &self.scale_requests);
+            }
+        }
+        Ok(())
+    }
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = headings::SCHEDULES)]
+pub(crate) struct ScheduleFlags {
+    /// Run the service as a job at these times, such as "0 3 * * *", @hourly or 03:00
+    #[arg(long, value_name = "CRON")]
+    pub(crate) schedule: Option<Cron>,
+    /// What to do if the previous run is still running: skip the new run, queue it, or stop the
+    /// previous one [default: skip]
+    #[arg(long, value_name = "ACTION", value_parser = choice(Overlap::VALUES))]
+    schedule_overlap: Option<Overlap>,
+    /// What to do if runs were missed while the cluster was down: once (run one of them) or skip
+    /// [default: once]
+    #[arg(long, value_name = "ACTION", value_parser = choice(MissedRuns::VALUES))]
+    schedule_missed: Option<MissedRuns>,
+    /// Number of finished runs to keep, with their logs [default: 10]
+    #[arg(long, value_name = "NUMBER")]
+    schedule_keep: Option<u32>,
+    /// Update to a newer image at these times, such as 04:00, and roll back if it fails; `off`
+    /// turns this off
+    #[arg(long, value_name = "CRON")]
+    auto_update: Option<String>,
+    /// Which updates --auto-update installs: tag (a new image under the same tag) or patch (newer
+    /// patch versions too, such as 1.4.2 to 1.4.3) [default: tag]
+    #[arg(long, value_name = "VERSIONS", value_parser = choice(Follow::VALUES))]
+    auto_update_follow: Option<Follow>,
+    /// Time zone of --schedule and --auto-update, such as Europe/Berlin [default: the leader's]
+    #[arg(long, value_name = "ZONE")]
+    timezone: Option<String>,
+}
+
+impl ScheduleFlags {
+    pub(super) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), Invalid> {
+        self.apply_schedule(&mut spec.schedule)?;
+        self.apply_auto_update(&mut spec.auto_update)?;
+        let Some(name) = &self.timezone else { return Ok(()) };
+        let changed = spec.time_zones_mut().map(|it| *it = TimeZone::named(name)).count();
+        if changed == 0 {
+            invalid("--timezone requires --schedule or --auto-update")
+        } else {
+            Ok(())
+        }
+    }
+
+    fn apply_schedule(&self, schedule: &mut Option<Schedule>) -> Result<(), Invalid> {
+        if let Some(cron) = &self.schedule {
+            schedule.get_or_insert_with(|| Schedule::new(cron.clone())).cron = cron.clone();
+        }
+        match (schedule, self.schedule_overlap, self.schedule_missed, self.schedule_keep) {
+            (Some(schedule), overlap, missed, keep) => {
+                set(&mut schedule.overlap, &overlap);
+                set(&mut schedule.missed, &missed);
+                set(&mut schedule.keep, &keep);
+                Ok(())
+            }
+            (None, None, None, None) => Ok(()),
+            (None, ..) => invalid("the flags of a schedule require --schedule"),
+        }
+    }
+
+    fn apply_auto_update(&self, policy: &mut Option<AutoUpdate>) -> Result<(), Invalid> {
+        match self.auto_update.as_deref() {
+            None => {}
+            Some("off") => *policy = None,
+            Some(text) => {
+                let at = text.parse().or_else(|it| invalid(format!("--auto-update: {it}")))?;
+                let kept = policy.take().map(|it| (it.zone, it.follow));
+                let (zone, follow) = kept.unwrap_or((TimeZone::default(), Follow::Tag));
+                *policy = Some(AutoUpdate { at, zone, follow });
+            }
+        }
+        match (policy, self.auto_update_follow) {
+            (Some(policy), follow) => set(&mut policy.follow, &follow),
+            (None, Some(_)) => return invalid("--auto-update-follow requires --auto-update"),
+            (None, None) => {}
+        }
+        Ok(())
+    }
+}

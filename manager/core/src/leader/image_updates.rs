@@ -1,0 +1,56 @@
+//! Automatic updates: which services are due, and whether they get the image that was found.
+
+use crate::state::State;
+use crate::state::automation::AutomationChange;
+use common::WallTime;
+use common::automation::Follow;
+use common::image::ImageRef;
+use common::service::Service;
+use std::sync::Arc;
+
+/// Registries are asked for so many of the next patch numbers, because releases can be withdrawn.
+const PATCHES_AHEAD: u32 = 2;
+
+/// The services that must look for a newer image now, or have no time for that yet. The change
+/// sets the next time.
+pub fn due(state: &State, now: WallTime) -> Vec<(Arc<Service>, AutomationChange)> {
+    let due = state.active_services().filter_map(|service| {
+        // A job is updated after its run.
+        let policy =
+            service.spec.auto_update.as_ref().filter(|_| !service.automation.is_running())?;
+        let next = policy.at.next(&policy.zone, now);
+        // The planned time also differs after the clock was set back.
+        let change = AutomationChange::PlanImageCheck { next };
+        (service.automation.next_image_check != next).then(|| (Arc::clone(service), change))
+    });
+    due.collect()
+}
+
+/// A service is left alone while it changes, or waits for a user's decision.
+pub fn may_update(service: &Service, now: WallTime) -> bool {
+    let is_busy = service.update.as_ref().map(|it| it.state);
+    service.automation.next_image_check.is_some_and(|it| it <= now)
+        && !is_busy.is_some_and(|it| it.is_under_way() || it.is_paused())
+}
+
+/// The tags with the next patch numbers, the highest first.
+pub fn next_patches(service: &Service, tag: &ImageRef) -> Vec<ImageRef> {
+    let follows = service.spec.auto_update.as_ref().is_some_and(|it| it.follow == Follow::Patch);
+    let Some((before, patch, after)) = tag.patch().filter(|_| follows) else { return Vec::new() };
+    let patches = (1..=PATCHES_AHEAD).rev().filter_map(|it| patch.checked_add(it));
+    patches.filter_map(|it| format!("{before}{it}{after}").parse().ok()).collect()
+}
+
+pub fn is_newer(service: &Service, found: &ImageRef) -> bool {
+    found.digest().is_some() && found.digest() != service.spec.task.container.image.digest()
+}
+
+/// Whether the service had this version before, and a failure or a user has taken it back.
+pub fn was_rejected(service: &Service, found: &ImageRef) -> bool {
+    service.history.iter().any(|it| it.spec.task.container.image.digest() == found.digest())
+}
+
+pub fn update(service: &Service, image: ImageRef) -> Option<AutomationChange> {
+    let is_wanted = is_newer(service, &image) && !was_rejected(service, &image);
+    is_wanted.then_some(AutomationChange::UpdateImage { number: service.number, image })
+}

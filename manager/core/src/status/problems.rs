@@ -1,0 +1,192 @@
+//! What needs a user's attention: for `skep status`, the dashboard and alerts.
+
+use super::{ClusterView, Goal};
+use crate::planner::crash_loop;
+use common::Version;
+use common::alert::{Problem, ProblemKind};
+use common::automation::RunState;
+use common::event::ObjectKind;
+use common::load::NodeLoad;
+use common::node::{Availability, Node, NodeState};
+use common::service::Service;
+use common::status::{Progress, ServiceStatus};
+use common::task::{Slot, Task};
+use common::units::{display_age, display_bytes};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Certificates, schedules and the times of logs depend on the clocks.
+const CLOCK_OFFSET_MILLIS_MAX: u64 = 60_000;
+/// Nodes renew their certificates at least 18 days before they expire.
+const CERTIFICATE_DAYS_MIN: i64 = 14;
+/// A disk is almost full if both limits are reached.
+const DISK_FREE_PERCENT_MIN: u64 = 10;
+const DISK_FREE_BYTES_MIN: u64 = 10 << 30;
+/// A Raspberry Pi slows down from here on.
+const TEMPERATURE_CELSIUS_MAX: u32 = 80;
+/// An automatic rollback is news for so long.
+const ROLLBACK_SHOWN_FOR: Duration = Duration::from_secs(12 * 3600);
+
+/// The Raft voters, as this manager sees them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Quorum {
+    pub reachable: usize,
+    pub voters: usize,
+    pub has_leader: bool,
+}
+
+/// The most urgent first.
+pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
+    let mut problems = Vec::from_iter(of_quorum(quorum));
+    problems.extend(view.state.nodes().flat_map(|it| of_node(view, it)));
+    problems.extend(view.state.active_services().flat_map(|it| of_service(view, it)));
+    problems.extend(of_versions(view));
+    problems.sort_by(|a, b| (a.kind, &a.subject).cmp(&(b.kind, &b.subject)));
+    problems
+}
+
+fn problem(kind: ProblemKind, subject: &str, text: String, command: impl Into<String>) -> Problem {
+    Problem { kind, subject: subject.to_owned(), text, command: command.into() }
+}
+
+fn of_quorum(Quorum { reachable, voters, has_leader }: Quorum) -> Option<Problem> {
+    let needed = voters / 2 + 1;
+    let text = if reachable < needed || !has_leader {
+        format!("no leader: changes and failover need {needed} of {voters} managers")
+    } else if reachable == needed && voters > 1 {
+        "the cluster loses its quorum if one more manager fails".to_owned()
+    } else {
+        return None;
+    };
+    Some(problem(ProblemKind::Quorum, "", text, "skep node ls --filter role=manager"))
+}
+
+fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
+    let (name, status) = (node.name.as_str(), super::node(view, node));
+    let about =
+        |kind, text| problem(kind, name, text, format!("skep node inspect --pretty {name}"));
+    let mut problems = status.load.map(|it| of_load(name, it)).unwrap_or_default();
+    if let NodeState::Down(reason) = &node.status.state {
+        let age = display_age(node.status.since.age(view.now)).to_lowercase();
+        let text = format!("node {name} has been down for {age}: {reason}");
+        problems.push(about(ProblemKind::NodeDown, text));
+    }
+    let offset = status.clock_offset_millis.map(i64::unsigned_abs);
+    let clock = offset
+        .filter(|it| *it > CLOCK_OFFSET_MILLIS_MAX)
+        .map(|it| format!("the clock of node {name} differs from the leader's by {} s", it / 1000));
+    let warnings = status.obstacles.into_iter().chain(clock);
+    problems.extend(warnings.map(|it| about(ProblemKind::NodeWarning, it)));
+    problems.extend(of_availability(view, node));
+    problems
+}
+
+fn of_availability(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
+    let (name, availability) = (node.name.as_str(), node.spec.availability);
+    if availability == Availability::Active {
+        return None;
+    }
+    let change = view.state.events_after(Version::default()).into_iter().rfind(|it| {
+        it.kind == ObjectKind::Node && it.name == name && it.action == availability.as_str()
+    });
+    let since = change.map_or(String::new(), |it| {
+        let age = display_age(it.stamp.age(view.now)).to_lowercase();
+        format!(", set by {} {age} ago", it.author)
+    });
+    let text = format!("node {name} gets no new tasks: its availability is {availability}{since}");
+    let command = format!("skep node update --availability active {name}");
+    Some(problem(ProblemKind::NodeWarning, name, text, command))
+}
+
+fn of_load(name: &str, load: NodeLoad) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    let mut add = |kind, text, command: &str| problems.push(problem(kind, name, text, command));
+    let (free, total) = (load.disk_free_bytes, load.disk_bytes);
+    if free < (total / 100 * DISK_FREE_PERCENT_MIN).min(DISK_FREE_BYTES_MIN) {
+        let [free, total] = [free, total].map(display_bytes);
+        let text = format!("the disk of node {name} is almost full: {free} of {total} are free");
+        add(ProblemKind::DiskFull, text, "skep image prune --all");
+    }
+    if let Some(celsius) = load.temperature_celsius.filter(|it| *it >= TEMPERATURE_CELSIUS_MAX) {
+        add(ProblemKind::TooHot, format!("node {name} is too hot: {celsius} °C"), "skep top");
+    }
+    if load.is_under_voltage {
+        let text = format!("the voltage of node {name} is too low: check its power supply");
+        add(ProblemKind::UnderVoltage, text, &format!("ssh {name} vcgencmd get_throttled"));
+    }
+    let days = (load.certificate_seconds_left / 86_400).max(0);
+    if days < CERTIFICATE_DAYS_MIN {
+        let text = format!("node {name} has not renewed its certificate: {days} days are left");
+        let command = format!("ssh {name} journalctl -u 'skep*' --grep certificate");
+        add(ProblemKind::Certificate, text, &command);
+    }
+    problems
+}
+
+fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
+    let name = service.spec.name.as_str();
+    let ServiceStatus { running, desired, progress, .. } =
+        super::service(view, service, Goal::Spec);
+    let (is_job, update) = (service.spec.mode.is_job(), service.update.as_ref());
+    let mut problems = Vec::from_iter(of_schedule(service));
+    if let Progress::Progressing { reason } | Progress::Failed { reason, .. } = &progress {
+        let kind = match progress {
+            _ if update.is_some_and(|it| it.state.is_paused()) => ProblemKind::UpdateFailed,
+            Progress::Failed { .. } if is_job => ProblemKind::JobFailed,
+            _ if is_in_crash_loop(view, service) => ProblemKind::CrashLoop,
+            _ if running < desired && !is_job => ProblemKind::ReplicasMissing,
+            Progress::Progressing { .. } | Progress::Failed { .. } | Progress::Converged => {
+                ProblemKind::Progressing
+            }
+        };
+        let text = format!("service {name} runs {running} of {desired} tasks: {reason}");
+        problems.push(problem(kind, name, text, format!("skep why {name}")));
+    }
+    let rollback = update.filter(|it| {
+        it.state.is_rollback()
+            && !it.state.is_paused()
+            && it.since.age(view.now) < ROLLBACK_SHOWN_FOR
+    });
+    if let Some(reason) = rollback.and_then(|it| it.trouble.as_ref()) {
+        let text = format!("the update of service {name} was rolled back: {reason}");
+        let command = format!("skep service history {name}");
+        problems.push(problem(ProblemKind::UpdateFailed, name, text, command));
+    }
+    if let Some(wanted) = service.automation.replicas_wanted {
+        let text = format!("service {name} wants {wanted} replicas, but has room for {desired}");
+        problems.push(problem(ProblemKind::NoRoom, name, text, "skep stats --by node"));
+    }
+    problems
+}
+
+/// The last run has failed, or takes so long that the next one was skipped.
+fn of_schedule(service: &Service) -> Option<Problem> {
+    let name = service.spec.name.as_str();
+    let is_result = |state| matches!(state, RunState::Succeeded | RunState::Failed);
+    let run = service.automation.runs.iter().rfind(|it| {
+        is_result(it.state) || it.state == RunState::Skipped && service.automation.is_running()
+    });
+    let run = run.filter(|it| it.state != RunState::Succeeded)?;
+    let outcome = if run.state == RunState::Failed { "has failed" } else { "was skipped" };
+    let text = format!("run {} of job {name} {outcome}: {}", run.number, run.detail);
+    Some(problem(ProblemKind::JobFailed, name, text, format!("skep cron logs {name}")))
+}
+
+fn is_in_crash_loop(view: ClusterView<'_>, service: &Service) -> bool {
+    let mut slots: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
+    let current = view.state.tasks_of(service.id).filter(|it| it.template == service.template);
+    current.filter(|it| !it.is_live()).for_each(|it| slots.entry(it.slot).or_default().push(it));
+    slots.into_values().any(|mut history| {
+        history.sort_by_key(|it| (it.created.at, it.id));
+        let next = crash_loop::next_start(&history, |it| view.state.node(it).map(|it| &**it));
+        next.is_some_and(|it| view.now.at < it + crash_loop::STABLE_AFTER)
+    })
+}
+
+fn of_versions(view: ClusterView<'_>) -> Option<Problem> {
+    let versions = view.state.nodes().map(|it| it.description.program_version.as_str());
+    let versions = Vec::from_iter(versions.filter(|it| !it.is_empty()).collect::<BTreeSet<_>>());
+    let text = format!("the nodes run different versions of skep: {}", versions.join(", "));
+    let command = "skep node inspect --pretty $(skep node ls -q)";
+    (versions.len() > 1).then(|| problem(ProblemKind::Versions, "", text, command))
+}

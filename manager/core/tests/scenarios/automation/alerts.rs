@@ -1,0 +1,90 @@
+//! Each cause has one alert and one end, although leaders change.
+
+use super::{Cluster, spec};
+use common::alert::{Receiver, ReceiverKind};
+use common::load::NodeLoad;
+use common::service::Mode;
+use common::{IdGen, NodeId, Stamp};
+use expect_test::expect;
+use manager_core::leader::alert_monitor::AlertMonitor;
+use manager_core::state::alerts::AlertChange;
+use manager_core::state::change::Change;
+use manager_core::status::{ClusterView, Quorum, problems};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+fn load(second: u64) -> NodeLoad {
+    let is_sick = (1_000..1_600).contains(&second);
+    NodeLoad {
+        disk_bytes: 8 << 30,
+        disk_free_bytes: if is_sick { 512 << 20 } else { 4 << 30 },
+        // It hovers around the limit.
+        temperature_celsius: Some(if is_sick && second % 100 < 70 { 83 } else { 78 }),
+        is_under_voltage: is_sick && second % 200 < 10,
+        certificate_seconds_left: 86_400 * if is_sick { 3 } else { 80 },
+        ..NodeLoad::default()
+    }
+}
+
+/// Returns the notifications, sorted by their cause.
+fn play(seed: u64) -> String {
+    let mut web = spec(Mode::Replicated { replicas: 3 });
+    Arc::make_mut(&mut web.task).replicas_max_per_node = Some(1);
+    let (mut cluster, mut random) = (Cluster::new(web, Stamp::default()), IdGen::from_seed(seed));
+    let receiver = Receiver { kind: ReceiverKind::Ntfy, url: <_>::default(), host: String::new() };
+    let (name, receiver) = ("phone".parse().expect("a name"), Some(receiver));
+    cluster.commit(vec![Change::Alert(AlertChange::SetReceiver { name, receiver })]);
+    let (mut monitor, mut election_at) = (AlertMonitor::default(), 0);
+    for second in (0..4_000).step_by(2) {
+        cluster.advance(Duration::from_secs(2));
+        if second >= election_at {
+            (monitor, election_at) = (AlertMonitor::default(), second + 130 + random.below(400));
+            cluster.elect();
+        }
+        let is_down = (100..700).contains(&second) && second != 400 || second == 900;
+        if cluster.state.is_up(NodeId(3)) == is_down {
+            cluster.set_up(3, !is_down);
+        }
+        if (2_400..3_000).contains(&second) {
+            cluster.exit(1);
+        }
+        if second % 10 == 0 {
+            cluster.reported.set_node_load(NodeId(1), load(second));
+        }
+        cluster.settle();
+        let Cluster { state, reported, now, .. } = &cluster;
+        let view = ClusterView { state, reported, waiting: &BTreeMap::new(), now: *now };
+        let quorum = Quorum { reachable: 3 - usize::from(is_down), voters: 3, has_leader: true };
+        let changes = monitor.check(view, &problems(view, quorum));
+        cluster.commit(changes.into_iter().map(Change::Alert).collect());
+    }
+    let mut sent = Vec::from_iter(&cluster.state.alerts().outbox);
+    sent.sort_by_key(|it| &it.cause);
+    sent.iter().map(|it| it.title() + "\n").collect()
+}
+
+#[test]
+fn each_cause_fires_once_and_is_resolved_once() {
+    let first = play(0);
+    expect![[r#"
+        [firing] certificate rasp1
+        [resolved] certificate rasp1
+        [firing] crash-loop web
+        [resolved] crash-loop web
+        [firing] disk-full rasp1
+        [resolved] disk-full rasp1
+        [firing] node-down rasp3
+        [resolved] node-down rasp3
+        [firing] quorum
+        [resolved] quorum
+        [firing] replicas-missing web
+        [resolved] replicas-missing web
+        [firing] too-hot rasp1
+        [resolved] too-hot rasp1
+        [firing] under-voltage rasp1
+        [resolved] under-voltage rasp1
+    "#]]
+    .assert_eq(&first);
+    (1..20).for_each(|seed| assert_eq!(play(seed), first, "seed {seed}"));
+}

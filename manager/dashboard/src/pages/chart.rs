@@ -1,0 +1,80 @@
+//! The load of the last hour, as SVG.
+
+use super::widgets::size;
+use crate::api::Api;
+use common::load::{HISTORY_POINTS, HISTORY_STEP, Load};
+use maud::{Markup, html};
+use proto::v1::read_load_history_request::Of;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A new cluster would otherwise have only a sliver at the right edge.
+const POINTS_MIN: usize = 30;
+const FIRST_PAINT_LIMIT: Duration = Duration::from_millis(20);
+
+/// The section with the charts. The nodes are only asked again when they have a new sample.
+#[derive(Default)]
+pub(crate) struct Charts {
+    last: Option<(Instant, Markup)>,
+    /// How long to wait for the nodes. A live update brings the charts later.
+    limit: Option<Duration>,
+}
+
+impl Charts {
+    pub(super) fn for_first_paint() -> Charts {
+        Charts { last: None, limit: Some(FIRST_PAINT_LIMIT) }
+    }
+
+    pub(super) async fn section(&mut self, api: &Api, of: Of) -> Markup {
+        if let Some((_, section)) = self.last.as_ref().filter(|(at, _)| at.elapsed() < HISTORY_STEP)
+        {
+            return section.clone();
+        }
+        let is_service = matches!(of, Of::Service(_));
+        let limit = self.limit.filter(|_| is_service).unwrap_or(Duration::MAX);
+        let loads = tokio::time::timeout(limit, api.history(of)).await.unwrap_or_default();
+        let series = |read: fn(&Load) -> u64| loads.iter().map(read).collect::<Vec<_>>();
+        let (cpu, memory) =
+            (series(|it| it.millicores.into()), series(|it| it.memory_bytes.unwrap_or(0)));
+        let is_uncounted = !memory.is_empty() && memory.iter().all(|it| *it == 0);
+        let section = html! {
+            section #load .cards {
+                (chart("CPU", &cpu, 100, |it| format!("{:.2} cores", it as f64 / 1000.0)))
+                @if is_uncounted {
+                    p.card.muted {
+                        "Memory is not counted: add cgroup_enable=memory to cmdline.txt, and reboot."
+                    }
+                } @else { (chart("Memory", &memory, 1 << 20, size)) }
+                @if is_service {
+                    (chart("Connections", &series(|it| it.requests.into()), 10, |it| format!("{it}/s")))
+                }
+            }
+        };
+        self.last.insert((Instant::now(), section)).1.clone()
+    }
+}
+
+/// `values`: the newest first. Below `top_min`, noise would look like load.
+fn chart(title: &str, values: &[u64], top_min: u64, display: fn(u64) -> String) -> Markup {
+    let peak = values.iter().copied().max().unwrap_or(0);
+    let (top, points) = (peak.max(top_min) as f64, values.len().clamp(POINTS_MIN, HISTORY_POINTS));
+    let point =
+        |(age, value): (usize, &u64)| format!("-{age},{:.0} ", 100.0 - 90.0 * *value as f64 / top);
+    let line: String = values.iter().take(points).enumerate().map(point).collect();
+    let minutes = HISTORY_STEP.as_secs() * points as u64 / 60;
+    html! {
+        figure.card {
+            figcaption {
+                span.muted { (title) } b {
+                    (values.first().map_or("–".to_owned(), |it| display(*it)))
+                }
+            }
+            svg viewBox={ "-" (points - 1) " 0 " (points - 1) " 102" }
+                preserveAspectRatio="none" aria-hidden="true" {
+                polygon points={ "0,102 " (line) "-" (values.len().saturating_sub(1)) ",102" } {}
+                polyline points=(line) {}
+            }
+            p.axis { span { (minutes) " min" } span { "peak " (display(peak)) } }
+        }
+    }
+}

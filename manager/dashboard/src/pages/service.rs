@@ -1,0 +1,181 @@
+//! The view of a service.
+
+use super::Charts;
+use super::widgets::{self, ago, badge, form};
+use crate::api::{Api, Reply};
+use crate::sessions::Session;
+use common::automation::RunState;
+use common::service::{Mode, Service};
+use common::units::display_duration;
+use common::{Name, Stamp};
+use maud::{Markup, html};
+use proto::v1::{self, read_load_history_request::Of};
+use std::time::Duration;
+
+const LOG_LINES_PER_TASK: u32 = 30;
+const LOG_LINES_MAX: usize = 300;
+const LOG_LINE_BYTES_MAX: usize = 2_000;
+const LOG_LIMIT: Duration = Duration::from_secs(2);
+
+pub(super) async fn sections(
+    session: &Session,
+    name: &Name,
+    charts: &mut Charts,
+) -> Reply<Vec<Markup>> {
+    let api = &session.api;
+    let tasks =
+        api.tasks(v1::ListTasksRequest { services: vec![name.to_string()], ..Default::default() });
+    let ((service, status, now), problems, tasks) =
+        tokio::try_join!(Box::pin(api.service(name.as_str())), api.problems(), tasks)?;
+    let head = html! {
+        section #head {
+            h1 { (name) " " (widgets::replicas(&service, &status)) }
+            p.facts {
+                span { (service.spec.task.container.image.name()) }
+                @for (port, _) in service.ingress_ports() { span { "port " (port) } }
+                @if let Some(it) = &service.spec.stack {
+                    a href={ "stacks/" (it) } { "stack " (it) }
+                }
+            }
+        }
+    };
+    let problems =
+        problems.problems.iter().filter(|it| it.is_of_service && it.subject == name.as_str());
+    let logs = html! {
+        section #logs {
+            h2 { "Logs" }
+            noscript { a href={ "logs/" (name) } { "Show the last lines, and the load" } }
+            div.log {}
+        }
+    };
+    Ok(vec![
+        head,
+        actions(session, &service),
+        widgets::problems(problems),
+        charts.section(api, Of::Service(name.to_string())).await,
+        widgets::tasks(&tasks, now),
+        runs(&service, now),
+        logs,
+        versions(session, &service, now),
+    ])
+}
+
+fn actions(session: &Session, service: &Service) -> Markup {
+    let question = format!("Restart all tasks of {}?", service.spec.name);
+    html! {
+        section #actions .actions {
+            @if let Mode::Replicated { replicas } = service.spec.mode {
+                (form(session, "scale", &html! {
+                    input type="number" name="value" min="0" value=(replicas) required
+                        aria-label="Replicas";
+                    button { "Scale" }
+                }))
+            }
+            @if service.automation.is_scaling_held {
+                (form(session, "autoscale", &html! { button { "Resume autoscaling" } }))
+            }
+            @if service.spec.schedule.is_some() {
+                (form(session, "run", &html! { button { "Run now" } }))
+            }
+            @else {
+                (form(session, "restart", &html! { button data-confirm=(question) { "Restart" } }))
+            }
+        }
+    }
+}
+
+fn runs(service: &Service, now: Stamp) -> Markup {
+    let automation = &service.automation;
+    html! {
+        section #runs {
+            @if let Some(schedule) = &service.spec.schedule {
+                @let next = automation.next_run.map(|it| schedule.zone.display(it, now.wall));
+                h2 {
+                    "Runs " span.muted {
+                        "next: " (next.as_deref().unwrap_or("paused")) ", " (schedule.zone.name)
+                    }
+                }
+                table {
+                    @for run in automation.runs.iter().rev() {
+                        @let tone = match run.state {
+                            RunState::Succeeded => "good",
+                            RunState::Queued | RunState::Running => "busy",
+                            RunState::Failed | RunState::Missed => "bad",
+                            RunState::Stopped | RunState::Skipped => "idle",
+                        };
+                        tr {
+                            td.name { (schedule.zone.display(run.due, now.wall)) }
+                            td { (badge(tone, run.state.as_str())) " " span.muted { (run.detail) } }
+                            td.end.muted {
+                                @if let Some(it) = run.duration(now) {
+                                    (display_duration(Duration::from_secs(it.as_secs())))
+                                }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn versions(session: &Session, service: &Service, now: Stamp) -> Markup {
+    let current = (service.number, service.renewed, &service.spec, &service.author, false);
+    let previous = service.history.iter().rev();
+    let previous = previous.map(|it| (it.number, it.since, &*it.spec, &it.author, it.has_failed));
+    let all = [current].into_iter().chain(previous);
+    html! {
+        section #versions {
+            h2 { "Versions" }
+            table {
+                @for (number, since, spec, author, has_failed) in all {
+                    tr {
+                        td.name { "v" (number) }
+                        td.text {
+                            (spec.task.container.image.name()) @if has_failed {
+                                " " (badge("bad", "failed"))
+                            }
+                        }
+                        td.wide.muted {
+                            (ago(since, now)) @if !author.is_empty() { ", by " (author) }
+                        }
+                        td.end {
+                            @if number == service.number { (badge("good", "current")) }
+                            @else { (widgets::rollback(session, number)) }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+pub(crate) fn log_request(service: &Name) -> v1::ServiceLogsRequest {
+    let (targets, tail) = (vec![service.to_string()], Some(LOG_LINES_PER_TASK));
+    v1::ServiceLogsRequest { targets, tail, ..Default::default() }
+}
+
+pub(crate) fn log_line(chunk: &v1::LogChunk) -> Markup {
+    let line = String::from_utf8_lossy(&chunk.line[..chunk.line.len().min(LOG_LINE_BYTES_MAX)]);
+    let source = format!("{}@{} ", chunk.task_name, chunk.node_name);
+    html! { p data-time=(chunk.timestamp) { span.muted { (source) } (line) } }
+}
+
+pub(super) async fn logs(api: &Api, name: &Name) -> Reply<Vec<Markup>> {
+    let mut stream = api.control().service_logs(log_request(name)).await?.into_inner();
+    let mut lines: Vec<(String, Markup)> = Vec::new();
+    let read = async {
+        while let Ok(Some(chunk)) = stream.message().await {
+            let position = lines.partition_point(|(time, _)| *time <= chunk.timestamp);
+            lines.insert(position, (chunk.timestamp.clone(), log_line(&chunk)));
+            lines.drain(..lines.len().saturating_sub(LOG_LINES_MAX));
+        }
+    };
+    // A node that does not respond must not hide the lines of the others.
+    drop(tokio::time::timeout(LOG_LIMIT, read).await);
+    Ok(vec![
+        html! { section { h1 { a href={ "services/" (name) } { (name) } } } },
+        Charts::default().section(api, Of::Service(name.to_string())).await,
+        html! { section { div.log { @for (_, line) in lines { (line) } } } },
+    ])
+}

@@ -1,0 +1,126 @@
+//! Alerts reach real receivers once, while leaders are killed and a receiver refuses.
+
+use proto::v1::{self, ReceiverKind};
+use serde_json::Value;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use tests::inprocess::Cluster;
+
+/// Speaks HTTP or SMTP.
+#[derive(Clone, Default)]
+struct Receiver {
+    refuses: Arc<AtomicBool>,
+    messages: Arc<Mutex<Vec<String>>>,
+}
+
+impl Receiver {
+    async fn add(cluster: &Cluster, name: &str, kind: ReceiverKind, url: &str) -> Receiver {
+        let (receiver, listener) =
+            (Receiver::default(), TcpListener::bind("127.0.0.1:0").expect("a port"));
+        let url = url.replace("HOST", &listener.local_addr().expect("an address").to_string());
+        let answer = if kind == ReceiverKind::Email { Receiver::smtp } else { Receiver::http };
+        let own = receiver.clone();
+        std::thread::spawn(move || {
+            listener.incoming().flatten().for_each(|it| drop(answer(&own, &it)))
+        });
+        let request = v1::AddReceiverRequest { name: name.to_owned(), kind: kind.into(), url };
+        let mut control = cluster.client(0).control().await.expect("it answers");
+        control.add_receiver(request).await.expect("the URL is valid");
+        receiver
+    }
+
+    fn http(&self, mut stream: &TcpStream) -> std::io::Result<()> {
+        let (mut reader, mut text) = (BufReader::new(stream), String::new());
+        while reader.read_line(&mut text)? > 2 {}
+        let length = text.lines().find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());
+        reader.take(length.unwrap_or(0)).read_to_string(&mut text)?;
+        if self.refuses.load(Ordering::SeqCst) {
+            return stream.write_all(b"HTTP/1.1 503 Busy\r\n\r\n");
+        }
+        self.messages.lock().expect("no panic").push(text);
+        stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n")
+    }
+
+    fn smtp(&self, mut stream: &TcpStream) -> std::io::Result<()> {
+        let (mut reader, mut text) = (BufReader::new(stream), String::new());
+        stream.write_all(b"220-first\r\n220 ready\r\n")?;
+        while reader.read_line(&mut text)? > 0 && !text.ends_with("\r\n.\r\n") {
+            if text.ends_with("DATA\r\n") {
+                stream.write_all(b"354 go on\r\n")?;
+            } else if !text.contains("DATA\r\n") {
+                stream.write_all(b"250 ok\r\n")?;
+            }
+        }
+        self.messages.lock().expect("no panic").push(text);
+        stream.write_all(b"250 queued\r\n")
+    }
+
+    fn messages(&self) -> Vec<String> {
+        self.messages.lock().expect("no panic").clone()
+    }
+
+    /// The status of each notification about this subject.
+    fn about(&self, subject: &str) -> Vec<Value> {
+        let body = |it: &String| serde_json::from_str::<Value>(it.split_once("\r\n\r\n")?.1).ok();
+        let bodies: Vec<Value> = self.messages().iter().filter_map(body).collect();
+        bodies.iter().filter(|it| it["subject"] == subject).map(|it| it["status"].clone()).collect()
+    }
+}
+
+fn undelivered(cluster: &Cluster) -> Option<usize> {
+    cluster.nodes()[cluster.leader()?].manager(|it| it.state().alerts().outbox.len())
+}
+
+async fn replace_leader(cluster: &mut Cluster) {
+    let leader = cluster.wait_leader().await;
+    cluster.node(leader).kill();
+    cluster.wait_leader().await;
+    cluster.start(leader).await;
+}
+
+#[tokio::test]
+async fn an_alert_and_its_end_arrive_once_although_leaders_change() {
+    let mut cluster = Cluster::formed(3, 1).await;
+    let receiver = Receiver::add(&cluster, "hook", ReceiverKind::Webhook, "http://HOST/").await;
+    let worker = cluster.nodes()[3].name().to_owned();
+    receiver.refuses.store(true, Ordering::SeqCst);
+    cluster.node(3).kill();
+    replace_leader(&mut cluster).await;
+    cluster.wait_for("the alert waits", async |it| undelivered(it) > Some(0)).await;
+    replace_leader(&mut cluster).await;
+    receiver.refuses.store(false, Ordering::SeqCst);
+    let is_delivered =
+        |it: &Cluster, count| receiver.about(&worker).len() >= count && undelivered(it) == Some(0);
+    cluster.wait_for("the alert arrives", async |it| is_delivered(it, 1)).await;
+    replace_leader(&mut cluster).await;
+    cluster.start(3).await;
+    cluster.wait_for("its end arrives", async |it| is_delivered(it, 2)).await;
+    assert_eq!(receiver.about(&worker), ["firing", "resolved"]);
+}
+
+#[tokio::test]
+async fn each_kind_of_receiver_gets_its_format() {
+    use ReceiverKind::{Email, Gotify, Ntfy};
+    let cluster = Cluster::formed(1, 0).await;
+    let cases: [(_, _, &[&str]); 3] = [
+        (Ntfy, "http://a:b%40@HOST/pis", &["POST /pis ", "title: [info] test", "Basic YTpiQA=="]),
+        (Gotify, "http://HOST/message?token=t", &["POST /message?token=t ", r#""priority":4"#]),
+        (Email, "smtp://HOST?to=a+b@c.test", &["RCPT TO:<a+b@c.test>", "Subject: [info] test"]),
+    ];
+    let mut control = cluster.client(0).control().await.unwrap();
+    let mut test = async |name: &str| {
+        let tested =
+            control.test_receivers(v1::ReceiverNames { names: vec![name.to_owned()] }).await;
+        tested.unwrap().into_inner().receivers.remove(0).failure
+    };
+    for (kind, url, parts) in cases {
+        let receiver = Receiver::add(&cluster, kind.as_str_name(), kind, url).await;
+        assert_eq!(test(kind.as_str_name()).await, "");
+        let message = &receiver.messages()[0];
+        assert!(parts.iter().all(|it| message.contains(it)), "{message}");
+    }
+    Receiver::add(&cluster, "plain", Email, "smtp://a:b@HOST?to=a@c.test").await;
+    assert!(test("plain").await.contains("does not send the password"));
+}
