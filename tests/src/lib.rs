@@ -9,5 +9,6 @@ pub mod hosts;
 pub mod images;
 pub mod inprocess;
 pub mod registry;
+pub mod scale;
 pub mod terminal;
 pub mod torture;

@@ -9,6 +9,7 @@ mod forming;
 mod joining;
 mod membership;
 mod quorum;
+mod scale;
 mod status;
 mod streams;
 mod writes;
