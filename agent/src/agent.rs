@@ -53,6 +53,7 @@ pub struct AgentConfig {
     pub managers: Vec<String>,
     pub images: ImageOptions,
     pub usage: Usage,
+    pub unresponsive_peers: network::UnresponsivePeers,
 }
 
 /// Runs the agent until `scope` is stopped. The containers keep running after that.
@@ -67,7 +68,8 @@ pub fn start<C: ContainerEngine>(
     let run_dir = &config.run_dir;
     let (stops, received_stops) = mpsc::channel(1);
     let (disconnects, received_disconnects) = mpsc::channel(1);
-    let networks = network::start(scope, containers.docker(), owner, run_dir);
+    let networks =
+        network::start(scope, containers.docker(), owner, run_dir, &config.unresponsive_peers);
     // A fake engine has no networks, so it needs no keys.
     let keys = containers.docker().map(|_| network::keys(run_dir));
     let foreign_ports = networks.foreign_ports.subscribe();
@@ -81,7 +83,7 @@ pub fn start<C: ContainerEngine>(
         own_images.clone(),
     );
     let (sampled, loads) = start_sampler(scope, containers.docker(), &credentials, &config.usage);
-    let reports = (networks.unresponsive_peers.subscribe(), loads);
+    let reports = (config.unresponsive_peers.subscribe(), loads);
     let session =
         session::start(scope, &config, &credentials, &engine, reports, received_disconnects);
     let membership = watch::Sender::new(session::membership(&config, &credentials));

@@ -84,7 +84,15 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
             let environment = agent::node::daemon::environment(docker, run_dir.clone());
             let keys = runtime::autolock::KeyFiles::open(&data_dir);
             let usage = agent::usage::Usage::default();
-            let options = NodeOptions { data_dir, run_dir, images, keys, usage: usage.clone() };
+            let unresponsive_peers = <_>::default();
+            let options = NodeOptions {
+                data_dir,
+                run_dir,
+                images,
+                keys,
+                usage: usage.clone(),
+                unresponsive_peers,
+            };
             let serve = |scope: &_, socket: &_, routes| {
                 agent::node::daemon::worker_socket(scope, socket, routes)?;
                 agent::usage::metrics::serve(scope, metrics_addr, usage, |_| {})

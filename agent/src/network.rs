@@ -46,12 +46,16 @@ pub(crate) fn keys(run_dir: &Path) -> WireGuardKeys {
     WireGuardKeys::at(&run_dir.join("network-keys"))
 }
 
+/// Nodes from which this one receives no heartbeats. The session and the node's manager read it.
+pub type UnresponsivePeers = watch::Sender<BTreeSet<common::NodeId>>;
+
 /// `docker` is `None` for a fake engine, which has no networks.
 pub(crate) fn start(
     scope: &Scope,
     docker: Option<&Docker>,
     owner: Owner,
     run_dir: &Path,
+    unresponsive_peers: &UnresponsivePeers,
 ) -> Networks {
     let Some(docker) = docker else { return Networks::connect(NetworkMap::default()).0 };
     let map_cache = NetworkMapCache::at(run_dir);
@@ -62,6 +66,7 @@ pub(crate) fn start(
     let view = LocalView { own: owner.node, map, ..LocalView::default() };
     let controller = NetworkController {
         map: networks.map.subscribe(),
+        unresponsive_peers: unresponsive_peers.clone(),
         ended: networks.ended.subscribe(),
         requests,
         withdrawals: Withdrawals::new(peers.clone(), networks.withdrawn.clone()),
@@ -108,6 +113,7 @@ enum Event {
 }
 
 struct NetworkController {
+    unresponsive_peers: UnresponsivePeers,
     view: LocalView,
     map: watch::Receiver<NetworkMap>,
     ended: watch::Receiver<BTreeSet<TaskId>>,
@@ -235,7 +241,7 @@ impl NetworkController {
         self.observed_version = observed.version;
         self.view.unresponsive.clone_from(&observed.unresponsive);
         self.view.ended = &*self.ended.borrow() | &observed.ended;
-        send_if_new(&self.networks.unresponsive_peers, observed.witnessed.clone());
+        send_if_new(&self.unresponsive_peers, observed.witnessed.clone());
     }
 
     fn withdraw_ended(&mut self) {

@@ -12,7 +12,7 @@ mod recovery;
 pub mod shutdown_signal;
 
 use crate::agent::{AgentConfig, AgentHandle, DisconnectReason, Membership};
-pub use crate::network::address::AddressError;
+pub use crate::network::{UnresponsivePeers, address::AddressError};
 use crate::node::manager_lifecycle::{ManagerLifecycle, NonManagerRole, RaftLog};
 use crate::node::member::{MemberFile, MemberRecord};
 use crate::{engine::ContainerEngine, node::join::JoinError};
@@ -42,6 +42,7 @@ pub struct NodeOptions {
     pub images: ImageOptions,
     pub keys: KeyFiles,
     pub usage: crate::usage::Usage,
+    pub unresponsive_peers: UnresponsivePeers,
 }
 
 /// What a node needs from outside. Tests use a fake engine and no signals.
@@ -254,6 +255,7 @@ where
             managers: record.managers.clone(),
             images: self.options.images,
             usage: self.options.usage.clone(),
+            unresponsive_peers: self.options.unresponsive_peers.clone(),
         };
         let agent = crate::agent::start(&scope, config, (self.engine)(), credentials.clone());
         let renew_at = next_renewal_check(&identity);

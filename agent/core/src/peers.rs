@@ -7,6 +7,7 @@ mod ended_tasks;
 mod failure_reports;
 mod heartbeat_schedule;
 mod peer_state;
+mod probes;
 
 pub use datagram::{Datagram, FailureReport, Nonce};
 
@@ -166,6 +167,22 @@ impl Peers {
         watched.into_iter().map(datagram).collect()
     }
 
+    /// The nodes to probe now. Call it before [`Peers::poll`].
+    pub fn take_probes(&mut self, now: BootTime) -> Vec<NodeId> {
+        self.check_delay(now);
+        self.peers.iter_mut().filter_map(|(id, it)| it.take_probe(now).then_some(*id)).collect()
+    }
+
+    /// The node's kernel has accepted or refused a connection.
+    pub fn probe_answered(&mut self, node: NodeId) {
+        self.peers.get_mut(&node).into_iter().for_each(PeerState::probe_answered);
+    }
+
+    /// Whether a node is being probed. Then timers must be exact.
+    pub fn is_probing(&self) -> bool {
+        self.peers.values().any(PeerState::is_probed)
+    }
+
     /// Call it after all pending datagrams have been received. Returns the datagrams to send, and
     /// when to call it again.
     pub fn poll(&mut self, now: BootTime) -> (Vec<Datagram>, Option<BootTime>) {
@@ -187,7 +204,10 @@ impl Peers {
         let recipients: Vec<NodeId> = recipients.map(|(id, _)| *id).collect();
         let datagrams = recipients.into_iter().map(|id| self.datagram(id, now)).collect();
         self.stop_waiting(now);
-        let timers = self.peers.values().flat_map(|it| [it.timeout_at(), it.next_send_at()]);
+        let timers = self
+            .peers
+            .values()
+            .flat_map(|it| [it.timeout_at(), it.next_send_at(), it.next_probe_at()]);
         let timers = timers.chain([self.heartbeats.next, self.ended_tasks.next_timeout_at()]);
         let wake_at = timers.flatten().min().map(|it| it.max(now));
         self.heartbeats.expected = wake_at;

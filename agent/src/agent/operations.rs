@@ -290,7 +290,13 @@ mod tests {
     async fn hanging_stops_do_not_block_other_operations_for_ever() {
         let (engine, owner) = (FakeEngine::new(), Owner { node: NodeId(1), cluster: ClusterId(1) });
         engine.set_delays(Delays { stop: 1_000 * STOP_LIMIT, ..Delays::default() });
-        let networks = crate::network::start(&Scope::root("test"), None, owner, Path::new(""));
+        let networks = crate::network::start(
+            &Scope::root("test"),
+            None,
+            owner,
+            Path::new(""),
+            &<_>::default(),
+        );
         let mut operations =
             Operations::new(Arc::new(engine), None, networks, owner, mpsc::channel(1).0);
         let (id, started) = (ContainerId("c".to_owned()), tokio::time::Instant::now());

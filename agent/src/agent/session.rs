@@ -29,6 +29,8 @@ use tokio::time::Instant;
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 const OPEN_LIMIT: Duration = Duration::from_secs(5);
+/// Until the election, followers redirect to a failed leader. A connection to it would only wait.
+const LOST_LEADER_SKIPPED_FOR: Duration = Duration::from_secs(1);
 const ASSIGNMENTS_BYTES_MAX: usize = 64 << 20;
 const EVENTS_MAX: usize = 64;
 const REPORTS_MAX: usize = 16;
@@ -79,6 +81,8 @@ pub(crate) struct Session {
     pub(crate) unresponsive_peers: watch::Receiver<BTreeSet<NodeId>>,
     pub(crate) loads: watch::Receiver<v1::Loads>,
     pub(crate) rng: IdGen,
+    /// The address of a leader whose node has stopped responding, and since when.
+    lost_leader: Option<(String, Instant)>,
 }
 
 /// Why a session has ended, or could not be opened.
@@ -123,6 +127,7 @@ pub(crate) fn start(
         health: engine.health.clone(),
         unresponsive_peers,
         loads,
+        lost_leader: None,
         rng: IdGen::from_seed(runtime::clock::seed()),
     };
     scope.spawn_until_cancelled("session", OnFailure::StopScope, session.run(disconnects));
@@ -163,7 +168,8 @@ impl Session {
             if let Some(delay) = self.manager_selector.retry_delay(self.rng.next_u64()) {
                 tokio::time::sleep(delay).await;
             }
-            let Some(manager) = self.manager_selector.address().map(str::to_owned) else {
+            let manager = self.manager_selector.address().filter(|it| !self.is_skipped(it));
+            let Some(manager) = manager.map(str::to_owned) else {
                 self.manager_selector.failed();
                 continue;
             };
@@ -186,6 +192,11 @@ impl Session {
                 }
             }
         }
+    }
+
+    fn is_skipped(&self, manager: &str) -> bool {
+        let lost = self.lost_leader.as_ref();
+        lost.is_some_and(|(it, since)| it == manager && since.elapsed() < LOST_LEADER_SKIPPED_FOR)
     }
 
     /// The managers may have new addresses.

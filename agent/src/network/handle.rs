@@ -57,8 +57,6 @@ pub(crate) struct Networks {
     requests: mpsc::Sender<Request>,
     /// Published ports that other programs on this machine use.
     pub(crate) foreign_ports: watch::Sender<BTreeSet<(Protocol, u16)>>,
-    /// Nodes from which this one receives no heartbeats.
-    pub(crate) unresponsive_peers: watch::Sender<BTreeSet<NodeId>>,
 }
 
 impl Networks {
@@ -80,7 +78,6 @@ impl Networks {
             withdrawn: watch::Sender::default(),
             requests,
             foreign_ports: watch::Sender::default(),
-            unresponsive_peers: watch::Sender::default(),
         };
         (networks, received_requests)
     }

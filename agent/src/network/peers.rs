@@ -9,10 +9,14 @@ use crate::waiting::{send_and_wait, send_if_new, sleep_until};
 use agent_core::peers::{Datagram, PeerObservations, Peers as StateMachine};
 use common::{NodeId, TaskId, network::map::NetworkMap, network::ports};
 use datagram_key::DatagramKey;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use futures_util::{FutureExt as _, future::BoxFuture};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::threads::next_timer_tick;
 use socket::PeerSocket;
-use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+use std::net::{IpAddr, SocketAddr};
+use std::{convert::Infallible, io, sync::Arc, time::Duration};
+use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
@@ -21,6 +25,8 @@ pub(crate) const PORT: u16 = ports::PEER_HEARTBEAT;
 const ENDED_TASKS_MAX: usize = 64;
 /// A task that stops waits no longer than this for the other nodes.
 const WITHDRAW_LIMIT: Duration = Duration::from_secs(1);
+/// A later answer would change nothing.
+const PROBE_LIMIT: Duration = Duration::from_millis(400);
 
 #[derive(Debug, Clone)]
 pub(crate) struct Peers {
@@ -57,6 +63,7 @@ pub(crate) fn start(
         applied_version: peers.applied_version.subscribe(),
         ended_tasks: from_agent,
         waiting: Vec::new(),
+        probes: FuturesUnordered::new(),
     };
     let token = scope.token();
     scope.spawn("peers", OnFailure::Log, async move {
@@ -100,6 +107,8 @@ struct PeerMonitor {
     ended_tasks: mpsc::Receiver<EndedTasks>,
     /// Ended tasks that some nodes have not removed from load balancing yet.
     waiting: Vec<EndedTasks>,
+    /// Each ends with its node, if that has answered.
+    probes: FuturesUnordered<BoxFuture<'static, Option<NodeId>>>,
 }
 
 impl PeerMonitor {
@@ -110,6 +119,9 @@ impl PeerMonitor {
             tokio::select! {
                 () = self.socket.readable() => {}
                 () = sleep_until(wake) => {}
+                Some(answered) = self.probes.next() => {
+                    answered.into_iter().for_each(|it| self.machine.probe_answered(it));
+                }
                 changed = self.map.changed() => match changed {
                     Ok(()) => self.update_map().await,
                     Err(_) => return,
@@ -137,6 +149,9 @@ impl PeerMonitor {
     }
 
     fn read(&mut self) {
+        while let Some(Some(answered)) = self.probes.next().now_or_never() {
+            answered.into_iter().for_each(|it| self.machine.probe_answered(it));
+        }
         let (Some(key), machine) = (&self.key, &mut self.machine) else { return };
         let peers = &self.map.borrow().peers;
         self.socket.read(|bytes, sender| {
@@ -151,6 +166,12 @@ impl PeerMonitor {
     /// Sends what is due, publishes the observations, and returns when to wake up.
     fn poll(&mut self) -> Option<Instant> {
         let now = host::boot_time();
+        for node in self.machine.take_probes(now) {
+            let Some(address) = self.map.borrow().peers.get(&node).map(|it| it.address) else {
+                continue;
+            };
+            self.probes.push(probe(address).map(move |it| it.then_some(node)).boxed());
+        }
         let (datagrams, wake_at) = self.machine.poll(now);
         self.send(&datagrams);
         let observations = self.machine.observations();
@@ -163,7 +184,8 @@ impl PeerMonitor {
         });
         let machine = &self.machine;
         self.waiting.retain(|it| !it.tasks.iter().all(|task| machine.is_withdrawn(*task)));
-        wake_at.map(|at| next_timer_tick(Instant::now() + now.until(at)))
+        let wake_at = Instant::now() + now.until(wake_at?);
+        Some(if machine.is_probing() { wake_at } else { next_timer_tick(wake_at) })
     }
 
     fn send(&self, datagrams: &[Datagram]) {
@@ -180,6 +202,15 @@ impl PeerMonitor {
     fn announce_restart(&mut self) {
         let datagrams = self.machine.announce_restart(host::boot_time());
         self.send(&datagrams);
+    }
+}
+
+/// Whether the machine's kernel answers. Firewalls between nodes have this port open.
+async fn probe(address: IpAddr) -> bool {
+    match tokio::time::timeout(PROBE_LIMIT, TcpStream::connect((address, ports::IMAGES))).await {
+        Ok(Ok(_)) => true,
+        Ok(Err(error)) => error.kind() == io::ErrorKind::ConnectionRefused,
+        Err(_) => false,
     }
 }
 

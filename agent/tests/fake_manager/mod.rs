@@ -91,6 +91,7 @@ impl Cluster {
             managers: managers.iter().map(|it| it.address.to_string()).collect(),
             images: Default::default(),
             usage: Default::default(),
+            unresponsive_peers: Default::default(),
         };
         let credentials = self.credentials(NODE, Role::Worker);
         let handle = agent::agent::start(&scope, config, containers, credentials);
@@ -267,7 +268,7 @@ impl Dispatcher for Service {
         let welcome = v1::Welcome {
             node_name: "rasp".to_owned(),
             heartbeat_period_millis: 100,
-            membership: None,
+            ..Default::default()
         };
         let welcome = manager_message::Of::Welcome(welcome);
         to_agent.send(Ok(v1::ManagerMessage { of: Some(welcome) })).await.unwrap();

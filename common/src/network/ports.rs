@@ -6,7 +6,7 @@ use super::Protocol;
 pub const MANAGER: u16 = 7373;
 /// Heartbeats between agents.
 pub const PEER_HEARTBEAT: u16 = 7374;
-/// Copies of images between agents, over TCP.
+/// Copies of images between agents, and probes of nodes whose heartbeat is late, over TCP.
 pub const IMAGES: u16 = 7374;
 /// VXLAN traffic between containers on different nodes.
 pub const TUNNEL: u16 = 7375;

@@ -32,11 +32,13 @@ where
 {
     let roles = local_role.subscribe();
     let data = DataDir::lock(&options.data_dir)?;
-    let (keys, full_node) = (data.keys.clone(), FullNode::new(data, local_role));
+    let (keys, unresponsive_peers) = (data.keys.clone(), agent::node::UnresponsivePeers::default());
+    let full_node = FullNode::new(data, local_role, unresponsive_peers.clone());
     let socket = options.socket();
     let DaemonOptions { data_dir, run_dir, images, metrics_addr, .. } = options;
     let usage = agent::usage::Usage::default();
-    let node = NodeOptions { data_dir, run_dir, images, keys, usage: usage.clone() };
+    let node =
+        NodeOptions { data_dir, run_dir, images, keys, usage: usage.clone(), unresponsive_peers };
     let serve_socket = move |scope: &Scope, socket: &Path, routes| {
         let routes = grpc::user_routes(routes, roles.clone());
         agent::node::local::serve(scope, socket, routes, grpc::middleware(roles.clone()))?;

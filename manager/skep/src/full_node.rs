@@ -2,6 +2,7 @@
 
 use crate::data_dir::DataDir;
 use crate::first_manager;
+use agent::node::UnresponsivePeers;
 use agent::node::manager_lifecycle::{
     InitParameters, InitResult, ManagerLifecycle, NonManagerRole, RaftLog, Recovery,
 };
@@ -39,13 +40,18 @@ const FIRST_ELECTION_LIMIT: Duration = Duration::from_secs(20);
 pub(crate) struct FullNode {
     data_dir: DataDir,
     local_role: watch::Sender<LocalRole>,
+    unresponsive_peers: UnresponsivePeers,
     store: Option<(Store, WriterThread)>,
     running: Option<(Scope, Manager)>,
 }
 
 impl FullNode {
-    pub(crate) fn new(data_dir: DataDir, local_role: watch::Sender<LocalRole>) -> FullNode {
-        FullNode { data_dir, local_role, store: None, running: None }
+    pub(crate) fn new(
+        data_dir: DataDir,
+        local_role: watch::Sender<LocalRole>,
+        unresponsive_peers: UnresponsivePeers,
+    ) -> FullNode {
+        FullNode { data_dir, local_role, unresponsive_peers, store: None, running: None }
     }
 
     /// The database stays open until the manager is stopped.
@@ -117,6 +123,7 @@ impl FullNode {
             snapshots: SnapshotStore::open(self.store()?).map_err(text)?,
             credentials: credentials.clone(),
             random: IdGen::from_seed(runtime::clock::seed()),
+            unresponsive_peers: self.unresponsive_peers.subscribe(),
         };
         Manager::start(scope, parts, start, record.managers.clone()).await.map_err(text)
     }

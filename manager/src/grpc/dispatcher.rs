@@ -73,7 +73,8 @@ impl Dispatcher for Services {
             Ok::<(), Infallible>(())
         });
         // The session ends with the leader's commands, even if the queue of requests is still open.
-        let commands = ReceiverStream::new(commands).map(|it| Some(write(it)));
+        let own = manager.node;
+        let commands = ReceiverStream::new(commands).map(move |it| Some(write(it, own)));
         let commands = commands.chain(tokio_stream::once(None));
         let messages = commands.merge(ReceiverStream::new(requests).map(Some));
         Ok(Response::new(Box::pin(messages.map_while(|it| it.map(Ok)))))
@@ -256,13 +257,14 @@ fn read_report(report: v1::TaskReport) -> Reply<(TaskId, Observation)> {
     Ok((TaskId(report.task), observed))
 }
 
-fn write(command: AgentCommand) -> v1::ManagerMessage {
+fn write(command: AgentCommand, leader: NodeId) -> v1::ManagerMessage {
     use manager_message::Of;
     let of = match command {
         AgentCommand::Welcome { node_name, heartbeat_period, membership } => {
             let membership = Some(write_membership(&membership));
             let heartbeat_period_millis = common::time::millis(heartbeat_period);
-            Of::Welcome(v1::Welcome { node_name, heartbeat_period_millis, membership })
+            let leader = Some(leader.0);
+            Of::Welcome(v1::Welcome { node_name, heartbeat_period_millis, membership, leader })
         }
         AgentCommand::HeartbeatAck { number, lease } => {
             Of::Heartbeat(v1::HeartbeatResponse { number, lease })

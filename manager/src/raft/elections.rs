@@ -47,7 +47,9 @@ impl RaftNode {
             }
             if current.membership_config.voter_ids().count() > 1 {
                 let timeout = limits.start + random.below(limits.end - limits.start);
-                tokio::time::sleep_until(since + Duration::from_millis(timeout)).await;
+                let leader_lost = self.heartbeats.wait_for_unresponsive_leader(since);
+                let deadline = since + Duration::from_millis(timeout);
+                drop(tokio::time::timeout_at(deadline, leader_lost).await);
                 // The leader may have sent a heartbeat since then.
                 let heartbeat = self.heartbeats.last_heartbeat().filter(|it| it.at > since);
                 if let Some(heartbeat) = heartbeat {

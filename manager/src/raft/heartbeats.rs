@@ -15,7 +15,7 @@ use openraft::ServerState;
 use proto::v1::{RaftHeartbeatRequest, RaftHeartbeatResponse};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::threads::nearest_timer_tick;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -27,6 +27,9 @@ pub(super) const HEARTBEAT_PERIOD: Duration = Duration::from_millis(400);
 /// A heartbeat that announces a leadership transfer can queue behind the regular one.
 const HEARTBEATS_QUEUED_MAX: usize = 2;
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(1_000);
+/// A leader is given up after one missing heartbeat, if its node does not respond to this node's
+/// agent either. It may grant leases for a moment longer, which `common::lease::MARGIN` covers.
+const UNRESPONSIVE_LEADER_TIMEOUT: Duration = Duration::from_millis(600);
 /// After this time, the leader reports "no quorum" to users instead of letting them wait.
 pub(super) const QUORUM_LOST_AFTER: Duration = Duration::from_millis(1_500);
 
@@ -51,21 +54,46 @@ pub(super) struct HeartbeatTracker {
     /// Whether this manager is about to transfer its leadership.
     is_stepping_down: watch::Sender<bool>,
     clock: ClusterClock,
+    unresponsive_peers: watch::Receiver<BTreeSet<NodeId>>,
 }
 
 impl HeartbeatTracker {
-    pub(super) fn new(clock: ClusterClock) -> HeartbeatTracker {
+    pub(super) fn new(
+        clock: ClusterClock,
+        unresponsive_peers: watch::Receiver<BTreeSet<NodeId>>,
+    ) -> HeartbeatTracker {
         HeartbeatTracker {
             received: watch::Sender::new(None),
             responses: watch::Sender::default(),
             confirmed: watch::Sender::default(),
             is_stepping_down: watch::Sender::new(false),
             clock,
+            unresponsive_peers,
         }
     }
 
     pub(super) fn last_heartbeat(&self) -> Option<LeaderHeartbeat> {
         *self.received.borrow()
+    }
+
+    /// The last heartbeat, unless it is older than `limit` or its leader is unresponsive.
+    pub(super) fn recent_heartbeat(&self, limit: Duration) -> Option<LeaderHeartbeat> {
+        let heartbeat = self.last_heartbeat()?;
+        let is_unresponsive = self.unresponsive_peers.borrow().contains(&heartbeat.leader);
+        let limit = if is_unresponsive { UNRESPONSIVE_LEADER_TIMEOUT } else { limit };
+        (heartbeat.at.elapsed() < limit).then_some(heartbeat)
+    }
+
+    /// Resolves if a leader that has sent a heartbeat at `since` or later becomes unresponsive.
+    pub(super) async fn wait_for_unresponsive_leader(&self, since: Instant) {
+        let mut peers = self.unresponsive_peers.clone();
+        let has_leader = |peers: &BTreeSet<NodeId>| {
+            self.last_heartbeat().is_some_and(|it| it.at >= since && peers.contains(&it.leader))
+        };
+        if peers.wait_for(has_leader).await.is_ok() {
+            return tokio::time::sleep_until(since + UNRESPONSIVE_LEADER_TIMEOUT).await;
+        }
+        std::future::pending().await
     }
 
     /// Responds with this manager's term. A leader with an older term learns from its next append

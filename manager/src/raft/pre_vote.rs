@@ -80,8 +80,7 @@ impl PreVote {
     /// this manager's, and this manager has no better candidate.
     pub(super) fn answer(&self, metrics: &Metrics, request: &PreVoteRequest) -> PreVoteResponse {
         let leader_limit = Duration::from_millis(ELECTION_TIMEOUT_MS.start);
-        let heartbeat = self.heartbeats.last_heartbeat();
-        let has_leader = heartbeat.is_some_and(|it| it.at.elapsed() < leader_limit);
+        let has_leader = self.heartbeats.recent_heartbeat(leader_limit).is_some();
         let leads = metrics.state == ServerState::Leader && self.heartbeats.has_quorum(metrics);
         let granted = !has_leader && !leads && self.prefers(metrics.id, request);
         let has_newer_log = self.last() > (request.last_log_term, request.last_log_index);
@@ -133,7 +132,8 @@ mod tests {
     fn pre_vote() -> PreVote {
         let last = LogId { leader_id: openraft::LeaderId::new(2, NodeId(1)), index: 20 };
         let last_log_id = watch::Sender::new(Some(last)).subscribe();
-        PreVote::new(last_log_id, HeartbeatTracker::new(ClusterClock::new(Timestamp::default())))
+        let (clock, peers) = (ClusterClock::new(Timestamp::default()), watch::Sender::default());
+        PreVote::new(last_log_id, HeartbeatTracker::new(clock, peers.subscribe()))
     }
 
     #[derive(Debug)]

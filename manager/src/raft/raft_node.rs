@@ -22,6 +22,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// A snapshot is taken after this many entries.
@@ -90,6 +91,8 @@ pub struct Parts {
     pub snapshots: SnapshotStore,
     pub credentials: Credentials,
     pub random: IdGen,
+    /// According to the agent of this node.
+    pub unresponsive_peers: watch::Receiver<BTreeSet<NodeId>>,
 }
 
 impl RaftNode {
@@ -99,7 +102,7 @@ impl RaftNode {
         let feed = machine.feed.clone();
         let clock = ClusterClock::new(feed.state().clock().at);
         let channels = ChannelPool::new(parts.credentials, feed.clone());
-        let heartbeats = HeartbeatTracker::new(clock.clone());
+        let heartbeats = HeartbeatTracker::new(clock.clone(), parts.unresponsive_peers);
         let last_log_id = parts.log.watch_last_log_id();
         let pre_vote = Arc::new(PreVote::new(last_log_id, heartbeats.clone()));
         let config = Arc::new(config());
@@ -128,8 +131,7 @@ impl RaftNode {
             let is_whole = leads_with_full_state(&metrics);
             return if is_whole { Leadership::Mine { term } } else { Leadership::Unknown };
         }
-        let heartbeat =
-            self.heartbeats.last_heartbeat().filter(|it| it.at.elapsed() < LEADER_LOST_AFTER);
+        let heartbeat = self.heartbeats.recent_heartbeat(LEADER_LOST_AFTER);
         let membership = metrics.membership_config.membership();
         match heartbeat.and_then(|it| Some((it.leader, membership.get_node(&it.leader)?))) {
             Some((node, peer)) => {

@@ -1,12 +1,13 @@
 //! State of one other node: its liveness, and what is still to be sent to it.
 
 use super::datagram::{Datagram, Nonce, TASKS_MAX};
+use super::probes::Probes;
 use crate::lease::BootTime;
 use common::TaskId;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A node is unresponsive after this time: three heartbeats in a row may be lost.
+/// A node that answers probes is unresponsive after this time: three heartbeats may be lost.
 const TIMEOUT: Duration = Duration::from_millis(1_100);
 /// An echoed nonce must be newer than this.
 const NONCE_MAX_AGE: Duration = Duration::from_secs(1);
@@ -44,6 +45,7 @@ pub(super) struct PeerState {
     pub(super) number: u16,
     pub(super) is_watched: bool,
     liveness: Liveness,
+    probes: Probes,
     /// When the last datagram arrived.
     received: Option<BootTime>,
     verified: Nonce,
@@ -105,6 +107,7 @@ impl PeerState {
         }
         (self.verified, self.unverified) = (nonce, Nonce::default());
         if self.is_watched {
+            self.probes = Probes::NotSent;
             self.liveness = match datagram.is_restarting {
                 true => Liveness::Restarting(now + RESTART_TIMEOUT),
                 false => Liveness::Alive(now),
@@ -121,7 +124,7 @@ impl PeerState {
     /// This node was delayed and may not have read the other node's heartbeats yet.
     pub(super) fn extend_timeout(&mut self, now: BootTime) {
         if let Liveness::Alive(at) = &mut self.liveness {
-            *at = now;
+            (*at, self.probes) = (now, Probes::NotSent);
         }
     }
 
@@ -133,9 +136,35 @@ impl PeerState {
 
     pub(super) fn timeout_at(&self) -> Option<BootTime> {
         match self.liveness {
-            Liveness::Alive(at) => Some(at + TIMEOUT),
+            Liveness::Alive(at) => {
+                self.probes.timeout_at(at).into_iter().chain([at + TIMEOUT]).min()
+            }
             Liveness::Restarting(until) => Some(until),
             Liveness::Unknown | Liveness::Unresponsive => None,
+        }
+    }
+
+    pub(super) fn next_probe_at(&self) -> Option<BootTime> {
+        let Liveness::Alive(at) = self.liveness else { return None };
+        self.probes.next_at(at)
+    }
+
+    /// Returns whether a probe is due, and records it as sent.
+    pub(super) fn take_probe(&mut self, now: BootTime) -> bool {
+        let is_due = self.next_probe_at().is_some_and(|at| at <= now);
+        if is_due {
+            self.probes = Probes::Unanswered { last: now };
+        }
+        is_due
+    }
+
+    pub(super) fn is_probed(&self) -> bool {
+        matches!((self.liveness, self.probes), (Liveness::Alive(_), Probes::Unanswered { .. }))
+    }
+
+    pub(super) fn probe_answered(&mut self) {
+        if self.is_probed() {
+            self.probes = Probes::Answered;
         }
     }
 

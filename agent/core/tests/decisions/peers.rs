@@ -10,15 +10,15 @@ fn check(nodes: u64, script: &str, observations: Expect) {
 
 #[test]
 fn dead_node_is_detected_within_a_second_and_recovers() {
-    check(3, "off 3; run 2000", expect!["3 is unresponsive: 1 2 after 907 to 907 ms"]);
+    check(3, "off 3; run 2000", expect!["3 is unresponsive: 1 2 after 527 to 527 ms"]);
     check(
         3,
         "off 3; run 9000; on 3; run 1000",
         expect![[r#"
-            3 is unresponsive: 1 2 after 907 to 907 ms
+            3 is unresponsive: 1 2 after 527 to 527 ms
             3 is unresponsive, cleared: 1 2 after 9292 to 9292 ms"#]],
     );
-    check(2, "off 1; run 2000", expect!["1 is unresponsive: 2 after 907 to 907 ms"]);
+    check(2, "off 1; run 2000", expect!["1 is unresponsive: 2 after 527 to 527 ms"]);
 }
 
 #[test]
@@ -26,21 +26,21 @@ fn large_clusters_spread_failure_reports() {
     check(
         12,
         "off 6; run 3000",
-        expect!["6 is unresponsive: 1 2 3 4 5 7 8 9 10 11 12 after 872 to 1021 ms"],
+        expect!["6 is unresponsive: 1 2 3 4 5 7 8 9 10 11 12 after 492 to 521 ms"],
     );
     check(
         40,
         "off 20; run 4000",
         expect![
-            "20 is unresponsive: 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 21 22 23 24 25 26 27 28 29 30 31 32 33 34 35 36 37 38 39 40 after 862 to 1109 ms"
+            "20 is unresponsive: 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 21 22 23 24 25 26 27 28 29 30 31 32 33 34 35 36 37 38 39 40 after 482 to 561 ms"
         ],
     );
     check(
         12,
         "off 6; run 9000; on 6; run 5000",
         expect![[r#"
-            6 is unresponsive: 1 2 3 4 5 7 8 9 10 11 12 after 872 to 1021 ms
-            6 is unresponsive, cleared: 1 2 3 4 5 7 8 9 10 11 12 after 9119 to 9370 ms"#]],
+            6 is unresponsive: 1 2 3 4 5 7 8 9 10 11 12 after 492 to 521 ms
+            6 is unresponsive, cleared: 1 2 3 4 5 7 8 9 10 11 12 after 9282 to 9283 ms"#]],
     );
 }
 
@@ -59,18 +59,18 @@ fn broken_connection_affects_two_nodes_only() {
         3,
         "cut 2 3; run 5000; repair; run 1000",
         expect![[r#"
-            2 is unresponsive: 3 after 908 to 908 ms
-            2 is unresponsive, cleared: 3 after 5358 to 5358 ms
-            3 is unresponsive: 2 after 907 to 907 ms
-            3 is unresponsive, cleared: 2 after 5358 to 5358 ms"#]],
+            2 is unresponsive: 3 after 528 to 528 ms
+            2 is unresponsive, cleared: 3 after 5357 to 5357 ms
+            3 is unresponsive: 2 after 527 to 527 ms
+            3 is unresponsive, cleared: 2 after 5359 to 5359 ms"#]],
     );
     check(
         12,
         "cut 2 3; run 5000; repair; run 1000",
         expect![[r#"
-            2 is unresponsive: 3 after 871 to 871 ms
+            2 is unresponsive: 3 after 491 to 491 ms
             2 is unresponsive, cleared: 3 after 5320 to 5320 ms
-            3 is unresponsive: 2 after 870 to 870 ms
+            3 is unresponsive: 2 after 490 to 490 ms
             3 is unresponsive, cleared: 2 after 5321 to 5321 ms"#]],
     );
 }
@@ -93,24 +93,31 @@ fn busy_node_is_not_unresponsive() {
     check(3, &format!("{busy} run 1"), expect![""]);
 }
 
+/// The pauses begin at all distances from a heartbeat.
+#[test]
+fn pauses_of_a_wi_fi_link_are_tolerated() {
+    let pauses = "cut 1 3; cut 2 3; run 400; repair; run 2007; ".repeat(250);
+    check(3, &format!("{pauses} run 1"), expect![""]);
+}
+
 #[test]
 fn restarted_node_uses_reports_of_others() {
     check(
         3,
         "off 3; run 3000; off 1; on 1; run 2000",
-        expect!["3 is unresponsive: 1 2 after 907 to 3431 ms, repeatedly"],
+        expect!["3 is unresponsive: 1 2 after 527 to 3431 ms, repeatedly"],
     );
     check(
         12,
         "off 6; run 3000; off 5; on 5; run 2000",
-        expect!["6 is unresponsive: 1 2 3 4 5 7 8 9 10 11 12 after 872 to 3091 ms, repeatedly"],
+        expect!["6 is unresponsive: 1 2 3 4 5 7 8 9 10 11 12 after 492 to 3121 ms, repeatedly"],
     );
 }
 
 #[test]
 fn announced_and_quick_restarts_are_tolerated() {
     check(3, "stop 2; run 5000; on 2; run 3000", expect![""]);
-    check(3, "off 2; run 500; on 2; run 3000", expect![""]);
+    check(3, "kill 2; run 500; on 2; run 3000", expect![""]);
     check(3, "stop 2; run 40000", expect!["2 is unresponsive: 1 3 after 30001 to 30002 ms"]);
 }
 
@@ -120,7 +127,7 @@ fn replayed_datagrams_have_no_effect() {
     check(
         3,
         &format!("run 1000; off 3; {replay} run 1"),
-        expect!["3 is unresponsive: 1 2 after 1907 to 1908 ms"],
+        expect!["3 is unresponsive: 1 2 after 1527 to 1528 ms"],
     );
     // A replay does not harm a running node either, with or without a restart in between.
     check(3, &format!("run 1000; {replay} run 1"), expect![""]);
@@ -149,14 +156,14 @@ fn all_nodes_learn_of_an_ended_task_before_it_stops() {
         3,
         "loss 50; end 1 100; run 1500; loss 0; run 1000",
         expect![[r#"
-            1 is unresponsive: 3 after 1157 to 1157 ms
-            1 is unresponsive, cleared: 3 after 1450 to 1450 ms
+            1 is unresponsive: 2 after 1102 to 1102 ms
+            1 is unresponsive, cleared: 2 after 1307 to 1307 ms
             100 has ended: 1 2 3 after 0 to 2 ms
             100 is removed from load balancing: 1 after 59 to 59 ms
-            2 is unresponsive: 3 after 908 to 908 ms
-            2 is unresponsive, cleared: 3 after 948 to 948 ms
-            3 is unresponsive: 2 after 1102 to 1102 ms
-            3 is unresponsive, cleared: 2 after 1452 to 1452 ms"#]],
+            2 is unresponsive: 3 after 1744 to 1744 ms
+            2 is unresponsive, cleared: 3 after 1858 to 1858 ms
+            3 is unresponsive: 2 after 1423 to 1423 ms
+            3 is unresponsive, cleared: 2 after 1559 to 1559 ms"#]],
     );
 }
 
@@ -168,15 +175,15 @@ fn unresponsive_nodes_do_not_delay_a_stop() {
         expect![[r#"
             100 has ended: 1 2 after 3000 to 3001 ms
             100 is removed from load balancing: 1 after 3008 to 3008 ms
-            3 is unresponsive: 1 2 after 907 to 907 ms"#]],
+            3 is unresponsive: 1 2 after 527 to 527 ms"#]],
     );
     check(
         3,
         "off 3; end 1 100; run 3000",
         expect![[r#"
             100 has ended: 1 2 after 0 to 2 ms
-            100 is removed from load balancing: 1 after 907 to 907 ms
-            3 is unresponsive: 1 2 after 907 to 907 ms"#]],
+            100 is removed from load balancing: 1 after 527 to 527 ms
+            3 is unresponsive: 1 2 after 527 to 527 ms"#]],
     );
     check(
         3,
@@ -190,10 +197,10 @@ fn unresponsive_nodes_do_not_delay_a_stop() {
         "off 6; end 1 100; run 3000; end 1 101; run 2000",
         expect![[r#"
             100 has ended: 1 2 3 4 5 7 8 9 10 11 12 after 0 to 2 ms
-            100 is removed from load balancing: 1 after 1000 to 1000 ms
+            100 is removed from load balancing: 1 after 520 to 520 ms
             101 has ended: 1 2 3 4 5 7 8 9 10 11 12 after 3000 to 3002 ms
             101 is removed from load balancing: 1 after 3009 to 3009 ms
-            6 is unresponsive: 1 2 3 4 5 7 8 9 10 11 12 after 872 to 1020 ms"#]],
+            6 is unresponsive: 1 2 3 4 5 7 8 9 10 11 12 after 492 to 520 ms"#]],
     );
 }
 

@@ -4,12 +4,13 @@ use super::{ASSIGNMENTS_BYTES_MAX, Disconnect, Session, SessionEnd, SessionEvent
 use crate::{agent::streams::StreamRequest, engine::host, engine::watch::NodeReport};
 use agent_core::lease::BootTime;
 use agent_core::reports::{ReportBatch, TaskReport};
-use common::{IdGen, node::Role};
+use common::{IdGen, NodeId, node::Role};
 use proto::limits;
 use proto::v1::{agent_message, manager_message};
 use proto::{convert::Malformed, metadata::LEADER, v1, v1::dispatcher_client::DispatcherClient};
 use runtime::threads::nearest_timer_tick;
-use std::{collections::VecDeque, time::Duration};
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming, transport::Channel};
@@ -77,6 +78,8 @@ impl Stream {
 /// When to send the next heartbeat, and when the leader last responded to one.
 #[derive(Debug)]
 struct Heartbeat {
+    /// `None` until the leader has sent it.
+    leader: Option<NodeId>,
     number: u64,
     period: Duration,
     next: Instant,
@@ -87,7 +90,7 @@ struct Heartbeat {
 impl Heartbeat {
     fn begin(now: Instant) -> Heartbeat {
         let (period, sent) = (HEARTBEAT_PERIOD_FIRST, VecDeque::new());
-        Heartbeat { number: 0, period, next: now, last_answer: now, sent }
+        Heartbeat { leader: None, number: 0, period, next: now, last_answer: now, sent }
     }
 
     fn send(&mut self) -> u64 {
@@ -108,6 +111,12 @@ impl Heartbeat {
 
     fn has_timed_out(&self, now: Instant) -> bool {
         now - self.last_answer > HEARTBEAT_TIMEOUT_MIN.max(self.period * 3)
+    }
+
+    /// One missing answer is enough if the leader's node sends no heartbeats to this one either.
+    fn is_leader_lost(&self, unresponsive: &BTreeSet<NodeId>) -> bool {
+        self.leader.is_some_and(|it| unresponsive.contains(&it))
+            && self.last_answer.elapsed() > self.period * 4 / 3
     }
 
     /// Varies the period by up to 10 %, so that not all nodes send their heartbeats together.
@@ -134,7 +143,7 @@ impl Session {
             stream.send(agent_message::Of::Loads(v1::Loads { node, ..Default::default() }));
         }
         let mut heartbeat = Heartbeat::begin(Instant::now());
-        loop {
+        while !heartbeat.is_leader_lost(&self.unresponsive_peers.borrow()) {
             tokio::select! {
                 received = stream.incoming.message() => {
                     let read = self.on_message(received, &mut heartbeat, &stream.manager);
@@ -176,6 +185,8 @@ impl Session {
                 }
             }
         }
+        self.lost_leader = Some((stream.manager, Instant::now()));
+        SessionEnd::Failed("the leader's node does not respond".to_owned())
     }
 
     /// Sends what has changed in the node report. If the queue is full, it is tried again later.
@@ -239,6 +250,7 @@ impl Session {
         Ok(Some(match of {
             Of::Welcome(welcome) => {
                 heartbeat.period = Duration::from_millis(welcome.heartbeat_period_millis.max(1));
+                heartbeat.leader = welcome.leader.map(NodeId);
                 self.membership.node_name = welcome.node_name;
                 match welcome.membership {
                     Some(membership) => self.read_membership(membership)?,

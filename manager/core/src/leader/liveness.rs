@@ -21,6 +21,8 @@ const DOWN_AFTER_PERIODS: u32 = 4;
 /// the leader's own connection is not the cause.
 const DOWN_AFTER_AGREED: Duration = Duration::from_secs(1);
 const DOWN_AFTER_AGREED_PERIODS: u32 = 2;
+/// For a node whose heartbeats were never later than this part of a period, one is enough.
+const PUNCTUAL_PERIOD_DIVISOR: u32 = 3;
 /// A single witness may use the same bad link as the leader. In a cluster of two it always does.
 const WITNESSES_MIN: usize = 2;
 /// A node may be late again: by 3 times its worst recent lateness, or 1.5 times its worst older
@@ -76,6 +78,8 @@ struct Watched {
     silent_peers: BTreeSet<NodeId>,
     /// Most of the nodes that monitor this one get no response from it.
     is_confirmed_by_peers: bool,
+    /// Its last heartbeat has arrived in spite of that, as with a firewall that blocks only UDP.
+    has_refuted_peers: bool,
 }
 
 fn period_for(nodes: usize) -> Duration {
@@ -130,8 +134,14 @@ impl Watched {
             (None, true) => {
                 let alone = down_after(period, self.allowance());
                 let agreed = down_after_agreed(period, self.worst_lateness());
-                // `agreed` may be longer, because older lateness counts more in it.
-                if self.is_confirmed_by_peers { agreed.min(alone) } else { alone }
+                let tolerance = period / PUNCTUAL_PERIOD_DIVISOR;
+                let is_punctual = self.worst_lateness() <= tolerance && !self.has_refuted_peers;
+                match (self.is_confirmed_by_peers, is_punctual) {
+                    (true, true) => period + tolerance,
+                    // `agreed` may be longer, because older lateness counts more in it.
+                    (true, false) => agreed.min(alone),
+                    (false, _) => alone,
+                }
             }
             // A bad link may also be the reason for the lost connection.
             (None, false) => RECONNECT_GRACE.max(down_after(period, self.allowance())),
@@ -152,7 +162,7 @@ impl Watched {
     fn failure(&mut self, period: Duration, now: Timestamp) -> Option<DownReason> {
         if self.last_seen + self.timeout(period) <= now {
             let overdue_since = *self.overdue_since.get_or_insert(now);
-            if overdue_since + SECOND_CHECK_AFTER <= now {
+            if self.is_confirmed_by_peers || overdue_since + SECOND_CHECK_AFTER <= now {
                 return Some(DownReason::Silent { for_at_least: now.since(self.last_seen) });
             }
         } else {
@@ -229,6 +239,7 @@ impl Liveness {
             watched.record_lateness(now.since(watched.last_seen).saturating_sub(period), now);
         }
         (watched.last_seen, watched.connected, watched.restarting) = (now, true, false);
+        watched.has_refuted_peers = watched.is_confirmed_by_peers;
         let since = watched.engine_failure.take().map_or(now, |(since, _)| since);
         watched.engine_failure =
             (!engine_failure.is_empty()).then(|| (since, engine_failure.to_owned()));

@@ -34,6 +34,7 @@ pub(crate) struct World {
     random: IdGen,
     map: NetworkMap,
     nodes: BTreeMap<u64, Node>,
+    killed: Option<u64>,
     incarnations: u64,
     /// Datagrams in flight: (arrival time, number) → (receiver, bytes).
     in_flight: BTreeMap<(u64, u64), (u64, Vec<u8>)>,
@@ -108,6 +109,7 @@ impl World {
             random: IdGen::from_seed(seed),
             map: map(nodes, &[100, 101]),
             nodes: BTreeMap::new(),
+            killed: None,
             incarnations: 0,
             in_flight: BTreeMap::new(),
             cut: BTreeSet::new(),
@@ -141,6 +143,8 @@ impl World {
         match (step, numbers) {
             ("run", [millis]) => self.run(*millis),
             ("off", [node]) => drop(self.nodes.remove(node)),
+            // Only the agent ends. The kernel still answers probes.
+            ("kill", [node]) => self.killed = self.nodes.remove(node).map(|_| *node),
             ("on", [node]) => self.start(*node),
             ("stop", [node]) => {
                 let now = at(self.now);
@@ -250,6 +254,14 @@ impl World {
         if let Some((_, version)) = node.applies.take_if(|(at, _)| *at <= now) {
             node.peers.mark_applied(version);
         }
+        for peer in node.peers.take_probes(at(now)) {
+            // The kernel of a frozen node answers.
+            let is_on = self.nodes.contains_key(&peer.0) || self.killed == Some(peer.0);
+            if is_on && self.arrives(id, peer.0) && self.arrives(peer.0, id) {
+                self.node(id).peers.probe_answered(peer);
+            }
+        }
+        let node = self.node(id);
         let (datagrams, wake) = node.peers.poll(at(now));
         // At least one millisecond later: the clock has no finer resolution.
         node.wake = wake.map(|it| (it.0 / 1_000_000 - 1_000).max(now + 1));
@@ -302,6 +314,10 @@ impl World {
         self.observations.iter().map(line).collect::<Vec<String>>().join("\n")
     }
 
+    fn arrives(&mut self, from: u64, to: u64) -> bool {
+        self.random.below(100) >= self.loss_percent && !self.cut.contains(&(from, to))
+    }
+
     fn send(&mut self, datagrams: Vec<Datagram>) {
         for mut datagram in datagrams {
             if datagram.from.0 == self.liar.0 {
@@ -310,8 +326,7 @@ impl World {
             let (from, to, bytes) = (datagram.from.0, datagram.to.0, datagram.write());
             self.sent += 1;
             self.recorded.push((from, to, bytes.clone()));
-            let is_lost = self.random.below(100) < self.loss_percent;
-            if !is_lost && !self.cut.contains(&(from, to)) {
+            if self.arrives(from, to) {
                 let arrives = self.now + 1 + self.random.below(2);
                 self.in_flight.insert((arrives, self.sent), (to, bytes));
             }

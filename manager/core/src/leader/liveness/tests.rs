@@ -107,7 +107,7 @@ fn down_after_with(nodes: u64, witnesses: u64, late_once: u64) -> u64 {
         if now.0 % 500 == 0 {
             all.clone().skip(1).for_each(|it| liveness.on_heartbeat(it, "", now));
         }
-        if now.0 == last + 1_100 {
+        if now.0 == last + 600 {
             let witnesses = all.clone().skip(1).take(witnesses as usize);
             witnesses.for_each(|it| liveness.set_silent_peers(it, &BTreeSet::from([NODE])));
         }
@@ -126,14 +126,15 @@ fn a_node_is_down_sooner_if_most_peers_confirm_it() {
         (2, 1, 0, 2_050),
         (3, 0, 0, 2_050),
         (3, 1, 0, 2_050),
-        (3, 2, 0, 1_150),
+        (3, 2, 0, 670),
         (5, 2, 0, 2_050),
-        (5, 3, 0, 1_150),
+        (5, 3, 0, 670),
         // In a cluster of 50 each node has eight watchers.
         (50, 4, 0, 2_050),
-        (50, 5, 0, 1_150),
+        (50, 5, 0, 670),
         // The node was 500 ms late before, so it gets a period and three times that.
-        (3, 2, 500, 2_050),
+        (3, 2, 500, 2_000),
+        (3, 2, 200, 1_100),
     ];
     for (nodes, witnesses, late_once, expected) in cases {
         let after = down_after_with(nodes, witnesses, late_once);
@@ -169,6 +170,21 @@ fn a_node_with_heartbeats_is_up_even_if_peers_get_no_response() {
         assert_eq!(liveness.overdue(now), vec![]);
         liveness.next_check_at(|_| true);
     }
+}
+
+#[test]
+fn peers_count_less_after_a_heartbeat_has_refuted_them() {
+    let mut liveness = Liveness::new(LEADER, Timestamp(0));
+    let nodes = [1, 2, 3].map(NodeId);
+    for node in nodes {
+        liveness.watch(node, None, Timestamp(0));
+        liveness.on_heartbeat(node, "", Timestamp(0));
+    }
+    nodes[1..].iter().for_each(|it| liveness.set_silent_peers(*it, &BTreeSet::from([NODE])));
+    assert_eq!(liveness.overdue(Timestamp(100)), vec![]);
+    assert_eq!(liveness.next_check_at(|_| true), Some(Timestamp(666)));
+    liveness.on_heartbeat(NODE, "", Timestamp(500));
+    assert_eq!(liveness.next_check_at(|_| true), Some(Timestamp(1_500)));
 }
 
 #[test]

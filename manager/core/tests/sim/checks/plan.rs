@@ -16,7 +16,7 @@ use manager_core::state::change::{Batch, Change};
 /// The minimum time without contact before a node may count as down.
 const TIMEOUT_MIN_MS: u64 = 2_000;
 /// The same if several other nodes report that it does not respond.
-const CONFIRMED_TIMEOUT_MIN_MS: u64 = 1_000;
+const CONFIRMED_TIMEOUT_MIN_MS: u64 = 666;
 /// The same if the node has not connected to this leader yet.
 const RECONNECT_MIN_MS: u64 = 5_000;
 
