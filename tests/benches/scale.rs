@@ -9,5 +9,7 @@ use tests::torture::number;
 fn main() -> anyhow::Result<()> {
     let nodes = number("SKEP_BENCH_NODES", 100).try_into()?;
     let tasks = number("SKEP_BENCH_TASKS", 10_000).try_into()?;
-    tests::scale::run(nodes, tasks, |it| writeln!(std::io::stdout(), "{it}").expect("it is open"))
+    tests::bench::scale::run(nodes, tasks, |it| {
+        writeln!(std::io::stdout(), "{it}").expect("it is open")
+    })
 }

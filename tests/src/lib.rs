@@ -1,6 +1,7 @@
 //! Helpers for the system tests: clusters of simulated hosts or in one process, test images, and
 //! disk faults.
 
+pub mod bench;
 pub mod browser;
 pub mod calls;
 pub mod cluster;
@@ -9,6 +10,5 @@ pub mod hosts;
 pub mod images;
 pub mod inprocess;
 pub mod registry;
-pub mod scale;
 pub mod terminal;
 pub mod torture;

@@ -226,6 +226,11 @@ impl Host {
         process.expect("the daemon was started").as_raw()
     }
 
+    pub fn engine_process(&self) -> i32 {
+        let process = self.with_machine(|machine| machine.process(ENGINE));
+        process.expect("the engine was started").as_raw()
+    }
+
     /// Sends a signal to the daemon. Waits for its end if the signal ends it.
     pub fn kill_daemon(&self, signal: Signal) {
         let ends = self.signal(DAEMON, signal);

@@ -54,7 +54,7 @@ impl Lab {
             (1..).zip(engines).map(|(index, it)| Host::new(names.host(index), *it)).collect();
         // From here on, a panic drops the lab and removes everything.
         let lab = Lab { names, switch, hosts };
-        lab.in_parallel(lab.hosts.iter(), |lab, host| lab.power_on(host.index()));
+        lab.power_on_all();
         lab
     }
 
@@ -80,6 +80,10 @@ impl Lab {
         host.power_on();
     }
 
+    pub fn power_on_all(&self) {
+        self.in_parallel(self.hosts.iter(), |lab, host| lab.power_on(host.index()));
+    }
+
     /// Unplugs the network cable: the host's link goes down.
     pub fn cut(&self, index: usize) {
         self.switch.lower(&self.host(index).names);
@@ -97,6 +101,16 @@ impl Lab {
 
     pub fn cut_one_way(&self, from: usize, to: usize) {
         self.switch.block_one_way(&self.host(from).names, &self.host(to).names);
+    }
+
+    /// Drops all packets from and to the host for a time. Returns at once.
+    pub fn pause_link(&self, index: usize, length: Duration) {
+        self.switch.pause(&self.host(index).names, length);
+    }
+
+    /// From now on, the switch drops packets at random.
+    pub fn lose_packets(&self, percent: u8) {
+        self.switch.lose_packets(percent);
     }
 
     /// Reverts all network failures of a host.

@@ -14,9 +14,12 @@ const CABLE_REMOVAL_LIMIT: Duration = Duration::from_secs(10);
 
 const FILTER: &str = "table bridge lab {
     set blocked { type ether_addr . ether_addr; }
+    set paused { type ether_addr; flags timeout; }
     chain forward {
         type filter hook forward priority 0;
         ether saddr . ether daddr @blocked drop
+        ether saddr @paused drop
+        ether daddr @paused drop
     }
 }";
 
@@ -88,6 +91,16 @@ impl Switch {
         // Adds the element first, because deleting a missing one fails.
         self.block(one, other);
         self.run(&["nft", &pair("delete", one, other)]).ok();
+    }
+
+    pub(super) fn pause(&self, host: &HostNames, length: Duration) {
+        let element = format!("{} timeout {}ms", host.mac, length.as_millis());
+        self.run(&["nft", &format!("add element bridge lab paused {{ {element} }}")]).ok();
+    }
+
+    pub(super) fn lose_packets(&self, percent: u8) {
+        let rule = format!("numgen random mod 100 < {percent} drop");
+        self.run(&["nft", &format!("add rule bridge lab forward {rule}")]).ok();
     }
 
     pub(super) fn run(&self, command: &[&str]) -> Output {

@@ -17,6 +17,7 @@ use nix::sys::signal::{SigSet, Signal};
 mod caller;
 mod load;
 mod roles;
+mod speed;
 
 const USAGE: &str = "usage: testbox COMMAND
 Commands that wait exit with 0 on SIGTERM, except sleep.
@@ -158,13 +159,16 @@ fn act(words: &[&str]) -> io::Result<u8> {
         ["produce", port, ms] => load::produce(number(port), milliseconds(ms))?,
         ["consume", to, clients, seconds] => load::consume(to, number(clients), number(seconds))?,
         ["webhook", port] => load::print_requests(number(port))?,
+        ["sink", port] => speed::sink(number(port))?,
+        ["throughput", address, ms] => speed::throughput(address, milliseconds(ms))?,
+        ["round-trip", address, ms] => speed::round_trip(address, milliseconds(ms))?,
         ["reach", address] => return Ok(u8::from(!reaches(address))),
         ["-c", line] => return act(&line.split_whitespace().collect::<Vec<_>>()),
         ["sleep"] | ["graceful", ..] | ["ignore-term"] => sleep(FOREVER),
         _ => {
             let code = roles::act(words)?.map_or_else(|| caller::act(words), |it| Ok(Some(it)))?;
             if code.is_none() {
-                report(&format!("{USAGE}{}{}{}", roles::USAGE, caller::USAGE, load::USAGE));
+                report(&[USAGE, roles::USAGE, caller::USAGE, load::USAGE, speed::USAGE].concat());
             }
             return Ok(code.unwrap_or(CODE_USAGE));
         }

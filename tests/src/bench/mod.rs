@@ -1,0 +1,17 @@
+//! The benchmarks of `deploy/bench`. The system tests run a short form of each.
+
+pub mod compare;
+pub mod cost;
+pub mod flaky_link;
+mod orchestrator;
+mod plot;
+mod results;
+pub mod scale;
+
+pub use orchestrator::Orchestrator;
+pub use results::{Results, Unit};
+
+/// How often a benchmark repeats its measurements.
+pub fn rounds() -> u64 {
+    crate::torture::number("SKEP_BENCH_ROUNDS", 3)
+}
