@@ -1,6 +1,6 @@
 //! Assignments: the tasks that a manager sends to a node.
 
-use crate::id::{NetworkId, NodeId, ServiceId, TaskId};
+use crate::id::{IdGen, NetworkId, NodeId, ServiceId, TaskId};
 use crate::service::TaskSpec;
 use crate::task::{DesiredState, Slot};
 use serde::{Deserialize, Serialize};
@@ -51,4 +51,32 @@ pub enum AssignmentSet {
     Complete(Vec<Assignment>),
     /// Changes since the last message.
     Changes { put: Vec<Assignment>, remove: Vec<TaskId> },
+}
+
+/// The tasks that a node has received. The leader and the agent each keep track of them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AssignedTasks(pub BTreeMap<TaskId, DesiredState>);
+
+impl AssignedTasks {
+    pub fn apply(&mut self, set: &AssignmentSet) {
+        let put = match set {
+            AssignmentSet::Complete(put) => {
+                self.0.clear();
+                put
+            }
+            AssignmentSet::Changes { put, remove } => {
+                for task in remove {
+                    self.0.remove(task);
+                }
+                put
+            }
+        };
+        self.0.extend(put.iter().map(|it| (it.task, it.desired)));
+    }
+
+    /// The same on all processors, and in all versions of skep.
+    pub fn digest(&self) -> u64 {
+        let words = self.0.iter().flat_map(|(task, desired)| [task.0, *desired as u64]);
+        words.fold(0, |digest, word| IdGen::from_seed(digest ^ word).next_u64())
+    }
 }

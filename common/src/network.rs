@@ -22,7 +22,7 @@ use std::net::IpAddr;
 pub const INGRESS: &str = "ingress";
 
 /// The WireGuard public key of a node. The private key never leaves the node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PublicKey(pub [u8; 32]);
 
 /// A published port: clients outside the cluster can connect to it.

@@ -6,10 +6,11 @@ use std::time::Duration;
 use tests::bench::{cost, rounds};
 use tests::torture::number;
 
+const TASKS: usize = 20;
 const SETTLE: Duration = Duration::from_secs(30);
 
 fn main() -> std::io::Result<()> {
     let length = Duration::from_secs(number("SKEP_BENCH_SECONDS", 600));
     let rounds = u32::try_from(rounds()).unwrap_or(1);
-    cost::run(SETTLE, length / rounds, rounds).publish("cost")
+    cost::run(TASKS, SETTLE, length / rounds, rounds).publish("cost")
 }

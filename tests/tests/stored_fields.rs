@@ -16,7 +16,8 @@ fn serialized_types(source: &str) -> Vec<String> {
     let (mut types, mut current) = (Vec::new(), None);
     for line in lines {
         let begins_macro = line.starts_with("spec!") || line.starts_with("string_enum!");
-        if begins_macro || line.contains("Serialize,") && !line.starts_with("use ") {
+        let is_by_hand = line.starts_with("use ") || line.contains("impl");
+        if begins_macro || line.contains("Serialize,") && !is_by_hand {
             current.get_or_insert_with(String::new);
         } else if let Some(text) = current.as_mut().filter(|_| !line.trim().starts_with(['#', '"']))
         {

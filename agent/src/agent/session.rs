@@ -12,7 +12,10 @@ use crate::{
 use agent_core::{lease::BootTime, reports::ReportBatch};
 use common::node::{NodeKind, Role};
 use common::{
-    IdGen, NodeId, assignment::AssignmentSet, config::ConfigSet, network::map::MapUpdate,
+    IdGen, NodeId,
+    assignment::{AssignedTasks, AssignmentSet},
+    config::ConfigSet,
+    network::map::MapUpdate,
 };
 use common::{ServiceId, load::ScalingMetrics};
 use proto::v1;
@@ -83,6 +86,10 @@ pub(crate) struct Session {
     pub(crate) rng: IdGen,
     /// The address of a leader whose node has stopped responding, and since when.
     lost_leader: Option<(String, Instant)>,
+    /// Of the network map that the agent has.
+    peers_digest: Option<u64>,
+    /// `None` before the first assignments.
+    assigned: Option<AssignedTasks>,
 }
 
 /// Why a session has ended, or could not be opened.
@@ -128,6 +135,8 @@ pub(crate) fn start(
         unresponsive_peers,
         loads,
         lost_leader: None,
+        peers_digest: None,
+        assigned: None,
         rng: IdGen::from_seed(runtime::clock::seed()),
     };
     scope.spawn_until_cancelled("session", OnFailure::StopScope, session.run(disconnects));
@@ -245,6 +254,8 @@ impl Session {
             volumes: node_report.and_then(stream::volumes),
             kind: v1::NodeKind::from(self.kind).into(),
             address: address.to_string(),
+            peers_digest: self.peers_digest,
+            assignments_digest: self.assigned.as_ref().map(AssignedTasks::digest),
         }
     }
 }

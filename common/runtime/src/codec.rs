@@ -20,6 +20,10 @@ const SEAL_CLEAR: u8 = 0;
 const SEAL_CHACHA20_POLY1305: u8 = 1;
 const HEADER_BYTES: usize = 2;
 const KEY_BYTES: usize = 32;
+/// Starts data that is compressed with LZ4. `MessagePack` never uses this byte.
+const COMPRESSED: u8 = 0xc1;
+/// Smaller data needs only a few pages of the disk anyway.
+const COMPRESSED_BYTES_MIN: usize = 16 << 10;
 
 /// Messages include their causes, because openraft keeps only the text of an error.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -62,6 +66,17 @@ pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, CodecError> {
 
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     read_payload(open(bytes, SEAL_CLEAR)?).map_err(|detail| CodecError::Unknown { detail })
+}
+
+/// `None`: it is too small to be worth it.
+pub fn compress(encoded: &[u8]) -> Option<Vec<u8>> {
+    let compressed = || [&[COMPRESSED], &lz4_flex::compress_prepend_size(encoded)[..]].concat();
+    (encoded.len() >= COMPRESSED_BYTES_MIN).then(compressed)
+}
+
+pub fn decompress(stored: Vec<u8>) -> Result<Vec<u8>, CodecError> {
+    let Some(compressed) = stored.strip_prefix(&[COMPRESSED]) else { return Ok(stored) };
+    lz4_flex::decompress_size_prepended(compressed).map_err(|it| damaged(&it.to_string()))
 }
 
 /// The database tree and key of an encrypted value. It cannot be decrypted for another key.
@@ -114,12 +129,23 @@ impl SealKey {
         self.seal(context, clock::random_bytes(), payload)
     }
 
+    /// [`SealKey::decode`] reads this too, but not in older versions of skep.
+    pub fn encode_compressed<T: Serialize>(
+        &self,
+        context: SealContext<'_>,
+        value: &T,
+    ) -> Result<Vec<u8>, CodecError> {
+        let mut payload = Vec::new();
+        write_payload(value, &mut payload)?;
+        self.seal(context, clock::random_bytes(), compress(&payload).unwrap_or(payload))
+    }
+
     pub fn decode<T: DeserializeOwned>(
         &self,
         context: SealContext<'_>,
         bytes: &[u8],
     ) -> Result<T, CodecError> {
-        let payload = self.decode_bytes(context, bytes)?;
+        let payload = decompress(self.decode_bytes(context, bytes)?)?;
         read_payload(&payload).map_err(|detail| CodecError::Unknown { detail })
     }
 

@@ -22,7 +22,7 @@ pub struct NetworkMap {
     pub services: BTreeMap<ServiceId, Arc<MappedService>>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Peer {
     /// The node's address on the physical network.
     pub address: IpAddr,
@@ -124,6 +124,11 @@ pub struct MapUpdate {
     pub peers: Edits<NodeId, Peer>,
     pub segments: Edits<NetworkId, Segment>,
     pub services: Edits<ServiceId, MappedService>,
+    /// A hash of all peers after this update, which the agent tells the next leader. `None`: they
+    /// have not changed, or the leader has an older version.
+    pub peers_digest: Option<u64>,
+    /// A complete map without peers, because the agent has them already.
+    pub keeps_peers: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -139,26 +144,35 @@ impl<K, V> Default for Edits<K, V> {
 }
 
 impl NetworkMap {
-    /// The complete map, for a node that has none yet.
-    pub fn complete(&self) -> MapUpdate {
-        MapUpdate { is_complete: true, ..self.since(&NetworkMap::default()).unwrap_or_default() }
+    /// The complete map, for a new session.
+    pub fn complete(&self, keeps_peers: bool) -> MapUpdate {
+        MapUpdate {
+            is_complete: true,
+            key: self.key.clone(),
+            peers: if keeps_peers { Edits::default() } else { Edits::all(&self.peers) },
+            segments: Edits::all(&self.segments),
+            services: Edits::all(&self.services),
+            peers_digest: None,
+            keeps_peers,
+        }
     }
 
     /// The changes since `old`. `None`: nothing changed.
     pub fn since(&self, old: &NetworkMap) -> Option<MapUpdate> {
         let update = MapUpdate {
-            is_complete: false,
             key: self.key.clone().filter(|_| self.key != old.key),
             peers: Edits::between(&old.peers, &self.peers),
             segments: Edits::between(&old.segments, &self.segments),
             services: Edits::between(&old.services, &self.services),
+            ..MapUpdate::default()
         };
         (update != MapUpdate::default()).then_some(update)
     }
 
     pub fn update(&mut self, update: MapUpdate) {
         if update.is_complete {
-            *self = NetworkMap::default();
+            let peers = update.keeps_peers.then(|| std::mem::take(&mut self.peers));
+            *self = NetworkMap { peers: peers.unwrap_or_default(), ..NetworkMap::default() };
         }
         if update.key.is_some() {
             self.key = update.key;
@@ -170,6 +184,10 @@ impl NetworkMap {
 }
 
 impl<K: Ord + Copy, V: Eq> Edits<K, V> {
+    fn all(entries: &BTreeMap<K, Arc<V>>) -> Edits<K, V> {
+        Edits { put: entries.clone(), remove: Vec::new() }
+    }
+
     fn between(old: &BTreeMap<K, Arc<V>>, new: &BTreeMap<K, Arc<V>>) -> Edits<K, V> {
         // Unchanged entries share one allocation, and `Arc` compares pointers first.
         let put = new.iter().filter(|(key, it)| old.get(*key) != Some(*it));
@@ -229,7 +247,7 @@ mod tests {
     #[test]
     fn a_complete_map_replaces_the_old_one() {
         let mut updated = map(&[(1, 1), (2, 2)]);
-        updated.update(map(&[(3, 3)]).complete());
+        updated.update(map(&[(3, 3)]).complete(false));
         assert_eq!(updated, map(&[(3, 3)]));
     }
 }

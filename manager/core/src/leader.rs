@@ -20,12 +20,13 @@ pub mod network_map;
 mod pending_reports;
 pub mod prefetch;
 mod proposal;
+mod rounds;
 mod scaled_services;
 mod sessions;
 pub mod spare_copies;
 
 pub use pending_reports::ReportedNodeState;
-pub use sessions::{AgentCommand, Disconnect, Heartbeat, Hello, Membership, SessionId};
+pub use sessions::{AgentCommand, Digests, Disconnect, Heartbeat, Hello, Membership, SessionId};
 
 use crate::leader::liveness::Liveness;
 use crate::planner::draft::{Draft, ObservationResult};
@@ -65,6 +66,8 @@ pub struct Leader {
     waiting: BTreeMap<TaskId, PendingReason>,
     /// There are inputs that no plan covers yet.
     plan_due: bool,
+    /// The last plan could not create all tasks.
+    has_backlog: bool,
     plan_at: Option<Timestamp>,
     /// The state refused some changes of the last plan.
     last_plan_was_partial: bool,
@@ -136,6 +139,7 @@ impl Leader {
             proposal: ProposalState::Idle,
             waiting: BTreeMap::new(),
             plan_due: true,
+            has_backlog: false,
             plan_at: None,
             last_plan_was_partial: false,
         }
@@ -252,11 +256,11 @@ impl Leader {
             self.planner.on_event(&self.state, event);
             self.sessions.on_event(&self.state, event);
             match event {
-                Event::TaskChanged { task, .. } => {
-                    if self.state.task(task).is_none() {
-                        self.reported.forget_task(task);
-                    }
-                }
+                Event::TaskChanged { service, task, .. } => match self.state.task_of(service, task)
+                {
+                    Some(task) => self.reported.forget_stored(task),
+                    None => self.reported.forget_task(task),
+                },
                 Event::NodeChanged(node) => self.node_changed(node, now),
                 Event::Resync => {
                     let nodes = self.state.nodes().map(|it| it.id).chain(self.liveness.nodes());
@@ -306,7 +310,8 @@ impl Leader {
             self.volumes_reported(id, names);
         }
         self.liveness.connected(id, now.at);
-        self.sessions.open(session, &state, node, self.liveness.heartbeat_period(id));
+        let period = self.liveness.heartbeat_period(id);
+        self.sessions.open(session, &state, node, period, hello.digests);
         self.node_is_up(id, UpSignal::Connected);
         self.node_described(id, hello.description, Some((hello.kind, hello.address)));
         self.plan_due = true;
@@ -340,6 +345,8 @@ impl Leader {
         }
         let number = heartbeat.number;
         self.sessions.send(session, AgentCommand::HeartbeatAck { number, lease });
+        let period = self.liveness.heartbeat_period(node);
+        self.sessions.set_heartbeat_period(session, &self.state, period);
         self.reported.set_up_to_date(node, true);
         self.liveness.on_heartbeat(node, &heartbeat.engine_failure, now.at);
         self.liveness.set_silent_peers(node, &heartbeat.silent_peers);
@@ -387,7 +394,7 @@ impl Leader {
     /// Plans, proposes, and sends changes to agents. To be called when all queued inputs have been
     /// handled. Returns when to call it again if there is no new input until then.
     pub fn plan_and_send(&mut self, now: Stamp) -> (Vec<Output>, Option<Timestamp>) {
-        self.report_failed_nodes(now);
+        let check_at = self.report_failed_nodes(now);
         let is_time = self.plan_at.is_some_and(|at| at <= now.at);
         let may_retry = self.plan_at.is_none() || is_time || !self.pending_reports.is_retry;
         if matches!(self.proposal, ProposalState::Idle) && (self.plan_due || is_time) && may_retry {
@@ -396,21 +403,27 @@ impl Leader {
         if matches!(self.proposal, ProposalState::Idle) && self.pending_reports.is_empty() {
             self.sessions.acknowledge_received();
         }
-        self.sessions.send_changes(&self.state);
-        let check_at = self.liveness.next_check_at(|id| self.state.is_up(id));
+        let round_at = self.sessions.send_changes(&self.state, self.has_backlog, now.at);
         let plan_at = match self.proposal {
+            // A plan that has reached its limit may have had nothing to propose.
+            ProposalState::Idle if self.plan_due && may_retry => Some(now.at),
             ProposalState::Idle => self.plan_at,
             ProposalState::Proposed(_) | ProposalState::Committed(..) => None,
         };
-        let next_at = [check_at, plan_at].into_iter().flatten().min();
+        let next_at = [check_at, plan_at, round_at].into_iter().flatten().min();
         (std::mem::take(&mut self.sessions.out), next_at)
     }
 
-    fn report_failed_nodes(&mut self, now: Stamp) {
+    /// Returns when to check again.
+    fn report_failed_nodes(&mut self, now: Stamp) -> Option<Timestamp> {
+        if let Some(until) = self.liveness.paused_until(now.at) {
+            return Some(until);
+        }
         for (id, reason) in self.liveness.overdue(now.at) {
             self.plan_due |= self.state.is_up(id)
                 && self.pending_reports.node(id, ReportedNodeState::Down(reason));
         }
+        self.liveness.next_check_at(|id| self.state.is_up(id))
     }
 
     fn plan(&mut self, now: Stamp) {
@@ -432,7 +445,7 @@ impl Leader {
         let plan = self.planner.plan(draft);
         plan.update_waiting(&mut self.waiting, &state);
         self.plan_at = plan.wake_at;
-        self.plan_due = plan.unfinished;
+        (self.plan_due, self.has_backlog) = (plan.unfinished, plan.is_full);
         if !plan.changes.is_empty() {
             self.sessions.proposal_started();
             let (atomicity, changes) = (Atomicity::BestEffort, plan.changes);

@@ -29,13 +29,19 @@ use common::{NodeId, ServiceId, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum of new tasks per plan, to limit the size of a log entry. The next plan creates the rest.
-pub const CREATED_PER_PLAN_MAX: usize = 1_000;
+pub const CREATED_PER_PLAN_MAX: usize = 4_000;
+/// A plan ends when it has checked so many tasks, so that heartbeats do not wait for it.
+const CHECKED_PER_PLAN_MAX: usize = 20_000;
 
 /// Keeps only what to check next, and the recent load of services. That may be lost at any time:
 /// [`Event::Resync`] marks everything for a check.
 #[derive(Debug, Default)]
 pub struct Planner {
     dirty: BTreeSet<ServiceId>,
+    /// Where the last plan has reached its limit. The services take turns, so that none starves.
+    resume_at: ServiceId,
+    /// Services that wait for a point in time.
+    timers: BTreeMap<ServiceId, Timestamp>,
     /// A service, config or network changed, so some configs or networks may be unused now.
     unused_due: bool,
     /// Nodes that reported their volumes, or whose tasks with volumes changed.
@@ -52,6 +58,8 @@ pub struct Plan {
     pub waiting: BTreeMap<TaskId, PendingReason>,
     /// The plan reached its limit. The next plan has to continue.
     pub unfinished: bool,
+    /// That limit was the one for new tasks.
+    pub is_full: bool,
 }
 
 impl Plan {
@@ -80,13 +88,14 @@ impl Planner {
             }
             Event::TaskChanged { service, task, node } => {
                 self.mark_changed(state, service);
-                let mounts = state.task(task).is_some_and(|it| mounts_volumes(state, it));
+                let mounts =
+                    state.task_of(service, task).is_some_and(|it| mounts_volumes(state, it));
                 self.volumes_due.extend(node.filter(|_| mounts));
             }
             // A changed node affects the services that run on it, and every global service.
             Event::NodeChanged(node) => {
                 self.volumes_due.insert(node);
-                self.dirty.extend(state.tasks_on(node).map(|it| it.service));
+                self.dirty.extend(state.services_on(node));
                 self.dirty.extend(orchestrator::global_services(state));
             }
             Event::Resync => {
@@ -98,7 +107,7 @@ impl Planner {
                 self.volumes_due.extend(state.nodes().map(|it| it.id));
                 // A forgotten volume no longer pins its tasks.
                 let down = state.nodes().filter(|it| it.status.state.is_down());
-                self.dirty.extend(down.flat_map(|it| state.tasks_on(it.id)).map(|it| it.service));
+                self.dirty.extend(down.flat_map(|it| state.services_on(it.id)));
             }
             Event::ConfigChanged(_) | Event::NetworkChanged(_) => self.unused_due = true,
             // Tasks that wait for an image are placed in every plan.
@@ -138,31 +147,7 @@ impl Planner {
     /// Plans all services that are marked for a check. `wake_at` is the time of the next plan if no
     /// event comes first.
     pub fn plan(&mut self, mut draft: Draft<'_>) -> Plan {
-        let mut unfinished = false;
-        let mut later = BTreeSet::new();
-        for id in std::mem::take(&mut self.dirty) {
-            if unfinished {
-                self.dirty.insert(id);
-                continue;
-            }
-            let Some(service) = draft.service(id) else { continue };
-            let orphans_at = eviction::evict(&mut draft, service);
-            let budget = self.created_max.saturating_sub(draft.created());
-            let requeue_at = match orchestrator::orchestrate(&mut draft, service, budget) {
-                ReconcileOutcome::Done => None,
-                ReconcileOutcome::RequeueAt(at) => Some(at),
-                ReconcileOutcome::PlanFull => {
-                    self.dirty.insert(id);
-                    unfinished = true;
-                    None
-                }
-            };
-            let reap_at = reaper::reap(&mut draft, service);
-            if let Some(at) = [orphans_at, requeue_at, reap_at].into_iter().flatten().min() {
-                draft.wake_at(at);
-                later.insert(id);
-            }
-        }
+        let unfinished = self.plan_services(&mut draft);
         self.autoscaler.plan(&mut draft);
         if std::mem::take(&mut self.unused_due) {
             for config in draft.state.unused_configs() {
@@ -176,13 +161,49 @@ impl Planner {
             volumes::record_reported_volumes(&mut draft, node);
         }
         let mut waiting = scheduler::place(&mut draft);
-        waiting.extend(draft.take_waiting());
+        let prepared = draft.take_waiting();
+        // They may wait for a task of another service, so every plan checks them.
+        self.dirty.extend(prepared.keys().filter_map(|it| draft.task(*it)).map(|it| it.service));
+        waiting.extend(prepared);
         rolling_update::fail_updates_without_image(&mut draft, &waiting);
-        // Services that wait for a point in time are checked in every plan until then. That is
-        // cheap and needs no timer per service.
-        self.dirty.extend(later);
+        self.timers.values().for_each(|at| draft.wake_at(*at));
+        let is_full = unfinished && draft.created() >= self.created_max;
         let (changes, wake_at) = draft.finish();
-        Plan { changes, wake_at, waiting, unfinished }
+        Plan { changes, wake_at, waiting, unfinished, is_full }
+    }
+
+    /// Returns whether services are left for the next plan.
+    fn plan_services(&mut self, draft: &mut Draft<'_>) -> bool {
+        let due = self.timers.extract_if(.., |_, at| *at <= draft.now.at);
+        self.dirty.extend(due.map(|(id, _)| id));
+        let (first, mut checked) = (std::mem::take(&mut self.resume_at), 0);
+        while let Some(id) = self.dirty.range(first..).chain(&self.dirty).next().copied() {
+            if checked >= CHECKED_PER_PLAN_MAX {
+                self.resume_at = id;
+                return true;
+            }
+            self.dirty.remove(&id);
+            self.timers.remove(&id);
+            let Some(service) = draft.service(id) else { continue };
+            let orphans_at = eviction::evict(draft, service);
+            let created = draft.created();
+            let budget = self.created_max.saturating_sub(created);
+            let outcome = orchestrator::orchestrate(draft, service, budget);
+            match outcome.requeue_at(orphans_at).requeue_at(reaper::reap(draft, service)) {
+                ReconcileOutcome::Done => {}
+                ReconcileOutcome::RequeueAt(at) => drop(self.timers.insert(id, at)),
+                ReconcileOutcome::PlanFull => {
+                    self.dirty.insert(id);
+                    let had_its_turn = budget == self.created_max;
+                    self.resume_at = ServiceId(id.0.wrapping_add(had_its_turn.into()));
+                    return true;
+                }
+            }
+            checked += draft.state.task_count_of(id);
+            // For new tasks, the scheduler checks all nodes.
+            checked += if draft.created() > created { draft.state.node_count() / 2 } else { 0 };
+        }
+        false
     }
 }
 

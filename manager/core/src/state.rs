@@ -15,7 +15,9 @@ pub mod obstacles;
 pub mod operators;
 pub(crate) mod ports;
 pub mod registries;
+mod shared_map;
 pub mod stack_history;
+mod task_table;
 pub mod volumes;
 
 use crate::state::addresses::Addresses;
@@ -23,7 +25,9 @@ use crate::state::addresses::index::{AddressHolder, AddressIndex};
 use crate::state::ca_rotation::CaRotation;
 use crate::state::event_log::EventLog;
 use crate::state::operators::Operator;
+use crate::state::shared_map::SharedMap;
 use crate::state::stack_history::StackVersion;
+use crate::state::task_table::TaskTable;
 use common::cluster::Cluster;
 use common::config::ConfigObject;
 use common::network::Network;
@@ -40,7 +44,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A clone is a cheap snapshot: the tables hold `Arc`s, so cloning copies only pointers.
+/// A clone is a cheap snapshot: the tables hold `Arc`s, and large ones are shared as a whole.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct State {
     pub(crate) tables: Tables,
@@ -55,9 +59,9 @@ pub struct Tables {
     /// Stamp of the last batch. Cluster time never goes back before it.
     pub(crate) clock: Stamp,
     pub(crate) cluster: Option<Arc<Cluster>>,
-    pub(crate) nodes: BTreeMap<NodeId, Arc<Node>>,
-    pub(crate) services: BTreeMap<ServiceId, Arc<Service>>,
-    pub(crate) tasks: BTreeMap<TaskId, Arc<Task>>,
+    pub(crate) nodes: SharedMap<NodeId, Arc<Node>>,
+    pub(crate) services: SharedMap<ServiceId, Arc<Service>>,
+    pub(crate) tasks: TaskTable,
     /// Their certificates have not expired yet, so managers must refuse these nodes by ID.
     #[serde(default)]
     pub(crate) removed_nodes: BTreeSet<NodeId>,
@@ -92,12 +96,10 @@ pub struct Tables {
 /// Lookup tables derived from [`Tables`].
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Indexes {
-    pub(crate) tasks_by_service: BTreeMap<ServiceId, Arc<BTreeSet<TaskId>>>,
-    pub(crate) tasks_by_node: BTreeMap<NodeId, Arc<BTreeSet<TaskId>>>,
-    pub(crate) unplaced: BTreeSet<TaskId>,
-    pub(crate) load: BTreeMap<NodeId, Load>,
-    pub(crate) service_by_name: BTreeMap<String, ServiceId>,
-    pub(crate) node_by_name: BTreeMap<String, NodeId>,
+    pub(crate) unplaced: SharedMap<TaskId, Arc<Task>>,
+    pub(crate) load: SharedMap<NodeId, Load>,
+    pub(crate) service_by_name: SharedMap<String, ServiceId>,
+    pub(crate) node_by_name: SharedMap<String, NodeId>,
     pub(crate) allocated: AddressIndex,
     /// Fixed addresses (`ipv4_address`) from the services' current and previous specs.
     pub(crate) requested: AddressIndex,
@@ -134,6 +136,10 @@ impl State {
 
     pub fn nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
         self.tables.nodes.values()
+    }
+
+    pub fn node_count(&self) -> usize {
+        self.tables.nodes.len()
     }
 
     /// Whether the node was removed from the cluster. It must not rejoin with this ID.
@@ -180,11 +186,16 @@ impl State {
     }
 
     pub fn task(&self, id: TaskId) -> Option<&Arc<Task>> {
-        self.tables.tasks.get(&id)
+        self.tables.tasks.get(id)
+    }
+
+    /// Faster than [`State::task`] in a large cluster.
+    pub(crate) fn task_of(&self, service: ServiceId, id: TaskId) -> Option<&Arc<Task>> {
+        self.tables.tasks.get_of_service(service, id)
     }
 
     pub fn tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
-        self.tables.tasks.values()
+        self.tables.tasks.all()
     }
 
     pub fn task_count(&self) -> usize {
@@ -192,15 +203,24 @@ impl State {
     }
 
     pub fn tasks_of(&self, service: ServiceId) -> impl Iterator<Item = &Arc<Task>> {
-        self.tasks_by_id(self.indexes.tasks_by_service.get(&service))
+        self.tables.tasks.of_service(service)
     }
 
     pub fn tasks_on(&self, node: NodeId) -> impl Iterator<Item = &Arc<Task>> {
-        self.tasks_by_id(self.indexes.tasks_by_node.get(&node))
+        self.tables.tasks.on_node(node)
+    }
+
+    /// The service of each task on the node.
+    pub(crate) fn services_on(&self, node: NodeId) -> impl Iterator<Item = ServiceId> {
+        self.tables.tasks.services_on_node(node)
+    }
+
+    pub(crate) fn task_count_of(&self, service: ServiceId) -> usize {
+        self.tables.tasks.count_of_service(service)
     }
 
     pub fn unplaced(&self) -> impl Iterator<Item = &Arc<Task>> {
-        self.indexes.unplaced.iter().map(|id| self.indexed_task(id))
+        self.indexes.unplaced.values()
     }
 
     pub fn load(&self, node: NodeId) -> Load {
@@ -237,17 +257,6 @@ impl State {
         &self.tables
     }
 
-    fn tasks_by_id<'a>(
-        &'a self,
-        ids: Option<&'a Arc<BTreeSet<TaskId>>>,
-    ) -> impl Iterator<Item = &'a Arc<Task>> {
-        ids.into_iter().flat_map(|ids| ids.iter()).map(|id| self.indexed_task(id))
-    }
-
-    fn indexed_task(&self, id: &TaskId) -> &Arc<Task> {
-        self.tables.tasks.get(id).expect("indexes contain only existing tasks")
-    }
-
     /// The spec from which the task was created.
     pub fn task_spec(&self, task: &Task) -> Option<&Arc<TaskSpec>> {
         self.service(task.service).map(|it| it.task_spec(task.template))
@@ -261,38 +270,42 @@ impl State {
     // --- Mutations: only `apply` calls these methods
 
     pub(crate) fn put_task(&mut self, task: Arc<Task>) {
-        self.remove_task(task.id);
-        let (service, id) = (task.service, task.id);
-        let ids = self.indexes.tasks_by_service.entry(service).or_default();
-        Arc::make_mut(ids).insert(id);
-        if let Some(node) = task.placement.node() {
-            let ids = self.indexes.tasks_by_node.entry(node).or_default();
-            Arc::make_mut(ids).insert(id);
-            if task.is_live() {
-                let reserved = self.reservation(&task);
-                let load = self.indexes.load.entry(node).or_default();
-                load.reserved = load.reserved.saturating_add(reserved);
-                load.tasks += 1;
-            }
-        } else if task.is_live() {
-            self.indexes.unplaced.insert(id);
+        if let Some(previous) = self.tables.tasks.insert(Arc::clone(&task)) {
+            self.unindex_task(&previous);
         }
-        if !task.status.state.is_terminal() {
-            self.indexes.allocated.insert(&task.addresses, AddressHolder::Task(id));
-        }
-        self.tables.tasks.insert(id, task);
+        self.index_task(&task);
     }
 
     pub(crate) fn remove_task(&mut self, id: TaskId) {
-        let Some(task) = self.tables.tasks.remove(&id) else { return };
-        self.indexes.unplaced.remove(&id);
-        self.indexes.allocated.remove(&task.addresses, AddressHolder::Task(id));
-        remove_from_index(&mut self.indexes.tasks_by_service, task.service, id);
+        if let Some(task) = self.tables.tasks.remove(id) {
+            self.unindex_task(&task);
+        }
+    }
+
+    fn index_task(&mut self, task: &Arc<Task>) {
+        if !task.status.state.is_terminal() {
+            self.indexes.allocated.insert(&task.addresses, AddressHolder::Task(task.id));
+        }
+        if !task.is_live() {
+            return;
+        }
+        let Some(node) = task.placement.node() else {
+            self.indexes.unplaced.insert(task.id, Arc::clone(task));
+            return;
+        };
+        let reserved = self.reservation(task);
+        let load = self.indexes.load.get_or_default(node);
+        load.reserved = load.reserved.saturating_add(reserved);
+        load.tasks += 1;
+    }
+
+    fn unindex_task(&mut self, task: &Task) {
+        self.indexes.unplaced.remove(&task.id);
+        self.indexes.allocated.remove(&task.addresses, AddressHolder::Task(task.id));
         let Some(node) = task.placement.node() else { return };
-        remove_from_index(&mut self.indexes.tasks_by_node, node, id);
         if task.is_live() {
-            let reserved = self.reservation(&task);
-            let load = self.indexes.load.entry(node).or_default();
+            let reserved = self.reservation(task);
+            let load = self.indexes.load.get_or_default(node);
             load.reserved = load.reserved.saturating_sub(reserved);
             load.tasks = load.tasks.saturating_sub(1);
             if load.tasks == 0 {
@@ -317,14 +330,13 @@ impl State {
 
     /// Also updates the nodes' load: the new spec may reserve other amounts.
     pub(crate) fn replace_service(&mut self, service: Service) {
-        let tasks: Vec<Arc<Task>> = self.tasks_of(service.id).cloned().collect();
-        for task in &tasks {
-            self.remove_task(task.id);
-        }
+        let is_affected =
+            |it: &&Arc<Task>| self.reservation(it) != service.task_spec(it.template).reservations;
+        let tasks: Vec<Arc<Task>> =
+            self.tasks_of(service.id).filter(is_affected).cloned().collect();
+        tasks.iter().for_each(|it| self.unindex_task(it));
         self.put_service(Arc::new(service));
-        for task in tasks {
-            self.put_task(task);
-        }
+        tasks.iter().for_each(|it| self.index_task(it));
     }
 
     pub(crate) fn put_node(&mut self, node: Arc<Node>) {
@@ -343,29 +355,14 @@ impl State {
     }
 }
 
-fn remove_from_index<K: Ord>(lists: &mut BTreeMap<K, Arc<BTreeSet<TaskId>>>, key: K, id: TaskId) {
-    if let Some(ids) = lists.get_mut(&key) {
-        Arc::make_mut(ids).remove(&id);
-        if ids.is_empty() {
-            lists.remove(&key);
-        }
-    }
-}
-
 impl From<Tables> for State {
     /// Rebuilds the indexes. They are never stored, so they always match the tables.
-    fn from(mut tables: Tables) -> State {
-        let tasks = std::mem::take(&mut tables.tasks);
+    fn from(tables: Tables) -> State {
+        let Tables { services, nodes, tasks, .. } = tables.clone();
         let mut state = State { tables, indexes: Indexes::default() };
-        for service in state.tables.services.clone().into_values() {
-            state.put_service(service);
-        }
-        for node in state.tables.nodes.clone().into_values() {
-            state.put_node(node);
-        }
-        for task in tasks.into_values() {
-            state.put_task(task);
-        }
+        services.values().for_each(|it| state.put_service(Arc::clone(it)));
+        nodes.values().for_each(|it| state.put_node(Arc::clone(it)));
+        tasks.all().for_each(|it| state.index_task(it));
         state
     }
 }

@@ -1,5 +1,6 @@
 //! Starts and stops the manager of a node. The agent keeps running if the manager fails.
 
+use crate::cluster_port::ClusterPort;
 use crate::data_dir::DataDir;
 use crate::first_manager;
 use agent::node::UnresponsivePeers;
@@ -16,11 +17,11 @@ use manager::manager::Manager;
 use manager::raft::log_store::LogStore;
 use manager::raft::snapshot_store::SnapshotStore;
 use manager::raft::{Parts, Start};
-use manager::{backups, certificates, grpc, raft};
+use manager::{backups, certificates, raft};
 use manager_core::state::change::Change;
 use manager_core::state::{State, lookup};
 use runtime::identity::{Identity, has_expired, request_certificate};
-use runtime::net::{discovery, tls_incoming};
+use runtime::net::discovery;
 use runtime::store::{Store, WriterThread};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::Credentials;
@@ -79,16 +80,17 @@ impl FullNode {
         {
             tracing::error!(%error, "cannot renew the expired certificate: restart skep");
         }
-        let feed = manager.feed().clone();
-        let is_node = move |address| feed.state().nodes().any(|it| it.address.ip() == address);
-        let incoming = tls_incoming(&scope, listener, credentials.clone(), is_node);
-        let server = runtime::net::server()
-            .layer(grpc::middleware(self.local_role.subscribe()))
-            .add_routes(grpc::cluster_routes(self.local_role.subscribe()));
-        let token = scope.token();
-        scope.spawn("cluster port", OnFailure::StopScope, async move {
-            server.serve_with_incoming_shutdown(incoming, token.cancelled()).await
-        });
+        let port = ClusterPort {
+            scope: scope.clone(),
+            credentials: credentials.clone(),
+            feed: manager.feed().clone(),
+            local_role: self.local_role.subscribe(),
+        };
+        if let Err(error) = port.start(listener) {
+            stop(&scope).await;
+            manager.stop().await;
+            return Err(text(error));
+        }
         if !record.listen.ip().is_loopback() {
             let answers =
                 discovery::answer_queries(credentials.current().cluster, record.listen.port());

@@ -1,5 +1,6 @@
 //! The daemon of a full node: an agent, and a manager if the node has that role.
 
+mod cluster_port;
 pub mod daemon;
 mod data_dir;
 mod first_manager;

@@ -9,7 +9,7 @@ use common::image::NodeImage;
 use common::node::{DownReason, NodeDescription, NodeKind};
 use common::task::{Failure, Observation};
 use common::{NodeId, TaskId, Timestamp, WallTime};
-use manager_core::leader::{AgentCommand, Disconnect, Heartbeat, Hello, Input, SessionId};
+use manager_core::leader::{AgentCommand, Digests, Disconnect, Heartbeat, Hello, Input, SessionId};
 use manager_core::requests::joining::check_address;
 use proto::limits;
 use proto::metadata::{LEADER, STREAM};
@@ -148,6 +148,7 @@ fn read_hello(message: v1::AgentMessage) -> Reply<Hello> {
         images: images.filter(|it| !it.is_empty()),
         volumes: hello.volumes.map(|it| limits::list(it.names).into_iter().collect()),
         kind,
+        digests: Digests { peers: hello.peers_digest, assignments: hello.assignments_digest },
         address: address.map_err(|_| Status::invalid_argument("no address in the hello"))?,
     })
 }

@@ -36,7 +36,7 @@ impl LogCache {
         self.log.clone()
     }
 
-    /// `bytes` is the entry's size on disk, which is close to its size in memory.
+    /// `bytes` is about the entry's size in memory.
     pub fn push(&mut self, entry: Entry<TypeConfig>, bytes: usize) {
         let index = entry.log_id.index;
         if self.log.is_empty() {

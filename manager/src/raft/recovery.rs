@@ -71,5 +71,5 @@ pub async fn write_state(
     let meta =
         SnapshotMeta { last_log_id, last_membership, snapshot_id: format!("{term}-{index}") };
     let data = runtime::codec::encode(state.tables()).map_err(unreadable)?;
-    SnapshotStore::open(store).map_err(unreadable)?.save(meta, data).await.map_err(unreadable)
+    SnapshotStore::open(store).map_err(unreadable)?.save(meta, &data).await.map_err(unreadable)
 }

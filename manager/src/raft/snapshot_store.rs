@@ -12,6 +12,7 @@ use runtime::store::REMEDY;
 use runtime::store::{
     KeyRange, Record, SEAL_BYTES, Store, StoreError, Tree, VALUE_BYTES_MAX, Write, WriteCallback,
 };
+use runtime::threads::run_blocking;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use tokio::sync::Mutex;
@@ -43,6 +44,8 @@ struct Pointer {
     /// The first pieces contain the metadata, the others the state.
     meta_pieces: u32,
     data_pieces: u32,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_compressed: bool,
 }
 
 impl Pointer {
@@ -53,7 +56,7 @@ impl Pointer {
 
 #[derive(Debug, Clone)]
 pub struct SnapshotStore {
-    store: Store,
+    pub(super) store: Store,
     /// Locked during a write: openraft may build one snapshot while it installs another.
     newest: Arc<Mutex<Option<Pointer>>>,
 }
@@ -77,19 +80,22 @@ impl SnapshotStore {
     }
 
     /// Returns once the snapshot is durable. Ignores a snapshot that is older than the stored one.
-    pub async fn save(&self, meta: Meta, data: Vec<u8>) -> Result<(), SnapshotError> {
+    pub async fn save(&self, meta: Meta, data: &[u8]) -> Result<(), SnapshotError> {
         let mut newest = self.newest.lock().await;
         if newest.as_ref().is_some_and(|it| meta.last_log_id < it.last_log_id) {
             return Ok(());
         }
-        let encoded_meta = codec::encode(&meta)?;
+        let compressed = self.store.may_compress().then(|| run_blocking(|| codec::compress(data)));
+        let (encoded_meta, compressed) = (codec::encode(&meta)?, compressed.flatten());
+        let data = compressed.as_deref().unwrap_or(data);
         let pointer = Pointer {
             generation: newest.as_ref().map_or(0, |it| it.generation) + 1,
             last_log_id: meta.last_log_id,
             meta_pieces: count_pieces(&encoded_meta)?,
-            data_pieces: count_pieces(&data)?,
+            data_pieces: count_pieces(data)?,
+            is_compressed: compressed.is_some(),
         };
-        self.write_pieces(pointer.generation, &encoded_meta, &data).await?;
+        self.write_pieces(pointer.generation, &encoded_meta, data).await?;
         let switch = self.store.put(Tree::RaftState, POINTER_KEY.to_vec(), &pointer)?;
         self.store.write(vec![switch]).await?;
         let before = KeyRange { from: Vec::new(), to: Some(piece_key(pointer.generation, 0)) };
@@ -149,6 +155,9 @@ impl SnapshotStore {
             if is_meta { &mut encoded_meta } else { &mut data }.extend(bytes);
         }
         match pieces.len() {
+            0 if pointer.is_compressed => {
+                Ok((codec::decode(&encoded_meta)?, codec::decompress(data)?))
+            }
             0 => Ok((codec::decode(&encoded_meta)?, data)),
             missing => {
                 let pieces = pointer.pieces() as usize;

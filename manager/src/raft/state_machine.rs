@@ -20,6 +20,8 @@ use tokio::sync::{broadcast, watch};
 
 /// A receiver that lags behind by more events must read the whole state again.
 const EVENTS_MAX: usize = 256;
+/// Heartbeats must not wait for an entry with more bytes than this.
+const LARGE: usize = 64 << 10;
 
 /// Publishes the applied state, and events with the changed keys.
 #[derive(Debug, Clone)]
@@ -121,8 +123,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut answers = Vec::new();
         let mut events = Vec::new();
         for entry in entries {
-            answers.push(self.apply_entry(entry, &mut events)?);
+            let is_large =
+                matches!(&entry.payload, EntryPayload::Normal(it) if it.bytes().len() > LARGE);
+            let apply = || self.apply_entry(entry, &mut events);
+            answers.push(if is_large { run_blocking(apply) } else { apply() }?);
         }
+        self.snapshots.store.allow_compression(self.state.allows_compression());
         self.feed.publish(&self.state, events);
         Ok(answers)
     }
@@ -142,7 +148,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> StorageResult<()> {
         let data = snapshot.into_inner();
         let tables: Tables = run_blocking(|| runtime::codec::decode(&data)).map_err(unreadable)?;
-        self.snapshots.save(meta.clone(), data).await.map_err(unreadable)?;
+        self.snapshots.save(meta.clone(), &data).await.map_err(unreadable)?;
         self.state = run_blocking(|| State::from(tables));
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
@@ -167,7 +173,7 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
             last_membership: self.membership.clone(),
             snapshot_id: format!("{term}-{index}"),
         };
-        self.snapshots.save(meta.clone(), data.clone()).await.map_err(unreadable)?;
+        self.snapshots.save(meta.clone(), &data).await.map_err(unreadable)?;
         Ok(Snapshot { meta, snapshot: Box::new(Cursor::new(data)) })
     }
 }

@@ -36,6 +36,8 @@ impl TryFrom<v1::MapUpdate> for MapUpdate {
             peers: edits(wire.peers, wire.peers_gone)?,
             segments: edits(wire.segments, wire.segments_gone)?,
             services: edits(wire.services, wire.services_gone)?,
+            peers_digest: wire.peers_digest,
+            keeps_peers: wire.keeps_peers,
         })
     }
 }
@@ -51,6 +53,8 @@ impl From<&MapUpdate> for v1::MapUpdate {
             segments_gone: update.segments.remove.write(),
             services: update.services.put.write(),
             services_gone: update.services.remove.write(),
+            peers_digest: update.peers_digest,
+            keeps_peers: update.keeps_peers,
         }
     }
 }

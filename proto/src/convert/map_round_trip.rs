@@ -69,6 +69,8 @@ fn full() -> MapUpdate {
     };
     MapUpdate {
         is_complete: true,
+        peers_digest: Some(5),
+        keeps_peers: true,
         key: Some(Secret::new(vec![1, 2, 3])),
         peers: Edits { put: [(NodeId(1), Arc::new(peer))].into(), remove: vec![NodeId(2)] },
         segments: Edits {

@@ -49,7 +49,7 @@ pub fn run(plan: &Plan) -> Results {
     let mut results = None;
     // The orchestrators take turns, so that a noisy machine affects all of them.
     for orchestrator in (0..plan.rounds).flat_map(|_| &plan.orchestrators) {
-        let lab = boot("compare", HOSTS);
+        let lab = boot(&format!("{orchestrator:?}").to_lowercase(), HOSTS);
         let results = results.get_or_insert_with(|| Results::new(&engine_version(&lab)));
         let run = Run { cluster: Cluster::form(lab, *orchestrator, MANAGERS), pause: plan.pause };
         for (name, scenario) in SCENARIOS {

@@ -4,12 +4,13 @@
 use super::orchestrator::{Cluster, boot, engine_version};
 use super::{Orchestrator, Results, Unit};
 use crate::hosts::{Host, Lab};
+use nix::time::ClockId;
+use nix::unistd::Pid;
 use std::thread::sleep;
 use std::time::Duration;
 
 const HOSTS: usize = 3;
 const ROLES: [(&str, usize); 2] = [("manager", 1), ("worker", 2)];
-const TASKS: usize = 20;
 
 /// Of one process, or the sum of several.
 #[derive(Debug, Clone, Copy, Default)]
@@ -17,7 +18,7 @@ pub struct Counters {
     pub resident_kib: u64,
     /// Without the pages of the program's file, which the kernel can drop.
     pub anonymous_kib: u64,
-    pub cpu_nanos: u64,
+    pub cpu: Duration,
     pub wake_ups: u64,
     pub written_bytes: u64,
 }
@@ -36,26 +37,25 @@ impl Counters {
             sum.resident_kib += field("status", "VmRSS:");
             sum.anonymous_kib += field("status", "RssAnon:");
             sum.written_bytes += field("io", "write_bytes:");
+            let clock = ClockId::pid_cpu_clock_id(Pid::from_raw(*process)).and_then(ClockId::now);
+            sum.cpu += Duration::from(clock.expect("the daemon runs"));
             let threads = std::fs::read_dir(format!("/proc/{process}/task"));
             for thread in threads.expect("the daemon runs").flatten() {
                 let text = std::fs::read_to_string(thread.path().join("schedstat"));
-                let text = text.unwrap_or_default();
-                let numbers: Vec<u64> = text.split_whitespace().flat_map(str::parse).collect();
-                if let [nanos, _, runs] = numbers[..] {
-                    (sum.cpu_nanos, sum.wake_ups) = (sum.cpu_nanos + nanos, sum.wake_ups + runs);
-                }
+                let runs = text.ok().and_then(|it| it.split_whitespace().nth(2)?.parse().ok());
+                sum.wake_ups += runs.unwrap_or(0);
             }
         }
         sum
     }
 
     pub fn since(self, before: Counters, length: Duration) -> [(&'static str, Unit, f64); 5] {
-        // A thread that ends takes its counters with it.
+        // A thread that ends takes its wake-ups with it.
         let rate = |now: u64, before| now.saturating_sub(before) as f64 / length.as_secs_f64();
         [
             ("resident memory", Unit::Mebibytes, self.resident_kib as f64 / 1024.0),
             ("anonymous memory", Unit::Mebibytes, self.anonymous_kib as f64 / 1024.0),
-            ("CPU", Unit::Percent, rate(self.cpu_nanos, before.cpu_nanos) / 1e7),
+            ("CPU", Unit::Percent, 100.0 * (self.cpu - before.cpu).div_duration_f64(length)),
             ("wake-ups", Unit::PerSecond, rate(self.wake_ups, before.wake_ups)),
             ("written", Unit::Bytes, (self.written_bytes - before.written_bytes) as f64),
         ]
@@ -63,7 +63,7 @@ impl Counters {
 }
 
 /// Each phase begins with `settle`, and has so many `intervals` of this `length`.
-pub fn run(settle: Duration, length: Duration, intervals: u32) -> Results {
+pub fn run(tasks: usize, settle: Duration, length: Duration, intervals: u32) -> Results {
     let bare = boot("cost-bare", HOSTS);
     let mut results = Results::new(&engine_version(&bare));
     let clusters = [("cost-skep", Orchestrator::Skep), ("cost-swarm", Orchestrator::Swarm)]
@@ -90,10 +90,10 @@ pub fn run(settle: Duration, length: Duration, intervals: u32) -> Results {
     };
     measure("Idle");
     for (_, cluster) in &clusters {
-        cluster.deploy("web", TASKS, "--constraint node.hostname==rasp2 box:1 graceful");
+        cluster.deploy("web", tasks, "--constraint node.hostname==rasp2 box:1 graceful");
     }
-    bare.host(2).shell(&"docker run -d box:1 graceful;".repeat(TASKS)).ok();
-    measure("20 tasks");
+    bare.host(2).shell(&"docker run -d box:1 graceful;".repeat(tasks)).ok();
+    measure(&format!("{tasks} tasks"));
     results
 }
 

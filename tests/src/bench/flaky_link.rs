@@ -13,12 +13,14 @@ const PAUSE: Duration = Duration::from_millis(400);
 const GAP_MILLIS_MIN: u64 = 1_500;
 const GAP_MILLIS_MAX: u64 = 4_500;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Outcome {
     pub pauses: usize,
     pub tasks_moved: usize,
     pub nodes_down: usize,
     pub elections: usize,
+    /// At the end, the worker loses power. It gets more time, because it was often late.
+    pub failover_seconds: f64,
 }
 
 pub fn run(length: Duration, busy_cores: usize) -> Outcome {
@@ -38,14 +40,17 @@ pub fn run(length: Duration, busy_cores: usize) -> Outcome {
     }
     let logs: String = lab.hosts().map(|it| it.daemon_log(usize::MAX)).collect();
     let events = cluster.run("events --format '{{.Action}}'").lines();
-    let outcome = Outcome {
-        pauses,
-        tasks_moved: cluster.starts("web", since).len(),
-        nodes_down: events.iter().filter(|it| *it == "down").count(),
-        elections: logs.matches("is now the leader").count() - 1,
-    };
-    if outcome.tasks_moved > 0 {
+    let tasks_moved = cluster.starts("web", since).len();
+    if tasks_moved > 0 {
         lab.report();
     }
-    outcome
+    let since = runtime::clock::wall();
+    lab.power_off(HOSTS);
+    Outcome {
+        pauses,
+        tasks_moved,
+        failover_seconds: cluster.wait_for_starts("web", 1, since),
+        nodes_down: events.iter().filter(|it| *it == "down").count(),
+        elections: logs.matches("is now the leader").count() - 1,
+    }
 }

@@ -3,72 +3,111 @@
 
 mod agent;
 
+use super::{Results, Unit};
 use crate::torture::LoopbackCluster;
-use agent::{Agent, Observed};
+use agent::{Agent, Observed, lock};
 use anyhow::{Context as _, ensure};
 use common::container::ContainerSpec;
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use proto::v1::{self, control_client::ControlClient};
 use runtime::supervisor::{OnFailure, Scope};
-use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tonic::transport::Channel;
 
 const REPLICAS_MAX: u32 = 1_000;
+const SAMPLED_SERVICES: u32 = 10;
 const JOINS_AT_ONCE: usize = 16;
-const POLL_PERIOD: Duration = Duration::from_millis(50);
-const PHASE_LIMIT: Duration = Duration::from_secs(240);
+const POLL_PERIOD: Duration = Duration::from_millis(10);
+const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
+const PHASE_LIMIT: Duration = Duration::from_secs(900);
 
-struct Bench {
+struct Bench<'a> {
     cluster: LoopbackCluster,
     agents: Vec<(Scope, Arc<Mutex<Observed>>)>,
     tasks: u32,
+    results: &'a mut Results,
+    column: String,
+    ever_down: BTreeSet<String>,
 }
 
-/// Calls `report` with the figures of each phase. Fails if a phase does not reach its result.
-pub fn run(nodes: u32, tasks: u32, report: impl FnMut(Value)) -> anyhow::Result<()> {
+/// The time, and for each manager its CPU time and written bytes.
+type Start = (Instant, Vec<(Duration, u64)>);
+
+/// Adds one column. Fails if a phase does not reach its result.
+pub fn run(nodes: u32, tasks: u32, results: &mut Results) -> anyhow::Result<()> {
     let mut cluster = LoopbackCluster::new(3);
     cluster.form();
-    let bench = &mut Bench { cluster, agents: Vec::new(), tasks };
-    runtime::threads::runtime()?.block_on(Box::pin(bench.run(nodes, report)))
+    let column = format!("{nodes} nodes, {tasks} tasks");
+    let bench = &mut Bench {
+        cluster,
+        agents: Vec::new(),
+        tasks,
+        results,
+        column,
+        ever_down: BTreeSet::new(),
+    };
+    runtime::threads::runtime()?.block_on(Box::pin(bench.run(nodes)))
 }
 
-impl Bench {
-    async fn run(&mut self, nodes: u32, mut report: impl FnMut(Value)) -> anyhow::Result<()> {
-        let start = self.begin();
+impl Bench<'_> {
+    async fn run(&mut self, nodes: u32) -> anyhow::Result<()> {
+        let start = Instant::now();
         self.join(nodes).await?;
-        report(self.end("join", start, 0, 0).await?);
+        self.wait_until_running(0, 0).await?;
+        self.add("Join: until all have a session", Unit::Seconds, start.elapsed().as_secs_f64());
 
-        let start = self.begin();
-        self.deploy(1).await?;
-        let mut figures = self.end("deploy", start, self.tasks, 1).await?;
-        figures["delay_ms_p50_p99"] = self.delays().await?;
-        report(figures);
+        self.roll_out("Deploy", 1).await?;
+        self.roll_out("Update of 10 %", 2).await?;
 
         let start = self.begin();
         let lost = self.agents.split_off(self.agents.len() * 9 / 10);
-        lost.iter().for_each(|(scope, _)| scope.token().cancel());
-        report(self.end("node loss", start, self.tasks, 1).await?);
+        lost.iter().for_each(|(_, it)| lock(it).has_lost_power = true);
+        self.end("10 % of the nodes lost", start, 2).await?;
 
         let (start, leader) = (self.begin(), self.leader().context("there is no leader")?);
         self.cluster.daemon(leader).kill();
-        self.agents.iter().for_each(|(_, it)| it.lock().expect("no panic").leader = None);
-        let mut figures = self.end("leader change", start, self.tasks, 1).await?;
-        figures["nodes_wrongly_down"] =
-            self.nodes_ever_down().await?.saturating_sub(lost.len()).into();
-        report(figures);
+        self.agents.iter().for_each(|(_, it)| lock(it).leader = None);
+        self.end("Leader's process killed", start, 2).await?;
 
+        let is_lost = |name: &&String| {
+            (self.agents.len()..nodes as usize).any(|it| **name == format!("w{it}"))
+        };
+        let down = self.ever_down.iter().filter(|it| !is_lost(it)).count();
+        self.add("Nodes that were wrongly down", Unit::Count, down as f64);
+        Ok(())
+    }
+
+    fn add(&mut self, row: &str, unit: Unit, value: f64) {
+        self.results.add(&self.column, row, unit, value);
+    }
+
+    /// The second version is for a tenth of the services.
+    fn tasks_of(&self, version: u64) -> u32 {
+        let tenth = (self.tasks / 10).next_multiple_of(REPLICAS_MAX);
+        if version == 1 { self.tasks } else { tenth.min(self.tasks) }
+    }
+
+    async fn roll_out(&mut self, phase: &str, version: u64) -> anyhow::Result<()> {
         let start = self.begin();
-        self.deploy(2).await?;
-        report(self.end("update", start, self.tasks, 2).await?);
+        self.deploy(version).await?;
+        let (seconds, written) = self.end(phase, start, version).await?;
+        let tasks = f64::from(self.tasks_of(version));
+        self.add(&format!("{phase}: placements"), Unit::PerSecond, tasks / seconds);
+        self.add(&format!("{phase}: written per task, most"), Unit::Bytes, written as f64 / tasks);
+        let delays = self.delays(version).await?;
+        for percent in [50, 99] {
+            let delay = *delays.get(delays.len() * percent / 100).context("no task has arrived")?;
+            let row = format!("{phase}: decision to agent, p{percent}");
+            self.add(&row, Unit::Milliseconds, delay as f64);
+        }
         Ok(())
     }
 
     fn leader(&self) -> Option<usize> {
-        let address = self.agents.first()?.1.lock().expect("no panic").leader.clone()?;
+        let address = lock(&self.agents.first()?.1).leader.clone()?;
         self.cluster.daemons().iter().position(|it| it.address() == address)
     }
 
@@ -84,7 +123,8 @@ impl Bench {
         let token = answer.token.parse()?;
         let joins =
             stream::iter(0..nodes).map(|it| Box::pin(Agent::join(it, &answer.address, &token)));
-        for agent in joins.buffered(JOINS_AT_ONCE).try_collect::<Vec<Agent>>().await? {
+        let mut joins = joins.buffered(JOINS_AT_ONCE);
+        while let Some(agent) = joins.try_next().await? {
             let (scope, observed) = (Scope::root("agent"), Arc::clone(&agent.observed));
             scope.spawn_until_cancelled("session", OnFailure::Log, agent.run());
             self.agents.push((scope, observed));
@@ -93,13 +133,13 @@ impl Bench {
     }
 
     async fn deploy(&self, version: u64) -> anyhow::Result<()> {
-        let mut task = TaskSpec::of_container(ContainerSpec::of_image("box:1".parse()?));
-        // Any difference in the spec makes an update. The agents read this one.
-        task.pids_max = Some(version);
         let mut services = Vec::new();
         for first in (0..self.tasks).step_by(REPLICAS_MAX as usize) {
+            let mut task = TaskSpec::of_container(ContainerSpec::of_image("box:1".parse()?));
+            let version = if first < self.tasks_of(version) { version } else { 1 };
+            task.container.env = vec![format!("VERSION={version}")];
             let mode = Mode::Replicated { replicas: REPLICAS_MAX.min(self.tasks - first) };
-            let mut spec = ServiceSpec::new(format!("s{first}").parse()?, mode, task.clone());
+            let mut spec = ServiceSpec::new(format!("s{first}").parse()?, mode, task);
             (spec.stack, spec.update.parallelism) = (Some("bench".parse()?), REPLICAS_MAX / 10);
             services.push((&spec).into());
         }
@@ -109,64 +149,80 @@ impl Bench {
         Ok(self.control().await?.deploy_stack(request).await.map(drop)?)
     }
 
-    fn begin(&self) -> (Instant, Vec<(Duration, u64)>) {
+    fn begin(&self) -> Start {
         (Instant::now(), self.cluster.daemons().iter().map(|it| it.cpu_and_written()).collect())
     }
 
-    /// Waits until all agents have a session, and the managers have committed that the tasks run.
-    async fn end(
-        &self,
-        phase: &str,
-        (start, before): (Instant, Vec<(Duration, u64)>),
-        tasks: u32,
-        version: u64,
-    ) -> anyhow::Result<Value> {
-        let running = |(_, agent): &(_, Arc<Mutex<Observed>>)| {
-            let agent = agent.lock().expect("no panic");
-            let count = || agent.running.values().filter(|(it, _)| *it == version).count();
-            (agent.leader.is_some() && agent.uncommitted.is_none()).then(count)
-        };
-        while self.agents.iter().map(running).sum::<Option<usize>>() != Some(tasks as usize) {
-            let reached: usize = self.agents.iter().filter_map(running).sum();
-            ensure!(start.elapsed() < PHASE_LIMIT, "{phase}: {reached} of {tasks} tasks run");
-            tokio::time::sleep(POLL_PERIOD.max(start.elapsed() / 50)).await;
-        }
-        let position = self.leader().context("there is no leader")?;
-        let leader = &self.cluster.daemons()[position];
-        let ((cpu, written), before) = (leader.cpu_and_written(), before[position]);
-        Ok(json!({
-            "phase": phase, "nodes": self.agents.len(), "tasks": tasks,
-            "ms": start.elapsed().as_millis(),
-            "leader_cpu_ms": cpu.saturating_sub(before.0).as_millis(),
-            "leader_peak_mib": leader.peak_memory_bytes() >> 20,
-            "leader_written_kib": written.saturating_sub(before.1) >> 10,
-        }))
+    /// Returns the seconds of the phase, and the most bytes that one manager has written.
+    async fn end(&mut self, phase: &str, start: Start, version: u64) -> anyhow::Result<(f64, u64)> {
+        self.wait_until_running(self.tasks, version).await.context(phase.to_owned())?;
+        let ((start, before), (end, after)) = (start, self.begin());
+        let written = after.iter().zip(&before).map(|(after, it)| after.1.saturating_sub(it.1));
+        let (seconds, written) = ((end - start).as_secs_f64(), written.max().unwrap_or(0));
+        let leader = self.leader().context("there is no leader")?;
+        let cpu = after[leader].0.saturating_sub(before[leader].0).as_secs_f64();
+        let memory = self.cluster.daemons()[leader].peak_memory_bytes() >> 20;
+        self.add(&format!("{phase}: until all tasks run"), Unit::Seconds, seconds);
+        self.add(&format!("{phase}: CPU time of the leader"), Unit::Seconds, cpu);
+        self.add(&format!("{phase}: peak memory of the leader"), Unit::Mebibytes, memory as f64);
+        // The event log keeps 500 events.
+        let events = self.control().await?.list_events(v1::ListEventsRequest::default()).await?;
+        let down = events.into_inner().events.into_iter().filter(|it| it.action == "down");
+        self.ever_down.extend(down.map(|it| it.name).filter(|it| it.starts_with('w')));
+        Ok((seconds, written))
     }
 
-    /// From the creation of a task to its agent, for the tasks of the first service.
-    async fn delays(&self) -> anyhow::Result<Value> {
-        let request =
-            v1::ListTasksRequest { services: vec!["s0".to_owned()], ..Default::default() };
+    fn runs(&self, tasks: u32, version: u64) -> bool {
+        self.running(version) == self.tasks_of(version).min(tasks)
+            && self.running(1) + self.running(2) == tasks
+    }
+
+    fn running(&self, version: u64) -> u32 {
+        let agents = self.agents.iter().map(|(_, it)| lock(it));
+        agents.filter_map(|it| it.running_of_version.get(&version).copied()).sum()
+    }
+
+    /// Also until all agents have a session, and the managers have committed their reports.
+    async fn wait_until_running(&self, tasks: u32, version: u64) -> anyhow::Result<()> {
+        let is_settled = |(_, agent): &(_, Arc<Mutex<Observed>>)| {
+            let agent = lock(agent);
+            agent.leader.is_some() && agent.uncommitted.is_none()
+        };
+        let (start, mut progress) = (Instant::now(), Instant::now());
+        while !self.agents.iter().all(is_settled) || !self.runs(tasks, version) {
+            ensure!(
+                start.elapsed() < PHASE_LIMIT,
+                "{} tasks run version {version}",
+                self.running(version)
+            );
+            if progress.elapsed() > PROGRESS_PERIOD {
+                progress = Instant::now();
+                eprintln!(
+                    "{:30} {} tasks run version {version}",
+                    self.column,
+                    self.running(version)
+                );
+            }
+            tokio::time::sleep(POLL_PERIOD.max(start.elapsed() / 200)).await;
+        }
+        Ok(())
+    }
+
+    /// From the creation of a task to its arrival at its agent, in ascending order. A sample.
+    async fn delays(&self, version: u64) -> anyhow::Result<Vec<u64>> {
+        let services = self.tasks_of(version).div_ceil(REPLICAS_MAX).min(SAMPLED_SERVICES);
+        let services = (0..services).map(|it| format!("s{}", it * REPLICAS_MAX)).collect();
+        let request = v1::ListTasksRequest { services, ..Default::default() };
         let tasks = self.control().await?.list_tasks(request).await?.into_inner().tasks;
         let created = |it: &v1::TaskView| Some((it.id, common::Stamp::from(it.created?).wall.0));
         let created: BTreeMap<u64, u64> = tasks.iter().filter_map(created).collect();
         let mut delays = Vec::new();
         for (_, agent) in &self.agents {
-            let agent = agent.lock().expect("no panic");
-            let delay = |(id, (_, at)): (&u64, &(u64, common::WallTime))| {
-                at.0.checked_sub(*created.get(id)?)
-            };
-            delays.extend(agent.running.iter().filter_map(delay));
+            let agent = lock(agent);
+            let tasks = agent.tasks.iter().filter(|(_, it)| it.version == version);
+            delays.extend(tasks.filter_map(|(id, it)| it.arrived.0.checked_sub(*created.get(id)?)));
         }
         delays.sort_unstable();
-        Ok(json!([50, 99].map(|it| delays.get(delays.len() * it / 100))))
-    }
-
-    /// According to the event log, which keeps 500 events.
-    async fn nodes_ever_down(&self) -> anyhow::Result<usize> {
-        let mut control = self.control().await?;
-        let events =
-            control.list_events(v1::ListEventsRequest::default()).await?.into_inner().events;
-        Ok(events.iter().filter(|it| it.action == "down" && it.name.starts_with('w')).count())
+        Ok(delays)
     }
 }

@@ -297,7 +297,7 @@ async fn save_snapshots(
             ..SnapshotMeta::default()
         };
         notes.write(&Note::SnapshotTried(of))?;
-        snapshots.save(meta, snapshot(of)).await?;
+        snapshots.save(meta, &snapshot(of)).await?;
         notes.write(&Note::SnapshotDone(of))?;
         next += 1;
     }

@@ -4,7 +4,7 @@ use super::{ASSIGNMENTS_BYTES_MAX, Disconnect, Session, SessionEnd, SessionEvent
 use crate::{agent::streams::StreamRequest, engine::host, engine::watch::NodeReport};
 use agent_core::lease::BootTime;
 use agent_core::reports::{ReportBatch, TaskReport};
-use common::{IdGen, NodeId, node::Role};
+use common::{IdGen, NodeId, network::map::MapUpdate, node::Role};
 use proto::limits;
 use proto::v1::{agent_message, manager_message};
 use proto::{convert::Malformed, metadata::LEADER, v1, v1::dispatcher_client::DispatcherClient};
@@ -262,8 +262,18 @@ impl Session {
                 let sent = heartbeat.answered(number, Instant::now());
                 return Ok(sent.filter(|_| lease).map(SessionEvent::Lease));
             }
-            Of::Assignments(assignments) => SessionEvent::Assignments(assignments.try_into()?),
-            Of::Map(update) => SessionEvent::Map(update.try_into()?),
+            Of::Assignments(assignments) => {
+                let set = assignments.try_into()?;
+                self.assigned.get_or_insert_default().apply(&set);
+                SessionEvent::Assignments(set)
+            }
+            Of::Map(update) => {
+                let update = MapUpdate::try_from(update)?;
+                if update.is_complete || update.peers_digest.is_some() {
+                    self.peers_digest = update.peers_digest;
+                }
+                SessionEvent::Map(update)
+            }
             Of::Configs(configs) => SessionEvent::Configs(configs.try_into()?),
             Of::RemoveVolumes(volumes) => {
                 SessionEvent::VolumesToRemove(volumes.names.into_iter().collect())

@@ -124,3 +124,11 @@ fn the_key_file_is_created_once_and_only_for_its_owner() {
         SealKey::load_or_create(&folder.path().join("missing/store.key"), &KeyFiles::default());
     assert!(matches!(nowhere, Err(CodecError::KeyFile { .. })));
 }
+
+#[test]
+fn large_values_can_be_compressed() {
+    let (key, value) = (SealKey::from_bytes(&KEY), "task ".repeat(COMPRESSED_BYTES_MIN));
+    let sealed = key.encode_compressed(CONTEXT, &value).unwrap();
+    assert!(sealed.len() < value.len() / 10);
+    assert_eq!(key.decode::<String>(CONTEXT, &sealed).unwrap(), value);
+}

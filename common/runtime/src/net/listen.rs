@@ -141,6 +141,8 @@ async fn accept_tls(
         anonymous_of_address: Quota::new(ANONYMOUS_PER_ADDRESS_MAX),
     };
     loop {
+        // After an election all nodes connect. Raft must not wait behind all their handshakes.
+        tokio::task::yield_now().await;
         let (stream, peer) = accept(|| listener.accept()).await;
         let slot = Arc::clone(&slots).try_acquire_owned().ok();
         if slot.is_none() && !is_node(peer.ip().to_canonical()) {

@@ -12,7 +12,14 @@ const BURST: Duration = Duration::from_secs(20);
 #[derive(Debug, Clone)]
 pub struct Quota<K> {
     permits_max: usize,
-    clients: Arc<Mutex<BTreeMap<K, Arc<Mutex<Instant>>>>>,
+    clients: Arc<Mutex<Clients<K>>>,
+}
+
+#[derive(Debug)]
+struct Clients<K> {
+    full_at: BTreeMap<K, Arc<Mutex<Instant>>>,
+    /// Idle clients are removed when there are so many.
+    sweep_at: usize,
 }
 
 /// All permits of a client share the time at which its token bucket is full again.
@@ -21,14 +28,18 @@ pub struct Permit(Arc<Mutex<Instant>>);
 
 impl<K: Ord> Quota<K> {
     pub fn new(permits_max: usize) -> Quota<K> {
-        Quota { permits_max, clients: Arc::default() }
+        let clients = Clients { full_at: BTreeMap::new(), sweep_at: 0 };
+        Quota { permits_max, clients: Arc::new(Mutex::new(clients)) }
     }
 
     /// `None`: the client has all its permits already.
     pub fn acquire(&self, client: K) -> Option<Permit> {
         let (mut clients, now) = (lock(&self.clients), Instant::now());
-        clients.retain(|_, it| Arc::strong_count(it) > 1 || *lock(it) > now);
-        let shared = clients.entry(client).or_insert_with(|| Arc::new(Mutex::new(now)));
+        if clients.full_at.len() >= clients.sweep_at {
+            clients.full_at.retain(|_, it| Arc::strong_count(it) > 1 || *lock(it) > now);
+            clients.sweep_at = 2 * clients.full_at.len();
+        }
+        let shared = clients.full_at.entry(client).or_insert_with(|| Arc::new(Mutex::new(now)));
         (Arc::strong_count(shared) <= self.permits_max).then(|| Permit(Arc::clone(shared)))
     }
 }

@@ -1,47 +1,37 @@
 //! Task assignments for one node: the complete set, or the changes since the last message.
 
 use crate::state::State;
-use common::NodeId;
-use common::TaskId;
-use common::assignment::{Assignment, AssignmentSet};
+use common::assignment::{AssignedTasks, Assignment, AssignmentSet};
 use common::network::Protocol;
 use common::task::{DesiredState, Task};
+use common::{NodeId, ServiceId, TaskId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The assignments that a node has received, for computing the next changes.
-pub type SentAssignments = BTreeMap<TaskId, DesiredState>;
-
-/// All assignments, for a new session.
-pub fn complete(state: &State, node: NodeId) -> (AssignmentSet, SentAssignments) {
-    let assignments: Vec<Assignment> =
-        state.tasks_on(node).filter_map(|task| assignment(state, task)).collect();
-    let sent = assignments.iter().map(|it| (it.task, it.desired)).collect();
-    (AssignmentSet::Complete(assignments), sent)
+/// For a new session: all assignments, or no changes if the agent has reported their digest.
+pub fn first(state: &State, node: NodeId, digest: Option<u64>) -> (AssignmentSet, AssignedTasks) {
+    let sent = AssignedTasks(state.tasks_on(node).map(|it| (it.id, desired(it))).collect());
+    if digest == Some(sent.digest()) {
+        return (AssignmentSet::Changes { put: Vec::new(), remove: Vec::new() }, sent);
+    }
+    let assignments = state.tasks_on(node).filter_map(|task| assignment(state, task));
+    (AssignmentSet::Complete(assignments.collect()), sent)
 }
 
-/// The changes since `sent`, which is updated. None: nothing has changed.
+/// The changes of these tasks since `sent`, which is updated. None: nothing has changed.
 pub fn difference(
     state: &State,
-    node: NodeId,
-    sent: &mut SentAssignments,
+    tasks: &BTreeMap<TaskId, ServiceId>,
+    AssignedTasks(sent): &mut AssignedTasks,
 ) -> Option<AssignmentSet> {
-    let mut put = Vec::new();
-    let mut gone = std::mem::take(sent);
-    for task in state.tasks_on(node) {
-        let desired = desired(task);
-        let known = gone.remove(&task.id);
-        // The node itself reported that this task has ended: no need to send the shutdown.
-        let is_change = known != Some(desired)
-            && !(known.is_some()
-                && task.status.state.is_terminal()
-                && desired == DesiredState::Shutdown);
-        if is_change && let Some(assignment) = assignment(state, task) {
-            put.push(assignment);
+    let (mut put, mut remove) = (Vec::new(), Vec::new());
+    for (id, service) in tasks {
+        match state.task_of(*service, *id) {
+            None => remove.extend(sent.remove(id).map(|_| *id)),
+            Some(task) if sent.insert(*id, desired(task)) == Some(desired(task)) => {}
+            Some(task) => put.extend(assignment(state, task)),
         }
-        sent.insert(task.id, desired);
     }
-    let remove: Vec<TaskId> = gone.into_keys().collect();
     (!put.is_empty() || !remove.is_empty()).then_some(AssignmentSet::Changes { put, remove })
 }
 

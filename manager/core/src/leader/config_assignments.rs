@@ -37,6 +37,9 @@ fn set(state: &State, extent: Extent, configs: impl Iterator<Item = ConfigId>) -
 }
 
 fn needed(state: &State, node: NodeId) -> BTreeSet<ConfigId> {
+    if state.tables.configs.is_empty() {
+        return BTreeSet::new();
+    }
     let tasks = state.tasks_on(node).filter(|it| needs_configs(it));
     let specs = tasks.filter_map(|it| state.task_spec(it));
     let config_refs = specs.flat_map(|it| it.container.config_refs.iter());

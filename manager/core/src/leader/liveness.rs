@@ -13,8 +13,8 @@ pub const HEARTBEAT_PERIOD: Duration = Duration::from_millis(500);
 /// The leader's own agent runs in the same process and reports engine failures immediately. A
 /// shorter period would only wake up an idle machine.
 const OWN_HEARTBEAT_PERIOD: Duration = Duration::from_secs(5);
-/// In large clusters the heartbeat period is longer, to stay below this load of the leader.
-const HEARTBEATS_PER_SECOND_MAX: usize = 2_000;
+/// In larger clusters the period is a multiple, which limits the load of the leader.
+const NODES_PER_PERIOD: usize = 1_000;
 const DOWN_AFTER_MIN: Duration = Duration::from_secs(2);
 const DOWN_AFTER_PERIODS: u32 = 4;
 /// Two missing heartbeats are enough if other nodes confirm that the node does not respond. Then
@@ -33,8 +33,10 @@ const LATENESS_ALLOWANCE_MAX: Duration = Duration::from_secs(15);
 /// Lateness is kept for this many windows of [`WINDOW`]. The last two count as recent.
 const WINDOWS: usize = 10;
 const WINDOW: Duration = Duration::from_secs(60);
-/// How long nodes have to connect to a new leader.
+/// How long an agent has to connect again.
 const RECONNECT_GRACE: Duration = Duration::from_secs(5);
+/// The same for a new leader. It grows with the cluster, because all nodes connect at once.
+const RECONNECT_GRACE_PERIODS: u32 = 10;
 /// How long an agent has to return that announced its restart.
 const RESTART_GRACE: Duration = Duration::from_secs(30);
 /// How long an engine may be unavailable while its agent sends heartbeats.
@@ -42,6 +44,9 @@ const ENGINE_DOWN_AFTER: Duration = Duration::from_secs(3);
 /// An overdue node is checked once more after this time. If the leader itself was delayed, the
 /// missing heartbeats may already be in its queue.
 const SECOND_CHECK_AFTER: Duration = Duration::from_millis(50);
+/// A check reads all nodes, so large clusters pause after it: this long for each 1,000 nodes.
+const CHECK_PAUSE_MILLIS: u64 = 20;
+const CHECK_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// If the leader's own check is later than this, missing heartbeats do not prove anything.
 const OWN_LATENESS_TOLERATED: Duration = Duration::from_millis(250);
 /// After such a delay, every node has at least this time to send a heartbeat.
@@ -64,6 +69,7 @@ struct Watched {
     /// False before the first contact with this leader and after the agent has disconnected. Then
     /// the node gets more time.
     connected: bool,
+    has_disconnected: bool,
     /// Fixed by the user.
     down_after: Option<Duration>,
     /// The worst lateness of each window.
@@ -78,13 +84,14 @@ struct Watched {
     silent_peers: BTreeSet<NodeId>,
     /// Most of the nodes that monitor this one get no response from it.
     is_confirmed_by_peers: bool,
-    /// Its last heartbeat has arrived in spite of that, as with a firewall that blocks only UDP.
-    has_refuted_peers: bool,
+    /// Its last heartbeat has arrived in spite of that, as with a firewall that blocks only UDP. Or
+    /// it was the leader, so nothing is known about its link.
+    may_be_late: bool,
 }
 
 fn period_for(nodes: usize) -> Duration {
-    let needed = Duration::from_millis((nodes * 1_000 / HEARTBEATS_PER_SECOND_MAX) as u64);
-    needed.max(HEARTBEAT_PERIOD)
+    let steps = nodes.div_ceil(NODES_PER_PERIOD).max(1);
+    HEARTBEAT_PERIOD * u32::try_from(steps).unwrap_or(u32::MAX)
 }
 
 /// Short for reliable nodes, longer for nodes that swap or have a bad Wi-Fi connection.
@@ -135,7 +142,7 @@ impl Watched {
                 let alone = down_after(period, self.allowance());
                 let agreed = down_after_agreed(period, self.worst_lateness());
                 let tolerance = period / PUNCTUAL_PERIOD_DIVISOR;
-                let is_punctual = self.worst_lateness() <= tolerance && !self.has_refuted_peers;
+                let is_punctual = self.worst_lateness() <= tolerance && !self.may_be_late;
                 match (self.is_confirmed_by_peers, is_punctual) {
                     (true, true) => period + tolerance,
                     // `agreed` may be longer, because older lateness counts more in it.
@@ -143,6 +150,7 @@ impl Watched {
                     (false, _) => alone,
                 }
             }
+            (None, false) if !self.has_disconnected => period * RECONNECT_GRACE_PERIODS,
             // A bad link may also be the reason for the lost connection.
             (None, false) => RECONNECT_GRACE.max(down_after(period, self.allowance())),
         }
@@ -197,7 +205,7 @@ impl Liveness {
     /// For the previous leader: this manager has received its Raft heartbeats until `last_heard`.
     pub fn set_last_heartbeat(&mut self, node: NodeId, last_heard: Timestamp) {
         if let Some(watched) = self.nodes.get_mut(&node) {
-            (watched.last_seen, watched.connected) = (last_heard, true);
+            (watched.last_seen, watched.connected, watched.may_be_late) = (last_heard, true, true);
         }
     }
 
@@ -212,7 +220,7 @@ impl Liveness {
     /// closes no connection. The agent may restart soon, and its tasks are still running.
     pub fn disconnected(&mut self, node: NodeId) {
         if let Some(watched) = self.nodes.get_mut(&node) {
-            watched.connected = false;
+            (watched.connected, watched.has_disconnected) = (false, true);
         }
     }
 
@@ -239,7 +247,7 @@ impl Liveness {
             watched.record_lateness(now.since(watched.last_seen).saturating_sub(period), now);
         }
         (watched.last_seen, watched.connected, watched.restarting) = (now, true, false);
-        watched.has_refuted_peers = watched.is_confirmed_by_peers;
+        watched.may_be_late = watched.is_confirmed_by_peers;
         let since = watched.engine_failure.take().map_or(now, |(since, _)| since);
         watched.engine_failure =
             (!engine_failure.is_empty()).then(|| (since, engine_failure.to_owned()));
@@ -273,6 +281,12 @@ impl Liveness {
             let witnesses = witnesses.get(id).copied().unwrap_or_default();
             watched.is_confirmed_by_peers = witnesses >= WITNESSES_MIN && witnesses * 2 > watchers;
         }
+    }
+
+    /// `None`: [`Liveness::overdue`] may be called now.
+    pub fn paused_until(&self, now: Timestamp) -> Option<Timestamp> {
+        let pause = Duration::from_millis(self.nodes.len() as u64 * CHECK_PAUSE_MILLIS / 1_000);
+        Some(self.last_check + pause.min(CHECK_PAUSE_MAX)).filter(|it| now < *it)
     }
 
     /// The nodes that have failed. May include nodes that are already marked as down.

@@ -13,12 +13,14 @@ use common::service::{Service, ServicePhase};
 use common::task::{DesiredState, Task, TaskState};
 use common::{NetworkId, NodeId, ServiceId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 /// The last map that was sent, and the keys of entries that may have changed since.
 #[derive(Debug, Default)]
 pub struct NetworkMapBuilder {
     map: NetworkMap,
+    peers_digest: u64,
     peers: BTreeSet<NodeId>,
     segments: BTreeSet<NetworkId>,
     services: BTreeSet<ServiceId>,
@@ -36,6 +38,12 @@ impl NetworkMapBuilder {
         &self.map
     }
 
+    /// Without the peers if the agent has them already.
+    pub fn complete(&self, known_peers: Option<u64>) -> MapUpdate {
+        let complete = self.map.complete(known_peers == Some(self.peers_digest));
+        MapUpdate { peers_digest: Some(self.peers_digest), ..complete }
+    }
+
     pub fn on_event(&mut self, state: &State, event: Event) {
         match event {
             Event::ServiceChanged(service) => {
@@ -48,7 +56,7 @@ impl NetworkMapBuilder {
             Event::NetworkChanged(network) => self.segments.extend([network]),
             Event::NodeChanged(node) => {
                 self.peers.insert(node);
-                self.services.extend(state.tasks_on(node).map(|it| it.service));
+                self.services.extend(state.services_on(node));
                 // Attachable networks reserve addresses for every node of the cluster.
                 if state.node(node).is_some() != self.map.peers.contains_key(&node) {
                     self.segments.extend(state.networks().map(|it| it.id));
@@ -86,17 +94,23 @@ impl NetworkMapBuilder {
         let services = edits(services, &self.map.services, |id| service(state, state.service(id)?));
         let peers = std::mem::take(&mut self.peers);
         let segments = std::mem::take(&mut self.segments);
-        let update = MapUpdate {
-            is_complete: false,
+        let mut update = MapUpdate {
             key: (self.map.key.as_ref() != Some(&key)).then_some(key),
             peers: edits(peers, &self.map.peers, |id| peer(state, id)),
             segments: edits(segments, &self.map.segments, |id| segment(state, id)),
             services,
+            ..MapUpdate::default()
         };
         if update == MapUpdate::default() {
             return None;
         }
         self.map.update(update.clone());
+        if update.peers != Edits::default() {
+            let mut hasher = DefaultHasher::new();
+            self.map.peers.hash(&mut hasher);
+            self.peers_digest = hasher.finish();
+            update.peers_digest = Some(self.peers_digest);
+        }
         Some(update)
     }
 }

@@ -108,6 +108,11 @@ impl Leader {
             let known = self.state.task(task).filter(|it| it.placement.node() == Some(node));
             let Some(known) = known else { continue };
             self.reported.observe(task, observed.clone(), now);
+            // Agents report all tasks to a new leader.
+            if observed.state == known.status.state {
+                self.reported.forget_stored(known);
+                continue;
+            }
             // The planner may start a task that has become ready.
             if observed.state == TaskState::Ready {
                 self.planner.mark_dirty(known.service);

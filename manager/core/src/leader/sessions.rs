@@ -1,20 +1,21 @@
 //! Sessions of connected agents, with what each agent has received.
 
 use super::Output;
+use super::rounds::Rounds;
 use super::scaled_services::ScaledServices;
-use crate::leader::assignments::{self, SentAssignments};
+use crate::leader::assignments;
 use crate::leader::config_assignments::{self, SentConfigs};
 use crate::leader::network_map::NetworkMapBuilder;
 use crate::state::State;
 use crate::state::change::Event;
 use crate::state::volumes;
-use common::assignment::AssignmentSet;
+use common::assignment::{AssignedTasks, AssignmentSet};
 use common::config::ConfigSet;
 use common::image::NodeImage;
 use common::network::map::MapUpdate;
 use common::node::{DownReason, Node, NodeDescription, NodeKind, Role};
 use common::secret::Secret;
-use common::{NodeId, Timestamp, WallTime};
+use common::{NodeId, TaskId, Timestamp, WallTime};
 use common::{ServiceId, load::ScalingMetrics};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -34,6 +35,15 @@ pub struct Hello {
     pub volumes: Option<BTreeSet<String>>,
     pub kind: NodeKind,
     pub address: SocketAddr,
+    pub digests: Digests,
+}
+
+/// Of what an agent has received in earlier sessions. If that is still valid, it is not sent again:
+/// after an election, all nodes connect at the same time.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Digests {
+    pub peers: Option<u64>,
+    pub assignments: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,16 +104,26 @@ pub struct Membership {
 #[derive(Debug)]
 struct Session {
     node: NodeId,
-    sent_assignments: SentAssignments,
+    sent_assignments: AssignedTasks,
     sent_configs: SentConfigs,
     sent_volume_removals: BTreeSet<String>,
     membership: Membership,
+    heartbeat_period: Duration,
     /// Numbers of task report messages: the last one received, the last one in the current
     /// proposal, and the last one acknowledged to the agent.
     received: u64,
     in_proposal: u64,
     acknowledged: u64,
+    /// The next round sends the acknowledgement.
+    is_ack_due: bool,
     disconnect: DisconnectState,
+}
+
+impl Session {
+    fn take_ack(&mut self) -> Option<AgentCommand> {
+        let is_due = std::mem::take(&mut self.is_ack_due);
+        is_due.then_some(AgentCommand::StatusesCommitted(self.acknowledged))
+    }
 }
 
 /// A session whose agent has announced its disconnect stays open until that is committed.
@@ -118,8 +138,14 @@ enum DisconnectState {
 pub(super) struct Sessions {
     sessions: BTreeMap<SessionId, Session>,
     by_node: BTreeMap<NodeId, SessionId>,
-    changed: BTreeSet<NodeId>,
+    /// Nodes for the next round, with their tasks that may have changed.
+    changed: BTreeMap<NodeId, BTreeMap<TaskId, ServiceId>>,
+    rounds: Rounds,
+    /// Sessions with reports, or a disconnect, that wait for a commit.
+    unacknowledged: BTreeSet<SessionId>,
     members_changed: bool,
+    /// Of workers and of managers. `None`: outdated.
+    memberships: Option<[Membership; 2]>,
     scaled: ScaledServices,
     /// Common to all sessions: every agent has received the same version.
     map: NetworkMapBuilder,
@@ -132,8 +158,11 @@ impl Sessions {
         Sessions {
             sessions: BTreeMap::new(),
             by_node: BTreeMap::new(),
-            changed: BTreeSet::new(),
+            changed: BTreeMap::new(),
+            rounds: Rounds::default(),
+            unacknowledged: BTreeSet::new(),
             members_changed: false,
+            memberships: None,
             scaled: ScaledServices::new(state),
             map: NetworkMapBuilder::new(state),
             out: Vec::new(),
@@ -159,37 +188,57 @@ impl Sessions {
         state: &State,
         node: &Node,
         heartbeat_period: Duration,
+        digests: Digests,
     ) {
         if let Some(old) = self.of_node(node.id) {
             self.close(old);
         }
-        self.send_map(state);
-        let membership = membership(state, node.spec.role);
+        // Only tasks need the newest map. Otherwise each join would start a round.
+        if state.load(node.id).tasks > 0 {
+            self.send_map(state);
+        }
+        let membership = self.memberships(state)[node.spec.role as usize].clone();
         let (configs, sent_configs) = config_assignments::complete(state, node.id);
-        let (set, sent_assignments) = assignments::complete(state, node.id);
+        let (set, sent_assignments) = assignments::first(state, node.id, digests.assignments);
         let session = Session {
             node: node.id,
             sent_assignments,
             sent_configs,
             sent_volume_removals: BTreeSet::new(),
             membership: membership.clone(),
+            heartbeat_period,
             received: 0,
             in_proposal: 0,
             acknowledged: 0,
+            is_ack_due: false,
             disconnect: DisconnectState::No,
         };
         let node_name = node.name.to_string();
         self.send(id, AgentCommand::Welcome { node_name, heartbeat_period, membership });
         self.send(id, AgentCommand::Configs(configs));
         if self.map.map().key.is_some() {
-            self.send(id, AgentCommand::NetworkMap(self.map.map().complete()));
+            self.send(id, AgentCommand::NetworkMap(self.map.complete(digests.peers)));
         }
         self.send(id, AgentCommand::Assignments(set));
         self.sessions.insert(id, session);
         self.by_node.insert(node.id, id);
-        self.changed.insert(node.id);
+        self.changed.entry(node.id).or_default();
         if !self.scaled.services.is_empty() {
             self.send(id, AgentCommand::ScaledServices(self.scaled.services.clone()));
+        }
+    }
+
+    /// The period grows with the cluster. Then the agent gets another welcome.
+    pub(super) fn set_heartbeat_period(&mut self, id: SessionId, state: &State, period: Duration) {
+        if let Some(session) = self.sessions.get_mut(&id)
+            && std::mem::replace(&mut session.heartbeat_period, period) != period
+            && let Some(node) = state.node(session.node)
+        {
+            let (node_name, membership) = (node.name.to_string(), session.membership.clone());
+            self.send(
+                id,
+                AgentCommand::Welcome { node_name, heartbeat_period: period, membership },
+            );
         }
     }
 
@@ -210,6 +259,7 @@ impl Sessions {
     }
 
     pub(super) fn begin_disconnect(&mut self, session: SessionId) -> Option<NodeId> {
+        self.unacknowledged.insert(session);
         let session = self.sessions.get_mut(&session)?;
         session.disconnect = DisconnectState::Announced;
         Some(session.node)
@@ -229,13 +279,26 @@ impl Sessions {
     pub(super) fn on_event(&mut self, state: &State, event: Event) {
         self.map.on_event(state, event);
         self.scaled.on_event(state, event);
-        self.members_changed |=
-            matches!(event, Event::NodeChanged(_) | Event::ClusterChanged | Event::Resync);
-        if let Event::TaskChanged { node, .. } = event {
-            self.changed.extend(node);
-        } else if matches!(event, Event::VolumesChanged | Event::Resync) {
-            self.changed.extend(self.by_node.keys());
+        if matches!(event, Event::NodeChanged(_) | Event::ClusterChanged | Event::Resync) {
+            (self.members_changed, self.memberships) = (true, None);
         }
+        if let Event::TaskChanged { node: Some(node), service, task } = event {
+            self.changed.entry(node).or_default().insert(task, service);
+        } else if matches!(event, Event::VolumesChanged | Event::Resync) {
+            for Session { node, sent_assignments, .. } in self.sessions.values() {
+                let tasks = self.changed.entry(*node).or_default();
+                if event == Event::Resync {
+                    // The service of a removed task is not needed.
+                    tasks.extend(sent_assignments.0.keys().map(|it| (*it, ServiceId::default())));
+                    tasks.extend(state.tasks_on(*node).map(|it| (it.id, it.service)));
+                }
+            }
+        }
+    }
+
+    fn memberships(&mut self, state: &State) -> &[Membership; 2] {
+        let of_roles = || [Role::Worker, Role::Manager].map(|it| membership(state, it));
+        self.memberships.get_or_insert_with(of_roles)
     }
 
     fn send_scaled_services(&mut self) {
@@ -254,14 +317,16 @@ impl Sessions {
         }
     }
 
-    pub(super) fn received(&mut self, session: SessionId, number: u64) {
-        if let Some(session) = self.sessions.get_mut(&session) {
+    pub(super) fn received(&mut self, id: SessionId, number: u64) {
+        if let Some(session) = self.sessions.get_mut(&id) {
+            self.unacknowledged.insert(id);
             session.received = session.received.max(number);
         }
     }
 
     pub(super) fn proposal_started(&mut self) {
-        for session in self.sessions.values_mut() {
+        for id in &self.unacknowledged {
+            let Some(session) = self.sessions.get_mut(id) else { continue };
             session.in_proposal = session.received;
             if session.disconnect == DisconnectState::Announced {
                 session.disconnect = DisconnectState::InProposal;
@@ -271,16 +336,20 @@ impl Sessions {
 
     pub(super) fn proposal_committed(&mut self) {
         let mut done = Vec::new();
-        for (id, session) in &mut self.sessions {
+        self.unacknowledged.retain(|id| {
+            let Some(session) = self.sessions.get_mut(id) else { return false };
             if session.in_proposal > session.acknowledged {
-                session.acknowledged = session.in_proposal;
-                let message = AgentCommand::StatusesCommitted(session.acknowledged);
-                self.out.push(Output::Send { session: *id, message });
+                (session.acknowledged, session.is_ack_due) = (session.in_proposal, true);
+                self.changed.entry(session.node).or_default();
             }
             if session.disconnect == DisconnectState::InProposal {
+                self.out.extend(
+                    session.take_ack().map(|message| Output::Send { session: *id, message }),
+                );
                 done.push(*id);
             }
-        }
+            session.received > session.acknowledged || session.disconnect != DisconnectState::No
+        });
         done.into_iter().for_each(|session| self.close(session));
     }
 
@@ -290,20 +359,37 @@ impl Sessions {
         self.proposal_committed();
     }
 
-    pub(super) fn send_changes(&mut self, state: &State) {
+    /// Returns when to call it again, if the changes have to wait.
+    pub(super) fn send_changes(
+        &mut self,
+        state: &State,
+        has_backlog: bool,
+        now: Timestamp,
+    ) -> Option<Timestamp> {
+        let paused_until = self.rounds.paused_until(has_backlog, now);
+        if paused_until.is_none() {
+            let before = self.out.len();
+            self.send_round(state);
+            self.rounds.sent((self.out.len() - before).min(self.sessions.len()), now);
+        }
+        paused_until
+    }
+
+    fn send_round(&mut self, state: &State) {
         self.send_map(state);
         self.send_scaled_services();
-        for node in std::mem::take(&mut self.changed) {
+        for (node, tasks) in std::mem::take(&mut self.changed) {
             let Some(id) = self.of_node(node) else { continue };
             let Some(session) = self.sessions.get_mut(&id) else { continue };
             let configs = config_assignments::difference(state, node, &mut session.sent_configs);
-            let set = assignments::difference(state, node, &mut session.sent_assignments);
+            let set = assignments::difference(state, &tasks, &mut session.sent_assignments);
             let removals = volumes::volumes_to_remove(state, node);
             let removals = (removals != session.sent_volume_removals).then_some(removals);
             if let Some(removals) = &removals {
                 session.sent_volume_removals.clone_from(removals);
             }
             let messages = [
+                session.take_ack(),
                 configs.map(AgentCommand::Configs),
                 set.map(AgentCommand::Assignments),
                 removals.map(AgentCommand::RemoveVolumes),
@@ -311,7 +397,7 @@ impl Sessions {
             messages.into_iter().flatten().for_each(|it| self.send(id, it));
         }
         if std::mem::take(&mut self.members_changed) {
-            let of_role = [Role::Worker, Role::Manager].map(|it| membership(state, it));
+            let of_role = self.memberships(state).clone();
             for (id, session) in &mut self.sessions {
                 let Some(node) = state.node(session.node) else { continue };
                 let membership = &of_role[node.spec.role as usize];

@@ -11,7 +11,7 @@ use common::platform::Platform;
 use common::service::Service;
 use common::task::TaskState;
 use common::{NodeId, Timestamp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The nodes that run a new service copy its image themselves.
@@ -55,11 +55,13 @@ impl SpareCopies {
         if is_task_waiting(state, reported) {
             return None;
         }
+        let mut checked = BTreeSet::new();
         let copy = state.active_services().find_map(|service| {
             let container = &service.spec.task.container;
             let is_due = container.image_share != ImageShare::Never
                 && (now.since(service.updated.at) >= DEPLOYMENT_TIME
-                    || is_deployed(state, service, now));
+                    || is_deployed(state, service, now))
+                && checked.insert(container.image.full());
             is_due.then(|| self.copy_of(&container.image, state, reported, now)).flatten()
         })?;
         let attempts = self.0.entry((copy.node, copy.image.full().to_owned())).or_default();
@@ -86,7 +88,7 @@ impl SpareCopies {
         }
         // There may be one version for each platform.
         let is_only = |it: &&&NodeImage| {
-            sources.iter().filter(|other| other.version == it.version).count() == 1
+            sources.iter().filter(|other| other.version == it.version).nth(1).is_none()
         };
         sources.iter().filter(is_only).find_map(|it| {
             let is_suitable = |node: &Node| !has_image(node) && self.may_try(node.id, image, now);

@@ -12,7 +12,7 @@ use common::task::{
     DesiredState, Failure, Observation, Placement, Slot, Task, TaskState, TaskStatus,
 };
 use common::{IdGen, NodeId, ServiceId, Stamp, TaskId, Timestamp, Version};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -23,15 +23,24 @@ pub struct Draft<'a> {
     pub reported: &'a ReportedState,
     pub now: Stamp,
     ids: &'a mut IdGen,
-    /// `None`: the plan removes the task.
-    tasks: BTreeMap<TaskId, Option<Task>>,
+    tasks: BTreeMap<TaskId, ChangedTask<'a>>,
     created_of: BTreeMap<ServiceId, Vec<TaskId>>,
+    /// Services with a stored task in `tasks`.
+    changed_services: BTreeSet<ServiceId>,
     nodes: BTreeMap<NodeId, Node>,
     /// Changes that the maps above do not contain.
     others: Vec<Change>,
     wake_at: Option<Timestamp>,
     /// Prepared tasks that must not start yet.
     waiting: BTreeMap<TaskId, PendingReason>,
+}
+
+#[derive(Debug)]
+struct ChangedTask<'a> {
+    /// `None`: the plan creates the task.
+    stored: Option<&'a Task>,
+    /// `None`: the plan removes the task.
+    planned: Option<Box<Task>>,
 }
 
 impl<'a> Draft<'a> {
@@ -48,6 +57,7 @@ impl<'a> Draft<'a> {
             ids,
             tasks: BTreeMap::new(),
             created_of: BTreeMap::new(),
+            changed_services: BTreeSet::new(),
             nodes: BTreeMap::new(),
             others: Vec::new(),
             wake_at: None,
@@ -57,20 +67,21 @@ impl<'a> Draft<'a> {
 
     pub fn task(&self, id: TaskId) -> Option<&Task> {
         match self.tasks.get(&id) {
-            Some(changed) => changed.as_ref(),
+            Some(changed) => changed.planned.as_deref(),
             None => self.state.task(id).map(|it| &**it),
         }
     }
 
     pub fn tasks_of(&self, service: ServiceId) -> impl Iterator<Item = &Task> {
         let created = self.created_of.get(&service).into_iter().flatten();
+        let is_changed = self.changed_services.contains(&service);
         self.state
             .tasks_of(service)
-            .filter_map(|it| match self.tasks.get(&it.id) {
-                Some(changed) => changed.as_ref(),
+            .filter_map(move |it| match is_changed.then(|| self.tasks.get(&it.id)).flatten() {
+                Some(changed) => changed.planned.as_deref(),
                 None => Some(&**it),
             })
-            .chain(created.filter_map(|id| self.tasks.get(id)?.as_ref()))
+            .chain(created.filter_map(|id| self.tasks.get(id)?.planned.as_deref()))
     }
 
     pub fn node(&self, id: NodeId) -> Option<&Node> {
@@ -101,16 +112,16 @@ impl<'a> Draft<'a> {
         self.created_of.values().map(Vec::len).sum()
     }
 
-    /// Resources reserved by the live tasks of each node, including this plan's tasks.
-    pub fn loads(&self) -> BTreeMap<NodeId, Load> {
+    /// Resources reserved by the live tasks of each node, including this plan's tasks. In the order
+    /// of [`Draft::nodes`].
+    pub fn loads(&self) -> Vec<Load> {
         let mut loads: BTreeMap<NodeId, Load> =
             self.state.nodes().map(|it| (it.id, self.state.load(it.id))).collect();
-        for (id, changed) in &self.tasks {
-            let old = self.state.task(*id).map(|it| &**it);
-            self.update_load(&mut loads, old, false);
-            self.update_load(&mut loads, changed.as_ref(), true);
+        for ChangedTask { stored, planned } in self.tasks.values() {
+            self.update_load(&mut loads, *stored, false);
+            self.update_load(&mut loads, planned.as_deref(), true);
         }
-        loads
+        loads.into_values().collect()
     }
 
     fn update_load(&self, loads: &mut BTreeMap<NodeId, Load>, task: Option<&Task>, add: bool) {
@@ -155,21 +166,19 @@ impl<'a> Draft<'a> {
         desired: DesiredState,
     ) {
         let id = self.ids.task();
-        self.tasks.insert(
+        let task = Task {
             id,
-            Some(Task {
-                id,
-                service: service.id,
-                slot,
-                template,
-                placement: Placement::Unplaced,
-                desired,
-                status: TaskStatus { state: TaskState::New, since: self.now, failure: None },
-                created: self.now,
-                ran: None,
-                addresses: BTreeMap::new(),
-            }),
-        );
+            service: service.id,
+            slot,
+            template,
+            placement: Placement::Unplaced,
+            desired,
+            status: TaskStatus { state: TaskState::New, since: self.now, failure: None },
+            created: self.now,
+            ran: None,
+            addresses: BTreeMap::new(),
+        };
+        self.tasks.insert(id, ChangedTask { stored: None, planned: Some(Box::new(task)) });
         self.created_of.entry(service.id).or_default().push(id);
     }
 
@@ -192,7 +201,7 @@ impl<'a> Draft<'a> {
     }
 
     pub fn remove_task(&mut self, task: TaskId) {
-        self.tasks.insert(task, None);
+        self.changed(task).planned = None;
     }
 
     /// Applies an agent's report, if the task is assigned to that node and the state is newer.
@@ -255,10 +264,17 @@ impl<'a> Draft<'a> {
     }
 
     fn change(&mut self, id: TaskId, change: impl FnOnce(&mut Task)) {
-        let stored = || self.state.task(id).map(|it| (**it).clone());
-        if let Some(task) = self.tasks.entry(id).or_insert_with(stored) {
+        if let Some(task) = &mut self.changed(id).planned {
             change(task);
         }
+    }
+
+    fn changed(&mut self, id: TaskId) -> &mut ChangedTask<'a> {
+        self.tasks.entry(id).or_insert_with(|| {
+            let stored = self.state.task(id).map(|it| &**it);
+            self.changed_services.extend(stored.map(|it| it.service));
+            ChangedTask { stored, planned: stored.cloned().map(Box::new) }
+        })
     }
 
     /// The plan's changes to the state, in an order in which they can be applied.
@@ -269,10 +285,9 @@ impl<'a> Draft<'a> {
                 push_node_changes(id, old, node, &mut changes);
             }
         }
-        for (id, changed) in self.tasks {
-            let old = self.state.task(id);
-            match (old, changed) {
-                (None, Some(task)) => changes.push(Change::CreateTask(Box::new(task))),
+        for (id, ChangedTask { stored, planned }) in self.tasks {
+            match (stored, planned) {
+                (None, Some(task)) => changes.push(Change::CreateTask(task)),
                 (Some(_), None) => changes.push(Change::RemoveTask { task: id }),
                 (Some(old), Some(new)) => push_task_changes(old, &new, &mut changes),
                 (None, None) => {}

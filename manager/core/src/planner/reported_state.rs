@@ -5,13 +5,15 @@ use common::image::{ImageRef, NodeImage};
 use common::lease::LEASE_WITH_MARGIN;
 use common::load::{Load, NodeLoad};
 use common::node::Node;
-use common::task::{Observation, TaskState};
+use common::task::{Observation, Task, TaskState};
 use common::{NodeId, Stamp, TaskId, Timestamp};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 #[derive(Debug, Clone, Default)]
 pub struct ReportedState {
-    images: BTreeMap<NodeId, ImagesOfNode>,
+    images: BTreeMap<NodeId, Vec<NodeImage>>,
+    /// For each name or version: the nodes that have it, with its position in their `images`.
+    holders: BTreeMap<String, BTreeMap<NodeId, usize>>,
     volumes: BTreeMap<NodeId, BTreeSet<String>>,
     latest: BTreeMap<TaskId, (Observation, Stamp)>,
     clock_offset_millis: BTreeMap<NodeId, i64>,
@@ -26,11 +28,9 @@ pub struct ReportedState {
     task_loads: BTreeMap<TaskId, ([Load; 2], Timestamp)>,
 }
 
-#[derive(Debug, Clone, Default)]
-struct ImagesOfNode {
-    images: Vec<NodeImage>,
-    /// The position of an image by each of its names, and by its version.
-    names: BTreeMap<String, usize>,
+/// Each name of an image, and its version.
+fn names(image: &NodeImage) -> impl Iterator<Item = &String> {
+    image.references.iter().chain([&image.version])
 }
 
 impl ReportedState {
@@ -39,23 +39,40 @@ impl ReportedState {
     }
 
     pub fn set_images(&mut self, node: NodeId, images: Vec<NodeImage>) {
-        let mut names = BTreeMap::new();
+        self.forget_images(node);
         for (position, image) in images.iter().enumerate() {
-            names.extend(image.references.iter().map(|it| (it.clone(), position)));
-            names.insert(image.version.clone(), position);
+            for name in names(image) {
+                self.holders.entry(name.clone()).or_default().insert(node, position);
+            }
         }
-        self.images.insert(node, ImagesOfNode { images, names });
+        self.images.insert(node, images);
+    }
+
+    fn forget_images(&mut self, node: NodeId) {
+        for name in self.images.remove(&node).iter().flatten().flat_map(names) {
+            let Some(holders) = self.holders.get_mut(name) else { continue };
+            holders.remove(&node);
+            if holders.is_empty() {
+                self.holders.remove(name);
+            }
+        }
     }
 
     /// `None`: the node has not reported to this leader yet.
     pub fn has_image(&self, node: NodeId, image: &ImageRef) -> Option<bool> {
-        self.images.contains_key(&node).then(|| self.image(node, image).is_some())
+        self.finder(image)(node).map(|it| it.is_some())
     }
 
-    /// `None`: the node has no such image, or has not reported to this leader yet.
-    fn image(&self, node: NodeId, image: &ImageRef) -> Option<&NodeImage> {
-        let ImagesOfNode { images, names } = self.images.get(&node)?;
-        images.get(*names.get(image.full()).or_else(|| names.get(image.digest()?))?)
+    /// Finds the image on a node. `None`: the node has not reported to this leader yet.
+    pub(crate) fn finder<'a>(
+        &'a self,
+        image: &ImageRef,
+    ) -> impl Fn(NodeId) -> Option<Option<&'a NodeImage>> + use<'a> {
+        let holders = [Some(image.full()), image.digest()].map(|it| self.holders.get(it?));
+        move |node| {
+            let images = self.images.get(&node)?;
+            Some(holders.iter().flatten().find_map(|it| images.get(*it.get(&node)?)))
+        }
     }
 
     /// The nodes that can send the image to others, and what they have under its name.
@@ -64,12 +81,12 @@ impl ReportedState {
         nodes: impl Iterator<Item = &'a Node>,
         image: &ImageRef,
     ) -> impl Iterator<Item = (&'a Node, &'a NodeImage)> {
-        let nodes = nodes.filter(|it| !it.status.state.is_down());
-        nodes.filter_map(move |it| Some((it, self.image(it.id, image)?)))
+        let (nodes, find) = (nodes.filter(|it| !it.status.state.is_down()), self.finder(image));
+        nodes.filter_map(move |it| Some((it, find(it.id)??)))
     }
 
     pub fn images(&self, node: NodeId) -> impl Iterator<Item = &NodeImage> {
-        self.images.get(&node).into_iter().flat_map(|it| &it.images)
+        self.images.get(&node).into_iter().flatten()
     }
 
     /// `names`: all named volumes on the node.
@@ -102,6 +119,16 @@ impl ReportedState {
     pub fn message(&self, task: TaskId, state: TaskState) -> Option<&String> {
         let (latest, _) = self.latest.get(&task)?;
         Some(&latest.message).filter(|it| latest.state == state && !it.is_empty())
+    }
+
+    /// Drops the last report if the stored state says as much.
+    pub fn forget_stored(&mut self, task: &Task) {
+        if let Entry::Occupied(latest) = self.latest.entry(task.id)
+            && latest.get().0.state <= task.status.state
+            && latest.get().0.message.is_empty()
+        {
+            latest.remove();
+        }
     }
 
     pub fn forget_task(&mut self, task: TaskId) {
@@ -170,7 +197,7 @@ impl ReportedState {
 
     pub fn forget_node(&mut self, node: NodeId) {
         self.up_to_date.remove(&node);
-        self.images.remove(&node);
+        self.forget_images(node);
         self.volumes.remove(&node);
         self.clock_offset_millis.remove(&node);
         self.node_loads.remove(&node);

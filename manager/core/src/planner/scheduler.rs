@@ -23,9 +23,8 @@ use common::task::{DesiredState, Slot, Task};
 use common::update::UpdateOrder;
 use common::{NodeId, TaskId, Version};
 use filter::Candidate;
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
-use zones::Zones;
+use rank::Ranking;
+use std::collections::BTreeMap;
 
 /// Tasks of one service with the same template. They are placed in one pass.
 #[derive(Debug, Clone, Copy)]
@@ -71,73 +70,84 @@ pub(crate) fn room(draft: &Draft<'_>, service: &Service, limit: u32) -> u32 {
 
 fn place_group(
     draft: &mut Draft<'_>,
-    loads: &mut BTreeMap<NodeId, Load>,
+    loads: &mut [Load],
     group: TaskGroup<'_>,
     tasks: Vec<TaskId>,
     waiting: &mut BTreeMap<TaskId, PendingReason>,
 ) {
     let mut candidates = candidates(draft, loads, group);
-    let mut free = Vec::new();
+    let (mut free, mut ranking, mut live_tasks) = (Vec::new(), Ranking::default(), None);
     let is_pinned = volume_affinity::is_pinned_to_volume(group);
     for id in tasks {
         let Some(task) = draft.task(id) else { continue };
-        let is_replacement = release_replaced(draft, group, task, &mut candidates);
+        let replaced = (task.desired == DesiredState::Ready).then(|| {
+            let live_tasks = live_tasks.get_or_insert_with(|| live_tasks_by_slot(draft, group));
+            draft.task(*live_tasks.get(&task.slot)?.iter().find(|it| **it != id)?)
+        });
+        let replaced = replaced.flatten().filter(|it| it.placement.node().is_some());
+        if let Some(index) = replaced.and_then(|it| release(draft, group, it, &mut candidates)) {
+            ranking.update(&candidates, index);
+        }
         if is_pinned {
             volume_affinity::annotate(draft, group, &mut candidates);
             volume_affinity::await_reports(draft, group, task, &mut candidates);
+            ranking = Ranking::default();
         }
-        let suitable = match task.slot {
-            Slot::Replica(_) if is_pinned || is_replacement => &mut candidates[..],
-            Slot::Replica(_) => {
-                free.push(id);
-                continue;
+        match task.slot {
+            Slot::Replica(_) if is_pinned || replaced.is_some() => {
+                place_on_best(draft, group, (&mut candidates, &mut ranking), vec![id], waiting);
             }
-            Slot::Node(node) => match candidates.iter_mut().find(|it| it.node == node) {
-                Some(candidate) => std::slice::from_mut(candidate),
-                None => continue,
-            },
-        };
-        place_on_best(draft, group, suitable, vec![id], waiting);
+            Slot::Replica(_) => free.push(id),
+            Slot::Node(node) => {
+                let Some(index) = index_of(&candidates, node) else { continue };
+                let only = (&mut candidates[index..=index], &mut Ranking::default());
+                place_on_best(draft, group, only, vec![id], waiting);
+            }
+        }
     }
-    place_on_best(draft, group, &mut candidates, free, waiting);
-    loads.extend(candidates.into_iter().map(|it| (it.node, it.load)));
+    place_on_best(draft, group, (&mut candidates, &mut ranking), free, waiting);
+    loads.iter_mut().zip(candidates).for_each(|(load, it)| *load = it.load);
 }
 
-/// Whether the task is prepared to replace another one. With the order `stop-first`, it may use the
-/// resources of that one.
-fn release_replaced(
+fn live_tasks_by_slot(draft: &Draft<'_>, group: TaskGroup<'_>) -> BTreeMap<Slot, Vec<TaskId>> {
+    let mut slots: BTreeMap<Slot, Vec<TaskId>> = BTreeMap::new();
+    for task in draft.tasks_of(group.service.id).filter(|it| it.is_live()) {
+        slots.entry(task.slot).or_default().push(task.id);
+    }
+    slots
+}
+
+/// With the order `stop-first`, a replacement may use the resources of the task that it replaces.
+/// Returns the index of the candidate that has more room now.
+fn release(
     draft: &Draft<'_>,
     group: TaskGroup<'_>,
-    task: &Task,
+    replaced: &Task,
     candidates: &mut [Candidate],
-) -> bool {
-    if task.desired != DesiredState::Ready {
-        return false;
+) -> Option<usize> {
+    if rolling_update::order(group.service) != UpdateOrder::StopFirst {
+        return None;
     }
-    let is_replaced = |it: &&Task| it.slot == task.slot && it.id != task.id && it.is_live();
-    let Some(previous) = draft.tasks_of(task.service).find(is_replaced) else { return false };
-    let candidate = candidates.iter_mut().find(|it| Some(it.node) == previous.placement.node());
-    if let (Some(candidate), Some(spec)) = (candidate, draft.spec(previous))
-        && rolling_update::order(group.service) == UpdateOrder::StopFirst
-    {
-        candidate.release(spec);
-    }
-    previous.placement.node().is_some()
+    let index = index_of(candidates, replaced.placement.node()?)?;
+    candidates[index].release(draft.spec(replaced)?);
+    Some(index)
 }
 
-fn candidates(
-    draft: &Draft<'_>,
-    loads: &BTreeMap<NodeId, Load>,
-    group: TaskGroup<'_>,
-) -> Vec<Candidate> {
-    let candidate = |node: &Node| Candidate {
+/// Candidates are sorted by node ID.
+fn index_of(candidates: &[Candidate], node: NodeId) -> Option<usize> {
+    candidates.binary_search_by_key(&node, |it| it.node).ok()
+}
+
+fn candidates(draft: &Draft<'_>, loads: &[Load], group: TaskGroup<'_>) -> Vec<Candidate> {
+    let candidate = |(load, node): (&Load, &Node)| Candidate {
         node: node.id,
         total: node.description.resources,
-        load: loads.get(&node.id).copied().unwrap_or_default(),
+        load: *load,
         is_only_choice: group.service.spec.mode.is_per_node(),
         ..Candidate::default()
     };
-    let mut candidates: Vec<Candidate> = draft.nodes().map(candidate).collect();
+    let mut candidates = Vec::with_capacity(loads.len());
+    candidates.extend(loads.iter().zip(draft.nodes()).map(candidate));
     rank::count_service(draft, group, &mut candidates);
     zones::annotate(draft, group, &mut candidates);
     images::annotate(draft, group, &mut candidates);
@@ -151,38 +161,19 @@ fn candidates(
 fn place_on_best(
     draft: &mut Draft<'_>,
     group: TaskGroup<'_>,
-    candidates: &mut [Candidate],
+    (candidates, ranking): (&mut [Candidate], &mut Ranking),
     tasks: Vec<TaskId>,
     waiting: &mut BTreeMap<TaskId, PendingReason>,
 ) {
-    if tasks.is_empty() {
-        return;
-    }
-    let mut zones = Zones::count(candidates);
-    // The heap holds rank and index in `candidates` of each node that can take another task.
-    let mut heap: BinaryHeap<Reverse<(rank::Rank, usize)>> = candidates
-        .iter()
-        .enumerate()
-        .filter(|(_, it)| filter::check(draft, group.spec, it).is_ok())
-        .map(|(index, it)| Reverse((rank::rank(it, &zones), index)))
-        .collect();
     let mut tasks = tasks.into_iter();
-    while !tasks.as_slice().is_empty()
-        && let Some(Reverse((known, index))) = heap.pop()
+    while let Some(&task) = tasks.as_slice().first()
+        && let Some(index) = ranking.pop_best(candidates)
     {
-        let candidate = &mut candidates[index];
-        let rank = rank::rank(candidate, &zones);
-        if rank > known {
-            // Another node of its zone has got a task since.
-            heap.push(Reverse((rank, index)));
-            continue;
-        }
-        let Some(task) = tasks.next() else { break };
-        draft.place(task, candidate.node);
-        candidate.take(group.spec);
-        zones.add(candidate, 1);
-        if filter::check(draft, group.spec, candidate).is_ok() {
-            heap.push(Reverse((rank::rank(candidate, &zones), index)));
+        if filter::check(draft, group.spec, &candidates[index]).is_ok() {
+            tasks.next();
+            draft.place(task, candidates[index].node);
+            candidates[index].take(group.spec);
+            ranking.task_added(candidates, index);
         }
     }
     if !tasks.as_slice().is_empty() {

@@ -51,7 +51,9 @@ fn volumes_to_rehome(draft: &Draft<'_>, task: &Task, node: NodeId) -> Vec<String
 /// Records changes in the node's volumes: new ones that its tasks mount, removed ones and new
 /// homes.
 pub(crate) fn record_reported_volumes(draft: &mut Draft<'_>, node: NodeId) {
-    if draft.node(node).is_none() {
+    let has_no_volumes = draft.state.volumes().next().is_none()
+        && draft.reported.volumes_of(node).is_none_or(BTreeSet::is_empty);
+    if draft.node(node).is_none() || has_no_volumes {
         return;
     }
     // Without tasks that this plan removes.

@@ -19,6 +19,7 @@ pub use subnets::overlay_node_subnet;
 pub(crate) use tasks::fixed_addresses;
 
 use crate::state::State;
+use crate::state::shared_map::SharedMap;
 use common::network::{Network, Subnet};
 use common::{NetworkId, NodeId};
 use serde::{Deserialize, Serialize};
@@ -31,7 +32,7 @@ use std::sync::Arc;
 pub struct Addresses {
     pub(crate) networks: BTreeMap<NetworkId, Arc<NetworkAllocation>>,
     /// Each node's number determines its overlay address.
-    pub(crate) numbers: BTreeMap<NodeId, u16>,
+    pub(crate) numbers: SharedMap<NodeId, u16>,
     /// Last allocated node number and subnet. Allocation continues after them, so a freed value is
     /// reused as late as possible.
     pub(crate) last_number: u16,

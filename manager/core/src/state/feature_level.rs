@@ -8,6 +8,9 @@ use common::node::Role;
 pub(super) const FAILED_VERSIONS_LEVEL: u32 = 3;
 /// From this level on, managers record events and their authors.
 pub(super) const EVENT_LOG_LEVEL: u32 = 4;
+/// From this level on, nodes get addresses from a second subnet when the first one is full.
+pub(super) const SECOND_NODE_SUBNET_LEVEL: u32 = 6;
+const COMPRESSION_LEVEL: u32 = 6;
 
 impl State {
     /// The names of the nodes that need an upgrade before this change.
@@ -19,6 +22,12 @@ impl State {
                 && it.has_connected()
                 && it.description.feature_level < feature_level(change)
         })
+    }
+
+    /// Until all managers can read compressed data, a user may go back to an older version.
+    pub fn allows_compression(&self) -> bool {
+        self.nodes().any(|it| it.spec.role == Role::Manager && it.has_connected())
+            && self.has_feature_level(COMPRESSION_LEVEL)
     }
 
     /// Whether all managers apply changes by the rules of this level.

@@ -27,6 +27,7 @@ fn leader() -> Leader {
     state.apply(Version(1), &Batch::new(now(), Atomicity::BestEffort, changes));
     let mut leader = Leader::new(NodeId(2), Arc::new(state), IdGen::from_seed(1), None, now());
     let hello = Hello {
+        digests: Default::default(),
         description: NodeDescription::default(),
         images: Some(Vec::new()),
         volumes: Some(BTreeSet::new()),

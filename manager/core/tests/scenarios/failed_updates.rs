@@ -306,14 +306,14 @@ fn no_rollback_to_a_port_that_another_service_publishes_now() {
             web.1 on a prepared bad:1
             --
             next plan in 599997 ms
-            --
-            next plan in 599996 ms
             web.1 on a shutdown
             --
-            next plan in 599994 ms
+            next plan in 599995 ms
             web.1 on a running
             --
             next plan in 5000 ms
+            --
+            next plan in 4999 ms
             --
             next plan in 4999 ms
             web paused: 1 of 1 tasks failed: task: non-zero exit (1)

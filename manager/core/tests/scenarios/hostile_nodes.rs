@@ -15,6 +15,7 @@ fn stored_key(reported: PublicKey) -> Option<PublicKey> {
     owner.description.public_key = Some(PublicKey([1; 32]));
     let other = node(NodeId(2), "b", "linux/amd64");
     let hello = Hello {
+        digests: Default::default(),
         description: NodeDescription { public_key: Some(reported), ..Default::default() },
         images: None,
         volumes: None,

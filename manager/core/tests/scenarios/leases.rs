@@ -34,6 +34,7 @@ fn leader() -> Leader {
     let ids = IdGen::from_seed(1);
     let mut leader = Leader::new(NodeId(2), Arc::new(state()), ids, None, at(1_000));
     let hello = Hello {
+        digests: Default::default(),
         description: NodeDescription::default(),
         images: Some(Vec::new()),
         volumes: Some(BTreeSet::new()),

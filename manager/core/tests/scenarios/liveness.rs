@@ -15,7 +15,6 @@ const LEADER: NodeId = NodeId(100);
 const NODES: u64 = 5;
 /// The retransmission timeout of TCP.
 const RETRANSMIT_AFTER: u64 = 200;
-const UNREACHABLE_AFTER: u64 = 1_000;
 
 /// The intervals between TCP retransmissions.
 #[derive(Debug, Clone, Copy)]
@@ -54,12 +53,26 @@ struct LinkProfile {
     every: u64,
     shortest: u64,
     longest: u64,
+    /// When peers report a pause. That is later if the kernel still answers their probes.
+    unreachable_after: u64,
 }
 
-const CABLE: LinkProfile =
-    LinkProfile { name: "cable", jitter: 5, every: HOUR * 1_000, shortest: 0, longest: 1 };
-const SWAP: LinkProfile =
-    LinkProfile { name: "swapping", jitter: 50, every: 10_000, shortest: 500, longest: 4_000 };
+const CABLE: LinkProfile = LinkProfile {
+    name: "cable",
+    jitter: 5,
+    every: HOUR * 1_000,
+    shortest: 0,
+    longest: 1,
+    unreachable_after: 600,
+};
+const SWAP: LinkProfile = LinkProfile {
+    name: "swapping",
+    jitter: 50,
+    every: 10_000,
+    shortest: 500,
+    longest: 4_000,
+    unreachable_after: 1_000,
+};
 const PROFILES: [LinkProfile; 6] = [
     CABLE,
     LinkProfile { name: "power-save Wi-Fi", jitter: 300, ..CABLE },
@@ -69,9 +82,24 @@ const PROFILES: [LinkProfile; 6] = [
         every: 60_000,
         shortest: 200,
         longest: 1_200,
+        ..CABLE
     },
-    LinkProfile { name: "bad Wi-Fi", jitter: 300, every: 20_000, shortest: 200, longest: 3_000 },
-    LinkProfile { name: "slow SD card", jitter: 5, every: 30_000, shortest: 100, longest: 2_500 },
+    LinkProfile {
+        name: "bad Wi-Fi",
+        jitter: 300,
+        every: 20_000,
+        shortest: 200,
+        longest: 3_000,
+        ..CABLE
+    },
+    LinkProfile {
+        name: "slow SD card",
+        jitter: 5,
+        every: 30_000,
+        shortest: 100,
+        longest: 2_500,
+        ..SWAP
+    },
     SWAP,
 ];
 
@@ -117,10 +145,10 @@ enum Message {
 }
 
 /// The reports of the other nodes. In the worst case a pause affects the links to all of them.
-fn peer_reports(pauses: &[Pause]) -> impl Iterator<Item = (u64, Message)> {
-    let long = pauses.iter().filter(|it| it.length > UNREACHABLE_AFTER);
-    long.flat_map(|it| {
-        let unreachable = (it.begin + UNREACHABLE_AFTER, Message::Unreachable);
+fn peer_reports(pauses: &[Pause], after: u64) -> impl Iterator<Item = (u64, Message)> {
+    let long = pauses.iter().filter(move |it| it.length > after);
+    long.flat_map(move |it| {
+        let unreachable = (it.begin + after, Message::Unreachable);
         [unreachable, (it.begin + it.length, Message::Reachable)]
     })
 }
@@ -198,7 +226,8 @@ fn one_hour(
         let pauses = pauses(profile, rng);
         let heartbeats = arrivals(profile, backoff, &pauses, rng);
         let heartbeats = heartbeats.into_iter().map(|at| (at, Message::Heartbeat));
-        let reports = peer_reports(&pauses).filter(|_| peers == Peers::Report);
+        let reports =
+            peer_reports(&pauses, profile.unreachable_after).filter(|_| peers == Peers::Report);
         messages.insert(node, heartbeats.chain(reports).collect());
     }
     messages
@@ -236,10 +265,10 @@ fn nodes_on_bad_links_and_busy_machines() {
         moves in 100 hours     skep   with TCP's backoff  with witnesses   fixed 2 s       longest gap
         cable                     0                   0                0           0            555 ms
         power-save Wi-Fi          0                   0                0           0            848 ms
-        roaming Wi-Fi             0                   0                3           0           1763 ms
-        bad Wi-Fi                41                  55               62        2556           3721 ms
-        slow SD card             42                 138               77         844           2941 ms
-        swapping                 54                  84               78        9579           4506 ms
+        roaming Wi-Fi             0                   0               42           0           1763 ms
+        bad Wi-Fi                41                  55               79        2556           3721 ms
+        slow SD card             42                 138               82         844           2941 ms
+        swapping                 54                  84               83        9579           4506 ms
     "#]]
     .assert_eq(&table);
 }

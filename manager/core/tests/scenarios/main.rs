@@ -17,6 +17,7 @@ mod images;
 #[path = "../shared/invariants.rs"]
 mod invariants;
 mod jobs;
+mod large_clusters;
 mod leases;
 mod liveness;
 mod log_reader;

@@ -462,10 +462,10 @@ fn generic_resources_are_counted() {
             web.3 on a remove
             --
             --
+            --
             web.3 removed
             --
             web.1 removed
-            --
             --
             service web dropped
             web.2 removed

@@ -18,9 +18,9 @@ use agent_core::container::{
 use agent_core::leased_state;
 use agent_core::reports::{Outbox, TaskReport};
 use agent_core::worker::{Action, AgentStart, Input as WorkerInput, Worker};
-use common::assignment::AssignmentSet;
+use common::assignment::{AssignedTasks, AssignmentSet};
 use common::{NodeId, TaskId, Timestamp};
-use manager_core::leader::{AgentCommand, Disconnect, Heartbeat, Input, SessionId};
+use manager_core::leader::{AgentCommand, Digests, Disconnect, Heartbeat, Input, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 use watch::Watch;
 
@@ -72,6 +72,8 @@ pub(crate) struct Agent {
     worker: Worker,
     outbox: Outbox,
     session: Option<Session>,
+    /// `None` before the first complete assignments.
+    assigned: Option<AssignedTasks>,
     heartbeats: u64,
     /// When each heartbeat was sent, by number.
     sent: BTreeMap<u64, u64>,
@@ -94,7 +96,6 @@ struct Session {
     id: SessionId,
     /// When the leader last replied to a heartbeat.
     replied: u64,
-    has_complete_assignments: bool,
     /// Reports without an acknowledgement, by message number.
     unacknowledged: BTreeMap<u64, Vec<TaskReport>>,
 }
@@ -106,6 +107,7 @@ impl Agent {
             worker: Worker::new(boot_mark),
             outbox: Outbox::default(),
             session: None,
+            assigned: None,
             heartbeats: 0,
             sent: BTreeMap::new(),
             watches: 0,
@@ -125,6 +127,10 @@ impl Agent {
 
     pub(crate) fn watch(&self) -> Option<u64> {
         self.watch.as_ref().map(|it| it.id)
+    }
+
+    pub(crate) fn digests(&self) -> Digests {
+        Digests { peers: None, assignments: self.assigned.as_ref().map(AssignedTasks::digest) }
     }
 
     pub(crate) fn images(&self) -> Option<&BTreeSet<String>> {
@@ -293,7 +299,7 @@ fn connect(world: &mut World, node: NodeId) {
     let replied = world.now;
     let agent = &mut world.machine_mut(node).agent;
     let unacknowledged = BTreeMap::new();
-    agent.session = Some(Session { id, replied, has_complete_assignments: false, unacknowledged });
+    agent.session = Some(Session { id, replied, unacknowledged });
     agent.outbox.resync(agent.worker.task_reports());
 }
 
@@ -365,11 +371,8 @@ pub(crate) fn on_command(world: &mut World, node: NodeId, id: SessionId, command
             world.violations.extend(violations);
         }
         AgentCommand::Assignments(set) => {
-            let is_complete = match &set {
-                AssignmentSet::Complete(_) => true,
-                AssignmentSet::Changes { .. } => session.has_complete_assignments,
-            };
-            session.has_complete_assignments |= is_complete;
+            let is_complete = matches!(set, AssignmentSet::Complete(_)) || agent.assigned.is_some();
+            agent.assigned.get_or_insert_default().apply(&set);
             let is_member = !agent.is_leaving;
             if !is_complete {
                 let detail = format!("{node} received changes before the complete assignments");

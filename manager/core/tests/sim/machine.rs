@@ -123,6 +123,7 @@ impl Machine {
 
     pub(crate) fn hello(&self) -> Hello {
         Hello {
+            digests: self.agent.digests(),
             description: self.description(),
             images: self.agent.images().filter(|it| !it.is_empty()).map(node_images),
             volumes: self.agent.volumes().cloned(),

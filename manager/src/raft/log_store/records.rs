@@ -4,8 +4,8 @@
 use crate::raft::scan;
 use crate::raft::types::TypeConfig;
 use common::NodeId;
-use openraft::{Entry, LogId};
-use runtime::codec::{CodecError, SealContext};
+use openraft::{Entry, EntryPayload, LogId};
+use runtime::codec::{CodecError, SealContext, SealKey};
 use runtime::store::{KeyRange, Record, Store, StoreError, Tree, VALUE_BYTES_MAX, Write};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -29,14 +29,15 @@ pub(super) struct Bounds {
     pub(super) durable_end: u64,
 }
 
-/// Adds the entry's pieces to a batch of writes and returns their total size.
+/// Adds the entry's pieces to a batch of writes, and returns its size in memory.
 pub(super) fn encode(
     store: &Store,
     entry: &Entry<TypeConfig>,
     writes: &mut Vec<Write>,
 ) -> Result<usize, StoreError> {
     let index = entry.log_id.index;
-    let sealed = store.key().encode(seal_context(&index.to_be_bytes()), entry)?;
+    let encode = if store.may_compress() { SealKey::encode_compressed } else { SealKey::encode };
+    let sealed = encode(store.key(), seal_context(&index.to_be_bytes()), entry)?;
     let pieces = sealed.chunks(PIECE_BYTES_MAX);
     let count = u16::try_from(pieces.len()).map_err(|_| CodecError::Unwritable {
         detail: format!("log entry {index} has {} bytes", sealed.len()),
@@ -45,7 +46,13 @@ pub(super) fn encode(
         let value = [count.to_be_bytes().as_slice(), bytes].concat();
         writes.push(Write::Put { tree: Tree::RaftLog, key: entry_key(index, piece), value });
     }
-    Ok(sealed.len())
+    Ok(bytes_in_memory(entry, &sealed))
+}
+
+/// Large entries are compressed on the disk.
+fn bytes_in_memory(entry: &Entry<TypeConfig>, sealed: &[u8]) -> usize {
+    let EntryPayload::Normal(command) = &entry.payload else { return sealed.len() };
+    sealed.len().max(command.bytes().len())
 }
 
 pub(super) fn delete(indexes: Range<u64>) -> Write {
@@ -146,5 +153,6 @@ fn assemble(store: &Store, index: u64, records: &[Record]) -> Result<StoredEntry
         return Err(Defect::LacksPiece);
     }
     let entry = store.key().decode(seal_context(&index.to_be_bytes()), &sealed);
-    Ok(StoredEntry { entry: entry.map_err(Defect::Codec)?, bytes: sealed.len() })
+    let entry = entry.map_err(Defect::Codec)?;
+    Ok(StoredEntry { bytes: bytes_in_memory(&entry, &sealed), entry })
 }

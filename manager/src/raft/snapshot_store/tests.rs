@@ -28,6 +28,17 @@ fn data(bytes: usize) -> Vec<u8> {
 }
 
 #[tokio::test]
+async fn a_large_snapshot_is_compressed_once_that_is_allowed() {
+    let disk = FakeDisk::new();
+    let (snapshots, thread) = open(&disk);
+    snapshots.store.allow_compression(true);
+    snapshots.save(meta(1), &data(100 * PIECE_BYTES_MAX)).await.unwrap();
+    assert_eq!(snapshots.load().unwrap(), Some((meta(1), data(100 * PIECE_BYTES_MAX))));
+    thread.stop().await.unwrap();
+    assert_eq!(pieces(&disk), 2);
+}
+
+#[tokio::test]
 async fn a_snapshot_of_any_size_replaces_the_previous_one() {
     let disk = FakeDisk::new();
     let (snapshots, thread) = open(&disk);
@@ -35,7 +46,7 @@ async fn a_snapshot_of_any_size_replaces_the_previous_one() {
     let one = PIECE_BYTES_MAX;
     let sizes = [0, 1, one - 1, one, one + 1, 500 * one, 2 * one];
     for (index, bytes) in (1..).zip(sizes) {
-        snapshots.save(meta(index), data(bytes)).await.unwrap();
+        snapshots.save(meta(index), &data(bytes)).await.unwrap();
         assert_eq!(snapshots.load().unwrap(), Some((meta(index), data(bytes))), "{bytes}");
     }
     thread.stop().await.unwrap();
@@ -50,7 +61,7 @@ async fn an_older_snapshot_does_not_replace_a_newer_one() {
     let disk = FakeDisk::new();
     let (snapshots, thread) = open(&disk);
     for (saved, expected) in [(5, 5), (4, 5), (5, 5), (6, 6)] {
-        snapshots.save(meta(saved), data(10)).await.unwrap();
+        snapshots.save(meta(saved), &data(10)).await.unwrap();
         assert_eq!(snapshots.load().unwrap(), Some((meta(expected), data(10))));
     }
     thread.stop().await.unwrap();
@@ -60,10 +71,10 @@ async fn an_older_snapshot_does_not_replace_a_newer_one() {
 async fn an_incomplete_snapshot_is_ignored_and_deleted() {
     let disk = FakeDisk::new();
     let (snapshots, thread) = open(&disk);
-    snapshots.save(meta(1), data(10)).await.unwrap();
+    snapshots.save(meta(1), &data(10)).await.unwrap();
     // The power fails after the first group of pieces is synced.
     disk.fail_after(3, Fault::PowerCut);
-    snapshots.save(meta(2), data(1 << 20)).await.unwrap_err();
+    snapshots.save(meta(2), &data(1 << 20)).await.unwrap_err();
     assert!(pieces(&disk) > 100);
     thread.stop().await.unwrap();
     for (seed, loss) in (0..20).flat_map(|seed| [(seed, Loss::Tail), (seed, Loss::Any)]) {
@@ -79,7 +90,7 @@ async fn an_incomplete_snapshot_is_ignored_and_deleted() {
 async fn damage_is_reported_with_its_cause() {
     let disk = FakeDisk::new();
     let (snapshots, thread) = open(&disk);
-    snapshots.save(meta(1), data(10_000)).await.unwrap();
+    snapshots.save(meta(1), &data(10_000)).await.unwrap();
     thread.stop().await.unwrap();
     let (tree, key) = (Tree::RaftSnapshot, piece_key(1, 2));
     let moved = disk.get(tree, &piece_key(1, 1)).unwrap().unwrap();
@@ -104,8 +115,13 @@ fn the_snapshot_format_is_stable() {
     let peers = std::collections::BTreeMap::from([(NodeId(1), peer)]);
     let membership = openraft::Membership::new(vec![[NodeId(1)].into()], peers);
     let last_membership = openraft::StoredMembership::new(meta(3).last_log_id, membership);
-    let pointer =
-        Pointer { generation: 2, last_log_id: meta(9).last_log_id, meta_pieces: 1, data_pieces: 7 };
+    let pointer = Pointer {
+        generation: 2,
+        last_log_id: meta(9).last_log_id,
+        meta_pieces: 1,
+        data_pieces: 7,
+        ..Pointer::default()
+    };
     let stored = (pointer, SnapshotMeta { last_membership, ..meta(9) });
     let encoded = codec::encode(&stored).unwrap();
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/snapshot-1.bin");

@@ -1,23 +1,28 @@
 //! A simulated agent: it speaks the real protocol over mutual TLS, and its tasks obey at once.
 
 use anyhow::Context as _;
+use common::assignment::AssignedTasks;
 use common::node::Role;
 use common::token::JoinToken;
-use common::{ClusterId, NodeId, WallTime};
+use common::{ClusterId, NodeId, TaskId, WallTime};
+use futures_util::TryFutureExt as _;
+use proto::metadata::LEADER;
 use proto::v1::{self, DesiredState, TaskState, agent_message, manager_message};
 use proto::v1::{ca_client::CaClient, dispatcher_client::DispatcherClient};
 use runtime::identity::{Identity, request_certificate};
 use runtime::tls::{Credentials, Expect};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::net::TcpSocket;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
-const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// These are like those of the real agent.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 const QUEUE_MAX: usize = 16;
 
 /// What the benchmark reads.
@@ -25,10 +30,33 @@ const QUEUE_MAX: usize = 16;
 pub(super) struct Observed {
     /// The manager with which it has a session.
     pub(super) leader: Option<String>,
-    /// The running tasks, with the version of their spec, and when they have arrived.
-    pub(super) running: BTreeMap<u64, (u64, WallTime)>,
+    pub(super) tasks: BTreeMap<u64, Task>,
+    pub(super) running_of_version: BTreeMap<u64, u32>,
+    /// Then it sends nothing, and does not close its connection.
+    pub(super) has_lost_power: bool,
     /// The number of its last reports, until the managers have committed them.
     pub(super) uncommitted: Option<u64>,
+}
+
+#[derive(Debug)]
+pub(super) struct Task {
+    pub(super) version: u64,
+    pub(super) arrived: WallTime,
+    state: TaskState,
+}
+
+impl Observed {
+    fn set_state(&mut self, id: u64, version: u64, state: TaskState) {
+        let new = || Task { version, arrived: runtime::clock::wall(), state: TaskState::New };
+        let before = std::mem::replace(&mut self.tasks.entry(id).or_insert_with(new).state, state);
+        let running = self.running_of_version.entry(version).or_default();
+        *running += u32::from(state == TaskState::Running);
+        *running -= u32::from(before == TaskState::Running);
+    }
+}
+
+pub(super) fn lock(observed: &Mutex<Observed>) -> MutexGuard<'_, Observed> {
+    observed.lock().expect("no agent panics")
 }
 
 pub(super) struct Agent {
@@ -36,6 +64,8 @@ pub(super) struct Agent {
     credentials: Credentials,
     managers: Vec<String>,
     reports: u64,
+    peers_digest: Option<u64>,
+    assigned: AssignedTasks,
     pub(super) observed: Arc<Mutex<Observed>>,
 }
 
@@ -47,7 +77,9 @@ impl Agent {
     ) -> anyhow::Result<Agent> {
         // Managers limit the handshakes of each address.
         let (ip, keys) = (Ipv4Addr::from(0x7fff_0001 + number), request_certificate()?);
-        let channel = connect(ip, manager, Expect::AuthorityDigest(token.authority_digest), None);
+        let open = || connect(ip, manager, Expect::AuthorityDigest(token.authority_digest), None);
+        // A manager drops its handshakes once, when it starts its second thread.
+        let channel = open().or_else(|_| open());
         let request = v1::JoinRequest {
             secret: token.secret.to_vec(),
             csr_der: keys.csr_der,
@@ -70,35 +102,52 @@ impl Agent {
             credentials,
             managers: joined.managers,
             reports: 0,
+            peers_digest: None,
+            assigned: AssignedTasks::default(),
             observed: Arc::default(),
         })
     }
 
+    /// Like the real agent, it tries the managers in turn, and follows redirects at once.
     pub(super) async fn run(mut self) {
-        for manager in self.managers.clone().iter().cycle() {
-            // Followers refuse the session.
-            drop(Box::pin(self.session(manager)).await);
-            self.observed().leader = None;
-            tokio::time::sleep(RETRY_DELAY).await;
+        let (managers, mut redirect) = (self.managers.clone(), None);
+        let mut managers = managers.iter().cycle();
+        while let Some(manager) = redirect.take().or_else(|| managers.next().cloned()) {
+            let error = Box::pin(self.session(&manager)).await.err();
+            let status = error.and_then(|it| it.downcast::<tonic::Status>().ok());
+            let leader = status.as_ref().and_then(|it| it.metadata().get(LEADER)?.to_str().ok());
+            (redirect, self.observed().leader) = (leader.map(str::to_owned), None);
+            if redirect.is_none() {
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
         }
     }
 
-    fn observed(&self) -> std::sync::MutexGuard<'_, Observed> {
-        self.observed.lock().expect("no panic")
+    fn observed(&self) -> MutexGuard<'_, Observed> {
+        lock(&self.observed)
     }
 
     async fn session(&mut self, manager: &str) -> anyhow::Result<()> {
-        let channel = connect(self.ip, manager, Expect::Manager, Some(&self.credentials)).await?;
+        let channel = connect(self.ip, manager, Expect::Manager, Some(&self.credentials));
+        let channel = tokio::time::timeout(CONNECT_LIMIT, channel).await??;
         let (sender, queue) = mpsc::channel(QUEUE_MAX);
         let send = async |of| sender.send(v1::AgentMessage { of: Some(of) }).await.ok();
         send(agent_message::Of::Hello(self.hello())).await;
         let mut client = DispatcherClient::new(channel).max_decoding_message_size(usize::MAX);
         let mut messages = client.session(ReceiverStream::new(queue)).await?.into_inner();
+        let states = self.observed().tasks.iter().map(|(id, it)| (*id, it.state)).collect();
+        send(self.report(states)).await;
         let (mut ticks, mut number) = (tokio::time::interval(Duration::from_millis(500)), 0);
         loop {
+            if self.observed().has_lost_power {
+                return std::future::pending().await;
+            }
             let message = tokio::select! {
                 message = messages.message() => message?.context("the session has ended")?,
                 _ = ticks.tick() => {
+                    if self.observed().has_lost_power {
+                        continue;
+                    }
                     number += 1;
                     let heartbeat = v1::Heartbeat { number, ..Default::default() };
                     send(agent_message::Of::Heartbeat(heartbeat)).await;
@@ -113,46 +162,42 @@ impl Agent {
                     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
                     self.observed().leader = Some(manager.to_owned());
                 }
-                Some(manager_message::Of::Assignments(assignments)) => {
-                    send(agent_message::Of::TaskReports(self.obey(assignments))).await;
+                // The benchmark removes no tasks.
+                Some(manager_message::Of::Assignments(it)) if !it.put.is_empty() => {
+                    let states = it.put.iter().map(|it| self.obey(it)).collect::<Result<_, _>>()?;
+                    send(self.report(states)).await;
                 }
                 Some(manager_message::Of::TaskReportsCommitted(number)) => {
                     self.observed().uncommitted.take_if(|it| *it <= number);
+                }
+                Some(manager_message::Of::Map(update)) => {
+                    self.peers_digest = update.peers_digest.or(self.peers_digest);
                 }
                 _ => {}
             }
         }
     }
 
-    fn obey(
-        &mut self,
-        v1::Assignments { complete, put, remove }: v1::Assignments,
-    ) -> v1::TaskReports {
-        self.reports += 1;
-        let (mut observed, now) = (self.observed(), runtime::clock::wall());
-        observed.uncommitted = Some(self.reports);
-        if complete {
-            observed.running.clear();
-        }
-        for task in remove {
-            observed.running.remove(&task);
-        }
-        let report = |it: v1::Assignment| {
-            let state = match it.desired() {
-                DesiredState::Ready => TaskState::Ready,
-                DesiredState::Running => TaskState::Running,
-                _ => TaskState::Shutdown,
-            };
-            match state {
-                TaskState::Running => observed
-                    .running
-                    .insert(it.task, (it.spec.and_then(|it| it.pids_max).unwrap_or(0), now)),
-                _ => observed.running.remove(&it.task),
-            };
-            let observed = Some(v1::Observation { state: state.into(), ..Default::default() });
-            v1::TaskReport { task: it.task, observed }
+    fn obey(&mut self, assignment: &v1::Assignment) -> anyhow::Result<(u64, TaskState)> {
+        let state = match assignment.desired() {
+            DesiredState::Ready => TaskState::Ready,
+            DesiredState::Running => TaskState::Running,
+            _ => TaskState::Shutdown,
         };
-        v1::TaskReports { number: self.reports, reports: put.into_iter().map(report).collect() }
+        self.assigned.0.insert(TaskId(assignment.task), assignment.desired().try_into()?);
+        self.observed().set_state(assignment.task, version(assignment).unwrap_or(0), state);
+        Ok((assignment.task, state))
+    }
+
+    fn report(&mut self, states: Vec<(u64, TaskState)>) -> agent_message::Of {
+        self.reports += 1;
+        self.observed().uncommitted = Some(self.reports);
+        let report = |(task, state): (u64, TaskState)| {
+            let observed = Some(v1::Observation { state: state.into(), ..Default::default() });
+            v1::TaskReport { task, observed }
+        };
+        let reports = states.into_iter().map(report).collect();
+        agent_message::Of::TaskReports(v1::TaskReports { number: self.reports, reports })
     }
 
     fn hello(&self) -> v1::Hello {
@@ -168,8 +213,15 @@ impl Agent {
             volumes: Some(v1::Volumes::default()),
             kind: v1::NodeKind::AgentOnly.into(),
             address: format!("{}:7373", self.ip),
+            peers_digest: self.peers_digest,
+            assignments_digest: Some(self.assigned.digest()),
         }
     }
+}
+
+fn version(assignment: &v1::Assignment) -> Option<u64> {
+    let variable = assignment.spec.as_ref()?.container.as_ref()?.env.first()?;
+    variable.strip_prefix("VERSION=")?.parse().ok()
 }
 
 async fn connect(

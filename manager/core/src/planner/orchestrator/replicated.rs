@@ -27,11 +27,12 @@ pub(super) fn orchestrate(
     let missing = replicas.saturating_sub(slots.len());
     let free = (1..).map(Slot::Replica).filter(|it| !slots.contains_key(it));
     let template = rolling_update::new_slot_template(draft, service);
+    let is_plan_full = missing > budget;
     for slot in free.take(missing.min(budget)) {
         budget -= 1;
         draft.create_task_of(service, (slot, template), DesiredState::Running);
     }
-    if missing > 0 && budget == 0 {
+    if is_plan_full {
         return ReconcileOutcome::PlanFull;
     }
     rolling_update::reconcile_slots(draft, service, &slots, missing, budget)

@@ -15,6 +15,7 @@ use common::image::NodeImage;
 use common::platform::Platform;
 use common::task::{DesiredState, Failure, Task, TaskState};
 use common::{NodeId, TaskId, Timestamp};
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -42,7 +43,7 @@ pub(crate) struct ImageView {
 /// Derives the image view of each node from the service's tasks and the nodes' reports. No other
 /// state is kept.
 pub(crate) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut [Candidate]) {
-    let sharing = Sharing::new(draft, &group.spec.container);
+    let sharing = LazyCell::new(|| Sharing::new(draft, &group.spec.container));
     let image = &group.spec.container.image;
     // Most tasks have the same template, so the image comparison is rarely needed.
     let is_of_image = |task: &&Task| {
@@ -69,13 +70,17 @@ pub(crate) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut
             *pulling &= !running;
         }
     }
+    let find = draft.reported.finder(image);
     for candidate in candidates.iter_mut() {
-        let reported = draft.reported.has_image(candidate.node, image);
+        let reported = find(candidate.node).map(|it| it.is_some());
+        if reported == Some(true) {
+            candidate.image = ImageView { is_available: true, ..ImageView::default() };
+            continue;
+        }
         let pulling = is_being_pulled.get(&candidate.node).copied();
         let is_available = reported != Some(false) || pulling == Some(false);
-        let has_image = reported == Some(true);
         let can_copy = sharing.can_copy(candidate.node);
-        let rejected_here = rejected.get(&candidate.node).filter(|_| !has_image);
+        let rejected_here = rejected.get(&candidate.node);
         let refusal = rejected_here.and_then(|it| refusal(it, draft.now.at, can_copy));
         let other_platform = sharing.missing_platform(candidate.node).filter(|_| !is_available);
         // Otherwise, all but one task for each node would go to the nodes that have the image.
@@ -83,8 +88,8 @@ pub(crate) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut
         candidate.image = ImageView {
             is_available,
             is_being_pulled: !is_available && pulling == Some(true),
-            is_last_choice: !has_image
-                && (!rejected.is_empty() || other_platform.is_some() && !sharing.is_in_registry()),
+            is_last_choice: !rejected.is_empty()
+                || other_platform.is_some() && !sharing.is_in_registry(),
             refusal: match other_platform {
                 Some(platform) if sharing.is_only_source() || is_final(refusal.as_ref()) => {
                     Some(Refusal::ImageForOtherPlatform(platform.clone()))

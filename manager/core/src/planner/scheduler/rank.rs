@@ -7,7 +7,8 @@ use crate::planner::draft::Draft;
 use crate::planner::eviction;
 use common::NodeId;
 use common::task::{DesiredState, Failure, Slot, Task, TaskState};
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::time::Duration;
 
 /// After this many failures within [`FAILURES_WINDOW`] on one node, the service prefers other
@@ -16,7 +17,7 @@ const FAILURES_TOLERATED: u32 = 3;
 const FAILURES_WINDOW: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Rank {
+struct Rank {
     image_is_last_choice: bool,
     is_data_elsewhere: bool,
     failures: u32,
@@ -27,7 +28,45 @@ pub(crate) struct Rank {
     node: NodeId,
 }
 
-pub(crate) fn rank(candidate: &Candidate, zones: &Zones) -> Rank {
+/// A priority queue of candidates, by their index. It is filled at its first use.
+#[derive(Default)]
+pub(crate) struct Ranking {
+    zones: Option<Zones>,
+    heap: BinaryHeap<Reverse<(Rank, usize)>>,
+}
+
+impl Ranking {
+    pub(crate) fn pop_best(&mut self, candidates: &[Candidate]) -> Option<usize> {
+        let zones = self.zones.get_or_insert_with(|| {
+            let zones = Zones::count(candidates);
+            let ranks = candidates.iter().map(|it| rank(it, &zones));
+            self.heap = ranks.zip(0..).map(Reverse).collect();
+            zones
+        });
+        loop {
+            let Reverse((known, index)) = self.heap.pop()?;
+            let rank = rank(&candidates[index], zones);
+            if rank <= known {
+                return Some(index);
+            }
+            // The node, or another one of its zone, has got a task since.
+            self.heap.push(Reverse((rank, index)));
+        }
+    }
+
+    pub(crate) fn task_added(&mut self, candidates: &[Candidate], index: usize) {
+        self.zones.iter_mut().for_each(|it| it.add(&candidates[index], 1));
+        self.update(candidates, index);
+    }
+
+    /// Queues the candidate with its current rank.
+    pub(crate) fn update(&mut self, candidates: &[Candidate], index: usize) {
+        let ranked = self.zones.iter().map(|it| Reverse((rank(&candidates[index], it), index)));
+        self.heap.extend(ranked);
+    }
+}
+
+fn rank(candidate: &Candidate, zones: &Zones) -> Rank {
     Rank {
         image_is_last_choice: candidate.image.is_last_choice,
         is_data_elsewhere: candidate.volume_affinity.is_data_elsewhere,
@@ -85,8 +124,8 @@ pub(crate) fn count_service(draft: &Draft<'_>, group: TaskGroup<'_>, candidates:
             *failed += weight;
         }
     }
-    for candidate in candidates {
-        (candidate.service_tasks, candidate.recent_failures) =
-            counts.get(&candidate.node).copied().unwrap_or_default();
+    for (node, counts) in counts {
+        let Some(index) = super::index_of(candidates, node) else { continue };
+        (candidates[index].service_tasks, candidates[index].recent_failures) = counts;
     }
 }

@@ -4,34 +4,52 @@
 //! engine chooses their addresses. So every node needs a block of each attachable network, and
 //! tasks leave the last quarter of the block free.
 
-use super::allocation::{nth, size};
+use super::allocation::nth;
+use super::subnets::second_node_subnet;
 use super::{Allocated, AllocationError, overlay_node_subnet};
 use crate::state::State;
+use crate::state::feature_level::SECOND_NODE_SUBNET_LEVEL;
 use common::network::Subnet;
 use common::{NetworkId, NodeId};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::ops::Range;
 use std::sync::Arc;
+
+/// The number of a node is its position in the two subnets. Their network addresses and broadcast
+/// addresses are not assigned.
+const SUBNET_SIZE: u16 = 4_096;
+const LAST_OF_FIRST_SUBNET: u16 = SUBNET_SIZE - 2;
+const OF_SECOND_SUBNET: Range<u16> = SUBNET_SIZE + 1..2 * SUBNET_SIZE - 1;
 
 impl State {
     /// The node's address in the overlay network, and its number.
     pub fn overlay_node_address(&self, node: NodeId) -> Option<(IpAddr, u16)> {
         let number = *self.tables.addresses.numbers.get(&node)?;
-        Some((nth(overlay_node_subnet(), number.into()), number))
+        let subnet =
+            if number < SUBNET_SIZE { overlay_node_subnet() } else { second_node_subnet() };
+        Some((nth(subnet, (number % SUBNET_SIZE).into()), number))
+    }
+
+    pub(super) fn used_second_node_subnet(&self) -> Option<Subnet> {
+        self.tables.addresses.numbers.values().any(|it| *it > SUBNET_SIZE).then(second_node_subnet)
     }
 
     pub(crate) fn assign_node_number(&mut self, node: NodeId) -> Allocated<()> {
-        let addresses = &mut self.tables.addresses;
-        let taken: BTreeSet<u16> = addresses.numbers.values().copied().collect();
-        // The network address and the broadcast address are not assigned.
-        let number_max = u16::try_from(size(overlay_node_subnet()) - 2).unwrap_or(u16::MAX);
-        let last = addresses.last_number;
-        let next = (last + 1..=number_max).chain(1..=last).find(|it| !taken.contains(it));
+        let taken: BTreeSet<u16> = self.tables.addresses.numbers.values().copied().collect();
+        let is_free = |number: &u16| !taken.contains(number);
+        let last = self.tables.addresses.last_number.min(LAST_OF_FIRST_SUBNET);
+        let next = (last + 1..=LAST_OF_FIRST_SUBNET).chain(1..=last).find(is_free).or_else(|| {
+            let is_usable = self.used_second_node_subnet().is_some()
+                || self.has_feature_level(SECOND_NODE_SUBNET_LEVEL)
+                    && !self.is_allocated(second_node_subnet());
+            is_usable.then(|| OF_SECOND_SUBNET.clone().find(is_free))?
+        });
         let number = next.ok_or_else(|| {
-            AllocationError(format!("the cluster already has {number_max} nodes, the maximum"))
+            AllocationError(format!("the cluster already has {} nodes, the maximum", taken.len()))
         })?;
-        addresses.last_number = number;
-        addresses.numbers.insert(node, number);
+        self.tables.addresses.last_number = number;
+        self.tables.addresses.numbers.insert(node, number);
         self.reserve_for_external_containers_on(node);
         Ok(())
     }

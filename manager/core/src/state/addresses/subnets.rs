@@ -29,6 +29,11 @@ pub fn overlay_node_subnet() -> Subnet {
     subnet(SUBNETS - 1)
 }
 
+/// For further nodes. Networks may use it until then.
+pub(super) fn second_node_subnet() -> Subnet {
+    subnet(SUBNETS - 2)
+}
+
 /// The subnet with this number. Those in 10.0.0.0/8 come first.
 fn subnet(mut index: u32) -> Subnet {
     let mut pool = Ipv4Addr::new(10, 0, 0, 0);
@@ -71,12 +76,14 @@ impl State {
         Ok(())
     }
 
-    fn is_allocated(&self, subnet: Subnet) -> bool {
-        self.tables.addresses.networks.values().any(|it| it.subnet.overlaps(subnet))
+    pub(super) fn is_allocated(&self, subnet: Subnet) -> bool {
+        let of_networks = self.tables.addresses.networks.values().map(|it| it.subnet);
+        of_networks.chain(self.used_second_node_subnet()).any(|it| it.overlaps(subnet))
     }
 
     fn free_subnet(&self, spec: &NetworkSpec) -> Allocated<u32> {
-        let of_networks: Vec<Subnet> = self.networks().flat_map(|it| self.subnets_of(it)).collect();
+        let of_networks = self.networks().flat_map(|it| self.subnets_of(it));
+        let of_networks: Vec<Subnet> = of_networks.chain(self.used_second_node_subnet()).collect();
         let of_nodes: Vec<Vec<Subnet>> = self.nodes().map(|it| subnets_of_node(it)).collect();
         let overlaps = |all: &[Subnet], index| all.iter().any(|it| it.overlaps(subnet(index)));
         let next = match self.tables.addresses.last_subnet {

@@ -108,7 +108,7 @@ impl State {
             match holder {
                 AddressHolder::Task(id) if self.is_fixed(id, network) => {}
                 AddressHolder::Task(id) => {
-                    let task = self.indexed_task(&id);
+                    let task = self.task(id).expect("indexes contain only existing tasks");
                     return Err(AllocationError(format!(
                         "{address} on network {} was assigned to {} automatically: `skep service \
                          update --force {}` gives it another address",

@@ -153,7 +153,7 @@ impl SimulatedNode {
         let bytes = usize::try_from(self.random.below(20_000)).unwrap();
         let data: Vec<u8> = (0..bytes).map(|it| (it as u64 + index).to_le_bytes()[0]).collect();
         self.expected.snapshot_tried = Some((meta.clone(), data.clone()));
-        self.snapshots.save(meta.clone(), data.clone()).await.map_err(|_| PowerCut)?;
+        self.snapshots.save(meta.clone(), &data).await.map_err(|_| PowerCut)?;
         self.expected.snapshot = Some((meta, data));
         Ok(())
     }

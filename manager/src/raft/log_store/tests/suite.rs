@@ -138,7 +138,7 @@ impl RaftSnapshotBuilder<SuiteTypes> for Machine {
             last_membership: self.membership.clone(),
             snapshot_id: "built".to_owned(),
         };
-        self.snapshots.save(translate(&meta), data.clone()).await.unwrap();
+        self.snapshots.save(translate(&meta), &data).await.unwrap();
         Ok(Snapshot { meta, snapshot: Box::new(Cursor::new(data)) })
     }
 }
@@ -183,7 +183,7 @@ impl RaftStateMachine<SuiteTypes> for Machine {
         let data = snapshot.into_inner();
         self.applied = runtime::codec::decode(&data).unwrap();
         self.membership = meta.last_membership.clone();
-        self.snapshots.save(translate(meta), data).await.unwrap();
+        self.snapshots.save(translate(meta), &data).await.unwrap();
         Ok(())
     }
 

@@ -1,0 +1,154 @@
+//! What only large clusters reach: limits of a plan, rounds of messages, the second node subnet.
+
+use crate::new_cluster::cluster;
+use common::assignment::{AssignedTasks, AssignmentSet};
+use common::cluster::FEATURE_LEVEL;
+use common::container::ContainerSpec;
+use common::node::{Node, NodeKind, NodeSpec, NodeState, Role};
+use common::secret::Secret;
+use common::service::{Mode, ServiceSpec, TaskSpec};
+use common::{IdGen, NodeId, ServiceId, Stamp, Timestamp, Version};
+use manager_core::leader::{AgentCommand, Digests, Hello, Input, Leader, Output, SessionId};
+use manager_core::planner::draft::Draft;
+use manager_core::planner::{CREATED_PER_PLAN_MAX, Planner};
+use manager_core::state::State;
+use manager_core::state::change::{Applied, Atomicity, Batch, Change, Event};
+use std::sync::Arc;
+
+fn at(millis: u64) -> Stamp {
+    Stamp { at: Timestamp(millis), ..Stamp::default() }
+}
+
+fn apply(state: &mut State, changes: Vec<Change>) -> Applied {
+    let batch = Batch::new(state.clock(), Atomicity::BestEffort, changes);
+    state.apply(Version(state.version().0 + 1), &batch)
+}
+
+/// The first one is the manager.
+fn node(id: u64, feature_level: u32) -> Change {
+    let spec = NodeSpec::of_role(if id == 1 { Role::Manager } else { Role::Worker });
+    let address = (([10, 0, 0, 1], 7373).into(), NodeKind::Full);
+    let mut node =
+        Node::joining(NodeId(id), format!("n{id}").parse().expect("it is valid"), spec, address);
+    (node.status.state, node.description.feature_level) = (NodeState::Ready, feature_level);
+    Change::AddNode(Box::new(node))
+}
+
+fn with_nodes(nodes: u64, feature_level: u32) -> State {
+    let mut state = State::default();
+    let init = Change::InitCluster(Box::new(cluster(Some(Secret::new(vec![1; 32])))));
+    let nodes = (1..=nodes).map(|it| node(it, feature_level));
+    assert_eq!(apply(&mut state, [init].into_iter().chain(nodes).collect()).refused, []);
+    state
+}
+
+fn service(id: u64, replicas: u32) -> Change {
+    let task =
+        TaskSpec::of_container(ContainerSpec::of_image("web:1".parse().expect("it is valid")));
+    let name = format!("s{id}").parse().expect("it is valid");
+    let spec = Box::new(ServiceSpec::new(name, Mode::Replicated { replicas }, task));
+    Change::CreateService { id: ServiceId(id), spec }
+}
+
+/// Returns the number of plans.
+fn plan_all(state: &mut State, plans_max: usize) -> usize {
+    let (mut planner, mut ids) = (Planner::new(CREATED_PER_PLAN_MAX), IdGen::from_seed(1));
+    planner.on_event(state, Event::Resync);
+    let is_last = |_: &usize| {
+        let plan = planner.plan(Draft::new(state, &Default::default(), at(1), &mut ids));
+        let is_last = !plan.unfinished && plan.changes.is_empty();
+        apply(state, plan.changes).events.into_iter().for_each(|it| planner.on_event(state, it));
+        is_last
+    };
+    (1..=plans_max).find(is_last).unwrap_or(plans_max)
+}
+
+fn connect(leader: &mut Leader, id: u64, digests: Digests) -> Vec<AgentCommand> {
+    let Node { description, kind, address, .. } =
+        Node::clone(leader.state().node(NodeId(id)).expect("it is valid"));
+    let hello =
+        Box::new(Hello { description, images: None, volumes: None, kind, address, digests });
+    let opened = Input::SessionOpened { session: SessionId(id), node: NodeId(id), hello };
+    commands(leader.handle(opened, at(0)))
+}
+
+fn commands(outputs: Vec<Output>) -> Vec<AgentCommand> {
+    let command = |it| if let Output::Send { message, .. } = it { Some(message) } else { None };
+    outputs.into_iter().filter_map(command).collect()
+}
+
+fn elect(state: &State) -> Leader {
+    Leader::new(NodeId(1), Arc::new(state.clone()), IdGen::from_seed(1), None, at(0))
+}
+
+#[test]
+fn a_huge_service_does_not_starve_a_small_one() {
+    let mut state = with_nodes(10, FEATURE_LEVEL);
+    apply(&mut state, vec![service(1, 25_000), service(2, 3)]);
+    plan_all(&mut state, 2);
+    assert_eq!(state.tasks_of(ServiceId(2)).count(), 3);
+    assert!(state.task_count() < 25_003);
+}
+
+#[test]
+fn plans_continue_until_all_services_are_checked() {
+    let mut state = with_nodes(10, FEATURE_LEVEL);
+    apply(&mut state, (1..=50).map(|it| service(it, 1_000)).collect());
+    assert!(plan_all(&mut state, 100) < 100);
+    assert!(state.nodes().all(|it| state.load(it.id).tasks == 5_000));
+    assert_eq!(plan_all(&mut state, 100), 3, "each plan checks 20,000 tasks");
+}
+
+#[test]
+fn a_new_leader_sends_only_what_has_changed() {
+    let mut state = with_nodes(2, FEATURE_LEVEL);
+    apply(&mut state, vec![service(1, 4)]);
+    plan_all(&mut state, 10);
+    let (mut digests, mut assigned) = (Digests::default(), AssignedTasks::default());
+    let mut received = |state: &State| {
+        let commands = connect(&mut elect(state), 2, digests);
+        let [.., AgentCommand::NetworkMap(map), AgentCommand::Assignments(set)] = &commands[..]
+        else {
+            panic!("{commands:?}");
+        };
+        assigned.apply(set);
+        digests = Digests { peers: map.peers_digest, assignments: Some(assigned.digest()) };
+        (map.peers.put.len(), matches!(set, AssignmentSet::Complete(_)))
+    };
+    assert_eq!(received(&state), (2, true));
+    assert_eq!(received(&state), (0, false));
+    apply(&mut state, vec![node(3, FEATURE_LEVEL)]);
+    assert_eq!(received(&state), (3, false));
+    let task = state.tasks_on(NodeId(2)).next().expect("it is valid").id;
+    apply(&mut state, vec![Change::RemoveTask { task }]);
+    assert_eq!(received(&state), (0, true));
+}
+
+#[test]
+fn changes_for_many_agents_are_collected_in_rounds() {
+    let mut state = with_nodes(300, FEATURE_LEVEL);
+    let mut leader = elect(&state);
+    (1..=300).for_each(|it| drop(connect(&mut leader, it, Digests::default())));
+    let mut join = |id, millis| {
+        let events = apply(&mut state, vec![node(id, FEATURE_LEVEL)]).events;
+        leader.handle(Input::StateChanged { state: Arc::new(state.clone()), events }, at(millis));
+        commands(leader.plan_and_send(at(millis)).0).len()
+    };
+    assert_eq!([join(301, 100), join(302, 120), join(303, 160)], [300, 0, 300]);
+}
+
+#[test]
+fn the_second_node_subnet_needs_upgraded_managers() {
+    let mut state = with_nodes(4_094, 5);
+    assert_eq!(apply(&mut state, vec![node(4_095, 5)]).refused.len(), 1);
+    let Node { mut description, kind, address, .. } =
+        Node::clone(state.node(NodeId(1)).expect("it is valid"));
+    description.feature_level = FEATURE_LEVEL;
+    let (description, allowed) = (Box::new(description), state.allows_compression());
+    apply(&mut state, vec![Change::DescribeNode { node: NodeId(1), description, kind, address }]);
+    assert_eq!((allowed, state.allows_compression()), (false, true));
+    assert_eq!(apply(&mut state, vec![node(4_095, 5)]).refused, []);
+    let addresses =
+        [4_094, 4_095].map(|it| state.overlay_node_address(NodeId(it)).expect("it is valid").0);
+    assert_eq!(addresses.map(|it| it.to_string()), ["10.255.255.254", "10.255.224.1"]);
+}
