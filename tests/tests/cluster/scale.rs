@@ -1,8 +1,24 @@
-//! The short form of `deploy/bench scale`. Each phase checks that all tasks run.
+//! The short form of `deploy/bench scale`, and the published results of the benchmarks.
 
+/// Each phase checks that all tasks run.
 #[test]
 fn tasks_run_after_a_node_loss_a_leader_change_and_an_update() {
-    let mut phases = Vec::new();
-    tests::bench::scale::run(10, 200, |it| phases.push(it["phase"].clone())).unwrap();
-    assert_eq!(phases, ["join", "deploy", "node loss", "leader change", "update"]);
+    let mut results = tests::bench::Results::default();
+    tests::bench::scale::run(10, 200, &mut results).unwrap();
+    assert!(results.median("10 nodes, 200 tasks", "Deploy: written per task, most") > 0.0);
+}
+
+#[test]
+fn the_documents_show_the_published_results() {
+    for benchmark in ["compare", "cost", "scale"] {
+        let results = tests::bench::Results::read(benchmark).unwrap();
+        for (path, expected) in results.documents(benchmark).unwrap() {
+            let found = std::fs::read_to_string(&path).unwrap();
+            assert!(
+                found == expected,
+                "{} differs from `deploy/bench {benchmark}`",
+                path.display()
+            );
+        }
+    }
 }

@@ -5,6 +5,7 @@ mod addresses;
 mod at_most_one;
 mod autolock;
 mod automation;
+mod benchmarks;
 mod build;
 mod clocks;
 mod dashboard;
