@@ -9,6 +9,7 @@ pub mod dns;
 pub mod health;
 pub mod lease;
 pub mod leased_state;
+pub mod manager_selector;
 pub mod network;
 pub mod peers;
 pub mod readiness;

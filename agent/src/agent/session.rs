@@ -1,15 +1,11 @@
 //! The session with the leader: finds the leader, opens a stream, and reconnects when it breaks.
 
-pub(crate) mod manager_selector;
 mod stream;
 
 use crate::agent::{AgentConfig, DisconnectReason, Membership};
 use crate::engine::watch::{EngineWatchHandle, NodeReport};
-use crate::{
-    agent::session::manager_selector::ManagerSelector, agent::streams::StreamRequest,
-    network::address,
-};
-use agent_core::{lease::BootTime, reports::ReportBatch};
+use crate::{agent::streams::StreamRequest, network::address};
+use agent_core::{lease::BootTime, manager_selector::ManagerSelector, reports::ReportBatch};
 use common::node::{NodeKind, Role};
 use common::{
     IdGen, NodeId,

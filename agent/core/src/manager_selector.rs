@@ -1,4 +1,4 @@
-//! Selects the manager for the next connection, and the delay before it. Pure logic, no IO.
+//! Selects the manager for the next connection, and the delay before it.
 
 use common::backoff;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 /// Follows redirects from followers to the leader. Without a redirect, tries one manager after
 /// another.
 #[derive(Debug, Clone)]
-pub(crate) struct ManagerSelector {
+pub struct ManagerSelector {
     managers: Vec<String>,
     next: usize,
     redirect: Option<String>,
@@ -22,7 +22,7 @@ const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
 impl ManagerSelector {
-    pub(crate) fn new(managers: Vec<String>) -> ManagerSelector {
+    pub fn new(managers: Vec<String>) -> ManagerSelector {
         ManagerSelector {
             managers,
             next: 0,
@@ -33,12 +33,12 @@ impl ManagerSelector {
         }
     }
 
-    pub(crate) fn address(&self) -> Option<&str> {
+    pub fn address(&self) -> Option<&str> {
         self.redirect.as_deref().or_else(|| self.managers.get(self.next).map(String::as_str))
     }
 
     /// How long to wait before the next connection. `None`: connect at once.
-    pub(crate) fn retry_delay(&self, random: u64) -> Option<Duration> {
+    pub fn retry_delay(&self, random: u64) -> Option<Duration> {
         let rounds = self.rounds_failed()?;
         Some(backoff::delay(RETRY_FIRST, RETRY_MAX, rounds, random))
     }
@@ -49,20 +49,20 @@ impl ManagerSelector {
         (self.failures > 0 && self.redirect.is_none()).then(|| (self.failures - 1) / managers)
     }
 
-    pub(crate) fn set_managers(&mut self, managers: &[String]) {
+    pub fn set_managers(&mut self, managers: &[String]) {
         let current = self.managers.get(self.next).cloned();
         self.managers = managers.to_vec();
         self.next = self.managers.iter().position(|it| Some(it) == current.as_ref()).unwrap_or(0);
     }
 
-    pub(crate) fn discovered(&mut self, addresses: Vec<String>) {
+    pub fn discovered(&mut self, addresses: Vec<String>) {
         if self.discovered.is_empty() {
             self.discovered = addresses;
         }
     }
 
     /// A session was opened. The next one starts with the same manager.
-    pub(crate) fn opened(&mut self, address: &str) {
+    pub fn opened(&mut self, address: &str) {
         if let Some(at) = self.managers.iter().position(|it| it == address) {
             self.next = at;
         }
@@ -70,7 +70,7 @@ impl ManagerSelector {
         self.discovered.clear();
     }
 
-    pub(crate) fn redirected(&mut self, to: String) {
+    pub fn redirected(&mut self, to: String) {
         self.redirects_in_row += 1;
         if self.redirects_in_row > REDIRECTS_MAX {
             self.failed();
@@ -79,7 +79,7 @@ impl ManagerSelector {
         }
     }
 
-    pub(crate) fn failed(&mut self) {
+    pub fn failed(&mut self) {
         self.failures += 1;
         self.redirects_in_row = 0;
         let was_redirect = self.redirect.take().is_some();
