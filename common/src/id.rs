@@ -10,6 +10,8 @@ use std::str::FromStr;
 const ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
 /// 13 digits of 5 bits each hold 64 bits.
 const DIGITS: usize = 13;
+/// The last three digits.
+const SUFFIX_MASK: u64 = (1 << 15) - 1;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not an ID: 13 characters of 0-9 and a-z are expected")]
@@ -90,6 +92,19 @@ id! {
     NetworkId network
     /// Identifies an operator in its certificate.
     OperatorId operator
+}
+
+impl TaskId {
+    /// Ends like the ID of its service. That gives the indexes of large clusters cache locality.
+    #[must_use]
+    pub fn with_suffix_of(self, service: ServiceId) -> TaskId {
+        TaskId(self.0 & !SUFFIX_MASK | service.0 & SUFFIX_MASK)
+    }
+
+    /// Only a hint at the service: earlier versions of skep have drawn all digits at random.
+    pub fn suffix(self) -> u64 {
+        self.0 & SUFFIX_MASK
+    }
 }
 
 /// The index of the Raft log entry that last changed an object.

@@ -227,6 +227,11 @@ impl State {
         self.indexes.load.get(&node).copied().unwrap_or_default()
     }
 
+    /// Of all nodes, ordered by ID.
+    pub(crate) fn loads(&self) -> impl Iterator<Item = (NodeId, Load)> {
+        self.tables.nodes.iter().map(|(id, _)| (*id, self.load(*id)))
+    }
+
     /// The node with the fewest tasks of those that are up and can run images for the platform.
     pub(crate) fn least_busy_node(
         &self,

@@ -25,8 +25,8 @@ pub struct Draft<'a> {
     ids: &'a mut IdGen,
     tasks: BTreeMap<TaskId, ChangedTask<'a>>,
     created_of: BTreeMap<ServiceId, Vec<TaskId>>,
-    /// Services with a stored task in `tasks`.
-    changed_services: BTreeSet<ServiceId>,
+    /// The stored tasks in `tasks`.
+    changed_of: BTreeMap<ServiceId, BTreeSet<TaskId>>,
     nodes: BTreeMap<NodeId, Node>,
     /// Changes that the maps above do not contain.
     others: Vec<Change>,
@@ -57,7 +57,7 @@ impl<'a> Draft<'a> {
             ids,
             tasks: BTreeMap::new(),
             created_of: BTreeMap::new(),
-            changed_services: BTreeSet::new(),
+            changed_of: BTreeMap::new(),
             nodes: BTreeMap::new(),
             others: Vec::new(),
             wake_at: None,
@@ -74,11 +74,12 @@ impl<'a> Draft<'a> {
 
     pub fn tasks_of(&self, service: ServiceId) -> impl Iterator<Item = &Task> {
         let created = self.created_of.get(&service).into_iter().flatten();
-        let is_changed = self.changed_services.contains(&service);
+        // Both are ordered by ID.
+        let mut changed = self.changed_of.get(&service).into_iter().flatten().peekable();
         self.state
             .tasks_of(service)
-            .filter_map(move |it| match is_changed.then(|| self.tasks.get(&it.id)).flatten() {
-                Some(changed) => changed.planned.as_deref(),
+            .filter_map(move |it| match changed.next_if_eq(&&it.id) {
+                Some(id) => self.task(*id),
                 None => Some(&**it),
             })
             .chain(created.filter_map(|id| self.tasks.get(id)?.planned.as_deref()))
@@ -115,18 +116,19 @@ impl<'a> Draft<'a> {
     /// Resources reserved by the live tasks of each node, including this plan's tasks. In the order
     /// of [`Draft::nodes`].
     pub fn loads(&self) -> Vec<Load> {
-        let mut loads: BTreeMap<NodeId, Load> =
-            self.state.nodes().map(|it| (it.id, self.state.load(it.id))).collect();
+        let mut loads: Vec<_> = self.state.loads().collect();
         for ChangedTask { stored, planned } in self.tasks.values() {
             self.update_load(&mut loads, *stored, false);
             self.update_load(&mut loads, planned.as_deref(), true);
         }
-        loads.into_values().collect()
+        loads.into_iter().map(|(_, load)| load).collect()
     }
 
-    fn update_load(&self, loads: &mut BTreeMap<NodeId, Load>, task: Option<&Task>, add: bool) {
+    fn update_load(&self, loads: &mut [(NodeId, Load)], task: Option<&Task>, add: bool) {
         let Some(task) = task.filter(|it| it.is_live()) else { return };
-        let Some(load) = task.placement.node().and_then(|it| loads.get_mut(&it)) else { return };
+        let node = task.placement.node();
+        let Ok(index) = loads.binary_search_by_key(&node, |(it, _)| Some(*it)) else { return };
+        let (_, load) = &mut loads[index];
         let reserved = self.state.reservation(task);
         if add {
             load.reserved = load.reserved.saturating_add(reserved);
@@ -165,7 +167,7 @@ impl<'a> Draft<'a> {
         (slot, template): (Slot, Version),
         desired: DesiredState,
     ) {
-        let id = self.ids.task();
+        let id = self.ids.task().with_suffix_of(service.id);
         let task = Task {
             id,
             service: service.id,
@@ -272,7 +274,9 @@ impl<'a> Draft<'a> {
     fn changed(&mut self, id: TaskId) -> &mut ChangedTask<'a> {
         self.tasks.entry(id).or_insert_with(|| {
             let stored = self.state.task(id).map(|it| &**it);
-            self.changed_services.extend(stored.map(|it| it.service));
+            if let Some(task) = stored {
+                self.changed_of.entry(task.service).or_default().insert(id);
+            }
             ChangedTask { stored, planned: stored.cloned().map(Box::new) }
         })
     }

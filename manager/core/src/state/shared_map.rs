@@ -55,9 +55,10 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     where
         V: Default,
     {
-        if self.get(&key).is_none() {
-            self.insert(key.clone(), V::default());
+        if let (chunk, Ok(position)) = self.find(&key) {
+            return &mut self.entries_mut(chunk)[position].1;
         }
+        self.insert(key.clone(), V::default());
         self.get_mut(&key).expect("it was inserted")
     }
 
@@ -96,14 +97,19 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         Some(value)
     }
 
-    /// The chunk for the key, and the result of a binary search in it.
+    /// The chunk for the key, and its position there. `Err`: where it would be inserted.
     fn find<Q: Ord + ?Sized>(&self, key: &Q) -> (usize, Result<usize, usize>)
     where
         K: Borrow<Q>,
     {
         let Some((_, others)) = self.chunks.split_first() else { return (0, Err(0)) };
         let chunk = others.partition_point(|it| it.lower_bound.borrow() <= key);
-        (chunk, self.chunks[chunk].entries.binary_search_by(|(it, _)| it.borrow().cmp(key)))
+        // A linear search, because a binary one would wait for one cache miss after another.
+        let entries = &self.chunks[chunk].entries;
+        match entries.iter().position(|(it, _)| it.borrow() >= key) {
+            Some(position) if entries[position].0.borrow() == key => (chunk, Ok(position)),
+            position => (chunk, Err(position.unwrap_or(entries.len()))),
+        }
     }
 
     fn entries_mut(&mut self, chunk: usize) -> &mut Vec<(K, V)> {

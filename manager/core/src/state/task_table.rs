@@ -11,17 +11,21 @@ use std::sync::Arc;
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct TaskTable {
     by_service: SharedMap<ServiceId, SharedMap<TaskId, Arc<Task>>>,
-    service_of: SharedMap<TaskId, ServiceId>,
-    by_node: SharedMap<NodeId, SharedMap<TaskId, ServiceId>>,
+    /// By [`TaskId::suffix`], so that the tasks of a service are close to each other here too.
+    service_of: SharedMap<u64, SharedMap<TaskId, ServiceId>>,
+    /// Sorted. Each change copies the list: with the few hundred tasks that a Docker Engine can
+    /// run, that is cheaper than a nested map.
+    by_node: SharedMap<NodeId, Arc<[(TaskId, ServiceId)]>>,
+    len: usize,
 }
 
 impl TaskTable {
     pub(crate) fn len(&self) -> usize {
-        self.service_of.len()
+        self.len
     }
 
     pub(crate) fn get(&self, id: TaskId) -> Option<&Arc<Task>> {
-        self.get_of_service(*self.service_of.get(&id)?, id)
+        self.get_of_service(*self.service_of.get(&id.suffix())?.get(&id)?, id)
     }
 
     pub(crate) fn get_of_service(&self, service: ServiceId, id: TaskId) -> Option<&Arc<Task>> {
@@ -42,12 +46,15 @@ impl TaskTable {
     }
 
     pub(crate) fn on_node(&self, node: NodeId) -> impl Iterator<Item = &Arc<Task>> {
-        let ids = self.by_node.get(&node).into_iter().flat_map(SharedMap::iter);
-        ids.filter_map(|(id, service)| self.get_of_service(*service, *id))
+        self.ids_on(node).iter().filter_map(|(id, service)| self.get_of_service(*service, *id))
     }
 
     pub(crate) fn services_on_node(&self, node: NodeId) -> impl Iterator<Item = ServiceId> {
-        self.by_node.get(&node).into_iter().flat_map(SharedMap::values).copied()
+        self.ids_on(node).iter().map(|(_, service)| *service)
+    }
+
+    fn ids_on(&self, node: NodeId) -> &[(TaskId, ServiceId)] {
+        self.by_node.get(&node).map_or(&[], |it| it)
     }
 
     /// Returns the previous record. A task keeps its service, and its node once it has one.
@@ -55,21 +62,30 @@ impl TaskTable {
         let (id, service, node) = (task.id, task.service, task.placement.node());
         let previous = self.by_service.get_or_default(service).insert(id, task);
         if previous.is_none() {
-            self.service_of.insert(id, service);
+            self.service_of.get_or_default(id.suffix()).insert(id, service);
+            self.len += 1;
         }
         if let Some(node) = node
             && previous.as_ref().is_none_or(|it| it.placement.node().is_none())
         {
-            self.by_node.get_or_default(node).insert(id, service);
+            let ids = self.by_node.get_or_default(node);
+            let (lower, upper) = ids.split_at(ids.partition_point(|(it, _)| *it < id));
+            *ids = lower.iter().chain([&(id, service)]).chain(upper).copied().collect();
         }
         previous
     }
 
     pub(crate) fn remove(&mut self, id: TaskId) -> Option<Arc<Task>> {
-        let service = self.service_of.remove(&id)?;
+        let service = remove_from_group(&mut self.service_of, id.suffix(), id)?;
+        self.len -= 1;
         let task = remove_from_group(&mut self.by_service, service, id)?;
         if let Some(node) = task.placement.node() {
-            remove_from_group(&mut self.by_node, node, id);
+            let others: Arc<[_]> =
+                self.ids_on(node).iter().copied().filter(|(it, _)| *it != id).collect();
+            match others.is_empty() {
+                true => self.by_node.remove(&node),
+                false => self.by_node.insert(node, others),
+            };
         }
         Some(task)
     }
