@@ -52,9 +52,6 @@ impl SpareCopies {
         now: Timestamp,
     ) -> Option<ImageCopy> {
         self.0.retain(|_, it| now.since(it.latest) < 2 * BACKOFF_MAX);
-        if is_task_waiting(state, reported) {
-            return None;
-        }
         let mut checked = BTreeSet::new();
         let copy = state.active_services().find_map(|service| {
             let container = &service.spec.task.container;
@@ -64,6 +61,10 @@ impl SpareCopies {
                 && checked.insert(container.image.full());
             is_due.then(|| self.copy_of(&container.image, state, reported, now)).flatten()
         })?;
+        // Last, because it reads all tasks.
+        if is_task_waiting(state, reported) {
+            return None;
+        }
         let attempts = self.0.entry((copy.node, copy.image.full().to_owned())).or_default();
         *attempts = Attempts { count: attempts.count + 1, latest: now };
         Some(copy)

@@ -63,12 +63,28 @@ impl ReportedState {
         self.finder(image)(node).map(|it| it.is_some())
     }
 
+    /// The nodes that have reported the image, ordered by ID.
+    pub(crate) fn nodes_with(&self, image: &ImageRef) -> Vec<NodeId> {
+        let holders = self.holders_of(image).into_iter().flatten();
+        let mut nodes: Vec<NodeId> = holders.flat_map(BTreeMap::keys).copied().collect();
+        nodes.sort_unstable();
+        nodes
+    }
+
+    pub(crate) fn has_reported_images(&self, node: NodeId) -> bool {
+        self.images.contains_key(&node)
+    }
+
+    fn holders_of(&self, image: &ImageRef) -> [Option<&BTreeMap<NodeId, usize>>; 2] {
+        [Some(image.full()), image.digest()].map(|it| self.holders.get(it?))
+    }
+
     /// Finds the image on a node. `None`: the node has not reported to this leader yet.
-    pub(crate) fn finder<'a>(
+    fn finder<'a>(
         &'a self,
         image: &ImageRef,
     ) -> impl Fn(NodeId) -> Option<Option<&'a NodeImage>> + use<'a> {
-        let holders = [Some(image.full()), image.digest()].map(|it| self.holders.get(it?));
+        let holders = self.holders_of(image);
         move |node| {
             let images = self.images.get(&node)?;
             Some(holders.iter().flatten().find_map(|it| images.get(*it.get(&node)?)))
@@ -108,6 +124,10 @@ impl ReportedState {
             Some(_) | None => now,
         };
         self.latest.insert(task, (observed, since));
+    }
+
+    pub(crate) fn has_report(&self, task: TaskId) -> bool {
+        self.latest.contains_key(&task)
     }
 
     /// The agent's last report, if it is newer than the `stored` state.

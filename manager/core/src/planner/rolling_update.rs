@@ -177,9 +177,9 @@ impl SlotReconciler<'_, '_> {
         view: &'t SlotView,
         matches: impl Fn(&LiveTask) -> bool,
     ) -> Option<&'t LiveTask> {
-        let alike: Vec<&LiveTask> = view.live.iter().filter(|it| matches(it)).collect();
-        let task_to_keep = slot::task_to_keep(alike.iter().copied())?;
-        for duplicate in alike.iter().filter(|it| it.id != task_to_keep.id) {
+        let alike = view.live.iter().filter(|it| matches(it));
+        let task_to_keep = slot::task_to_keep(alike.clone())?;
+        for duplicate in alike.filter(|it| it.id != task_to_keep.id) {
             self.draft.raise_desired(duplicate.id, DesiredState::Shutdown);
         }
         Some(task_to_keep)

@@ -45,20 +45,20 @@ pub(crate) struct LiveTask {
 
 /// Slots with at least one task that is not being removed. All other slots are free.
 pub(crate) fn slots(draft: &Draft<'_>, service: &Service) -> BTreeMap<Slot, SlotView> {
-    let mut tasks_by_slot: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
-    for task in draft.tasks_of(service.id) {
-        if task.desired != DesiredState::Remove && !service.is_of_earlier_run(task.created) {
-            tasks_by_slot.entry(task.slot).or_default().push(task);
-        }
-    }
+    let tasks = draft
+        .tasks_of(service.id)
+        .filter(|it| it.desired != DesiredState::Remove && !service.is_of_earlier_run(it.created));
+    let mut tasks: Vec<&Task> = tasks.collect();
+    tasks.sort_by_cached_key(|it| (it.slot, it.created.at, it.id));
     let over_max_per_node =
         over_max_per_node(&service.spec.task, service.template, draft.tasks_of(service.id));
     let mut check = UpToDateCheck { service, over_max_per_node, compared: BTreeMap::new() };
-    tasks_by_slot.into_iter().map(|(slot, tasks)| (slot, view(draft, &mut check, tasks))).collect()
+    let slots = tasks.chunk_by(|a, b| a.slot == b.slot);
+    slots.map(|tasks| (tasks[0].slot, view(draft, &mut check, tasks))).collect()
 }
 
-fn view(draft: &Draft<'_>, check: &mut UpToDateCheck<'_>, mut tasks: Vec<&Task>) -> SlotView {
-    tasks.sort_by_key(|it| (it.created.at, it.id));
+/// `tasks`: oldest first.
+fn view(draft: &Draft<'_>, check: &mut UpToDateCheck<'_>, tasks: &[&Task]) -> SlotView {
     let is_stopping =
         tasks.iter().any(|it| it.desired > DesiredState::Running && draft.may_run(it));
     let failed =
@@ -76,15 +76,16 @@ fn view(draft: &Draft<'_>, check: &mut UpToDateCheck<'_>, mut tasks: Vec<&Task>)
         });
     }
     // A task that was prepared but never started did not occupy the slot.
-    tasks.retain(|it| it.desired != DesiredState::Ready);
+    let tasks = tasks.iter().copied().filter(|it| it.desired != DesiredState::Ready);
     let restart = if live.is_empty() {
-        restart::decide(draft, &check.service.spec, &tasks)
+        restart::decide(draft, &check.service.spec, &tasks.clone().collect::<Vec<_>>())
     } else {
         Restart::Never
     };
-    let last_template = tasks.last().map_or(check.service.template, |it| it.template);
-    let last_is_current = tasks.last().is_none_or(|it| check.is_current(draft, it));
-    let previous = tasks.iter().rev().find(|it| {
+    let last = tasks.clone().next_back();
+    let last_template = last.map_or(check.service.template, |it| it.template);
+    let last_is_current = last.is_none_or(|it| check.is_current(draft, it));
+    let previous = tasks.rev().find(|it| {
         it.ran.is_some() && it.desired > DesiredState::Running && !check.is_current(draft, it)
     });
     let has_failed = |template: &Version| {

@@ -15,7 +15,7 @@ use common::image::NodeImage;
 use common::platform::Platform;
 use common::task::{DesiredState, Failure, Task, TaskState};
 use common::{NodeId, TaskId, Timestamp};
-use std::cell::LazyCell;
+use std::cell::{LazyCell, OnceCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -70,15 +70,15 @@ pub(crate) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut
             *pulling &= !running;
         }
     }
-    let find = draft.reported.finder(image);
+    let holders = draft.reported.nodes_with(image);
     for candidate in candidates.iter_mut() {
-        let reported = find(candidate.node).map(|it| it.is_some());
-        if reported == Some(true) {
+        if holders.binary_search(&candidate.node).is_ok() {
             candidate.image = ImageView { is_available: true, ..ImageView::default() };
             continue;
         }
         let pulling = is_being_pulled.get(&candidate.node).copied();
-        let is_available = reported != Some(false) || pulling == Some(false);
+        let is_available =
+            !draft.reported.has_reported_images(candidate.node) || pulling == Some(false);
         let can_copy = sharing.can_copy(candidate.node);
         let rejected_here = rejected.get(&candidate.node);
         let refusal = rejected_here.and_then(|it| refusal(it, draft.now.at, can_copy));
@@ -104,20 +104,32 @@ pub(crate) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut
 struct Sharing<'a> {
     draft: &'a Draft<'a>,
     container: &'a ContainerSpec,
-    /// What nodes have under the image's name. Empty if other nodes must not copy it.
-    sources: Vec<&'a NodeImage>,
+    /// Usually this one decides, and the other nodes need not be read.
+    first_source: Option<&'a NodeImage>,
+    all_sources: OnceCell<Vec<&'a NodeImage>>,
 }
 
 impl<'a> Sharing<'a> {
     fn new(draft: &'a Draft<'a>, container: &'a ContainerSpec) -> Sharing<'a> {
-        let sources = match container.missing_image_source() {
-            None | Some(ImageShare::Never) => Vec::new(),
-            Some(ImageShare::Prefer | ImageShare::Only) => {
-                let sources = draft.reported.image_sources(draft.nodes(), &container.image);
-                sources.map(|(_, image)| image).collect()
-            }
+        let mut sharing =
+            Sharing { draft, container, first_source: None, all_sources: OnceCell::new() };
+        sharing.first_source = match container.missing_image_source() {
+            None | Some(ImageShare::Never) => None,
+            Some(ImageShare::Prefer | ImageShare::Only) => sharing.sources().next(),
         };
-        Sharing { draft, container, sources }
+        sharing
+    }
+
+    /// What nodes have under the image's name.
+    fn sources(&self) -> impl Iterator<Item = &'a NodeImage> + use<'a> {
+        let sources = self.draft.reported.image_sources(self.draft.nodes(), &self.container.image);
+        sources.map(|(_, image)| image)
+    }
+
+    /// `false` if other nodes must not copy the image.
+    fn has_source(&self, is_suitable: impl Fn(&NodeImage) -> bool) -> bool {
+        let all = || self.all_sources.get_or_init(|| self.sources().collect()).iter();
+        self.first_source.is_some_and(|first| is_suitable(first) || all().any(|it| is_suitable(it)))
     }
 
     /// The platform that the image must have on the node.
@@ -128,18 +140,18 @@ impl<'a> Sharing<'a> {
 
     fn can_copy(&self, node: NodeId) -> bool {
         let wanted = self.platform(node);
-        wanted.is_some_and(|it| self.sources.iter().any(|source| it.runs(&source.platform)))
+        wanted.is_some_and(|it| self.has_source(|source| it.runs(&source.platform)))
     }
 
     /// The node's platform, if nodes have the image only for other ones.
     fn missing_platform(&self, node: NodeId) -> Option<&'a Platform> {
-        self.platform(node).filter(|_| !self.sources.is_empty() && !self.can_copy(node))
+        self.platform(node).filter(|_| self.first_source.is_some() && !self.can_copy(node))
     }
 
     /// Whether a registry has the image, perhaps for more platforms. `false` is not certain:
     /// engines do not list the registry of an image that was copied.
     fn is_in_registry(&self) -> bool {
-        self.sources.iter().any(|it| it.is_in_registry())
+        self.has_source(NodeImage::is_in_registry)
     }
 
     fn is_only_source(&self) -> bool {
