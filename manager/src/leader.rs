@@ -30,6 +30,8 @@ const QUORUM_RECHECK: Duration = Duration::from_secs(1);
 const QUORUM_POLL_PERIOD: Duration = Duration::from_millis(200);
 /// With this many tasks or more, planning may block the thread for a long time.
 const MANY_TASKS: usize = 5_000;
+/// For so many, it costs more to hand the thread over than to handle them.
+const FEW_MESSAGES: usize = 16;
 
 /// A read-only query of the leader's memory. It runs in the leader loop.
 type LeaderQuery = Box<dyn FnOnce(&Leader) + Send>;
@@ -113,7 +115,8 @@ async fn lead_when_elected(
         let now = raft_node.clock.now();
         let previous_leader = raft_node.take_previous_leader();
         let seed = IdGen::from_seed(ids.next_u64());
-        let core = Leader::new(me, raft_node.feed.state(), seed, previous_leader, now);
+        let core =
+            run_blocking(|| Leader::new(me, raft_node.feed.state(), seed, previous_leader, now));
         let leader_loop = LeaderLoop {
             core,
             raft_node: raft_node.clone(),
@@ -197,9 +200,7 @@ impl LeaderLoop {
     async fn run(mut self) {
         loop {
             // Take all queued messages first, so that one plan and one commit cover them.
-            while let Ok(message) = self.messages.try_recv() {
-                self.receive(message);
-            }
+            self.step(self.messages.len() > FEW_MESSAGES, Self::receive_queued);
             self.plan();
             tokio::select! {
                 message = self.messages.recv() => match message {
@@ -218,6 +219,20 @@ impl LeaderLoop {
                 () = sleep_until(self.wake_at.unwrap_or_else(Instant::now)),
                     if self.wake_at.is_some() => {}
             }
+        }
+    }
+
+    /// Raft shares this thread, and its heartbeats must not wait for a long step.
+    fn step<T>(&mut self, has_much_work: bool, step: impl FnOnce(&mut Self) -> T) -> T {
+        let is_long = has_much_work && self.core.state().task_count() >= MANY_TASKS;
+        if is_long { run_blocking(|| step(self)) } else { step(self) }
+    }
+
+    /// Not the ones that arrive meanwhile: in a large cluster, that might never end.
+    fn receive_queued(&mut self) {
+        for _ in 0..self.messages.len() {
+            let Ok(message) = self.messages.try_recv() else { return };
+            self.receive(message);
         }
     }
 
@@ -287,10 +302,8 @@ impl LeaderLoop {
     fn plan(&mut self) {
         self.enable_address_allocation();
         let now = self.raft_node.clock.now();
-        let (outputs, wake_at) = match self.core.state().task_count() {
-            0..MANY_TASKS => self.core.plan_and_send(now),
-            MANY_TASKS.. => run_blocking(|| self.core.plan_and_send(now)),
-        };
+        let (outputs, wake_at) =
+            self.step(self.core.has_work(now.at), |it| it.core.plan_and_send(now));
         for output in outputs {
             self.perform(output);
         }

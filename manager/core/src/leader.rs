@@ -13,6 +13,7 @@ pub mod builders;
 pub mod config_assignments;
 pub mod image_search;
 pub mod image_updates;
+mod inherited_tasks;
 pub mod liveness;
 pub mod log_reader;
 pub mod membership;
@@ -395,23 +396,36 @@ impl Leader {
     /// handled. Returns when to call it again if there is no new input until then.
     pub fn plan_and_send(&mut self, now: Stamp) -> (Vec<Output>, Option<Timestamp>) {
         let check_at = self.report_failed_nodes(now);
-        let is_time = self.plan_at.is_some_and(|at| at <= now.at);
-        let may_retry = self.plan_at.is_none() || is_time || !self.pending_reports.is_retry;
-        if matches!(self.proposal, ProposalState::Idle) && (self.plan_due || is_time) && may_retry {
+        if self.is_plan_due(now.at) {
             self.plan(now);
         }
         if matches!(self.proposal, ProposalState::Idle) && self.pending_reports.is_empty() {
             self.sessions.acknowledge_received();
         }
         let round_at = self.sessions.send_changes(&self.state, self.has_backlog, now.at);
-        let plan_at = match self.proposal {
-            // A plan that has reached its limit may have had nothing to propose.
-            ProposalState::Idle if self.plan_due && may_retry => Some(now.at),
+        let next_at = [check_at, self.next_plan_at(now.at), round_at].into_iter().flatten().min();
+        (std::mem::take(&mut self.sessions.out), next_at)
+    }
+
+    /// Whether [`Leader::plan_and_send`] may have work that takes long in a large cluster.
+    pub fn has_work(&self, now: Timestamp) -> bool {
+        let may_find_failures = self.liveness.paused_until(now).is_none();
+        may_find_failures
+            || self.is_plan_due(now)
+            || self.sessions.is_round_due(self.has_backlog, now)
+    }
+
+    fn is_plan_due(&self, now: Timestamp) -> bool {
+        self.next_plan_at(now).is_some_and(|at| at <= now)
+    }
+
+    fn next_plan_at(&self, now: Timestamp) -> Option<Timestamp> {
+        let must_pause = self.pending_reports.is_retry && self.plan_at.is_some();
+        match self.proposal {
+            ProposalState::Idle if self.plan_due && !must_pause => Some(now),
             ProposalState::Idle => self.plan_at,
             ProposalState::Proposed(_) | ProposalState::Committed(..) => None,
-        };
-        let next_at = [check_at, plan_at, round_at].into_iter().flatten().min();
-        (std::mem::take(&mut self.sessions.out), next_at)
+        }
     }
 
     /// Returns when to check again.
@@ -445,7 +459,7 @@ impl Leader {
         let plan = self.planner.plan(draft);
         plan.update_waiting(&mut self.waiting, &state);
         self.plan_at = plan.wake_at;
-        (self.plan_due, self.has_backlog) = (plan.unfinished, plan.is_full);
+        (self.plan_due, self.has_backlog) = (plan.unfinished, plan.has_backlog);
         if !plan.changes.is_empty() {
             self.sessions.proposal_started();
             let (atomicity, changes) = (Atomicity::BestEffort, plan.changes);

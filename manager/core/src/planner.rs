@@ -58,8 +58,8 @@ pub struct Plan {
     pub waiting: BTreeMap<TaskId, PendingReason>,
     /// The plan reached its limit. The next plan has to continue.
     pub unfinished: bool,
-    /// That limit was the one for new tasks.
-    pub is_full: bool,
+    /// It has created tasks before that, so more are likely to follow.
+    pub has_backlog: bool,
 }
 
 impl Plan {
@@ -167,9 +167,9 @@ impl Planner {
         waiting.extend(prepared);
         rolling_update::fail_updates_without_image(&mut draft, &waiting);
         self.timers.values().for_each(|at| draft.wake_at(*at));
-        let is_full = unfinished && draft.created() >= self.created_max;
+        let has_backlog = unfinished && draft.created() > 0;
         let (changes, wake_at) = draft.finish();
-        Plan { changes, wake_at, waiting, unfinished, is_full }
+        Plan { changes, wake_at, waiting, unfinished, has_backlog }
     }
 
     /// Returns whether services are left for the next plan.

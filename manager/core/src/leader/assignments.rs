@@ -8,14 +8,12 @@ use common::{NodeId, ServiceId, TaskId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// For a new session: all assignments, or no changes if the agent has reported their digest.
-pub fn first(state: &State, node: NodeId, digest: Option<u64>) -> (AssignmentSet, AssignedTasks) {
-    let sent = AssignedTasks(state.tasks_on(node).map(|it| (it.id, desired(it))).collect());
-    if digest == Some(sent.digest()) {
-        return (AssignmentSet::Changes { put: Vec::new(), remove: Vec::new() }, sent);
-    }
-    let assignments = state.tasks_on(node).filter_map(|task| assignment(state, task));
-    (AssignmentSet::Complete(assignments.collect()), sent)
+pub fn assigned_to(state: &State, node: NodeId) -> AssignedTasks {
+    AssignedTasks(state.tasks_on(node).map(|it| (it.id, desired(it))).collect())
+}
+
+pub fn complete(state: &State, node: NodeId) -> AssignmentSet {
+    AssignmentSet::Complete(state.tasks_on(node).filter_map(|it| assignment(state, it)).collect())
 }
 
 /// The changes of these tasks since `sent`, which is updated. None: nothing has changed.
@@ -54,7 +52,7 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
 }
 
 /// An ended task must not run again, even if the node has lost the record that it ended.
-fn desired(task: &Task) -> DesiredState {
+pub(super) fn desired(task: &Task) -> DesiredState {
     if task.status.state.is_terminal() {
         task.desired.max(DesiredState::Shutdown)
     } else {

@@ -4,12 +4,11 @@
 //! The timeout is shorter if several other nodes report that the node does not respond either.
 
 use common::network::watch;
-use common::node::DownReason;
+use common::node::{DownReason, HEARTBEAT_PERIOD};
 use common::{NodeId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-pub const HEARTBEAT_PERIOD: Duration = Duration::from_millis(500);
 /// The leader's own agent runs in the same process and reports engine failures immediately. A
 /// shorter period would only wake up an idle machine.
 const OWN_HEARTBEAT_PERIOD: Duration = Duration::from_secs(5);
@@ -33,9 +32,7 @@ const LATENESS_ALLOWANCE_MAX: Duration = Duration::from_secs(15);
 /// Lateness is kept for this many windows of [`WINDOW`]. The last two count as recent.
 const WINDOWS: usize = 10;
 const WINDOW: Duration = Duration::from_secs(60);
-/// How long an agent has to connect again.
-const RECONNECT_GRACE: Duration = Duration::from_secs(5);
-/// The same for a new leader. It grows with the cluster, because all nodes connect at once.
+/// How long an agent has to connect again. In a large cluster, it waits for its turn first.
 const RECONNECT_GRACE_PERIODS: u32 = 10;
 /// How long an agent has to return that announced its restart.
 const RESTART_GRACE: Duration = Duration::from_secs(30);
@@ -47,8 +44,9 @@ const SECOND_CHECK_AFTER: Duration = Duration::from_millis(50);
 /// A check reads all nodes, so large clusters pause after it: this long for each 1,000 nodes.
 const CHECK_PAUSE_MILLIS: u64 = 20;
 const CHECK_PAUSE_MAX: Duration = Duration::from_millis(100);
-/// If the leader's own check is later than this, missing heartbeats do not prove anything.
-const OWN_LATENESS_TOLERATED: Duration = Duration::from_millis(250);
+/// If the leader's own check is later than this part of a period, missing heartbeats do not prove
+/// anything.
+const OWN_LATENESS_PERIOD_DIVISOR: u32 = 2;
 /// After such a delay, every node has at least this time to send a heartbeat.
 const GRACE_AFTER_OWN_LATENESS: Duration = Duration::from_secs(1);
 
@@ -69,7 +67,6 @@ struct Watched {
     /// False before the first contact with this leader and after the agent has disconnected. Then
     /// the node gets more time.
     connected: bool,
-    has_disconnected: bool,
     /// Fixed by the user.
     down_after: Option<Duration>,
     /// The worst lateness of each window.
@@ -134,10 +131,11 @@ impl Watched {
     }
 
     fn timeout(&self, period: Duration) -> Duration {
+        let reconnect_grace = period * RECONNECT_GRACE_PERIODS;
         match (self.down_after, self.connected) {
             (_, _) if self.restarting => RESTART_GRACE,
             (Some(fixed), true) => fixed.max(period * 2),
-            (Some(fixed), false) => fixed.max(RECONNECT_GRACE),
+            (Some(fixed), false) => fixed.max(reconnect_grace),
             (None, true) => {
                 let alone = down_after(period, self.allowance());
                 let agreed = down_after_agreed(period, self.worst_lateness());
@@ -150,9 +148,8 @@ impl Watched {
                     (false, _) => alone,
                 }
             }
-            (None, false) if !self.has_disconnected => period * RECONNECT_GRACE_PERIODS,
             // A bad link may also be the reason for the lost connection.
-            (None, false) => RECONNECT_GRACE.max(down_after(period, self.allowance())),
+            (None, false) => reconnect_grace.max(down_after(period, self.allowance())),
         }
     }
 
@@ -220,7 +217,7 @@ impl Liveness {
     /// closes no connection. The agent may restart soon, and its tasks are still running.
     pub fn disconnected(&mut self, node: NodeId) {
         if let Some(watched) = self.nodes.get_mut(&node) {
-            (watched.connected, watched.has_disconnected) = (false, true);
+            watched.connected = false;
         }
     }
 
@@ -295,7 +292,7 @@ impl Liveness {
     /// not processed the heartbeats of that time, so every timeout is extended by the delay.
     pub fn overdue(&mut self, now: Timestamp) -> Vec<(NodeId, DownReason)> {
         let late = now.since(self.expected_check);
-        if late > OWN_LATENESS_TOLERATED {
+        if late > period_for(self.nodes.len()) / OWN_LATENESS_PERIOD_DIVISOR {
             let shift = late + GRACE_AFTER_OWN_LATENESS;
             for watched in self.nodes.values_mut() {
                 watched.last_seen = (watched.last_seen + shift).min(now);
@@ -315,13 +312,14 @@ impl Liveness {
     /// When to call [`Liveness::overdue`] next. The leader measures its own delay against this.
     pub fn next_check_at(&mut self, is_up: impl Fn(NodeId) -> bool) -> Option<Timestamp> {
         let period = self.periods();
-        let next = self
-            .nodes
-            .iter()
-            .filter(|(id, _)| is_up(**id))
-            .map(|(id, it)| it.due(period(*id)))
-            .min()
-            .map(|it| it.max(self.last_check + Duration::from_millis(10)));
+        let mut next: Option<Timestamp> = None;
+        for (id, watched) in &self.nodes {
+            let due = watched.due(period(*id));
+            if next.is_none_or(|it| due < it) && is_up(*id) {
+                next = Some(due);
+            }
+        }
+        let next = next.map(|it| it.max(self.last_check + Duration::from_millis(10)));
         self.expected_check = next.unwrap_or(Timestamp(u64::MAX));
         next
     }

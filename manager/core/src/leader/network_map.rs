@@ -38,6 +38,10 @@ impl NetworkMapBuilder {
         &self.map
     }
 
+    pub(super) fn is_outdated(&self) -> bool {
+        !self.peers.is_empty() || !self.segments.is_empty() || !self.services.is_empty()
+    }
+
     /// Without the peers if the agent has them already.
     pub fn complete(&self, known_peers: Option<u64>) -> MapUpdate {
         let complete = self.map.complete(known_peers == Some(self.peers_digest));

@@ -104,6 +104,11 @@ impl Leader {
     ) {
         let Some(node) = self.sessions.node(session) else { return };
         for (task, observed) in reports {
+            // An earlier report to this leader may have had a message, which this one ends.
+            if self.sessions.inherited.has(node, task, &observed) && !self.reported.has_report(task)
+            {
+                continue;
+            }
             // A node may report only its own tasks.
             let known = self.state.task(task).filter(|it| it.placement.node() == Some(node));
             let Some(known) = known else { continue };

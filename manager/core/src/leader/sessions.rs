@@ -1,6 +1,7 @@
 //! Sessions of connected agents, with what each agent has received.
 
 use super::Output;
+use super::inherited_tasks::InheritedTasks;
 use super::rounds::Rounds;
 use super::scaled_services::ScaledServices;
 use crate::leader::assignments;
@@ -147,6 +148,7 @@ pub(super) struct Sessions {
     /// Of workers and of managers. `None`: outdated.
     memberships: Option<[Membership; 2]>,
     scaled: ScaledServices,
+    pub(super) inherited: InheritedTasks,
     /// Common to all sessions: every agent has received the same version.
     map: NetworkMapBuilder,
     /// What the leader returns from the current call.
@@ -164,6 +166,7 @@ impl Sessions {
             members_changed: false,
             memberships: None,
             scaled: ScaledServices::new(state),
+            inherited: InheritedTasks::new(state),
             map: NetworkMapBuilder::new(state),
             out: Vec::new(),
         }
@@ -199,7 +202,7 @@ impl Sessions {
         }
         let membership = self.memberships(state)[node.spec.role as usize].clone();
         let (configs, sent_configs) = config_assignments::complete(state, node.id);
-        let (set, sent_assignments) = assignments::first(state, node.id, digests.assignments);
+        let (set, sent_assignments) = self.first_assignments(state, node.id, digests.assignments);
         let session = Session {
             node: node.id,
             sent_assignments,
@@ -225,6 +228,21 @@ impl Sessions {
         self.changed.entry(node.id).or_default();
         if !self.scaled.services.is_empty() {
             self.send(id, AgentCommand::ScaledServices(self.scaled.services.clone()));
+        }
+    }
+
+    /// All assignments, or no changes if the agent has reported their digest.
+    fn first_assignments(
+        &self,
+        state: &State,
+        node: NodeId,
+        digest: Option<u64>,
+    ) -> (AssignmentSet, AssignedTasks) {
+        let inherited = self.inherited.assigned_to(node).filter(|it| digest == Some(it.digest()));
+        let sent = inherited.unwrap_or_else(|| assignments::assigned_to(state, node));
+        match digest == Some(sent.digest()) {
+            true => (AssignmentSet::Changes { put: Vec::new(), remove: Vec::new() }, sent),
+            false => (assignments::complete(state, node), sent),
         }
     }
 
@@ -279,6 +297,7 @@ impl Sessions {
     pub(super) fn on_event(&mut self, state: &State, event: Event) {
         self.map.on_event(state, event);
         self.scaled.on_event(state, event);
+        self.inherited.on_event(event);
         if matches!(event, Event::NodeChanged(_) | Event::ClusterChanged | Event::Resync) {
             (self.members_changed, self.memberships) = (true, None);
         }
@@ -357,6 +376,11 @@ impl Sessions {
     pub(super) fn acknowledge_received(&mut self) {
         self.proposal_started();
         self.proposal_committed();
+    }
+
+    pub(super) fn is_round_due(&self, has_backlog: bool, now: Timestamp) -> bool {
+        let has_changes = !self.changed.is_empty() || self.map.is_outdated();
+        has_changes && self.rounds.paused_until(has_backlog, now).is_none()
     }
 
     /// Returns when to call it again, if the changes have to wait.

@@ -7,6 +7,7 @@ use common::container::ContainerSpec;
 use common::node::{Node, NodeKind, NodeSpec, NodeState, Role};
 use common::secret::Secret;
 use common::service::{Mode, ServiceSpec, TaskSpec};
+use common::task::{Observation, TaskState};
 use common::{IdGen, NodeId, ServiceId, Stamp, Timestamp, Version};
 use manager_core::leader::{AgentCommand, Digests, Hello, Input, Leader, Output, SessionId};
 use manager_core::planner::draft::Draft;
@@ -122,6 +123,30 @@ fn a_new_leader_sends_only_what_has_changed() {
     let task = state.tasks_on(NodeId(2)).next().expect("it is valid").id;
     apply(&mut state, vec![Change::RemoveTask { task }]);
     assert_eq!(received(&state), (0, true));
+}
+
+#[test]
+fn a_new_leader_ignores_only_reports_that_say_nothing_new() {
+    let mut state = with_nodes(1, FEATURE_LEVEL);
+    apply(&mut state, vec![service(1, 1)]);
+    plan_all(&mut state, 10);
+    let (task, node) = (state.tasks().next().expect("it is valid").id, NodeId(1));
+    let observed = Observation::of(TaskState::Running);
+    apply(&mut state, vec![Change::ObserveTask { task, node, observed }]);
+    let mut leader = elect(&state);
+    connect(&mut leader, 1, Digests::default());
+    let mut report = |state, message: &str| {
+        let observed = Observation { message: message.to_owned(), ..Observation::of(state) };
+        let (session, reports) = (SessionId(1), vec![(task, observed)]);
+        leader.handle(Input::TaskReports { session, number: 1, reports }, at(1));
+        let is_planned =
+            leader.plan_and_send(at(1)).0.iter().any(|it| matches!(it, Output::Propose(_)));
+        (leader.reported().message(task, state).is_some(), is_planned)
+    };
+    assert_eq!(report(TaskState::Running, ""), (false, false));
+    assert_eq!(report(TaskState::Running, "unhealthy"), (true, false));
+    assert_eq!(report(TaskState::Running, ""), (false, false));
+    assert_eq!(report(TaskState::Failed, ""), (false, true));
 }
 
 #[test]

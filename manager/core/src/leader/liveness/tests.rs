@@ -209,6 +209,19 @@ fn a_node_whose_agent_disconnected_gets_more_time() {
 }
 
 #[test]
+fn the_busy_leader_of_a_large_cluster_still_finds_a_lost_node() {
+    let mut liveness = Liveness::new(LEADER, Timestamp(0));
+    (10..5_000).for_each(|it| liveness.watch(NodeId(it), None, Timestamp(0)));
+    liveness.watch(NODE, None, Timestamp(0));
+    liveness.on_heartbeat(NODE, "", Timestamp(0));
+    let mut is_found_by_late_check = || {
+        let due = liveness.next_check_at(|it| it == NODE).expect("the node is up");
+        liveness.overdue(due + Duration::from_millis(400)).iter().any(|(it, _)| *it == NODE)
+    };
+    assert_eq!([is_found_by_late_check(), is_found_by_late_check()], [false, true]);
+}
+
+#[test]
 fn an_announced_restart_has_thirty_seconds() {
     let mut liveness = Liveness::new(LEADER, Timestamp(0));
     liveness.watch(NODE, None, Timestamp(0));

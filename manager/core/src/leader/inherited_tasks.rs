@@ -1,0 +1,55 @@
+//! The tasks of each node at the time of the election.
+//!
+//! Every agent connects to a new leader and reports all its tasks. To look up a million tasks node
+//! by node takes seconds, because the state groups them by service. One pass in advance does not.
+
+use super::assignments;
+use crate::state::State;
+use crate::state::change::Event;
+use common::assignment::AssignedTasks;
+use common::task::{DesiredState, Observation, TaskState};
+use common::{NodeId, TaskId};
+use std::collections::BTreeMap;
+
+/// A cache: without an entry for a node, the leader reads the state.
+#[derive(Debug)]
+pub(super) struct InheritedTasks(BTreeMap<NodeId, Vec<InheritedTask>>);
+
+#[derive(Debug)]
+struct InheritedTask {
+    id: TaskId,
+    desired: DesiredState,
+    state: TaskState,
+}
+
+impl InheritedTasks {
+    pub(super) fn new(state: &State) -> InheritedTasks {
+        let mut nodes: BTreeMap<NodeId, Vec<InheritedTask>> = BTreeMap::new();
+        for task in state.tasks() {
+            let Some(node) = task.placement.node() else { continue };
+            let (id, desired, state) = (task.id, assignments::desired(task), task.status.state);
+            nodes.entry(node).or_default().push(InheritedTask { id, desired, state });
+        }
+        nodes.values_mut().for_each(|tasks| tasks.sort_unstable_by_key(|it| it.id));
+        InheritedTasks(nodes)
+    }
+
+    pub(super) fn on_event(&mut self, event: Event) {
+        if let Event::TaskChanged { node: Some(node), .. } = event {
+            self.0.remove(&node);
+        } else if event == Event::Resync {
+            self.0.clear();
+        }
+    }
+
+    pub(super) fn assigned_to(&self, node: NodeId) -> Option<AssignedTasks> {
+        Some(AssignedTasks(self.0.get(&node)?.iter().map(|it| (it.id, it.desired)).collect()))
+    }
+
+    /// Whether the state has everything that this report says.
+    pub(super) fn has(&self, node: NodeId, task: TaskId, report: &Observation) -> bool {
+        let tasks = self.0.get(&node).map_or(&[][..], Vec::as_slice);
+        let index = tasks.binary_search_by_key(&task, |it| it.id);
+        index.is_ok_and(|it| tasks[it].state == report.state) && report.message.is_empty()
+    }
+}
