@@ -119,9 +119,7 @@ impl PeerMonitor {
             tokio::select! {
                 () = self.socket.readable() => {}
                 () = sleep_until(wake) => {}
-                Some(answered) = self.probes.next() => {
-                    answered.into_iter().for_each(|it| self.machine.probe_answered(it));
-                }
+                Some(answered) = self.probes.next() => self.probe_ended(answered),
                 changed = self.map.changed() => match changed {
                     Ok(()) => self.update_map().await,
                     Err(_) => return,
@@ -148,9 +146,13 @@ impl PeerMonitor {
         self.machine.update_map(&map, host::boot_time());
     }
 
+    fn probe_ended(&mut self, answered: Option<NodeId>) {
+        answered.into_iter().for_each(|it| self.machine.probe_answered(it));
+    }
+
     fn read(&mut self) {
         while let Some(Some(answered)) = self.probes.next().now_or_never() {
-            answered.into_iter().for_each(|it| self.machine.probe_answered(it));
+            self.probe_ended(answered);
         }
         let (Some(key), machine) = (&self.key, &mut self.machine) else { return };
         let peers = &self.map.borrow().peers;
