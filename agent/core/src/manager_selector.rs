@@ -1,6 +1,8 @@
 //! Selects the manager for the next connection, and the delay before it.
 
-use common::backoff;
+use common::assignment::AssignmentSet;
+use common::node::HEARTBEAT_PERIOD;
+use common::{NodeId, backoff};
 use std::time::Duration;
 
 /// Follows redirects from followers to the leader. Without a redirect, tries one manager after
@@ -15,14 +17,21 @@ pub struct ManagerSelector {
     /// Redirects in a row. They are limited, because two managers may redirect to each other.
     redirects_in_row: u32,
     failures: u32,
+    /// Half of the nodes go through the managers backwards, so that they share the handshakes.
+    is_reversed: bool,
+    /// Zero in small clusters. The heartbeat period grows with the cluster, and this with it.
+    stagger: Duration,
+    needs_lease: bool,
 }
 
+const CONNECT_LIMIT: Duration = Duration::from_secs(2);
+const ANSWER_LIMIT_PERIODS: u32 = 3;
 const REDIRECTS_MAX: u32 = 3;
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
 impl ManagerSelector {
-    pub fn new(managers: Vec<String>) -> ManagerSelector {
+    pub fn new(node: NodeId, managers: Vec<String>) -> ManagerSelector {
         ManagerSelector {
             managers,
             next: 0,
@@ -30,6 +39,9 @@ impl ManagerSelector {
             discovered: Vec::new(),
             redirects_in_row: 0,
             failures: 0,
+            is_reversed: node.0 % 2 == 1,
+            stagger: Duration::ZERO,
+            needs_lease: false,
         }
     }
 
@@ -37,10 +49,40 @@ impl ManagerSelector {
         self.redirect.as_deref().or_else(|| self.managers.get(self.next).map(String::as_str))
     }
 
+    /// The period that the leader has set for workers.
+    pub fn set_heartbeat_period(&mut self, period: Duration) {
+        self.stagger = period.saturating_sub(HEARTBEAT_PERIOD);
+    }
+
+    /// A node with at-most-one tasks must renew its lease in time, so it never waits for its turn.
+    /// That also holds after those tasks have ended, which is harmless.
+    pub fn on_assignments(&mut self, set: &AssignmentSet) {
+        let (AssignmentSet::Complete(put) | AssignmentSet::Changes { put, .. }) = set;
+        self.needs_lease |= put.iter().any(|it| it.spec.at_most_one);
+    }
+
+    /// A handshake that is given up and repeated only adds to the load of a busy manager.
+    pub fn connect_limit(&self) -> Duration {
+        CONNECT_LIMIT + 2 * self.stagger
+    }
+
+    /// How long the leader may leave the heartbeats of a session unanswered.
+    pub fn answer_limit(&self) -> Duration {
+        (HEARTBEAT_PERIOD + self.stagger) * ANSWER_LIMIT_PERIODS
+    }
+
     /// How long to wait before the next connection. `None`: connect at once.
+    ///
+    /// All nodes lose a leader at the same time. Thousands of them would delay the election with
+    /// their handshakes (thundering herd), so they wait for it, and then connect one after another.
     pub fn retry_delay(&self, random: u64) -> Option<Duration> {
-        let rounds = self.rounds_failed()?;
-        Some(backoff::delay(RETRY_FIRST, RETRY_MAX, rounds, random))
+        let delay = backoff::delay(RETRY_FIRST, RETRY_MAX, self.rounds_failed()?, random);
+        let percent = match (self.needs_lease, self.failures) {
+            (true, _) => 0,
+            (false, 1) => 50 + random % 150,
+            (false, _) => random % 50,
+        };
+        Some(delay + self.stagger * u32::try_from(percent).unwrap_or(0) / 100)
     }
 
     /// How many times all managers have failed. `None`: connect without a delay.
@@ -52,6 +94,9 @@ impl ManagerSelector {
     pub fn set_managers(&mut self, managers: &[String]) {
         let current = self.managers.get(self.next).cloned();
         self.managers = managers.to_vec();
+        if self.is_reversed {
+            self.managers.reverse();
+        }
         self.next = self.managers.iter().position(|it| Some(it) == current.as_ref()).unwrap_or(0);
     }
 
@@ -99,7 +144,7 @@ mod tests {
     #[test]
     fn redirects_are_followed_and_managers_tried_in_turn() {
         let names = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
-        let mut selector = ManagerSelector::new(names("a b c"));
+        let mut selector = ManagerSelector::new(NodeId(2), names("a b c"));
         let mut check = |step: &str, expected: &str, rounds: Option<u32>| {
             match step.split_once(' ') {
                 None if step == "failed" => selector.failed(),
@@ -127,5 +172,22 @@ mod tests {
         check("redirected d", "d", None);
         check("redirected a", "a", None);
         check("redirected d", "d", Some(0));
+    }
+
+    #[test]
+    fn only_the_nodes_of_a_large_cluster_spread_their_connections() {
+        let after_loss = |node, period_millis, needs_lease| {
+            let mut selector = ManagerSelector::new(NodeId(node), Vec::new());
+            selector.set_managers(&["a", "b", "c"].map(str::to_owned));
+            selector.set_heartbeat_period(Duration::from_millis(period_millis));
+            selector.needs_lease = needs_lease;
+            selector.opened("a");
+            selector.failed();
+            let delays = [0, 149].map(|it| selector.retry_delay(it).unwrap().as_millis());
+            (selector.address().unwrap().to_owned(), delays)
+        };
+        assert_eq!(after_loss(1, 500, false), ("c".to_owned(), [25, 49]));
+        assert_eq!(after_loss(2, 3_000, false), ("b".to_owned(), [1_275, 5_024]));
+        assert_eq!(after_loss(2, 3_000, true), ("b".to_owned(), [25, 49]));
     }
 }

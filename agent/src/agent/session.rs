@@ -26,7 +26,6 @@ use stream::Stream;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 const OPEN_LIMIT: Duration = Duration::from_secs(5);
 /// Until the election, followers redirect to a failed leader. A connection to it would only wait.
 const LOST_LEADER_SKIPPED_FOR: Duration = Duration::from_secs(1);
@@ -120,7 +119,7 @@ pub(crate) fn start(
         kind: config.kind,
         address: config.address,
         membership: membership(config, credentials),
-        manager_selector: ManagerSelector::new(config.managers.clone()),
+        manager_selector: ManagerSelector::new(credentials.current().node, config.managers.clone()),
         credentials: credentials.clone(),
         certificates: credentials.changed(),
         events,
@@ -226,8 +225,9 @@ impl Session {
 
     async fn try_open(&mut self, manager: &str) -> Result<Stream, SessionEnd> {
         self.certificates.mark_unchanged();
+        let limit = self.manager_selector.connect_limit();
         let connect =
-            runtime::net::connect(manager, Expect::Manager, Some(&self.credentials), CONNECT_LIMIT);
+            runtime::net::connect(manager, Expect::Manager, Some(&self.credentials), limit);
         let channel = connect.await.map_err(|error| SessionEnd::Failed(error.to_string()))?;
         let new_address = address::changed_address(self.address, manager).await;
         if let Some(address) = new_address.filter(|it| *it != self.membership.address) {
@@ -236,9 +236,9 @@ impl Session {
         self.membership.address = new_address.unwrap_or(self.address);
         let hello = self.hello(self.membership.address);
         let open = Stream::open(manager, channel, hello);
-        let no_answer =
-            |_| SessionEnd::Failed(format!("no answer within {} s", OPEN_LIMIT.as_secs()));
-        tokio::time::timeout(OPEN_LIMIT, open).await.map_err(no_answer)?
+        let limit = OPEN_LIMIT.max(limit);
+        let no_answer = |_| SessionEnd::Failed(format!("no answer within {} s", limit.as_secs()));
+        tokio::time::timeout(limit, open).await.map_err(no_answer)?
     }
 
     fn hello(&mut self, address: SocketAddr) -> v1::Hello {

@@ -12,7 +12,7 @@ use common::service::{Mode, ServiceSpec, TaskSpec};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use proto::v1::{self, control_client::ControlClient};
 use runtime::supervisor::{OnFailure, Scope};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tonic::transport::Channel;
@@ -30,7 +30,6 @@ struct Bench<'a> {
     tasks: u32,
     results: &'a mut Results,
     column: String,
-    ever_down: BTreeSet<String>,
 }
 
 /// The time, and for each manager its CPU time and written bytes.
@@ -41,14 +40,7 @@ pub fn run(nodes: u32, tasks: u32, results: &mut Results) -> anyhow::Result<()> 
     let mut cluster = LoopbackCluster::new(3);
     cluster.form();
     let column = format!("{nodes} nodes, {tasks} tasks");
-    let bench = &mut Bench {
-        cluster,
-        agents: Vec::new(),
-        tasks,
-        results,
-        column,
-        ever_down: BTreeSet::new(),
-    };
+    let bench = &mut Bench { cluster, agents: Vec::new(), tasks, results, column };
     runtime::threads::runtime()?.block_on(Box::pin(bench.run(nodes)))
 }
 
@@ -59,6 +51,7 @@ impl Bench<'_> {
         self.wait_until_running(0, 0).await?;
         self.add("Join: until all have a session", Unit::Seconds, start.elapsed().as_secs_f64());
 
+        let statuses = self.node_statuses().await?;
         self.roll_out("Deploy", 1).await?;
         self.roll_out("Update of 10 %", 2).await?;
 
@@ -70,12 +63,14 @@ impl Bench<'_> {
         let (start, leader) = (self.begin(), self.leader().context("there is no leader")?);
         self.cluster.daemon(leader).kill();
         self.agents.iter().for_each(|(_, it)| lock(it).leader = None);
+        self.wait_until(|it| it.all_agents(|agent| agent.leader.is_some())).await?;
+        let seconds = start.0.elapsed().as_secs_f64();
+        self.add("Leader's process killed: until all have a session", Unit::Seconds, seconds);
         self.end("Leader's process killed", start, 2).await?;
 
-        let is_lost = |name: &&String| {
-            (self.agents.len()..nodes as usize).any(|it| **name == format!("w{it}"))
-        };
-        let down = self.ever_down.iter().filter(|it| !is_lost(it)).count();
+        let after = self.node_statuses().await?;
+        let names = (0..self.agents.len()).map(|it| format!("w{it}"));
+        let down = names.filter(|it| after[it] != statuses[it]).count();
         self.add("Nodes that were wrongly down", Unit::Count, down as f64);
         Ok(())
     }
@@ -115,6 +110,13 @@ impl Bench<'_> {
         let socket = self.cluster.daemons()[self.leader().unwrap_or(0)].socket();
         let channel = runtime::net::connect_local(&socket).await?;
         Ok(ControlClient::new(channel).max_decoding_message_size(usize::MAX))
+    }
+
+    /// By name. Each has the time of its last change.
+    async fn node_statuses(&self) -> anyhow::Result<BTreeMap<String, v1::NodeStatus>> {
+        let views = self.control().await?.list_nodes(v1::ListNodesRequest::default()).await?;
+        let nodes = views.into_inner().nodes.into_iter().filter_map(|it| it.node);
+        Ok(nodes.filter_map(|it| Some((it.name, it.status?))).collect())
     }
 
     async fn join(&mut self, nodes: u32) -> anyhow::Result<()> {
@@ -165,10 +167,6 @@ impl Bench<'_> {
         self.add(&format!("{phase}: until all tasks run"), Unit::Seconds, seconds);
         self.add(&format!("{phase}: CPU time of the leader"), Unit::Seconds, cpu);
         self.add(&format!("{phase}: peak memory of the leader"), Unit::Mebibytes, memory as f64);
-        // The event log keeps 500 events.
-        let events = self.control().await?.list_events(v1::ListEventsRequest::default()).await?;
-        let down = events.into_inner().events.into_iter().filter(|it| it.action == "down");
-        self.ever_down.extend(down.map(|it| it.name).filter(|it| it.starts_with('w')));
         Ok((seconds, written))
     }
 
@@ -182,26 +180,24 @@ impl Bench<'_> {
         agents.filter_map(|it| it.running_of_version.get(&version).copied()).sum()
     }
 
+    fn all_agents(&self, condition: impl Fn(&Observed) -> bool) -> bool {
+        self.agents.iter().all(|(_, it)| condition(&lock(it)))
+    }
+
     /// Also until all agents have a session, and the managers have committed their reports.
     async fn wait_until_running(&self, tasks: u32, version: u64) -> anyhow::Result<()> {
-        let is_settled = |(_, agent): &(_, Arc<Mutex<Observed>>)| {
-            let agent = lock(agent);
-            agent.leader.is_some() && agent.uncommitted.is_none()
-        };
+        let is_settled = |it: &Observed| it.leader.is_some() && it.uncommitted.is_none();
+        self.wait_until(|it| it.all_agents(is_settled) && it.runs(tasks, version)).await
+    }
+
+    async fn wait_until(&self, condition: impl Fn(&Self) -> bool) -> anyhow::Result<()> {
         let (start, mut progress) = (Instant::now(), Instant::now());
-        while !self.agents.iter().all(is_settled) || !self.runs(tasks, version) {
-            ensure!(
-                start.elapsed() < PHASE_LIMIT,
-                "{} tasks run version {version}",
-                self.running(version)
-            );
+        let running = || format!("{} + {} tasks run", self.running(1), self.running(2));
+        while !condition(self) {
+            ensure!(start.elapsed() < PHASE_LIMIT, running());
             if progress.elapsed() > PROGRESS_PERIOD {
                 progress = Instant::now();
-                eprintln!(
-                    "{:30} {} tasks run version {version}",
-                    self.column,
-                    self.running(version)
-                );
+                eprintln!("{:30} {}", self.column, running());
             }
             tokio::time::sleep(POLL_PERIOD.max(start.elapsed() / 200)).await;
         }

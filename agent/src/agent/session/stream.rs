@@ -4,7 +4,8 @@ use super::{ASSIGNMENTS_BYTES_MAX, Disconnect, Session, SessionEnd, SessionEvent
 use crate::{agent::streams::StreamRequest, engine::host, engine::watch::NodeReport};
 use agent_core::lease::BootTime;
 use agent_core::reports::{ReportBatch, TaskReport};
-use common::{IdGen, NodeId, network::map::MapUpdate, node::Role};
+use common::node::{HEARTBEAT_PERIOD, Role};
+use common::{IdGen, NodeId, network::map::MapUpdate};
 use proto::limits;
 use proto::v1::{agent_message, manager_message};
 use proto::{convert::Malformed, metadata::LEADER, v1, v1::dispatcher_client::DispatcherClient};
@@ -18,9 +19,6 @@ use tonic::{Status, Streaming, transport::Channel};
 const QUEUE_MAX: usize = 16;
 /// Places in the queue that task reports leave free for heartbeats.
 const ROOM_FOR_HEARTBEATS: usize = 4;
-/// Until the leader has sent the interval.
-const HEARTBEAT_PERIOD_FIRST: Duration = Duration::from_millis(500);
-const HEARTBEAT_TIMEOUT_MIN: Duration = Duration::from_millis(1_500);
 const HEARTBEATS_REMEMBERED: usize = 16;
 const DISCONNECT_LIMIT: Duration = Duration::from_secs(2);
 
@@ -89,7 +87,7 @@ struct Heartbeat {
 
 impl Heartbeat {
     fn begin(now: Instant) -> Heartbeat {
-        let (period, sent) = (HEARTBEAT_PERIOD_FIRST, VecDeque::new());
+        let (period, sent) = (HEARTBEAT_PERIOD, VecDeque::new());
         Heartbeat { leader: None, number: 0, period, next: now, last_answer: now, sent }
     }
 
@@ -109,8 +107,9 @@ impl Heartbeat {
         self.sent.front().filter(|(it, _)| *it == number).map(|(_, at)| *at)
     }
 
-    fn has_timed_out(&self, now: Instant) -> bool {
-        now - self.last_answer > HEARTBEAT_TIMEOUT_MIN.max(self.period * 3)
+    /// The leader's own agent has a longer period than `limit` is meant for.
+    fn has_timed_out(&self, now: Instant, limit: Duration) -> bool {
+        now - self.last_answer > limit.max(self.period * 3)
     }
 
     /// One missing answer is enough if the leader's node sends no heartbeats to this one either.
@@ -156,7 +155,7 @@ impl Session {
                 }
                 () = tokio::time::sleep_until(heartbeat.next) => {
                     let now = Instant::now();
-                    if heartbeat.has_timed_out(now) {
+                    if heartbeat.has_timed_out(now, self.manager_selector.answer_limit()) {
                         return SessionEnd::Failed("no answer to our heartbeats".to_owned());
                     }
                     if self.has_network_again(&stream.manager) {
@@ -251,6 +250,10 @@ impl Session {
             Of::Welcome(welcome) => {
                 heartbeat.period = Duration::from_millis(welcome.heartbeat_period_millis.max(1));
                 heartbeat.leader = welcome.leader.map(NodeId);
+                // The leader's own agent has a longer period, whatever the size of the cluster.
+                if heartbeat.leader != Some(self.credentials.current().node) {
+                    self.manager_selector.set_heartbeat_period(heartbeat.period);
+                }
                 self.membership.node_name = welcome.node_name;
                 match welcome.membership {
                     Some(membership) => self.read_membership(membership)?,
@@ -265,6 +268,7 @@ impl Session {
             Of::Assignments(assignments) => {
                 let set = assignments.try_into()?;
                 self.assigned.get_or_insert_default().apply(&set);
+                self.manager_selector.on_assignments(&set);
                 SessionEvent::Assignments(set)
             }
             Of::Map(update) => {

@@ -1,10 +1,11 @@
 //! A simulated agent: it speaks the real protocol over mutual TLS, and its tasks obey at once.
 
-use anyhow::Context as _;
+use agent_core::manager_selector::ManagerSelector;
+use anyhow::{Context as _, ensure};
 use common::assignment::AssignedTasks;
-use common::node::Role;
+use common::node::{HEARTBEAT_PERIOD, Role};
 use common::token::JoinToken;
-use common::{ClusterId, NodeId, TaskId, WallTime};
+use common::{ClusterId, IdGen, NodeId, TaskId, WallTime};
 use futures_util::TryFutureExt as _;
 use proto::metadata::LEADER;
 use proto::v1::{self, DesiredState, TaskState, agent_message, manager_message};
@@ -17,12 +18,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::net::TcpSocket;
 use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
-/// These are like those of the real agent.
-const RETRY_DELAY: Duration = Duration::from_millis(250);
-const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 const QUEUE_MAX: usize = 16;
 
 /// What the benchmark reads.
@@ -62,7 +61,7 @@ pub(super) fn lock(observed: &Mutex<Observed>) -> MutexGuard<'_, Observed> {
 pub(super) struct Agent {
     ip: Ipv4Addr,
     credentials: Credentials,
-    managers: Vec<String>,
+    selector: ManagerSelector,
     reports: u64,
     peers_digest: Option<u64>,
     assigned: AssignedTasks,
@@ -97,10 +96,13 @@ impl Agent {
             key_pem: keys.key_pem,
             authority_pem: joined.authority_pem,
         })?;
+        let mut selector = ManagerSelector::new(NodeId(joined.node), Vec::new());
+        selector.set_managers(&joined.managers);
+        selector.redirected(manager.to_owned());
         Ok(Agent {
             ip,
             credentials,
-            managers: joined.managers,
+            selector,
             reports: 0,
             peers_digest: None,
             assigned: AssignedTasks::default(),
@@ -108,17 +110,19 @@ impl Agent {
         })
     }
 
-    /// Like the real agent, it tries the managers in turn, and follows redirects at once.
+    /// Selects its manager with the code of the real agent.
     pub(super) async fn run(mut self) {
-        let (managers, mut redirect) = (self.managers.clone(), None);
-        let mut managers = managers.iter().cycle();
-        while let Some(manager) = redirect.take().or_else(|| managers.next().cloned()) {
+        let mut random = IdGen::from_seed(self.credentials.current().node.0);
+        while let Some(manager) = self.selector.address().map(str::to_owned) {
             let error = Box::pin(self.session(&manager)).await.err();
+            self.observed().leader = None;
             let status = error.and_then(|it| it.downcast::<tonic::Status>().ok());
-            let leader = status.as_ref().and_then(|it| it.metadata().get(LEADER)?.to_str().ok());
-            (redirect, self.observed().leader) = (leader.map(str::to_owned), None);
-            if redirect.is_none() {
-                tokio::time::sleep(RETRY_DELAY).await;
+            match status.as_ref().and_then(|it| it.metadata().get(LEADER)?.to_str().ok()) {
+                Some(leader) => self.selector.redirected(leader.to_owned()),
+                None => self.selector.failed(),
+            }
+            if let Some(delay) = self.selector.retry_delay(random.next_u64()) {
+                tokio::time::sleep(delay).await;
             }
         }
     }
@@ -129,15 +133,17 @@ impl Agent {
 
     async fn session(&mut self, manager: &str) -> anyhow::Result<()> {
         let channel = connect(self.ip, manager, Expect::Manager, Some(&self.credentials));
-        let channel = tokio::time::timeout(CONNECT_LIMIT, channel).await??;
+        let channel = timeout(self.selector.connect_limit(), channel).await??;
         let (sender, queue) = mpsc::channel(QUEUE_MAX);
         let send = async |of| sender.send(v1::AgentMessage { of: Some(of) }).await.ok();
         send(agent_message::Of::Hello(self.hello())).await;
         let mut client = DispatcherClient::new(channel).max_decoding_message_size(usize::MAX);
-        let mut messages = client.session(ReceiverStream::new(queue)).await?.into_inner();
+        let open = client.session(ReceiverStream::new(queue));
+        let mut messages = timeout(self.selector.connect_limit(), open).await??.into_inner();
         let states = self.observed().tasks.iter().map(|(id, it)| (*id, it.state)).collect();
         send(self.report(states)).await;
-        let (mut ticks, mut number) = (tokio::time::interval(Duration::from_millis(500)), 0);
+        let (mut ticks, mut number) = (tokio::time::interval(HEARTBEAT_PERIOD), 0);
+        let mut last_answer = Instant::now();
         loop {
             if self.observed().has_lost_power {
                 return std::future::pending().await;
@@ -148,6 +154,7 @@ impl Agent {
                     if self.observed().has_lost_power {
                         continue;
                     }
+                    ensure!(last_answer.elapsed() <= self.selector.answer_limit(), "no answer");
                     number += 1;
                     let heartbeat = v1::Heartbeat { number, ..Default::default() };
                     send(agent_message::Of::Heartbeat(heartbeat)).await;
@@ -156,12 +163,14 @@ impl Agent {
             };
             match message.of {
                 Some(manager_message::Of::Welcome(welcome)) => {
-                    ticks = tokio::time::interval(Duration::from_millis(
-                        welcome.heartbeat_period_millis,
-                    ));
+                    let period = Duration::from_millis(welcome.heartbeat_period_millis);
+                    self.selector.opened(manager);
+                    self.selector.set_heartbeat_period(period);
+                    ticks = tokio::time::interval(period);
                     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
                     self.observed().leader = Some(manager.to_owned());
                 }
+                Some(manager_message::Of::Heartbeat(_)) => last_answer = Instant::now(),
                 // The benchmark removes no tasks.
                 Some(manager_message::Of::Assignments(it)) if !it.put.is_empty() => {
                     let states = it.put.iter().map(|it| self.obey(it)).collect::<Result<_, _>>()?;
