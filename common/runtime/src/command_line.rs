@@ -28,7 +28,7 @@ pub struct DaemonOptions {
     pub docker: String,
     #[command(flatten)]
     pub images: ImageOptions,
-    /// Serve Prometheus metrics on this address, such as 0.0.0.0:7379; they need no login
+    /// Serve Prometheus metrics, without authentication, on this address, such as 0.0.0.0:7379
     /// [default: off]
     #[arg(long, value_name = "IP:PORT", env = "SKEP_METRICS_ADDR")]
     pub metrics_addr: Option<std::net::SocketAddr>,

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 #[derive(Debug, Args)]
 pub(super) struct Dashboard {
-    /// Create a login that cannot change anything
+    /// Print a login link that gives read-only access
     #[arg(long)]
     read_only: bool,
     /// Address to listen on; 127.0.0.1 uses HTTP, all others HTTPS [default: port 7380 of the

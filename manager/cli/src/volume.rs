@@ -17,11 +17,11 @@ const REMOVAL_LIMIT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum VolumeCommand {
-    /// Create a volume on a node; services also create their volumes themselves
+    /// Create a volume on a node (optional: services create missing volumes)
     Create(Create),
-    /// Remove unused named volumes and their data; only works with --all
+    /// Remove unused named volumes and their data (requires --all)
     Prune {
-        /// Required: confirms that named volumes are to be removed
+        /// Required, as a safeguard against deleting data by accident
         #[arg(long, short)]
         all: bool,
         /// Only remove matching volumes, for example label=test (keys: name, driver, label)

@@ -20,11 +20,11 @@ pub(crate) struct AutoscaleFlags {
     /// Minimum number of replicas [default: 1]
     #[arg(long, value_name = "NUMBER")]
     scale_min: Option<u32>,
-    /// Target CPU usage per task, such as 60%; 100% is its CPU limit or reservation, or else one
-    /// core
+    /// Target CPU usage per task, such as 60% of its CPU limit or reservation (of one core if it
+    /// has neither)
     #[arg(long, value_name = "PERCENT", value_parser = parse_percent)]
     scale_cpu: Option<u32>,
-    /// Target memory usage per task, such as 80%; 100% is its memory limit or reservation
+    /// Target memory usage per task, such as 80% of its memory limit or reservation
     #[arg(long, value_name = "PERCENT", value_parser = parse_percent)]
     scale_memory: Option<u32>,
     /// Target load per task, in new TCP connections per second, such as 50
