@@ -11,11 +11,21 @@ use runtime::net::tls_incoming;
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::Credentials;
 use std::io;
-use tokio::net::TcpListener;
+use std::net::SocketAddr;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
 const NODES_FOR_ONE_THREAD_MAX: usize = 200;
+/// All nodes connect after an election. If the queue is full, TCP tries again only after a second.
+const LISTEN_BACKLOG: u32 = 1_024;
+
+pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(LISTEN_BACKLOG)
+}
 
 #[derive(Debug, Clone)]
 pub(crate) struct ClusterPort {

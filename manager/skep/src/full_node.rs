@@ -1,6 +1,6 @@
 //! Starts and stops the manager of a node. The agent keeps running if the manager fails.
 
-use crate::cluster_port::ClusterPort;
+use crate::cluster_port::{self, ClusterPort};
 use crate::data_dir::DataDir;
 use crate::first_manager;
 use agent::node::UnresponsivePeers;
@@ -68,7 +68,7 @@ impl FullNode {
         credentials: &Credentials,
         start: Start,
     ) -> Result<Manager, String> {
-        let listener = bind(record.listen).await?;
+        let listener = bind(record.listen)?;
         let scope = Scope::root("manager");
         let started = self.start_parts(&scope, record, credentials, start).await;
         if started.is_err() {
@@ -228,7 +228,7 @@ impl ManagerLifecycle for FullNode {
     }
 
     async fn check(&self, listen: SocketAddr) -> Result<(), String> {
-        bind(listen).await.map(drop)
+        bind(listen).map(drop)
     }
 
     async fn start(
@@ -312,8 +312,8 @@ pub(crate) fn text(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
-async fn bind(listen: SocketAddr) -> Result<TcpListener, String> {
-    TcpListener::bind(listen).await.map_err(|error| match error.kind() {
+fn bind(listen: SocketAddr) -> Result<TcpListener, String> {
+    cluster_port::listen(listen).map_err(|error| match error.kind() {
         std::io::ErrorKind::AddrInUse => format!(
             "port {} is in use on this machine: another program, or another skep daemon, listens \
              there (`ss -ltnp` shows which); choose another port with --listen-addr",
