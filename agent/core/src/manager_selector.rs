@@ -1,12 +1,12 @@
 //! Selects the manager for the next connection, and the delay before it.
 
 use common::assignment::AssignmentSet;
+use common::backoff;
 use common::node::HEARTBEAT_PERIOD;
-use common::{NodeId, backoff};
 use std::time::Duration;
 
 /// Follows redirects from followers to the leader. Without a redirect, tries one manager after
-/// another.
+/// another. They are ordered by ID, so the one after a lost leader usually wins the election.
 #[derive(Debug, Clone)]
 pub struct ManagerSelector {
     managers: Vec<String>,
@@ -17,8 +17,6 @@ pub struct ManagerSelector {
     /// Redirects in a row. They are limited, because two managers may redirect to each other.
     redirects_in_row: u32,
     failures: u32,
-    /// Half of the nodes go through the managers backwards, so that they share the handshakes.
-    is_reversed: bool,
     /// Zero in small clusters. The heartbeat period grows with the cluster, and this with it.
     stagger: Duration,
     needs_lease: bool,
@@ -31,7 +29,7 @@ const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
 impl ManagerSelector {
-    pub fn new(node: NodeId, managers: Vec<String>) -> ManagerSelector {
+    pub fn new(managers: Vec<String>) -> ManagerSelector {
         ManagerSelector {
             managers,
             next: 0,
@@ -39,7 +37,6 @@ impl ManagerSelector {
             discovered: Vec::new(),
             redirects_in_row: 0,
             failures: 0,
-            is_reversed: node.0 % 2 == 1,
             stagger: Duration::ZERO,
             needs_lease: false,
         }
@@ -94,9 +91,6 @@ impl ManagerSelector {
     pub fn set_managers(&mut self, managers: &[String]) {
         let current = self.managers.get(self.next).cloned();
         self.managers = managers.to_vec();
-        if self.is_reversed {
-            self.managers.reverse();
-        }
         self.next = self.managers.iter().position(|it| Some(it) == current.as_ref()).unwrap_or(0);
     }
 
@@ -144,7 +138,7 @@ mod tests {
     #[test]
     fn redirects_are_followed_and_managers_tried_in_turn() {
         let names = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
-        let mut selector = ManagerSelector::new(NodeId(2), names("a b c"));
+        let mut selector = ManagerSelector::new(names("a b c"));
         let mut check = |step: &str, expected: &str, rounds: Option<u32>| {
             match step.split_once(' ') {
                 None if step == "failed" => selector.failed(),
@@ -176,9 +170,8 @@ mod tests {
 
     #[test]
     fn only_the_nodes_of_a_large_cluster_spread_their_connections() {
-        let after_loss = |node, period_millis, needs_lease| {
-            let mut selector = ManagerSelector::new(NodeId(node), Vec::new());
-            selector.set_managers(&["a", "b", "c"].map(str::to_owned));
+        let after_loss = |period_millis, needs_lease| {
+            let mut selector = ManagerSelector::new(["a", "b", "c"].map(str::to_owned).into());
             selector.set_heartbeat_period(Duration::from_millis(period_millis));
             selector.needs_lease = needs_lease;
             selector.opened("a");
@@ -186,8 +179,8 @@ mod tests {
             let delays = [0, 149].map(|it| selector.retry_delay(it).unwrap().as_millis());
             (selector.address().unwrap().to_owned(), delays)
         };
-        assert_eq!(after_loss(1, 500, false), ("c".to_owned(), [25, 49]));
-        assert_eq!(after_loss(2, 3_000, false), ("b".to_owned(), [1_275, 5_024]));
-        assert_eq!(after_loss(2, 3_000, true), ("b".to_owned(), [25, 49]));
+        assert_eq!(after_loss(500, false), ("b".to_owned(), [25, 49]));
+        assert_eq!(after_loss(3_000, false), ("b".to_owned(), [1_275, 5_024]));
+        assert_eq!(after_loss(3_000, true), ("b".to_owned(), [25, 49]));
     }
 }

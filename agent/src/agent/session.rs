@@ -119,7 +119,7 @@ pub(crate) fn start(
         kind: config.kind,
         address: config.address,
         membership: membership(config, credentials),
-        manager_selector: ManagerSelector::new(credentials.current().node, config.managers.clone()),
+        manager_selector: ManagerSelector::new(config.managers.clone()),
         credentials: credentials.clone(),
         certificates: credentials.changed(),
         events,

@@ -20,6 +20,8 @@ use tokio::time::Instant;
 
 /// Each election draws a new timeout from this range.
 pub(super) const ELECTION_TIMEOUT_MS: Range<u64> = 1_000..2_000;
+/// The leader's successor draws below this, and the others above. Agents try the successor first.
+const SUCCESSOR_TIMEOUT_MAX_MS: u64 = 1_300;
 /// After a lost election, there is no leader whose heartbeat might still arrive.
 const ELECTION_RETRY_MS: Range<u64> = 150..900;
 const PRE_VOTE_LIMIT: Duration = Duration::from_millis(500);
@@ -53,7 +55,12 @@ impl RaftNode {
                 // The leader may have sent a heartbeat since then.
                 let heartbeat = self.heartbeats.last_heartbeat().filter(|it| it.at > since);
                 if let Some(heartbeat) = heartbeat {
-                    (since, limits) = (heartbeat.at, ELECTION_TIMEOUT_MS);
+                    limits = timeout_range(
+                        heartbeat.leader,
+                        current.id,
+                        current.membership_config.voter_ids(),
+                    );
+                    since = heartbeat.at;
                     continue;
                 }
                 if !self.wins_pre_vote(started).await {
@@ -123,6 +130,33 @@ impl RaftNode {
     }
 }
 
+/// The successor is the voter with the next ID.
+fn timeout_range(leader: NodeId, own: NodeId, voters: impl Iterator<Item = NodeId>) -> Range<u64> {
+    let successor = voters.min_by_key(|it| (*it <= leader, *it));
+    match successor == Some(own) {
+        true => ELECTION_TIMEOUT_MS.start..SUCCESSOR_TIMEOUT_MAX_MS,
+        false => SUCCESSOR_TIMEOUT_MAX_MS..ELECTION_TIMEOUT_MS.end,
+    }
+}
+
 fn is_voter(metrics: &Metrics, node: NodeId) -> bool {
     metrics.membership_config.voter_ids().any(|it| it == node)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_voter_after_the_leader_has_the_shortest_timeout() {
+        let voters = [3, 5, 8].map(NodeId);
+        let first = |leader| {
+            let range = |own: &NodeId| timeout_range(leader, *own, voters.into_iter());
+            voters
+                .into_iter()
+                .filter(|it| range(it).end < ELECTION_TIMEOUT_MS.end)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(voters.map(first), [5, 8, 3].map(|it| vec![NodeId(it)]));
+    }
 }

@@ -8,6 +8,7 @@ use crate::torture::LoopbackCluster;
 use agent::{Agent, Observed, lock};
 use anyhow::{Context as _, ensure};
 use common::container::ContainerSpec;
+use common::network::watch::watch_each_other;
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use proto::v1::{self, control_client::ControlClient};
@@ -20,6 +21,8 @@ use tonic::transport::Channel;
 const REPLICAS_MAX: u32 = 1_000;
 const SAMPLED_SERVICES: u32 = 10;
 const JOINS_AT_ONCE: usize = 16;
+/// After this time, real agents report a silent peer even without their probes.
+const PEER_TIMEOUT: Duration = Duration::from_millis(1_100);
 const POLL_PERIOD: Duration = Duration::from_millis(10);
 const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
 const PHASE_LIMIT: Duration = Duration::from_secs(900);
@@ -51,13 +54,16 @@ impl Bench<'_> {
         self.wait_until_running(0, 0).await?;
         self.add("Join: until all have a session", Unit::Seconds, start.elapsed().as_secs_f64());
 
-        let statuses = self.node_statuses().await?;
+        let nodes = self.nodes_by_name().await?;
         self.roll_out("Deploy", 1).await?;
         self.roll_out("Update of 10 %", 2).await?;
 
+        let ring: Vec<u64> = nodes.values().map(|it| it.id).collect();
         let start = self.begin();
         let lost = self.agents.split_off(self.agents.len() * 9 / 10);
         lost.iter().for_each(|(_, it)| lock(it).has_lost_power = true);
+        tokio::time::sleep(PEER_TIMEOUT).await;
+        self.report_lost_peers(ring, lost.iter().map(|(_, it)| lock(it).node));
         self.end("10 % of the nodes lost", start, 2).await?;
 
         let (start, leader) = (self.begin(), self.leader().context("there is no leader")?);
@@ -68,9 +74,10 @@ impl Bench<'_> {
         self.add("Leader's process killed: until all have a session", Unit::Seconds, seconds);
         self.end("Leader's process killed", start, 2).await?;
 
-        let after = self.node_statuses().await?;
+        let after = self.nodes_by_name().await?;
         let names = (0..self.agents.len()).map(|it| format!("w{it}"));
-        let down = names.filter(|it| after[it] != statuses[it]).count();
+        // A status has the time of its last change.
+        let down = names.filter(|it| after[it].status != nodes[it].status).count();
         self.add("Nodes that were wrongly down", Unit::Count, down as f64);
         Ok(())
     }
@@ -112,11 +119,22 @@ impl Bench<'_> {
         Ok(ControlClient::new(channel).max_decoding_message_size(usize::MAX))
     }
 
-    /// By name. Each has the time of its last change.
-    async fn node_statuses(&self) -> anyhow::Result<BTreeMap<String, v1::NodeStatus>> {
+    async fn nodes_by_name(&self) -> anyhow::Result<BTreeMap<String, v1::Node>> {
         let views = self.control().await?.list_nodes(v1::ListNodesRequest::default()).await?;
         let nodes = views.into_inner().nodes.into_iter().filter_map(|it| it.node);
-        Ok(nodes.filter_map(|it| Some((it.name, it.status?))).collect())
+        Ok(nodes.map(|it| (it.name.clone(), it)).collect())
+    }
+
+    /// The simulated agents send no heartbeats to each other, so they are told who is silent.
+    fn report_lost_peers(&self, mut ring: Vec<u64>, lost: impl Iterator<Item = u64>) {
+        ring.sort_unstable();
+        let position = |node: u64| ring.partition_point(|it| *it < node);
+        let lost: Vec<usize> = lost.map(position).collect();
+        for mut agent in self.agents.iter().map(|(_, it)| lock(it)) {
+            let own = position(agent.node);
+            let watched = lost.iter().filter(|it| watch_each_other(own, **it, ring.len()));
+            agent.silent_peers = watched.map(|it| ring[*it]).collect();
+        }
     }
 
     async fn join(&mut self, nodes: u32) -> anyhow::Result<()> {

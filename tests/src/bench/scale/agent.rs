@@ -27,6 +27,9 @@ const QUEUE_MAX: usize = 16;
 /// What the benchmark reads.
 #[derive(Debug, Default)]
 pub(super) struct Observed {
+    pub(super) node: u64,
+    /// Its heartbeats name them.
+    pub(super) silent_peers: Vec<u64>,
     /// The manager with which it has a session.
     pub(super) leader: Option<String>,
     pub(super) tasks: BTreeMap<u64, Task>,
@@ -96,8 +99,7 @@ impl Agent {
             key_pem: keys.key_pem,
             authority_pem: joined.authority_pem,
         })?;
-        let mut selector = ManagerSelector::new(NodeId(joined.node), Vec::new());
-        selector.set_managers(&joined.managers);
+        let mut selector = ManagerSelector::new(joined.managers);
         selector.redirected(manager.to_owned());
         Ok(Agent {
             ip,
@@ -106,7 +108,7 @@ impl Agent {
             reports: 0,
             peers_digest: None,
             assigned: AssignedTasks::default(),
-            observed: Arc::default(),
+            observed: Arc::new(Mutex::new(Observed { node: joined.node, ..Observed::default() })),
         })
     }
 
@@ -156,7 +158,8 @@ impl Agent {
                     }
                     ensure!(last_answer.elapsed() <= self.selector.answer_limit(), "no answer");
                     number += 1;
-                    let heartbeat = v1::Heartbeat { number, ..Default::default() };
+                    let silent_peers = self.observed().silent_peers.clone();
+                    let heartbeat = v1::Heartbeat { number, silent_peers, ..Default::default() };
                     send(agent_message::Of::Heartbeat(heartbeat)).await;
                     continue;
                 }
