@@ -126,6 +126,7 @@ impl Bench<'_> {
     }
 
     /// The simulated agents send no heartbeats to each other, so they are told who is silent.
+    /// Their ring is ordered by ID, so that the lost nodes are spread over it at random.
     fn report_lost_peers(&self, mut ring: Vec<u64>, lost: impl Iterator<Item = u64>) {
         ring.sort_unstable();
         let position = |node: u64| ring.partition_point(|it| *it < node);
