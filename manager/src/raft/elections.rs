@@ -20,8 +20,8 @@ use tokio::time::Instant;
 
 /// Each election draws a new timeout from this range.
 pub(super) const ELECTION_TIMEOUT_MS: Range<u64> = 1_000..2_000;
-/// The leader's successor draws below this, and the others above. Agents try the successor first.
-const SUCCESSOR_TIMEOUT_MAX_MS: u64 = 1_300;
+/// The part of it for the leader's successor, which agents try first. The others draw above that.
+const SUCCESSOR_TIMEOUT_MS: Range<u64> = 1_150..1_450;
 /// After a lost election, there is no leader whose heartbeat might still arrive.
 const ELECTION_RETRY_MS: Range<u64> = 150..900;
 const PRE_VOTE_LIMIT: Duration = Duration::from_millis(500);
@@ -134,8 +134,8 @@ impl RaftNode {
 fn timeout_range(leader: NodeId, own: NodeId, voters: impl Iterator<Item = NodeId>) -> Range<u64> {
     let successor = voters.min_by_key(|it| (*it <= leader, *it));
     match successor == Some(own) {
-        true => ELECTION_TIMEOUT_MS.start..SUCCESSOR_TIMEOUT_MAX_MS,
-        false => SUCCESSOR_TIMEOUT_MAX_MS..ELECTION_TIMEOUT_MS.end,
+        true => SUCCESSOR_TIMEOUT_MS,
+        false => SUCCESSOR_TIMEOUT_MS.end..ELECTION_TIMEOUT_MS.end,
     }
 }
 
