@@ -67,6 +67,8 @@ struct Watched {
     /// False before the first contact with this leader and after the agent has disconnected. Then
     /// the node gets more time.
     connected: bool,
+    /// The leader's own node: its long period says nothing about the size of the cluster.
+    is_own: bool,
     /// Fixed by the user.
     down_after: Option<Duration>,
     /// The worst lateness of each window.
@@ -131,7 +133,8 @@ impl Watched {
     }
 
     fn timeout(&self, period: Duration) -> Duration {
-        let reconnect_grace = period * RECONNECT_GRACE_PERIODS;
+        let common_period = if self.is_own { HEARTBEAT_PERIOD } else { period };
+        let reconnect_grace = common_period * RECONNECT_GRACE_PERIODS;
         match (self.down_after, self.connected) {
             (_, _) if self.restarting => RESTART_GRACE,
             (Some(fixed), true) => fixed.max(period * 2),
@@ -196,7 +199,7 @@ impl Liveness {
     /// Monitors a node from now on, or changes its fixed timeout.
     pub fn watch(&mut self, node: NodeId, down_after: Option<Duration>, now: Timestamp) {
         let watched = self.nodes.entry(node).or_insert_with(|| Watched::new(now));
-        watched.down_after = down_after;
+        (watched.down_after, watched.is_own) = (down_after, node == self.own);
     }
 
     /// For the previous leader: this manager has received its Raft heartbeats until `last_heard`.

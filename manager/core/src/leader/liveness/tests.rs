@@ -206,6 +206,8 @@ fn a_node_whose_agent_disconnected_gets_more_time() {
     assert_eq!(liveness.next_check_at(|_| true), Some(Timestamp(5_500)));
     liveness.on_heartbeat(NODE, "", Timestamp(3_000));
     assert_eq!(liveness.next_check_at(|_| true), Some(Timestamp(5_000)));
+    liveness.watch(LEADER, Some(Duration::from_secs(1)), Timestamp(3_000));
+    assert_eq!(liveness.next_check_at(|it| it == LEADER), Some(Timestamp(8_000)));
 }
 
 #[test]
