@@ -6,7 +6,7 @@ use common::node::HEARTBEAT_PERIOD;
 use std::time::Duration;
 
 /// Follows redirects from followers to the leader. Without a redirect, tries one manager after
-/// another. They are ordered by ID, so the one after a lost leader usually wins the election.
+/// another. They are ordered by ID: the one after a lost leader has the shortest election timeout.
 #[derive(Debug, Clone)]
 pub struct ManagerSelector {
     managers: Vec<String>,
@@ -58,9 +58,10 @@ impl ManagerSelector {
         self.needs_lease |= put.iter().any(|it| it.spec.at_most_one);
     }
 
-    /// A handshake that is given up and repeated only adds to the load of a busy manager.
+    /// A handshake that is given up and repeated only adds to the load of a busy manager. But
+    /// a node with a lease must not spend it on a manager without power.
     pub fn connect_limit(&self) -> Duration {
-        CONNECT_LIMIT + 2 * self.stagger
+        if self.needs_lease { CONNECT_LIMIT } else { CONNECT_LIMIT + 2 * self.stagger }
     }
 
     /// How long the leader may leave the heartbeats of a session unanswered.
