@@ -20,8 +20,8 @@ use tokio::time::Instant;
 
 /// Each election draws a new timeout from this range.
 pub(super) const ELECTION_TIMEOUT_MS: Range<u64> = 1_000..2_000;
-/// The part of it for the leader's successor, which agents try first. The others draw above that.
-const SUCCESSOR_TIMEOUT_MS: Range<u64> = 1_150..1_450;
+/// The part of it for the voter after the leader, which agents try first. The others draw above that.
+const NEXT_VOTER_TIMEOUT_MS: Range<u64> = 1_150..1_450;
 /// After a lost election, there is no leader whose heartbeat might still arrive.
 const ELECTION_RETRY_MS: Range<u64> = 150..900;
 const PRE_VOTE_LIMIT: Duration = Duration::from_millis(500);
@@ -130,12 +130,12 @@ impl RaftNode {
     }
 }
 
-/// The successor is the voter with the next ID.
+/// The voters form a ring, ordered by ID.
 fn timeout_range(leader: NodeId, own: NodeId, voters: impl Iterator<Item = NodeId>) -> Range<u64> {
-    let successor = voters.min_by_key(|it| (*it <= leader, *it));
-    match successor == Some(own) {
-        true => SUCCESSOR_TIMEOUT_MS,
-        false => SUCCESSOR_TIMEOUT_MS.end..ELECTION_TIMEOUT_MS.end,
+    let next_voter = voters.min_by_key(|it| (*it <= leader, *it));
+    match next_voter == Some(own) {
+        true => NEXT_VOTER_TIMEOUT_MS,
+        false => NEXT_VOTER_TIMEOUT_MS.end..ELECTION_TIMEOUT_MS.end,
     }
 }
 

@@ -125,7 +125,7 @@ impl Bench<'_> {
         Ok(nodes.map(|it| (it.name.clone(), it)).collect())
     }
 
-    /// The simulated agents send no heartbeats to each other, so they are told who is silent.
+    /// The simulated agents send no heartbeats to each other, so this sets their silent peers.
     /// Their ring is ordered by ID, so that the lost nodes are spread over it at random.
     fn report_lost_peers(&self, mut ring: Vec<u64>, lost: impl Iterator<Item = u64>) {
         ring.sort_unstable();
