@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 /// Each election draws a new timeout from this range.
 pub(super) const ELECTION_TIMEOUT_MS: Range<u64> = 1_000..2_000;
-/// The part of it for the voter after the leader, which agents try first. The others draw above that.
+/// The part of it for the voter after the leader, which agents try first. The others draw above.
 const NEXT_VOTER_TIMEOUT_MS: Range<u64> = 1_150..1_450;
 /// After a lost election, there is no leader whose heartbeat might still arrive.
 const ELECTION_RETRY_MS: Range<u64> = 150..900;
