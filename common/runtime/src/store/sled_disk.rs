@@ -1,11 +1,12 @@
 //! The storage backend for production: one sled database.
 //!
-//! sled 0.34 needs six workarounds:
+//! sled 0.34 needs seven workarounds:
 //! - `flush` does not sync the file, so `SledDisk` syncs it.
 //! - sled reuses space as if `flush` had synced, so large batches are synced in between too.
 //! - sled flushes twice a second by default. That is disabled.
 //! - sled can panic on damaged files, so panics are caught and returned as errors.
 //! - sled reports files that a power cut left incomplete as damage, so they are deleted first.
+//! - sled's threads hold the file lock for a moment after a close, so opening waits for it.
 //! - On 32-bit systems, sled damages files larger than 4 GiB, so growth stops at 2 GiB.
 
 use super::{Disk, KeyRange, Record, StoreError, Tree, VALUE_BYTES_MAX, Write};
@@ -21,6 +22,7 @@ use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::{Duration, Instant};
 
 /// The page cache. It is small, because callers cache what they read often.
 const CACHE_BYTES: u64 = 1 << 20;
@@ -31,6 +33,8 @@ const UNSYNCED_BYTES_MAX: i64 = SEGMENT_BYTES / 4;
 /// After this many keys, the size of the unsynced log is checked. One key can cause sled to rewrite
 /// several pages: eight keys took up to 272 KiB in measurements, and 384 KiB are available.
 const STEP_KEYS_MAX: usize = 8;
+const LOCK_LIMIT: Duration = Duration::from_secs(3);
+const LOCK_RETRY_PERIOD: Duration = Duration::from_millis(10);
 const TIMER_SLACK_NANOS: c_ulong = 1_000_000_000;
 const FILE_BYTES_MAX: Option<u64> =
     if cfg!(target_pointer_width = "32") { Some(2 << 30) } else { None };
@@ -55,9 +59,7 @@ impl SledDisk {
         let fails = |error| io_error(folder, error);
         fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(fails)?;
         remove_incomplete_files(folder).map_err(fails)?;
-        let config =
-            sled::Config::new().path(folder).cache_capacity(CACHE_BYTES).flush_every_ms(None);
-        let database = with_timer_slack(|| call_sled(folder, || config.open()))?;
+        let database = open_when_unlocked(folder)?;
         call_sled(folder, || database.iter().try_for_each(|record| record.map(drop)))?;
         call_sled(folder, || database.flush())?;
         sync_new_files(folder).map_err(fails)?;
@@ -168,6 +170,19 @@ impl Disk for SledDisk {
             });
             own.collect()
         })
+    }
+}
+
+fn open_when_unlocked(folder: &Path) -> Result<sled::Db, StoreError> {
+    let config = sled::Config::new().path(folder).cache_capacity(CACHE_BYTES).flush_every_ms(None);
+    let start = Instant::now();
+    loop {
+        match with_timer_slack(|| call_sled(folder, || config.open())) {
+            Err(StoreError::InUse { .. }) if start.elapsed() < LOCK_LIMIT => {
+                std::thread::sleep(LOCK_RETRY_PERIOD);
+            }
+            opened => return opened,
+        }
     }
 }
 

@@ -102,7 +102,11 @@ fn only_one_process_can_open_a_database() {
     disk.sync().unwrap();
     let second = SledDisk::open(folder.path()).unwrap_err();
     assert!(matches!(second, StoreError::InUse { .. }), "{second}");
-    drop(disk);
+    // The lock is released while the next one waits for it.
+    std::thread::spawn(move || {
+        std::thread::sleep(Duration::from_millis(100));
+        drop(disk);
+    });
     let disk = SledDisk::open(folder.path()).unwrap();
     assert_eq!(listing(&disk, &KeyRange::all(), 99), "a=1");
 }
@@ -262,13 +266,7 @@ async fn a_value_can_be_read_only_under_its_own_key() {
 async fn a_data_directory_can_be_reopened() {
     let folder = tempfile::tempdir().unwrap();
     for start in 0..3_u32 {
-        // A thread of sled may hold the lock for a moment after the database was closed.
-        let mut attempts = (0..500).map(|it| {
-            std::thread::sleep(Duration::from_millis(it.min(10)));
-            Store::open(folder.path(), &KeyFiles::default())
-        });
-        let opened = attempts.find(|it| !matches!(it, Err(StoreError::InUse { .. })));
-        let (store, thread) = opened.unwrap().unwrap();
+        let (store, thread) = Store::open(folder.path(), &KeyFiles::default()).unwrap();
         let before = store.read::<u32>(TREE, b"starts").unwrap();
         assert_eq!(before, start.checked_sub(1));
         let write = store.put(TREE, b"starts".to_vec(), &start).unwrap();
