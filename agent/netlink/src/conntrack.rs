@@ -6,10 +6,12 @@ use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::errno::Errno;
 use std::net::Ipv4Addr;
 
+const GET: u16 = 1 << 8 | 1;
 const DELETE: u16 = 1 << 8 | 2;
 const CTA_TUPLE_ORIG: u16 = 1;
 const CTA_TUPLE_REPLY: u16 = 2;
 const CTA_STATUS: u16 = 3;
+const CTA_PROTOINFO: u16 = 4;
 const CTA_FILTER: u16 = 25;
 const CTA_STATUS_MASK: u16 = 26;
 const CTA_TUPLE_IP: u16 = 1;
@@ -17,6 +19,10 @@ const CTA_TUPLE_PROTO: u16 = 2;
 const CTA_IP_V4_SRC: u16 = 1;
 const CTA_PROTO_NUM: u16 = 1;
 const CTA_PROTO_DST_PORT: u16 = 3;
+const CTA_PROTOINFO_TCP: u16 = 1;
+const CTA_PROTOINFO_TCP_STATE: u16 = 1;
+const TCP_TIME_WAIT: u8 = 7;
+const TCP_CLOSE: u8 = 8;
 
 /// Status bits of connections.
 pub const SEEN_REPLY: u32 = 1 << 1;
@@ -61,12 +67,13 @@ impl Filter {
         filter.put(CTA_STATUS, [0; 4]).put(CTA_STATUS_MASK, self.without.to_be_bytes())
     }
 
-    /// For the arguments, see [`read`].
-    fn matches(&self, connection: Filter, status: u32) -> bool {
-        (self.target.is_none() || self.target == connection.target)
-            && (self.protocol.is_none() || self.protocol == connection.protocol)
-            && (self.port.is_none() || self.port == connection.port)
-            && self.without & status == 0
+    fn matches(&self, entry: &[u8]) -> bool {
+        read(entry).is_some_and(|(connection, status)| {
+            (self.target.is_none() || self.target == connection.target)
+                && (self.protocol.is_none() || self.protocol == connection.protocol)
+                && (self.port.is_none() || self.port == connection.port)
+                && self.without & status == 0
+        })
     }
 }
 
@@ -76,18 +83,13 @@ const FILTERS_MAX: usize = 20;
 
 /// Deletes all connections that match a filter. The next packet of each is handled like the first.
 pub async fn delete(filters: &[Filter]) -> Result<()> {
-    const GET: u16 = 1 << 8 | 1;
     let socket = Socket::open(NETLINK_NETFILTER)?;
-    if filters.len() <= FILTERS_MAX {
-        match delete_by_filters(&socket, filters).await {
-            // Before Linux 6.12, each connection has to be deleted separately.
-            Err(error) if matches!(error.errno, Errno::EINVAL | Errno::EOPNOTSUPP) => {}
-            deleted => return deleted,
-        }
+    if filters.len() <= FILTERS_MAX && delete_atomically(&socket, filters).await? {
+        return Ok(());
     }
     for entry in socket.dump(GET, Attributes::after(&[[2, 0, 0, 0]])).await? {
-        let connection = read(&entry);
-        if connection.is_some_and(|(of, status)| filters.iter().any(|it| it.matches(of, status))) {
+        // A new connection may have replaced a closed one by now, and would be deleted instead.
+        if !is_closed(&entry) && filters.iter().any(|it| it.matches(&entry)) {
             // The connection may have expired in the meantime.
             socket.change(DELETE, 0, Attributes(entry), &[Errno::ENOENT]).await?;
         }
@@ -95,11 +97,33 @@ pub async fn delete(filters: &[Filter]) -> Result<()> {
     Ok(())
 }
 
-async fn delete_by_filters(socket: &Socket, filters: &[Filter]) -> Result<()> {
-    for filter in filters {
-        socket.change(DELETE, 0, filter.write(), &[]).await?;
+/// Deletes the connections that match, if all of them are closed and the kernel has filters.
+pub async fn delete_if_closed(filter: Filter) -> Result<()> {
+    let socket = Socket::open(NETLINK_NETFILTER)?;
+    let mut entries = socket.dump(GET, filter.write()).await?;
+    // Before Linux 5.8, the kernel returns all connections.
+    entries.retain(|it| filter.matches(it));
+    if !entries.is_empty() && entries.iter().all(|it| is_closed(it)) {
+        delete_atomically(&socket, &[filter]).await?;
     }
     Ok(())
+}
+
+/// Returns `false` before Linux 6.12, where each connection has to be deleted separately.
+async fn delete_atomically(socket: &Socket, filters: &[Filter]) -> Result<bool> {
+    for filter in filters {
+        match socket.change(DELETE, 0, filter.write(), &[]).await {
+            Err(it) if matches!(it.errno, Errno::EINVAL | Errno::EOPNOTSUPP) => return Ok(false),
+            deleted => deleted?,
+        }
+    }
+    Ok(true)
+}
+
+fn is_closed(entry: &[u8]) -> bool {
+    let tcp = || find(find(entry.get(4..)?, CTA_PROTOINFO)?, CTA_PROTOINFO_TCP);
+    let state = tcp().and_then(|it| array(it, CTA_PROTOINFO_TCP_STATE));
+    matches!(state, Some([TCP_TIME_WAIT | TCP_CLOSE]))
 }
 
 /// The filter for a connection, and its status bits.

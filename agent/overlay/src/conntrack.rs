@@ -49,6 +49,17 @@ pub(crate) async fn delete(which: &BTreeSet<StaleConnections>) -> Result<(), Ker
     conntrack::delete(&filters).await.of("delete conntrack entries")
 }
 
+/// To be called before a task stops, when it gets no new connections any more.
+///
+/// After the stop, Docker Engine lists the entries of the task, and deletes them one by one. If a
+/// client uses the source port of a closed connection again in between, its new connection to
+/// another task is cut. The kernel can only delete all entries at once, so open ones prevent this.
+pub async fn forget_closed_connections(task: Ipv4Addr) -> Result<(), KernelError> {
+    let protocol = Some(protocol_number(Protocol::Tcp));
+    let filter = Filter { target: Some(task), protocol, ..Filter::default() };
+    conntrack::delete_if_closed(filter).await.of("delete conntrack entries")
+}
+
 fn filter(which: &StaleConnections) -> Option<Filter> {
     let to = |address: &Ipv4Addr| Filter { target: Some(*address), ..Filter::default() };
     let udp = Some(protocol_number(Protocol::Udp));

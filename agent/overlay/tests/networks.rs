@@ -2,13 +2,14 @@
 
 mod lab;
 
-use agent_core::network::bridge_name;
+use agent_core::network::{bridge_name, plan::ipv4};
 use common::network::INGRESS;
 use common::network::Protocol::{Tcp, Udp};
 use common::{NetworkId, NodeId, ServiceId, TaskId};
 use lab::{BridgeNetfilter, Lab};
 use std::collections::BTreeSet;
-use std::net::UdpSocket;
+use std::io::Read as _;
+use std::net::{TcpStream, UdpSocket};
 use std::time::Duration;
 
 #[test]
@@ -264,6 +265,29 @@ fn no_handshake_is_lost_when_a_task_leaves_load_balancing() {
             assert!(answer.starts_with("web"), "{answer}");
         }
     });
+}
+
+#[test]
+fn closed_connections_are_forgotten_unless_one_is_open() {
+    let mut lab = Lab::new("forget", BridgeNetfilter::On);
+    lab.machine(1).view.ended.extend([TaskId(0), TaskId(1)]);
+    lab.machine(1).program();
+    let web3 = &lab.machine(1).view.map.services[&ServiceId(1)].tasks[2];
+    let web3 = ipv4(web3.addresses[&NetworkId(1)]).unwrap();
+    let forgotten = |lab: &Lab| {
+        let before = lab.machines[0].connection_count();
+        lab.machines[0].forget_closed_connections(web3);
+        before - lab.machines[0].connection_count()
+    };
+    assert_eq!(lab.ask("web1", Tcp, "10.61.15.1:80"), "web3 sees web1");
+    let mut open = lab.at("web1").run(|| TcpStream::connect("10.61.15.1:80")).unwrap();
+    open.read_to_end(&mut Vec::new()).unwrap();
+    assert_eq!(forgotten(&lab), 0);
+    drop(open);
+    assert_eq!(lab.ask("web1", Tcp, "10.61.15.1:80"), "web3 sees web1");
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
+    let version: Vec<u32> = release.split('.').take(2).flat_map(str::parse).collect();
+    assert_eq!(forgotten(&lab) >= 2, version >= vec![6, 12], "Linux {release}");
 }
 
 /// A task that has just stopped refuses connections before the node notices.

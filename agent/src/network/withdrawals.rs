@@ -2,9 +2,10 @@
 
 use super::peers::Peers;
 use crate::waiting::Running;
-use agent_core::network::LocalView;
+use agent_core::network::{LocalView, plan::ipv4};
 use common::{TaskId, network::map::MappedTask};
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -48,10 +49,15 @@ impl Withdrawals {
         });
         if !new.is_empty() {
             self.withdrawing.extend(&new);
-            let peers = self.peers.clone();
+            let (peers, addresses) = (self.peers.clone(), addresses(view, &new));
             self.running.push(async move {
                 peers.remove_from_load_balancing(new.clone()).await;
                 tokio::time::sleep(DRAIN_TIME).await;
+                for address in addresses {
+                    if let Err(error) = overlay::forget_closed_connections(address).await {
+                        tracing::debug!(%error, "cannot forget the closed connections of a task");
+                    }
+                }
                 new
             });
         }
@@ -69,6 +75,12 @@ impl Withdrawals {
         let tasks = self.running.next().await;
         self.withdrawn.send_modify(|it| it.extend(tasks));
     }
+}
+
+fn addresses(view: &LocalView, tasks: &[TaskId]) -> Vec<Ipv4Addr> {
+    let mapped = view.map.services.values().flat_map(|it| &it.tasks);
+    let addresses = mapped.filter(|it| tasks.contains(&it.id)).flat_map(|it| it.addresses.values());
+    addresses.copied().filter_map(ipv4).collect()
 }
 
 #[cfg(test)]

@@ -96,7 +96,10 @@ fn ask(address: &str) -> io::Result<String> {
     let target = target.ok_or_else(|| io::Error::other("the name has no address"))?;
     let mut stream = TcpStream::connect_timeout(&target, LIMIT)?;
     stream.set_read_timeout(Some(LIMIT))?;
-    let body = crate::exchange(&mut stream, address, "")?;
+    // With the port, the connection can be found in a packet capture.
+    let port = stream.local_addr()?.port();
+    let body = crate::exchange(&mut stream, address, "")
+        .map_err(|error| io::Error::other(format!("{error} on port {port}")))?;
     let name = body.trim_end().rsplit_once('/').map(|(name, _)| name.to_owned());
     name.ok_or_else(|| io::Error::other(format!("incomplete answer: {body:?}")))
 }

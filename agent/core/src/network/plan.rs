@@ -366,7 +366,7 @@ impl Plan<'_> {
     }
 }
 
-fn ipv4(address: IpAddr) -> Option<Ipv4Addr> {
+pub fn ipv4(address: IpAddr) -> Option<Ipv4Addr> {
     match address {
         IpAddr::V4(address) => Some(address),
         IpAddr::V6(_) => None,

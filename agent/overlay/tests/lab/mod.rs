@@ -118,6 +118,16 @@ impl Machine {
         space.run(clear).expect("it can be cleared");
     }
 
+    pub(crate) fn forget_closed_connections(&self, task: Ipv4Addr) {
+        let forget = || self.runtime.block_on(overlay::forget_closed_connections(task));
+        self.space.run(forget).expect("the kernel has conntrack");
+    }
+
+    pub(crate) fn connection_count(&self) -> usize {
+        let count = run(&self.space, &["cat", "/proc/sys/net/netfilter/nf_conntrack_count"]);
+        count.trim().parse().expect("a number")
+    }
+
     /// Everything that skep may change, except flags of bridge ports, which disappear with their
     /// containers.
     pub(crate) fn dump(&self) -> BTreeSet<String> {
