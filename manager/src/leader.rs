@@ -30,7 +30,7 @@ const QUORUM_RECHECK: Duration = Duration::from_secs(1);
 const QUORUM_POLL_PERIOD: Duration = Duration::from_millis(200);
 /// With this many tasks or more, planning may block the thread for a long time.
 const MANY_TASKS: usize = 5_000;
-/// For so many, it costs more to hand the thread over than to handle them.
+/// Up to this many queued messages are handled without `run_blocking`, which would cost more.
 const FEW_MESSAGES: usize = 16;
 
 /// A read-only query of the leader's memory. It runs in the leader loop.

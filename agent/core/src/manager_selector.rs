@@ -3,6 +3,7 @@
 use common::assignment::AssignmentSet;
 use common::backoff;
 use common::node::HEARTBEAT_PERIOD;
+use std::ops::Range;
 use std::time::Duration;
 
 /// Follows redirects from followers to the leader. Without a redirect, tries one manager after
@@ -25,6 +26,9 @@ pub struct ManagerSelector {
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 const ANSWER_LIMIT_PERIODS: u32 = 3;
 const REDIRECTS_MAX: u32 = 3;
+/// Parts of the stagger. The first attempt begins after the election.
+const FIRST_TURN_PERCENT: Range<u64> = 50..200;
+const LATER_TURN_PERCENT: Range<u64> = 0..50;
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
@@ -64,9 +68,10 @@ impl ManagerSelector {
         if self.needs_lease { CONNECT_LIMIT } else { CONNECT_LIMIT + 2 * self.stagger }
     }
 
-    /// How long the leader may leave the heartbeats of a session unanswered.
-    pub fn answer_limit(&self) -> Duration {
-        (HEARTBEAT_PERIOD + self.stagger) * ANSWER_LIMIT_PERIODS
+    /// How long the leader may leave the heartbeats of a session unanswered. The session's `period`
+    /// is shorter than that of the workers on a node with a lease, and longer on the leader's node.
+    pub fn answer_limit(&self, period: Duration) -> Duration {
+        period.max(HEARTBEAT_PERIOD + self.stagger) * ANSWER_LIMIT_PERIODS
     }
 
     /// How long to wait before the next connection. `None`: connect at once.
@@ -75,11 +80,9 @@ impl ManagerSelector {
     /// their handshakes (thundering herd), so they wait for it, and then connect one after another.
     pub fn retry_delay(&self, random: u64) -> Option<Duration> {
         let delay = backoff::delay(RETRY_FIRST, RETRY_MAX, self.rounds_failed()?, random);
-        let percent = match (self.needs_lease, self.failures) {
-            (true, _) => 0,
-            (false, 1) => 50 + random % 150,
-            (false, _) => random % 50,
-        };
+        let turns = if self.failures == 1 { FIRST_TURN_PERCENT } else { LATER_TURN_PERCENT };
+        let percent =
+            if self.needs_lease { 0 } else { turns.start + random % (turns.end - turns.start) };
         Some(delay + self.stagger * u32::try_from(percent).unwrap_or(0) / 100)
     }
 

@@ -59,9 +59,7 @@ pub enum CodecError {
 
 /// Encodes a value without encryption: for data that is sent over TLS or contains no secrets.
 pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, CodecError> {
-    let mut bytes = vec![FORMAT_VERSION, SEAL_CLEAR];
-    write_payload(value, &mut bytes)?;
-    Ok(bytes)
+    append_payload(vec![FORMAT_VERSION, SEAL_CLEAR], value)
 }
 
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
@@ -124,9 +122,7 @@ impl SealKey {
         context: SealContext<'_>,
         value: &T,
     ) -> Result<Vec<u8>, CodecError> {
-        let mut payload = Vec::new();
-        write_payload(value, &mut payload)?;
-        self.seal(context, clock::random_bytes(), payload)
+        self.seal(context, clock::random_bytes(), append_payload(Vec::new(), value)?)
     }
 
     /// [`SealKey::decode`] reads this too, but not in older versions of skep.
@@ -135,8 +131,7 @@ impl SealKey {
         context: SealContext<'_>,
         value: &T,
     ) -> Result<Vec<u8>, CodecError> {
-        let mut payload = Vec::new();
-        write_payload(value, &mut payload)?;
+        let payload = append_payload(Vec::new(), value)?;
         self.seal(context, clock::random_bytes(), compress(&payload).unwrap_or(payload))
     }
 
@@ -223,9 +218,10 @@ fn open(bytes: &[u8], expected: u8) -> Result<&[u8], CodecError> {
     }
 }
 
-fn write_payload<T: Serialize>(value: &T, output: &mut Vec<u8>) -> Result<(), CodecError> {
-    rmp_serde::encode::write_named(output, value)
-        .map_err(|error| CodecError::Unwritable { detail: error.to_string() })
+fn append_payload<T: Serialize>(mut bytes: Vec<u8>, value: &T) -> Result<Vec<u8>, CodecError> {
+    rmp_serde::encode::write_named(&mut bytes, value)
+        .map_err(|error| CodecError::Unwritable { detail: error.to_string() })?;
+    Ok(bytes)
 }
 
 fn read_payload<T: DeserializeOwned>(mut payload: &[u8]) -> Result<T, String> {

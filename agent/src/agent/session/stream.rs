@@ -107,11 +107,6 @@ impl Heartbeat {
         self.sent.front().filter(|(it, _)| *it == number).map(|(_, at)| *at)
     }
 
-    /// The leader's own agent has a longer period than `limit` is meant for.
-    fn has_timed_out(&self, now: Instant, limit: Duration) -> bool {
-        now - self.last_answer > limit.max(self.period * 3)
-    }
-
     /// One missing answer is enough if the leader's node sends no heartbeats to this one either.
     fn is_leader_lost(&self, unresponsive: &BTreeSet<NodeId>) -> bool {
         self.leader.is_some_and(|it| unresponsive.contains(&it))
@@ -155,7 +150,8 @@ impl Session {
                 }
                 () = tokio::time::sleep_until(heartbeat.next) => {
                     let now = Instant::now();
-                    if heartbeat.has_timed_out(now, self.manager_selector.answer_limit()) {
+                    let limit = self.manager_selector.answer_limit(heartbeat.period);
+                    if now - heartbeat.last_answer > limit {
                         return SessionEnd::Failed("no answer to our heartbeats".to_owned());
                     }
                     if self.has_network_again(&stream.manager) {

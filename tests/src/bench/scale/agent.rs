@@ -156,7 +156,8 @@ impl Agent {
                     if self.observed().has_lost_power {
                         continue;
                     }
-                    ensure!(last_answer.elapsed() <= self.selector.answer_limit(), "no answer");
+                    let limit = self.selector.answer_limit(ticks.period());
+                    ensure!(last_answer.elapsed() <= limit, "no answer");
                     number += 1;
                     let silent_peers = self.observed().silent_peers.clone();
                     let heartbeat = v1::Heartbeat { number, silent_peers, ..Default::default() };
