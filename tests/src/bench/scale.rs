@@ -58,14 +58,6 @@ impl Bench<'_> {
         self.roll_out("Deploy", 1).await?;
         self.roll_out("Update of 10 %", 2).await?;
 
-        let ring: Vec<u64> = nodes.values().map(|it| it.id).collect();
-        let start = self.begin();
-        let lost = self.agents.split_off(self.agents.len() * 9 / 10);
-        lost.iter().for_each(|(_, it)| lock(it).has_lost_power = true);
-        tokio::time::sleep(PEER_TIMEOUT).await;
-        self.report_lost_peers(ring, lost.iter().map(|(_, it)| lock(it).node));
-        self.end("10 % of the nodes lost", start, 2).await?;
-
         let (start, leader) = (self.begin(), self.leader().context("there is no leader")?);
         self.cluster.daemon(leader).kill();
         self.agents.iter().for_each(|(_, it)| lock(it).leader = None);
@@ -73,6 +65,14 @@ impl Bench<'_> {
         let seconds = start.0.elapsed().as_secs_f64();
         self.add("Leader's process killed: until all have a session", Unit::Seconds, seconds);
         self.end("Leader's process killed", start, 2).await?;
+
+        let ring: Vec<u64> = nodes.values().map(|it| it.id).collect();
+        let start = self.begin();
+        let lost = self.agents.split_off(self.agents.len() * 9 / 10);
+        lost.iter().for_each(|(_, it)| lock(it).has_lost_power = true);
+        tokio::time::sleep(PEER_TIMEOUT).await;
+        self.report_lost_peers(ring, lost.iter().map(|(_, it)| lock(it).node));
+        self.end("10 % of the nodes lost", start, 2).await?;
 
         let after = self.nodes_by_name().await?;
         let names = (0..self.agents.len()).map(|it| format!("w{it}"));
