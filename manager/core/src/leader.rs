@@ -128,6 +128,7 @@ impl Leader {
         }
         let mut planner = Planner::new(CREATED_PER_PLAN_MAX);
         planner.on_event(&state, Event::Resync);
+        planner.spread_checks(&state, now.at);
         let sessions = Sessions::new(&state);
         Leader {
             state,

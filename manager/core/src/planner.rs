@@ -27,6 +27,7 @@ use common::service::ServicePhase;
 use common::task::Task;
 use common::{NodeId, ServiceId, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// Maximum of new tasks per plan, to limit the size of a log entry. The next plan creates the rest.
 pub const CREATED_PER_PLAN_MAX: usize = 4_000;
@@ -113,6 +114,20 @@ impl Planner {
             // Tasks that wait for an image are placed in every plan.
             Event::ClusterChanged | Event::LoginsChanged | Event::AlertsChanged => {}
         }
+    }
+
+    /// Postpones the checks that exceed one plan, to one plan per second. After an election, the
+    /// agents of a large cluster need the leader more. A change makes its service due at once.
+    pub fn spread_checks(&mut self, state: &State, now: Timestamp) {
+        let mut tasks = 0;
+        self.dirty.retain(|service| {
+            let delay = Duration::from_secs((tasks / CHECKED_PER_PLAN_MAX) as u64);
+            tasks += state.task_count_of(*service);
+            if !delay.is_zero() {
+                self.timers.insert(*service, now + delay);
+            }
+            delay.is_zero()
+        });
     }
 
     /// Services on which a removed service depended may be removed next.

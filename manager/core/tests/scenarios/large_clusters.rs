@@ -101,6 +101,19 @@ fn plans_continue_until_all_services_are_checked() {
 }
 
 #[test]
+fn a_new_leader_spreads_its_checks_over_time() {
+    let mut state = with_nodes(10, FEATURE_LEVEL);
+    apply(&mut state, vec![service(1, 20_000)]);
+    plan_all(&mut state, 100);
+    apply(&mut state, vec![service(2, 1)]);
+    let mut leader = elect(&state);
+    let proposes = |millis| {
+        leader.plan_and_send(at(millis)).0.iter().any(|it| matches!(it, Output::Propose(_)))
+    };
+    assert_eq!([0, 0, 999, 1_000].map(proposes), [false, false, false, true]);
+}
+
+#[test]
 fn a_new_leader_sends_only_what_has_changed() {
     let mut state = with_nodes(2, FEATURE_LEVEL);
     apply(&mut state, vec![service(1, 4)]);
