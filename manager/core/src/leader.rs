@@ -451,8 +451,8 @@ impl Leader {
         for event in pending_reports.apply_to_nodes(&mut draft) {
             self.planner.on_event(&state, event);
         }
-        for (task, (node, observed)) in &pending_reports.observed {
-            match draft.observe(*task, *node, observed) {
+        for (task, node, observed) in pending_reports.observed_by_service() {
+            match draft.observe(task, node, observed) {
                 ObservationResult::Accepted(service) => self.planner.mark_dirty(service),
                 ObservationResult::Stale | ObservationResult::Unknown => {}
             }

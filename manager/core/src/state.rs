@@ -11,6 +11,7 @@ mod event_log;
 mod feature_level;
 pub mod lookup;
 pub mod networks;
+mod node_tasks;
 pub mod obstacles;
 pub mod operators;
 pub(crate) mod ports;

@@ -5,7 +5,6 @@ use common::assignment::{AssignedTasks, Assignment, AssignmentSet};
 use common::network::Protocol;
 use common::task::{DesiredState, Task};
 use common::{NodeId, ServiceId, TaskId};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub fn assigned_to(state: &State, node: NodeId) -> AssignedTasks {
@@ -16,14 +15,34 @@ pub fn complete(state: &State, node: NodeId) -> AssignmentSet {
     AssignmentSet::Complete(state.tasks_on(node).filter_map(|it| assignment(state, it)).collect())
 }
 
+/// A task that may have changed since the last message to its node.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ChangedTask {
+    id: TaskId,
+    service: ServiceId,
+    /// At the time of the change; `None` if it was removed. Most changes are reports of the agent,
+    /// which need no answer, and with this no further look at the state.
+    desired: Option<DesiredState>,
+}
+
+impl ChangedTask {
+    /// `task`: `None` if it was removed.
+    pub(super) fn new(id: TaskId, task: Option<&Arc<Task>>) -> ChangedTask {
+        let service = task.map(|it| it.service).unwrap_or_default();
+        ChangedTask { id, service, desired: task.map(|it| desired(it)) }
+    }
+}
+
 /// The changes of these tasks since `sent`, which is updated. None: nothing has changed.
-pub fn difference(
+pub(super) fn difference(
     state: &State,
-    tasks: &BTreeMap<TaskId, ServiceId>,
+    mut tasks: Vec<ChangedTask>,
     AssignedTasks(sent): &mut AssignedTasks,
 ) -> Option<AssignmentSet> {
     let (mut put, mut remove) = (Vec::new(), Vec::new());
-    for (id, service) in tasks {
+    tasks.retain(|it| sent.get(&it.id) != it.desired.as_ref());
+    tasks.sort_unstable_by_key(|it| it.id);
+    for ChangedTask { id, service, .. } in &tasks {
         match state.task_of(*service, *id) {
             None => remove.extend(sent.remove(id).map(|_| *id)),
             Some(task) if sent.insert(*id, desired(task)) == Some(desired(task)) => {}

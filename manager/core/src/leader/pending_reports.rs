@@ -29,7 +29,7 @@ pub enum ReportedNodeState {
 pub(super) struct PendingReports {
     nodes: BTreeMap<NodeId, ReportedNodeState>,
     pub(super) descriptions: BTreeMap<NodeId, (NodeDescription, NodeKind, SocketAddr)>,
-    pub(super) observed: BTreeMap<TaskId, (NodeId, Observation)>,
+    observed: BTreeMap<TaskId, (NodeId, Observation)>,
     /// An earlier proposal with some of these reports failed.
     pub(super) is_retry: bool,
 }
@@ -64,6 +64,13 @@ impl PendingReports {
         if self.observed.get(&task).is_none_or(|(_, known)| known.state < observed.state) {
             self.observed.insert(task, (node, observed));
         }
+    }
+
+    /// In this order, the state is read with fewer cache misses.
+    pub(super) fn observed_by_service(&self) -> Vec<(TaskId, NodeId, &Observation)> {
+        let mut all: Vec<_> = self.observed.iter().map(|(id, (on, it))| (*id, *on, it)).collect();
+        all.sort_unstable_by_key(|(id, ..)| (id.suffix(), *id));
+        all
     }
 
     /// Adds the reports of a failed proposal again. Reports that arrived since are newer and win.

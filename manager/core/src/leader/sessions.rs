@@ -4,7 +4,7 @@ use super::Output;
 use super::inherited_tasks::InheritedTasks;
 use super::rounds::Rounds;
 use super::scaled_services::ScaledServices;
-use crate::leader::assignments;
+use crate::leader::assignments::{self, ChangedTask};
 use crate::leader::config_assignments::{self, SentConfigs};
 use crate::leader::network_map::NetworkMapBuilder;
 use crate::state::State;
@@ -16,7 +16,7 @@ use common::image::NodeImage;
 use common::network::map::MapUpdate;
 use common::node::{DownReason, Node, NodeDescription, NodeKind, Role};
 use common::secret::Secret;
-use common::{NodeId, TaskId, Timestamp, WallTime};
+use common::{NodeId, Timestamp, WallTime};
 use common::{ServiceId, load::ScalingMetrics};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -140,7 +140,7 @@ pub(super) struct Sessions {
     sessions: BTreeMap<SessionId, Session>,
     by_node: BTreeMap<NodeId, SessionId>,
     /// Nodes for the next round, with their tasks that may have changed.
-    changed: BTreeMap<NodeId, BTreeMap<TaskId, ServiceId>>,
+    changed: BTreeMap<NodeId, Vec<ChangedTask>>,
     rounds: Rounds,
     /// Sessions with reports, or a disconnect, that wait for a commit.
     unacknowledged: BTreeSet<SessionId>,
@@ -302,14 +302,16 @@ impl Sessions {
             (self.members_changed, self.memberships) = (true, None);
         }
         if let Event::TaskChanged { node: Some(node), service, task } = event {
-            self.changed.entry(node).or_default().insert(task, service);
+            let task = ChangedTask::new(task, state.task_of(service, task));
+            self.changed.entry(node).or_default().push(task);
         } else if matches!(event, Event::VolumesChanged | Event::Resync) {
             for Session { node, sent_assignments, .. } in self.sessions.values() {
                 let tasks = self.changed.entry(*node).or_default();
                 if event == Event::Resync {
-                    // The service of a removed task is not needed.
-                    tasks.extend(sent_assignments.0.keys().map(|it| (*it, ServiceId::default())));
-                    tasks.extend(state.tasks_on(*node).map(|it| (it.id, it.service)));
+                    let removed = sent_assignments.0.keys().filter(|it| state.task(**it).is_none());
+                    tasks.clear();
+                    tasks.extend(removed.map(|it| ChangedTask::new(*it, None)));
+                    tasks.extend(state.tasks_on(*node).map(|it| ChangedTask::new(it.id, Some(it))));
                 }
             }
         }
@@ -406,7 +408,7 @@ impl Sessions {
             let Some(id) = self.of_node(node) else { continue };
             let Some(session) = self.sessions.get_mut(&id) else { continue };
             let configs = config_assignments::difference(state, node, &mut session.sent_configs);
-            let set = assignments::difference(state, &tasks, &mut session.sent_assignments);
+            let set = assignments::difference(state, tasks, &mut session.sent_assignments);
             let removals = volumes::volumes_to_remove(state, node);
             let removals = (removals != session.sent_volume_removals).then_some(removals);
             if let Some(removals) = &removals {

@@ -117,9 +117,12 @@ impl<'a> Draft<'a> {
     /// of [`Draft::nodes`].
     pub fn loads(&self) -> Vec<Load> {
         let mut loads: Vec<_> = self.state.loads().collect();
+        let loaded_node = |task: Option<&Task>| task.filter(|it| it.is_live())?.placement.node();
         for ChangedTask { stored, planned } in self.tasks.values() {
-            self.update_load(&mut loads, *stored, false);
-            self.update_load(&mut loads, planned.as_deref(), true);
+            if loaded_node(*stored) != loaded_node(planned.as_deref()) {
+                self.update_load(&mut loads, *stored, false);
+                self.update_load(&mut loads, planned.as_deref(), true);
+            }
         }
         loads.into_iter().map(|(_, load)| load).collect()
     }
@@ -289,7 +292,10 @@ impl<'a> Draft<'a> {
                 push_node_changes(id, old, node, &mut changes);
             }
         }
-        for (id, ChangedTask { stored, planned }) in self.tasks {
+        // By service, so that the tasks of a service are also close to each other in memory.
+        let mut tasks: Vec<_> = self.tasks.into_iter().collect();
+        tasks.sort_unstable_by_key(|(id, _)| (id.suffix(), *id));
+        for (id, ChangedTask { stored, planned }) in tasks {
             match (stored, planned) {
                 (None, Some(task)) => changes.push(Change::CreateTask(task)),
                 (Some(_), None) => changes.push(Change::RemoveTask { task: id }),

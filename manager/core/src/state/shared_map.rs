@@ -97,6 +97,13 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         Some(value)
     }
 
+    /// `is_unused` may change the value, as with [`Vec::retain_mut`].
+    pub(crate) fn remove_if(&mut self, key: &K, is_unused: impl FnOnce(&mut V) -> bool) {
+        if self.get_mut(key).is_some_and(is_unused) {
+            self.remove(key);
+        }
+    }
+
     /// The chunk for the key, and its position there. `Err`: where it would be inserted.
     fn find<Q: Ord + ?Sized>(&self, key: &Q) -> (usize, Result<usize, usize>)
     where

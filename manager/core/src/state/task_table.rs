@@ -1,5 +1,6 @@
 //! The table of tasks. They are grouped by service, because the planner reads and changes them so.
 
+use super::node_tasks::NodeTasks;
 use super::shared_map::{SharedMap, serialize_entries};
 use common::task::Task;
 use common::{NodeId, ServiceId, TaskId};
@@ -11,11 +12,10 @@ use std::sync::Arc;
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct TaskTable {
     by_service: SharedMap<ServiceId, SharedMap<TaskId, Arc<Task>>>,
-    /// By [`TaskId::suffix`], so that the tasks of a service are close to each other here too.
-    service_of: SharedMap<u64, SharedMap<TaskId, ServiceId>>,
-    /// Sorted. Each change copies the list: with the few hundred tasks that a Docker Engine can
-    /// run, that is cheaper than a nested map.
-    by_node: SharedMap<NodeId, Arc<[(TaskId, ServiceId)]>>,
+    /// For each [`TaskId::suffix`], the number of such tasks in each service. Usually there is only
+    /// one service, so this is much smaller than an index of all IDs.
+    by_suffix: SharedMap<u64, BTreeMap<ServiceId, u32>>,
+    by_node: SharedMap<NodeId, NodeTasks>,
     len: usize,
 }
 
@@ -25,7 +25,7 @@ impl TaskTable {
     }
 
     pub(crate) fn get(&self, id: TaskId) -> Option<&Arc<Task>> {
-        self.get_of_service(*self.service_of.get(&id.suffix())?.get(&id)?, id)
+        self.by_suffix.get(&id.suffix())?.keys().find_map(|it| self.get_of_service(*it, id))
     }
 
     pub(crate) fn get_of_service(&self, service: ServiceId, id: TaskId) -> Option<&Arc<Task>> {
@@ -46,15 +46,15 @@ impl TaskTable {
     }
 
     pub(crate) fn on_node(&self, node: NodeId) -> impl Iterator<Item = &Arc<Task>> {
-        self.ids_on(node).iter().filter_map(|(id, service)| self.get_of_service(*service, *id))
+        self.ids_on(node).filter_map(|(id, service)| self.get_of_service(service, id))
     }
 
     pub(crate) fn services_on_node(&self, node: NodeId) -> impl Iterator<Item = ServiceId> {
-        self.ids_on(node).iter().map(|(_, service)| *service)
+        self.ids_on(node).map(|(_, service)| service)
     }
 
-    fn ids_on(&self, node: NodeId) -> &[(TaskId, ServiceId)] {
-        self.by_node.get(&node).map_or(&[], |it| it)
+    fn ids_on(&self, node: NodeId) -> impl Iterator<Item = (TaskId, ServiceId)> {
+        self.by_node.get(&node).into_iter().flat_map(NodeTasks::sorted)
     }
 
     /// Returns the previous record. A task keeps its service, and its node once it has one.
@@ -62,46 +62,35 @@ impl TaskTable {
         let (id, service, node) = (task.id, task.service, task.placement.node());
         let previous = self.by_service.get_or_default(service).insert(id, task);
         if previous.is_none() {
-            self.service_of.get_or_default(id.suffix()).insert(id, service);
+            *self.by_suffix.get_or_default(id.suffix()).entry(service).or_default() += 1;
             self.len += 1;
         }
         if let Some(node) = node
             && previous.as_ref().is_none_or(|it| it.placement.node().is_none())
         {
-            let ids = self.by_node.get_or_default(node);
-            let (lower, upper) = ids.split_at(ids.partition_point(|(it, _)| *it < id));
-            *ids = lower.iter().chain([&(id, service)]).chain(upper).copied().collect();
+            self.by_node.get_or_default(node).add(id, service);
         }
         previous
     }
 
     pub(crate) fn remove(&mut self, id: TaskId) -> Option<Arc<Task>> {
-        let service = remove_from_group(&mut self.service_of, id.suffix(), id)?;
+        let service = self.get(id)?.service;
+        let task = self.by_service.get_mut(&service)?.remove(&id)?;
         self.len -= 1;
-        let task = remove_from_group(&mut self.by_service, service, id)?;
+        self.by_service.remove_if(&service, |tasks| tasks.len() == 0);
+        self.by_suffix.remove_if(&id.suffix(), |counts| {
+            counts.entry(service).and_modify(|it| *it -= 1);
+            counts.retain(|_, it| *it > 0);
+            counts.is_empty()
+        });
         if let Some(node) = task.placement.node() {
-            let others: Arc<[_]> =
-                self.ids_on(node).iter().copied().filter(|(it, _)| *it != id).collect();
-            match others.is_empty() {
-                true => self.by_node.remove(&node),
-                false => self.by_node.insert(node, others),
-            };
+            self.by_node.remove_if(&node, |tasks| {
+                tasks.remove(id);
+                tasks.is_empty()
+            });
         }
         Some(task)
     }
-}
-
-fn remove_from_group<K: Ord + Clone, V: Clone>(
-    groups: &mut SharedMap<K, SharedMap<TaskId, V>>,
-    key: K,
-    id: TaskId,
-) -> Option<V> {
-    let group = groups.get_mut(&key)?;
-    let removed = group.remove(&id);
-    if group.len() == 0 {
-        groups.remove(&key);
-    }
-    removed
 }
 
 impl Serialize for TaskTable {
