@@ -89,7 +89,7 @@ pub async fn delete(filters: &[Filter]) -> Result<()> {
     }
     for entry in socket.dump(GET, Attributes::after(&[[2, 0, 0, 0]])).await? {
         // A new connection may have replaced a closed one by now, and would be deleted instead.
-        if !is_closed(&entry) && filters.iter().any(|it| it.matches(&entry)) {
+        if tcp_state(&entry) != Some(TCP_TIME_WAIT) && filters.iter().any(|it| it.matches(&entry)) {
             // The connection may have expired in the meantime.
             socket.change(DELETE, 0, Attributes(entry), &[Errno::ENOENT]).await?;
         }
@@ -103,7 +103,8 @@ pub async fn delete_if_closed(filter: Filter) -> Result<()> {
     let mut entries = socket.dump(GET, filter.write()).await?;
     // Before Linux 5.8, the kernel returns all connections.
     entries.retain(|it| filter.matches(it));
-    if !entries.is_empty() && entries.iter().all(|it| is_closed(it)) {
+    let mut states = entries.iter().map(|it| tcp_state(it));
+    if !entries.is_empty() && states.all(|it| matches!(it, Some(TCP_TIME_WAIT | TCP_CLOSE))) {
         delete_atomically(&socket, &[filter]).await?;
     }
     Ok(())
@@ -120,10 +121,9 @@ async fn delete_atomically(socket: &Socket, filters: &[Filter]) -> Result<bool> 
     Ok(true)
 }
 
-fn is_closed(entry: &[u8]) -> bool {
-    let tcp = || find(find(entry.get(4..)?, CTA_PROTOINFO)?, CTA_PROTOINFO_TCP);
-    let state = tcp().and_then(|it| array(it, CTA_PROTOINFO_TCP_STATE));
-    matches!(state, Some([TCP_TIME_WAIT | TCP_CLOSE]))
+fn tcp_state(entry: &[u8]) -> Option<u8> {
+    let tcp = find(find(entry.get(4..)?, CTA_PROTOINFO)?, CTA_PROTOINFO_TCP)?;
+    array::<1>(tcp, CTA_PROTOINFO_TCP_STATE).map(|[it]| it)
 }
 
 /// The filter for a connection, and its status bits.
