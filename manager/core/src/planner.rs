@@ -33,6 +33,8 @@ use std::time::Duration;
 pub const CREATED_PER_PLAN_MAX: usize = 4_000;
 /// A plan ends when it has checked so many tasks, so that heartbeats do not wait for it.
 const CHECKED_PER_PLAN_MAX: usize = 20_000;
+/// After an election. Much less than the minute after which a scheduled run counts as missed.
+const CHECK_DELAY_MAX: Duration = Duration::from_secs(20);
 
 /// Keeps only what to check next, and the recent load of services. That may be lost at any time:
 /// [`Event::Resync`] marks everything for a check.
@@ -107,8 +109,7 @@ impl Planner {
             Event::VolumesChanged => {
                 self.volumes_due.extend(state.nodes().map(|it| it.id));
                 // A forgotten volume no longer pins its tasks.
-                let down = state.nodes().filter(|it| it.status.state.is_down());
-                self.dirty.extend(down.flat_map(|it| state.services_on(it.id)));
+                self.mark_services_on_down_nodes(state);
             }
             Event::ConfigChanged(_) | Event::NetworkChanged(_) => self.unused_due = true,
             // Tasks that wait for an image are placed in every plan.
@@ -124,10 +125,17 @@ impl Planner {
             let delay = Duration::from_secs((tasks / CHECKED_PER_PLAN_MAX) as u64);
             tasks += state.task_count_of(*service);
             if !delay.is_zero() {
-                self.timers.insert(*service, now + delay);
+                self.timers.insert(*service, now + delay.min(CHECK_DELAY_MAX));
             }
             delay.is_zero()
         });
+        // The previous leader may not have finished their failover.
+        self.mark_services_on_down_nodes(state);
+    }
+
+    fn mark_services_on_down_nodes(&mut self, state: &State) {
+        let down = state.nodes().filter(|it| it.status.state.is_down());
+        self.dirty.extend(down.flat_map(|it| state.services_on(it.id)));
     }
 
     /// Services on which a removed service depended may be removed next.

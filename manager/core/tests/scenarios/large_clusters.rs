@@ -4,7 +4,7 @@ use crate::new_cluster::cluster;
 use common::assignment::{AssignedTasks, AssignmentSet};
 use common::cluster::FEATURE_LEVEL;
 use common::container::ContainerSpec;
-use common::node::{Node, NodeKind, NodeSpec, NodeState, Role};
+use common::node::{DownReason, Node, NodeKind, NodeSpec, NodeState, Role};
 use common::secret::Secret;
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::task::{Observation, TaskState};
@@ -111,6 +111,21 @@ fn a_new_leader_spreads_its_checks_over_time() {
         leader.plan_and_send(at(millis)).0.iter().any(|it| matches!(it, Output::Propose(_)))
     };
     assert_eq!([0, 0, 999, 1_000].map(proposes), [false, false, false, true]);
+}
+
+#[test]
+fn a_new_leader_continues_a_failover_at_once() {
+    let mut state = with_nodes(2, FEATURE_LEVEL);
+    apply(&mut state, vec![service(1, 20_000)]);
+    plan_all(&mut state, 100);
+    apply(&mut state, vec![node(3, FEATURE_LEVEL), service(2, 1)]);
+    plan_all(&mut state, 100);
+    let (node, down) = (NodeId(3), NodeState::Down(DownReason::ShutDown));
+    let schedulable_at = Timestamp(0);
+    apply(&mut state, vec![Change::SetNodeState { node, state: down, schedulable_at, flaps: 0 }]);
+    let mut leader = elect(&state);
+    let mut outputs = (0..2).flat_map(|_| leader.plan_and_send(at(0)).0);
+    assert!(outputs.any(|it| matches!(it, Output::Propose(_))));
 }
 
 #[test]
