@@ -69,10 +69,12 @@ impl Bench<'_> {
         let ring: Vec<u64> = nodes.values().map(|it| it.id).collect();
         let start = self.begin();
         let lost = self.agents.split_off(self.agents.len() * 9 / 10);
+        let moved = self.tasks - self.running(1) - self.running(2);
         lost.iter().for_each(|(_, it)| lock(it).has_lost_power = true);
         tokio::time::sleep(PEER_TIMEOUT).await;
         self.report_lost_peers(ring, lost.iter().map(|(_, it)| lock(it).node));
-        self.end("10 % of the nodes lost", start, 2).await?;
+        let cost = self.end("10 % of the nodes lost", start, 2).await?;
+        self.add_per_task("10 % of the nodes lost", moved, cost);
 
         let after = self.nodes_by_name().await?;
         let names = (0..self.agents.len()).map(|it| format!("w{it}"));
@@ -86,6 +88,12 @@ impl Bench<'_> {
         self.results.add(&self.column, row, unit, value);
     }
 
+    fn add_per_task(&mut self, phase: &str, tasks: u32, (seconds, written): (f64, u64)) {
+        let tasks = f64::from(tasks);
+        self.add(&format!("{phase}: placements"), Unit::PerSecond, tasks / seconds);
+        self.add(&format!("{phase}: written per task, most"), Unit::Bytes, written as f64 / tasks);
+    }
+
     /// The second version is for a tenth of the services.
     fn tasks_of(&self, version: u64) -> u32 {
         let tenth = (self.tasks / 10).next_multiple_of(REPLICAS_MAX);
@@ -95,10 +103,8 @@ impl Bench<'_> {
     async fn roll_out(&mut self, phase: &str, version: u64) -> anyhow::Result<()> {
         let start = self.begin();
         self.deploy(version).await?;
-        let (seconds, written) = self.end(phase, start, version).await?;
-        let tasks = f64::from(self.tasks_of(version));
-        self.add(&format!("{phase}: placements"), Unit::PerSecond, tasks / seconds);
-        self.add(&format!("{phase}: written per task, most"), Unit::Bytes, written as f64 / tasks);
+        let cost = self.end(phase, start, version).await?;
+        self.add_per_task(phase, self.tasks_of(version), cost);
         let delays = self.delays(version).await?;
         for percent in [50, 99] {
             let delay = *delays.get(delays.len() * percent / 100).context("no task has arrived")?;
@@ -225,8 +231,9 @@ impl Bench<'_> {
 
     /// From the creation of a task to its arrival at its agent, in ascending order. A sample.
     async fn delays(&self, version: u64) -> anyhow::Result<Vec<u64>> {
-        let services = self.tasks_of(version).div_ceil(REPLICAS_MAX).min(SAMPLED_SERVICES);
-        let services = (0..services).map(|it| format!("s{}", it * REPLICAS_MAX)).collect();
+        let count = self.tasks_of(version).div_ceil(REPLICAS_MAX);
+        let sample = (0..count).step_by(count.div_ceil(SAMPLED_SERVICES) as usize);
+        let services = sample.map(|it| format!("s{}", it * REPLICAS_MAX)).collect();
         let request = v1::ListTasksRequest { services, ..Default::default() };
         let tasks = self.control().await?.list_tasks(request).await?.into_inner().tasks;
         let created = |it: &v1::TaskView| Some((it.id, common::Stamp::from(it.created?).wall.0));
