@@ -5,7 +5,7 @@ mod push;
 use super::args::filter::ImageFilter;
 use super::args::objects::{InspectJson, Ls};
 use super::views::{ImageView, convert_all};
-use super::{CliError, Target, network::confirm, out, render::images, warn_if_stale};
+use super::{CliError, Target, out, render::images, warn_if_stale};
 use clap::{Args, Subcommand};
 use common::Stamp;
 use common::platform::Platform;
@@ -84,7 +84,7 @@ pub(super) async fn run(target: &Target, command: ImageCommand) -> Result<(), Cl
         ImageCommand::Prune { all, force } => {
             let which = if all { "all images" } else { "all images from skep" };
             let warning = format!("This removes {which} that no container or service uses");
-            if !force && !confirm(&warning)? {
+            if !force && !out::confirm_prune(&warning)? {
                 return Ok(());
             }
             let request = v1::PruneImagesRequest { all };

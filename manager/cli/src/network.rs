@@ -10,7 +10,6 @@ use clap::{Args, Subcommand};
 use common::network::{Attachment, Network};
 use common::{NetworkId, image::ResolveImage};
 use proto::v1;
-use std::io::{IsTerminal, stdin};
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 #[derive(Debug, Subcommand)]
@@ -110,7 +109,7 @@ pub(super) async fn run(target: &Target, command: NetworkCommand) -> Result<(), 
             remove(target, names).await
         }
         NetworkCommand::Prune { force, filters } => {
-            if !force && !confirm("This removes all networks that no service uses")? {
+            if !force && !out::confirm_prune("This removes all networks that no service uses")? {
                 return Ok(());
             }
             prune(target, &filters).await
@@ -177,17 +176,4 @@ async fn find(target: &Target, networks: Vec<String>) -> Result<Vec<NetworkView>
     let request = v1::ListNetworksRequest { networks };
     let answer = warn_if_stale(target.control().await?.list_networks(request).await?);
     Ok(convert_all(answer.networks)?)
-}
-
-pub(super) fn confirm(warning: &str) -> Result<bool, CliError> {
-    if !stdin().is_terminal() {
-        return Err(CliError::Usage(
-            "cannot ask for confirmation without a terminal: use --force".to_owned(),
-        ));
-    }
-    out::write(format!("{warning}. Continue? [y/N] "))?;
-    let mut answer = String::new();
-    let read = stdin().read_line(&mut answer);
-    read.map_err(|it| CliError::Failed(format!("cannot read the answer: {it}")))?;
-    Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }

@@ -49,12 +49,21 @@ pub(super) fn to_stderr(bytes: &[u8]) {
 
 /// Asks whether to continue, unless `--yes` was given.
 pub(super) fn confirm(is_confirmed: bool) -> Result<(), CliError> {
-    if is_confirmed {
+    if is_confirmed || ask_to_continue("", "--yes")? {
         return Ok(());
     }
-    let answer = ask("Continue? [y/N] ", Term::read_line, "add --yes to continue")?;
-    let is_yes = ["y", "yes"].contains(&answer.trim().to_lowercase().as_str());
-    is_yes.then_some(()).ok_or_else(|| CliError::Failed("nothing was changed".to_owned()))
+    Err(CliError::Failed("nothing was changed".to_owned()))
+}
+
+/// As in Docker, it is no error if the user declines.
+pub(super) fn confirm_prune(warning: &str) -> Result<bool, CliError> {
+    ask_to_continue(&format!("{warning}. "), "--force")
+}
+
+fn ask_to_continue(warning: &str, flag: &str) -> Result<bool, CliError> {
+    let question = format!("{warning}Continue? [y/N] ");
+    let answer = ask(&question, Term::read_line, &format!("add {flag} to continue"))?;
+    Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
 }
 
 /// `alternative`: what to do without a terminal.

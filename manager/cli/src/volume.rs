@@ -3,7 +3,6 @@
 use super::args::filter::VolumeFilter;
 use super::args::objects::{InspectJson, Ls};
 use super::args::{pairs::parse_label, unsupported_flags::UnsupportedVolumeFlags};
-use super::network::confirm;
 use super::{CliError, Target, out, progress::POLL_INTERVAL, render::volumes, warn_if_stale};
 use clap::{Args, Subcommand};
 use common::Name;
@@ -127,7 +126,7 @@ async fn prune(target: &Target, filters: &[VolumeFilter], force: bool) -> Result
     let unused = all.filter(|it| it.services.is_empty() && volumes::matches(it, filters));
     let names: Vec<String> = unused.map(|it| it.name).collect();
     if names.is_empty()
-        || !force && !confirm(&format!("This deletes the data of {}", names.join(", ")))?
+        || !force && !out::confirm_prune(&format!("This deletes the data of {}", names.join(", ")))?
     {
         return Ok(());
     }
