@@ -24,7 +24,9 @@ pub struct Outcome {
 }
 
 pub fn run(length: Duration, busy_cores: usize) -> Outcome {
-    let cluster = Cluster::form(boot("flaky-link", HOSTS), Orchestrator::Skep, 3);
+    // With another name, the short form in the tests can run during the hour.
+    let name = format!("flaky-link-{}", length.as_secs());
+    let cluster = Cluster::form(boot(&name, HOSTS), Orchestrator::Skep, 3);
     let lab = &cluster.lab;
     cluster.deploy("web", 3 * HOSTS, "box:1 graceful");
     let spin = format!("{} spin &", binary("testbox").display()).repeat(busy_cores) + "sleep inf";
