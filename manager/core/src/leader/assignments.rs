@@ -17,7 +17,7 @@ pub fn complete(state: &State, node: NodeId) -> AssignmentSet {
 
 /// A task that may have changed since the last message to its node.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct ChangedTask {
+pub(super) struct DirtyTask {
     id: TaskId,
     service: ServiceId,
     /// At the time of the change; `None` if it was removed. Most changes are reports of the agent,
@@ -25,24 +25,24 @@ pub(super) struct ChangedTask {
     desired: Option<DesiredState>,
 }
 
-impl ChangedTask {
+impl DirtyTask {
     /// `task`: `None` if it was removed.
-    pub(super) fn new(id: TaskId, task: Option<&Arc<Task>>) -> ChangedTask {
+    pub(super) fn new(id: TaskId, task: Option<&Arc<Task>>) -> DirtyTask {
         let service = task.map(|it| it.service).unwrap_or_default();
-        ChangedTask { id, service, desired: task.map(|it| desired(it)) }
+        DirtyTask { id, service, desired: task.map(|it| desired(it)) }
     }
 }
 
 /// The changes of these tasks since `sent`, which is updated. None: nothing has changed.
 pub(super) fn difference(
     state: &State,
-    mut tasks: Vec<ChangedTask>,
+    mut tasks: Vec<DirtyTask>,
     AssignedTasks(sent): &mut AssignedTasks,
 ) -> Option<AssignmentSet> {
     let (mut put, mut remove) = (Vec::new(), Vec::new());
     tasks.retain(|it| sent.get(&it.id) != it.desired.as_ref());
     tasks.sort_unstable_by_key(|it| it.id);
-    for ChangedTask { id, service, .. } in &tasks {
+    for DirtyTask { id, service, .. } in &tasks {
         match state.task_of(*service, *id) {
             None => remove.extend(sent.remove(id).map(|_| *id)),
             Some(task) if sent.insert(*id, desired(task)) == Some(desired(task)) => {}

@@ -4,7 +4,7 @@ use super::Output;
 use super::inherited_tasks::InheritedTasks;
 use super::rounds::Rounds;
 use super::scaled_services::ScaledServices;
-use crate::leader::assignments::{self, ChangedTask};
+use crate::leader::assignments::{self, DirtyTask};
 use crate::leader::config_assignments::{self, SentConfigs};
 use crate::leader::network_map::NetworkMapBuilder;
 use crate::state::State;
@@ -140,7 +140,7 @@ pub(super) struct Sessions {
     sessions: BTreeMap<SessionId, Session>,
     by_node: BTreeMap<NodeId, SessionId>,
     /// Nodes for the next round, with their tasks that may have changed.
-    changed: BTreeMap<NodeId, Vec<ChangedTask>>,
+    changed: BTreeMap<NodeId, Vec<DirtyTask>>,
     rounds: Rounds,
     /// Sessions with reports, or a disconnect, that wait for a commit.
     unacknowledged: BTreeSet<SessionId>,
@@ -302,7 +302,7 @@ impl Sessions {
             (self.members_changed, self.memberships) = (true, None);
         }
         if let Event::TaskChanged { node: Some(node), service, task } = event {
-            let task = ChangedTask::new(task, state.task_of(service, task));
+            let task = DirtyTask::new(task, state.task_of(service, task));
             self.changed.entry(node).or_default().push(task);
         } else if matches!(event, Event::VolumesChanged | Event::Resync) {
             for Session { node, sent_assignments, .. } in self.sessions.values() {
@@ -310,8 +310,8 @@ impl Sessions {
                 if event == Event::Resync {
                     let removed = sent_assignments.0.keys().filter(|it| state.task(**it).is_none());
                     tasks.clear();
-                    tasks.extend(removed.map(|it| ChangedTask::new(*it, None)));
-                    tasks.extend(state.tasks_on(*node).map(|it| ChangedTask::new(it.id, Some(it))));
+                    tasks.extend(removed.map(|it| DirtyTask::new(*it, None)));
+                    tasks.extend(state.tasks_on(*node).map(|it| DirtyTask::new(it.id, Some(it))));
                 }
             }
         }
