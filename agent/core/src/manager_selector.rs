@@ -69,7 +69,7 @@ impl ManagerSelector {
     }
 
     /// How long the leader may leave the heartbeats of a session unanswered. The session's `period`
-    /// is shorter than that of the workers on a node with a lease, and longer on the leader's node.
+    /// is the default one until the welcome arrives, and a longer one on the leader's own node.
     pub fn answer_limit(&self, period: Duration) -> Duration {
         period.max(HEARTBEAT_PERIOD + self.stagger) * ANSWER_LIMIT_PERIODS
     }
