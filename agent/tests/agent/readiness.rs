@@ -1,16 +1,11 @@
 //! Tests the whole agent with tasks that are prepared before their start, and with health checks.
 
-#![expect(clippy::unwrap_used, reason = "the line of the panic shows what failed")]
-
-#[expect(dead_code, reason = "the other tests of the agent use the rest of it")]
-mod fake_manager;
-
+use crate::fake_manager::{Cluster, FakeManager, all_run, assignment, put};
 use agent::engine::fake::{Call, Check, FakeEngine, Power};
 use common::TaskId;
 use common::assignment::{Assignment, AssignmentSet};
 use common::container::{HealthCheck, Probe};
 use common::task::{DesiredState, Failure, TaskState};
-use fake_manager::{Cluster, FakeManager, all_run, assignment, put};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,12 +1,7 @@
 //! Tests health checks with a real engine. See `docker.rs` for the requirements.
 
-#![expect(clippy::unwrap_used, reason = "the line of the panic shows what failed")]
-
-#[expect(dead_code, reason = "other tests of the engine use the rest of it")]
-mod engine;
-#[expect(dead_code, reason = "other tests of the agent use the rest of it")]
-mod fake_manager;
-
+use crate::engine::{TestEngine, UNHEALTHY_IMAGE};
+use crate::fake_manager::{Cluster, FakeManager, assignment};
 use agent::engine::docker::Docker;
 use agent::engine::{ContainerEngine, EngineEvent};
 use agent_core::container::{ContainerEventKind, ContainerId, Phase};
@@ -18,8 +13,6 @@ use common::container::{
 };
 use common::service::TaskSpec;
 use common::task::{DesiredState, Failure, TaskState};
-use engine::{TestEngine, UNHEALTHY_IMAGE};
-use fake_manager::{Cluster, FakeManager, assignment};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;

@@ -1,12 +1,7 @@
 //! Tests the Docker client with a real engine. `SKEP_TEST_DOCKER` must contain its socket, such as
 //! `unix:///var/run/docker.sock`. Without it, these tests fail.
 
-#![expect(clippy::unwrap_used, reason = "the line of the panic shows what failed")]
-
-#[expect(dead_code, reason = "tests of health use the rest of it")]
-mod engine;
-mod options;
-
+use crate::engine::{IMAGE, TestEngine};
 use agent::engine::docker::Docker;
 use agent::engine::{
     ContainerEngine, EngineError, EngineEvent, LogLine, LogQuery, LogStream, NetworkAttachments,
@@ -20,7 +15,6 @@ use common::container::{
 };
 use common::resources::Resources;
 use common::service::TaskSpec;
-use engine::{IMAGE, TestEngine};
 use std::time::Duration;
 use tokio::sync::mpsc;
 

@@ -1,23 +1,20 @@
 //! Tests the whole agent with a fake manager, over real connections, and a fake engine.
 
-#![expect(clippy::unwrap_used, reason = "the line of the panic shows what failed")]
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "the fake manager ignores all messages but the expected one"
 )]
 
-mod fake_manager;
-
+use crate::fake_manager::{
+    Cluster, FakeManager, ManagerBehaviour, Received, all_run, assignment, complete, put,
+    sent_secret, with_config,
+};
 use agent::agent::DisconnectReason;
 use agent::engine::fake::{Behaviour, Call, Delays, FakeEngine, Power, Registry};
 use agent_core::container::{Exit, OperationFailure};
 use common::TaskId;
 use common::container::{Access, BindMount, Mount, MountSource, VolumeMount};
 use common::task::{DesiredState, Failure, TaskState};
-use fake_manager::{
-    Cluster, FakeManager, ManagerBehaviour, Received, all_run, assignment, complete, put,
-    sent_secret, with_config,
-};
 use proto::v1;
 use proto::v1::frame;
 use proto::v1::manager_message::Of;
