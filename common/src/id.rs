@@ -105,6 +105,11 @@ impl TaskId {
     pub fn suffix(self) -> u64 {
         self.0 & SUFFIX_MASK
     }
+
+    /// A sort key that keeps the tasks of a service together.
+    pub fn grouped_by_service(self) -> (u64, TaskId) {
+        (self.suffix(), self)
+    }
 }
 
 /// The index of the Raft log entry that last changed an object.

@@ -69,7 +69,7 @@ impl PendingReports {
     /// In this order, the state is read with fewer cache misses.
     pub(super) fn observed_by_service(&self) -> Vec<(TaskId, NodeId, &Observation)> {
         let mut all: Vec<_> = self.observed.iter().map(|(id, (on, it))| (*id, *on, it)).collect();
-        all.sort_unstable_by_key(|(id, ..)| (id.suffix(), *id));
+        all.sort_unstable_by_key(|(id, ..)| id.grouped_by_service());
         all
     }
 

@@ -294,7 +294,7 @@ impl<'a> Draft<'a> {
         }
         // By service, so that the tasks of a service are also close to each other in memory.
         let mut tasks: Vec<_> = self.tasks.into_iter().collect();
-        tasks.sort_unstable_by_key(|(id, _)| (id.suffix(), *id));
+        tasks.sort_unstable_by_key(|(id, _)| id.grouped_by_service());
         for (id, ChangedTask { stored, planned }) in tasks {
             match (stored, planned) {
                 (None, Some(task)) => changes.push(Change::CreateTask(task)),
