@@ -116,15 +116,20 @@ fn pauses(profile: LinkProfile, rng: &mut IdGen) -> Vec<Pause> {
     pauses
 }
 
+/// `None` if there is no pause at this time. The pauses are sorted.
+fn end_of_pause(pauses: &[Pause], at: u64) -> Option<u64> {
+    let last = pauses[..pauses.partition_point(|it| it.begin <= at)].last()?;
+    Some(last.begin + last.length).filter(|end| at < *end)
+}
+
 /// When each heartbeat arrives.
 fn arrivals(profile: LinkProfile, backoff: Backoff, pauses: &[Pause], rng: &mut IdGen) -> Vec<u64> {
     let mut arrivals = Vec::new();
     let (mut sent, mut last) = (0, 0);
     while sent < HOUR {
         let expected = sent + 1 + rng.below(profile.jitter + 1);
-        let pause = pauses.iter().find(|it| (it.begin..it.begin + it.length).contains(&expected));
-        let arrived = match pause {
-            Some(pause) => expected + backoff.delay(pause.begin + pause.length - expected),
+        let arrived = match end_of_pause(pauses, expected) {
+            Some(end) => expected + backoff.delay(end - expected),
             None => expected,
         };
         // One connection keeps the order of its messages.
@@ -165,10 +170,7 @@ fn moves(messages: &BTreeMap<NodeId, Vec<(u64, Message)>>, stalls: &[Pause]) -> 
     }
     inbox.sort();
     let mut unreachable: BTreeSet<NodeId> = BTreeSet::new();
-    let awake = |at: u64| {
-        let stall = stalls.iter().find(|it| (it.begin..it.begin + it.length).contains(&at));
-        stall.map_or(at, |it| it.begin + it.length)
-    };
+    let awake = |at: u64| end_of_pause(stalls, at).unwrap_or(at);
     let mut inbox = inbox.into_iter().peekable();
     let mut down: BTreeMap<NodeId, bool> = BTreeMap::new();
     let (mut moves, mut now) = (0, 0);

@@ -49,7 +49,8 @@ fn expected_times(rule: &str, matches: Matches) -> BTreeSet<u64> {
     let first = START - START % MINUTE;
     let (mut reached, mut times) = (local(first), BTreeSet::new());
     for time in (first..END).step_by(MINUTE as usize) {
-        while reached < local(time) {
+        let now = local(time);
+        while reached < now {
             reached += jiff::SignedDuration::from_mins(1);
             times.extend(matches(reached).then_some(time));
         }
