@@ -5,9 +5,8 @@
 
 use std::path::Path;
 use std::time::{Duration, Instant};
-use tests::cluster::{form_started, rows, text};
-use tests::hosts::{Daemon, Host, Lab, binary};
-use tests::images::testbox;
+use tests::cluster::{boot, form_started, rows, text};
+use tests::hosts::{Daemon, Host, binary};
 
 /// Each client sends up to five requests per second, and a replica can answer about 18.
 const CLIENTS: [u32; 5] = [1, 4, 8, 12, 16];
@@ -65,8 +64,7 @@ fn main() {
 }
 
 fn measure(flags: &str, script: &str) -> Run {
-    let lab = Lab::new("scale-bench", 3);
-    lab.load_image(&testbox("box:1").archive());
+    let lab = boot("scale-bench", 3);
     lab.hosts()
         .for_each(|it| it.start_daemon_with(Daemon::Full, &["--metrics-addr", "0.0.0.0:7379"]));
     form_started(&lab, 1, Daemon::Full);

@@ -5,7 +5,7 @@
 use std::time::Duration;
 use tests::bench::cost::Counters;
 use tests::browser::Browser;
-use tests::cluster::{form, rows, text};
+use tests::cluster::{boot, form, rows, text};
 use tests::hosts::{Host, Lab};
 use tests::torture::number;
 
@@ -13,7 +13,7 @@ const SETTLE: Duration = Duration::from_secs(10);
 const PAGE_LOADS: usize = 9;
 
 fn main() {
-    let lab = Lab::new("dashboard-bench", 2);
+    let lab = boot("dashboard-bench", 2);
     form(&lab, 1);
     let manager = lab.host(1);
     let create = "skep service create -q --name web --constraint node.role==worker --replicas 20";

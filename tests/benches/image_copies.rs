@@ -8,7 +8,7 @@
 
 use std::time::{Duration, Instant};
 
-use tests::cluster::{WAIT_LIMIT, assert_no_errors, form_with, skep};
+use tests::cluster::{WAIT_LIMIT, assert_no_errors, boot, form_with, skep};
 use tests::hosts::{Daemon, Host, Lab};
 use tests::images::{Image, large};
 use tests::registry::{ADDRESS, Registry};
@@ -21,7 +21,7 @@ const FOUR: &str = "node.hostname!=rasp1";
 
 fn main() {
     for _ in 0..number("SKEP_BENCH_ROUNDS", 3) {
-        let lab = Lab::new("image-bench", 5);
+        let lab = boot("image-bench", 5);
         form_with(&lab, 1, Daemon::Worker);
         for host in lab.hosts() {
             host.limit_speed(&format!("{}mbit", number("SKEP_BENCH_MBIT", 300)));

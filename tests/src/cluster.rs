@@ -11,6 +11,13 @@ use crate::images::testbox;
 
 /// Much longer than anything takes that works.
 pub const WAIT_LIMIT: Duration = Duration::from_secs(30);
+/// Every node of a new cluster has it.
+const IMAGE: &str = "box:1";
+
+/// Boots hosts that have the image `box:1`.
+pub fn boot(name: &str, hosts: usize) -> Lab {
+    Lab::with_image(name, hosts, &testbox(IMAGE).archive())
+}
 
 /// Creates a cluster: the first `managers` hosts are managers, the others workers.
 pub fn form(lab: &Lab, managers: usize) {
@@ -18,7 +25,9 @@ pub fn form(lab: &Lab, managers: usize) {
 }
 
 pub fn form_with(lab: &Lab, managers: usize, workers: Daemon) {
-    lab.load_image(&testbox("box:1").archive());
+    if !lab.hosts().all(|it| it.has_image(IMAGE)) {
+        lab.load_image(&testbox(IMAGE).archive());
+    }
     for host in lab.hosts() {
         let kind = if host.index() <= managers { Daemon::Full } else { workers };
         host.start_daemon(kind);

@@ -275,7 +275,11 @@ impl Host {
     }
 
     pub fn engine_answers(&self) -> bool {
-        self.ping_engine().is_ok_and(|answer| answer.starts_with("HTTP/1.0 200"))
+        self.engine_has("/_ping")
+    }
+
+    pub fn has_image(&self, reference: &str) -> bool {
+        self.engine_has(&format!("/images/{reference}/json"))
     }
 
     pub fn engine_log(&self, lines: usize) -> String {
@@ -319,10 +323,14 @@ impl Host {
         ends
     }
 
-    fn ping_engine(&self) -> std::io::Result<String> {
+    fn engine_has(&self, path: &str) -> bool {
+        self.get_from_engine(path).is_ok_and(|answer| answer.starts_with("HTTP/1.0 200"))
+    }
+
+    fn get_from_engine(&self, path: &str) -> std::io::Result<String> {
         let mut stream = UnixStream::connect(self.engine_socket())?;
         stream.set_read_timeout(Some(ANSWER_LIMIT))?;
-        stream.write_all(b"GET /_ping HTTP/1.0\r\n\r\n")?;
+        stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer)?;
         Ok(answer)

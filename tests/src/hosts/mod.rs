@@ -9,6 +9,7 @@
 mod clock;
 mod command;
 mod host;
+mod image_cache;
 mod names;
 mod power;
 mod report;
@@ -24,6 +25,7 @@ pub use sweep::sweep_orphans;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use image_cache::ImageCache;
 use names::LabNames;
 use switch::Switch;
 
@@ -47,15 +49,34 @@ impl Lab {
 
     /// One host for each engine.
     pub fn with_engines(name: &str, engines: &[Engine]) -> Lab {
+        let lab = Lab::turned_off(name, engines);
+        lab.power_on_all();
+        lab
+    }
+
+    /// Every host has an image, given in the format of `docker save`.
+    pub fn with_image(name: &str, hosts: usize, archive: &[u8]) -> Lab {
+        let lab = Lab::turned_off(name, &vec![Engine::Installed; hosts]);
+        let cache = ImageCache::of(archive);
+        if cache.is_filled() {
+            lab.hosts().for_each(|it| cache.copy_to(&it.names));
+            lab.power_on_all();
+        } else {
+            lab.power_on_all();
+            lab.load_image(archive);
+            cache.fill(&lab.host(1).names);
+        }
+        lab
+    }
+
+    fn turned_off(name: &str, engines: &[Engine]) -> Lab {
         let names = LabNames::new(name);
         sweep::claim(&names, engines.len());
         let switch = Switch::build(&names);
         let hosts =
             (1..).zip(engines).map(|(index, it)| Host::new(names.host(index), *it)).collect();
         // From here on, a panic drops the lab and removes everything.
-        let lab = Lab { names, switch, hosts };
-        lab.power_on_all();
-        lab
+        Lab { names, switch, hosts }
     }
 
     pub fn host(&self, index: usize) -> &Host {

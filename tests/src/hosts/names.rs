@@ -104,6 +104,11 @@ impl HostNames {
         self.folder.join("docker.sock")
     }
 
+    /// The host's `/var/lib/docker`.
+    pub(super) fn engine_folder(&self) -> PathBuf {
+        self.folder.join("docker")
+    }
+
     /// The host's first process writes its process ID outside the host to this file when it is
     /// ready.
     pub(super) fn ready_file(&self) -> PathBuf {

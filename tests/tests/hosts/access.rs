@@ -2,7 +2,7 @@
 //! the task on a worker.
 
 use nix::sys::signal::Signal;
-use tests::cluster::{WAIT_LIMIT, form_with, leader, skep, wait_running};
+use tests::cluster::{WAIT_LIMIT, boot, form_with, leader, skep, wait_running};
 use tests::hosts::{Daemon, Host, Lab, binary};
 use tests::images::Image;
 use tests::terminal::Terminal;
@@ -14,7 +14,7 @@ struct Cluster(Lab);
 impl Cluster {
     /// Runs the service `web`, which serves its volume on its own loopback address.
     fn new(name: &str) -> Cluster {
-        let lab = Lab::new(name, 3);
+        let lab = boot(name, 3);
         form_with(&lab, 2, Daemon::Worker);
         let busybox = std::fs::read("/bin/busybox").expect("busybox-static is installed");
         let image = Image::new("shell:1").file("/bin/busybox", busybox);

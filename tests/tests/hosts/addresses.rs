@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 use tests::calls::wait_answering;
-use tests::cluster::{WAIT_LIMIT, form, reachable_managers, ready, skep};
+use tests::cluster::{WAIT_LIMIT, boot, form, reachable_managers, ready, skep};
 use tests::hosts::Lab;
 
 const CREATE: &str = "service create -q --name web --mode global -p 8080:80 box:1 http 80";
@@ -21,7 +21,7 @@ fn wait_recovered(lab: &Lab, managers: usize, what: &str) {
 
 #[test]
 fn a_cluster_continues_with_new_addresses() {
-    let lab = Lab::new("new-addresses", 5);
+    let lab = boot("new-addresses", 5);
     form(&lab, 3);
     skep(&lab, CREATE).ok();
     for host in lab.hosts() {
@@ -35,7 +35,7 @@ fn a_cluster_continues_with_new_addresses() {
 
 #[test]
 fn a_single_node_starts_without_its_address() {
-    let lab = Lab::new("new-address", 1);
+    let lab = boot("new-address", 1);
     form(&lab, 1);
     skep(&lab, CREATE).ok();
     let reboot = |address| {

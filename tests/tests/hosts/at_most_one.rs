@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 use std::time::Duration;
-use tests::cluster::{WAIT_LIMIT, form_with, leader, ready, running, runs, tasks, text};
+use tests::cluster::{WAIT_LIMIT, boot, form_with, leader, ready, running, runs, tasks, text};
 use tests::hosts::{Daemon, Lab, Signal};
 
 const HOSTS: usize = 5;
@@ -54,7 +54,7 @@ fn wait_replaced(lab: &Lab, via: usize, service: &str, instances: usize) {
 
 #[test]
 fn an_at_most_one_task_never_runs_twice() {
-    let lab = Lab::new("at-most-one", HOSTS);
+    let lab = boot("at-most-one", HOSTS);
     form_with(&lab, MANAGERS, Daemon::Worker);
     let first = leader(lab.host(1)).expect("there is a leader");
     let via = (1..=MANAGERS).find(|it| *it != first).expect("there are other managers");

@@ -1,8 +1,8 @@
 //! What protects a cluster if a manager's disk is stolen: autolock, and a rotation of the CA.
 
 use tests::calls::{call_published_port, wait_answering};
-use tests::cluster::{WAIT_LIMIT, containers, form, reachable_managers, ready, skep, token};
-use tests::hosts::{Daemon, Host, Lab, Output, Signal, binary};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, reachable_managers, ready, skep, token};
+use tests::hosts::{Daemon, Host, Output, Signal, binary};
 
 /// Finds the private keys in certificates and backups, and the 32 bytes of the database key.
 const CLEAR_KEYS: &str =
@@ -23,7 +23,7 @@ fn restart(host: &Host) {
 
 #[test]
 fn managers_start_only_with_the_unlock_key() {
-    let lab = Lab::new("autolock", 2);
+    let lab = boot("autolock", 2);
     form(&lab, 2);
     let (first, second) = (lab.host(1), lab.host(2));
     let wait_clear_keys = |host, count| {
@@ -77,7 +77,7 @@ fn managers_start_only_with_the_unlock_key() {
 
 #[test]
 fn no_request_fails_during_a_rotation_of_the_ca() {
-    let lab = Lab::new("ca-rotation", 3);
+    let lab = boot("ca-rotation", 3);
     form(&lab, 2);
     let first = lab.host(1);
     skep(&lab, "service create -q --name web --mode global -p 8080:80 box:1 http 80").ok();

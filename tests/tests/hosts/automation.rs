@@ -1,6 +1,8 @@
 //! Autoscaling, schedules and automatic updates, with real containers and a clock that jumps.
 
-use tests::cluster::{WAIT_LIMIT, form, form_started, inspect, rows, running, text, wait_running};
+use tests::cluster::{
+    WAIT_LIMIT, boot, form, form_started, inspect, rows, running, text, wait_running,
+};
 use tests::hosts::{Clock, Daemon, Host, Lab, binary};
 use tests::images::testbox;
 use tests::registry::{ADDRESS, Registry};
@@ -26,7 +28,7 @@ fn start_testbox(host: &Host, name: &'static str, arguments: &str) {
 
 #[test]
 fn replicas_follow_cpu_and_requests() {
-    let lab = Lab::new("autoscale", 2);
+    let lab = boot("autoscale", 2);
     form(&lab, 1);
     let host = lab.host(1);
     let shows = |service, expected: &str| {
@@ -70,8 +72,7 @@ fn wait_for_alert(lab: &Lab, title: &str) {
 
 #[test]
 fn a_scheduled_job_runs_keeps_its_logs_and_reports_a_failure() {
-    let lab = Lab::new("cron", 1);
-    lab.load_image(&testbox("box:1").archive());
+    let lab = boot("cron", 1);
     let (clock, host) = (with_clock(&lab), lab.host(1));
     let create = "skep service create -q --name backup --schedule 03:00 --timezone";
     assert!(host.shell(&format!("{create} Mars/Base box:1")).refused().contains("no time zone"));

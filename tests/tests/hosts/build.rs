@@ -1,6 +1,8 @@
 //! Images that are built in the cluster: one node builds them, and all nodes run them.
 
-use tests::cluster::{WAIT_LIMIT, assert_no_errors, containers, form, read_in_containers, skep};
+use tests::cluster::{
+    WAIT_LIMIT, assert_no_errors, boot, containers, form, read_in_containers, skep,
+};
 use tests::hosts::{Engine, Lab, binary};
 
 const FOLDER: &str = "/root/shop";
@@ -23,7 +25,7 @@ COPY ignored /
 
 #[test]
 fn a_stack_is_built_on_one_node_and_runs_on_all() {
-    let lab = Lab::new("build", 2);
+    let lab = boot("build", 2);
     form(&lab, 1);
     let host = lab.host(1);
     // The program and its shared libraries.
@@ -73,7 +75,7 @@ fn each_node_runs_the_image_for_its_architecture() {
 
 #[test]
 fn a_build_is_cancelled_before_its_node_runs_out_of_memory() {
-    let lab = Lab::new("build-memory", 1);
+    let lab = boot("build-memory", 1);
     form(&lab, 1);
     let host = lab.host(1);
     host.write_file("/root/app/Dockerfile", b"FROM box:1\nRUN [\"/testbox\", \"sleep\"]");

@@ -1,7 +1,7 @@
 //! Hosts with a wrong clock, such as single-board computers without a clock battery.
 
 use tests::cluster::{
-    WAIT_LIMIT, containers, form, ready, running, status, text, token, wait_running,
+    WAIT_LIMIT, boot, containers, form, ready, running, status, text, token, wait_running,
 };
 use tests::hosts::{Clock, Daemon, Host, Lab, Signal};
 
@@ -26,8 +26,7 @@ fn join(host: &Host, manager: &Host, role: &str) -> tests::hosts::Output {
 /// fails.
 #[test]
 fn a_node_with_a_wrong_clock_joins_or_reports_the_cause() {
-    let lab = Lab::new("clock", 3);
-    lab.load_image(&tests::images::testbox("box:1").archive());
+    let lab = boot("clock", 3);
     let (manager, slow, fast) = (lab.host(1), lab.host(2), lab.host(3));
     manager.start_daemon(Daemon::Full);
     manager.skep(&["init", "--advertise-addr", manager.address()]).ok();
@@ -59,7 +58,7 @@ fn a_node_with_a_wrong_clock_joins_or_reports_the_cause() {
 /// fast. The cluster recovers by itself, also after the clocks are corrected.
 #[test]
 fn a_cluster_that_was_off_for_a_year_recovers_by_itself() {
-    let lab = Lab::new("year", 3);
+    let lab = boot("year", 3);
     form(&lab, 2);
     let manager = lab.host(1);
     let create = ["service", "create", "-q", "--name", "web", "--replicas", "3", "box:1"];

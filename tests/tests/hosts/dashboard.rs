@@ -3,8 +3,8 @@
 use serde_json::json;
 use std::path::Path;
 use tests::browser::Browser;
-use tests::cluster::{WAIT_LIMIT, form, inspect, leader, rows, text, wait_running};
-use tests::hosts::{Host, Lab, binary};
+use tests::cluster::{WAIT_LIMIT, boot, form, inspect, leader, rows, text, wait_running};
+use tests::hosts::{Host, binary};
 
 const STACK: &str = "
 services:
@@ -74,7 +74,7 @@ fn check_viewer(browser: &Browser<'_>, host: &Host, origin: &str) {
 
 #[test]
 fn the_dashboard_shows_and_changes_the_cluster() {
-    let lab = Lab::new("dashboard", 3);
+    let lab = boot("dashboard", 3);
     form(&lab, 3);
     let host = lab.host(leader(lab.host(1)).expect("there is a leader") % 3 + 1);
     let origin = format!("https://{}:7380", host.address());

@@ -2,7 +2,7 @@
 //! the other managers continue.
 
 use tests::cluster::{
-    WAIT_LIMIT, form, leader, reachable_managers, ready, status, token, wait_running,
+    WAIT_LIMIT, boot, form, leader, reachable_managers, ready, status, token, wait_running,
 };
 use tests::hosts::{Daemon, Host, Lab, Signal};
 
@@ -89,7 +89,7 @@ const DAMAGES: [(&str, &str); 7] = [
 /// After each damage the manager either continues, or reports a remedy that works.
 #[test]
 fn a_manager_with_damaged_files_recovers_or_reports_a_remedy() {
-    let lab = Lab::new("damage", 3);
+    let lab = boot("damage", 3);
     form(&lab, 3);
     let manager = lab.host(1);
     let create =
@@ -135,7 +135,7 @@ fn rejoin_with_token(lab: &Lab, host: &Host) {
 
 #[test]
 fn the_only_manager_continues_with_its_reserve() {
-    let lab = Lab::new("reserve", 1);
+    let lab = boot("reserve", 1);
     let host = lab.host(1);
     host.run(&["mkdir", "-p", DATA]).ok();
     host.run(&["mount", "-t", "tmpfs", "-o", "size=80m", "tmpfs", DATA]).ok();

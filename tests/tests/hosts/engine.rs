@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tests::cluster::{WAIT_LIMIT, form, ready, reason, running, status, tasks, text, token};
+use tests::cluster::{WAIT_LIMIT, boot, form, ready, reason, running, status, tasks, text, token};
 use tests::hosts::{Daemon, Host, Lab, Signal};
 
 const SOCKET: &str = "/run/docker.sock";
@@ -74,7 +74,7 @@ fn node_inspect_shows_why_docker_engine_cannot_be_used() {
 /// The engine of 2018 is later replaced by a new one.
 #[test]
 fn a_node_with_an_outdated_engine_shows_the_required_version() {
-    let lab = Lab::new("old-engine", 2);
+    let lab = boot("old-engine", 2);
     form(&lab, 1);
     let (manager, host) = (lab.host(1), lab.host(2));
     let socket = lab.folder().join("old.sock");

@@ -1,8 +1,8 @@
 //! Failures of machines, networks, engines and daemons, and their effects on tasks.
 
 use tests::cluster::{
-    WAIT_LIMIT, containers, form, form_with, leader, reachable_managers, ready, rows, skep, text,
-    wait_running,
+    WAIT_LIMIT, boot, containers, form, form_with, leader, reachable_managers, ready, rows, skep,
+    text, wait_running,
 };
 use tests::hosts::{Daemon, Lab, Signal};
 
@@ -20,7 +20,7 @@ fn on(lab: &Lab, host: usize) -> usize {
 
 #[test]
 fn tasks_of_failed_and_disconnected_nodes_move_to_other_nodes() {
-    let lab = Lab::new("lost", 3);
+    let lab = boot("lost", 3);
     form_with(&lab, 1, Daemon::Worker);
     deploy(&lab);
     let history = lab.host(1).skep(&["service", "ps", "--no-trunc", "web"]).ok();
@@ -48,7 +48,7 @@ fn tasks_of_failed_and_disconnected_nodes_move_to_other_nodes() {
 
 #[test]
 fn a_node_with_a_hanging_engine_is_down() {
-    let lab = Lab::new("hung", 2);
+    let lab = boot("hung", 2);
     form(&lab, 1);
     deploy(&lab);
     lab.host(2).freeze_engine();
@@ -64,7 +64,7 @@ fn a_node_with_a_hanging_engine_is_down() {
 
 #[test]
 fn a_cluster_recovers_from_the_loss_of_its_leader_and_its_quorum() {
-    let lab = Lab::new("leader", 3);
+    let lab = boot("leader", 3);
     form(&lab, 3);
     deploy(&lab);
     let first = leader(lab.host(1)).expect("there is a leader");
@@ -103,7 +103,7 @@ fn a_cluster_recovers_from_the_loss_of_its_leader_and_its_quorum() {
 
 #[test]
 fn a_cluster_recovers_from_a_power_failure_of_all_nodes() {
-    let lab = Lab::new("dark", 3);
+    let lab = boot("dark", 3);
     form(&lab, 3);
     deploy(&lab);
     for host in [2, 3, 1] {
@@ -119,7 +119,7 @@ fn a_cluster_recovers_from_a_power_failure_of_all_nodes() {
 
 #[test]
 fn containers_keep_running_when_a_daemon_is_killed_or_restarted() {
-    let lab = Lab::new("adopt", 2);
+    let lab = boot("adopt", 2);
     form(&lab, 1);
     deploy(&lab);
     let all = || {
@@ -141,7 +141,7 @@ fn containers_keep_running_when_a_daemon_is_killed_or_restarted() {
 
 #[test]
 fn nodes_can_be_promoted_demoted_and_removed() {
-    let lab = Lab::new("roles", 3);
+    let lab = boot("roles", 3);
     form_with(&lab, 1, Daemon::Full);
     let first = lab.host(1);
     let output = first.skep(&["node", "demote", "rasp2"]).ok();
@@ -167,7 +167,7 @@ fn nodes_can_be_promoted_demoted_and_removed() {
 
 #[test]
 fn a_worker_leaves_a_leader_that_is_cut_off_from_the_other_managers() {
-    let lab = Lab::new("two-leaders", 4);
+    let lab = boot("two-leaders", 4);
     form(&lab, 3);
     skep(&lab, "service create -q --name web --constraint node.role==worker box:1").ok();
     let (worker, second) = (lab.host(4), lab.host(2));

@@ -1,8 +1,8 @@
 //! Node names, join tokens, removed nodes, and joining with wrong arguments.
 
 use tests::cluster::{
-    WAIT_LIMIT, containers, form, form_with, reachable_managers, ready, reason, rows, status, text,
-    token, wait_running,
+    WAIT_LIMIT, boot, containers, form, form_with, reachable_managers, ready, reason, rows, status,
+    text, token, wait_running,
 };
 use tests::hosts::{Daemon, Host, Lab, Signal, binary};
 
@@ -25,7 +25,7 @@ fn names(host: &Host) -> Vec<String> {
 /// Three hosts with the same host name, such as from a copied SD card.
 #[test]
 fn nodes_with_the_same_host_name_get_different_names() {
-    let lab = Lab::new("names", 3);
+    let lab = boot("names", 3);
     for host in lab.hosts() {
         host.run(&["hostname", "raspberrypi"]).ok();
     }
@@ -72,7 +72,7 @@ fn remove(lab: &Lab, manager: &Host, node: &str) {
 /// A node that is removed while it is disconnected must not come back by itself.
 #[test]
 fn a_removed_node_stops_its_tasks_and_must_join_again() {
-    let lab = Lab::new("removed", 4);
+    let lab = boot("removed", 4);
     form(&lab, 3);
     let manager = lab.host(1);
     manager.skep(&["service", "create", "-q", "--name", "web", "--replicas", "4", "box:1"]).ok();
@@ -108,7 +108,7 @@ fn a_removed_node_stops_its_tasks_and_must_join_again() {
 /// A node whose data was deleted joins as a new node, and the old one is removed.
 #[test]
 fn a_node_that_lost_its_data_can_join_again() {
-    let lab = Lab::new("lost-data", 4);
+    let lab = boot("lost-data", 4);
     form(&lab, 3);
     let manager = lab.host(1);
     manager
@@ -145,7 +145,7 @@ fn a_node_that_lost_its_data_can_join_again() {
 /// A manager that leaves with `--force` is no longer a voter, so the next one can leave too.
 #[test]
 fn managers_can_leave_and_rejoin_one_after_another() {
-    let lab = Lab::new("leaving", 3);
+    let lab = boot("leaving", 3);
     form(&lab, 3);
     let manager = lab.host(1);
     for index in [2, 3, 2] {
@@ -248,7 +248,7 @@ fn joining_with_a_wrong_address_reports_the_cause() {
 
 #[test]
 fn a_second_daemon_or_a_used_port_is_reported() {
-    let lab = Lab::new("twice", 1);
+    let lab = boot("twice", 1);
     form_with(&lab, 1, Daemon::Full);
     let host = lab.host(1);
     let error = host.skep(&["daemon"]).refused();

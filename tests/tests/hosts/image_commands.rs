@@ -1,6 +1,6 @@
 //! `skep image`: lists, pushes, removes and prunes the images of all nodes.
 
-use tests::cluster::{WAIT_LIMIT, form, rows, text, wait_running};
+use tests::cluster::{WAIT_LIMIT, boot, form, rows, text, wait_running};
 use tests::hosts::{Host, Lab};
 use tests::images::testbox;
 
@@ -42,7 +42,7 @@ fn push_and_run(lab: &Lab, image: &str) {
 
 #[test]
 fn images_are_pushed_and_removed() {
-    let lab = Lab::new("imgcmd", 2);
+    let lab = boot("imgcmd", 2);
     form(&lab, 1);
     let host = lab.host(1);
     lab.wait_for("the same image on two nodes is one version", WAIT_LIMIT, || {

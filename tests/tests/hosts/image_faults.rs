@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use tests::cluster::{WAIT_LIMIT, containers, form, running, skep, wait_error};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, running, skep, wait_error};
 use tests::hosts::{Daemon, Host, Lab, Signal};
 use tests::images::{Image, large, testbox};
 use tests::registry::{ADDRESS, Registry};
@@ -22,7 +22,7 @@ const CUT: Duration = Duration::from_secs(3);
 const UPDATE_BYTES_MAX: u64 = 1_000_000;
 
 fn cluster(name: &str, hosts: usize) -> Lab {
-    let lab = Lab::new(name, hosts);
+    let lab = boot(name, hosts);
     form(&lab, 1);
     for host in lab.hosts() {
         host.limit_speed(SPEED);

@@ -1,6 +1,6 @@
 //! Images whose tag moves: a service runs the same version on all nodes, until it is deployed again.
 
-use tests::cluster::{WAIT_LIMIT, containers, form, inspect, skep, text};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, inspect, skep, text};
 use tests::hosts::{Host, Lab};
 use tests::images::testbox;
 
@@ -47,7 +47,7 @@ fn versions(lab: &Lab) -> Vec<String> {
 
 #[test]
 fn all_replicas_run_the_version_of_the_last_deployment() {
-    let lab = Lab::new("versions", 2);
+    let lab = boot("versions", 2);
     form(&lab, 1);
     let (first, second) = (lab.host(1), lab.host(2));
     first.write_file(FILE, COMPOSE.as_bytes());
@@ -78,7 +78,7 @@ fn all_replicas_run_the_version_of_the_last_deployment() {
 
 #[test]
 fn only_the_tags_of_users_make_a_version_the_newest() {
-    let lab = Lab::new("tag-times", 2);
+    let lab = boot("tag-times", 2);
     form(&lab, 1);
     let (first, second) = (lab.host(1), lab.host(2));
     let tag = |host: &Host| host.docker(&["tag", "app:dev", "app:dev"]).ok();

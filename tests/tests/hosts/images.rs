@@ -1,12 +1,13 @@
 //! Images that exist on one node only: the other nodes copy them.
 
-use tests::cluster::{WAIT_LIMIT, containers, form, inspect, skep, tasks, text, wait_running};
-use tests::hosts::Lab;
+use tests::cluster::{
+    WAIT_LIMIT, boot, containers, form, inspect, skep, tasks, text, wait_running,
+};
 use tests::images::testbox;
 
 #[test]
 fn an_image_of_one_node_runs_on_all_nodes() {
-    let lab = Lab::new("images", 3);
+    let lab = boot("images", 3);
     form(&lab, 2);
     lab.host(1).load_image(&testbox("consumer:latest").command(&["sleep"]).archive());
     let create = ["service", "create", "-q", "--name", "web", "--replicas", "3"];
@@ -30,7 +31,7 @@ fn an_image_of_one_node_runs_on_all_nodes() {
 /// At first, no node has the image. After it was loaded on one node, both nodes run it.
 #[test]
 fn an_image_that_must_not_be_pulled_comes_from_another_node() {
-    let lab = Lab::new("share", 2);
+    let lab = boot("share", 2);
     form(&lab, 1);
     let manager = lab.host(1);
     let create = ["service", "create", "-dq", "--name", "web", "--mode", "global"];
@@ -48,7 +49,7 @@ fn an_image_that_must_not_be_pulled_comes_from_another_node() {
 
 #[test]
 fn a_service_survives_the_node_that_has_built_its_image() {
-    let lab = Lab::new("spare-image", 2);
+    let lab = boot("spare-image", 2);
     form(&lab, 1);
     let manager = lab.host(1);
     lab.host(2).load_image(&testbox("consumer:latest").command(&["sleep"]).archive());

@@ -1,9 +1,8 @@
 //! Prometheus scrapes a cluster, and answers queries that were written for cAdvisor.
 
 use serde_json::Value;
-use tests::cluster::{WAIT_LIMIT, form_started};
-use tests::hosts::{Daemon, Host, Lab, binary};
-use tests::images::testbox;
+use tests::cluster::{WAIT_LIMIT, boot, form_started};
+use tests::hosts::{Daemon, Host, binary};
 
 const CONFIG: &str = "
 global: {scrape_interval: 1s}
@@ -36,8 +35,7 @@ fn query(host: &Host, query: &str) -> Option<f64> {
 
 #[test]
 fn prometheus_scrapes_all_nodes() {
-    let lab = Lab::new("metrics", 3);
-    lab.load_image(&testbox("box:1").archive());
+    let lab = boot("metrics", 3);
     for host in lab.hosts() {
         let kind = if host.index() < 3 { Daemon::Full } else { Daemon::Worker };
         host.start_daemon_with(kind, &["--metrics-addr", "0.0.0.0:7379"]);

@@ -1,15 +1,15 @@
 //! `skep events`, `logs`, `stats` and `top`.
 
 use std::collections::BTreeMap;
-use tests::cluster::{WAIT_LIMIT, form, form_with, leader, rows, running, status, text};
-use tests::hosts::{Daemon, Lab, binary};
+use tests::cluster::{WAIT_LIMIT, boot, form, form_with, leader, rows, running, status, text};
+use tests::hosts::{Daemon, binary};
 use tests::terminal::Terminal;
 
 const LINES_EACH: u32 = 5_000;
 
 #[test]
 fn events_name_their_author_and_survive_the_leader() {
-    let lab = Lab::new("events", 3);
+    let lab = boot("events", 3);
     form(&lab, 3);
     let first = leader(lab.host(1)).expect("there is a leader");
     let host = lab.host(first % 3 + 1);
@@ -58,7 +58,7 @@ fn events_name_their_author_and_survive_the_leader() {
 /// Twenty replicas on the hosts that stay, and one on the host that dies.
 #[test]
 fn merged_logs_are_complete_and_in_order_with_a_dead_host() {
-    let lab = Lab::new("logs", 3);
+    let lab = boot("logs", 3);
     form_with(&lab, 1, Daemon::Worker);
     let host = lab.host(1);
     let service = |constraint: &str, replicas: u32| {
@@ -97,7 +97,7 @@ fn merged_logs_are_complete_and_in_order_with_a_dead_host() {
 
 #[test]
 fn stats_and_top_show_the_usage_on_all_nodes() {
-    let lab = Lab::new("top", 2);
+    let lab = boot("top", 2);
     form_with(&lab, 1, Daemon::Worker);
     let host = lab.host(1);
     let create = "skep service create -q --constraint node.role==worker --name";

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 use tests::calls::{Calls, exec_in_service};
-use tests::cluster::{WAIT_LIMIT, containers, form, running, wait_running};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, running, wait_running};
 use tests::hosts::{Host, Lab, Signal, binary};
 
 fn create(host: &Host, name: &str, flags: &[&str], command: &[&str]) {
@@ -33,7 +33,7 @@ fn network_state(host: &Host) -> Vec<String> {
 
 #[test]
 fn services_are_reachable_by_name_and_by_published_port() {
-    let lab = Lab::new("networks", 3);
+    let lab = boot("networks", 3);
     let before: Vec<Vec<String>> = lab.hosts().map(network_state).collect();
     form(&lab, 3);
     let first = lab.host(1);

@@ -1,7 +1,7 @@
 //! Opens 100 connections per second, by name and by published port, while the cluster changes.
 
 use tests::calls::{Calls, exec_in_service};
-use tests::cluster::{WAIT_LIMIT, containers, form, running, wait_running};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, running, wait_running};
 use tests::hosts::{Lab, Signal, binary};
 
 const PER_SECOND: &str = "100";
@@ -40,7 +40,7 @@ fn expect_failed(most: usize, calls: &[Calls]) {
 
 #[test]
 fn no_connection_fails_during_updates_and_restarts() {
-    let lab = Lab::new("calls", 3);
+    let lab = boot("calls", 3);
     form(&lab, 3);
     let first = lab.host(1);
     first.skep(&["network", "create", "back"]).ok();

@@ -1,15 +1,14 @@
 //! Placement of tasks: bind mounts, drained nodes and reserved memory.
 
 use tests::cluster::{
-    WAIT_LIMIT, containers, form, leader, ready, rows, running, tasks, text, wait_running,
+    WAIT_LIMIT, boot, containers, form, leader, ready, rows, running, tasks, text, wait_running,
 };
-use tests::hosts::Lab;
 
 /// Only one of three hosts has the folder. The others reject the task, which then runs on that
 /// host.
 #[test]
 fn a_task_with_a_bind_mount_runs_where_the_folder_exists() {
-    let lab = Lab::new("bind", 3);
+    let lab = boot("bind", 3);
     form(&lab, 1);
     let manager = lab.host(1);
     lab.host(3).write_file("/srv/data/note", b"here");
@@ -31,7 +30,7 @@ fn a_task_with_a_bind_mount_runs_where_the_folder_exists() {
 /// A drained leader stops its tasks, but stays the leader.
 #[test]
 fn the_leader_can_be_drained() {
-    let lab = Lab::new("drained", 3);
+    let lab = boot("drained", 3);
     form(&lab, 3);
     let create = ["service", "create", "-q", "--name", "web", "--replicas", "6", "box:1"];
     lab.host(1).skep(&create).ok();
@@ -57,7 +56,7 @@ fn the_leader_can_be_drained() {
 /// A task that needs more memory than available stays pending, and shows how much is missing.
 #[test]
 fn a_task_stays_pending_without_enough_memory() {
-    let lab = Lab::new("room", 2);
+    let lab = boot("room", 2);
     form(&lab, 1);
     let manager = lab.host(1);
     let node = manager.skep(&["node", "inspect", "self"]).ok();

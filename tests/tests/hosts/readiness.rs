@@ -1,12 +1,11 @@
 //! Applications without a health check that listen late, or never.
 
 use tests::calls::call_published_port;
-use tests::cluster::{form, skep, wait_error};
-use tests::hosts::Lab;
+use tests::cluster::{boot, form, skep, wait_error};
 
 #[test]
 fn a_task_gets_connections_once_it_listens() {
-    let lab = Lab::new("readiness", 2);
+    let lab = boot("readiness", 2);
     form(&lab, 1);
     skep(&lab, "service create -d --name wrong -p 8081:81 box:1 http 80").ok();
     let create =

@@ -3,8 +3,8 @@
 use std::time::Instant;
 use tests::calls::wait_answering;
 use tests::cluster::{
-    WAIT_LIMIT, containers, form, reachable_managers, read_in_containers, ready, skep, status,
-    token, wait_error, wait_running,
+    WAIT_LIMIT, boot, containers, form, reachable_managers, read_in_containers, ready, skep,
+    status, token, wait_error, wait_running,
 };
 use tests::hosts::{Daemon, Host, Lab, Signal};
 
@@ -30,7 +30,7 @@ fn wipe(lab: &Lab, host: &Host) {
 
 #[test]
 fn a_backup_restores_the_cluster_on_new_machines() {
-    let lab = Lab::new("restore", 3);
+    let lab = boot("restore", 3);
     form(&lab, 3);
     deploy(&lab);
     let (first, third) = (lab.host(1), lab.host(3));
@@ -69,7 +69,7 @@ fn a_backup_restores_the_cluster_on_new_machines() {
 
 #[test]
 fn the_last_manager_continues_after_the_quorum_is_lost() {
-    let lab = Lab::new("force-new", 4);
+    let lab = boot("force-new", 4);
     form(&lab, 3);
     deploy(&lab);
     let last = lab.host(3);

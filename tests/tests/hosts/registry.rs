@@ -1,8 +1,8 @@
 //! A private registry: nodes pull from it with the login that a user has given to the cluster.
 
 use tests::cluster::{
-    WAIT_LIMIT, assert_no_errors, form, image, inspect, read_in_containers, rows, running, skep,
-    text, wait_error, wait_running,
+    WAIT_LIMIT, assert_no_errors, boot, form, image, inspect, read_in_containers, rows, running,
+    skep, text, wait_error, wait_running,
 };
 use tests::hosts::{Engine, Lab, binary};
 use tests::images::{Image, large, testbox};
@@ -30,7 +30,7 @@ fn assert_runs(lab: &Lab, number: &str) {
 
 #[test]
 fn three_nodes_run_a_private_image_after_a_login_and_one_download() {
-    let lab = Lab::new("registry", 3);
+    let lab = boot("registry", 3);
     form(&lab, 1);
     let (mut registry, first) = (Registry::new(&lab), lab.host(1));
     registry.push(&version("1"));
@@ -89,7 +89,7 @@ fn all_replicas_run_the_pinned_version_while_the_tag_moves() {
 
 #[test]
 fn a_pull_succeeds_after_a_restart_of_the_registry() {
-    let lab = Lab::new("registry-restart", 2);
+    let lab = boot("registry-restart", 2);
     form(&lab, 1);
     let (registry, first) = (Registry::new(&lab), lab.host(1));
     registry.push(&large(IMAGE, 1, 8 << 20));

@@ -9,7 +9,7 @@ use runtime::codec::SealContext;
 use runtime::store::{KeyRange, Record, Store, Tree};
 use serde_json::Value;
 use tempfile::TempDir;
-use tests::cluster::{WAIT_LIMIT, containers, form_with, leader, rows, text, wait_running};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form_with, leader, rows, text, wait_running};
 use tests::hosts::{Daemon, Host, Lab, Signal, binary};
 use tests::inprocess::Client;
 
@@ -102,7 +102,7 @@ fn inside(host: &Host, container: &str, command: &[&str]) -> tests::hosts::Outpu
 
 #[test]
 fn a_secret_is_only_stored_where_a_container_uses_it() {
-    let lab = Lab::new("secrets", MANAGERS + 1);
+    let lab = boot("secrets", MANAGERS + 1);
     form_with(&lab, MANAGERS, Daemon::Worker);
     let (first, last) = (lab.host(2), lab.host(3));
     let (secret, config) = (random_text(), random_text());

@@ -1,6 +1,8 @@
 //! Services: images, restarts, pending tasks, logs and invalid commands.
 
-use tests::cluster::{WAIT_LIMIT, containers, form, rows, running, tasks, text, wait_running};
+use tests::cluster::{
+    WAIT_LIMIT, boot, containers, form, rows, running, tasks, text, wait_running,
+};
 use tests::hosts::Lab;
 use tests::images::testbox;
 
@@ -8,7 +10,7 @@ use tests::images::testbox;
 /// the reason, and then both tasks run on the first node.
 #[test]
 fn tasks_run_on_nodes_that_have_the_image() {
-    let lab = Lab::new("image", 2);
+    let lab = boot("image", 2);
     form(&lab, 1);
     let manager = lab.host(1);
     manager.load_image(&testbox("consumer:latest").archive());
@@ -43,7 +45,7 @@ fn tasks_run_on_nodes_that_have_the_image() {
 
 #[test]
 fn removed_containers_are_replaced() {
-    let lab = Lab::new("replace", 2);
+    let lab = boot("replace", 2);
     form(&lab, 1);
     let manager = lab.host(1);
     let create = ["service", "create", "-q", "--name", "web", "--replicas", "2"];
@@ -71,7 +73,7 @@ fn removed_containers_are_replaced() {
 
 #[test]
 fn service_ps_shows_why_a_task_is_pending_or_rejected() {
-    let lab = Lab::new("reasons", 2);
+    let lab = boot("reasons", 2);
     form(&lab, 1);
     let manager = lab.host(1);
     let create = ["service", "create", "-d", "-q", "--name"];
@@ -99,7 +101,7 @@ fn service_ps_shows_why_a_task_is_pending_or_rejected() {
 
 #[test]
 fn service_logs_shows_the_lines_of_all_replicas() {
-    let lab = Lab::new("logs", 2);
+    let lab = boot("logs", 2);
     form(&lab, 1);
     let manager = lab.host(1);
     let create = ["service", "create", "-q", "--name", "talk", "--replicas", "2"];
@@ -128,7 +130,7 @@ fn service_logs_shows_the_lines_of_all_replicas() {
 /// The readers use a follower, which forwards all requests to the leader.
 #[test]
 fn a_blocked_log_reader_does_not_delay_other_commands() {
-    let lab = Lab::new("unread", 2);
+    let lab = boot("unread", 2);
     form(&lab, 2);
     let follower = lab.host(2);
     let long = "long".repeat(500);
@@ -149,7 +151,7 @@ fn a_blocked_log_reader_does_not_delay_other_commands() {
 /// The leader fails during `service logs --follow`, and with it a replica.
 #[test]
 fn service_logs_follows_tasks_to_other_nodes() {
-    let lab = Lab::new("follow", 3);
+    let lab = boot("follow", 3);
     form(&lab, 3);
     let reader = lab.host(3);
     let create = ["service", "create", "-q", "--name", "talk", "--replicas", "3"];

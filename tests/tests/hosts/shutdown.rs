@@ -1,7 +1,8 @@
 //! Shutdowns of machines, restarts of daemons, and the loss of several managers.
 
 use tests::cluster::{
-    WAIT_LIMIT, containers, form, leader, reachable_managers, ready, reason, status, wait_running,
+    WAIT_LIMIT, boot, containers, form, leader, reachable_managers, ready, reason, status,
+    wait_running,
 };
 use tests::hosts::{Daemon, Host, Lab, Signal};
 
@@ -46,7 +47,7 @@ fn set_long_timeout(host: &Host, node: &str) {
 /// move without waiting for a timeout.
 #[test]
 fn a_leader_that_shuts_down_transfers_its_leadership_and_tasks() {
-    let lab = Lab::new("shutdown", 3);
+    let lab = boot("shutdown", 3);
     form(&lab, 3);
     deploy(&lab);
     let first = leader(lab.host(1)).expect("there is a leader");
@@ -84,7 +85,7 @@ fn a_leader_that_shuts_down_transfers_its_leadership_and_tasks() {
 /// With systemd there is no such file. The daemon runs `systemctl` instead.
 #[test]
 fn a_shutdown_is_detected_with_systemd() {
-    let lab = Lab::new("systemd", 2);
+    let lab = boot("systemd", 2);
     form(&lab, 1);
     deploy(&lab);
     let (manager, worker) = (lab.host(1), lab.host(2));
@@ -116,7 +117,7 @@ fn a_shutdown_is_detected_with_systemd() {
 /// Restarts the daemon of each manager, like an upgrade. The leader changes, but no task restarts.
 #[test]
 fn tasks_keep_running_while_all_managers_are_restarted() {
-    let lab = Lab::new("restart", 3);
+    let lab = boot("restart", 3);
     form(&lab, 3);
     deploy(&lab);
     let before = all_containers(&lab);
@@ -155,7 +156,7 @@ fn tasks_keep_running_while_all_managers_are_restarted() {
 /// back.
 #[test]
 fn five_managers_tolerate_two_failures() {
-    let lab = Lab::new("five", 5);
+    let lab = boot("five", 5);
     form(&lab, 5);
     deploy(&lab);
     let first = leader(lab.host(1)).expect("there is a leader");

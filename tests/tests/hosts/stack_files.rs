@@ -2,7 +2,7 @@
 //! same names, all with the program `testbox`.
 
 use serde_json::Value;
-use tests::cluster::{WAIT_LIMIT, containers, form, rows, running, tasks, text};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, rows, running, tasks, text};
 use tests::hosts::{Host, Lab};
 use tests::images::{Image, testbox, testbox_at};
 
@@ -79,7 +79,7 @@ fn names(host: &Host, service: &str) -> Vec<String> {
 
 #[test]
 fn existing_compose_files_can_be_deployed_unchanged() {
-    let lab = Lab::new("files", 3);
+    let lab = boot("files", 3);
     form(&lab, 3);
     for image in images() {
         lab.load_image(&image.archive());

@@ -1,7 +1,6 @@
 //! The versions of a stack, and the extensions that act during a deployment.
 
-use tests::cluster::{WAIT_LIMIT, form, running, text};
-use tests::hosts::Lab;
+use tests::cluster::{WAIT_LIMIT, boot, form, running, text};
 
 const SHOP: &str = r#"
 name: shop
@@ -22,7 +21,7 @@ secrets:
 
 #[test]
 fn a_stack_is_migrated_before_its_update_and_rolled_back_as_a_whole() {
-    let lab = Lab::new("stack-versions", 1);
+    let lab = boot("stack-versions", 1);
     form(&lab, 1);
     let host = lab.host(1);
     let shell = |script: &str| host.shell(script);
@@ -66,7 +65,7 @@ fn a_stack_is_migrated_before_its_update_and_rolled_back_as_a_whole() {
 
 #[test]
 fn a_stack_from_a_url_is_deployed_only_in_its_context() {
-    let lab = Lab::new("stack-url", 1);
+    let lab = boot("stack-url", 1);
     form(&lab, 1);
     let host = lab.host(1);
     host.write_file(

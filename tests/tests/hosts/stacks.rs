@@ -1,7 +1,7 @@
 //! Deploying, updating and removing stacks with `skep stack`.
 
 use std::collections::BTreeSet;
-use tests::cluster::{WAIT_LIMIT, containers, form, rows, running, tasks, text};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, rows, running, tasks, text};
 use tests::hosts::{Host, Lab, binary};
 
 const FILE: &str = "/root/shop.yml";
@@ -74,7 +74,7 @@ fn ids(host: &Host, service: &str) -> BTreeSet<String> {
 
 #[test]
 fn stack_deploy_starts_services_in_the_order_of_their_dependencies() {
-    let lab = Lab::new("stack", 3);
+    let lab = boot("stack", 3);
     form(&lab, 1);
     let manager = lab.host(1);
     manager.write_file(FILE, SHOP.as_bytes());
@@ -148,7 +148,7 @@ fn dependent_services_start_one_by_one(lab: &Lab) {
 
 #[test]
 fn stack_deploy_reports_errors() {
-    let lab = Lab::new("bad-stack", 1);
+    let lab = boot("bad-stack", 1);
     form(&lab, 1);
     let manager = lab.host(1);
     manager.write_file(FILE, SHOP.as_bytes());

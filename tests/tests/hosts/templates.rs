@@ -1,8 +1,7 @@
 //! `--format` with Go templates: skep prints the same bytes as Docker Swarm for the same objects.
 
-use tests::cluster::{WAIT_LIMIT, running};
-use tests::hosts::{Daemon, Lab};
-use tests::images::testbox;
+use tests::cluster::{WAIT_LIMIT, boot, running};
+use tests::hosts::Daemon;
 
 const CREATE: &str = r#"
     echo a | $tool config create --label com.example.team=red app.conf -
@@ -52,8 +51,7 @@ const COMMANDS: [&str; 31] = [
 
 #[test]
 fn templates_print_the_same_as_in_docker() {
-    let lab = Lab::new("templates", 2);
-    lab.load_image(&testbox("box:1").archive());
+    let lab = boot("templates", 2);
     let (ours, theirs) = (lab.host(1), lab.host(2));
     ours.start_daemon(Daemon::Full);
     ours.skep(&["init"]).ok();

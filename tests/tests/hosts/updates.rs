@@ -4,7 +4,8 @@ use runtime::clock::wall;
 
 use serde_json::Value;
 use tests::cluster::{
-    WAIT_LIMIT, containers, form, image, inspect, leader, ran_since, rows, running, tasks, text,
+    WAIT_LIMIT, boot, containers, form, image, inspect, leader, ran_since, rows, running, tasks,
+    text,
 };
 use tests::hosts::{Daemon, Host, Lab, Output, Signal};
 use tests::images::testbox;
@@ -47,7 +48,7 @@ fn message(host: &Host) -> String {
 
 #[test]
 fn an_update_replaces_all_replicas_and_can_be_rolled_back() {
-    let lab = Lab::new("updates", 3);
+    let lab = boot("updates", 3);
     form(&lab, 1);
     lab.load_image(&testbox("box:2").command(&["graceful"]).archive());
     let manager = lab.host(1);
@@ -111,7 +112,7 @@ fn unrelated_updates_restart_nothing(lab: &Lab) {
 
 #[test]
 fn a_failed_update_keeps_or_restores_the_old_version() {
-    let lab = Lab::new("failing", 3);
+    let lab = boot("failing", 3);
     form(&lab, 3);
     lab.load_image(&testbox("bad:1").command(&["exit", "1"]).archive());
     lab.load_image(&testbox("bad:2").command(&["exit", "2", "700"]).archive());
@@ -161,7 +162,7 @@ fn a_failed_update_keeps_or_restores_the_old_version() {
 
 #[test]
 fn a_task_is_running_when_its_health_check_succeeds() {
-    let lab = Lab::new("health", 1);
+    let lab = boot("health", 1);
     form(&lab, 1);
     let host = lab.host(1);
     let check = ["--health-cmd", "cat /tmp/healthy", "--health-start-interval", "200ms"];
@@ -206,7 +207,7 @@ fn a_task_is_running_when_its_health_check_succeeds() {
 
 #[test]
 fn jobs_run_until_all_tasks_are_completed() {
-    let lab = Lab::new("jobs", 2);
+    let lab = boot("jobs", 2);
     form(&lab, 1);
     let manager = lab.host(1);
     let since = wall();

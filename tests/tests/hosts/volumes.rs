@@ -1,7 +1,8 @@
 //! Named volumes: a database always runs on the node that has its data.
 
 use tests::cluster::{
-    WAIT_LIMIT, containers, form_with, ready, rows, running, status, tasks, text, wait_running,
+    WAIT_LIMIT, boot, containers, form_with, ready, rows, running, status, tasks, text,
+    wait_running,
 };
 use tests::hosts::{Daemon, Host, Lab};
 
@@ -48,7 +49,7 @@ fn task_error(host: &Host) -> String {
 
 #[test]
 fn a_database_stays_on_the_node_with_its_volume() {
-    let lab = Lab::new("volume", 3);
+    let lab = boot("volume", 3);
     form_with(&lab, 1, Daemon::Worker);
     let manager = lab.host(1);
     manager.write_file(FILE, SURVEY.as_bytes());
@@ -102,7 +103,7 @@ fn a_database_stays_on_the_node_with_its_volume() {
 
 #[test]
 fn volumes_can_be_listed_and_removed() {
-    let lab = Lab::new("volrm", 3);
+    let lab = boot("volrm", 3);
     // The volume existed before skep was installed.
     lab.host(3).docker(&["volume", "create", DATA]).ok();
     form_with(&lab, 1, Daemon::Worker);

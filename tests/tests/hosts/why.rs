@@ -1,7 +1,7 @@
 //! `skep why` for many kinds of stuck tasks: it must name the cause, and its command must help.
 
 use serde_json::Value;
-use tests::cluster::{WAIT_LIMIT, form, rows, running, status, text, wait_running};
+use tests::cluster::{WAIT_LIMIT, boot, form, rows, running, status, text, wait_running};
 use tests::hosts::{Host, Lab};
 
 const CREATE: &str = "skep service create -d --restart-delay 200ms --update-monitor 200ms \
@@ -109,7 +109,7 @@ fn mend(lab: &Lab, (name, _, cause, remedy): Case<'_>) {
 
 #[test]
 fn why_names_the_cause_and_its_command_mends_the_service() {
-    let lab = Lab::new("why", 2);
+    let lab = boot("why", 2);
     form(&lab, 1);
     let host = lab.host(1);
     host.write_file("/srv/app/Dockerfile", b"FROM box:1\nLABEL built=yes\n");
@@ -134,7 +134,7 @@ fn why_names_the_cause_and_its_command_mends_the_service() {
 
 #[test]
 fn why_finds_causes_in_nodes_and_volumes() {
-    let lab = Lab::new("why-nodes", 2);
+    let lab = boot("why-nodes", 2);
     form(&lab, 1);
     let host = lab.host(1);
     for (name, cause) in [("drain", "draining"), ("pause", "paused")] {

@@ -2,7 +2,9 @@
 //! Both must answer continuous requests while services and nodes change.
 
 use tests::calls::{Calls, call_published_port};
-use tests::cluster::{WAIT_LIMIT, containers, form, image, rows, running, text, wait_running};
+use tests::cluster::{
+    WAIT_LIMIT, boot, containers, form, image, rows, running, text, wait_running,
+};
 use tests::hosts::{Daemon, Host, Lab};
 use tests::images::testbox;
 
@@ -103,7 +105,7 @@ fn is_number(word: &str) -> bool {
 
 #[test]
 fn ten_thousand_requests_are_counted_exactly_once() {
-    let lab = Lab::new("visits", 3);
+    let lab = boot("visits", 3);
     form(&lab, 3);
     lab.load_image(&testbox("redis:alpine").command(&["http", "6379"]).archive());
     let web = testbox("stackdemo:latest").command(&["visits", "8000", "redis:6379"]);
