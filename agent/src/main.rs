@@ -10,38 +10,48 @@ use proto::v1;
 use runtime::command_line::{DaemonOptions, RejoinOptions};
 use std::{io::Write, net::SocketAddr, path::PathBuf, process::ExitCode};
 
+/// Run a worker of a skep cluster, on a machine that never becomes a manager
 #[derive(Debug, Parser)]
-#[command(name = "skep-agent", version, about = "A worker of a skep cluster", max_term_width = 100)]
+#[command(name = "skep-agent", version, max_term_width = 100)]
 struct Arguments {
-    /// The daemon's socket
+    /// Socket of the daemon
     #[arg(long, global = true, env = "SKEP_HOST", default_value = "/run/skep/skep.sock")]
+    #[arg(value_name = "SOCKET")]
     host: String,
     #[command(subcommand)]
     command: Command,
 }
 
+/// Commands of `skep-agent`.
 #[derive(Debug, Subcommand)]
+#[deny(clippy::missing_docs_in_private_items)]
 enum Command {
-    /// Runs the worker daemon; normally started by systemd
+    /// Run the daemon in the foreground; normally systemd starts it
+    #[command(mut_arg("socket", |it| it.hide(true)))]
     Run(DaemonOptions),
-    /// Joins this machine to a cluster
+    /// Join a cluster as a worker
+    #[command(after_help = "Example:\n  skep-agent join --token SKEP-1-... 192.168.1.10")]
     Join {
-        /// The join token, printed by `skep join-token worker` on a manager
+        /// Join token; `skep join-token worker` on a manager prints it
         #[arg(long, env = "SKEP_TOKEN", hide_env_values = true, value_parser = check_token)]
         token: String,
-        /// The address at which other nodes reach this machine
-        #[arg(long, default_value = "")]
+        /// Address at which other nodes reach this one, as IP or IP:PORT [default: detected]
+        #[arg(long, value_name = "ADDRESS", default_value = "", hide_default_value = true)]
         advertise_addr: String,
-        /// The node's name; the default is the host name
-        #[arg(long, default_value = "")]
+        /// Name of the node [default: the host name]
+        #[arg(long, default_value = "", hide_default_value = true)]
         name: String,
-        /// A manager, as HOST or HOST:PORT
+        /// Address of any manager of the cluster; the default port is 7373
+        #[arg(value_name = "HOST:PORT")]
         manager: String,
     },
-    /// Connects to the cluster again as the same node
+    /// Reconnect as the same node, after the managers' addresses have changed or data was lost
+    #[command(mut_arg("replace_state", |it| it.hide(true)))]
     Rejoin(RejoinOptions),
-    /// Removes this machine from its cluster
+    /// Leave the cluster
     Leave {
+        /// Leave even if this machine was a manager before skep-agent was installed; this erases
+        /// its old cluster state
         #[arg(long)]
         force: bool,
     },

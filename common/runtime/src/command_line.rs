@@ -11,7 +11,7 @@ use std::process::ExitCode;
 /// Commands that are never suggested for a misspelled one: `skep leaf` must not propose `leave`.
 const DESTRUCTIVE_COMMANDS: [&str; 6] = ["down", "leave", "prune", "remove", "restore", "rm"];
 
-/// Options of `skep daemon` and `skep-agent run`.
+// Options of `skep daemon` and `skep-agent run`.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct DaemonOptions {
     /// Directory for the cluster state and this node's certificate
@@ -52,7 +52,8 @@ pub struct ImageOptions {
 /// Options of `skep rejoin` and `skep-agent rejoin`.
 #[derive(Debug, Default, Args)]
 pub struct RejoinOptions {
-    /// Token from `skep join-token manager`; only needed if the data directory is lost
+    /// Token from `skep join-token manager`, only needed if the data directory is lost. Use it
+    /// even on a worker: the node keeps its role
     #[arg(long = "manager-token", value_name = "TOKEN", requires = "manager")]
     #[arg(default_value = "", hide_default_value = true)]
     pub token: String,

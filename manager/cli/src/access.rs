@@ -27,6 +27,7 @@ const TASK_HELP: &str = "Task to use: SERVICE (any replica), SERVICE.NUMBER (suc
     SERVICE.NODE, or a task ID";
 
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 pub(super) enum AccessCommand {
     /// Run a command in a running task, on any node
     #[command(after_help = "\

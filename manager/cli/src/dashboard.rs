@@ -10,8 +10,8 @@ pub(super) struct Dashboard {
     /// Print a login link that gives read-only access
     #[arg(long)]
     read_only: bool,
-    /// Address to listen on; 127.0.0.1 uses HTTP, all others HTTPS [default: port 7380 of the
-    /// manager's address]
+    /// Address on the manager where the dashboard listens. It uses HTTPS, except on 127.0.0.1
+    /// [default: the manager's IP address, port 7380]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
     /// Stop the dashboard, and end all logins

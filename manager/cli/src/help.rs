@@ -85,6 +85,8 @@ mod tests {
             }
             command.get_subcommands().filter(|it| !it.is_hide_set()).for_each(check);
         }
-        check(&crate::command());
+        let mut skep = crate::command();
+        skep.build();
+        check(&skep);
     }
 }

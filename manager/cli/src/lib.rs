@@ -67,7 +67,10 @@ struct Arguments {
     command: Command,
 }
 
+// With `defer`, clap only builds the options of the command that runs. A doc comment on a struct of
+// options would then replace the description of its command.
 #[derive(Debug, Subcommand)]
+#[command(defer = true)]
 enum Command {
     #[command(flatten)]
     Cluster(cluster::ClusterCommand),
@@ -93,11 +96,7 @@ enum Command {
     )]
     Node(node::NodeCommand),
     /// Manage services
-    #[command(
-        subcommand,
-        mut_subcommands(|it| describe_names(it, "SERVICE", "Name, ID or ID prefix of a service"))
-    )]
-    Service(service::ServiceCommand),
+    Service(service::Subcommands),
     /// Build an image from a Dockerfile on the nodes of the cluster
     Build(Box<build::Build>),
     #[command(flatten)]
@@ -138,7 +137,9 @@ Examples:
     /// Manage the receivers of alerts: ntfy, Gotify, webhooks and email
     #[command(subcommand)]
     Alert(alert::AlertCommand),
-    /// Manage jobs that were created with --schedule or x-schedule
+    /// Manage scheduled jobs
+    ///
+    /// To create one, use `skep service create --schedule`, or `x-schedule` in a Compose file.
     #[command(subcommand)]
     Cron(cron::CronCommand),
     /// List the services whose image has a newer version
@@ -265,7 +266,7 @@ async fn call(target: &Target, command: Command) -> Result<(), CliError> {
         Command::Operator(given) => operator::run(target, given).await,
         Command::Install(given) => Box::pin(install::run(target, given)).await,
         Command::Node(given) => node::run(target, given).await,
-        Command::Service(given) => Box::pin(service::run(target, given)).await,
+        Command::Service(given) => Box::pin(service::run(target, given.command)).await,
         Command::Build(given) => Box::pin(build::run(target, *given)).await,
         Command::Access(given) => access::run(target, given).await,
         Command::Network(given) => network::run(target, given).await,

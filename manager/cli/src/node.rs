@@ -85,8 +85,8 @@ pub(super) struct Update {
     /// Node label to remove
     #[arg(long = "label-rm", value_name = "NAME")]
     labels_remove: Vec<String>,
-    /// Mark the node as down if it sends no heartbeat for this long; 0 restores the default (0.6s
-    /// to 2s)
+    /// Mark the node as down if it sends no heartbeat for this long, such as 10s; 0 lets skep
+    /// choose the time, which is the default
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     down_after: Option<Duration>,
     /// Address at which other nodes reach this one (only with `skep node update self`)

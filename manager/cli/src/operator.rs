@@ -22,7 +22,8 @@ pub(super) enum OperatorCommand {
     #[command(after_help = "\
 Examples:
   skep operator add alice
-  skep operator add --read-only -o ci.json ci")]
+  skep operator add --read-only -o ci.json ci
+  skep -H operator://alice.operator.json status    # connect with the file")]
     Add {
         /// Allow only commands that change nothing, such as ls, inspect, logs and why
         #[arg(long)]

@@ -1,6 +1,6 @@
 //! `skep service …`.
 
-use super::args::objects::{Inspect, Ls, Names};
+use super::args::objects::{Inspect, Ls, Names, describe_names};
 use super::args::service::{CreateContext, CreateFlags};
 use super::args::{
     filter::ServiceFilter,
@@ -25,6 +25,14 @@ use common::{
 };
 use proto::v1;
 use proto::v1::automate_service_request::Action;
+
+// clap can defer a struct, but not a nested enum. These subcommands have the most options.
+#[derive(Debug, Args)]
+#[command(mut_subcommands(|it| describe_names(it, "SERVICE", "Name, ID or ID prefix of a service")))]
+pub(super) struct Subcommands {
+    #[command(subcommand)]
+    pub(super) command: ServiceCommand,
+}
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ServiceCommand {

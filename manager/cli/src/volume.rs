@@ -16,7 +16,7 @@ const REMOVAL_LIMIT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum VolumeCommand {
-    /// Create a volume on a node (optional: services create missing volumes)
+    /// Create a volume on a node; rarely needed, because services create their volumes
     Create(Create),
     /// Remove unused named volumes and their data (requires --all)
     Prune {

@@ -125,7 +125,7 @@ pub(crate) struct RunFlags {
     #[arg(long, value_name = "POLICY", value_parser = choice(PullPolicy::VALUES))]
     pull: Option<PullPolicy>,
     /// Whether nodes copy the image from other nodes: prefer (other nodes first, then the
-    /// registry), only (other nodes only) or never (registry only)
+    /// registry), only (other nodes only) or never (registry only) [default: prefer]
     #[arg(long, value_name = "POLICY", value_parser = choice(ImageShare::VALUES))]
     image_share: Option<ImageShare>,
     /// Do not look up the newest image for the tag
@@ -336,7 +336,7 @@ impl LogFlags {
     }
 }
 
-/// Flags that are last in both commands.
+// Flags that are last in both commands.
 #[derive(Debug, Args)]
 pub(crate) struct PolicyFlags {
     #[command(flatten)]

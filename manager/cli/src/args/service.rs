@@ -19,7 +19,7 @@ use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::{Name, constraint::Constraint};
 use std::{net::IpAddr, path::PathBuf, sync::Arc};
 
-/// The order of the fields is the order of the headings in the help text.
+// The order of the fields is the order of the headings in the help text.
 #[derive(Debug, Args)]
 #[command(mut_args(complete))]
 pub(crate) struct CreateFlags {
