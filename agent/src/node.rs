@@ -120,7 +120,7 @@ impl Member {
     }
 }
 
-pub(crate) struct Node<M, E> {
+pub(crate) struct LocalNode<M, E> {
     options: NodeOptions,
     engine: E,
     scope: Scope,
@@ -132,7 +132,7 @@ pub(crate) struct Node<M, E> {
     manager_failures: u32,
 }
 
-impl<M, E, C> Node<M, E>
+impl<M, E, C> LocalNode<M, E>
 where
     M: ManagerLifecycle,
     E: Fn() -> C,
@@ -149,7 +149,7 @@ where
             IdentityFolder::at(options.data_dir.join("identity"), options.keys.clone());
         let record = MemberFile::at(options.data_dir.join("member.json"));
         let (scope, member) = (scope.clone(), None);
-        let mut node = Node {
+        let mut node = LocalNode {
             options,
             engine,
             scope,

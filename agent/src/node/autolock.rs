@@ -1,12 +1,12 @@
 //! Autolock on this node: unlocks it, and keeps its key files encrypted with the cluster's key.
 
 use super::manager_lifecycle::{ManagerLifecycle, RaftLog};
-use super::{Node, NodeError};
+use super::{LocalNode, NodeError};
 use crate::engine::ContainerEngine;
 use common::{node::Role, secret::Secret};
 use proto::v1;
 
-impl<M, E, C> Node<M, E>
+impl<M, E, C> LocalNode<M, E>
 where
     M: ManagerLifecycle,
     E: Fn() -> C,

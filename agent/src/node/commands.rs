@@ -1,7 +1,7 @@
 //! Handles the requests of the local socket: init, join, leave and status, one at a time. A
 //! registry may respond slowly, so logins are checked in the background.
 
-use super::{Command, DISCONNECT_LIMIT, Node, NodeError, Reply, stop};
+use super::{Command, DISCONNECT_LIMIT, LocalNode, NodeError, Reply, stop};
 use crate::node::join::{self, JoinError};
 use crate::node::manager_lifecycle::{
     InitParameters, InitResult, ManagerLifecycle, NonManagerRole, RaftLog,
@@ -26,7 +26,7 @@ pub(super) enum JoinAs {
     ExistingNode,
 }
 
-impl<M, E, C> Node<M, E>
+impl<M, E, C> LocalNode<M, E>
 where
     M: ManagerLifecycle,
     E: Fn() -> C,

@@ -1,6 +1,6 @@
 //! The daemon: opens the node, serves the local socket, and stops everything in order.
 
-use crate::node::{Node, NodeEnvironment, NodeOptions, ShutdownReason};
+use crate::node::{LocalNode, NodeEnvironment, NodeOptions, ShutdownReason};
 use crate::{
     engine::ContainerEngine, engine::docker::Docker, node::local,
     node::manager_lifecycle::ManagerLifecycle, node::shutdown_signal,
@@ -49,7 +49,7 @@ where
     // First of all: a second daemon on the same socket must fail before it changes anything.
     socket_server(&root, socket, local::routes(commands))?;
     let NodeEnvironment { engine, shutdown } = environment;
-    let node = Node::open(&root, options, engine, managers).await?;
+    let node = LocalNode::open(&root, options, engine, managers).await?;
     tracing::info!(socket = %socket.display(), "ready");
     let node_scope = root.child("node");
     let ended = CancellationToken::new();

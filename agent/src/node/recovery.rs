@@ -3,7 +3,7 @@
 
 use super::commands::{JoinAs, init_parameters, listen_address};
 use super::manager_lifecycle::{ManagerLifecycle, RaftLog, Recovery};
-use super::{Node, NodeError, ShutdownReason, join};
+use super::{LocalNode, NodeError, ShutdownReason, join};
 use crate::engine::ContainerEngine;
 use crate::network::address;
 use common::secret::Secret;
@@ -14,7 +14,7 @@ const TOKEN_NEEDED: &str = "this machine has no certificate: run `skep rejoin --
     restore`";
 const NOT_DAMAGED: &str = "this node has no damaged cluster state: leave out --replace-state";
 
-impl<M, E, C> Node<M, E>
+impl<M, E, C> LocalNode<M, E>
 where
     M: ManagerLifecycle,
     E: Fn() -> C,

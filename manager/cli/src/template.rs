@@ -6,13 +6,13 @@ mod value;
 
 pub(crate) use value::Value;
 
-use parser::{Command, Node, Operand, Pipeline};
+use parser::{Command, Element, Operand, Pipeline};
 
 /// Errors are messages for the user.
 type Outcome<T> = Result<T, String>;
 
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Template(Vec<Node>);
+pub(crate) struct Template(Vec<Element>);
 
 impl Template {
     pub(crate) fn parse(text: &str) -> Outcome<Template> {
@@ -21,7 +21,7 @@ impl Template {
 
     pub(crate) fn render(&self, value: &Value) -> Outcome<String> {
         let mut renderer = Renderer { variables: vec![("$", value.clone())], text: String::new() };
-        renderer.nodes(&self.0, value).map(|()| renderer.text)
+        renderer.elements(&self.0, value).map(|()| renderer.text)
     }
 }
 
@@ -31,36 +31,36 @@ struct Renderer<'a> {
 }
 
 impl<'a> Renderer<'a> {
-    fn nodes(&mut self, nodes: &'a [Node], dot: &Value) -> Outcome<()> {
+    fn elements(&mut self, elements: &'a [Element], dot: &Value) -> Outcome<()> {
         let outer_variables = self.variables.len();
-        for node in nodes {
-            match node {
-                Node::Text(text) => self.text += text,
-                Node::Print(pipeline) => {
+        for element in elements {
+            match element {
+                Element::Text(text) => self.text += text,
+                Element::Print(pipeline) => {
                     let value = self.declare(pipeline, dot)?;
                     if pipeline.variables.is_empty() {
                         self.check_parent(pipeline, dot)?;
                         self.text += &value.to_string();
                     }
                 }
-                Node::If(block) | Node::With(block) => {
+                Element::If(block) | Element::With(block) => {
                     let value = self.declare(&block.pipeline, dot)?;
-                    let inner = if matches!(node, Node::With(_)) { &value } else { dot };
+                    let inner = if matches!(element, Element::With(_)) { &value } else { dot };
                     match value.is_true() {
-                        true => self.nodes(&block.body, inner)?,
-                        false => self.nodes(&block.otherwise, dot)?,
+                        true => self.elements(&block.body, inner)?,
+                        false => self.elements(&block.otherwise, dot)?,
                     }
                 }
-                Node::Range(block) => {
+                Element::Range(block) => {
                     let entries = self.evaluate(&block.pipeline, dot)?.into_entries()?;
                     if entries.is_empty() {
-                        self.nodes(&block.otherwise, dot)?;
+                        self.elements(&block.otherwise, dot)?;
                     }
                     for (key, value) in entries {
                         let names = block.pipeline.variables.iter().rev().map(String::as_str);
                         let before = self.variables.len();
                         self.variables.extend(names.zip([value.clone(), key]));
-                        self.nodes(&block.body, &value)?;
+                        self.elements(&block.body, &value)?;
                         self.variables.truncate(before);
                     }
                 }

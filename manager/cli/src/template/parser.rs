@@ -3,7 +3,7 @@
 use super::{Outcome, Value, functions};
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Node {
+pub(super) enum Element {
     Text(String),
     Print(Pipeline),
     If(Block),
@@ -14,8 +14,8 @@ pub(super) enum Node {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Block {
     pub(super) pipeline: Pipeline,
-    pub(super) body: Vec<Node>,
-    pub(super) otherwise: Vec<Node>,
+    pub(super) body: Vec<Element>,
+    pub(super) otherwise: Vec<Element>,
 }
 
 /// `$a, $b := command | command`
@@ -41,7 +41,7 @@ pub(super) enum Operand {
     Field(Box<Operand>, String),
 }
 
-/// What ends a sequence of nodes.
+/// What ends a sequence of elements.
 #[derive(PartialEq)]
 enum Stop {
     EndOfText,
@@ -49,9 +49,9 @@ enum Stop {
     Else,
 }
 
-pub(super) fn parse(text: &str) -> Outcome<Vec<Node>> {
-    match Parser(text).nodes()? {
-        (nodes, Stop::EndOfText) => Ok(nodes),
+pub(super) fn parse(text: &str) -> Outcome<Vec<Element>> {
+    match Parser(text).elements()? {
+        (elements, Stop::EndOfText) => Ok(elements),
         (_, Stop::End | Stop::Else) => Err("{{end}} or {{else}} without a beginning".to_owned()),
     }
 }
@@ -61,47 +61,48 @@ pub(super) fn parse(text: &str) -> Outcome<Vec<Node>> {
 struct Parser<'a>(&'a str);
 
 impl<'a> Parser<'a> {
-    fn nodes(&mut self) -> Outcome<(Vec<Node>, Stop)> {
-        let mut nodes = Vec::new();
+    fn elements(&mut self) -> Outcome<(Vec<Element>, Stop)> {
+        let mut elements = Vec::new();
         while let Some((text, action)) = self.0.split_once("{{") {
             let trimmed = action.strip_prefix("- ");
-            nodes.push(Node::Text(if trimmed.is_some() { text.trim_end() } else { text }.into()));
+            elements
+                .push(Element::Text(if trimmed.is_some() { text.trim_end() } else { text }.into()));
             self.0 = trimmed.unwrap_or(action);
             if self.take("/*") {
                 self.0 = self.0.split_once("*/").ok_or("*/ is missing")?.1;
                 self.close()?;
             } else if self.take_keyword("end") {
-                return self.close().map(|()| (nodes, Stop::End));
+                return self.close().map(|()| (elements, Stop::End));
             } else if self.take_keyword("else") {
-                return Ok((nodes, Stop::Else));
+                return Ok((elements, Stop::Else));
             } else {
-                nodes.push(self.action()?);
+                elements.push(self.action()?);
             }
         }
-        nodes.push(Node::Text(self.0.to_owned()));
-        Ok((nodes, Stop::EndOfText))
+        elements.push(Element::Text(self.0.to_owned()));
+        Ok((elements, Stop::EndOfText))
     }
 
-    fn action(&mut self) -> Outcome<Node> {
+    fn action(&mut self) -> Outcome<Element> {
         if self.take_keyword("if") {
-            self.block().map(Node::If)
+            self.block().map(Element::If)
         } else if self.take_keyword("with") {
-            self.block().map(Node::With)
+            self.block().map(Element::With)
         } else if self.take_keyword("range") {
-            self.block().map(Node::Range)
+            self.block().map(Element::Range)
         } else {
             let pipeline = self.pipeline()?;
-            self.close().map(|()| Node::Print(pipeline))
+            self.close().map(|()| Element::Print(pipeline))
         }
     }
 
     fn block(&mut self) -> Outcome<Block> {
         let pipeline = self.pipeline()?;
         self.close()?;
-        let (body, stop) = self.nodes()?;
+        let (body, stop) = self.elements()?;
         let (otherwise, stop) = match stop {
-            Stop::Else if self.take_keyword("if") => (vec![Node::If(self.block()?)], Stop::End),
-            Stop::Else => self.close().and_then(|()| self.nodes())?,
+            Stop::Else if self.take_keyword("if") => (vec![Element::If(self.block()?)], Stop::End),
+            Stop::Else => self.close().and_then(|()| self.elements())?,
             Stop::End | Stop::EndOfText => (Vec::new(), stop),
         };
         let block = Block { pipeline, body, otherwise };
