@@ -19,7 +19,7 @@ const HOSTS_MAX: usize = 200;
 #[derive(Clone, Debug)]
 pub(super) struct LabNames {
     name: String,
-    /// Only three hex digits, because the kernel limits interface names to 15 characters.
+    /// Labs that run at the same time must have different prefixes.
     prefix: String,
     subnet: String,
 }
@@ -32,10 +32,12 @@ impl LabNames {
             "invalid lab name {name:?}: use only lower-case letters, digits and -"
         );
         let digest = ring::digest::digest(&ring::digest::SHA256, name.as_bytes());
-        let [first, second, ..] = digest.as_ref() else { unreachable!("SHA-256 has 32 bytes") };
+        let [first, second, third, ..] = digest.as_ref() else {
+            unreachable!("SHA-256 has 32 bytes")
+        };
         LabNames {
             name: name.to_owned(),
-            prefix: format!("{PREFIX}{first:02x}{:x}", second >> 4),
+            prefix: format!("{PREFIX}{first:02x}{second:02x}{third:02x}"),
             // Only used in the lab's namespaces. Must not overlap with Docker's 172.*.
             subnet: format!("10.{}.{second}", first | 0x80),
         }

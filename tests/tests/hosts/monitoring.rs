@@ -58,7 +58,7 @@ fn events_name_their_author_and_survive_the_leader() {
 /// Twenty replicas on the hosts that stay, and one on the host that dies.
 #[test]
 fn merged_logs_are_complete_and_in_order_with_a_dead_host() {
-    let lab = boot("logs", 3);
+    let lab = boot("merged-logs", 3);
     form_with(&lab, 1, Daemon::Worker);
     let host = lab.host(1);
     let service = |constraint: &str, replicas: u32| {
