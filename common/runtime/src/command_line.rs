@@ -9,7 +9,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// Commands that are never suggested for a misspelled one: `skep leaf` must not propose `leave`.
-const DESTRUCTIVE_COMMANDS: [&str; 6] = ["down", "leave", "prune", "remove", "restore", "rm"];
+/// All are destructive, except the internal `dial-stdio`.
+const NEVER_SUGGESTED: [&str; 8] =
+    ["demote", "dial-stdio", "down", "leave", "prune", "remove", "restore", "rm"];
 
 // Options of `skep daemon` and `skep-agent run`.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
@@ -136,7 +138,7 @@ pub fn in_one_line(error: &mut clap::Error) -> Option<String> {
 fn remove_destructive_suggestions(error: &mut clap::Error) {
     let kind = ContextKind::SuggestedSubcommand;
     if let Some(ContextValue::Strings(mut commands)) = error.remove(kind) {
-        commands.retain(|it| !DESTRUCTIVE_COMMANDS.contains(&it.as_str()));
+        commands.retain(|it| !NEVER_SUGGESTED.contains(&it.as_str()));
         if !commands.is_empty() {
             error.insert(kind, ContextValue::Strings(commands));
         }
@@ -149,12 +151,13 @@ mod tests {
 
     #[test]
     fn typos_never_suggest_destructive_commands() {
-        let names = ["leave", "rm", "remove", "prune", "down", "promote", "ls"];
+        let names = ["leave", "rm", "remove", "prune", "down", "promote", "demote", "ls"];
         for (typo, suggestion) in [
             ("leav", ""),
             ("remov", ""),
             ("prun", ""),
             ("dwn", ""),
+            ("dem", ""),
             ("promot", " (a similar subcommand exists: 'promote')"),
         ] {
             let command = clap::Command::new("skep").subcommands(names.map(clap::Command::new));
