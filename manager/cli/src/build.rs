@@ -21,6 +21,7 @@ const PIECES_MAX: usize = 4;
 const STANDARD_INPUT: &str = "-";
 
 #[derive(Debug, Args)]
+#[command(next_display_order = None)]
 pub(super) struct Build {
     /// Name of the image, such as shop/web:2
     #[arg(long = "tag", short, value_name = "NAME")]

@@ -75,6 +75,17 @@ mod tests {
         }
     }
 
+    /// The doc comment of a struct of options would replace it.
+    #[test]
+    fn deferred_commands_keep_their_description() {
+        let mut built = crate::command();
+        built.build();
+        for command in crate::command().get_subcommands() {
+            let after = built.find_subcommand(command.get_name()).expect("it is still there");
+            assert_eq!(command.get_about(), after.get_about());
+        }
+    }
+
     #[test]
     fn every_visible_command_and_argument_is_described() {
         fn check(command: &clap::Command) {

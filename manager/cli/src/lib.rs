@@ -108,6 +108,10 @@ enum Command {
     )]
     Network(network::NetworkCommand),
     /// Show the health of the cluster, and what needs attention
+    #[command(after_help = "\
+Examples:
+  skep status
+  skep status --format json")]
     Status {
         /// Output format: table or json
         #[arg(long, default_value = "table")]
@@ -131,6 +135,10 @@ Examples:
     /// Watch the resource usage of nodes, services and tasks
     Top,
     /// Print the logs of services or tasks, merged by time
+    #[command(after_help = "\
+Examples:
+  skep logs -f web
+  skep logs --tail 100 --since 10m web db")]
     Logs(service_logs::Logs),
     /// Start the web dashboard, and print an address to log in
     Dashboard(dashboard::Dashboard),

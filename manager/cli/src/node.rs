@@ -17,7 +17,13 @@ use std::time::Duration;
 #[derive(Debug, Subcommand)]
 pub(super) enum NodeCommand {
     /// List nodes
-    #[command(alias = "list")]
+    #[command(
+        alias = "list",
+        after_help = "\
+Examples:
+  skep node ls
+  skep node ls --filter role=manager"
+    )]
     Ls(Ls<NodeFilter>),
     /// Show detailed information about nodes
     Inspect(Inspect),

@@ -47,7 +47,13 @@ Examples:
     )]
     Create(Box<Create>),
     /// List services
-    #[command(alias = "list")]
+    #[command(
+        alias = "list",
+        after_help = "\
+Examples:
+  skep service ls
+  skep service ls --filter name=web --format json"
+    )]
     Ls(Ls<ServiceFilter>),
     /// List the tasks of services, including previous tasks
     Ps {
@@ -86,6 +92,10 @@ Examples:
         service: String,
     },
     /// Change the number of replicas of services
+    #[command(after_help = "\
+Examples:
+  skep service scale web=5
+  skep service scale web=3 worker=0")]
     Scale {
         #[command(flatten)]
         waiting: WaitFlags,
@@ -105,6 +115,7 @@ Examples:
 }
 
 #[derive(Debug, Args)]
+#[command(next_display_order = None)]
 pub(super) struct Create {
     #[command(flatten)]
     registry_auth: RegistryAuthFlag,
@@ -115,6 +126,7 @@ pub(super) struct Create {
 }
 
 #[derive(Debug, Args)]
+#[command(next_display_order = None)]
 pub(super) struct Update {
     // First, because arguments after a group of flags would be listed under its heading.
     /// Name, ID or ID prefix of the service

@@ -20,6 +20,7 @@ const PROGRESS_PERIOD: Duration = Duration::from_secs(1);
 const PLACEMENT_LIMIT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
+#[command(next_display_order = None)]
 pub(crate) struct Run {
     #[command(flatten)]
     terminal: TerminalFlags,

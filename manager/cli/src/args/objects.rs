@@ -4,7 +4,7 @@ use super::filter::Filter;
 use super::format::{InspectFormat, ListFormat};
 use clap::{Args, Command};
 
-/// Flags of `ls`.
+// Flags of `ls`.
 #[derive(Debug, Args)]
 pub(crate) struct Ls<F: Filter> {
     /// Only print IDs

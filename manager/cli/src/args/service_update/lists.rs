@@ -17,12 +17,8 @@ use std::net::IpAddr;
 
 type Pair = (String, String);
 
-/// Before or after the other flags with the same heading.
-const FIRST: usize = 0;
-const LAST: usize = 999;
-
 macro_rules! list_flags {
-    ($($heading:ident $order:ident {$(
+    ($($heading:ident {$(
         $field:ident: $type:ty, $flag:literal $value:literal $help:literal
         $(, $parser:expr)?;
     )*})*) => {
@@ -33,7 +29,6 @@ macro_rules! list_flags {
                 value_name = $value,
                 help = $help,
                 help_heading = headings::$heading,
-                display_order = $order,
                 $(value_parser = $parser)?
             )]
             $field: Vec<$type>,
@@ -42,7 +37,7 @@ macro_rules! list_flags {
 }
 
 list_flags! {
-    CONTAINER FIRST {
+    CONTAINER {
         env_added: EnvVar, "env-add" "NAME=VALUE" "Environment variable to add or change",
             parse_env;
         env_removed: String, "env-rm" "NAME" "Environment variable to remove";
@@ -52,12 +47,12 @@ list_flags! {
         groups_added: String, "group-add" "GROUP" "Additional group of the container's user";
         groups_removed: String, "group-rm" "GROUP" "Group to remove";
     }
-    STORAGE FIRST {
+    STORAGE {
         mounts_added: Mount, "mount-add" "MOUNT"
             "Mount to add or change, such as source=data,target=/data", parse_mount;
         mounts_removed: String, "mount-rm" "TARGET" "Mount to remove, by its target path";
     }
-    NETWORKING LAST {
+    NETWORKING {
         hosts_added: Host, "host-add" "NAME:ADDRESS"
             "Entry for /etc/hosts, such as db:10.0.0.7 or db:host-gateway (the node)", parse_host;
         hosts_removed: HostPattern, "host-rm" "NAME[:ADDRESS]" "Entry of /etc/hosts to remove",
@@ -69,7 +64,7 @@ list_flags! {
         dns_search_added: String, "dns-search-add" "DOMAIN" "DNS search domain to add";
         dns_search_removed: String, "dns-search-rm" "DOMAIN" "DNS search domain to remove";
     }
-    PLACEMENT FIRST {
+    PLACEMENT {
         constraints_added: Constraint, "constraint-add" "CONSTRAINT"
             "Constraint to add, such as node.labels.zone==west";
         constraints_removed: Constraint, "constraint-rm" "CONSTRAINT" "Constraint to remove";
@@ -78,7 +73,7 @@ list_flags! {
         spread_removed: String, "placement-pref-rm" "PREFERENCE" "Placement preference to remove",
             parse_preference;
     }
-    RESOURCES LAST {
+    RESOURCES {
         generic_added: (String, u64), "generic-resource-add" "KIND=NUMBER"
             "Generic resource to reserve, such as gpu=2", parse_generic;
         generic_removed: String, "generic-resource-rm" "KIND" "Generic resource to remove";
@@ -86,7 +81,7 @@ list_flags! {
             "Ulimit to add or change, such as nofile=1024:2048", parse_ulimit;
         ulimits_removed: String, "ulimit-rm" "NAME" "Ulimit to remove";
     }
-    SECURITY LAST {
+    SECURITY {
         devices_added: Device, "device-add" "DEVICE"
             "Device of the node to add or change, such as /dev/ttyUSB0", parse_device;
         devices_removed: String, "device-rm" "TARGET"
