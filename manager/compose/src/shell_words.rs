@@ -1,7 +1,7 @@
 //! Splits a command string into words like a shell, and parses booleans.
 
 /// Whitespace separates words. Only quotes and backslashes have a special meaning: as in Docker
-/// Compose, `#` does not start a comment.
+/// Compose, `#` does not start a comment. In the crate `shlex`, it does.
 pub fn split(text: &str) -> Result<Vec<String>, &'static str> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
