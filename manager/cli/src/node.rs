@@ -22,7 +22,9 @@ pub(super) enum NodeCommand {
         after_help = "\
 Examples:
   skep node ls
-  skep node ls --filter role=manager"
+  skep node ls --filter role=manager
+  skep node ls --filter node.label=zone=west    # a label from `skep node update`
+  skep node ls --filter label=disk=ssd          # a label of Docker Engine"
     )]
     Ls(Ls<NodeFilter>),
     /// Show detailed information about nodes

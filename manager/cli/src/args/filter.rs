@@ -85,7 +85,7 @@ filters! {
         "desired-state" Desired(DockerDesiredState) = desired_state,
     }
 
-    NodeFilter, "nodes, for example node.label=zone=west; `label` is a Docker Engine label" {
+    NodeFilter, "nodes, for example node.label=zone=west" {
         "id" Id(String) = any,
         "name" Name(String) = any,
         "node.label" NodeLabel(LabelFilter) = label,
