@@ -3,6 +3,7 @@
 use tests::cluster::{WAIT_LIMIT, boot, form, rows, text, wait_running};
 use tests::hosts::{Host, Lab};
 use tests::images::testbox;
+use tests::terminal::Terminal;
 
 const ARCHIVE: &str = "/root/image.tar";
 
@@ -56,6 +57,14 @@ fn images_are_pushed_and_removed() {
     }
 
     push_and_run(&lab, "job:1");
+    let refused = host.skep(&["image", "prune"]).refused();
+    assert!(refused.contains("add --force to continue"), "{refused}");
+    let terminal = Terminal::open(&lab, host, (120, 24));
+    terminal.enter("skep image prune; echo exit $?");
+    terminal.expect("Continue? [y/N]");
+    terminal.enter("n");
+    terminal.expect("exit 0\nclient>");
+    // So the answer has kept the image.
     let pruned = host.skep(&["image", "prune", "--force"]).ok();
     assert!(pruned.contains("job:1") && !pruned.contains("box:1"), "{pruned}");
     lab.wait_for("only the copy is removed", WAIT_LIMIT, || {
