@@ -20,8 +20,8 @@ pub(crate) struct AutoscaleFlags {
     /// Minimum number of replicas [default: 1]
     #[arg(long, value_name = "NUMBER")]
     scale_min: Option<u32>,
-    /// Target CPU usage per task, such as 60% of its CPU limit. Without a limit, the percentage
-    /// refers to its CPU reservation; without both, to one core
+    /// Target CPU usage per task, as a percentage of --limit-cpu. If there is no limit, skep uses
+    /// --reserve-cpu. If neither is set, it uses one core
     #[arg(long, value_name = "PERCENT", value_parser = parse_percent)]
     scale_cpu: Option<u32>,
     /// Target memory usage per task, such as 80% of its memory limit or reservation
