@@ -54,8 +54,8 @@ pub struct ImageOptions {
 /// Options of `skep rejoin` and `skep-agent rejoin`.
 #[derive(Debug, Default, Args)]
 pub struct RejoinOptions {
-    /// Token from `skep join-token manager`; only needed if the data directory is lost. Workers also
-    /// use this token, and it does not make them managers
+    /// Token from `skep join-token manager`; only needed if the data directory is lost. Use the
+    /// manager token even if this node is a worker; it stays a worker
     #[arg(long = "manager-token", value_name = "TOKEN", requires = "manager")]
     #[arg(default_value = "", hide_default_value = true)]
     pub token: String,

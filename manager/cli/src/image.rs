@@ -32,8 +32,8 @@ pub(super) enum ImageCommand {
     },
     /// Remove unused images from all nodes
     ///
-    /// Removes unused images that are untagged, or that skep downloaded automatically for a
-    /// service. Images that are needed for a rollback are always kept.
+    /// Without --all, this removes only untagged images, and images that skep downloaded for a
+    /// service that no longer uses them. Images that are needed for a rollback are always kept.
     Prune {
         /// Also remove unused images that you have built, pushed, or pulled with `docker pull`
         #[arg(long, short)]

@@ -1,6 +1,6 @@
 //! Headings under which `service create --help` and `service update --help` list their flags. Flags
-//! without a heading are listed first, and the headings in the order of the first flag of each. With
-//! `next_display_order = None`, clap sorts the flags of each heading alphabetically.
+//! without a heading are listed first, and the headings in the order of the first flag of each.
+//! With `next_display_order = None`, clap sorts the flags of each heading alphabetically.
 
 pub(crate) const CONTAINER: &str = "Container";
 pub(crate) const CONFIGS: &str = "Configs and secrets";

@@ -23,8 +23,8 @@ pub(crate) struct Upgrade {
     /// Only upgrade this node, and skip the check that all nodes are healthy
     #[arg(long = "node", value_name = "NODE")]
     nodes: Vec<String>,
-    /// SSH user on the nodes, who must be root or have sudo without a password [default: the USER
-    /// of `--host ssh://USER@HOST` or of the context; otherwise as configured for `ssh`]
+    /// SSH user on the nodes, who must be root or have sudo without a password [default: the SSH
+    /// user that you connect to the cluster with, or else the one in ~/.ssh/config]
     #[arg(long, value_name = "USER")]
     ssh_user: Option<String>,
     /// Do not ask for confirmation
