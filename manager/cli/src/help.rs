@@ -75,7 +75,7 @@ mod tests {
         }
     }
 
-    /// The doc comment of a struct of options would replace it.
+    /// With `defer`, a doc comment on a struct of options would replace the description.
     #[test]
     fn deferred_commands_keep_their_description() {
         let mut built = crate::command();

@@ -275,11 +275,11 @@ impl Host {
     }
 
     pub fn engine_answers(&self) -> bool {
-        self.engine_has("/_ping")
+        self.engine_returns_ok("/_ping")
     }
 
     pub fn has_image(&self, reference: &str) -> bool {
-        self.engine_has(&format!("/images/{reference}/json"))
+        self.engine_returns_ok(&format!("/images/{reference}/json"))
     }
 
     pub fn engine_log(&self, lines: usize) -> String {
@@ -323,7 +323,7 @@ impl Host {
         ends
     }
 
-    fn engine_has(&self, path: &str) -> bool {
+    fn engine_returns_ok(&self, path: &str) -> bool {
         self.get_from_engine(path).is_ok_and(|answer| answer.starts_with("HTTP/1.0 200"))
     }
 
