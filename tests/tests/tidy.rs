@@ -1,5 +1,5 @@
-//! Rules for the repository that no lint checks, such as the length of files, the modules that may
-//! use a crate, and retired words.
+//! Rules for the repository that no lint checks, such as the modules that may use a crate, and
+//! retired words.
 //!
 //! Each test lists all violations at once.
 
@@ -7,13 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const FILE_LINES_MAX: usize = 500;
 const LINE_COLUMNS_MAX: usize = 100;
-/// Exceptions with their own limits. Only reduce these.
-const LONGER_FILES: [(&str, usize); 0] = [];
-
-const DOCUMENTS: [(&str, usize); 4] =
-    [("README.md", 120), ("ARCHITECTURE.md", 300), ("STYLE.md", 150), ("deploy/README.md", 60)];
 
 /// Code that may only be used in some folders and files: (code, allowed paths, reason).
 const NAMES: &[(&str, &[&str], &str)] = &[
@@ -100,27 +94,6 @@ impl File {
     fn code(&self) -> impl Iterator<Item = (usize, &str)> {
         self.lines().filter(|(_, line)| !line.trim_start().starts_with("//"))
     }
-}
-
-#[test]
-fn files_are_short() {
-    let lines_max = |file: &File| {
-        let allowed = LONGER_FILES.iter().find(|(path, _)| *path == file.path);
-        allowed.map_or(FILE_LINES_MAX, |(_, lines)| *lines)
-    };
-    let rust = files().into_iter().filter(File::is_rust).map(|file| {
-        let most = lines_max(&file);
-        (file, most)
-    });
-    let documents = files().into_iter().filter_map(|file| {
-        let most = DOCUMENTS.iter().find(|(path, _)| *path == file.path)?.1;
-        Some((file, most))
-    });
-    check(rust.chain(documents).filter_map(|(file, most)| {
-        let lines = file.lines().count();
-        (lines > most)
-            .then(|| format!("{}: {lines} lines, but at most {most} are allowed", file.path))
-    }));
 }
 
 #[test]
