@@ -7,6 +7,7 @@ mod handle;
 pub(crate) mod logs;
 pub(crate) mod netcheck;
 pub(crate) mod operations;
+mod paths;
 pub(crate) mod session;
 pub(crate) mod streams;
 mod task_executor;

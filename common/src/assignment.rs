@@ -27,6 +27,9 @@ pub struct Assignment {
     /// The node has reported the task as running, perhaps before a restart of its agent.
     #[serde(default)]
     pub was_running: bool,
+    /// The container gets the anonymous volumes of the slot's previous container on the node.
+    #[serde(default)]
+    pub keeps_anonymous_volumes: bool,
 }
 
 impl Assignment {

@@ -6,6 +6,8 @@
 use crate::assignment::Assignment;
 use crate::container::{ContainerSpec, MountSource};
 use crate::platform::Platform;
+use crate::service::Service;
+use crate::task::Slot;
 use std::sync::Arc;
 
 const OPEN: &str = "{{";
@@ -83,6 +85,37 @@ pub struct PlaceholderError {
 /// Whether the text contains a placeholder, so that its final value is not known yet.
 pub fn has_placeholders(text: &str) -> bool {
     text.contains(OPEN)
+}
+
+/// The text as all tasks of the slot get it, on any node. `None`: it depends on the node or on the
+/// task, or it is invalid.
+pub fn expand_for_slot(text: &str, service: &Service, slot: Slot) -> Option<String> {
+    let labels = &service.spec.labels;
+    let mut expanded = String::new();
+    for part in parts(text).ok()? {
+        expanded += &match part {
+            Part::Text(text) => text.to_owned(),
+            Part::Label(label) => labels.get(label)?.clone(),
+            Part::OptionalLabel(label) => labels.get(label).cloned().unwrap_or_default(),
+            Part::Key(Key::ServiceId) => service.id.to_string(),
+            Part::Key(Key::ServiceName) => service.spec.name.to_string(),
+            Part::Key(Key::TaskSlot) => slot.to_string(),
+            Part::Key(
+                Key::NodeId
+                | Key::NodeHostname
+                | Key::NodeArchitecture
+                | Key::NodeOs
+                | Key::TaskId
+                | Key::TaskName,
+            ) => return None,
+        };
+    }
+    Some(expanded)
+}
+
+/// Whether each slot of a service gets another text.
+pub fn depends_on_slot(text: &str) -> bool {
+    has_placeholders(text) && parts(text).is_ok_and(|it| it.contains(&Part::Key(Key::TaskSlot)))
 }
 
 impl Assignment {

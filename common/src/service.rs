@@ -2,14 +2,15 @@
 
 use crate::automation::{AutoUpdate, Automation, Autoscale, Schedule};
 use crate::constraint::Constraint;
-use crate::container::{ContainerSpec, HealthCheck};
+use crate::container::{Access, ContainerSpec, HealthCheck, MountSource};
 use crate::cron::TimeZone;
 use crate::id::{NetworkId, ServiceId, Version};
 use crate::name::Name;
 use crate::network::{Attachment, EndpointMode, INGRESS, Port, PortMode, Protocol};
+use crate::node::Node;
 use crate::resources::{GenericResources, Resources};
 use crate::time::Stamp;
-use crate::update::{Update, UpdatePolicy};
+use crate::update::{Update, UpdateOrder, UpdatePolicy};
 use crate::volume::VolumePolicy;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -57,8 +58,24 @@ impl ServiceSpec {
         ServiceSpec::of_task(name, mode, Arc::new(task))
     }
 
+    pub fn is_one_off(&self) -> bool {
+        self.labels.contains_key(ONE_OFF_LABEL)
+    }
+
     pub fn is_update_hook(&self) -> bool {
         self.labels.contains_key(UPDATE_HOOK_LABEL)
+    }
+
+    /// Whether the service is at-most-one unless the user says otherwise. Its replacement can start
+    /// on any node, and would write to the same files as a task that is only disconnected.
+    pub fn is_at_most_one_by_default(&self) -> bool {
+        let is_single = self.mode == (Mode::Replicated { replicas: 1 }) && self.autoscale.is_none();
+        is_single && !self.starts_first() && self.task.writes_to_shared_storage()
+    }
+
+    /// Whether an update or a rollback runs a task beside the one that it replaces.
+    pub fn starts_first(&self) -> bool {
+        [&self.update, &self.rollback].iter().any(|it| it.order == UpdateOrder::StartFirst)
     }
 
     pub fn has_automation(&self) -> bool {
@@ -130,7 +147,8 @@ spec! {
     at_most_one: bool,
     /// By full network name. Ignored if the container's network is `host` or `none`.
     networks: BTreeMap<String, Attachment>,
-    /// By volume name. Without an entry, the policy depends on the number of tasks.
+    /// By the name of a volume, or by the path on the node. Without an entry, the policy depends on
+    /// the number of tasks.
     volume_policies: BTreeMap<String, VolumePolicy>,
     /// Ports in host mode. The managers copy them from the service, because containers are created
     /// with them.
@@ -144,6 +162,11 @@ impl TaskSpec {
     /// placement and restart settings allow that.
     pub fn is_satisfied_by(&self, other: &TaskSpec) -> bool {
         self.fixed_fields() == other.fixed_fields()
+    }
+
+    /// Whether the node matches all constraints.
+    pub fn allows(&self, node: &Node) -> bool {
+        self.constraints.iter().all(|it| it.matches(&node.attributes()))
     }
 
     /// For a command that runs once beside the service: without what would conflict with the
@@ -160,6 +183,19 @@ impl TaskSpec {
             (it.aliases, it.ipv4_address, it.ipv6_address) = (Vec::new(), None, None);
         }
         task
+    }
+
+    fn writes_to_shared_storage(&self) -> bool {
+        let is_declared = |source| self.volume_policies.get(source) == Some(&VolumePolicy::Shared);
+        let mut writable = self.container.mounts.iter().filter(|it| it.access == Access::ReadWrite);
+
+        writable.any(|mount| match &mount.source {
+            MountSource::Bind(bind) => is_declared(&bind.path),
+            MountSource::Volume(volume) => {
+                volume.is_on_network() || volume.name.as_ref().is_some_and(is_declared)
+            }
+            MountSource::Tmpfs(_) => false,
+        })
     }
 
     /// The fields that cannot change while a task runs.

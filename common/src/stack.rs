@@ -1,10 +1,11 @@
 //! Stacks: services, configs, secrets and networks that are deployed and removed together.
 
 use crate::config::NewConfig;
-use crate::id::TaskId;
+use crate::id::{NodeId, TaskId};
 use crate::name::Name;
 use crate::network::NetworkSpec;
 use crate::service::ServiceSpec;
+use crate::status::VolumeLocation;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StackSpec {
@@ -19,12 +20,16 @@ pub struct StackSpec {
     pub prune: bool,
     /// The user selected only some services: the deployment ignores all others of the stack.
     pub is_partial: bool,
+    /// The node that has the files to which relative paths refer. `None`: another machine.
+    pub node: Option<NodeId>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServicePlan {
     pub name: Name,
     pub action: PlannedAction,
+    /// After the deployment.
+    pub volumes: Vec<VolumeLocation>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -57,6 +57,24 @@ pub struct TaskView {
     pub failure: Option<Failure>,
     /// An error, what the task waits for, or the current activity. Often empty.
     pub remark: String,
+    /// The node to which the task is tied, and by what: `rasp2 (volume shop_data)`. Often empty.
+    pub home: String,
+}
+
+/// Where the data of a service's mount is, and what that means for its tasks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VolumeLocation {
+    /// `volume shop_data`, `bind mount /srv/pg`
+    pub volume: String,
+    /// The name of the home node. Empty: it has none, or none yet.
+    pub home: String,
+    pub explanation: String,
+}
+
+impl std::fmt::Display for VolumeLocation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}: {}", self.volume, self.explanation)
+    }
 }
 
 impl TaskView {
@@ -107,6 +125,7 @@ pub struct Diagnosis {
     pub service: String,
     pub status: ServiceStatus,
     pub findings: Vec<Finding>,
+    pub volumes: Vec<VolumeLocation>,
 }
 
 /// One cause, with all tasks that have it.

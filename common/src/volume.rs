@@ -1,81 +1,225 @@
-//! Named volumes and the nodes that store their data.
+//! Data that exists on one node, and the nodes that have it.
+//!
+//! "Volume" has the meaning of `volumes` in a Compose file here: a named volume or a bind mount.
+//! Devices belong to a node in the same way, so they are recorded as volumes too.
 
-use crate::container::VolumeMount;
+mod paths;
+
+pub use paths::{PathState, is_system_path, parent_paths};
+
+use crate::container::{ContainerSpec, MountSource, VolumeMount};
 use crate::id::NodeId;
-use crate::placeholder::has_placeholders;
-use crate::time::Stamp;
+use crate::name::Name;
+use crate::time::{Stamp, Timestamp};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
-
-/// Whether every node sees the same data.
-fn is_network_file_system(name: &str) -> bool {
-    let names = "9p beegfs ceph cifs davfs fuse.sshfs glusterfs lustre nfs nfs4 smb3 smbfs";
-    names.split(' ').any(|it| it == name)
-}
+use std::collections::{BTreeMap, BTreeSet};
 
 string_enum! {
-    /// How strictly a task is placed on the node that has a volume's data.
+    /// Where the tasks that mount a volume may run.
     VolumePolicy {
+        /// All of them only on its home.
         Strict "strict",
-        /// On that node if possible.
+        /// On its home if possible.
         Preferred "preferred",
-        /// On any node; each node has its own data.
+        /// On any node: each node has its own data, such as a cache.
         None "none",
+        /// On any node: all nodes see the same data, as with NFS.
+        Shared "shared",
     }
 }
 
-/// A volume that exists, or existed, on some node and was not removed by a user.
+string_enum! {
+    VolumeKind {
+        Named "volume",
+        Bind "bind mount",
+        Device "device",
+    }
+}
+
+/// Identifies a volume in the cluster: `shop_data`, `/srv/pg` or `zigbee:/dev/ttyUSB0`.
+///
+/// Services that mount the same name or path share the data. A path with the name of a service
+/// before it belongs to that service alone.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct VolumeName(String);
+
+impl VolumeName {
+    pub fn new(text: impl Into<String>) -> VolumeName {
+        VolumeName(text.into())
+    }
+
+    pub fn of_service(service: &Name, path: &str) -> VolumeName {
+        VolumeName(format!("{service}:{path}"))
+    }
+
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// The name or the path on the node.
+    pub fn source(&self) -> &str {
+        self.0.find('/').map_or(&self.0, |start| &self.0[start..])
+    }
+
+    pub fn kind(&self) -> VolumeKind {
+        let source = self.source();
+        if source.starts_with("/dev/") {
+            VolumeKind::Device
+        } else if source.starts_with('/') {
+            VolumeKind::Bind
+        } else {
+            VolumeKind::Named
+        }
+    }
+
+    pub fn is_of_one_service(&self) -> bool {
+        self.source() != self.0
+    }
+
+    /// `volume shop_data`, `bind mount /srv/pg`
+    pub fn describe(&self) -> String {
+        format!("{} {}", self.kind(), self.source())
+    }
+}
+
+impl std::fmt::Display for VolumeName {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.pad(&self.0)
+    }
+}
+
+/// A volume that a service is going to create, or that some node has and no user has removed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Volume {
-    pub name: String,
-    /// `None`: the engine's default driver.
-    pub driver: Option<String>,
-    pub options: BTreeMap<String, String>,
-    pub labels: BTreeMap<String, String>,
+    pub name: VolumeName,
+    pub options: VolumeOptions,
     pub created: Stamp,
-    /// The node where a task that is bound to the data runs, or ran last.
-    pub home: Option<NodeId>,
+    /// Where the data is. Only a user's command changes it once a task may have written there.
+    pub home: Option<Home>,
+    /// The services that keep their data in it, each with the path in its containers. They stay
+    /// listed after they were scaled up or removed, so that they keep their home.
+    pub owners: BTreeMap<Name, String>,
+    /// The home and all other nodes with a volume of this name.
     pub holders: BTreeMap<NodeId, VolumeHolder>,
 }
 
+/// The settings of a named volume.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct VolumeOptions {
+    /// `None`: the engine's default driver.
+    pub driver: Option<String>,
+    pub driver_options: BTreeMap<String, String>,
+    pub labels: BTreeMap<String, String>,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Home {
+    pub node: NodeId,
+    pub reason: HomeReason,
+}
+
+string_enum! {
+    /// How a volume got its home. The text follows the node's name.
+    HomeReason {
+        FirstTask "where its first task was placed",
+        ExistingData "where it existed before its first task",
+        RelativePath "where the Compose file with the relative path was deployed",
+        Command "which a user has chosen",
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeHolder {
     pub since: Stamp,
     pub phase: VolumeHolderPhase,
+    /// Set after `skep node rm`. The data is still on the machine's disk.
+    pub removed_node: Option<NodeIdentity>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeHolderPhase {
+    /// A task is going to create it, or may have done so without a report yet.
+    Expected,
+    /// The node has had it. If the node does not have it now, data is missing.
     Kept,
     /// A user removed the volume, and the node has yet to delete it.
     Leaving,
 }
 
+/// What identifies a machine that is no longer a member, in case it joins again as a new node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeIdentity {
+    pub name: Name,
+    pub hostname: String,
+    /// A node that was a member before this time is another machine.
+    pub left_at: Timestamp,
+}
+
 impl Volume {
-    pub fn of_mount(name: &str, mount: &VolumeMount, created: Stamp) -> Volume {
+    pub fn new(name: VolumeName, options: VolumeOptions, created: Stamp) -> Volume {
         Volume {
-            name: name.to_owned(),
-            driver: mount.driver.clone(),
-            options: mount.options.clone(),
-            labels: mount.labels.clone(),
+            name,
+            options,
             created,
             home: None,
+            owners: BTreeMap::new(),
             holders: BTreeMap::new(),
         }
     }
 
+    pub fn home_node(&self) -> Option<NodeId> {
+        self.home.map(|it| it.node)
+    }
+
+    pub fn phase_on(&self, node: NodeId) -> Option<VolumeHolderPhase> {
+        self.holders.get(&node).map(|it| it.phase)
+    }
+
     pub fn is_leaving(&self, node: NodeId) -> bool {
-        self.holders.get(&node).is_some_and(|it| it.phase == VolumeHolderPhase::Leaving)
+        self.phase_on(node) == Some(VolumeHolderPhase::Leaving)
     }
 }
 
 impl VolumeMount {
-    /// The name, if the data exists only on the node that created the volume. `None` also for names
-    /// with placeholders: only the node knows the final name, so tasks are not bound to the data.
-    pub fn local_name(&self) -> Option<&str> {
-        let is_local = self.driver.as_deref().is_none_or(|it| it == "local");
-        let is_shared = self.options.get("type").is_some_and(|it| is_network_file_system(it));
-        self.name.as_deref().filter(|name| is_local && !is_shared && !has_placeholders(name))
+    /// Whether every node sees the same data.
+    pub fn is_on_network(&self) -> bool {
+        let file_systems =
+            "9p beegfs ceph cifs davfs fuse.sshfs glusterfs lustre nfs nfs4 smb3 smbfs";
+        let is_network_type = |given: &String| file_systems.split(' ').any(|it| it == given);
+        let has_plugin = self.driver.as_deref().is_some_and(|it| it != "local");
+
+        has_plugin || self.options.get("type").is_some_and(is_network_type)
+    }
+
+    pub fn volume_options(&self) -> VolumeOptions {
+        VolumeOptions {
+            driver: self.driver.clone(),
+            driver_options: self.options.clone(),
+            labels: self.labels.clone(),
+        }
+    }
+}
+
+impl ContainerSpec {
+    /// The paths in the container that get an anonymous volume: mounts without a source, and each
+    /// `VOLUME` of the image that no mount replaces.
+    pub fn anonymous_volumes<'a>(
+        &'a self,
+        of_image: impl IntoIterator<Item = &'a String>,
+    ) -> BTreeSet<&'a str> {
+        let of_image = of_image.into_iter().map(|it| it.trim_end_matches('/'));
+        let mut targets: BTreeSet<&str> = of_image.collect();
+
+        for mount in &self.mounts {
+            let target = mount.target.trim_end_matches('/');
+            if matches!(&mount.source, MountSource::Volume(it) if it.name.is_none()) {
+                targets.insert(target);
+            } else {
+                targets.remove(target);
+            }
+        }
+        targets
     }
 }
 
@@ -89,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_local_named_volumes_bind_tasks_to_a_node() {
+    fn network_volumes_are_recognized_by_driver_and_type() {
         let named = VolumeMount { name: Some("data".to_owned()), ..VolumeMount::default() };
         let with_driver =
             |driver: &str| VolumeMount { driver: Some(driver.to_owned()), ..named.clone() };
@@ -98,17 +242,29 @@ mod tests {
             VolumeMount { options, ..named.clone() }
         };
         let cases = [
-            (named.clone(), true),
-            (with_driver("local"), true),
-            (with_driver("rclone"), false),
-            (with_type("none"), true),
-            (with_type("tmpfs"), true),
-            (with_type("nfs"), false),
-            (VolumeMount::default(), false),
-            (VolumeMount { name: Some("v-{{.Task.Slot}}".to_owned()), ..named.clone() }, false),
+            (named.clone(), false),
+            (with_driver("local"), false),
+            (with_driver("rclone"), true),
+            (with_type("none"), false),
+            (with_type("tmpfs"), false),
+            (with_type("nfs"), true),
         ];
-        for (mount, is_local) in cases {
-            assert_eq!(mount.local_name().is_some(), is_local, "{mount:?}");
+        for (mount, is_on_network) in cases {
+            assert_eq!(mount.is_on_network(), is_on_network, "{mount:?}");
+        }
+    }
+
+    #[test]
+    fn a_name_shows_its_kind_and_source() {
+        for (name, described, is_of_one_service) in [
+            ("shop_data", "volume shop_data", false),
+            ("/srv/a:b", "bind mount /srv/a:b", false),
+            ("replica:/srv/pg", "bind mount /srv/pg", true),
+            ("zigbee:/dev/ttyUSB0", "device /dev/ttyUSB0", true),
+        ] {
+            let name = VolumeName::new(name);
+            assert_eq!(name.describe(), described);
+            assert_eq!(name.is_of_one_service(), is_of_one_service, "{name}");
         }
     }
 }

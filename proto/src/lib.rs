@@ -27,3 +27,6 @@ pub mod metadata {
 pub mod v1 {
     tonic::include_proto!("skep.v1");
 }
+
+/// The status of a request that puts data at risk, and that the user has not confirmed.
+pub const NEEDS_CONFIRMATION: tonic::Code = tonic::Code::Aborted;

@@ -32,7 +32,7 @@ impl Digest {
         Digest { hex }
     }
 
-    pub(crate) fn hex(&self) -> &str {
+    pub fn hex(&self) -> &str {
         &self.hex
     }
 

@@ -2,6 +2,7 @@
 
 mod stream;
 
+use crate::agent::paths::{self, PathStates};
 use crate::agent::{AgentConfig, DisconnectReason, Membership};
 use crate::engine::watch::{EngineWatchHandle, NodeReport};
 use crate::{agent::streams::StreamRequest, network::address};
@@ -78,6 +79,9 @@ pub(crate) struct Session {
     /// Nodes that have stopped sending heartbeats to this one.
     pub(crate) unresponsive_peers: watch::Receiver<BTreeSet<NodeId>>,
     pub(crate) loads: watch::Receiver<v1::Loads>,
+    /// The paths that the leader asks for, and what this node has there.
+    inspected_paths: watch::Sender<BTreeSet<String>>,
+    path_states: watch::Receiver<PathStates>,
     pub(crate) rng: IdGen,
     /// The address of a leader whose node has stopped responding, and since when.
     lost_leader: Option<(String, Instant)>,
@@ -115,6 +119,14 @@ pub(crate) fn start(
 ) -> SessionHandle {
     let (events, received_events) = mpsc::channel(EVENTS_MAX);
     let (reports, received_reports) = mpsc::channel(REPORTS_MAX);
+    let (inspected_paths, path_requests) = watch::channel(BTreeSet::new());
+    let (path_reports, path_states) = watch::channel(PathStates::new());
+    scope.spawn_until_cancelled(
+        "paths",
+        OnFailure::StopScope,
+        paths::report(path_requests, path_reports),
+    );
+
     let session = Session {
         kind: config.kind,
         address: config.address,
@@ -129,6 +141,8 @@ pub(crate) fn start(
         health: engine.health.clone(),
         unresponsive_peers,
         loads,
+        inspected_paths,
+        path_states,
         lost_leader: None,
         peers_digest: None,
         assigned: None,

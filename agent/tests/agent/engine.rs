@@ -113,6 +113,7 @@ impl TestEngine {
             desired: DesiredState::Running,
             target_ports: Vec::new(),
             was_running: false,
+            keeps_anonymous_volumes: false,
             addresses: [].into(),
             spec: Arc::new(TaskSpec::of_container(spec)),
         }

@@ -362,6 +362,7 @@ fn read(of: agent_message::Of) -> (Received, Option<manager_message::Of>) {
             (Received::Images(names.collect()), None)
         }
         agent_message::Of::Loads(_) => (Received::Loads, None),
+        agent_message::Of::Paths(_) => panic!("this manager asks for no paths"),
         agent_message::Of::Volumes(volumes) => (Received::Volumes(volumes.names), None),
         agent_message::Of::Description(description) => (Received::Description(description), None),
         agent_message::Of::Disconnect(disconnect) => {
@@ -381,6 +382,7 @@ pub(crate) fn assignment(task: u64, image: &str, desired: DesiredState) -> Assig
         desired,
         target_ports: Vec::new(),
         was_running: false,
+        keeps_anonymous_volumes: false,
         addresses: [].into(),
         spec: Arc::new(TaskSpec::of_container(ContainerSpec::of_image(image.parse().unwrap()))),
     }

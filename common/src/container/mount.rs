@@ -36,6 +36,9 @@ pub struct BindMount {
     /// `None`: the engine's default, `rprivate`.
     pub propagation: Option<Propagation>,
     pub recursion: Recursion,
+    /// The path was relative to a Compose file, so only the node that deployed the file has it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_relative: bool,
 }
 
 impl BindMount {
@@ -80,7 +83,7 @@ string_enum! {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct VolumeMount {
-    /// `None`: an anonymous volume per task, removed with the task.
+    /// `None`: an anonymous volume, which is removed with the last container of its slot.
     pub name: Option<String>,
     pub driver: Option<String>,
     pub options: BTreeMap<String, String>,

@@ -32,6 +32,8 @@ pub struct NodeImage {
     /// One of the digests, which may be in no registry: the containerd image store lists one for
     /// each image, even for a local build.
     pub unconfirmed_digest: Option<String>,
+    /// The paths that the image declares with `VOLUME`.
+    pub volumes: Vec<String>,
 }
 
 impl NodeImage {

@@ -19,6 +19,7 @@ fn assignment() -> Assignment {
         desired: DesiredState::Running,
         target_ports: Vec::new(),
         was_running: false,
+        keeps_anonymous_volumes: false,
         addresses: [].into(),
         spec: Arc::new(TaskSpec::of_container(container)),
     }

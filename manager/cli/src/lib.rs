@@ -9,6 +9,7 @@ mod build;
 mod ca;
 mod cluster;
 mod configs;
+mod confirmation;
 mod context;
 mod cron;
 mod dashboard;

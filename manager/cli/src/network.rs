@@ -167,8 +167,13 @@ async fn reconnect(
     let mut spec = service.spec.clone();
     change(&mut Arc::make_mut(&mut spec.task).networks, network)
         .map_err(|it| CliError::Failed(format!("{name} is {it} connected to {network}")))?;
-    let update =
-        service::send_update(target, (&name, &service), (spec, ResolveImage::Never), &waiting);
+    let update = service::send_update(
+        target,
+        (&name, &service),
+        (spec, ResolveImage::Never),
+        Default::default(),
+        &waiting,
+    );
     Box::pin(update).await
 }
 

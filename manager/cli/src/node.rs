@@ -4,12 +4,14 @@ use super::args::choices::{AVAILABILITIES, ROLES, choice};
 use super::args::filter::{NodeFilter, TaskFilter};
 use super::args::objects::{Inspect, Ls, Names};
 use super::args::pairs::parse_label;
+use super::confirmation::ConfirmFlag;
+use super::progress::{WaitFlags, WaitTarget, wait_until_converged};
 use super::render::{node_json, nodes, tasks};
 use super::views::{NodeView, convert_all};
 use super::{CliError, Target, out, service::list_tasks, warn_if_stale};
 use clap::{Args, Subcommand};
 use common::node::{Availability, Role};
-use common::{Stamp, time::millis, units::parse_duration};
+use common::{ServiceId, Stamp, time::millis, units::parse_duration};
 use proto::v1;
 use runtime::command_line::RejoinOptions;
 use std::time::Duration;
@@ -45,19 +47,29 @@ Examples:
   skep node update --down-after 10s rasp2")]
     Update(Update),
     /// Promote workers to managers
-    Promote(Names),
+    Promote(RoleChange),
     /// Demote managers to workers
-    Demote(Names),
+    Demote(RoleChange),
     /// Remove nodes from the cluster
     #[command(alias = "remove")]
     Rm {
         /// Also remove nodes that are not down
         #[arg(long, short)]
         force: bool,
+        #[command(flatten)]
+        confirm: ConfirmFlag,
         /// Name, ID or ID prefix of a node
         #[arg(value_name = "NODE", required = true)]
         nodes: Vec<String>,
     },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct RoleChange {
+    #[command(flatten)]
+    confirm: ConfirmFlag,
+    #[command(flatten)]
+    nodes: Names,
 }
 
 /// Output options of `node ps`, `service ps` and `stack ps`.
@@ -101,6 +113,10 @@ pub(super) struct Update {
     #[arg(long, value_name = "ADDRESS")]
     #[arg(conflicts_with_all = ["availability", "role", "labels_put", "labels_remove", "down_after"])]
     advertise_addr: Option<String>,
+    #[command(flatten)]
+    confirm: ConfirmFlag,
+    #[command(flatten)]
+    waiting: WaitFlags,
     /// Name, ID or ID prefix of the node, or `self`
     node: String,
 }
@@ -142,16 +158,25 @@ pub(super) async fn run(target: &Target, command: NodeCommand) -> Result<(), Cli
                 labels_put: given.labels_put.into_iter().collect(),
                 labels_remove: given.labels_remove,
                 down_after_millis: given.down_after.map(millis),
+                is_confirmed: false,
             };
-            update(target, request).await?;
-            out::line(&given.node)
+            let answer = update(target, request, given.confirm).await?;
+            out::line(&given.node)?;
+
+            if given.availability == Some(Availability::Drain) && !given.waiting.detach {
+                wait_for_drain(target, &given.node, &answer, &given.waiting).await?;
+            }
+            Ok(())
         }
         NodeCommand::Promote(given) => set_role(target, given, Role::Manager).await,
         NodeCommand::Demote(given) => set_role(target, given, Role::Worker).await,
-        NodeCommand::Rm { force, nodes } => {
+        NodeCommand::Rm { force, confirm, nodes } => {
             for_each(nodes, async |node| {
-                let request = v1::RemoveNodeRequest { node: node.clone(), force };
-                warn_if_stale(target.control().await?.remove_node(request).await?);
+                let send = async |is_confirmed| {
+                    let request = v1::RemoveNodeRequest { node: node.clone(), force, is_confirmed };
+                    Ok(warn_if_stale(target.control().await?.remove_node(request).await?))
+                };
+                confirm.send(send).await?;
                 out::line(&node)
             })
             .await
@@ -168,14 +193,44 @@ pub(super) async fn find(
     Ok((convert_all(answer.nodes)?, answer.now.map(Stamp::from).unwrap_or_default()))
 }
 
-async fn update(target: &Target, request: v1::UpdateNodeRequest) -> Result<(), CliError> {
-    let answer = warn_if_stale(target.control().await?.update_node(request).await?);
+async fn update(
+    target: &Target,
+    request: v1::UpdateNodeRequest,
+    confirm: ConfirmFlag,
+) -> Result<v1::UpdateNodeResponse, CliError> {
+    let send = async |is_confirmed| {
+        let request = v1::UpdateNodeRequest { is_confirmed, ..request.clone() };
+        Ok(warn_if_stale(target.control().await?.update_node(request).await?))
+    };
+    let answer = confirm.send(send).await?;
     answer.warnings.iter().for_each(|it| out::warning(it));
-    Ok(())
+    Ok(answer)
 }
 
-async fn set_role(target: &Target, given: Names, role: Role) -> Result<(), CliError> {
-    for_each(given.names, async |node| {
+/// Waits until the node runs no task, and the tasks that can move run on other nodes.
+async fn wait_for_drain(
+    target: &Target,
+    node: &str,
+    drained: &v1::UpdateNodeResponse,
+    waiting: &WaitFlags,
+) -> Result<(), CliError> {
+    let services = drained.moving_services.iter().map(|it| ServiceId(*it).to_string());
+    let watched = WaitTarget {
+        what: format!("Drain of {node}"),
+        command: format!("skep node ps {node}"),
+        request: v1::WatchRequest {
+            services: services.collect(),
+            only_replicas: true,
+            drained_node: Some(drained.id),
+            ..Default::default()
+        },
+    };
+    wait_until_converged(target, &watched, waiting.verbosity(), waiting.limit()).await
+}
+
+async fn set_role(target: &Target, given: RoleChange, role: Role) -> Result<(), CliError> {
+    let RoleChange { confirm, nodes } = given;
+    for_each(nodes.names, async |node| {
         let (found, _) = find(target, vec![node.clone()]).await?;
         if found.iter().all(|it| it.spec.role == role) {
             return out::line(&nodes::role_unchanged(&node, role));
@@ -185,7 +240,7 @@ async fn set_role(target: &Target, given: Names, role: Role) -> Result<(), CliEr
             role: Some(v1::Role::from(role).into()),
             ..Default::default()
         };
-        update(target, request).await?;
+        update(target, request, confirm).await?;
         out::line(&nodes::role_changed(&node, role))
     })
     .await

@@ -1,7 +1,7 @@
 //! Waits until services have converged, and shows the progress. The managers determine both.
 
 use super::args::choices::parse_switch;
-use super::render::progress::{Line, PrintedLines, lines};
+use super::render::progress::{Line, PrintedLines, drain_lines, lines};
 use super::views::{WatchedService, convert_all};
 use super::{CliError, Target, out};
 use clap::{ArgAction, Args};
@@ -174,8 +174,12 @@ async fn read(
     while let Some(response) = responses.message().await? {
         *unavailable_since = None;
         let services: Vec<WatchedService> = convert_all(response.services)?;
-        screen.show(&lines(&services))?;
-        match Progress::try_from(response.progress.unwrap_or_default())? {
+        let progress = Progress::try_from(response.progress.unwrap_or_default())?;
+        match watched.request.drained_node {
+            Some(_) => screen.show(&drain_lines(&services, &progress))?,
+            None => screen.show(&lines(&services))?,
+        }
+        match progress {
             Progress::Converged => return Ok(()),
             Progress::Progressing { reason } => *pending = reason,
             Progress::Failed { reason, exit_code } => {

@@ -10,6 +10,7 @@ use super::args::{
     scale::Scale,
     service_update::UpdateFlags,
 };
+use super::confirmation::ConfirmFlag;
 use super::render::{history, service_json, service_page, services, tasks};
 use super::views::{ServiceView, convert_all};
 use super::{
@@ -78,6 +79,8 @@ Examples:
         #[arg(long, value_name = "VERSION")]
         to: Option<u32>,
         #[command(flatten)]
+        confirm: ConfirmFlag,
+        #[command(flatten)]
         waiting: WaitFlags,
         /// Name, ID or ID prefix of the service
         #[arg(value_name = "SERVICE")]
@@ -97,6 +100,8 @@ Examples:
   skep service scale web=5
   skep service scale web=3 worker=0")]
     Scale {
+        #[command(flatten)]
+        confirm: ConfirmFlag,
         #[command(flatten)]
         waiting: WaitFlags,
         /// Service and its new number of replicas. This pauses autoscaling; SERVICE=auto resumes it
@@ -120,6 +125,8 @@ pub(super) struct Create {
     #[command(flatten)]
     registry_auth: RegistryAuthFlag,
     #[command(flatten)]
+    confirm: ConfirmFlag,
+    #[command(flatten)]
     flags: CreateFlags,
     #[command(flatten, next_help_heading = headings::OUTPUT)]
     waiting: WaitFlags,
@@ -134,6 +141,8 @@ pub(super) struct Update {
     service: String,
     #[command(flatten)]
     registry_auth: RegistryAuthFlag,
+    #[command(flatten)]
+    confirm: ConfirmFlag,
     #[command(flatten)]
     flags: UpdateFlags,
     #[command(flatten, next_help_heading = headings::OUTPUT)]
@@ -159,14 +168,16 @@ pub(super) async fn run(target: &Target, command: ServiceCommand) -> Result<(), 
             out::write(pages.join("\n"))
         }
         ServiceCommand::Update(given) => Box::pin(update(target, *given)).await,
-        ServiceCommand::Rollback { to, waiting, service } => {
-            rollback(target, service, to, &waiting).await
+        ServiceCommand::Rollback { to, confirm, waiting, service } => {
+            rollback(target, service, to, confirm, &waiting).await
         }
         ServiceCommand::History { format, service } => {
             let (found, now) = find_one(target, service).await?;
             out::write(history::list(&found.service, now).render(&format)?)
         }
-        ServiceCommand::Scale { waiting, scales } => scale(target, &scales, &waiting).await,
+        ServiceCommand::Scale { confirm, waiting, scales } => {
+            scale(target, &scales, confirm, &waiting).await
+        }
         ServiceCommand::Rm(Names { names }) => {
             let request = v1::RemoveServicesRequest { services: names.clone() };
             warn_if_stale(target.control().await?.remove_services(request).await?);
@@ -190,11 +201,13 @@ async fn create(target: &Target, given: Create) -> Result<(), CliError> {
         random: runtime::clock::seed(),
     })?;
     given.registry_auth.apply(target, [&spec.task.container.image].into_iter()).await?;
-    let request = v1::CreateServiceRequest {
-        spec: Some(v1::ServiceSpec::from(&spec)),
-        resolve_image: v1::ResolveImage::from(given.flags.resolve_image()).into(),
+    let resolve_image = v1::ResolveImage::from(given.flags.resolve_image()).into();
+    let send = async |is_confirmed| {
+        let spec = Some(v1::ServiceSpec::from(&spec));
+        let request = v1::CreateServiceRequest { spec, resolve_image, is_confirmed };
+        Ok(warn_if_stale(target.control().await?.create_service(request).await?))
     };
-    let answer = warn_if_stale(target.control().await?.create_service(request).await?);
+    let answer = given.confirm.send(send).await?;
     answer.warnings.iter().for_each(|it| out::warning(it));
     let id = ServiceId(answer.id);
     out::line(&id.to_string())?;
@@ -257,31 +270,36 @@ pub(super) async fn list_tasks(
 }
 
 async fn update(target: &Target, given: Update) -> Result<(), CliError> {
-    let Update { service: name, registry_auth, flags, waiting } = given;
+    let Update { service: name, registry_auth, confirm, flags, waiting } = given;
     if flags.rollback {
-        return rollback(target, name, None, &waiting).await;
+        return rollback(target, name, None, confirm, &waiting).await;
     }
     let (found, _) = find_one(target, name.clone()).await?;
     let service = &found.service;
     let spec = flags.spec(&service.spec, &|name| std::env::var(name).ok())?;
     registry_auth.apply(target, [&spec.task.container.image].into_iter()).await?;
-    send_update(target, (&name, service), (spec, flags.resolve_image()), &waiting).await
+    send_update(target, (&name, service), (spec, flags.resolve_image()), confirm, &waiting).await
 }
 
 pub(super) async fn send_update(
     target: &Target,
     (name, service): (&str, &Service),
     (spec, resolve_image): (ServiceSpec, ResolveImage),
+    confirm: ConfirmFlag,
     waiting: &WaitFlags,
 ) -> Result<(), CliError> {
-    let request = v1::UpdateServiceRequest {
-        id: service.id.0,
-        version: service.version.0,
-        old: Some(v1::ServiceSpec::from(&service.spec)),
-        new: Some(v1::ServiceSpec::from(&spec)),
-        resolve_image: v1::ResolveImage::from(resolve_image).into(),
+    let send = async |is_confirmed| {
+        let request = v1::UpdateServiceRequest {
+            id: service.id.0,
+            version: service.version.0,
+            old: Some(v1::ServiceSpec::from(&service.spec)),
+            new: Some(v1::ServiceSpec::from(&spec)),
+            resolve_image: v1::ResolveImage::from(resolve_image).into(),
+            is_confirmed,
+        };
+        Ok(warn_if_stale(Box::pin(target.control().await?.update_service(request)).await?))
     };
-    let answer = warn_if_stale(Box::pin(target.control().await?.update_service(request)).await?);
+    let answer = confirm.send(send).await?;
     answer.warnings.iter().for_each(|it| out::warning(it));
     out::line(name)?;
     // If only the replica count changes, the command does not fail with an earlier update.
@@ -295,15 +313,24 @@ async fn rollback(
     target: &Target,
     service: String,
     to: Option<u32>,
+    confirm: ConfirmFlag,
     waiting: &WaitFlags,
 ) -> Result<(), CliError> {
-    let request = v1::RollBackServiceRequest { service: service.clone(), to };
-    let answer = warn_if_stale(target.control().await?.roll_back_service(request).await?);
+    let send = async |is_confirmed| {
+        let request = v1::RollBackServiceRequest { service: service.clone(), to, is_confirmed };
+        Ok(warn_if_stale(target.control().await?.roll_back_service(request).await?))
+    };
+    let answer = confirm.send(send).await?;
     out::line(&format!("{service} rolls back to version {}", answer.to))?;
     waiting.wait(target, ServiceId(answer.id), answer.reached).await
 }
 
-async fn scale(target: &Target, scales: &[Scale], waiting: &WaitFlags) -> Result<(), CliError> {
+async fn scale(
+    target: &Target,
+    scales: &[Scale],
+    confirm: ConfirmFlag,
+    waiting: &WaitFlags,
+) -> Result<(), CliError> {
     let mut fixed = Vec::new();
     for Scale { service, replicas } in scales.iter().cloned() {
         if let Some(replicas) = replicas {
@@ -313,8 +340,11 @@ async fn scale(target: &Target, scales: &[Scale], waiting: &WaitFlags) -> Result
             out::line(&format!("{service} is scaled automatically"))?;
         }
     }
-    let request = v1::ScaleServicesRequest { scales: fixed.clone() };
-    let answer = warn_if_stale(target.control().await?.scale_services(request).await?);
+    let send = async |is_confirmed| {
+        let request = v1::ScaleServicesRequest { scales: fixed.clone(), is_confirmed };
+        Ok(warn_if_stale(target.control().await?.scale_services(request).await?))
+    };
+    let answer = confirm.send(send).await?;
     out::lines(fixed.iter().map(|it| format!("{} scaled to {}", it.service, it.replicas)))?;
     for id in answer.ids {
         waiting.wait(target, ServiceId(id), None).await?;

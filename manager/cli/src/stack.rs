@@ -7,6 +7,7 @@ mod hooks;
 mod removal;
 
 use super::args::{filter::ServiceFilter, format::ListFormat, objects::Ls};
+use super::confirmation::ConfirmFlag;
 use super::service::{self, list_tasks};
 use super::service_logs;
 use super::{
@@ -74,6 +75,8 @@ Examples:
         /// Version to restore, as listed by `skep stack history` [default: the previous one]
         #[arg(long, value_name = "VERSION")]
         to: Option<u32>,
+        #[command(flatten)]
+        confirm: ConfirmFlag,
         #[command(flatten)]
         waiting: WaitFlags,
         /// Name of the stack
@@ -145,8 +148,8 @@ pub(super) async fn run(target: &Target, command: StackCommand) -> Result<(), Cl
             let answer = warn_if_stale(target.control().await?.list_stack_versions(request).await?);
             out::write(history::of_stack(&answer).render(&format)?)
         }
-        StackCommand::Rollback { to, waiting, stack } => {
-            deploy::roll_back(target, &stack, to, &waiting).await
+        StackCommand::Rollback { to, confirm, waiting, stack } => {
+            deploy::roll_back(target, &stack, to, confirm, &waiting).await
         }
         StackCommand::Logs { flags, stack } => {
             let found = services_of(target, &stack).await?;

@@ -1,11 +1,13 @@
-//! `skep volume …`: named volumes, and the nodes that store their data.
+//! `skep volume …`: volumes, and the nodes that store their data.
 
 use super::args::filter::VolumeFilter;
 use super::args::objects::{InspectJson, Ls};
 use super::args::{pairs::parse_label, unsupported_flags::UnsupportedVolumeFlags};
+use super::confirmation::ConfirmFlag;
 use super::{CliError, Target, out, progress::POLL_INTERVAL, render::volumes, warn_if_stale};
 use clap::{Args, Subcommand};
 use common::Name;
+use common::volume::{VolumeKind, VolumeName};
 use proto::v1::volume_holder::State;
 use proto::v1::{self, VolumeHolder, VolumeView};
 use std::time::Duration;
@@ -30,15 +32,30 @@ pub(super) enum VolumeCommand {
         #[arg(long, short)]
         force: bool,
     },
-    /// List named volumes and the nodes that store them
+    /// List volumes, bind mounts and devices, and the nodes that have them
     #[command(alias = "list", mut_arg("quiet", |it| it.help("Only print names")))]
     Ls(Ls<VolumeFilter>),
     /// Show detailed information about volumes
     Inspect(InspectJson),
+    /// Change the node whose copy of a volume the tasks use; this copies no data
+    #[command(after_help = "\
+Examples:
+  skep volume update --home rasp3 shop_data    # after you have copied the data to rasp3
+  skep volume update --home rasp3 /srv/photos  # after you have moved the disk")]
+    Update {
+        /// Node on which the tasks that mount the volume run from now on
+        #[arg(long, value_name = "NODE")]
+        home: String,
+        #[command(flatten)]
+        confirm: ConfirmFlag,
+        /// Name of the volume, as listed by `skep volume ls`
+        #[arg(value_name = "VOLUME")]
+        name: String,
+    },
     /// Remove volumes and their data, unless a service uses them
     #[command(alias = "remove")]
     Rm {
-        /// Only remove the volume from this node
+        /// Only remove the copy on this node; a stray copy can be removed while services run
         #[arg(long = "node", value_name = "NODE")]
         nodes: Vec<String>,
         /// Do not wait until the nodes have deleted the data
@@ -102,6 +119,18 @@ pub(super) async fn run(target: &Target, command: VolumeCommand) -> Result<(), C
         VolumeCommand::Inspect(given) => {
             out::write(volumes::inspect(&find(target, given.names).await?).render(&given.format)?)
         }
+        VolumeCommand::Update { home, confirm, name } => {
+            let send = async |is_confirmed| {
+                let request = v1::UpdateVolumeRequest {
+                    volume: name.clone(),
+                    home: home.clone(),
+                    is_confirmed,
+                };
+                Ok(warn_if_stale(target.control().await?.update_volume(request).await?))
+            };
+            confirm.send(send).await?;
+            out::line(&name)
+        }
         VolumeCommand::Rm { nodes, detach, force, forget, mut names } => {
             if force {
                 let existing = find(target, Vec::new()).await?;
@@ -111,6 +140,10 @@ pub(super) async fn run(target: &Target, command: VolumeCommand) -> Result<(), C
             warn_if_stale(target.control().await?.remove_volumes(request).await?);
             if !detach && !forget {
                 wait(target, &names).await?;
+            }
+            for name in names.iter().map(VolumeName::new).filter(|it| it.kind() == VolumeKind::Bind)
+            {
+                out::note(&format!("The files in {} stay: skep only forgets them.", name.source()));
             }
             out::lines(names.iter())
         }
@@ -122,7 +155,7 @@ async fn prune(target: &Target, filters: &[VolumeFilter], force: bool) -> Result
         let text = "prune removes a volume from all nodes: use `skep volume rm --node NODE`";
         return Err(CliError::Usage(text.to_owned()));
     }
-    let all = find(target, Vec::new()).await?.into_iter();
+    let all = find(target, Vec::new()).await?.into_iter().filter(is_named);
     let unused = all.filter(|it| it.services.is_empty() && volumes::matches(it, filters));
     let names: Vec<String> = unused.map(|it| it.name).collect();
     if names.is_empty()
@@ -134,6 +167,11 @@ async fn prune(target: &Target, filters: &[VolumeFilter], force: bool) -> Result
     warn_if_stale(target.control().await?.remove_volumes(request).await?);
     wait(target, &names).await?;
     out::lines(names.iter())
+}
+
+/// Whether Docker Engine stores it, unlike a bind mount or a device.
+pub(super) fn is_named(volume: &VolumeView) -> bool {
+    VolumeName::new(&volume.name).kind() == VolumeKind::Named
 }
 
 pub(super) async fn find(target: &Target, names: Vec<String>) -> Result<Vec<VolumeView>, CliError> {

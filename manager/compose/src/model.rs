@@ -4,7 +4,7 @@
 //! the default.
 
 use common::automation::{AutoUpdate, Autoscale, Schedule};
-use common::container;
+use common::container::Mount;
 use common::image::ImageRef;
 pub use common::network::{Attachment, Port};
 use common::network::{EndpointMode, ExposedPort, Subnet};
@@ -116,6 +116,8 @@ pub struct Service {
     pub endpoint: EndpointMode,
     pub update: UpdatePolicy,
     pub rollback: UpdatePolicy,
+    /// `x-at-most-one`. `None`: the default, which depends on the mounts.
+    pub at_most_one: Option<bool>,
     /// `x-sticky`: connections from one client go to the same task.
     pub sticky: bool,
     pub autoscale: Option<Autoscale>,
@@ -129,6 +131,7 @@ pub struct Service {
     pub network: ServiceNetwork,
     pub ports: Vec<Port>,
     pub expose: Vec<ExposedPort>,
+    /// A volume has its key in the compose file as its name.
     pub mounts: Vec<Mount>,
     pub configs: Vec<ConfigRef>,
     pub secrets: Vec<ConfigRef>,
@@ -193,20 +196,4 @@ pub struct ConfigRef {
     pub uid: Option<String>,
     pub gid: Option<String>,
     pub mode: Option<u32>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Mount {
-    /// A volume has its key in the compose file as its name.
-    pub mount: container::Mount,
-    pub scope: PathScope,
-}
-
-/// The nodes on which the path of a bind mount is valid.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PathScope {
-    /// The node on which the stack is deployed: the path was relative to a compose file or to `~`.
-    ThisNode,
-    /// Any node that runs the task: the path was absolute.
-    AnyNode,
 }

@@ -113,6 +113,7 @@ services:
       - source: /dev/a
         target: /dev/b
         permissions: r
+        x-volume-policy: none
     dns: [1.1.1.1]
     dns_opt: [a]
     dns_search: [b]
@@ -218,6 +219,7 @@ services:
           create_host_path: false
           propagation: rshared
           x-this-node: false
+          x-volume-policy: shared
       - type: volume
         source: data
         target: /b

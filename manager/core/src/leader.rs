@@ -41,6 +41,7 @@ use common::lease::QUORUM_ACK_AGE_MAX;
 use common::load::{Load, NodeLoad};
 use common::node::{DownReason, NodeDescription, NodeKind, NodeState};
 use common::task::{Observation, Task};
+use common::volume::PathState;
 use common::{IdGen, NodeId, Stamp, TaskId, Timestamp, Version};
 use pending_reports::PendingReports;
 use proposal::ProposalState;
@@ -86,6 +87,7 @@ pub enum Input {
     TaskReports { session: SessionId, number: u64, reports: Vec<(TaskId, Observation)> },
     Images { session: SessionId, images: Vec<NodeImage> },
     Volumes { session: SessionId, names: BTreeSet<String> },
+    Paths { session: SessionId, paths: BTreeMap<String, PathState> },
     Loads { session: SessionId, node: Option<NodeLoad>, tasks: Vec<(TaskId, Load)> },
     Described { session: SessionId, description: Box<NodeDescription> },
     Disconnect { session: SessionId, disconnect: Disconnect },
@@ -202,6 +204,13 @@ impl Leader {
                     self.volumes_reported(node, names);
                 }
             }
+            Input::Paths { session, paths } => {
+                if let Some(node) = self.sessions.node(session) {
+                    self.reported.set_paths(node, paths);
+                    self.planner.on_volumes_reported(node);
+                    self.plan_due = true;
+                }
+            }
             Input::Loads { session, node: load, tasks } => {
                 if let Some(node) = self.sessions.node(session) {
                     self.loads_reported(node, load, tasks, now);
@@ -304,6 +313,7 @@ impl Leader {
             return;
         };
         self.reported.set_up_to_date(id, false);
+        self.reported.forget_paths(id);
         match hello.images {
             Some(images) => self.reported.set_images(id, images),
             None => self.reported.forget_node(id),
@@ -459,6 +469,8 @@ impl Leader {
         }
         let plan = self.planner.plan(draft);
         plan.update_waiting(&mut self.waiting, &state);
+        self.reported.inspect(plan.inspected, now.at);
+        self.sessions.inspect_paths(self.reported.inspected_paths());
         self.plan_at = plan.wake_at;
         (self.plan_due, self.has_backlog) = (plan.unfinished, plan.has_backlog);
         if !plan.changes.is_empty() {

@@ -1,6 +1,7 @@
 //! Reconciles the actual state with the desired state. New services, failures and failover all take
 //! the same path.
 
+pub(crate) mod anonymous_volumes;
 mod at_most_one;
 mod autoscaler;
 pub(crate) mod crash_loop;
@@ -8,6 +9,7 @@ mod dependencies;
 pub mod draft;
 pub(crate) mod eviction;
 pub mod orchestrator;
+mod previous_writer;
 mod reaper;
 pub mod reported_state;
 pub(crate) mod restart;
@@ -22,9 +24,10 @@ use crate::planner::orchestrator::ReconcileOutcome;
 use crate::planner::scheduler::PendingReason;
 use crate::state::State;
 use crate::state::change::{Change, ConfigChange, Event, NetworkChange};
-use crate::state::volumes::local_volumes;
-use common::service::ServicePhase;
+use crate::state::homes;
+use common::service::{Service, ServicePhase};
 use common::task::Task;
+use common::volume::VolumeName;
 use common::{NodeId, ServiceId, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -49,6 +52,8 @@ pub struct Planner {
     unused_due: bool,
     /// Nodes that reported their volumes, or whose tasks with volumes changed.
     volumes_due: BTreeSet<NodeId>,
+    /// Tasks may have to follow a volume to its home, or be free to leave a node that is down.
+    homes_changed: bool,
     created_max: usize,
     autoscaler: autoscaler::Autoscaler,
 }
@@ -59,6 +64,8 @@ pub struct Plan {
     pub wake_at: Option<Timestamp>,
     /// Tasks without a node, and prepared tasks that must not start yet, each with the reason.
     pub waiting: BTreeMap<TaskId, PendingReason>,
+    /// The volumes about which the leader needs reports, to place tasks.
+    pub inspected: BTreeSet<VolumeName>,
     /// The plan reached its limit. The next plan has to continue.
     pub unfinished: bool,
     /// It has created tasks before that, so more are likely to follow.
@@ -85,9 +92,8 @@ impl Planner {
                 self.unused_due = true;
                 self.mark_changed(state, service);
                 self.autoscaler.mark_due(service);
-                // The new spec may pin its tasks to a volume.
-                let tasks = state.tasks_of(service).filter(|it| mounts_volumes(state, it));
-                self.volumes_due.extend(tasks.filter_map(|it| it.placement.node()));
+                // The new spec may give a volume an owner or a home.
+                self.homes_changed |= state.service(service).is_some_and(|it| has_volumes(it));
             }
             Event::TaskChanged { service, task, node } => {
                 self.mark_changed(state, service);
@@ -108,8 +114,7 @@ impl Planner {
             }
             Event::VolumesChanged => {
                 self.volumes_due.extend(state.nodes().map(|it| it.id));
-                // A forgotten volume no longer pins its tasks.
-                self.mark_services_on_down_nodes(state);
+                self.homes_changed = true;
             }
             Event::ConfigChanged(_) | Event::NetworkChanged(_) => self.unused_due = true,
             // Tasks that wait for an image are placed in every plan.
@@ -170,6 +175,10 @@ impl Planner {
     /// Plans all services that are marked for a check. `wake_at` is the time of the next plan if no
     /// event comes first.
     pub fn plan(&mut self, mut draft: Draft<'_>) -> Plan {
+        if std::mem::take(&mut self.homes_changed) {
+            let with_volumes = draft.state.services().filter(|it| has_volumes(it));
+            self.dirty.extend(with_volumes.map(|it| it.id));
+        }
         let unfinished = self.plan_services(&mut draft);
         self.autoscaler.plan(&mut draft);
         if std::mem::take(&mut self.unused_due) {
@@ -184,6 +193,8 @@ impl Planner {
             volumes::record_reported_volumes(&mut draft, node);
         }
         let mut waiting = scheduler::place(&mut draft);
+        self.homes_changed = draft.has_new_homes();
+        let inspected = draft.take_inspected();
         let prepared = draft.take_waiting();
         // They may wait for a task of another service, so every plan checks them.
         self.dirty.extend(prepared.keys().filter_map(|it| draft.task(*it)).map(|it| it.service));
@@ -192,7 +203,7 @@ impl Planner {
         self.timers.values().for_each(|at| draft.wake_at(*at));
         let has_backlog = unfinished && draft.created() > 0;
         let (changes, wake_at) = draft.finish();
-        Plan { changes, wake_at, waiting, unfinished, has_backlog }
+        Plan { changes, wake_at, waiting, inspected, unfinished, has_backlog }
     }
 
     /// Returns whether services are left for the next plan.
@@ -231,5 +242,11 @@ impl Planner {
 }
 
 fn mounts_volumes(state: &State, task: &Task) -> bool {
-    state.task_spec(task).is_some_and(|it| local_volumes(it).next().is_some())
+    state.task_spec(task).is_some_and(|it| homes::has_sources(it))
+}
+
+/// Tasks of previous specs may still have volumes.
+fn has_volumes(service: &Service) -> bool {
+    let mut previous = service.history.iter().map(|it| &it.spec.task);
+    homes::has_sources(&service.spec.task) || previous.any(|it| homes::has_sources(it))
 }

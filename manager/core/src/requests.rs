@@ -8,6 +8,7 @@ pub mod images;
 pub mod joining;
 pub mod networks;
 pub mod recovery;
+pub mod risks;
 mod spec;
 pub mod stacks;
 pub mod volumes;

@@ -9,6 +9,7 @@ pub mod change;
 pub mod configs;
 mod event_log;
 mod feature_level;
+pub mod homes;
 pub mod lookup;
 pub mod networks;
 mod node_tasks;
@@ -39,7 +40,7 @@ use common::resources::Resources;
 use common::secret::Secret;
 use common::service::{Service, ServicePhase, ServiceSpec, TaskSpec};
 use common::task::Task;
-use common::volume::Volume;
+use common::volume::{Volume, VolumeName};
 use common::{ConfigId, Name, NetworkId, NodeId, ServiceId, Stamp, TaskId, Version};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,7 +70,7 @@ pub struct Tables {
     #[serde(default, alias = "files")]
     pub(crate) configs: BTreeMap<ConfigId, Arc<ConfigObject>>,
     #[serde(default)]
-    pub(crate) volumes: BTreeMap<String, Arc<Volume>>,
+    pub(crate) volumes: BTreeMap<VolumeName, Arc<Volume>>,
     #[serde(default)]
     pub(crate) networks: BTreeMap<NetworkId, Arc<Network>>,
     #[serde(default)]
@@ -355,7 +356,7 @@ impl State {
             self.indexes.node_by_name.remove(node.name.as_str());
             self.tables.removed_nodes.insert(id);
             self.tables.certificate_serials.remove(&id);
-            self.remove_volume_holder(id);
+            self.record_removed_node(&node);
             self.release_node_addresses(id);
         }
     }

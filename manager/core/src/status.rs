@@ -2,18 +2,22 @@
 //! codes all depend on these functions.
 
 mod diagnosis;
+mod drain;
 mod node;
 mod problems;
 mod service;
 mod stall_reason;
 mod task;
+mod volumes;
 
 pub use diagnosis::diagnose;
+pub use drain::drain;
 pub use node::{NodeView, node};
 pub use problems::{Quorum, problems};
 pub use service::{Goal, combined, service, slots};
 pub use stall_reason::stall_reason;
 pub use task::task;
+pub use volumes::volume_locations;
 
 use crate::planner::reported_state::ReportedState;
 use crate::planner::scheduler::PendingReason;

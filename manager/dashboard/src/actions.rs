@@ -17,11 +17,15 @@ pub(crate) async fn run(api: &Api, view: &View, form: &Form) -> Reply<()> {
         (View::Service(name), "scale") => {
             let scale =
                 v1::scale_services_request::Scale { service: name.to_string(), replicas: value? };
-            control.scale_services(v1::ScaleServicesRequest { scales: vec![scale] }).await.map(drop)
+            let request = v1::ScaleServicesRequest { scales: vec![scale], is_confirmed: false };
+            control.scale_services(request).await.map(drop)
         }
         (View::Service(name), "rollback") => {
-            let request =
-                v1::RollBackServiceRequest { service: name.to_string(), to: Some(value?) };
+            let request = v1::RollBackServiceRequest {
+                service: name.to_string(),
+                to: Some(value?),
+                is_confirmed: false,
+            };
             control.roll_back_service(request).await.map(drop)
         }
         (View::Service(name), "restart") => Box::pin(restart(api, name.as_str())).await,
@@ -41,7 +45,11 @@ pub(crate) async fn run(api: &Api, view: &View, form: &Form) -> Reply<()> {
             control.update_node(request).await.map(drop)
         }
         (View::Stack(name), "rollback") => {
-            let request = v1::RollBackStackRequest { stack: name.to_string(), to: Some(value?) };
+            let request = v1::RollBackStackRequest {
+                stack: name.to_string(),
+                to: Some(value?),
+                is_confirmed: false,
+            };
             control.roll_back_stack(request).await.map(drop)
         }
         (_, _) => Err(Status::not_found("there is no such action")),
@@ -60,6 +68,7 @@ async fn restart(api: &Api, name: &str) -> Reply<()> {
         old: Some(old),
         new: Some(new),
         resolve_image: v1::ResolveImage::Never.into(),
+        is_confirmed: false,
     };
     Box::pin(api.control().update_service(request)).await.map(drop)
 }

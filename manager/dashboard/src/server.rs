@@ -136,6 +136,12 @@ async fn read_form(session: &Session, body: Incoming) -> Result<actions::Form, S
 }
 
 fn refusal(base: &str, error: &Status) -> Response<Body> {
+    if error.code() == proto::NEEDS_CONFIRMATION {
+        let risks = error.message().replace('\n', ". ");
+        let text = format!("{risks}. To do it anyway, use the command line.");
+        return html(StatusCode::CONFLICT, pages::message(base, "Not changed", &text));
+    }
+
     let (status, title) = match error.code() {
         Code::NotFound => (StatusCode::NOT_FOUND, "Not found"),
         Code::PermissionDenied => (StatusCode::FORBIDDEN, "Not allowed"),

@@ -56,7 +56,7 @@ const RULES: [(&str, &str, Access, CallTarget); 16] = [
          RemoveStacks CreateConfig SetConfigLabels RemoveConfigs GetSealingKey RemoveVolumes \
          CreateNetwork RemoveNetworks PruneNetworks CheckNetworks UpdateNode RemoveNode \
          GetJoinToken RemoveImages PruneImages Login Logout GetCa RotateCa Autolock \
-         ReadUsage RollBackStack CreateVolume AddOperator RemoveOperators \
+         ReadUsage RollBackStack CreateVolume UpdateVolume AddOperator RemoveOperators \
          ReadLoadHistory AutomateService ListNewerImages AddReceiver RemoveReceivers TestReceivers",
         Access::Users,
         CallTarget::Leader,

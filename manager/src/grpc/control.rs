@@ -4,7 +4,7 @@
 use super::middleware::{AUTHOR, CONTACTED_NODE};
 use super::{
     Reply, Services, builds, configs, dry_run, image_versions, images, logs, network_checks,
-    networks, registries, stacks,
+    networks, registries, risks, stacks,
 };
 use super::{alerts, automation, dashboard};
 use super::{
@@ -94,6 +94,7 @@ control_service! {
         prune_networks(PruneNetworksRequest) -> PruneNetworksResponse = networks::prune;
         check_networks(Empty) -> CheckNetworksResponse = network_checks::check;
         create_volume(CreateVolumeRequest, contacted) -> Empty = volumes::create;
+        update_volume(UpdateVolumeRequest, contacted) -> Empty = volumes::update;
         list_volumes(ListVolumesRequest) -> ListVolumesResponse = volumes::list;
         remove_volumes(RemoveVolumesRequest) -> Empty = volumes::remove;
         list_images(ListImagesRequest) -> ListImagesResponse = images::list;
@@ -232,8 +233,9 @@ async fn create_service(
     let resolve = ResolveImage::try_from(request.resolve_image())?;
     let mut spec: ServiceSpec = read_spec(request.spec)?;
     let mut warnings = image_versions::resolve(manager, from_mut(&mut spec), resolve).await?;
-    let created = requests::create_service(&manager.state(), spec, &mut new_ids());
-    let created = created.map_err(refused)?;
+    let state = manager.state();
+    let created = requests::create_service(&state, spec, &mut new_ids()).map_err(refused)?;
+    risks::check(&state, &created.changes, request.is_confirmed)?;
     manager.commit(created.changes).await?;
     warnings.extend(created.warnings);
     Ok(v1::CreateServiceResponse { id: created.id.0, warnings })
@@ -250,6 +252,7 @@ async fn update_service(
     let (edit, state) = ([read_spec(request.old)?, new], manager.state());
     let updated = requests::edit_service(&state, (id, version), edit);
     let (changes, more_warnings) = updated.map_err(refused)?;
+    risks::check(&state, &changes, request.is_confirmed)?;
     warnings.extend(more_warnings);
     let reached = dry_run::reached(&state, &changes, id);
     manager.commit(changes).await?;
@@ -264,6 +267,7 @@ async fn roll_back_service(
     let rolled_back = requests::roll_back(&state, &request.service, request.to);
     let (id, to, change) = rolled_back.map_err(refused)?;
     let changes = vec![change];
+    risks::check(&state, &changes, request.is_confirmed)?;
     let reached = dry_run::reached(&state, &changes, id);
     manager.commit(changes).await?;
     Ok(v1::RollBackServiceResponse { id: id.0, to, reached })
@@ -274,7 +278,9 @@ async fn scale_services(
     request: v1::ScaleServicesRequest,
 ) -> Reply<v1::ScaleServicesResponse> {
     let scales = request.scales.into_iter().map(|it| (it.service, it.replicas));
-    let changes = requests::scale(&manager.state(), &scales.collect::<Vec<_>>());
+    let state = manager.state();
+    let changes = requests::scale(&state, &scales.collect::<Vec<_>>()).map_err(refused)?;
+    risks::check(&state, &changes, request.is_confirmed)?;
     Ok(v1::ScaleServicesResponse { ids: commit_services(manager, changes).await? })
 }
 
@@ -282,7 +288,8 @@ async fn remove_services(
     manager: &Manager,
     request: v1::RemoveServicesRequest,
 ) -> Reply<v1::RemoveServicesResponse> {
-    let changes = requests::remove_services(&manager.state(), &request.services);
+    let changes =
+        requests::remove_services(&manager.state(), &request.services).map_err(refused)?;
     Ok(v1::RemoveServicesResponse { ids: commit_services(manager, changes).await? })
 }
 
@@ -290,16 +297,12 @@ async fn remove_stacks(
     manager: &Manager,
     request: v1::RemoveStacksRequest,
 ) -> Reply<v1::RemoveServicesResponse> {
-    let changes = requests::stacks::remove(&manager.state(), &request.stacks);
+    let changes = requests::stacks::remove(&manager.state(), &request.stacks).map_err(refused)?;
     Ok(v1::RemoveServicesResponse { ids: commit_services(manager, changes).await? })
 }
 
 /// Returns the IDs of the changed services.
-async fn commit_services(
-    manager: &Manager,
-    changes: Result<Vec<Change>, RequestError>,
-) -> Reply<Vec<u64>> {
-    let changes = changes.map_err(refused)?;
+async fn commit_services(manager: &Manager, changes: Vec<Change>) -> Reply<Vec<u64>> {
     let service = |change: &Change| {
         let (Change::SetServiceSpec { service, .. } | Change::RemoveService { service, .. }) =
             change
@@ -334,8 +337,17 @@ async fn update_node(
     }
     retry_on_conflict(|| async {
         let (changes, warnings) = manager.update_node(&given, update.clone()).map_err(refused)?;
+        let state = manager.state();
+        risks::check(&state, &changes, request.is_confirmed)?;
+
+        let mut moving_services = Vec::new();
+        if update.availability == Some(Availability::Drain) {
+            let drained = dry_run::apply_changes(&state, &changes);
+            let movable = requests::risks::movable_services(&drained, id);
+            moving_services.extend(movable.iter().map(|it| it.0));
+        }
         manager.commit(changes).await?;
-        Ok(v1::UpdateNodeResponse { id: id.0, warnings })
+        Ok(v1::UpdateNodeResponse { id: id.0, warnings, moving_services })
     })
     .await
 }
@@ -348,6 +360,8 @@ async fn remove_node(
     let given = resolve(&request.node, contacted);
     let changes = requests::remove_node(&manager.state(), &given, request.force);
     let (mut changes, state) = (changes.map_err(refused)?, manager.state());
+    risks::check(&state, &changes, request.is_confirmed)?;
+
     let new_key = Change::SetPeerKey { key: crate::manager::new_peer_key() };
     if manager.cluster()?.peer_key.is_some() && state.nodes_too_old_for(&new_key).is_none() {
         changes.push(new_key);

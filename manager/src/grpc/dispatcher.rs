@@ -209,6 +209,7 @@ fn read(
         Of::Volumes(volumes) => {
             Input::Volumes { session, names: limits::list(volumes.names).into_iter().collect() }
         }
+        Of::Paths(paths) => Input::Paths { session, paths: paths.try_into()? },
         Of::Loads(v1::Loads { node, tasks }) => {
             let tasks = tasks.into_iter().map(|(id, it)| Ok((TaskId(id), it.try_into()?)));
             let node = node.map(TryInto::try_into).transpose()?;
@@ -275,6 +276,9 @@ fn write(command: AgentCommand, leader: NodeId) -> v1::ManagerMessage {
         AgentCommand::Assignments(set) => Of::Assignments((&set).into()),
         AgentCommand::RemoveVolumes(names) => {
             Of::RemoveVolumes(v1::Volumes { names: names.into_iter().collect() })
+        }
+        AgentCommand::InspectPaths(paths) => {
+            Of::InspectPaths(v1::StringList { words: paths.into_iter().collect() })
         }
         AgentCommand::StatusesCommitted(number) => Of::TaskReportsCommitted(number),
         AgentCommand::Membership(membership) => Of::Membership(write_membership(&membership)),

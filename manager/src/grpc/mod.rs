@@ -26,6 +26,7 @@ mod operators;
 mod raft;
 mod rate_limits;
 mod registries;
+mod risks;
 mod stacks;
 mod status;
 mod status_stream;

@@ -90,7 +90,12 @@ pub(super) fn cost(message: &v1::AgentMessage) -> Duration {
     let base = match message.of {
         Some(Of::Hello(_) | Of::Description(_) | Of::Disconnect(_)) => WRITE_COST,
         Some(
-            Of::Heartbeat(_) | Of::TaskReports(_) | Of::Images(_) | Of::Volumes(_) | Of::Loads(_),
+            Of::Heartbeat(_)
+            | Of::TaskReports(_)
+            | Of::Images(_)
+            | Of::Volumes(_)
+            | Of::Paths(_)
+            | Of::Loads(_),
         )
         | None => MESSAGE_COST,
     };

@@ -1,13 +1,14 @@
 //! Stack requests: deploy, list and roll back.
 
 use super::control::{new_ids, read_name, read_spec, refused, retry_on_conflict};
-use super::{Reply, dry_run, image_versions};
+use super::{Reply, dry_run, image_versions, risks, status};
 use crate::manager::Manager;
 use common::Name;
 use common::image::ResolveImage;
 use common::stack::{PlannedAction, ServicePlan, StackSpec};
 use manager_core::requests::stacks::{self, Deployment};
 use manager_core::state::State;
+use manager_core::status::{ClusterView, volume_locations};
 use proto::v1;
 
 pub(super) async fn deploy(
@@ -23,10 +24,13 @@ pub(super) async fn deploy(
         let mut deployment =
             stacks::deploy(&state, spec.clone(), &mut new_ids()).map_err(refused)?;
         deployment.warnings.splice(..0, warnings.clone());
-        match request.plan_only {
-            true => Ok(plan(&deployment)),
-            false => commit(manager, &state, deployment).await,
+        if !request.plan_only {
+            return commit(manager, &state, deployment, request.is_confirmed).await;
         }
+
+        let risks = risks::describe(&state, &deployment.changes);
+        let after = dry_run::apply_changes(&state, &deployment.changes);
+        Ok(v1::DeployStackResponse { risks, ..plan(manager, after, &deployment).await? })
     })
     .await
 }
@@ -38,31 +42,50 @@ pub(super) async fn roll_back(
     let state = manager.state();
     let deployment =
         stacks::roll_back(&state, &read_name(&request.stack)?, request.to, &mut new_ids());
-    commit(manager, &state, deployment.map_err(refused)?).await
+    commit(manager, &state, deployment.map_err(refused)?, request.is_confirmed).await
 }
 
 async fn commit(
     manager: &Manager,
     state: &State,
     deployment: Deployment,
+    is_confirmed: bool,
 ) -> Reply<v1::DeployStackResponse> {
+    risks::check(state, &deployment.changes, is_confirmed)?;
+
     let after = dry_run::apply_changes(state, &deployment.changes);
     let kept = deployment.services.iter().filter(|it| is_kept(it));
     let services = kept.filter_map(|it| after.service_named(it.name.as_str()));
     let reached = services.map(|it| dry_run::target_revision(it)).collect();
-    let response = v1::DeployStackResponse { reached, ..plan(&deployment) };
+    let response = v1::DeployStackResponse { reached, ..plan(manager, after, &deployment).await? };
     manager.commit(deployment.changes).await?;
     Ok(response)
 }
 
-fn plan(deployment: &Deployment) -> v1::DeployStackResponse {
-    v1::DeployStackResponse {
-        services: deployment.services.iter().map(v1::ServicePlan::from).collect(),
+/// `after`: the state after the deployment.
+async fn plan(
+    manager: &Manager,
+    after: State,
+    deployment: &Deployment,
+) -> Reply<v1::DeployStackResponse> {
+    let mut services = deployment.services.clone();
+    let services = status::read(manager, move |view| {
+        let view = ClusterView { state: &after, ..view };
+        for plan in services.iter_mut().filter(|it| is_kept(it)) {
+            if let Some(service) = after.service_named(plan.name.as_str()) {
+                plan.volumes = volume_locations(view, service);
+            }
+        }
+        Ok(services)
+    });
+
+    Ok(v1::DeployStackResponse {
+        services: services.await?.iter().map(v1::ServicePlan::from).collect(),
         new_configs: deployment.new_configs.iter().map(ToString::to_string).collect(),
         warnings: deployment.warnings.clone(),
         networks: deployment.networks.iter().map(v1::NetworkPlan::from).collect(),
-        reached: Vec::new(),
-    }
+        ..Default::default()
+    })
 }
 
 pub(super) async fn history(

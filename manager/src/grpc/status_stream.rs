@@ -5,6 +5,7 @@ use super::control::{not_found, read_name};
 use super::status::{read, select_services};
 use crate::manager::Manager;
 use crate::raft::ProposeError;
+use common::NodeId;
 use common::service::Service;
 use common::status::{Progress, ServiceStatus, TaskView};
 use futures_util::stream;
@@ -68,9 +69,16 @@ impl Watch {
                 let status = status::service(view, it, goal(&request, it));
                 (it.spec.name.to_string(), status, tasks)
             });
-            Ok(found.collect::<Vec<_>>())
+            let drain = request.drained_node.map(|it| status::drain(view, NodeId(it), &services));
+            Ok((found.collect::<Vec<_>>(), drain))
         });
-        Ok(response(&services.await?))
+
+        let (services, drain) = services.await?;
+        let mut response = response(&services);
+        if let Some(progress) = drain {
+            response.progress = Some((&progress).into());
+        }
+        Ok(response)
     }
 }
 
@@ -91,6 +99,9 @@ fn response(services: &[(String, ServiceStatus, Vec<TaskView>)]) -> v1::WatchRes
 fn select(state: &State, request: &v1::WatchRequest) -> Result<Vec<Arc<Service>>, Status> {
     let mut given = request.services.clone();
     given.extend(request.revisions.iter().map(|it| common::ServiceId(it.service).to_string()));
+    if given.is_empty() && request.drained_node.is_some() {
+        return Ok(Vec::new());
+    }
     if request.stack.is_empty() {
         return select_services(state, &given);
     }

@@ -1,11 +1,11 @@
-//! Volume requests: create, list and remove.
+//! Volume requests: create, list, update and remove.
 
 use super::control::{refused, resolve};
-use super::{Reply, status};
+use super::{Reply, risks, status};
 use crate::manager::Manager;
 use common::NodeId;
 use common::container::VolumeMount;
-use common::volume::{Volume, VolumeHolder, VolumeHolderPhase};
+use common::volume::{PathState, Volume, VolumeHolderPhase};
 use manager_core::requests::volumes::{self, VolumeRemoval};
 use manager_core::state::lookup;
 use manager_core::status::ClusterView;
@@ -34,41 +34,55 @@ pub(super) async fn list(
 
 fn view(cluster: ClusterView<'_>, volume: &Volume) -> v1::VolumeView {
     let services = cluster.state.services_with_volume(&volume.name);
-    let holders = volume.holders.iter();
     let mut holders: Vec<v1::VolumeHolder> =
-        holders.map(|(node, it)| holder(cluster, volume, (*node, it))).collect();
+        volume.holders.keys().map(|node| holder(cluster, volume, *node)).collect();
     holders.sort_by_key(|it| (!it.is_home, it.node_name.clone()));
+
     v1::VolumeView {
-        name: volume.name.clone(),
-        driver: volume.driver.clone(),
-        options: volume.options.clone(),
-        labels: volume.labels.clone(),
+        name: volume.name.to_string(),
+        driver: volume.options.driver.clone(),
+        options: volume.options.driver_options.clone(),
+        labels: volume.options.labels.clone(),
         created: Some(v1::Stamp::from(&volume.created)),
         holders,
         services: services.map(|it| it.spec.name.to_string()).collect(),
+        home_reason: volume.home.map(|it| it.reason.to_string()).unwrap_or_default(),
     }
 }
 
-fn holder(
-    cluster: ClusterView<'_>,
-    volume: &Volume,
-    (node, holder): (NodeId, &VolumeHolder),
-) -> v1::VolumeHolder {
-    let reported = cluster.reported.volumes_of(node);
-    let is_lost = reported.is_some_and(|it| !it.contains(&volume.name));
+fn holder(cluster: ClusterView<'_>, volume: &Volume, node: NodeId) -> v1::VolumeHolder {
+    let holder = &volume.holders[&node];
+    let is_missing = cluster.reported.volume_state(node, &volume.name) == Some(PathState::Missing);
     let holder_state = match holder.phase {
         VolumeHolderPhase::Leaving => HolderState::Leaving,
-        VolumeHolderPhase::Kept if is_lost => HolderState::Lost,
-        VolumeHolderPhase::Kept => HolderState::Kept,
+        VolumeHolderPhase::Kept if is_missing => HolderState::Lost,
+        VolumeHolderPhase::Kept | VolumeHolderPhase::Expected => HolderState::Kept,
     };
+
     v1::VolumeHolder {
         node: node.0,
-        node_name: lookup::node_name(cluster.state, node),
+        node_name: cluster.state.holder_name(&volume.name, node),
         since: Some(v1::Stamp::from(&holder.since)),
         state: holder_state.into(),
-        is_home: volume.home == Some(node),
+        is_home: volume.home_node() == Some(node),
+        is_stray: cluster.state.is_stray(volume, node),
         node_down: !cluster.state.is_up(node),
+        node_removed: holder.removed_node.is_some(),
     }
+}
+
+pub(super) async fn update(
+    manager: &Manager,
+    request: v1::UpdateVolumeRequest,
+    contacted: Option<NodeId>,
+) -> Reply<v1::Empty> {
+    let state = manager.state();
+    let changes = volumes::set_home(&state, &request.volume, &resolve(&request.home, contacted));
+    let changes = changes.map_err(refused)?;
+    risks::check(&state, &changes, request.is_confirmed)?;
+
+    manager.commit(changes).await?;
+    Ok(v1::Empty {})
 }
 
 pub(super) async fn create(

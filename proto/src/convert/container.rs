@@ -18,7 +18,7 @@ same_messages! {
 
 messages! {
     "mount": v1::Mount = Mount { target source, access = read_only }
-    "bind": mount::Bind = BindMount { path missing propagation recursion }
+    "bind": mount::Bind = BindMount { path missing propagation recursion is_relative }
     "volume": mount::Volume = VolumeMount { name driver options labels nocopy subpath }
     "tmpfs": mount::Tmpfs = TmpfsMount { size_bytes mode options }
     "device": kernel::Device = Device { source target permissions }

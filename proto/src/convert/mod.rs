@@ -15,6 +15,7 @@ mod stack;
 mod status;
 mod task;
 mod task_frames;
+mod volume;
 
 #[cfg(test)]
 mod config_round_trip;

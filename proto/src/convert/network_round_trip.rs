@@ -101,6 +101,7 @@ fn stacks() {
         networks: vec![full(), plain()],
         prune: true,
         is_partial: true,
+        node: Some(common::NodeId(3)),
     });
 }
 

@@ -314,6 +314,7 @@ fn tasks() {
         created: STAMP,
         failure,
         remark: "pulling".to_owned(),
+        home: "rasp1 (volume data)".to_owned(),
     };
     for failure in failures() {
         let (slot, node) = (Slot::Replica(4), Some(NodeId(5)));
@@ -361,6 +362,7 @@ fn assignments() {
         spec: Arc::new(full_task_spec()),
         target_ports: vec![80],
         was_running: true,
+        keeps_anonymous_volumes: true,
         addresses: addresses(),
     };
     let put = vec![

@@ -4,7 +4,9 @@ use super::field::{enums, messages, oneof_messages, oneofs, same_messages};
 use crate::v1::progress::Failed;
 use crate::v1::{self, Empty, progress};
 use common::event::{ClusterEvent, ObjectKind};
-use common::status::{Diagnosis, Finding, Progress, Remedy, ServiceStatus, TaskView};
+use common::status::{
+    Diagnosis, Finding, Progress, Remedy, ServiceStatus, TaskView, VolumeLocation,
+};
 
 same_messages! {
     "status": ServiceStatus;
@@ -12,6 +14,7 @@ same_messages! {
     "diagnosis": Diagnosis;
     "finding": Finding;
     "remedy": Remedy;
+    "volume": VolumeLocation;
 }
 
 enums! {
@@ -23,7 +26,7 @@ enums! {
 messages! {
     "task": v1::TaskView = TaskView {
         id service service_name slot image host_ports node node_name desired is_job state since
-        created failure remark,
+        created failure remark home,
         node_is_down = node_down
     }
 }

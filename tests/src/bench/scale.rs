@@ -172,7 +172,7 @@ impl Bench<'_> {
         }
         let spec = Some(v1::StackSpec { name: "bench".to_owned(), services, ..Default::default() });
         let resolve_image = v1::ResolveImage::Never.into();
-        let request = v1::DeployStackRequest { spec, resolve_image, plan_only: false };
+        let request = v1::DeployStackRequest { spec, resolve_image, ..Default::default() };
         Ok(self.control().await?.deploy_stack(request).await.map(drop)?)
     }
 

@@ -92,7 +92,8 @@ impl Client {
             ..Default::default()
         };
         let resolve_image = v1::ResolveImage::Never.into();
-        let request = v1::CreateServiceRequest { spec: Some(spec), resolve_image };
+        let request =
+            v1::CreateServiceRequest { spec: Some(spec), resolve_image, is_confirmed: false };
         Ok(self.control().await?.create_service(request).await?.into_inner().id)
     }
 
@@ -112,7 +113,8 @@ impl Client {
             ..Default::default()
         };
         let resolve_image = v1::ResolveImage::Never.into();
-        let request = v1::CreateServiceRequest { spec: Some(spec), resolve_image };
+        let request =
+            v1::CreateServiceRequest { spec: Some(spec), resolve_image, is_confirmed: false };
         Ok(self.control().await?.create_service(request).await?.into_inner().id)
     }
 
@@ -145,7 +147,7 @@ impl Client {
 
     pub async fn scale(&self, service: &str, replicas: u32) -> Answer<()> {
         let scale = v1::scale_services_request::Scale { service: service.to_owned(), replicas };
-        let request = v1::ScaleServicesRequest { scales: vec![scale] };
+        let request = v1::ScaleServicesRequest { scales: vec![scale], is_confirmed: false };
         self.control().await?.scale_services(request).await.map(drop)
     }
 
@@ -199,7 +201,7 @@ impl Client {
     }
 
     pub async fn remove_node(&self, node: &str, force: bool) -> Answer<()> {
-        let request = v1::RemoveNodeRequest { node: node.to_owned(), force };
+        let request = v1::RemoveNodeRequest { node: node.to_owned(), force, is_confirmed: false };
         self.control().await?.remove_node(request).await.map(drop)
     }
 }

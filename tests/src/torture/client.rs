@@ -119,14 +119,15 @@ impl Client {
             ..Default::default()
         };
         let resolve_image = v1::ResolveImage::Never.into();
-        let request = v1::CreateServiceRequest { spec: Some(spec), resolve_image };
+        let request =
+            v1::CreateServiceRequest { spec: Some(spec), resolve_image, is_confirmed: false };
         self.call(async |channel| ControlClient::new(channel).create_service(request).await)
             .map(drop)
     }
 
     pub fn scale(&self, service: &str, replicas: u32) -> Result<(), RequestError> {
         let scale = v1::scale_services_request::Scale { service: service.to_owned(), replicas };
-        let request = v1::ScaleServicesRequest { scales: vec![scale] };
+        let request = v1::ScaleServicesRequest { scales: vec![scale], is_confirmed: false };
         self.call(async |channel| ControlClient::new(channel).scale_services(request).await)
             .map(drop)
     }

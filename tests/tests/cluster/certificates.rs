@@ -58,7 +58,7 @@ async fn call_all(channel: &Channel) -> Vec<(&'static str, Answer<()>)> {
     let csr_der = request_certificate().expect("a key can be generated").csr_der;
     let no_agent = tokio_stream::empty::<v1::AgentMessage>();
     let token = v1::GetJoinTokenRequest { role: v1::Role::Manager.into(), rotate: true };
-    let remove = v1::RemoveNodeRequest { node: "n1".to_owned(), force: true };
+    let remove = v1::RemoveNodeRequest { node: "n1".to_owned(), force: true, is_confirmed: false };
     let learner = v1::AddLearnerRequest { address: "127.0.0.1:1".to_owned(), feature_level: 0 };
     vec![
         ("list nodes", control.list_nodes(v1::ListNodesRequest::default()).await.map(drop)),

@@ -34,7 +34,8 @@ fn create_on(lab: &Lab, via: usize, host: usize, service: &str) {
     let mount = format!("type=bind,source={},target=/stamps", folder.display());
     let create = ["service", "create", "-q", "--at-most-one", "--stop-grace-period", "20s"];
     let what = ["--mount", &mount, "--name", service, "box:1", "stamps", "/stamps", "15000"];
-    lab.host(via).skep(&[&create[..], &what].concat()).ok();
+    let shared = format!("--volume-policy={}=shared", folder.display());
+    lab.host(via).skep(&[&create[..], &[&shared], &what].concat()).ok();
     lab.wait_for("the container writes timestamps", WAIT_LIMIT, || runs(lab, service).len() == 1);
     others().for_each(|it| set(&it, "active"));
 }

@@ -166,9 +166,8 @@ fn stack_deploy_reports_errors() {
     let bound = "printf 'services: {web: {image: box:1, volumes: [./data:/data]}}' | \
                  skep stack plan -c - bound";
     let output = shell(manager, bound);
-    let names_this_node =
-        |it: &str| it.contains("constraint: node.id==") && it.ends_with("(this node)");
-    assert!(output.lines().any(names_this_node), "a relative path needs this node: {output}");
+    let home = "on rasp1, where the Compose file with the relative path was deployed";
+    assert!(output.contains(home), "a relative path needs this node: {output}");
 
     let bad = "printf 'services:\\n  web:\\n    imag: box:1\\n' | skep stack deploy -c - bad 2>&1";
     let output = shell(manager, &format!("{bad}; echo code=$?"));

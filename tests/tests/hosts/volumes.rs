@@ -85,9 +85,9 @@ fn a_database_stays_on_the_node_with_its_volume() {
     lab.wait_for("the node is ready", WAIT_LIMIT, || ready(manager) == 3);
     assert_eq!(containers(host, DB), before, "the container was restarted");
 
-    manager.skep(&["node", "update", "--availability", "drain", host.name()]).ok();
+    manager.skep(&["node", "update", "--yes", "--availability", "drain", host.name()]).ok();
     lab.wait_for("the task waits", WAIT_LIMIT, || {
-        task_error(manager).contains("without the data of volume")
+        task_error(manager).contains("not the home of volume")
     });
     manager.skep(&["node", "update", "--availability", "active", host.name()]).ok();
     wait_running(&lab, manager, DB, 1);
@@ -120,7 +120,7 @@ fn volumes_can_be_listed_and_removed() {
 
     // A user deletes the volume with `docker`. skep must not start the database with an empty one.
     let container = containers(lab.host(3), DB).pop().expect("the database runs here");
-    manager.skep(&["node", "update", "--availability", "drain", "rasp3"]).ok();
+    manager.skep(&["node", "update", "--yes", "--availability", "drain", "rasp3"]).ok();
     lab.wait_for("the container has stopped", WAIT_LIMIT, || {
         containers(lab.host(3), DB).is_empty()
     });

@@ -131,6 +131,10 @@ impl Session {
         if self.events.send(SessionEvent::Opened).await.is_err() {
             return SessionEnd::Final;
         }
+        // The leader asks again for the paths that it needs, and must not get an old answer.
+        self.inspected_paths.send_replace(BTreeSet::new());
+        self.path_states.mark_unchanged();
+
         // A new leader needs the load of the node now.
         let node = self.loads.borrow_and_update().node;
         if node.is_some() {
@@ -170,6 +174,10 @@ impl Session {
                 }
                 Ok(()) = self.loads.changed(), if stream.has_room() => {
                     stream.send(agent_message::Of::Loads(self.loads.borrow_and_update().clone()));
+                }
+                Ok(()) = self.path_states.changed(), if stream.has_room() => {
+                    let states = v1::PathStates::from(&*self.path_states.borrow_and_update());
+                    stream.send(agent_message::Of::Paths(states));
                 }
                 disconnect = disconnects.recv() => {
                     if let Some(Disconnect { reason, sent }) = disconnect {
@@ -277,6 +285,10 @@ impl Session {
             Of::Configs(configs) => SessionEvent::Configs(configs.try_into()?),
             Of::RemoveVolumes(volumes) => {
                 SessionEvent::VolumesToRemove(volumes.names.into_iter().collect())
+            }
+            Of::InspectPaths(paths) => {
+                self.inspected_paths.send_replace(paths.words.into_iter().collect());
+                return Ok(None);
             }
             Of::ScaledServices(scaled) => SessionEvent::ScaledServices(scaled.try_into()?),
             Of::TaskReportsCommitted(number) => SessionEvent::ReportsAcknowledged(number),

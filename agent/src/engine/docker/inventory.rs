@@ -131,7 +131,9 @@ async fn inspect(client: &bollard::Docker, id: &str) -> Result<Option<NodeImage>
         variant: image.variant.filter(|it| !it.is_empty()),
     };
     let tagged = image.metadata.and_then(|it| parse_time(&it.last_tag_time?)).unwrap_or_default();
-    Ok(Some(NodeImage { version, platform, tagged, ..NodeImage::default() }))
+    let mut volumes = image.config.and_then(|it| it.volumes).unwrap_or_default();
+    volumes.sort();
+    Ok(Some(NodeImage { version, platform, tagged, volumes, ..NodeImage::default() }))
 }
 
 /// `2026-03-01T12:00:00.123456789Z`

@@ -1,5 +1,6 @@
 //! The client of Docker Engine. Only this module uses bollard.
 
+mod anonymous_volumes;
 mod bridge_networks;
 mod build;
 mod convert;
@@ -270,7 +271,11 @@ impl ContainerEngine for Docker {
         let image = image
             .map_err(|error| OperationFailure::EngineUnreachable { detail: error.to_string() })?
             .ok_or(OperationFailure::ImageMissing)?;
-        within_operation(create::create(&client, owner, (assignment, &image), attachments)).await
+        within_operation(Box::pin(async {
+            let assignment = anonymous_volumes::name_volumes(&client, assignment, &image).await?;
+            create::create(&client, owner, (&assignment, &image), attachments).await
+        }))
+        .await
     }
 
     async fn connect_networks(
@@ -333,7 +338,13 @@ impl ContainerEngine for Docker {
                 Err(failure) => Err(failure),
             }
         })
-        .await
+        .await?;
+
+        // The removal of the next container tries again.
+        if let Err(error) = Box::pin(self.remove_unused_anonymous_volumes(&client)).await {
+            tracing::debug!(%error, "cannot remove an anonymous volume");
+        }
+        Ok(())
     }
 
     async fn logs(

@@ -86,7 +86,8 @@ async fn find(target: &Target, name: &str, given: &Cp) -> Result<StreamTarget, C
         }
     }
     let volumes = crate::volume::find(target, Vec::new()).await?;
-    let Some(mut volume) = volumes.into_iter().find(|it| it.name == name) else {
+    let mut named = volumes.into_iter().filter(crate::volume::is_named);
+    let Some(mut volume) = named.find(|it| it.name == name) else {
         return Err(CliError::Failed(format!("no such service, task or volume: {name}")));
     };
     volume.holders.retain(|it| it.state() == volume_holder::State::Kept);

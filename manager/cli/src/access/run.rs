@@ -64,6 +64,8 @@ async fn create(target: &Target, given: &Run) -> Result<ServiceId, CliError> {
     let request = v1::CreateServiceRequest {
         spec: Some(v1::ServiceSpec::from(&spec)),
         resolve_image: v1::ResolveImage::from(resolve).into(),
+        // The command shows by itself why its task waits, and Ctrl-C removes the job.
+        is_confirmed: true,
     };
     let answer = warn_if_stale(target.control().await?.create_service(request).await?);
     answer.warnings.iter().for_each(|it| out::warning(it));

@@ -2,7 +2,7 @@
 
 use super::{Invalid, invalid};
 use common::node::{Availability, Role};
-use common::{container::is_volume_name, volume::VolumePolicy};
+use common::{container::is_volume_name, placeholder::has_placeholders, volume::VolumePolicy};
 
 /// Words and the values that they stand for.
 pub(crate) type Words<T> = &'static [(&'static str, T)];
@@ -63,13 +63,14 @@ pub(crate) fn parse_switch(text: &str) -> Result<bool, Invalid> {
     }
 }
 
-/// `data=strict`
+/// `data=strict`, `/mnt/nas=shared`
 pub(super) fn parse_volume_policy(text: &str) -> Result<(String, VolumePolicy), Invalid> {
-    let pair = text.split_once('=').filter(|(name, _)| is_volume_name(name));
+    let is_source = |it: &str| is_volume_name(it) || it.starts_with('/') || has_placeholders(it);
+    let pair = text.rsplit_once('=').filter(|(source, _)| is_source(source));
     let policy = pair.and_then(|(_, word)| choice(VolumePolicy::VALUES)(word).ok());
     match (pair, policy) {
         (Some((name, _)), Some(policy)) => Ok((name.to_owned(), policy)),
-        (_, _) => invalid("expected VOLUME=strict, VOLUME=preferred or VOLUME=none"),
+        (_, _) => invalid("expected a volume or a path, and =strict, =preferred, =none or =shared"),
     }
 }
 

@@ -192,9 +192,10 @@ pub(crate) struct ResourceFlags {
     /// Memory reserved for each task
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     reserve_memory: Option<u64>,
-    /// Where tasks that use VOLUME may run: strict (only on the node that stores it), preferred (on
-    /// that node if possible) or none (on any node) [default: `strict` if the service has one
-    /// replica, otherwise `none`]
+    /// Where tasks may run that mount VOLUME, which is a name or a path on the node: strict (only
+    /// on the node with the data), preferred (on that node if possible), none (anywhere, each node
+    /// has its own data) or shared (anywhere, all nodes see the same data, as with NFS) [default:
+    /// `strict` if the service is created with one replica, otherwise `none`]
     #[arg(long = "volume-policy", value_name = "VOLUME=POLICY", value_parser = parse_volume_policy)]
     #[arg(help_heading = headings::STORAGE)]
     volume_policies: Vec<(String, VolumePolicy)>,

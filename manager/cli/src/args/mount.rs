@@ -63,6 +63,7 @@ fn bind(options: &mut Options, source: Option<String>) -> Result<BindMount, Inva
         missing: if is_created { MissingPath::Create } else { MissingPath::Reject },
         propagation: options.take("bind-propagation", choice(Propagation::VALUES))?,
         recursion: if is_flat { Recursion::Disabled } else { recursion.unwrap_or_default() },
+        is_relative: false,
     })
 }
 

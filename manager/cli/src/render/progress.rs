@@ -41,6 +41,17 @@ pub(crate) fn lines(services: &[WatchedService]) -> Vec<Line> {
     std::iter::once(Line { text: summary, detail: String::new() }).chain(lines).collect()
 }
 
+/// What the drain waits for, and a line for each service whose tasks move.
+pub(crate) fn drain_lines(services: &[WatchedService], progress: &Progress) -> Vec<Line> {
+    let summary = match progress {
+        Progress::Converged => Line { text: "drained".to_owned(), detail: String::new() },
+        Progress::Progressing { reason } | Progress::Failed { reason, .. } => {
+            Line { text: "draining".to_owned(), detail: reason.clone() }
+        }
+    };
+    std::iter::once(summary).chain(services.iter().map(service_line)).collect()
+}
+
 fn count(status: &ServiceStatus) -> String {
     let ServiceStatus { converged, desired, stopping, .. } = status;
     let stopping = if *stopping == 0 { String::new() } else { format!(", {stopping} stopping") };

@@ -161,6 +161,7 @@ pub(crate) fn odd_service() -> ServiceView {
         ..Probe::default()
     }));
     let bind = BindMount {
+        is_relative: false,
         missing: MissingPath::Create,
         propagation: Some(Propagation::RecursivePrivate),
         recursion: Recursion::Disabled,
@@ -248,6 +249,7 @@ pub(crate) fn task(id: u64, slot: u32, state: TaskState, since: u64) -> TaskView
         created: at(since),
         failure: None,
         remark: String::new(),
+        home: String::new(),
     }
 }
 

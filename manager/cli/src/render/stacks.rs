@@ -4,8 +4,6 @@ use super::json_lines;
 use super::output::{Column, List};
 use super::spec_diff::{Difference, differences};
 use crate::args::format::Format;
-use common::NodeId;
-use common::constraint::Constraint;
 use common::stack::{NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan};
 use proto::v1;
 use serde_json::{Value, json};
@@ -24,8 +22,6 @@ pub(crate) fn list(stacks: &[v1::StackView]) -> List {
 pub(crate) struct PlanContext<'a> {
     pub(crate) new_configs: &'a [String],
     pub(crate) networks: &'a [NetworkPlan],
-    /// The node where the command runs.
-    pub(crate) this_node: Option<NodeId>,
 }
 
 pub(crate) fn plan(services: &[ServicePlan], context: &PlanContext<'_>, format: Format) -> String {
@@ -53,7 +49,7 @@ fn as_text(services: &[ServicePlan], context: &PlanContext<'_>) -> String {
         let changes = network_differences(action);
         lines.extend(changes.iter().map(|it| format!("      {}: {}", it.field(), it.change())));
     }
-    lines.extend(services.iter().flat_map(|it| service_lines(it, context.this_node)));
+    lines.extend(services.iter().flat_map(service_lines));
     lines.push(summary(services));
     lines.join("\n") + "\n"
 }
@@ -78,18 +74,13 @@ fn names(action: &PlannedAction) -> (char, &'static str, &'static str) {
     }
 }
 
-fn service_lines(plan: &ServicePlan, this_node: Option<NodeId>) -> Vec<String> {
+fn service_lines(plan: &ServicePlan) -> Vec<String> {
     let mut first = format!("  {} {}", names(&plan.action).0, plan.name);
     let mut details: Vec<String> = Vec::new();
     match &plan.action {
         PlannedAction::Create { spec } => {
             first += &format!(": {}", spec.task.container.image.as_given());
-            // A service with relative paths has a constraint for the node that has the files.
-            let this_node = this_node.map(Constraint::of_node);
-            details.extend(spec.task.constraints.iter().map(|it| {
-                let note = if this_node.as_ref() == Some(it) { " (this node)" } else { "" };
-                format!("constraint: {it}{note}")
-            }));
+            details.extend(spec.task.constraints.iter().map(|it| format!("constraint: {it}")));
         }
         PlannedAction::Update { old, new, replaced } => {
             let changes = differences(old, new);
@@ -106,6 +97,7 @@ fn service_lines(plan: &ServicePlan, this_node: Option<NodeId>) -> Vec<String> {
             first += ": orphaned, not in the Compose files (--prune removes it)";
         }
     }
+    details.extend(plan.volumes.iter().map(ToString::to_string));
     std::iter::once(first).chain(details.iter().map(|it| format!("      {it}"))).collect()
 }
 
@@ -145,6 +137,9 @@ fn as_json(plan: &ServicePlan) -> Value {
         let constraints = spec.task.constraints.iter().map(ToString::to_string);
         object["Constraints"] = constraints.collect();
     }
+    if !plan.volumes.is_empty() {
+        object["Volumes"] = super::volumes::locations_as_json(&plan.volumes);
+    }
     object
 }
 
@@ -170,6 +165,7 @@ mod tests {
     use crate::render::samples::full_service;
     use common::TaskId;
     use common::network::NetworkSpec;
+    use common::status::VolumeLocation;
     use expect_test::expect;
     use std::sync::Arc;
     use std::time::Duration;
@@ -182,17 +178,24 @@ mod tests {
         task.container.env = vec!["A=2".to_owned(), "C=3".to_owned()];
         task.container.stop_grace = Duration::from_millis(1500);
         new.labels.insert("com.docker.stack.image".to_owned(), "web:2".to_owned());
-        let mut bound = old.clone();
-        Arc::make_mut(&mut bound.task).constraints.push(Constraint::of_node(NodeId(11)));
+        let data = VolumeLocation {
+            volume: "volume data".to_owned(),
+            home: "rasp11".to_owned(),
+            explanation: "on rasp11".to_owned(),
+        };
         let task = ReplacedTask {
             id: TaskId(1),
             name: "web.1".to_owned(),
             node_name: "rasp11".to_owned(),
         };
-        let plan = |name: &str, action| ServicePlan { name: name.parse().expect("a name"), action };
+        let plan = |name: &str, action| ServicePlan {
+            name: name.parse().expect("a name"),
+            action,
+            volumes: Vec::new(),
+        };
         vec![
-            plan("api", PlannedAction::Create { spec: Box::new(bound) }),
-            plan("db", PlannedAction::Keep),
+            plan("api", PlannedAction::Create { spec: Box::new(old.clone()) }),
+            ServicePlan { volumes: vec![data], ..plan("db", PlannedAction::Keep) },
             plan("old", PlannedAction::Remove { tasks: vec![task.clone()] }),
             plan("odd", PlannedAction::Orphan),
             plan(
@@ -222,8 +225,7 @@ mod tests {
     #[test]
     fn plans_as_text() {
         let new_configs = ["app_conf".to_owned()];
-        let this_node = Some(NodeId(11));
-        let context = PlanContext { new_configs: &new_configs, networks: &networks(), this_node };
+        let context = PlanContext { new_configs: &new_configs, networks: &networks() };
         expect![[r#"
               + app_conf: new content
               + back: network
@@ -235,8 +237,8 @@ mod tests {
                   encrypted: false -> true
               + api: ghcr.io/me/web:1@sha256:00
                   constraint: node.labels.zone==west
-                  constraint: node.id==000000000000b (this node)
               = db
+                  volume data: on rasp11
               - old
                   stops web.1 on rasp11
               ? odd: orphaned, not in the Compose files (--prune removes it)
@@ -250,13 +252,13 @@ mod tests {
             1 to create, 1 to update, 1 to remove, 1 unchanged, 1 orphaned, 1 task to replace
         "#]]
         .assert_eq(&plan(&plans(), &context, Format::Table));
-        let nothing = PlanContext { new_configs: &[], networks: &[], this_node: None };
+        let nothing = PlanContext { new_configs: &[], networks: &[] };
         assert_eq!(plan(&[], &nothing, Format::Table), "no services\n");
     }
 
     #[test]
     fn plans_as_json() {
-        let context = PlanContext { new_configs: &[], networks: &networks()[..2], this_node: None };
+        let context = PlanContext { new_configs: &[], networks: &networks()[..2] };
         expect![[r#"
             {"Action":"leave","Changes":[],"Service":"odd","Tasks":[]}
             {"Action":"update","Changes":[{"Field":"env[A]","New":"2","Old":"1"},{"Field":"env[B]","New":null,"Old":"2"},{"Field":"env[C]","New":"3","Old":null},{"Field":"image","New":"web:2","Old":"ghcr.io/me/web:1@sha256:00"},{"Field":"stop_grace","New":"1.5s","Old":"3s"}],"Service":"web","Tasks":[{"ID":"0000000000001","Name":"web.1","Node":"rasp11"}]}

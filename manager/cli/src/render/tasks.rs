@@ -68,8 +68,14 @@ pub(crate) fn list(tasks: &[TaskView], now: Stamp, width: Width) -> List {
             true => format_ports(&it.host_ports, PortMode::Host).into(),
             false => "".into(),
         }),
+        ("HOME", "Home", &|(it, _)| it.home.as_str().into()),
     ];
-    List::new(&tasks, columns)
+
+    let mut list = List::new(&tasks, columns);
+    if tasks.iter().all(|(it, _)| it.home.is_empty()) {
+        list.hide("HOME");
+    }
+    list
 }
 
 /// If the table is too wide, errors move below their rows, and columns are left out.
@@ -79,7 +85,7 @@ pub(crate) fn for_terminal(mut list: List, tasks: &[TaskView], columns: usize) -
         return table;
     }
     list.hide("ERROR");
-    let table = list.narrowed(&["PORTS", "DESIRED STATE", "IMAGE", "ID"], columns).table();
+    let table = list.narrowed(&["PORTS", "DESIRED STATE", "IMAGE", "ID", "HOME"], columns).table();
     let remarks = std::iter::once("").chain(tasks.iter().map(|it| it.remark.as_str()));
     let row = |(line, remark): (&str, &str)| match remark {
         "" => format!("{line}\n"),

@@ -5,9 +5,12 @@ use super::json::{Object, object};
 use super::output::{Column, Inspected, List};
 use crate::args::filter::{VolumeFilter, passes};
 use common::calendar::rfc3339;
+use common::status::VolumeLocation;
+use common::volume::{VolumeKind, VolumeName};
 use common::{NodeId, Stamp};
 use proto::v1::volume_holder::State;
 use proto::v1::{self, VolumeHolder, VolumeView};
+use serde_json::{Value, json};
 
 /// Docker's scope for volumes that exist on a single node.
 const SCOPE: &str = "local";
@@ -26,14 +29,21 @@ pub(crate) fn matches(volume: &VolumeView, filters: &[VolumeFilter]) -> bool {
 }
 
 fn driver(volume: &VolumeView) -> &str {
-    volume.driver.as_deref().unwrap_or("local")
+    match VolumeName::new(&volume.name).kind() {
+        VolumeKind::Named => volume.driver.as_deref().unwrap_or("local"),
+        VolumeKind::Bind => "bind",
+        VolumeKind::Device => "device",
+    }
 }
 
 pub(crate) fn list(volumes: &[VolumeView]) -> List {
     let columns: &[Column<'_, VolumeView>] = &[
         ("DRIVER", "Driver", &|it| driver(it).into()),
         ("VOLUME NAME", "Name", &|it| it.name.as_str().into()),
-        ("NODES", "Nodes", &|it| it.holders.iter().map(node).collect::<Vec<_>>().join(", ").into()),
+        ("HOME", "Home", &|it| nodes(it, |holder| holder.is_home).into()),
+        ("OTHER COPIES", "Copies", &|it| nodes(it, |holder| !holder.is_home).into()),
+        ("", "Nodes", &|it| nodes(it, |_| true).into()),
+        ("", "HomeReason", &|it| it.home_reason.as_str().into()),
         ("SERVICES", "", &|it| it.services.join(", ").into()),
         ("", "Services", &|it| it.services.join(",").into()),
         ("", "Scope", &|_| SCOPE.into()),
@@ -42,13 +52,26 @@ pub(crate) fn list(volumes: &[VolumeView]) -> List {
     List::new(volumes, columns)
 }
 
+fn nodes(volume: &VolumeView, is_shown: impl Fn(&VolumeHolder) -> bool) -> String {
+    let shown = volume.holders.iter().filter(|it| is_shown(it));
+    shown.map(node).collect::<Vec<_>>().join(", ")
+}
+
 /// `rasp11`, `rasp12 (removing)`
 fn node(holder: &VolumeHolder) -> String {
-    match (state(holder), holder.node_down) {
-        ("kept", false) => holder.node_name.clone(),
-        ("kept", true) => format!("{} (down)", holder.node_name),
-        (state, _) => format!("{} ({state})", holder.node_name),
-    }
+    let remark = match holder.state() {
+        _ if holder.node_removed => "on a removed node",
+        State::Leaving | State::Lost => state(holder),
+        State::Kept | State::Unspecified if holder.is_stray => "stray",
+        State::Kept | State::Unspecified if holder.node_down => "down",
+        State::Kept | State::Unspecified => return holder.node_name.clone(),
+    };
+    format!("{} ({remark})", holder.node_name)
+}
+
+pub(super) fn locations_as_json(locations: &[VolumeLocation]) -> Value {
+    let location = |it: &VolumeLocation| json!({ "Volume": it.volume, "Home": it.home, "Explanation": it.explanation });
+    locations.iter().map(location).collect()
 }
 
 fn state(holder: &VolumeHolder) -> &'static str {
@@ -82,6 +105,7 @@ fn volume(volume: &VolumeView) -> Object {
         ("Name", &volume.name),
         ("Options", &Some(volume.options.clone())),
         ("Scope", &SCOPE),
+        ("HomeReason", &volume.home_reason),
         ("Holders", &Some(volume.holders.iter().map(holder).collect::<Vec<_>>())),
         ("Services", &Some(volume.services.clone())),
     ])
@@ -94,7 +118,9 @@ fn holder(holder: &VolumeHolder) -> Object {
         ("CreatedAt", &time(holder.since)),
         ("State", &state(holder)),
         ("Home", &Some(holder.is_home)),
+        ("Stray", &Some(holder.is_stray)),
         ("NodeDown", &Some(holder.node_down)),
+        ("NodeRemoved", &Some(holder.node_removed)),
     ])
 }
 
@@ -117,6 +143,7 @@ mod tests {
             state: state.into(),
             is_home,
             node_down,
+            ..VolumeHolder::default()
         };
         let volume = |name: &str, holders| VolumeView {
             name: name.to_owned(),
@@ -125,6 +152,7 @@ mod tests {
             labels: [("keep".to_owned(), "yes".to_owned())].into(),
             created: since,
             holders,
+            home_reason: "where its first task was placed".to_owned(),
             services: vec!["shop_store".to_owned()],
         };
         vec![
@@ -136,19 +164,33 @@ mod tests {
                     holder(3, "rasp13", State::Leaving, false, false),
                 ],
             ),
+            volume(
+                "/srv/shop",
+                vec![
+                    VolumeHolder {
+                        node_removed: true,
+                        ..holder(4, "rasp14", State::Kept, true, true)
+                    },
+                    VolumeHolder {
+                        is_stray: true,
+                        ..holder(1, "rasp11", State::Kept, false, false)
+                    },
+                ],
+            ),
         ]
     }
 
     #[test]
     fn ls_and_inspect() {
         expect![[r#"
-            DRIVER    VOLUME NAME   NODES                              SERVICES
-            local     shop_data     rasp11 (down)                      shop_store
-            local     shop_cache    rasp12 (lost), rasp13 (removing)   shop_store
+            DRIVER    VOLUME NAME   HOME                         OTHER COPIES        SERVICES
+            local     shop_data     rasp11 (down)                                    shop_store
+            local     shop_cache    rasp12 (lost)                rasp13 (removing)   shop_store
+            bind      /srv/shop     rasp14 (on a removed node)   rasp11 (stray)      shop_store
         "#]]
         .assert_eq(&list(&sample()).table());
         expect![[r#"
-            {"Driver":"local","Labels":"keep=yes","Name":"shop_data","Nodes":"rasp11 (down)","Scope":"local","Services":"shop_store"}
+            {"Copies":"","Driver":"local","Home":"rasp11 (down)","HomeReason":"where its first task was placed","Labels":"keep=yes","Name":"shop_data","Nodes":"rasp11 (down)","Scope":"local","Services":"shop_store"}
         "#]].assert_eq(&list(&sample()[..1]).json());
         expect![[r#"
             [
@@ -161,6 +203,7 @@ mod tests {
                     "Name": "shop_data",
                     "Options": {},
                     "Scope": "local",
+                    "HomeReason": "where its first task was placed",
                     "Holders": [
                         {
                             "NodeID": "0000000000001",
@@ -168,7 +211,9 @@ mod tests {
                             "CreatedAt": "1970-01-01T00:00:01.000Z",
                             "State": "kept",
                             "Home": true,
-                            "NodeDown": true
+                            "Stray": false,
+                            "NodeDown": true,
+                            "NodeRemoved": false
                         }
                     ],
                     "Services": [
@@ -185,9 +230,10 @@ mod tests {
         for (text, count) in [
             ("node=rasp13", 1),
             ("node=rasp1", 0),
-            ("name=shop", 2),
-            ("label=keep=yes", 2),
-            ("service=shop_store", 2),
+            ("name=shop_", 2),
+            ("label=keep=yes", 3),
+            ("service=shop_store", 3),
+            ("driver=bind", 1),
             ("driver=nfs", 0),
         ] {
             let filters = [text.parse().expect("a filter")];

@@ -22,7 +22,7 @@ pub(crate) fn text(
     if services.is_empty() {
         return "All services are in their desired state.\n".to_owned();
     }
-    let page = |Diagnosis { service, status, findings }: &Diagnosis| {
+    let page = |Diagnosis { service, status, findings, volumes }: &Diagnosis| {
         let state = match &status.progress {
             _ if !findings.is_empty() => "",
             Progress::Converged => ", as desired",
@@ -35,7 +35,10 @@ pub(crate) fn text(
             completed => format!("has completed {completed} of {} tasks", status.desired),
         };
         let findings = findings.iter().map(|it| format!("\n{}", finding(it, logs, now, columns)));
-        wrapped("", &format!("{service} {tasks}{state}."), columns) + &findings.collect::<String>()
+        let volumes = volumes.iter().map(|it| wrapped("  ", &it.to_string(), columns));
+
+        let summary = wrapped("", &format!("{service} {tasks}{state}."), columns);
+        std::iter::once(summary).chain(volumes).chain(findings).collect::<String>()
     };
     services.iter().map(page).collect::<Vec<_>>().join("\n")
 }
@@ -86,6 +89,7 @@ pub(crate) fn json(services: &[Diagnosis], logs: &LastLines) -> String {
         json!({
             "Service": it.service, "Running": it.status.running, "Desired": it.status.desired,
             "Findings": it.findings.iter().map(finding).collect::<Vec<_>>(),
+            "Volumes": super::volumes::locations_as_json(&it.volumes),
         })
     }))
 }

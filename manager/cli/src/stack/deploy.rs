@@ -4,8 +4,10 @@ use super::builds::BuildFlags;
 use super::compose_files::{self, ProjectFlags, StackArgument};
 use super::hooks;
 use crate::args::{choices::choice, format::Format};
+use crate::confirmation::ConfirmFlag;
 use crate::login::RegistryAuthFlag;
 use crate::progress::{Verbosity, WaitFlags, WaitTarget, wait_until_converged};
+use crate::target::Address;
 use crate::{CliError, Target, configs, out, render::stacks, views::convert_all, warn_if_stale};
 use clap::{Arg, Args};
 use common::config::{ConfigKind, NewConfig};
@@ -48,6 +50,8 @@ pub(crate) struct Deploy {
     #[command(flatten)]
     builds: BuildFlags,
     #[command(flatten)]
+    confirm: ConfirmFlag,
+    #[command(flatten)]
     waiting: WaitFlags,
     #[command(flatten)]
     registry_auth: RegistryAuthFlag,
@@ -85,20 +89,34 @@ fn check_prune(prune: bool, services: &[String]) -> Result<(), CliError> {
 pub(super) async fn plan(target: &Target, given: Plan) -> Result<(), CliError> {
     let loaded = load(target, &given.flags)?;
     let deployment = Deployment::prepare(target, &given.flags, &loaded, DeployMode::Plan).await?;
-    let plan = deployment.send(target, &deployment.spec, DeployMode::Plan).await?;
-    plan.warnings.iter().for_each(|it| out::warning(it));
+    let plan = deployment.plan(target).await?;
+    plan.warnings.iter().chain(&plan.risks).for_each(|it| out::warning(it));
     out::write(plan.render(given.format))
 }
 
 pub(super) async fn deploy(target: &Target, given: Deploy) -> Result<(), CliError> {
-    let Deploy { flags, builds, waiting, registry_auth } = given;
+    let Deploy { flags, builds, confirm, waiting, registry_auth } = given;
     let loaded = load(target, &flags)?;
     builds.run(target, &loaded, &registry_auth, waiting.verbosity()).await?;
     let deployment = Deployment::prepare(target, &flags, &loaded, DeployMode::Deploy).await?;
     let images = deployment.spec.services.iter().map(|it| &it.task.container.image);
     registry_auth.apply(target, images).await?;
-    hooks::run(target, &deployment, &loaded.project, &waiting).await?;
-    let plan = deployment.send(target, &deployment.spec, DeployMode::Deploy).await?;
+
+    let send = async |is_confirmed| {
+        deployment.send(target, &deployment.spec, DeployMode::Deploy, is_confirmed).await
+    };
+    let plan = if hooks::exist(&loaded.project) {
+        // The user must be asked before a migration changes anything.
+        let plan = deployment.plan(target).await?;
+        let has_risks = !plan.risks.is_empty();
+        if has_risks {
+            confirm.confirm(plan.risks.iter().map(String::as_str))?;
+        }
+        hooks::run(target, &deployment, &plan, &loaded.project, &waiting).await?;
+        if has_risks { send(true).await? } else { confirm.send(send).await? }
+    } else {
+        confirm.send(send).await?
+    };
     plan.follow(target, &deployment.spec.name, &waiting).await
 }
 
@@ -106,11 +124,14 @@ pub(super) async fn roll_back(
     target: &Target,
     stack: &Name,
     to: Option<u32>,
+    confirm: ConfirmFlag,
     waiting: &WaitFlags,
 ) -> Result<(), CliError> {
-    let request = v1::RollBackStackRequest { stack: stack.to_string(), to };
-    let answer = warn_if_stale(target.control().await?.roll_back_stack(request).await?);
-    StackPlan::read(answer, None)?.follow(target, stack, waiting).await
+    let send = async |is_confirmed| {
+        let request = v1::RollBackStackRequest { stack: stack.to_string(), to, is_confirmed };
+        Ok(warn_if_stale(target.control().await?.roll_back_stack(request).await?))
+    };
+    StackPlan::read(confirm.send(send).await?)?.follow(target, stack, waiting).await
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,25 +143,29 @@ pub(super) enum DeployMode {
 }
 
 pub(super) struct StackPlan {
-    this_node: Option<NodeId>,
     pub(super) services: Vec<ServicePlan>,
     new_configs: Vec<String>,
     pub(super) networks: Vec<NetworkPlan>,
     reached: Vec<v1::ServiceRevision>,
     warnings: Vec<String>,
+    risks: Vec<String>,
 }
 
 impl StackPlan {
-    fn read(answer: v1::DeployStackResponse, this_node: Option<NodeId>) -> Result<Self, CliError> {
-        let v1::DeployStackResponse { services, new_configs, warnings, networks, reached } = answer;
-        let (services, networks) = (convert_all(services)?, convert_all(networks)?);
-        Ok(StackPlan { this_node, services, new_configs, networks, reached, warnings })
+    fn read(answer: v1::DeployStackResponse) -> Result<Self, CliError> {
+        Ok(StackPlan {
+            services: convert_all(answer.services)?,
+            new_configs: answer.new_configs,
+            networks: convert_all(answer.networks)?,
+            reached: answer.reached,
+            warnings: answer.warnings,
+            risks: answer.risks,
+        })
     }
 
     fn render(&self, format: Format) -> String {
-        let StackPlan { this_node, services, new_configs, networks, .. } = self;
-        let context = stacks::PlanContext { new_configs, networks, this_node: *this_node };
-        stacks::plan(services, &context, format)
+        let StackPlan { services, new_configs, networks, .. } = self;
+        stacks::plan(services, &stacks::PlanContext { new_configs, networks }, format)
     }
 
     /// Prints the changes, and waits until they are complete.
@@ -179,8 +204,6 @@ fn load(target: &Target, flags: &StackFlags) -> Result<Loaded, CliError> {
 /// The Compose files, converted for the managers.
 pub(super) struct Deployment {
     pub(super) spec: StackSpec,
-    /// The local node, which has the files that relative paths refer to.
-    this_node: Option<NodeId>,
     resolve_image: ResolveImage,
 }
 
@@ -193,15 +216,18 @@ impl Deployment {
     ) -> Result<Self, CliError> {
         let declared = compose::spec::configs(loaded).map_err(compose_files::usage_error)?;
         let configs = read_configs(target, declared, mode).await?;
-        let this_node = own_node(target).await?;
-        let specs =
-            compose::spec::services(loaded, this_node).map_err(compose_files::usage_error)?;
+        let node = own_node(target).await?;
+        let specs = compose::spec::services(loaded, node).map_err(compose_files::usage_error)?;
         specs.warnings.iter().for_each(|it| out::warning(&it.to_string()));
         let Specs { services, networks, .. } = specs;
         let name = loaded.project.name.parse().expect("the loader has checked the name");
         let (prune, is_partial) = (flags.prune, !flags.services.is_empty());
-        let spec = StackSpec { name, services, configs, networks, prune, is_partial };
-        Ok(Deployment { spec, this_node, resolve_image: flags.resolve_image })
+        let spec = StackSpec { name, services, configs, networks, prune, is_partial, node };
+        Ok(Deployment { spec, resolve_image: flags.resolve_image })
+    }
+
+    async fn plan(&self, target: &Target) -> Result<StackPlan, CliError> {
+        self.send(target, &self.spec, DeployMode::Plan, false).await
     }
 
     pub(super) async fn send(
@@ -209,6 +235,7 @@ impl Deployment {
         target: &Target,
         spec: &StackSpec,
         mode: DeployMode,
+        is_confirmed: bool,
     ) -> Result<StackPlan, CliError> {
         let resolve = if mode == DeployMode::DeployResolved {
             ResolveImage::Never
@@ -219,13 +246,21 @@ impl Deployment {
             spec: Some(v1::StackSpec::from(spec)),
             plan_only: mode == DeployMode::Plan,
             resolve_image: v1::ResolveImage::from(resolve).into(),
+            is_confirmed,
         };
         let answer = warn_if_stale(target.control().await?.deploy_stack(request).await?);
-        StackPlan::read(answer, self.this_node)
+        StackPlan::read(answer)
     }
 }
 
+/// The node that has the files to which relative paths refer. Over a remote connection, `self` is
+/// the manager that answers, and the files are on another machine.
 async fn own_node(target: &Target) -> Result<Option<NodeId>, CliError> {
+    match target.address() {
+        Address::Socket(_) => {}
+        Address::Ssh(_) | Address::Operator(_) => return Ok(None),
+    }
+
     let request = v1::ListNodesRequest { nodes: vec!["self".to_owned()] };
     let answer = warn_if_stale(target.control().await?.list_nodes(request).await?);
     let node = answer.nodes.into_iter().next().and_then(|it| it.node);

@@ -13,18 +13,19 @@ use proto::v1;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub(super) fn exist(project: &Project) -> bool {
+    project.services.values().any(|it| it.before_update.is_some())
+}
+
 /// The finished jobs keep the new configs and networks. The deployment itself removes them.
 pub(super) async fn run(
     target: &Target,
     deployment: &Deployment,
+    plan: &StackPlan,
     project: &Project,
     waiting: &WaitFlags,
 ) -> Result<(), CliError> {
-    if project.services.values().all(|it| it.before_update.is_none()) {
-        return Ok(());
-    }
-    let plan = deployment.send(target, &deployment.spec, DeployMode::Plan).await?;
-    let first = first_step(&deployment.spec, project, &plan)?;
+    let first = first_step(&deployment.spec, project, plan)?;
     let jobs = first.services.iter().filter(|it| it.is_update_hook());
     let jobs: Vec<String> = jobs.map(|it| it.name.to_string()).collect();
     if jobs.is_empty() {
@@ -35,7 +36,8 @@ pub(super) async fn run(
     if is_verbose {
         out::line(&format!("Running {}", jobs.join(", ")))?;
     }
-    deployment.send(target, &first, DeployMode::DeployResolved).await?;
+    // The user has confirmed the risks of the whole plan, of which this is a part.
+    deployment.send(target, &first, DeployMode::DeployResolved, true).await?;
     let result = progress::wait_for_jobs(target, &jobs, waiting).await;
     if is_verbose || result.is_err() {
         service_logs::print(target, jobs.clone(), &LogFlags::default()).await?;
@@ -52,7 +54,7 @@ fn first_step(
     plan: &StackPlan,
 ) -> Result<StackSpec, CliError> {
     let (mut services, mut new_services, mut postponed) = (Vec::new(), Vec::new(), BTreeMap::new());
-    for ServicePlan { name, action } in &plan.services {
+    for ServicePlan { name, action, .. } in &plan.services {
         let Some(mut service) = spec.services.iter().find(|it| it.name == *name).cloned() else {
             continue;
         };

@@ -47,7 +47,7 @@ pub(super) fn task(
         replicas_max_per_node: placement.number("max_replicas_per_node").filter(|most| *most > 0),
         spread: placement.items("preferences").filter_map(|it| spread(&it)).collect(),
         pids_max: pids_max.and_then(|it| u64::try_from(it).ok()).filter(|it| *it > 0),
-        at_most_one: service.is_set("x-at-most-one"),
+        volume_policies: super::mounts::policies_of_paths(service),
         ..TaskSpec::of_container(container)
     }
 }

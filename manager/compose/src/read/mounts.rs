@@ -1,20 +1,32 @@
 //! `volumes` and `tmpfs` of a service.
 
 use super::fields::Fields;
-use crate::model::{Mount, PathScope};
 use crate::problem::{Fault, quote};
 use common::container::{
-    self, Access, BindMount, MissingPath, MountSource, Propagation, TmpfsMount, VolumeMount,
+    Access, BindMount, MissingPath, Mount, MountSource, Propagation, TmpfsMount, VolumeMount,
 };
 use common::units::parse_bytes;
+use common::volume::VolumePolicy;
+use std::collections::BTreeMap;
 
 pub(super) fn mounts(fields: &Fields<'_>) -> Vec<Mount> {
     let volumes = fields.items("volumes").filter_map(|it| mount(&it));
     volumes.chain(fields.parsed_list("tmpfs", parse_tmpfs)).collect()
 }
 
+/// The `x-volume-policy` of bind mounts and devices, by their paths on the node.
+pub(super) fn policies_of_paths(service: &Fields<'_>) -> BTreeMap<String, VolumePolicy> {
+    let entry = |mount: &Fields<'_>, options: &Fields<'_>| {
+        let policy = options.choice("x-volume-policy", VolumePolicy::VALUES)?;
+        Some((mount.non_empty_text("source")?, policy))
+    };
+    let binds = service.items("volumes").filter_map(|it| entry(&it, &it.section("bind")));
+    let devices = service.items("devices").filter_map(|it| entry(&it, &it));
+    binds.chain(devices).collect()
+}
+
 /// Reads the source of a mount of one `type`.
-type ReadSource = fn(&Fields<'_>) -> Option<(MountSource, PathScope)>;
+type ReadSource = fn(&Fields<'_>) -> Option<MountSource>;
 
 fn mount(fields: &Fields<'_>) -> Option<Mount> {
     let types: [(&str, ReadSource); 3] = [("bind", bind), ("volume", volume), ("tmpfs", tmpfs)];
@@ -30,31 +42,30 @@ fn mount(fields: &Fields<'_>) -> Option<Mount> {
         }
         None => fields.error("a mount needs a `target`"),
     }
-    let (source, scope) = fields.choice("type", &types)?(fields)?;
+    let source = fields.choice("type", &types)?(fields)?;
     let access = access(fields.is_set("read_only"));
-    Some(Mount { mount: container::Mount { target: target?, access, source }, scope })
+    Some(Mount { target: target?, access, source })
 }
 
 fn access(is_read_only: bool) -> Access {
     if is_read_only { Access::ReadOnly } else { Access::ReadWrite }
 }
 
-fn bind(fields: &Fields<'_>) -> Option<(MountSource, PathScope)> {
+fn bind(fields: &Fields<'_>) -> Option<MountSource> {
     let Some(source) = fields.non_empty_text("source") else {
         fields.error("a bind mount needs a `source`");
         return None;
     };
     let options = fields.section("bind");
-    let is_local = options.is_set("x-this-node");
-    let scope = if is_local { PathScope::ThisNode } else { PathScope::AnyNode };
+    let is_relative = options.is_set("x-this-node");
     let create = options.flag("create_host_path").unwrap_or(true);
     let missing = if create { MissingPath::Create } else { MissingPath::Reject };
     let propagation = options.choice("propagation", Propagation::VALUES);
-    let bind = BindMount { missing, propagation, ..BindMount::of_path(source) };
-    Some((MountSource::Bind(bind), scope))
+    let bind = BindMount { missing, propagation, is_relative, ..BindMount::of_path(source) };
+    Some(MountSource::Bind(bind))
 }
 
-fn volume(fields: &Fields<'_>) -> Option<(MountSource, PathScope)> {
+fn volume(fields: &Fields<'_>) -> Option<MountSource> {
     let options = fields.section("volume");
     let (nocopy, subpath) = (options.is_set("nocopy"), options.non_empty_text("subpath"));
     let name = fields.non_empty_text("source");
@@ -63,14 +74,14 @@ fn volume(fields: &Fields<'_>) -> Option<(MountSource, PathScope)> {
         return None;
     }
     let volume = VolumeMount { name, nocopy, subpath, ..VolumeMount::default() };
-    Some((MountSource::Volume(volume), PathScope::AnyNode))
+    Some(MountSource::Volume(volume))
 }
 
-fn tmpfs(fields: &Fields<'_>) -> Option<(MountSource, PathScope)> {
+fn tmpfs(fields: &Fields<'_>) -> Option<MountSource> {
     let options = fields.section("tmpfs");
     let (size_bytes, mode) = (options.bytes("size"), options.mode("mode"));
     let tmpfs = TmpfsMount { size_bytes, mode, options: Vec::new() };
-    Some((MountSource::Tmpfs(tmpfs), PathScope::AnyNode))
+    Some(MountSource::Tmpfs(tmpfs))
 }
 
 /// Parses `/run:size=64m,mode=1777,noexec`.
@@ -96,6 +107,5 @@ fn parse_tmpfs(text: &str) -> Result<Mount, String> {
         }
     }
     let (target, access) = (target.to_owned(), access(is_read_only));
-    let mount = container::Mount { target, access, source: MountSource::Tmpfs(tmpfs) };
-    Ok(Mount { mount, scope: PathScope::AnyNode })
+    Ok(Mount { target, access, source: MountSource::Tmpfs(tmpfs) })
 }

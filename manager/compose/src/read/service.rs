@@ -35,6 +35,7 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
         endpoint: deploy.choice("endpoint_mode", EndpointMode::VALUES).unwrap_or_default(),
         update: deploy::update(&deploy.section("update_config")),
         rollback: deploy::update(&deploy.section("rollback_config")),
+        at_most_one: fields.flag("x-at-most-one"),
         sticky: fields.is_set("x-sticky"),
         autoscale: fields.object("x-scale").and_then(|it| automation::autoscale(&it)),
         schedule: fields.object("x-schedule").and_then(|it| automation::schedule(&it)),

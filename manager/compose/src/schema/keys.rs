@@ -141,7 +141,8 @@ static DEPENDENCY: Object = object("a dependency").with(&[
     ("restart", Ignored("a service does not restart with its dependencies")),
 ]);
 
-static DEVICE: Object = object("a device").with(&[("source target permissions", Value)]);
+static DEVICE: Object =
+    object("a device").with(&[("source target permissions x-volume-policy", Value)]);
 
 static ENV_FILE: Object =
     object("an `env_file`").with(&[("path format", Value), ("required", Flag)]);
@@ -180,7 +181,7 @@ static MOUNT: Object = object("a mount").with(&[
 ]);
 
 static BIND: Object = object("`bind`").with(&[
-    ("propagation", Value),
+    ("propagation x-volume-policy", Value),
     ("create_host_path x-this-node", Flag),
     ("recursive", Ignored("mounts below the directory are always included")),
     ("selinux", Ignored("SELinux relabeling is not supported")),

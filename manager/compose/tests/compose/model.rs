@@ -101,42 +101,42 @@ fn mounts() {
         ],
         expect![[r#"
             volumes: [./a b:/b, ../c:/c:ro, '~/d:/d:rw,z,rshared', .:/e]
-              Mount { mount: Mount { target: "/b", access: ReadWrite, source: Bind(BindMount { path: "/srv/my stack: one/a b", missing: Create, propagation: None, recursion: Enabled }) }, scope: ThisNode }
-              Mount { mount: Mount { target: "/c", access: ReadOnly, source: Bind(BindMount { path: "/srv/c", missing: Create, propagation: None, recursion: Enabled }) }, scope: ThisNode }
-              Mount { mount: Mount { target: "/d", access: ReadWrite, source: Bind(BindMount { path: "/people/ann/d", missing: Create, propagation: Some(RecursiveShared), recursion: Enabled }) }, scope: ThisNode }
-              Mount { mount: Mount { target: "/e", access: ReadWrite, source: Bind(BindMount { path: "/srv/my stack: one", missing: Create, propagation: None, recursion: Enabled }) }, scope: ThisNode }
+              Mount { target: "/b", access: ReadWrite, source: Bind(BindMount { path: "/srv/my stack: one/a b", missing: Create, propagation: None, recursion: Enabled, is_relative: true }) }
+              Mount { target: "/c", access: ReadOnly, source: Bind(BindMount { path: "/srv/c", missing: Create, propagation: None, recursion: Enabled, is_relative: true }) }
+              Mount { target: "/d", access: ReadWrite, source: Bind(BindMount { path: "/people/ann/d", missing: Create, propagation: Some(RecursiveShared), recursion: Enabled, is_relative: true }) }
+              Mount { target: "/e", access: ReadWrite, source: Bind(BindMount { path: "/srv/my stack: one", missing: Create, propagation: None, recursion: Enabled, is_relative: true }) }
               warning: compose.yml:4:37: `selinux` is ignored: SELinux relabeling is not supported
             volumes: ['data:/a:nocopy', /anonymous, '/only:ro', 'data:/b:cached']
-              Mount { mount: Mount { target: "/a", access: ReadWrite, source: Volume(VolumeMount { name: Some("data"), driver: None, options: {}, labels: {}, nocopy: true, subpath: None }) }, scope: AnyNode }
-              Mount { mount: Mount { target: "/anonymous", access: ReadWrite, source: Volume(VolumeMount { name: None, driver: None, options: {}, labels: {}, nocopy: false, subpath: None }) }, scope: AnyNode }
-              Mount { mount: Mount { target: "/only", access: ReadOnly, source: Volume(VolumeMount { name: None, driver: None, options: {}, labels: {}, nocopy: false, subpath: None }) }, scope: AnyNode }
-              Mount { mount: Mount { target: "/b", access: ReadWrite, source: Volume(VolumeMount { name: Some("data"), driver: None, options: {}, labels: {}, nocopy: false, subpath: None }) }, scope: AnyNode }
+              Mount { target: "/a", access: ReadWrite, source: Volume(VolumeMount { name: Some("data"), driver: None, options: {}, labels: {}, nocopy: true, subpath: None }) }
+              Mount { target: "/anonymous", access: ReadWrite, source: Volume(VolumeMount { name: None, driver: None, options: {}, labels: {}, nocopy: false, subpath: None }) }
+              Mount { target: "/only", access: ReadOnly, source: Volume(VolumeMount { name: None, driver: None, options: {}, labels: {}, nocopy: false, subpath: None }) }
+              Mount { target: "/b", access: ReadWrite, source: Volume(VolumeMount { name: Some("data"), driver: None, options: {}, labels: {}, nocopy: false, subpath: None }) }
               warning: compose.yml:4:57: `consistency` is ignored: it only applies to macOS
             volumes: ['data:/a:Z', 'data:/b:nocopy,z', '/only:z', '/c:/c:Z']
-              Mount { mount: Mount { target: "/a", access: ReadWrite, source: Volume(VolumeMount { name: Some("data"), driver: None, options: {}, labels: {}, nocopy: false, subpath: None }) }, scope: AnyNode }
-              Mount { mount: Mount { target: "/b", access: ReadWrite, source: Volume(VolumeMount { name: Some("data"), driver: None, options: {}, labels: {}, nocopy: true, subpath: None }) }, scope: AnyNode }
-              Mount { mount: Mount { target: "/only", access: ReadWrite, source: Volume(VolumeMount { name: None, driver: None, options: {}, labels: {}, nocopy: false, subpath: None }) }, scope: AnyNode }
-              Mount { mount: Mount { target: "/c", access: ReadWrite, source: Bind(BindMount { path: "/c", missing: Create, propagation: None, recursion: Enabled }) }, scope: AnyNode }
+              Mount { target: "/a", access: ReadWrite, source: Volume(VolumeMount { name: Some("data"), driver: None, options: {}, labels: {}, nocopy: false, subpath: None }) }
+              Mount { target: "/b", access: ReadWrite, source: Volume(VolumeMount { name: Some("data"), driver: None, options: {}, labels: {}, nocopy: true, subpath: None }) }
+              Mount { target: "/only", access: ReadWrite, source: Volume(VolumeMount { name: None, driver: None, options: {}, labels: {}, nocopy: false, subpath: None }) }
+              Mount { target: "/c", access: ReadWrite, source: Bind(BindMount { path: "/c", missing: Create, propagation: None, recursion: Enabled, is_relative: false }) }
               warning: compose.yml:4:15: `selinux` is ignored: SELinux relabeling is not supported
               warning: compose.yml:4:28: `selinux` is ignored: SELinux relabeling is not supported
               warning: compose.yml:4:48: `selinux` is ignored: SELinux relabeling is not supported
               warning: compose.yml:4:59: `selinux` is ignored: SELinux relabeling is not supported
             volumes: [{type: bind, source: x/y, target: /a, bind: {create_host_path: false}}]
-              Mount { mount: Mount { target: "/a", access: ReadWrite, source: Bind(BindMount { path: "/srv/my stack: one/x/y", missing: Reject, propagation: None, recursion: Enabled }) }, scope: ThisNode }
+              Mount { target: "/a", access: ReadWrite, source: Bind(BindMount { path: "/srv/my stack: one/x/y", missing: Reject, propagation: None, recursion: Enabled, is_relative: true }) }
             volumes: [{type: volume, source: data, target: /a, read_only: yes, volume: {subpath: s}}]
-              Mount { mount: Mount { target: "/a", access: ReadOnly, source: Volume(VolumeMount { name: Some("data"), driver: None, options: {}, labels: {}, nocopy: false, subpath: Some("s") }) }, scope: AnyNode }
+              Mount { target: "/a", access: ReadOnly, source: Volume(VolumeMount { name: Some("data"), driver: None, options: {}, labels: {}, nocopy: false, subpath: Some("s") }) }
             volumes: [{type: tmpfs, target: /a, tmpfs: {size: 64m, mode: 01777}}]
-              Mount { mount: Mount { target: "/a", access: ReadWrite, source: Tmpfs(TmpfsMount { size_bytes: Some(67108864), mode: Some(1023), options: [] }) }, scope: AnyNode }
+              Mount { target: "/a", access: ReadWrite, source: Tmpfs(TmpfsMount { size_bytes: Some(67108864), mode: Some(1023), options: [] }) }
             volumes: [{type: npipe, target: /a}]
               error: compose.yml:4:22: `type` must be one of bind, volume, tmpfs, not `npipe`
             volumes: [{type: image, source: i, target: /a, image: {subpath: x}}]
               error: compose.yml:4:22: `type` must be one of bind, volume, tmpfs, not `image`
             compose.yml:4:52: `image` is not supported: copy the files into a volume
             tmpfs: /run
-              Mount { mount: Mount { target: "/run", access: ReadWrite, source: Tmpfs(TmpfsMount { size_bytes: None, mode: None, options: [] }) }, scope: AnyNode }
+              Mount { target: "/run", access: ReadWrite, source: Tmpfs(TmpfsMount { size_bytes: None, mode: None, options: [] }) }
             tmpfs: ['/run:size=64m,mode=1777,noexec', /tmp:ro]
-              Mount { mount: Mount { target: "/run", access: ReadWrite, source: Tmpfs(TmpfsMount { size_bytes: Some(67108864), mode: Some(1023), options: ["noexec"] }) }, scope: AnyNode }
-              Mount { mount: Mount { target: "/tmp", access: ReadOnly, source: Tmpfs(TmpfsMount { size_bytes: None, mode: None, options: [] }) }, scope: AnyNode }
+              Mount { target: "/run", access: ReadWrite, source: Tmpfs(TmpfsMount { size_bytes: Some(67108864), mode: Some(1023), options: ["noexec"] }) }
+              Mount { target: "/tmp", access: ReadOnly, source: Tmpfs(TmpfsMount { size_bytes: None, mode: None, options: [] }) }
         "#]],
     );
 }

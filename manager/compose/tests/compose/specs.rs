@@ -287,18 +287,16 @@ fn mounts() {
             volumes: ['/srv/x:/a:ro,rslave', '/var/run/docker.sock:/var/run/docker.sock']
               task.container.mounts = [{"access":"ReadOnly","source":{"Bind":{"missing":"Create","path":"/srv/x","propagation":"RecursiveSlave","recursion":"Enabled"}},"target":"/a"},{"access":"ReadWrite","source":{"Bind":{"missing":"Create","path":"/var/run/docker.sock","propagation":null,"recursion":"Enabled"}},"target":"/var/run/docker.sock"}]
             volumes: [./x:/a, '~/y:/b']
-              task.constraints = ["node.id==0000000000007"]
-              task.container.mounts = [{"access":"ReadWrite","source":{"Bind":{"missing":"Create","path":"/srv/my stack: one/x","propagation":null,"recursion":"Enabled"}},"target":"/a"},{"access":"ReadWrite","source":{"Bind":{"missing":"Create","path":"/people/ann/y","propagation":null,"recursion":"Enabled"}},"target":"/b"}]
+              task.container.mounts = [{"access":"ReadWrite","source":{"Bind":{"is_relative":true,"missing":"Create","path":"/srv/my stack: one/x","propagation":null,"recursion":"Enabled"}},"target":"/a"},{"access":"ReadWrite","source":{"Bind":{"is_relative":true,"missing":"Create","path":"/people/ann/y","propagation":null,"recursion":"Enabled"}},"target":"/b"}]
             volumes: [./x:/a]
                 deploy: {mode: global, placement: {constraints: [node.id==0000000000007]}}
               mode = "Global"
               task.constraints = ["node.id==0000000000007"]
-              task.container.mounts = [{"access":"ReadWrite","source":{"Bind":{"missing":"Create","path":"/srv/my stack: one/x","propagation":null,"recursion":"Enabled"}},"target":"/a"}]
+              task.container.mounts = [{"access":"ReadWrite","source":{"Bind":{"is_relative":true,"missing":"Create","path":"/srv/my stack: one/x","propagation":null,"recursion":"Enabled"}},"target":"/a"}]
             volumes: [{type: bind, source: ./x, target: /a, bind: {x-this-node: false}}]
               task.container.mounts = [{"access":"ReadWrite","source":{"Bind":{"missing":"Create","path":"/srv/my stack: one/x","propagation":null,"recursion":"Enabled"}},"target":"/a"}]
             volumes: [{type: bind, source: /x, target: /a, bind: {x-this-node: true}}]
-              task.constraints = ["node.id==0000000000007"]
-              task.container.mounts = [{"access":"ReadWrite","source":{"Bind":{"missing":"Create","path":"/x","propagation":null,"recursion":"Enabled"}},"target":"/a"}]
+              task.container.mounts = [{"access":"ReadWrite","source":{"Bind":{"is_relative":true,"missing":"Create","path":"/x","propagation":null,"recursion":"Enabled"}},"target":"/a"}]
             tmpfs: /run:size=1m,mode=1777,noexec
               task.container.mounts = [{"access":"ReadWrite","source":{"Tmpfs":{"mode":1023,"options":["noexec"],"size_bytes":1048576}},"target":"/run"}]
         "#]],
@@ -407,11 +405,7 @@ fn placeholders_are_kept_for_the_node() {
         task.container.hostname = "{{.Node.Hostname}}"
         task.container.mounts = [{"access":"ReadWrite","source":{"Bind":{"missing":"Create","path":"/srv/{{.Task.Slot}}","propagation":null,"recursion":"Enabled"}},"target":"/s"},{"access":"ReadWrite","source":{"Volume":{"driver":null,"labels":{"com.docker.stack.namespace":"demo"},"name":"data-{{.Task.Slot}}","nocopy":false,"options":{},"subpath":null}},"target":"/v"}]"#]].assert_eq(&lines.collect::<Vec<_>>().join("\n"));
     let held = format!("{service}    x-volume-policy: strict\n");
-    expect![[r#"
-        compose.yml:11:5: `x-volume-policy` cannot be used with placeholders in `data-{{.Task.Slot}}`; remove the placeholders or set `x-volume-policy: none`
-    "#]].assert_eq(&shown(specs(&loaded(&held, |_| {}))));
-    let free = format!("{service}    x-volume-policy: none\n");
-    assert!(specs(&loaded(&free, |_| {})).is_ok());
+    assert!(specs(&loaded(&held, |_| {})).is_ok());
 }
 
 #[test]
@@ -419,8 +413,8 @@ fn relative_paths_need_a_node() {
     let text = "services:\n  a:\n    image: a\n    volumes:\n      - /x:/x\n      - ./y:/y\n      \
                 - type: bind\n        target: /z\n        source: ~/z\n";
     expect![[r#"
-        compose.yml:6:9: cannot mount `/srv/my stack: one/y`: this machine is not a node of the cluster; use a config, or an absolute path that exists on every node
-        compose.yml:9:9: cannot mount `/people/ann/z`: this machine is not a node of the cluster; use a config, or an absolute path that exists on every node
+        compose.yml:6:9: cannot mount `/srv/my stack: one/y`: this machine is not a node of the cluster; deploy the file on a manager; or use a config for settings, and a named volume for data
+        compose.yml:9:9: cannot mount `/people/ann/z`: this machine is not a node of the cluster; deploy the file on a manager; or use a config for settings, and a named volume for data
     "#]].assert_eq(&shown(spec::services(&loaded(text, |_| {}), None)));
 }
 

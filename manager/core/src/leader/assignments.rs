@@ -1,5 +1,6 @@
 //! Task assignments for one node: the complete set, or the changes since the last message.
 
+use crate::planner::anonymous_volumes;
 use crate::state::State;
 use common::assignment::{AssignedTasks, Assignment, AssignmentSet};
 use common::network::Protocol;
@@ -67,6 +68,7 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
         addresses: task.addresses.clone(),
         target_ports: ports.map(|it| it.target).collect(),
         was_running: task.ran.is_some(),
+        keeps_anonymous_volumes: anonymous_volumes::are_kept(service),
     })
 }
 

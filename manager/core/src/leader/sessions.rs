@@ -87,6 +87,8 @@ pub enum AgentCommand {
     Assignments(AssignmentSet),
     // All volumes that the node must remove. Sent whenever the list changes.
     RemoveVolumes(BTreeSet<String>),
+    /// The node reports what it has at these paths, at once and after each change.
+    InspectPaths(BTreeSet<String>),
     StatusesCommitted(u64),
     Membership(Membership),
     Removed,
@@ -148,6 +150,8 @@ pub(super) struct Sessions {
     /// Of workers and of managers. `None`: outdated.
     memberships: Option<[Membership; 2]>,
     scaled: ScaledServices,
+    /// What all agents were asked to inspect.
+    inspected_paths: BTreeSet<String>,
     pub(super) inherited: InheritedTasks,
     /// Common to all sessions: every agent has received the same version.
     map: NetworkMapBuilder,
@@ -166,6 +170,7 @@ impl Sessions {
             members_changed: false,
             memberships: None,
             scaled: ScaledServices::new(state),
+            inspected_paths: BTreeSet::new(),
             inherited: InheritedTasks::new(state),
             map: NetworkMapBuilder::new(state),
             out: Vec::new(),
@@ -229,6 +234,20 @@ impl Sessions {
         if !self.scaled.services.is_empty() {
             self.send(id, AgentCommand::ScaledServices(self.scaled.services.clone()));
         }
+        if !self.inspected_paths.is_empty() {
+            self.send(id, AgentCommand::InspectPaths(self.inspected_paths.clone()));
+        }
+    }
+
+    pub(super) fn inspect_paths(&mut self, paths: BTreeSet<String>) {
+        if paths == self.inspected_paths {
+            return;
+        }
+        for session in self.sessions.keys().copied() {
+            let message = AgentCommand::InspectPaths(paths.clone());
+            self.out.push(Output::Send { session, message });
+        }
+        self.inspected_paths = paths;
     }
 
     /// All assignments, or no changes if the agent has reported their digest.

@@ -11,6 +11,7 @@ use common::service::{Service, TaskSpec};
 use common::task::{
     DesiredState, Failure, Observation, Placement, Slot, Task, TaskState, TaskStatus,
 };
+use common::volume::VolumeName;
 use common::{IdGen, NodeId, ServiceId, Stamp, TaskId, Timestamp, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -33,6 +34,10 @@ pub struct Draft<'a> {
     wake_at: Option<Timestamp>,
     /// Prepared tasks that must not start yet.
     waiting: BTreeMap<TaskId, PendingReason>,
+    /// The homes that follow from the placements of this plan.
+    new_homes: BTreeMap<VolumeName, NodeId>,
+    /// The volumes about which the placements need reports.
+    inspected: BTreeSet<VolumeName>,
 }
 
 #[derive(Debug)]
@@ -62,6 +67,8 @@ impl<'a> Draft<'a> {
             others: Vec::new(),
             wake_at: None,
             waiting: BTreeMap::new(),
+            new_homes: BTreeMap::new(),
+            inspected: BTreeSet::new(),
         }
     }
 
@@ -249,6 +256,29 @@ impl<'a> Draft<'a> {
         node.description = description.clone();
         (node.kind, node.address) = (kind, address);
         self.nodes.insert(id, node);
+    }
+
+    pub(crate) fn home(&self, volume: &VolumeName) -> Option<NodeId> {
+        self.state.home(volume).or_else(|| self.new_homes.get(volume).copied())
+    }
+
+    /// This is no change of its own: the state machine derives the home from the placement.
+    pub(crate) fn set_home(&mut self, volume: &VolumeName, node: NodeId) {
+        self.new_homes.insert(volume.clone(), node);
+    }
+
+    pub(crate) fn has_new_homes(&self) -> bool {
+        !self.new_homes.is_empty()
+    }
+
+    /// Asks the nodes whether they have the volume. Returns since when the leader has been asking.
+    pub(crate) fn inspect(&mut self, volume: &VolumeName) -> Timestamp {
+        self.inspected.insert(volume.clone());
+        self.reported.inspected_since(volume).unwrap_or(self.now.at)
+    }
+
+    pub(crate) fn take_inspected(&mut self) -> BTreeSet<VolumeName> {
+        std::mem::take(&mut self.inspected)
     }
 
     pub fn push(&mut self, change: Change) {

@@ -2,7 +2,7 @@
 
 use crate::planner::draft::Draft;
 use crate::planner::reported_state::ReportedState;
-use crate::state::volumes;
+use crate::state::homes;
 use common::Timestamp;
 use common::node::{Availability, Node};
 use common::service::Service;
@@ -44,12 +44,13 @@ fn must_leave(draft: &Draft<'_>, service: &Service, task: &Task, node: &Node) ->
     // pinned to a volume on the node.
     let is_pinned = || {
         task.desired == DesiredState::Running
-            && volumes::pinning_volume(draft.state, task, node.id).is_some()
+            && homes::pinning_volume(draft.state, task, node.id).is_some()
     };
     let must_move = node.status.state.is_down() && !service.spec.mode.is_per_node() && !is_pinned();
     // The constraints of the task's own template: an update handles new constraints of the service.
     let constraints = &service.task_spec(task.template).constraints;
-    let no_longer_fits = !constraints.iter().all(|it| it.matches(&node.attributes()));
+    let no_longer_fits = !constraints.iter().all(|it| it.matches(&node.attributes()))
+        || homes::forbidding_volume(draft.state, task, node.id).is_some();
     let is_stuck = is_stuck(draft.reported, task, draft.now.at)
         && !service.spec.mode.is_per_node()
         && !is_pinned();

@@ -6,6 +6,7 @@ use common::lease::LEASE_WITH_MARGIN;
 use common::load::{Load, NodeLoad};
 use common::node::Node;
 use common::task::{Observation, Task, TaskState};
+use common::volume::{PathState, VolumeKind, VolumeName};
 use common::{NodeId, Stamp, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
@@ -15,6 +16,10 @@ pub struct ReportedState {
     /// For each name or version: the nodes that have it, with its position in their `images`.
     holders: BTreeMap<String, BTreeMap<NodeId, usize>>,
     volumes: BTreeMap<NodeId, BTreeSet<String>>,
+    /// The volumes that pending tasks need, and since when.
+    inspected: BTreeMap<VolumeName, Timestamp>,
+    /// What the nodes have at the paths among them.
+    paths: BTreeMap<NodeId, BTreeMap<String, PathState>>,
     latest: BTreeMap<TaskId, (Observation, Stamp)>,
     clock_offset_millis: BTreeMap<NodeId, i64>,
     /// Nodes with an up-to-date session.
@@ -113,6 +118,62 @@ impl ReportedState {
     /// `None`: the node has not reported to this leader yet.
     pub fn volumes_of(&self, node: NodeId) -> Option<&BTreeSet<String>> {
         self.volumes.get(&node)
+    }
+
+    /// Whether the node has the volume. `None`: the node has not reported that yet.
+    pub fn volume_state(&self, node: NodeId, volume: &VolumeName) -> Option<PathState> {
+        if volume.kind() != VolumeKind::Named {
+            return self.paths.get(&node)?.get(volume.source()).copied();
+        }
+        let exists = self.volumes_of(node)?.contains(volume.as_str());
+        Some(if exists { PathState::Content } else { PathState::Missing })
+    }
+
+    /// Sets the volumes that pending tasks need. Reports about other paths are dropped, so that no
+    /// later task is placed by an old report.
+    pub fn inspect(&mut self, volumes: BTreeSet<VolumeName>, now: Timestamp) {
+        let count = self.inspected.len();
+        self.inspected.retain(|it, _| volumes.contains(it));
+        let has_dropped = self.inspected.len() < count;
+        for volume in volumes {
+            self.inspected.entry(volume).or_insert(now);
+        }
+
+        if has_dropped {
+            let needed = self.inspected_paths();
+            self.paths.retain(|_, paths| {
+                paths.retain(|path, _| needed.contains(path));
+                !paths.is_empty()
+            });
+        }
+    }
+
+    pub(crate) fn inspected_since(&self, volume: &VolumeName) -> Option<Timestamp> {
+        self.inspected.get(volume).copied()
+    }
+
+    /// The paths that the nodes must inspect. They report their named volumes without a request.
+    pub fn inspected_paths(&self) -> BTreeSet<String> {
+        let paths = self.inspected.keys().filter(|it| it.kind() != VolumeKind::Named);
+        paths.map(|it| it.source().to_owned()).collect()
+    }
+
+    pub fn set_paths(&mut self, node: NodeId, mut paths: BTreeMap<String, PathState>) {
+        let needed = self.inspected_paths();
+        paths.retain(|path, _| needed.contains(path));
+        self.paths.insert(node, paths);
+    }
+
+    /// A new session may follow a reboot, after which a disk is not mounted.
+    pub(crate) fn forget_paths(&mut self, node: NodeId) {
+        self.paths.remove(&node);
+    }
+
+    /// The paths that the image declares with `VOLUME`, if some node has the image.
+    pub(crate) fn volumes_of_image(&self, image: &ImageRef) -> &[String] {
+        let mut holders = self.holders_of(image).into_iter().flatten().flatten();
+        let found = holders.find_map(|(node, position)| self.images.get(node)?.get(*position));
+        found.map_or(&[], |it| &it.volumes)
     }
 
     /// Stores the latest report about a task. Reports of earlier states are ignored.
@@ -219,6 +280,7 @@ impl ReportedState {
         self.up_to_date.remove(&node);
         self.forget_images(node);
         self.volumes.remove(&node);
+        self.forget_paths(node);
         self.clock_offset_millis.remove(&node);
         self.node_loads.remove(&node);
     }

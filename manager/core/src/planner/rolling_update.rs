@@ -10,11 +10,11 @@ mod outcome;
 
 pub(crate) use outcome::{fail_updates_without_image, last_progress_at, update_failure};
 
-use crate::planner::at_most_one;
 use crate::planner::draft::Draft;
 use crate::planner::orchestrator::ReconcileOutcome;
 use crate::planner::orchestrator::slot::{self, LiveTask, SlotView};
 use crate::planner::restart::Restart;
+use crate::planner::{at_most_one, previous_writer};
 use crate::state::addresses::fixed_addresses;
 use common::service::Service;
 use common::task::{DesiredState, Slot, TaskState};
@@ -152,11 +152,13 @@ impl SlotReconciler<'_, '_> {
         }
     }
 
-    /// Starts a prepared task, unless an at-most-one rule requires it to wait for the previous
-    /// task.
+    /// Starts a prepared task, unless it has to wait until the previous task has certainly stopped.
     fn start(&mut self, replacement: TaskId) {
-        let task = self.draft.task(replacement);
-        match task.and_then(|it| at_most_one::start_delay(self.draft, self.service, it)) {
+        let delay = self.draft.task(replacement).and_then(|task| {
+            at_most_one::start_delay(self.draft, self.service, task)
+                .or_else(|| previous_writer::start_delay(self.draft, self.service, task))
+        });
+        match delay {
             None => self.draft.raise_desired(replacement, DesiredState::Running),
             Some(why) => {
                 self.outcome = self.outcome.requeue_at(why.retry_at());

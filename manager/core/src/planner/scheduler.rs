@@ -15,8 +15,8 @@ mod zones;
 pub use pending_reason::{PendingReason, Refusal};
 
 use crate::planner::draft::Draft;
-use crate::planner::{at_most_one, dependencies, rolling_update};
-use crate::state::Load;
+use crate::planner::{anonymous_volumes, at_most_one, dependencies, rolling_update};
+use crate::state::{Load, homes};
 use common::node::Node;
 use common::service::{Service, TaskSpec};
 use common::task::{DesiredState, Slot, Task};
@@ -25,6 +25,7 @@ use common::{NodeId, TaskId, Version};
 use filter::Candidate;
 use rank::Ranking;
 use std::collections::BTreeMap;
+use volume_affinity::TaskData;
 
 /// Tasks of one service with the same template. They are placed in one pass.
 #[derive(Debug, Clone, Copy)]
@@ -55,8 +56,12 @@ pub(crate) fn place(draft: &mut Draft<'_>) -> BTreeMap<TaskId, PendingReason> {
 /// How many more tasks of the service the nodes can take, up to `limit`.
 pub(crate) fn room(draft: &Draft<'_>, service: &Service, limit: u32) -> u32 {
     let group = TaskGroup { service, template: service.template, spec: &service.spec.task };
+    let volumes = homes::volumes(draft.state, service, group.spec, homes::SECOND_SLOT);
+    let mut candidates = candidates(draft, &draft.loads(), group);
+    candidates.retain(|it| volumes.iter().all(|on| on.tie.allows(it.node, draft.home(&on.name))));
+
     let mut room = 0;
-    for mut candidate in candidates(draft, &draft.loads(), group) {
+    for mut candidate in candidates {
         // A pull only delays the other tasks.
         candidate.image.is_being_pulled = false;
         while room < limit && filter::check(draft, group.spec, &candidate).is_ok() {
@@ -72,12 +77,17 @@ fn place_group(
     draft: &mut Draft<'_>,
     loads: &mut [Load],
     group: TaskGroup<'_>,
-    tasks: Vec<TaskId>,
+    mut tasks: Vec<TaskId>,
     waiting: &mut BTreeMap<TaskId, PendingReason>,
 ) {
     let mut candidates = candidates(draft, loads, group);
     let (mut free, mut ranking, mut live_tasks) = (Vec::new(), Ranking::default(), None);
-    let is_pinned = volume_affinity::is_pinned_to_volume(group);
+    let previous_nodes = anonymous_volumes::nodes_by_slot(draft, group.service);
+
+    // The first slot chooses a new home, and further replicas depend on that choice.
+    if homes::has_sources(group.spec) {
+        tasks.sort_by_key(|it| draft.task(*it).map(|it| it.slot));
+    }
     for id in tasks {
         let Some(task) = draft.task(id) else { continue };
         let replaced = (task.desired == DesiredState::Ready).then(|| {
@@ -88,25 +98,50 @@ fn place_group(
         if let Some(index) = replaced.and_then(|it| release(draft, group, it, &mut candidates)) {
             ranking.update(&candidates, index);
         }
-        if is_pinned {
-            volume_affinity::annotate(draft, group, &mut candidates);
-            volume_affinity::await_reports(draft, group, task, &mut candidates);
-            ranking = Ranking::default();
-        }
+        let is_replacement = replaced.is_some();
+
+        let data = TaskData {
+            group,
+            task: task.clone(),
+            volumes: homes::volumes(draft.state, group.service, group.spec, task.slot),
+            previous_node: previous_nodes.get(&task.slot).copied(),
+        };
         match task.slot {
-            Slot::Replica(_) if is_pinned || replaced.is_some() => {
+            Slot::Replica(_) if data.has_affinity() => {
+                place_with_data(draft, &data, &mut candidates, waiting);
+                ranking = Ranking::default();
+            }
+            Slot::Replica(_) if is_replacement => {
                 place_on_best(draft, group, (&mut candidates, &mut ranking), vec![id], waiting);
             }
             Slot::Replica(_) => free.push(id),
             Slot::Node(node) => {
                 let Some(index) = index_of(&candidates, node) else { continue };
-                let only = (&mut candidates[index..=index], &mut Ranking::default());
-                place_on_best(draft, group, only, vec![id], waiting);
+                place_with_data(draft, &data, &mut candidates[index..=index], waiting);
             }
         }
     }
     place_on_best(draft, group, (&mut candidates, &mut ranking), free, waiting);
     loads.iter_mut().zip(candidates).for_each(|(load, it)| *load = it.load);
+}
+
+/// Places one task by its own volumes. Afterwards the candidates are valid for other tasks again.
+fn place_with_data(
+    draft: &mut Draft<'_>,
+    data: &TaskData<'_>,
+    candidates: &mut [Candidate],
+    waiting: &mut BTreeMap<TaskId, PendingReason>,
+) {
+    let task = data.task.id;
+    if data.has_affinity() {
+        volume_affinity::annotate(draft, data, candidates);
+    }
+    place_on_best(draft, data.group, (candidates, &mut Ranking::default()), vec![task], waiting);
+
+    if let Some(node) = draft.task(task).and_then(|it| it.placement.node()) {
+        volume_affinity::record_placement(draft, data, node);
+    }
+    volume_affinity::annotate_removals(draft, &data.volumes, candidates);
 }
 
 fn live_tasks_by_slot(draft: &Draft<'_>, group: TaskGroup<'_>) -> BTreeMap<Slot, Vec<TaskId>> {
@@ -151,7 +186,8 @@ fn candidates(draft: &Draft<'_>, loads: &[Load], group: TaskGroup<'_>) -> Vec<Ca
     rank::count_service(draft, group, &mut candidates);
     zones::annotate(draft, group, &mut candidates);
     images::annotate(draft, group, &mut candidates);
-    volume_affinity::annotate(draft, group, &mut candidates);
+    let volumes = homes::volumes(draft.state, group.service, group.spec, homes::FIRST_SLOT);
+    volume_affinity::annotate_removals(draft, &volumes, &mut candidates);
     exclusive::annotate(draft, group.spec, &mut candidates);
     filter::annotate_addresses(draft, group.spec, &mut candidates);
     candidates

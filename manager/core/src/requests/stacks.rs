@@ -2,7 +2,7 @@
 //! as one batch.
 
 use crate::planner::orchestrator::slot::over_max_per_node;
-use crate::requests::{self, Answer, RequestError, configs, conflict, invalid, networks};
+use crate::requests::{self, Answer, RequestError, configs, conflict, invalid, networks, volumes};
 use crate::state::State;
 use crate::state::change::{Change, ConfigChange};
 use crate::state::lookup::{self, NotFound};
@@ -13,7 +13,7 @@ use common::stack::{
     NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan, StackSpec,
 };
 use common::task::{Task, TaskState};
-use common::{IdGen, Name, Version};
+use common::{IdGen, Name, NodeId, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -46,20 +46,21 @@ pub fn services<'a>(state: &'a State, stack: &Name) -> Vec<&'a Arc<Service>> {
 
 pub fn deploy(state: &State, spec: StackSpec, ids: &mut IdGen) -> Answer<Deployment> {
     let mut deployment = Deployment::default();
-    let StackSpec { name: stack, services: specs, configs, networks, prune, is_partial } = spec;
+    let StackSpec { name: stack, services: specs, configs, networks, prune, is_partial, node } =
+        spec;
     // The services are validated against a state that contains the new configs and networks.
     let mut after = state.clone();
     for config in configs {
         let Some(config) = new_config(&after, &stack, config, ids)? else { continue };
         deployment.new_configs.push(config.name.clone());
         let change = Change::Config(ConfigChange::Create(Box::new(config)));
-        deployment.apply_first(&mut after, change)?;
+        deployment.apply(&mut after, change)?;
     }
     for spec in networks {
         let name = spec.name.clone();
         let (action, change) = networks::deploy(&after, &stack, spec, ids)?;
         if let Some(change) = change {
-            deployment.apply_first(&mut after, change)?;
+            deployment.apply(&mut after, change)?;
         }
         deployment.networks.push(NetworkPlan { name, action });
     }
@@ -82,7 +83,10 @@ pub fn deploy(state: &State, spec: StackSpec, ids: &mut IdGen) -> Answer<Deploym
     if !has_hook {
         deployment.changes.extend(remove_hooks(state, &stack));
     }
-    let after = deployment.finish(state)?;
+    let mut after = deployment.finish(state)?;
+    if let Some(node) = node {
+        deployment.record_relative_paths(&mut after, &named, node)?;
+    }
     let previous = state.stack_history(&stack).last().map_or(&[][..], |it| &it.services);
     let is_new = !has_hook && after.stack_specs(&stack) != previous;
     let record = Change::RecordStack { stack, restored: None };
@@ -270,15 +274,33 @@ fn plan_service(
             }
         }
     };
-    deployment.services.push(ServicePlan { name, action });
+    deployment.services.push(ServicePlan { name, action, volumes: Vec::new() });
     Ok(())
 }
 
 impl Deployment {
-    /// Applies a change to `after` before the services are validated.
-    fn apply_first(&mut self, after: &mut State, change: Change) -> Answer<()> {
+    /// Applies a change to `after`, because the next steps depend on it.
+    fn apply(&mut self, after: &mut State, change: Change) -> Answer<()> {
         *after = after.dry_run(vec![change.clone()])?;
         self.changes.push(change);
+        Ok(())
+    }
+
+    /// `node` has the Compose files of these services.
+    fn record_relative_paths(
+        &mut self,
+        after: &mut State,
+        services: &BTreeSet<Name>,
+        node: NodeId,
+    ) -> Answer<()> {
+        for name in services {
+            let Some(service) = after.service_named(name.as_str()) else { continue };
+            let paths = volumes::relative_paths(after, service, node);
+            self.warn(name, paths.warnings);
+            for change in paths.changes {
+                self.apply(after, change)?;
+            }
+        }
         Ok(())
     }
 
@@ -303,7 +325,7 @@ fn plan_orphan(state: &State, service: &Service, prune: bool, deployment: &mut D
     } else {
         PlannedAction::Orphan
     };
-    deployment.services.push(ServicePlan { name, action });
+    deployment.services.push(ServicePlan { name, action, volumes: Vec::new() });
 }
 
 /// The tasks that do not satisfy the new spec.
@@ -314,11 +336,8 @@ fn replaced(state: &State, service: &Service, spec: &ServiceSpec) -> Vec<Replace
         over_max_per_node(&spec.task, Version::default(), tasks().map(|it| &**it));
     let stays = |task: &&Arc<Task>| {
         let node = task.placement.node().and_then(|it| state.node(it));
-        let fits = |it: &common::node::Node| {
-            spec.task.constraints.iter().all(|constraint| constraint.matches(&it.attributes()))
-        };
         spec.task.is_satisfied_by(service.task_spec(task.template))
-            && node.is_none_or(|it| fits(it))
+            && node.is_none_or(|it| spec.task.allows(it))
             && !over_max_per_node.contains(&task.id)
     };
     let live = tasks().filter(|it| it.is_live());

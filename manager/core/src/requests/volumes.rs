@@ -3,10 +3,12 @@
 use crate::requests::{Answer, conflict};
 use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
+use crate::state::homes::{self, Tie};
 use crate::state::lookup::{self, NotFound};
 use common::NodeId;
 use common::container::VolumeMount;
-use common::volume::Volume;
+use common::service::Service;
+use common::volume::{Home, HomeReason, Volume, VolumeName};
 use std::collections::BTreeSet;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,65 +22,119 @@ pub struct VolumeRemoval {
 
 pub fn find<'a>(state: &'a State, given: &str) -> Answer<&'a Volume> {
     let nothing = || NotFound::Nothing { kind: "volume", given: given.to_owned() };
-    Ok(state.volume(given).ok_or_else(nothing)?)
+    let name = VolumeName::new(given.trim_end_matches('/'));
+    Ok(state.volume(&name).ok_or_else(nothing)?)
 }
 
 /// Returns the node that must create the volume. As in Docker, it may have it already.
 pub fn create(state: &State, node: &str, mount: VolumeMount) -> Answer<(NodeId, Vec<Change>)> {
     let node = lookup::node(state, node)?.id;
-    let Some(name) = mount.local_name().map(str::to_owned) else {
+    let Some(name) = mount.name.as_ref().filter(|_| !mount.is_on_network()) else {
         return super::invalid(
             "a network volume must exist on every node: put its driver and options in the service's \
              `--mount`, or under `volumes` in the Compose file",
         );
     };
-    match state.volume(&name) {
+    let name = VolumeName::new(name);
+
+    match state.volume(&name).filter(|it| !it.holders.is_empty()) {
         Some(volume) if volume.is_leaving(node) => {
             conflict(format!("{name} is being removed: try again"))
         }
         Some(volume) if volume.holders.contains_key(&node) => Ok((node, Vec::new())),
         Some(_) => conflict(format!("{name} exists on another node: see `skep volume ls`")),
         None => {
-            Ok((node, vec![Change::Volume(VolumeChange::Create { volume: name, node, mount })]))
+            let options = mount.volume_options();
+            Ok((node, vec![Change::Volume(VolumeChange::Create { volume: name, node, options })]))
         }
     }
+}
+
+/// Makes the node the volume's home. It copies no data.
+pub fn set_home(state: &State, given: &str, node: &str) -> Answer<Vec<Change>> {
+    let volume = find(state, given)?;
+    let node = lookup::node(state, node)?.id;
+    if volume.home_node() == Some(node) {
+        return Ok(Vec::new());
+    }
+
+    let home = Home { node, reason: HomeReason::Command };
+    Ok(vec![Change::Volume(VolumeChange::SetHome { volume: volume.name.clone(), home })])
 }
 
 /// Removes all of them, or none if one is in use.
 pub fn remove(state: &State, removal: &VolumeRemoval) -> Answer<Vec<Change>> {
-    let mut nodes = BTreeSet::new();
-    for given in &removal.nodes {
-        nodes.insert(lookup::node(state, given)?.id);
-    }
     let mut seen = BTreeSet::new();
     let mut changes = Vec::new();
     for given in removal.volumes.iter().filter(|it| seen.insert(it.as_str())) {
         let volume = find(state, given)?;
+        let nodes = holders(state, volume, &removal.nodes)?;
+        let volume = volume.name.clone();
+
         // With `forget` the volume may be in use: a service may be waiting for data that is lost.
-        if !removal.forget {
-            state.check_volume_unused(given)?;
+        if removal.forget {
+            changes.push(Change::Volume(VolumeChange::Forget { volume, nodes }));
+        } else {
+            state.check_removable(&volume, &nodes)?;
+            changes.push(Change::Volume(VolumeChange::Remove { volume, nodes }));
         }
-        let nodes = holders(state, volume, &nodes)?;
-        let volume = given.clone();
-        changes.push(Change::Volume(match removal.forget {
-            true => VolumeChange::Forget { volume, nodes },
-            false => VolumeChange::Remove { volume, nodes },
-        }));
     }
     Ok(changes)
 }
 
-fn holders(state: &State, volume: &Volume, given: &BTreeSet<NodeId>) -> Answer<BTreeSet<NodeId>> {
+/// The relative paths of a service that was deployed on `node`.
+#[derive(Debug, Default)]
+pub(super) struct RelativePaths {
+    /// New paths get that node as their home.
+    pub(super) changes: Vec<Change>,
+    /// The others keep theirs.
+    pub(super) warnings: Vec<String>,
+}
+
+pub(super) fn relative_paths(state: &State, service: &Service, node: NodeId) -> RelativePaths {
+    let mut paths = RelativePaths::default();
+    let mut volumes = homes::volumes_of_service(state, service);
+    volumes.retain(|it| it.source.is_relative && it.tie == Tie::Home);
+
+    for volume in volumes.into_iter().map(|it| it.name) {
+        match state.home(&volume) {
+            None => {
+                let home = Home { node, reason: HomeReason::RelativePath };
+                paths.changes.push(Change::Volume(VolumeChange::SetHome { volume, home }));
+            }
+            Some(home) if home == node => {}
+            Some(home) => paths.warnings.push(format!(
+                "it keeps using {} on {}, not the files on {}",
+                volume.source(),
+                state.describe_holder(&volume, home),
+                lookup::node_name(state, node),
+            )),
+        }
+    }
+    paths
+}
+
+/// The holders that the user has named, or all of them. A removed node keeps its name here.
+fn holders(state: &State, volume: &Volume, given: &[String]) -> Answer<BTreeSet<NodeId>> {
+    let all = || volume.holders.keys().copied();
     if given.is_empty() {
-        return Ok(volume.holders.keys().copied().collect());
+        return Ok(all().collect());
     }
-    match given.iter().find(|it| !volume.holders.contains_key(it)) {
-        Some(node) => conflict(format!(
-            "{} has no volume {} (`skep volume inspect {}` shows which nodes have it)",
-            lookup::node_name(state, *node),
-            volume.name,
-            volume.name
-        )),
-        None => Ok(given.clone()),
+
+    let name = &volume.name;
+    let mut nodes = BTreeSet::new();
+    for given in given {
+        let member = lookup::node(state, given).map(|it| it.id);
+        let holding = all().find(|it| member == Ok(*it));
+        let Some(node) =
+            holding.or_else(|| all().find(|it| state.holder_name(name, *it) == *given))
+        else {
+            let node = lookup::node_name(state, member?);
+            return conflict(format!(
+                "{node} has no volume {name} (`skep volume inspect {name}` shows which nodes have it)"
+            ));
+        };
+        nodes.insert(node);
     }
+    Ok(nodes)
 }

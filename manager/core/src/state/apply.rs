@@ -214,8 +214,10 @@ impl State {
             return Err(Conflict::not_found("service", task.service));
         }
         let mut task = task.clone();
+        self.check_homes(&task)?;
         self.assign_addresses(&mut task)?;
         (task.created, task.status.since) = (self.clock(), self.clock());
+        self.record_placement(&task);
         Ok(self.save_task(task))
     }
 
@@ -225,7 +227,9 @@ impl State {
             return Err(Conflict::Other("the task is already assigned to a node".to_owned()));
         }
         place_task(&mut task, node, self.clock());
+        self.check_homes(&task)?;
         self.assign_addresses(&mut task)?;
+        self.record_placement(&task);
         Ok(self.save_task(task))
     }
 
@@ -247,10 +251,14 @@ impl State {
         }
         task.check_transition(*state)?;
         set_state(&mut task, *state, failure.clone(), self.clock());
+        let event = self.save_task(task.clone());
+
         if matches!(state, TaskState::Running | TaskState::Complete) {
-            self.record_volumes_of(&task, node);
+            self.record_start(&task, node);
+        } else if *state == TaskState::Rejected {
+            self.record_rejection(&task, node);
         }
-        Ok(self.save_task(task))
+        Ok(event)
     }
 
     fn raise_desired(&mut self, id: TaskId, desired: DesiredState) -> Outcome {

@@ -6,7 +6,6 @@ use crate::state::operators::Operator;
 use crate::state::{alerts::AlertChange, automation::AutomationChange};
 use common::cluster::{CertificateAuthority, Cluster};
 use common::config::{ConfigKind, ConfigObject};
-use common::container::VolumeMount;
 use common::network::{NetworkSpec, Protocol, Subnet};
 use common::node::{Node, NodeDescription, NodeKind, NodeSpec, NodeState, Role};
 use common::registry::{Registry, RegistryLogin};
@@ -15,6 +14,7 @@ use common::service::ServiceSpec;
 use common::task::{DesiredState, InvalidTransition, Observation, Task};
 use common::units::display_bytes;
 use common::update::{UpdateFailure, UpdateState};
+use common::volume::{Home, VolumeName, VolumeOptions};
 use common::{ConfigId, Name, NetworkId, NodeId, ServiceId, Stamp, TaskId, Timestamp, Version};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,7 +57,7 @@ pub enum Change {
 
     #[serde(alias = "File")]
     Config(ConfigChange),
-    /// Changes the record of named volumes and the nodes that have a copy.
+    /// Changes the record of a volume: its home, and the nodes that have a copy.
     Volume(VolumeChange),
     /// Changes networks and their addresses.
     Network(NetworkChange),
@@ -161,19 +161,25 @@ pub enum ConfigChange {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeChange {
-    /// The node reported a volume that one of its tasks mounts.
-    Found { volume: String, node: NodeId },
-    /// Requested by a user: these nodes must remove their copies.
-    Remove { volume: String, nodes: BTreeSet<NodeId> },
-    /// A task pinned to the volume runs on this node, and none runs on the recorded home node.
-    MoveHome { volume: String, node: NodeId },
-    /// The node has removed its copy as requested.
-    Gone { volume: String, node: NodeId },
-    /// Requested by a user with `--force`: drops these nodes from the record without waiting for
-    /// the removal.
-    Forget { volume: String, nodes: BTreeSet<NodeId> },
     /// Requested by a user. The node has created it.
-    Create { volume: String, node: NodeId, mount: VolumeMount },
+    Create { volume: VolumeName, node: NodeId, options: VolumeOptions },
+    /// Requested by a user, with a command or by the deployment of a relative path.
+    SetHome { volume: VolumeName, home: Home },
+    /// The node reported a volume that one of its tasks mounts.
+    Found { volume: VolumeName, node: NodeId },
+    /// The same, and that is why the volume's first task was placed there.
+    FoundBeforeTask { volume: VolumeName, node: NodeId },
+    /// The machine of the `previous` node has joined again, and has that node's volumes.
+    NodeReturned { previous: NodeId, node: NodeId },
+    /// Requested by a user: these nodes must remove their copies.
+    Remove { volume: VolumeName, nodes: BTreeSet<NodeId> },
+    /// The node has removed its copy as requested.
+    Gone { volume: VolumeName, node: NodeId },
+    /// Requested by a user with `--forget`: drops these nodes from the record without waiting for
+    /// the removal.
+    Forget { volume: VolumeName, nodes: BTreeSet<NodeId> },
+    /// Only for the event log: the task starts without the anonymous volumes of its slot.
+    LeftBehind { task: TaskId, from: NodeId },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -102,7 +102,7 @@ pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
         Change::SetOperator { name, .. } => entry(Operator, "create", name),
         Change::Config(change) => of_config(state, change)?,
         Change::Network(change) => of_network(state, change)?,
-        Change::Volume(change) => of_volume(change)?,
+        Change::Volume(change) => of_volume(state, change)?,
         Change::AddNode(node) => entry(Node, "join", &node.name).with(node.spec.role),
         Change::SetNodeSpec { node, spec, .. } => of_node_spec(state, *node, spec)?,
         Change::SetNodeState { node, state: new, .. } => of_node_state(state, *node, new)?,
@@ -175,16 +175,29 @@ fn of_network(state: &State, change: &NetworkChange) -> Option<Entry> {
     Some(entry(ObjectKind::Network, action, name))
 }
 
-fn of_volume(change: &VolumeChange) -> Option<Entry> {
-    let (action, volume) = match change {
-        VolumeChange::Create { volume, .. } => ("create", volume),
-        VolumeChange::Remove { volume, .. } => ("remove", volume),
-        VolumeChange::Forget { volume, .. } => ("forget", volume),
-        VolumeChange::Found { .. } | VolumeChange::MoveHome { .. } | VolumeChange::Gone { .. } => {
-            return None;
+fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
+    let event = |action, volume| entry(ObjectKind::Volume, action, volume);
+    let name_of = |node: &NodeId| lookup::node_name(state, *node);
+
+    Some(match change {
+        VolumeChange::Create { volume, .. } => event("create", volume),
+        VolumeChange::Remove { volume, .. } => event("remove", volume),
+        VolumeChange::Forget { volume, .. } => event("forget", volume),
+        VolumeChange::SetHome { volume, home } => {
+            event("update", volume).with(format!("home {}", name_of(&home.node)))
         }
-    };
-    Some(entry(ObjectKind::Volume, action, volume))
+        VolumeChange::FoundBeforeTask { volume, node } => {
+            event("find", volume).with(format!("existing data on {}", name_of(node)))
+        }
+        VolumeChange::NodeReturned { node, .. } => entry(ObjectKind::Node, "return", name_of(node))
+            .with("it has the volumes of its earlier membership"),
+        VolumeChange::LeftBehind { task, from } => {
+            let task = lookup::slot_name(state, state.task(*task)?);
+            let detail = format!("without its anonymous volumes, which stay on {}", name_of(from));
+            entry(ObjectKind::Task, "move", task).with(detail)
+        }
+        VolumeChange::Found { .. } | VolumeChange::Gone { .. } => return None,
+    })
 }
 
 fn of_node_spec(state: &State, node: NodeId, new: &NodeSpec) -> Option<Entry> {

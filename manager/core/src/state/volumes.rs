@@ -1,62 +1,31 @@
-//! Named volumes: which nodes have a copy, and which tasks are pinned to one.
+//! The records of volumes: their homes, their owners, and the nodes that have a copy.
 //!
-//! A volume's home is the node whose copy is used by tasks with the policy `strict` or `preferred`.
-//! Other nodes may have copies of their own.
+//! A home is set in the same change that places the volume's first task, so no failure can come
+//! between a write and its record. After that, only a user's command changes it. The one exception
+//! is a home whose node has rejected all its tasks, because nothing was written there.
 
 use crate::state::State;
 use crate::state::change::{Conflict, Event, Outcome, VolumeChange};
-use common::NodeId;
-use common::container::{MountSource, VolumeMount};
-use common::service::{Mode, Service, TaskSpec};
-use common::task::Task;
-use common::volume::{Volume, VolumeHolder, VolumeHolderPhase, VolumePolicy};
+use crate::state::homes::{self, TaskVolume, Tie};
+use common::container::VolumeMount;
+use common::node::{DownReason, Node, NodeState};
+use common::service::{Service, ServiceSpec};
+use common::task::{Task, TaskState};
+use common::volume::{
+    Home, HomeReason, NodeIdentity, Volume, VolumeHolder, VolumeHolderPhase, VolumeKind,
+    VolumeName, VolumeOptions,
+};
+use common::{NodeId, ServiceId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Mounts of named volumes whose data lies on a single node (no network storage).
-pub(crate) fn local_volumes(spec: &TaskSpec) -> impl Iterator<Item = (&str, &VolumeMount)> {
-    spec.container.mounts.iter().filter_map(|it| match &it.source {
-        MountSource::Volume(volume) => Some((volume.local_name()?, volume)),
-        MountSource::Bind(_) | MountSource::Tmpfs(_) => None,
-    })
-}
-
-/// The volume's policy from the spec. By default, a service with one replica is pinned to the
-/// volume's data, and the replicas of a larger service each use their node's own copy. Autoscaling
-/// must not switch between the two.
-pub(crate) fn policy(service: &Service, spec: &TaskSpec, volume: &str) -> VolumePolicy {
-    let is_single = match service.spec.mode {
-        // Each task of a global service belongs to one node and cannot move.
-        Mode::Global | Mode::GlobalJob => return VolumePolicy::None,
-        Mode::Replicated { replicas: wanted } => wanted <= 1 || service.spec.autoscale.is_some(),
-        Mode::ReplicatedJob { completions: wanted, .. } => wanted <= 1,
-    };
-    let given = spec.volume_policies.get(volume).copied();
-    given.unwrap_or(if is_single { VolumePolicy::Strict } else { VolumePolicy::None })
-}
-
-/// Home nodes of the volumes that the tasks mount.
-pub(crate) fn home_nodes(state: &State, spec: &TaskSpec) -> BTreeSet<NodeId> {
-    local_volumes(spec).filter_map(|(name, _)| state.volume(name)?.home).collect()
-}
-
-/// The volume that pins the task to this node.
-pub fn pinning_volume<'a>(state: &'a State, task: &Task, node: NodeId) -> Option<&'a str> {
-    let (service, spec) = (state.service(task.service)?, state.task_spec(task)?);
-    let mut names = local_volumes(spec).map(|(name, _)| name);
-    names.find(|name| {
-        policy(service, spec, name) == VolumePolicy::Strict
-            && state.volume(name).is_some_and(|it| it.home == Some(node))
-    })
-}
-
-/// Volumes whose copy the node must remove.
+/// Named volumes whose copy the node must remove.
 pub fn volumes_to_remove(state: &State, node: NodeId) -> BTreeSet<String> {
-    state.volumes().filter(|it| it.is_leaving(node)).map(|it| it.name.clone()).collect()
+    state.volumes().filter(|it| it.is_leaving(node)).map(|it| it.name.to_string()).collect()
 }
 
 impl State {
-    pub fn volume(&self, name: &str) -> Option<&Arc<Volume>> {
+    pub fn volume(&self, name: &VolumeName) -> Option<&Arc<Volume>> {
         self.tables.volumes.get(name)
     }
 
@@ -64,129 +33,433 @@ impl State {
         self.tables.volumes.values()
     }
 
-    pub(crate) fn has_volume(&self, node: NodeId, volume: &str) -> bool {
-        self.volume(volume).is_some_and(|it| it.holders.contains_key(&node))
+    /// It may be a removed node.
+    pub fn home(&self, volume: &VolumeName) -> Option<NodeId> {
+        self.volume(volume)?.home_node()
+    }
+
+    pub(crate) fn phase_on(&self, volume: &VolumeName, node: NodeId) -> Option<VolumeHolderPhase> {
+        self.volume(volume)?.phase_on(node)
+    }
+
+    /// The name of a node that holds the volume, even of a removed one.
+    pub fn holder_name(&self, volume: &VolumeName, node: NodeId) -> String {
+        let holder = self.volume(volume).and_then(|it| it.holders.get(&node));
+        match holder.and_then(|it| it.removed_node.as_ref()) {
+            Some(removed) => removed.name.to_string(),
+            None => super::lookup::node_name(self, node),
+        }
+    }
+
+    /// Follows "on": `rasp2`, or `a removed node, rasp3`.
+    pub(crate) fn describe_holder(&self, volume: &VolumeName, node: NodeId) -> String {
+        let name = self.holder_name(volume, node);
+        if self.node(node).is_some() { name } else { format!("a removed node, {name}") }
     }
 
     /// Services whose spec or remaining tasks mount the volume, including services being removed.
     pub fn services_with_volume<'a>(
         &'a self,
-        volume: &'a str,
+        volume: &'a VolumeName,
     ) -> impl Iterator<Item = &'a Arc<Service>> {
-        let mounts = move |spec: &TaskSpec| local_volumes(spec).any(|(name, _)| name == volume);
         self.services().filter(move |service| {
-            let templates = self.tasks_of(service.id).filter_map(|it| self.task_spec(it));
-            mounts(&service.spec.task) || templates.into_iter().any(|it| mounts(it))
+            self.is_in_spec(service, volume)
+                || self.tasks_of(service.id).any(|it| self.is_mounted_by(it, volume))
         })
     }
 
-    // --- Mutations: only `apply` calls these methods
+    pub(crate) fn is_mounted_by(&self, task: &Task, volume: &VolumeName) -> bool {
+        homes::volumes_of_task(self, task).iter().any(|it| it.name == *volume)
+    }
 
+    /// Whether the node has a copy beside the home, which no task uses or is going to use.
+    pub fn is_stray(&self, volume: &Volume, node: NodeId) -> bool {
+        let is_beside_home = volume.home_node().is_some_and(|home| home != node);
+        let mut tasks = self.tasks_on(node).filter(|it| !it.status.state.is_terminal());
+        is_beside_home && !tasks.any(|it| self.is_mounted_by(it, &volume.name))
+    }
+
+    /// The machine of a node that has left the cluster or was removed. It may join again.
+    pub(crate) fn former_member(&self, volume: &Volume, node: NodeId) -> Option<NodeIdentity> {
+        match self.node(node) {
+            Some(node) if node.status.state == NodeState::Down(DownReason::Left) => {
+                Some(self.identity(node))
+            }
+            Some(_) => None,
+            None => volume.holders.get(&node)?.removed_node.clone(),
+        }
+    }
+
+    /// A stray copy can be removed while services use the volume's home.
+    pub(crate) fn check_removable(
+        &self,
+        name: &VolumeName,
+        nodes: &BTreeSet<NodeId>,
+    ) -> Result<(), Conflict> {
+        let volume = self.volume(name).ok_or_else(|| Conflict::not_found("volume", name))?;
+        if !nodes.is_empty() && nodes.iter().all(|node| self.is_stray(volume, *node)) {
+            return Ok(());
+        }
+        let users = self.services_with_volume(name).map(|it| it.spec.name.to_string());
+        Conflict::check_unused(name.describe(), users.collect())
+    }
+
+    fn is_in_spec(&self, service: &Service, volume: &VolumeName) -> bool {
+        homes::volumes_of_service(self, service).iter().any(|it| it.name == *volume)
+    }
+
+    fn identity(&self, node: &Node) -> NodeIdentity {
+        let left = if node.status.state.is_down() { node.status.since } else { self.clock() };
+        NodeIdentity {
+            name: node.name.clone(),
+            hostname: node.description.hostname.clone(),
+            left_at: left.at,
+        }
+    }
+}
+
+/// What a task or service mounts, copied out of the state so that the state can change.
+struct Mounted {
+    name: VolumeName,
+    tie: Tie,
+    options: VolumeOptions,
+}
+
+impl From<&TaskVolume<'_>> for Mounted {
+    fn from(volume: &TaskVolume<'_>) -> Mounted {
+        let options = volume.source.named.map(VolumeMount::volume_options).unwrap_or_default();
+        Mounted { name: volume.name.clone(), tie: volume.tie, options }
+    }
+}
+
+// Mutations: only `apply` calls these methods.
+impl State {
     pub(crate) fn change_volume(&mut self, change: &VolumeChange) -> Outcome {
         match change {
-            VolumeChange::Found { volume, node } => {
+            VolumeChange::Create { volume, node, options } => {
                 self.node(*node).ok_or(Conflict::NoSuchNode(*node))?;
-                let tasks: Vec<Arc<Task>> = self.tasks_on(*node).cloned().collect();
-                let mut is_mounted = false;
-                for task in &tasks {
-                    is_mounted |= self.record_volume(task, volume, *node);
-                }
-                if !is_mounted {
-                    return Err(Conflict::Other(format!(
-                        "no task on node {node} mounts volume {volume}"
-                    )));
-                }
+                let recorded = self.add_holder(volume, options, *node, VolumeHolderPhase::Kept);
+                recorded.home.get_or_insert(Home { node: *node, reason: HomeReason::Command });
             }
-            VolumeChange::Remove { volume, nodes } => {
-                self.check_volume_unused(volume)?;
-                let recorded = self.volume_mut(volume)?;
-                recorded.home = recorded.home.filter(|it| !nodes.contains(it));
-                for (id, holder) in &mut recorded.holders {
-                    if nodes.contains(id) {
-                        holder.phase = VolumeHolderPhase::Leaving;
-                    }
-                }
+            VolumeChange::SetHome { volume, home } => self.set_home(volume, *home)?,
+            VolumeChange::Found { volume, node } => self.record_found(volume, *node, false)?,
+            VolumeChange::FoundBeforeTask { volume, node } => {
+                self.record_found(volume, *node, true)?;
             }
-            VolumeChange::Create { volume, node, mount } => {
-                self.node(*node).ok_or(Conflict::NoSuchNode(*node))?;
-                self.add_holder((volume, mount), *node).home.get_or_insert(*node);
-            }
-            VolumeChange::MoveHome { volume, node } => {
-                self.volume_mut(volume)?.home = Some(*node);
-            }
+            VolumeChange::NodeReturned { previous, node } => self.move_holders(*previous, *node)?,
+            VolumeChange::Remove { volume, nodes } => self.remove_copies(volume, nodes)?,
             VolumeChange::Gone { volume, node } => {
-                if self.volume(volume).is_some_and(|it| it.is_leaving(*node)) {
-                    self.drop_holders(volume, |it| it == *node);
+                if self.phase_on(volume, *node) == Some(VolumeHolderPhase::Leaving) {
+                    self.drop_holder(volume, *node);
                 }
             }
-            VolumeChange::Forget { volume, nodes } => {
-                self.drop_holders(volume, |it| nodes.contains(&it));
-            }
+            VolumeChange::Forget { volume, nodes } => self.forget_copies(volume, nodes),
+            VolumeChange::LeftBehind { .. } => {}
         }
+
+        self.drop_unused_records();
         Ok(Event::VolumesChanged)
     }
 
-    pub(crate) fn check_volume_unused(&self, volume: &str) -> Result<(), Conflict> {
-        let users = self.services_with_volume(volume).map(|it| it.spec.name.to_string());
-        Conflict::check_unused(format!("volume {volume}"), users.collect())
-    }
-
-    fn volume_mut(&mut self, name: &str) -> Result<&mut Volume, Conflict> {
-        let volume = self.tables.volumes.get_mut(name);
-        volume.map(Arc::make_mut).ok_or_else(|| Conflict::not_found("volume", name))
-    }
-
-    /// Records that the node has all volumes of a task that runs there.
-    pub(crate) fn record_volumes_of(&mut self, task: &Task, node: NodeId) {
-        let Some(spec) = self.task_spec(task).cloned() else { return };
-        for (name, _) in local_volumes(&spec) {
-            self.record_volume(task, name, node);
+    fn set_home(&mut self, name: &VolumeName, home: Home) -> Result<(), Conflict> {
+        self.node(home.node).ok_or(Conflict::NoSuchNode(home.node))?;
+        if self.phase_on(name, home.node) == Some(VolumeHolderPhase::Leaving) {
+            return Err(Conflict::Other(format!("{name} is being removed there: try again")));
         }
+        // A deployment was checked against a state without a home, and must not move one.
+        let is_moved = self.home(name).is_some_and(|it| it != home.node);
+        if is_moved && home.reason != HomeReason::Command {
+            return Err(Conflict::Outdated);
+        }
+
+        let options = VolumeOptions::default();
+        self.add_holder(name, &options, home.node, VolumeHolderPhase::Expected).home = Some(home);
+        Ok(())
     }
 
-    /// Records that the task's node has a copy, if the task mounts the volume. The node of the
-    /// first task with the policy `strict` or `preferred` becomes the volume's home. Returns
-    /// whether the task mounts the volume.
-    fn record_volume(&mut self, task: &Task, name: &str, node: NodeId) -> bool {
-        let Some(spec) = self.task_spec(task).cloned() else { return false };
-        let Some((_, mount)) = local_volumes(&spec).find(|(it, _)| *it == name) else {
-            return false;
+    /// Only the node of a task can add a record, so that a hostile node cannot fill the state.
+    fn record_found(
+        &mut self,
+        name: &VolumeName,
+        node: NodeId,
+        is_older_than_task: bool,
+    ) -> Result<(), Conflict> {
+        self.node(node).ok_or(Conflict::NoSuchNode(node))?;
+        let mut mounted = self.tasks_on(node).flat_map(|it| self.mounted_by(it));
+        let Some(Mounted { options, .. }) = mounted.find(|it| it.name == *name) else {
+            return Err(Conflict::Other(format!("no task on node {node} mounts {name}")));
         };
-        let policy = self.service(task.service).map(|it| policy(it, &spec, name));
-        let sets_home = policy.is_some_and(|it| it != VolumePolicy::None) && task.is_live();
-        if self.node(node).is_some() {
-            let volume = self.add_holder((name, mount), node);
-            volume.home = volume.home.or(sets_home.then_some(node));
+        drop(mounted);
+
+        let volume = self.add_holder(name, &options, node, VolumeHolderPhase::Kept);
+        if is_older_than_task && volume.home == Some(Home { node, reason: HomeReason::FirstTask }) {
+            volume.home = Some(Home { node, reason: HomeReason::ExistingData });
         }
-        true
+        Ok(())
     }
 
-    fn add_holder(&mut self, (name, mount): (&str, &VolumeMount), node: NodeId) -> &mut Volume {
+    fn move_holders(&mut self, previous: NodeId, node: NodeId) -> Result<(), Conflict> {
+        self.node(node).ok_or(Conflict::NoSuchNode(node))?;
+        for volume in self.tables.volumes.values_mut() {
+            let Some(holder) = volume.holders.get(&previous).cloned() else { continue };
+            let volume = Arc::make_mut(volume);
+            volume.holders.remove(&previous);
+            volume.holders.insert(node, VolumeHolder { removed_node: None, ..holder });
+
+            if let Some(home) = volume.home.as_mut().filter(|it| it.node == previous) {
+                home.node = node;
+            }
+        }
+        Ok(())
+    }
+
+    fn remove_copies(
+        &mut self,
+        name: &VolumeName,
+        nodes: &BTreeSet<NodeId>,
+    ) -> Result<(), Conflict> {
+        self.check_removable(name, nodes)?;
+
+        for node in nodes {
+            // skep deletes no files of the host, and cannot reach a removed node.
+            if name.kind() != VolumeKind::Named || self.node(*node).is_none() {
+                self.drop_holder(name, *node);
+            } else if let Some(volume) = self.volume_mut(name)
+                && let Some(holder) = volume.holders.get_mut(node)
+            {
+                holder.phase = VolumeHolderPhase::Leaving;
+                volume.home.take_if(|it| it.node == *node);
+            }
+        }
+        Ok(())
+    }
+
+    fn forget_copies(&mut self, name: &VolumeName, nodes: &BTreeSet<NodeId>) {
+        for node in nodes {
+            self.drop_holder(name, *node);
+        }
+
+        // A task that still runs keeps writing, so its node is the home again.
+        let on_up_nodes = nodes.iter().filter(|it| self.is_up(**it));
+        let tasks = on_up_nodes.flat_map(|it| self.tasks_on(*it)).filter(|it| it.is_live());
+        for task in tasks.cloned().collect::<Vec<_>>() {
+            self.record_placement(&task);
+        }
+    }
+
+    /// Call this after a service was created or has a new spec.
+    pub(crate) fn record_volumes_of_service(&mut self, id: ServiceId) {
+        let Some(service) = self.service(id).cloned() else { return };
+        let is_owner = |it: &Arc<Volume>| it.owners.contains_key(&service.spec.name);
+        if !homes::has_sources(&service.spec.task) && !self.volumes().any(is_owner) {
+            return;
+        }
+
+        self.separate_paths(&service);
+        self.record_owner(&service);
+
+        // Tasks that had their node's own data may be tied to it now. The first slot keeps its data
+        // when a service is scaled down, so it comes first.
+        let mut tasks: Vec<Arc<Task>> =
+            self.tasks_of(id).filter(|it| it.is_live()).cloned().collect();
+        tasks.sort_by_key(|it| (it.slot, it.created.at));
+        for task in tasks {
+            self.record_placement(&task);
+        }
+        self.drop_unused_records();
+    }
+
+    /// Two services with the same path mean two directories if their constraints keep them apart,
+    /// such as a database and its replica with `/data` on two nodes.
+    fn separate_paths(&mut self, service: &Service) {
+        let volumes = homes::volumes_of_service(self, service);
+        let paths = volumes.iter().filter(|it| it.name.kind() == VolumeKind::Bind);
+        let tied = paths.filter(|it| it.tie == Tie::Home && !it.source.is_relative);
+        let recorded = tied.filter_map(|it| self.volume(&it.name));
+        let separate = recorded.filter(|it| self.is_out_of_reach(it, service));
+        let separate: Vec<VolumeName> = separate
+            .map(|it| VolumeName::of_service(&service.spec.name, it.name.source()))
+            .collect();
+
+        for name in separate {
+            self.add_record(&name, &VolumeOptions::default());
+        }
+    }
+
+    /// Whether the volume belongs to other services, on nodes where this one must not run.
+    fn is_out_of_reach(&self, volume: &Volume, service: &Service) -> bool {
+        let is_own = volume.owners.contains_key(&service.spec.name)
+            || self.tasks_of(service.id).any(|it| self.has_run_with(it, volume));
+        if is_own || volume.owners.is_empty() {
+            return false;
+        }
+
+        let owners = || volume.owners.keys().filter_map(|it| self.service_named(it.as_str()));
+        let may_be_home = |node: &Node| match volume.home_node() {
+            Some(home) => home == node.id,
+            None => owners().all(|it| it.spec.task.allows(node)),
+        };
+        let mut allowed = self.nodes().filter(|it| service.spec.task.allows(it)).peekable();
+        allowed.peek().is_some() && !allowed.any(|it| may_be_home(it))
+    }
+
+    fn has_run_with(&self, task: &Task, volume: &Volume) -> bool {
+        let is_at_home = volume.home.is_some() && task.placement.node() == volume.home_node();
+        is_at_home && self.is_mounted_by(task, &volume.name)
+    }
+
+    fn record_owner(&mut self, service: &Service) {
+        let name = &service.spec.name;
+        let is_single = homes::slot_count(service) == 1 || service.spec.autoscale.is_some();
+
+        for volume in homes::volumes_of_service(self, service) {
+            let target = volume.source.target.to_owned();
+            let recorded = self.volume(&volume.name);
+            let has_data_here =
+                recorded.is_some_and(|it| it.owners.contains_key(name) && it.home.is_some());
+
+            // Several replicas that only join the data of another service do not own it.
+            let is_claimed = is_single || volume.policy.is_some() || volume.source.is_relative;
+            if homes::is_owned_by(service, &volume) && (is_claimed || has_data_here) {
+                let Mounted { options, .. } = Mounted::from(&volume);
+                self.add_record(&volume.name, &options).owners.insert(name.clone(), target);
+            } else if let Some(recorded) = self.volume_mut(&volume.name) {
+                recorded.owners.remove(name);
+            }
+        }
+    }
+
+    /// Refuses a placement that was planned before a user changed a home.
+    pub(crate) fn check_homes(&self, task: &Task) -> Result<(), Conflict> {
+        let Some(node) = task.placement.node() else { return Ok(()) };
+        match homes::forbidding_volume(self, task, node) {
+            Some(_) => Err(Conflict::Outdated),
+            None => Ok(()),
+        }
+    }
+
+    /// The task may write from now on, so its node becomes the home of volumes without one.
+    pub(crate) fn record_placement(&mut self, task: &Task) {
+        let Some(node) = task.placement.node().filter(|it| self.node(*it).is_some()) else {
+            return;
+        };
+        for Mounted { name, tie, options } in self.mounted_by(task) {
+            let is_leaving = self.phase_on(&name, node) == Some(VolumeHolderPhase::Leaving);
+            if tie.sets_home() && self.home(&name).is_none() && !is_leaving {
+                let volume = self.add_holder(&name, &options, node, VolumeHolderPhase::Expected);
+                volume.home = Some(Home { node, reason: HomeReason::FirstTask });
+            }
+        }
+    }
+
+    /// Records that the node has the volumes of a task that has run there.
+    pub(crate) fn record_start(&mut self, task: &Task, node: NodeId) {
+        if self.node(node).is_none() {
+            return;
+        }
+        for Mounted { name, tie, options } in self.mounted_by(task) {
+            // A path is only worth a record if some task is tied to it.
+            let is_recorded = name.kind() == VolumeKind::Named || self.volume(&name).is_some();
+            if is_recorded && tie != Tie::Shared {
+                self.add_holder(&name, &options, node, VolumeHolderPhase::Kept);
+            }
+        }
+    }
+
+    /// Gives up homes that only rejected tasks have had, so that another node can run them.
+    pub(crate) fn record_rejection(&mut self, task: &Task, node: NodeId) {
+        let first_choice = Some(Home { node, reason: HomeReason::FirstTask });
+
+        for Mounted { name, .. } in self.mounted_by(task) {
+            let is_unused = self.volume(&name).is_some_and(|it| {
+                it.home == first_choice && it.phase_on(node) == Some(VolumeHolderPhase::Expected)
+            });
+            let may_write = |it: &Arc<Task>| {
+                it.status.state != TaskState::Rejected && self.is_mounted_by(it, &name)
+            };
+            if is_unused && !self.tasks_on(node).any(may_write) {
+                self.drop_holder(&name, node);
+                self.drop_unused_records();
+            }
+        }
+    }
+
+    /// The data stays on the machine's disk, so volumes with a home keep their record of it.
+    pub(crate) fn record_removed_node(&mut self, node: &Node) {
+        let identity = self.identity(node);
+        let held = self.volumes().filter(|it| it.holders.contains_key(&node.id));
+
+        for volume in held.cloned().collect::<Vec<_>>() {
+            if volume.home.is_none() || volume.is_leaving(node.id) {
+                self.drop_holder(&volume.name, node.id);
+            } else if let Some(volume) = self.volume_mut(&volume.name)
+                && let Some(holder) = volume.holders.get_mut(&node.id)
+            {
+                holder.removed_node = Some(identity.clone());
+            }
+        }
+        self.drop_unused_records();
+    }
+
+    /// Call this after a service is gone. The jobs of `skep run` and `x-before-update` only borrow
+    /// a device or path, and no later service takes over their records.
+    pub(crate) fn record_dropped_service(&mut self, spec: &ServiceSpec) {
+        if spec.is_one_off() || spec.is_update_hook() {
+            let is_own = |it: &VolumeName| *it == VolumeName::of_service(&spec.name, it.source());
+            self.tables.volumes.retain(|name, _| !is_own(name));
+        }
+        self.drop_unused_records();
+    }
+
+    fn mounted_by(&self, task: &Task) -> Vec<Mounted> {
+        homes::volumes_of_task(self, task).iter().map(Mounted::from).collect()
+    }
+
+    fn volume_mut(&mut self, name: &VolumeName) -> Option<&mut Volume> {
+        self.tables.volumes.get_mut(name).map(Arc::make_mut)
+    }
+
+    fn add_record(&mut self, name: &VolumeName, options: &VolumeOptions) -> &mut Volume {
+        let now = self.clock();
+        let new = || Arc::new(Volume::new(name.clone(), options.clone(), now));
+        Arc::make_mut(self.tables.volumes.entry(name.clone()).or_insert_with(new))
+    }
+
+    fn add_holder(
+        &mut self,
+        name: &VolumeName,
+        options: &VolumeOptions,
+        node: NodeId,
+        phase: VolumeHolderPhase,
+    ) -> &mut Volume {
         let since = self.clock();
-        let new = || Arc::new(Volume::of_mount(name, mount, since));
-        let volume = Arc::make_mut(self.tables.volumes.entry(name.to_owned()).or_insert_with(new));
-        volume
-            .holders
-            .entry(node)
-            .or_insert(VolumeHolder { since, phase: VolumeHolderPhase::Kept });
+        let volume = self.add_record(name, options);
+
+        let new = VolumeHolder { since, phase, removed_node: None };
+        let holder = volume.holders.entry(node).or_insert(new);
+        if holder.phase == VolumeHolderPhase::Expected {
+            holder.phase = phase;
+        }
         volume
     }
 
-    /// For a removed node: its copies are gone with its disks.
-    pub(crate) fn remove_volume_holder(&mut self, node: NodeId) {
-        let names: Vec<String> = self.tables.volumes.keys().cloned().collect();
-        for name in names {
-            self.drop_holders(&name, |it| it == node);
+    fn drop_holder(&mut self, name: &VolumeName, node: NodeId) {
+        if let Some(volume) = self.volume_mut(name) {
+            volume.holders.remove(&node);
+            volume.home.take_if(|it| it.node == node);
         }
     }
 
-    fn drop_holders(&mut self, name: &str, which: impl Fn(NodeId) -> bool) {
-        let Some(volume) = self.tables.volumes.get_mut(name) else { return };
-        let volume = Arc::make_mut(volume);
-        volume.holders.retain(|id, _| !which(*id));
-        volume.home = volume.home.filter(|it| !which(*it));
-        if volume.holders.is_empty() {
-            self.tables.volumes.remove(name);
+    /// A record without a copy is only needed while a service waits to create the volume.
+    fn drop_unused_records(&mut self) {
+        let is_awaited = |volume: &Volume| {
+            let is_claimed = !volume.owners.is_empty() || volume.name.is_of_one_service();
+            is_claimed && self.active_services().any(|it| self.is_in_spec(it, &volume.name))
+        };
+        let unused = self.volumes().filter(|it| it.holders.is_empty() && !is_awaited(it));
+
+        for name in unused.map(|it| it.name.clone()).collect::<Vec<_>>() {
+            self.tables.volumes.remove(&name);
         }
     }
 }

@@ -6,7 +6,7 @@ use super::ClusterView;
 use super::service::{Goal, shown_tasks};
 use super::task::task as task_view;
 use crate::planner::scheduler::{PendingReason, Refusal, filter};
-use crate::state::{lookup, volumes};
+use crate::state::{homes, lookup};
 use common::node::{Node, NodeState};
 use common::resources::display_cpus;
 use common::service::{Mode, Service};
@@ -45,7 +45,8 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
         let finding = of_task(view, &remedies, (task, is_converged), &failures);
         finding.into_iter().for_each(|it| add(&mut findings, it, task_name(view, task)));
     }
-    Diagnosis { service: service.spec.name.to_string(), status, findings }
+    let volumes = super::volume_locations(view, service);
+    Diagnosis { service: service.spec.name.to_string(), status, findings, volumes }
 }
 
 fn has_failed(service: &Service, task: &Task) -> bool {
@@ -136,8 +137,8 @@ fn of_task(
         }
         (Some(PendingReason::PreviousTask { .. }), ..) => (shown.remark, Vec::new()),
         (None, Some(node), _) => {
-            let volume = volumes::pinning_volume(view.state, task, node.id);
-            (shown.remark, remedies.of_down_node(node, volume))
+            let volume = homes::pinning_volume(view.state, task, node.id);
+            (shown.remark, remedies.of_down_node(node, volume.as_ref()))
         }
         (None, None, Some((failed, failure))) => {
             let restart = if is_converged { "restarted after a failure" } else { "failed" };

@@ -2,9 +2,9 @@
 
 use super::ClusterView;
 use crate::planner::crash_loop;
+use crate::state::homes;
 use crate::state::lookup;
 use crate::state::obstacles;
-use crate::state::volumes;
 use common::Stamp;
 use common::network::{Port, PortMode};
 use common::node::{Node, NodeState, UnsupportedLimit};
@@ -34,6 +34,7 @@ pub fn task(view: ClusterView<'_>, task: &Task) -> TaskView {
         created: task.created,
         remark: with_back_off(view, task, remark(view, task, &observed)),
         failure: observed.failure,
+        home: super::volumes::home_of_task(state, task),
     }
 }
 
@@ -115,9 +116,9 @@ fn remark(view: ClusterView<'_>, task: &Task, observed: &Observation) -> String 
 /// Why the task cannot move to another node, or which of its settings have no effect on its node.
 fn remark_of_live(view: ClusterView<'_>, task: &Task, spec: &TaskSpec, node: &Node) -> String {
     if let NodeState::Down(reason) = &node.status.state
-        && let Some(volume) = volumes::pinning_volume(view.state, task, node.id)
+        && let Some(volume) = homes::pinning_volume(view.state, task, node.id)
     {
-        return format!("waits for its node, which holds its volume {volume}: {reason}");
+        return format!("waits for its node, which holds its {}: {reason}", volume.describe());
     }
     let limits = spec.limits;
     let unsupported = node.description.engine.unsupported_limits.iter().filter(|it| match it {

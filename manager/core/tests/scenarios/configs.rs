@@ -253,6 +253,7 @@ fn a_stack_replaces_secrets_whose_content_has_changed() {
             networks: Vec::new(),
             prune: false,
             is_partial: false,
+            node: None,
         };
         let deployment = stacks::deploy(&world.state, deployed, &mut world.ids);
         world.must(deployment.map_err(|it| it.to_string())?.changes);

@@ -10,6 +10,7 @@ mod crash_loops;
 mod dependencies;
 mod disconnect;
 mod failed_updates;
+mod homes;
 mod hostile_nodes;
 mod image_requests;
 mod image_versions;

@@ -89,6 +89,7 @@ impl World {
                 .collect(),
             prune: true,
             is_partial: false,
+            node: None,
         };
         let deployment = stacks::deploy(&self.state, spec, &mut self.ids);
         let deployment = deployment.map_err(|it| it.to_string())?;

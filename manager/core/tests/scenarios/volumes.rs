@@ -26,9 +26,9 @@ fn a_single_task_stays_with_its_data() {
             --
             db.1 new
             db.1 on a shutdown
-            db.1 waits: no suitable node: 1 draining, 1 without the data of volume data (it is on a)
+            db.1 waits: no suitable node: 1 draining, 1 not the home of volume data (it is on a)
             --
-            db.1 waits: no suitable node: 1 draining, 1 without the data of volume data (it is on a)
+            db.1 waits: no suitable node: 1 draining, 1 not the home of volume data (it is on a)
             --
             db.1 on a placed
             --
@@ -66,7 +66,7 @@ fn a_task_waits_for_the_node_with_its_volume() {
 }
 
 #[test]
-fn a_volume_that_was_never_created_binds_no_task() {
+fn a_task_that_may_have_started_waits_for_its_node() {
     check(
         "node a
          node b
@@ -74,17 +74,15 @@ fn a_volume_that_was_never_created_binds_no_task() {
          plan
          down a
          plan
-         db.1 running
-         down b
+         forget-volume data
          plan",
         expect![[r#"
             db.1 on a new
             --
+            --
             db.1 on a shutdown
             db.1 on b new
-            next plan in 86399999 ms
-            --
-            next plan in 86399997 ms
+            next plan in 86399998 ms
         "#]],
     );
 }
@@ -124,7 +122,7 @@ fn existing_volumes_are_used() {
          service db replicas=1 volume=data
          plan",
         expect![[r#"
-            data found on b
+            data exists on b
             db.1 on b new
         "#]],
     );
@@ -196,7 +194,7 @@ fn a_missing_volume_is_not_replaced_by_an_empty_one() {
             --
             --
             db.1 new
-            db.1 waits: no suitable node: 1 missing volume data (is its disk mounted? To start with an empty volume, use `skep volume rm --forget data`), 1 without the data of volume data (it is on a)
+            db.1 waits: no suitable node: 1 missing volume data (is its disk mounted? To start without the data, use `skep volume rm --forget data`), 1 not the home of volume data (it is on a)
             --
             db.1 on a placed
         "#]],
@@ -259,7 +257,7 @@ fn a_removed_volume_stays_listed_until_its_node_has_deleted_it() {
 }
 
 #[test]
-fn a_removed_node_binds_no_task() {
+fn a_removed_node_stays_the_home() {
     check(
         "node a
          node b
@@ -274,9 +272,10 @@ fn a_removed_node_binds_no_task() {
             --
             --
             --
-            db.1 on b new
+            db.1 new
             db.1 orphaned
             db.1 shutdown
+            db.1 waits: no suitable node: 1 not the home of volume data (it is on a removed node, a)
         "#]],
     );
 }
@@ -374,7 +373,7 @@ fn a_volume_is_free_only_when_the_removed_service_has_stopped() {
             --
             --
             new.1 new
-            new.1 waits: no suitable node: 1 with volume data in use by old, which is being removed, 1 without the data of volume data (it is on a)
+            new.1 waits: no suitable node: 1 not the home of volume data (it is on a), 1 where a previous task still writes to its data
             old.1 on a remove
             --
             new.1 on a placed
@@ -432,7 +431,7 @@ fn a_reported_volume_binds_a_task_before_it_runs() {
             --
             db.1 new
             db.1 on a shutdown
-            db.1 waits: no suitable node: 1 down, 1 without the data of volume data (it is on a)
+            db.1 waits: no suitable node: 1 down, 1 not the home of volume data (it is on a)
             next plan in 86399998 ms
         "#]],
     );

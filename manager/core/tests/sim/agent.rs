@@ -386,6 +386,11 @@ pub(crate) fn on_command(world: &mut World, node: NodeId, id: SessionId, command
             agent.volumes_to_remove = names;
             watch::report_images(world, node);
         }
+        AgentCommand::InspectPaths(paths) => {
+            let engine = &world.machine(node).engine;
+            let paths = paths.into_iter().map(|it| (it.clone(), engine.path_state(&it))).collect();
+            world.send_to_leader(node, id, Input::Paths { session: id, paths });
+        }
         AgentCommand::Welcome { .. }
         | AgentCommand::Membership(_)
         | AgentCommand::Configs(_)

@@ -9,6 +9,7 @@ use common::image::ImageRef;
 use common::node::{Node, NodeKind, NodeSpec, Role};
 use common::secret::Secret;
 use common::service::TaskSpec;
+use common::task::Slot;
 use common::{ClusterId, NodeId, Stamp, Version};
 use manager_core::state::change::Change;
 use std::collections::BTreeSet;
@@ -20,8 +21,8 @@ const IMAGES: [&str; 3] = ["web:1", "db:1", "job:1"];
 /// Its containers exit right after the start.
 const BAD_IMAGE: &str = "bad:1";
 
-pub(crate) fn create_cluster(world: &mut World) {
-    let nodes = MANAGERS + world.rng.below(5);
+pub(crate) fn create_cluster(world: &mut World, workers: u64) {
+    let nodes = MANAGERS + workers;
     let mut changes = vec![Change::InitCluster(Box::new(cluster()))];
     for id in (1..=nodes).map(NodeId) {
         let role = if id.0 <= MANAGERS { Role::Manager } else { Role::Worker };
@@ -40,11 +41,19 @@ pub(crate) fn create_cluster(world: &mut World) {
     all.into_iter().for_each(|id| agent::start(world, id));
 }
 
-pub(crate) fn volumes(spec: &TaskSpec) -> impl Iterator<Item = String> {
-    spec.container.mounts.iter().filter_map(|it| match &it.source {
-        MountSource::Volume(volume) => volume.name.clone(),
-        MountSource::Bind(_) | MountSource::Tmpfs(_) => None,
-    })
+/// The names of volumes, and the paths of bind mounts and devices.
+pub(crate) fn sources(spec: &TaskSpec, slot: Slot) -> impl Iterator<Item = String> {
+    let mounts = spec.container.mounts.iter().filter_map(|it| match &it.source {
+        MountSource::Volume(volume) => volume.name.as_ref(),
+        MountSource::Bind(bind) => Some(&bind.path),
+        MountSource::Tmpfs(_) => None,
+    });
+    let devices = spec.container.kernel.devices.iter().map(|it| &it.source);
+    mounts.chain(devices).map(move |it| it.replace("{{.Task.Slot}}", &slot.to_string()))
+}
+
+pub(crate) fn has_data(spec: &TaskSpec) -> bool {
+    sources(spec, Slot::Replica(1)).next().is_some()
 }
 
 pub(crate) fn any_image(world: &mut World) -> ImageRef {

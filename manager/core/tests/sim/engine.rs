@@ -4,6 +4,7 @@
 use crate::agent;
 use crate::bootstrap;
 use crate::checks;
+use crate::databases;
 use crate::machine::Machine;
 use crate::world::{Attempt, SimEvent, World};
 use agent_core::container::{
@@ -13,6 +14,7 @@ use agent_core::container::{
 use agent_core::health::Health;
 use common::assignment::Assignment;
 use common::container::ImageShare;
+use common::volume::PathState;
 use common::{NodeId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +27,8 @@ const HUNG_MS: u64 = 200;
 pub(crate) struct Engine {
     images: BTreeSet<String>,
     volumes: BTreeSet<String>,
+    /// The devices, and the directories to which a container has written.
+    paths: BTreeSet<String>,
     /// At most one per task, because the container's name contains the task ID.
     containers: BTreeMap<TaskId, Container>,
     status: Status,
@@ -47,6 +51,7 @@ pub(crate) struct Container {
     pub(crate) id: ContainerId,
     pub(crate) phase: Phase,
     volumes: BTreeSet<String>,
+    paths: BTreeSet<String>,
 }
 
 #[derive(Debug)]
@@ -74,6 +79,7 @@ impl Engine {
         Engine {
             images,
             volumes: BTreeSet::new(),
+            paths: BTreeSet::from([databases::DEVICE.to_owned()]),
             containers: BTreeMap::new(),
             status: Status::Healthy,
             unresponsive_since: None,
@@ -93,6 +99,20 @@ impl Engine {
 
     pub(crate) fn volumes(&self) -> &BTreeSet<String> {
         &self.volumes
+    }
+
+    pub(crate) fn path_state(&self, path: &str) -> PathState {
+        if self.paths.contains(path) { PathState::Content } else { PathState::Missing }
+    }
+
+    /// The same disk in a new membership. The agent removes the containers of the earlier one.
+    pub(crate) fn take_disk(&mut self) -> Engine {
+        self.containers.clear();
+        Engine {
+            volumes: std::mem::take(&mut self.volumes),
+            paths: std::mem::take(&mut self.paths),
+            ..Engine::new(self.images.clone())
+        }
     }
 
     pub(crate) fn containers(&self) -> impl Iterator<Item = (TaskId, &Container)> {
@@ -156,9 +176,11 @@ impl Engine {
         }
         self.ids += 1;
         let id = ContainerId(format!("{}-{}", assignment.task, self.ids));
-        let volumes: BTreeSet<String> = bootstrap::volumes(&assignment.spec).collect();
+        let sources = bootstrap::sources(&assignment.spec, assignment.slot);
+        let (paths, volumes): (BTreeSet<_>, BTreeSet<_>) =
+            sources.partition(|it| it.starts_with('/'));
         self.volumes.extend(volumes.iter().cloned());
-        let container = Container { id: id.clone(), phase: Phase::Created, volumes };
+        let container = Container { id: id.clone(), phase: Phase::Created, volumes, paths };
         self.containers.insert(assignment.task, container);
         Ok(id)
     }
@@ -258,7 +280,8 @@ fn perform(world: &mut World, node: NodeId, task: TaskId, operation: &Operation)
                 world.at_most_one.insert(task, slot);
             }
             let created = world.machine_mut(node).engine.create(assignment);
-            if created.is_ok() && bootstrap::volumes(&assignment.spec).next().is_some() {
+            if created.is_ok() && bootstrap::has_data(&assignment.spec) {
+                databases::created(world, assignment);
                 agent::images_changed(world, node);
             }
             Outcome::Created(created)
@@ -312,7 +335,10 @@ fn start(world: &mut World, node: NodeId, id: &ContainerId) -> Result<(), Operat
     }
     if !container.phase.is_running() {
         container.phase = Phase::Running(Health::Unchecked);
+        let written = container.paths.clone();
+        engine.paths.extend(written);
         engine.started += 1;
+        databases::started(world, node, task);
         let violations = checks::work::started(world, node, task)
             .or_else(|| checks::work::runs_twice(world, node, task));
         world.violations.extend(violations);

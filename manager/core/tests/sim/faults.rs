@@ -3,6 +3,7 @@
 use crate::agent;
 use crate::bootstrap::{self, MANAGERS, STEADY_NODE};
 use crate::checks;
+use crate::databases;
 use crate::engine;
 use crate::machine::Membership;
 use crate::users;
@@ -21,6 +22,12 @@ pub(crate) fn inject(world: &mut World) {
     let violation = checks::work::duplicate_containers(world);
     world.violations.extend(violation);
     let id = any(world);
+    if world.one_in(12) {
+        databases::deploy_any(world);
+    }
+    if world.one_in(2) {
+        databases::join_again(world, id);
+    }
     match world.rng.below(37) {
         0 => lose_machine(world, id),
         1 => lose_agent(world, id),
@@ -68,7 +75,7 @@ fn cut_power(world: &mut World, id: NodeId) {
     world.machine_mut(id).lose_power();
 }
 
-fn lose_machine(world: &mut World, id: NodeId) {
+pub(crate) fn lose_machine(world: &mut World, id: NodeId) {
     world.trace_line(|| format!("{id} loses its power"));
     cut_power(world, id);
 }
@@ -93,7 +100,7 @@ fn lose_agent(world: &mut World, id: NodeId) {
     agent::start(world, id);
 }
 
-fn power_on(world: &mut World) {
+pub(crate) fn power_on(world: &mut World) {
     let off =
         world.machines.values().filter(|it| !it.has_power() && it.membership != Membership::Lost);
     let off: Vec<NodeId> = off.map(|it| it.node).collect();
@@ -155,7 +162,7 @@ fn hand_over(world: &mut World) {
 }
 
 /// An orderly shutdown: the agent announces it, and its tasks move immediately.
-fn shut_down(world: &mut World, id: NodeId) {
+pub(crate) fn shut_down(world: &mut World, id: NodeId) {
     world.trace_line(|| format!("{id} is shut down"));
     agent::send_disconnect(world, id, Disconnect::Down(DownReason::ShutDown));
     cut_power(world, id);

@@ -98,6 +98,7 @@ impl LeaderProcess {
             | Input::SessionClosed { .. }
             | Input::TaskReports { .. }
             | Input::Volumes { .. }
+            | Input::Paths { .. }
             | Input::Loads { .. }
             | Input::Described { .. }
             | Input::Disconnect { .. } => {}

@@ -43,6 +43,8 @@ pub(crate) enum Membership {
 #[derive(Debug)]
 pub(crate) struct Machine {
     pub(crate) node: NodeId,
+    /// Empty: the machine has joined again, and is another node now.
+    pub(crate) hostname: String,
     power: bool,
     pub(crate) is_cut: bool,
     pub(crate) membership: Membership,
@@ -65,6 +67,7 @@ impl Machine {
     pub(crate) fn new(node: NodeId, images: BTreeSet<String>, feature_level: u32) -> Machine {
         Machine {
             node,
+            hostname: format!("node{}", node.0),
             feature_level,
             power: true,
             is_cut: false,
@@ -77,6 +80,16 @@ impl Machine {
             inward: InOrder::default(),
             outward: InOrder::default(),
             engine_events: InOrder::default(),
+        }
+    }
+
+    /// The same machine as a new node.
+    pub(crate) fn in_place_of(node: NodeId, old: &mut Machine) -> Machine {
+        old.lose_power();
+        Machine {
+            hostname: std::mem::take(&mut old.hostname),
+            engine: old.engine.take_disk(),
+            ..Machine::new(node, BTreeSet::new(), old.feature_level)
         }
     }
 
@@ -114,7 +127,7 @@ impl Machine {
             None => Resources::NONE,
         };
         NodeDescription {
-            hostname: format!("node{}", self.node.0),
+            hostname: self.hostname.clone(),
             resources,
             feature_level: self.feature_level,
             ..NodeDescription::default()

@@ -10,6 +10,8 @@
 mod agent;
 mod bootstrap;
 mod checks;
+mod data_table;
+mod databases;
 mod engine;
 mod faults;
 #[path = "../shared/invariants.rs"]

@@ -1,6 +1,7 @@
 //! Random user requests, chosen by the seed.
 
 use crate::bootstrap::{self, MANAGERS, STEADY_NODE};
+use crate::databases;
 use crate::machine::Membership;
 use crate::world::World;
 use common::container::{Access, ContainerSpec, ImageShare, Mount, MountSource, VolumeMount};
@@ -12,7 +13,7 @@ use common::resources::Resources;
 use common::secret::Secret;
 use common::service::{Dependency, DependencyCondition, Mode, ServiceSpec, TaskSpec};
 use common::update::{FailureAction, Ratio, UpdateOrder, UpdatePolicy};
-use common::volume::VolumePolicy;
+use common::volume::{VolumeName, VolumePolicy};
 use common::{IdGen, NodeId};
 use manager_core::requests;
 use manager_core::requests::networks;
@@ -38,7 +39,7 @@ pub(crate) fn create_service(world: &mut World) {
         replicas => Mode::Replicated { replicas: replicas as u32 - 2 },
     };
     // A global service must fit on every node.
-    if mode != Mode::Global && bootstrap::volumes(&task).next().is_none() {
+    if mode != Mode::Global && !bootstrap::has_data(&task) {
         task.reservations = any_reservation(world);
     }
     task.at_most_one = world.one_in(3);
@@ -128,10 +129,11 @@ fn mount(world: &mut World, task: &mut TaskSpec) {
 }
 
 pub(crate) fn remove_volume(world: &mut World) {
-    let names: Vec<String> = world.log.state().volumes().map(|it| it.name.clone()).collect();
+    let names: Vec<String> = world.log.state().volumes().map(|it| it.name.to_string()).collect();
     let Some(name) = names.get(world.rng.below(3) as usize) else { return };
     let removal = VolumeRemoval { volumes: vec![name.clone()], nodes: Vec::new(), forget: false };
     if let Ok(changes) = volumes::remove(world.log.state(), &removal) {
+        world.ledger.forget(VolumeName::new(name).source());
         world.request(changes);
     }
 }
@@ -177,7 +179,7 @@ pub(crate) fn update_service(world: &mut World) {
                 EndpointMode::DnsRoundRobin => EndpointMode::VirtualIp,
             };
         }
-        1 if spec.mode != Mode::Global && bootstrap::volumes(task).next().is_none() => {
+        1 if spec.mode != Mode::Global && !bootstrap::has_data(task) => {
             task.reservations = any_reservation(world)
         }
         2 => {
@@ -221,6 +223,9 @@ fn some_service(world: &mut World) -> Option<String> {
 pub(crate) fn scale(world: &mut World) {
     let replicas = world.rng.below(8) as u32;
     let Some(name) = some_service(world) else { return };
+    if !databases::may_scale(world, &name, replicas) {
+        return;
+    }
     if let Ok(changes) = requests::scale(world.log.state(), &[(name, replicas)]) {
         world.request(changes);
     }
@@ -281,7 +286,7 @@ pub(crate) fn use_newer_feature(world: &mut World) {
 }
 
 fn has_home_volume(world: &World, node: NodeId) -> bool {
-    world.log.state().volumes().any(|it| it.home == Some(node))
+    world.log.state().volumes().any(|it| it.home_node() == Some(node))
 }
 
 /// The last requests: all services get a spec that works. Some nodes stay drained.

@@ -3,6 +3,7 @@
 use crate::agent;
 use crate::bootstrap;
 use crate::checks::{self, Rule, Violation};
+use crate::databases::Ledger;
 use crate::engine;
 use crate::faults;
 use crate::leader::LeaderProcess;
@@ -58,6 +59,7 @@ pub(crate) struct World {
     pub(crate) attempts: BTreeMap<TaskId, Attempt>,
     /// The service name and slot of at-most-one tasks.
     pub(crate) at_most_one: BTreeMap<TaskId, (String, Slot)>,
+    pub(crate) ledger: Ledger,
     pub(crate) violations: Vec<Violation>,
     wall_clocks: WallClocks,
     trace: bool,
@@ -111,7 +113,26 @@ pub(crate) enum SimEvent {
 
 impl World {
     pub(crate) fn new(seed: u64, wall_clocks: WallClocks, trace: bool) -> World {
-        let mut world = World {
+        let mut world = World::empty(seed, wall_clocks, trace);
+        let workers = world.rng.below(5);
+        bootstrap::create_cluster(&mut world, workers);
+        world.after(100, SimEvent::Election);
+        world.after(500, SimEvent::Fault);
+        world
+    }
+
+    /// For scripted tests: two workers, all images, and the time after the random faults.
+    pub(crate) fn without_faults(seed: u64) -> World {
+        let mut world = World::empty(seed, WallClocks::Wrong, false);
+        world.now = FAULTS_MS;
+        bootstrap::create_cluster(&mut world, 2);
+        world.registry.images = bootstrap::all_images();
+        world.after(100, SimEvent::Election);
+        world
+    }
+
+    fn empty(seed: u64, wall_clocks: WallClocks, trace: bool) -> World {
+        World {
             now: 0,
             rng: IdGen::from_seed(seed ^ 0x5eed),
             queue: BTreeMap::new(),
@@ -129,14 +150,11 @@ impl World {
             broken: BTreeSet::new(),
             attempts: BTreeMap::new(),
             at_most_one: BTreeMap::new(),
+            ledger: Ledger::default(),
             violations: Vec::new(),
             wall_clocks,
             trace,
-        };
-        bootstrap::create_cluster(&mut world);
-        world.after(100, SimEvent::Election);
-        world.after(500, SimEvent::Fault);
-        world
+        }
     }
 
     pub(crate) fn started(&self) -> u64 {
@@ -177,7 +195,7 @@ impl World {
         self.now < FAULTS_MS
     }
 
-    fn run_until(&mut self, end: u64) {
+    pub(crate) fn run_until(&mut self, end: u64) {
         let mut steps = 0;
         while let Some(entry) = self.queue.first_entry() {
             if entry.key().0 > end || !self.violations.is_empty() {

@@ -18,6 +18,7 @@ fn mounts() -> Vec<Mount> {
         missing: MissingPath::Create,
         propagation: Some(Propagation::RecursiveShared),
         recursion: Recursion::ReadOnly,
+        is_relative: true,
     };
     let volume = VolumeMount {
         name: Some("v".to_owned()),

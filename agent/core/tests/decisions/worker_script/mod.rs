@@ -133,6 +133,7 @@ pub(crate) fn assignment(task: TaskId, desired: DesiredState) -> Assignment {
         desired,
         target_ports: Vec::new(),
         was_running: false,
+        keeps_anonymous_volumes: false,
         addresses: [].into(),
         spec: Arc::new(TaskSpec::of_container(ContainerSpec::of_image("redis:7".parse().unwrap()))),
     }

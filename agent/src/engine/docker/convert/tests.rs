@@ -35,6 +35,7 @@ fn assignment(container: ContainerSpec) -> Assignment {
         desired: DesiredState::Running,
         target_ports: Vec::new(),
         was_running: false,
+        keeps_anonymous_volumes: false,
         addresses: [].into(),
         spec: Arc::new(TaskSpec {
             pids_max: Some(50),
@@ -127,7 +128,13 @@ fn check_mount(access: Access, source: MountSource, expected: Expect) {
 #[test]
 fn bind_mounts() {
     let bind = |path: &str, missing, recursion, propagation| {
-        MountSource::Bind(BindMount { path: path.to_owned(), missing, propagation, recursion })
+        MountSource::Bind(BindMount {
+            path: path.to_owned(),
+            missing,
+            propagation,
+            recursion,
+            is_relative: false,
+        })
     };
     use MissingPath::{Create, Reject};
     let shared = Some(Propagation::RecursiveShared);

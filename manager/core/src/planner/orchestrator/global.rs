@@ -15,14 +15,14 @@ pub(super) fn desired_tasks(state: &State, service: &Service) -> usize {
     let has_task = |node| {
         state.tasks_of(service.id).any(|it| it.is_live() && it.placement.node() == Some(node))
     };
-    let eligible = state.nodes().filter(|it| filter::may_have_global(it, &service.spec.task));
+    let eligible = state.nodes().filter(|it| filter::may_have_global(state, it, service));
     eligible.filter(|it| !it.status.state.is_down() || has_task(it.id)).count()
 }
 
 /// Stops tasks on nodes that should have none. Returns the slots of the other nodes that are up: a
 /// node that is down gets no new task, but its current one stays desired.
 pub(super) fn wanted_slots(draft: &mut Draft<'_>, service: &Service) -> BTreeSet<Slot> {
-    let eligible = draft.nodes().filter(|it| filter::may_have_global(it, &service.spec.task));
+    let eligible = draft.nodes().filter(|it| filter::may_have_global(draft.state, it, service));
     let eligible: BTreeMap<Slot, bool> =
         eligible.map(|it| (Slot::Node(it.id), !it.status.state.is_down())).collect();
     let is_unwanted = |it: &Task| !eligible.contains_key(&it.slot);

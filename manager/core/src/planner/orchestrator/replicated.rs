@@ -4,7 +4,7 @@ use super::slot::SlotView;
 use super::{ReconcileOutcome, raise_all};
 use crate::planner::draft::Draft;
 use crate::planner::rolling_update;
-use crate::state::volumes;
+use crate::state::homes;
 use common::NodeId;
 use common::service::Service;
 use common::task::{DesiredState, Slot, TaskState};
@@ -18,9 +18,13 @@ pub(super) fn orchestrate(
     replicas: usize,
     mut budget: usize,
 ) -> ReconcileOutcome {
-    if slots.len() > replicas {
-        let home_nodes = volumes::home_nodes(draft.state, &service.spec.task);
-        let surplus = surplus(&slots, &home_nodes, slots.len() - replicas);
+    let surplus = if has_numbered_data(draft, service) {
+        let last = Slot::Replica(homes::slot_count(service));
+        slots.keys().copied().filter(|it| *it > last).collect()
+    } else {
+        surplus(&slots, slots.len().saturating_sub(replicas))
+    };
+    if !surplus.is_empty() {
         slots.retain(|slot, _| !surplus.contains(slot));
         raise_all(draft, service, DesiredState::Remove, |it| surplus.contains(&it.slot));
     }
@@ -38,13 +42,19 @@ pub(super) fn orchestrate(
     rolling_update::reconcile_slots(draft, service, &slots, missing, budget)
 }
 
+/// Whether data belongs to the number of a slot: to the first one, or to each one. Then the slots
+/// are always those from 1 to the number of replicas, whether their tasks run or not.
+fn has_numbered_data(draft: &Draft<'_>, service: &Service) -> bool {
+    let volumes = homes::volumes(draft.state, service, &service.spec.task, homes::FIRST_SLOT);
+    volumes.iter().any(|it| it.tie.sets_home() && it.source.is_writable)
+}
+
 /// Selects slots to remove. Slots without a running task go first, then slots on the node with the
-/// most tasks of the service. Nodes with the data of the service's volumes come last.
-fn surplus(
-    slots: &BTreeMap<Slot, SlotView>,
-    home_nodes: &BTreeSet<NodeId>,
-    count: usize,
-) -> BTreeSet<Slot> {
+/// most tasks of the service.
+fn surplus(slots: &BTreeMap<Slot, SlotView>, count: usize) -> BTreeSet<Slot> {
+    if count == 0 {
+        return BTreeSet::new();
+    }
     let mut idle = BTreeSet::new();
     let mut running: BTreeMap<Option<NodeId>, BTreeSet<Slot>> = BTreeMap::new();
     for (slot, view) in slots {
@@ -59,10 +69,7 @@ fn surplus(
     }
     let mut surplus: BTreeSet<Slot> = idle.into_iter().rev().take(count).collect();
     while surplus.len() < count {
-        let fullest = running.iter_mut().max_by_key(|(node, slots)| {
-            let has_no_data = node.is_none_or(|it| !home_nodes.contains(&it));
-            (!slots.is_empty(), has_no_data, slots.len(), Reverse(**node))
-        });
+        let fullest = running.iter_mut().max_by_key(|(node, slots)| (slots.len(), Reverse(**node)));
         let Some(slot) = fullest.and_then(|(_, slots)| slots.pop_last()) else { break };
         surplus.insert(slot);
     }

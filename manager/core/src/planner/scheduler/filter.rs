@@ -5,12 +5,12 @@ use super::images::ImageView;
 use super::pending_reason::Refusal;
 use super::volume_affinity::VolumeAffinity;
 use crate::planner::draft::Draft;
-use crate::state::Load;
 use crate::state::addresses::AllocationError;
+use crate::state::{Load, State, homes};
 use common::network::Port;
 use common::node::{Availability, Node, NodeState};
 use common::resources::{GenericResources, Resources};
-use common::service::TaskSpec;
+use common::service::{Service, TaskSpec};
 use common::{NodeId, Timestamp};
 
 /// A node with its load, including the tasks that this plan has placed so far.
@@ -36,7 +36,7 @@ pub(crate) struct Candidate {
 }
 
 impl Candidate {
-    fn free(&self) -> Resources {
+    pub(super) fn free(&self) -> Resources {
         self.total.saturating_sub(self.load.reserved)
     }
 
@@ -124,6 +124,8 @@ pub(crate) fn check_constraints(node: &Node, spec: &TaskSpec) -> Result<(), Refu
 
 /// Whether a global service should have a task on the node. That includes nodes that are down or
 /// paused: they keep their task.
-pub(crate) fn may_have_global(node: &Node, spec: &TaskSpec) -> bool {
-    node.spec.availability != Availability::Drain && check_constraints(node, spec).is_ok()
+pub(crate) fn may_have_global(state: &State, node: &Node, service: &Service) -> bool {
+    node.spec.availability != Availability::Drain
+        && service.spec.task.allows(node)
+        && homes::allows_global_task(state, service, node.id)
 }

@@ -6,6 +6,7 @@ use common::network::Protocol;
 use common::platform::Platform;
 use common::resources::{Resources, Shortage, display_cpus};
 use common::units::display_bytes;
+use common::volume::VolumeName;
 use common::{Name, NodeId, Timestamp};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -45,19 +46,27 @@ pub enum Refusal {
     #[error("with port {port}/{} in use by another task", .protocol.as_str())]
     PortTaken { port: u16, protocol: Protocol },
     /// `on` contains the names of the nodes with the data.
-    #[error("without the data of volume {volume} (it is on {on})")]
-    VolumeOnOtherNode { volume: String, on: String },
+    #[error("not the home of {} (it is on {on})", volume.describe())]
+    VolumeOnOtherNode { volume: VolumeName, on: String },
     #[error(
-        "missing volume {volume} (is its disk mounted? To start with an empty volume, use \
-         `skep volume rm --forget {volume}`)"
+        "missing {} (is its disk mounted? To start without the data, use \
+         `skep volume rm --forget {volume}`)",
+        volume.describe()
     )]
-    VolumeMissing { volume: String },
-    #[error("with volume {volume} in use by {service}, which is being removed")]
-    VolumeInUse { volume: String, service: String },
-    #[error("waiting until all nodes have reported their volumes")]
-    VolumesNotReported { until: Timestamp },
+    VolumeMissing { volume: VolumeName },
+    #[error("without {}", device.describe())]
+    DeviceMissing { device: VolumeName },
+    #[error("where the first replica writes to {}", volume.describe())]
+    VolumeOfFirstReplica { volume: VolumeName },
+    #[error("where a previous task still writes to its data")]
+    VolumeInUse,
+    /// The node would become the home of a volume that this service needs too.
+    #[error("unsuitable for {service}, which needs the same volumes")]
+    UnsuitableForGroup { service: Name },
+    #[error("waiting for reports about volumes")]
+    VolumesNotReported { until: Option<Timestamp> },
     #[error("still removing volume {volume}")]
-    VolumeBeingRemoved { volume: String },
+    VolumeBeingRemoved { volume: VolumeName },
     /// The node reported that it could not get the image.
     #[error("without the image")]
     ImageMissing { until: Option<Timestamp> },
@@ -101,10 +110,13 @@ impl PendingReason {
 }
 
 fn retry_at(refusal: &Refusal) -> Option<Timestamp> {
-    if let Refusal::RecentlyDown { until } | Refusal::VolumesNotReported { until } = refusal {
+    if let Refusal::RecentlyDown { until } = refusal {
         return Some(*until);
     }
-    if let Refusal::ImageMissing { until } = refusal { *until } else { None }
+    if let Refusal::ImageMissing { until } | Refusal::VolumesNotReported { until } = refusal {
+        return *until;
+    }
+    None
 }
 
 /// `no suitable node: 1 draining, 2 lacking memory (need 512MiB, best has 300MiB)`

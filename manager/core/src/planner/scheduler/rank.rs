@@ -19,8 +19,9 @@ const FAILURES_WINDOW: Duration = Duration::from_secs(300);
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     image_is_last_choice: bool,
-    is_data_elsewhere: bool,
     failures: u32,
+    /// After the failures, because a preference must not keep a task on a node where it fails.
+    volumes_elsewhere: u32,
     zone_tasks: Vec<u32>,
     service_tasks: u32,
     share_permille: u64,
@@ -69,7 +70,7 @@ impl Ranking {
 fn rank(candidate: &Candidate, zones: &Zones) -> Rank {
     Rank {
         image_is_last_choice: candidate.image.is_last_choice,
-        is_data_elsewhere: candidate.volume_affinity.is_data_elsewhere,
+        volumes_elsewhere: candidate.volume_affinity.volumes_elsewhere,
         failures: candidate.recent_failures / FAILURES_TOLERATED,
         zone_tasks: zones.tasks(candidate),
         service_tasks: candidate.service_tasks,

@@ -1,143 +1,179 @@
-//! Places tasks on the nodes with the data of their volumes. The volume policy decides whether that
-//! is required (`strict`) or preferred (`preferred`).
+//! Places tasks on the nodes with their data. `state::homes` says what each mount requires.
+
+mod first_home;
 
 use super::TaskGroup;
 use super::filter::Candidate;
 use super::pending_reason::Refusal;
 use crate::planner::draft::Draft;
-use crate::planner::volumes::{nodes_with_pinned_tasks, services_pinned_to_volume};
-use crate::state::volumes;
-use common::NodeId;
-use common::node::{Node, NodeState};
-use common::service::ServicePhase;
-use common::task::Task;
-use common::volume::VolumePolicy;
-use std::collections::BTreeSet;
+use crate::planner::previous_writer;
+use crate::state::change::{Change, VolumeChange};
+use crate::state::homes::{TaskVolume, Tie};
+use common::node::NodeState;
+use common::task::{DesiredState, Task};
+use common::volume::{PathState, VolumeHolderPhase, VolumeKind, VolumeName};
+use common::{NodeId, Timestamp};
 use std::time::Duration;
 
-/// How long a new task waits until all nodes have reported their volumes. One of them may have an
-/// existing volume, but after an election or a reconnect the leader does not have the reports yet.
-const REPORTS_WAIT: Duration = Duration::from_secs(5);
+/// How long the first task of a volume waits until all nodes have reported whether they have it.
+const REPORTS_WAIT: Duration = Duration::from_secs(10);
+/// The same for files that a task only reads. They must not hold back a failover.
+const READER_REPORTS_WAIT: Duration = Duration::from_millis(250);
 
-/// Whether one node has the volumes of the service that is being placed.
+/// How well one node suits the volumes of the task that is being placed.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct VolumeAffinity {
     pub(crate) refusal: Option<Refusal>,
-    /// The node is suitable, but another node has the data.
-    pub(crate) is_data_elsewhere: bool,
+    /// How many of the volumes the task would rather have on another node.
+    pub(crate) volumes_elsewhere: u32,
 }
 
-/// Whether the tasks must run where a volume's data is. Placing the first one then decides where
-/// the others run.
-pub(crate) fn is_pinned_to_volume(group: TaskGroup<'_>) -> bool {
-    let mut names = volumes::local_volumes(group.spec).map(|(name, _)| name);
-    names.any(|it| volumes::policy(group.service, group.spec, it) == VolumePolicy::Strict)
+/// What the placement of one task depends on.
+pub(super) struct TaskData<'a> {
+    pub(super) group: TaskGroup<'a>,
+    pub(super) task: Task,
+    pub(super) volumes: Vec<TaskVolume<'a>>,
+    /// The node with the anonymous volumes of the slot's previous task.
+    pub(super) previous_node: Option<NodeId>,
 }
 
-/// Delays a task with a new volume until all nodes have reported their volumes.
-pub(crate) fn await_reports(
+impl TaskData<'_> {
+    /// Whether the nodes suit this task differently than other tasks of its service.
+    pub(super) fn has_affinity(&self) -> bool {
+        let matters = |it: &TaskVolume<'_>| !matches!(it.tie, Tie::EachNode | Tie::Shared);
+        self.previous_node.is_some() || self.volumes.iter().any(matters)
+    }
+}
+
+/// For tasks without an affinity: a node must not get a task while it removes one of its volumes.
+pub(super) fn annotate_removals(
     draft: &Draft<'_>,
-    group: TaskGroup<'_>,
-    task: &Task,
+    volumes: &[TaskVolume<'_>],
     candidates: &mut [Candidate],
 ) {
-    let until = task.created.at + REPORTS_WAIT;
-    let is_new = |name: &str| location(draft, name).is_empty();
-    let mut names = volumes::local_volumes(group.spec).map(|(name, _)| name);
-    let has_not_reported = |node: &Node| {
-        node.status.state == NodeState::Ready && draft.reported.volumes_of(node.id).is_none()
-    };
-    if draft.now.at < until && names.any(is_new) && draft.nodes().any(has_not_reported) {
-        for candidate in candidates {
-            candidate.volume_affinity.refusal.get_or_insert(Refusal::VolumesNotReported { until });
-        }
-    }
-}
-
-pub(crate) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut [Candidate]) {
-    for candidate in candidates.iter_mut() {
-        candidate.volume_affinity = VolumeAffinity::default();
-    }
-    for (name, _) in volumes::local_volumes(group.spec) {
-        let policy = volumes::policy(group.service, group.spec, name);
-        let location = match policy {
-            VolumePolicy::Strict => location(draft, name),
-            VolumePolicy::Preferred => home(draft, name),
-            VolumePolicy::None => BTreeSet::new(),
+    for candidate in candidates {
+        let is_leaving = |it: &&TaskVolume<'_>| {
+            draft.state.phase_on(&it.name, candidate.node) == Some(VolumeHolderPhase::Leaving)
         };
-        for candidate in candidates.iter_mut().filter(|it| it.volume_affinity.refusal.is_none()) {
-            let node = candidate.node;
-            let has_data = location.is_empty() || location.contains(&node);
-            let mut refusal = being_removed(draft, name, node);
-            candidate.volume_affinity.is_data_elsewhere |= !has_data;
-            if policy == VolumePolicy::Strict && refusal.is_none() {
-                refusal = match has_data {
-                    true => missing(draft, name, node)
-                        .or_else(|| in_use_by_removed_service(draft, group, name, node)),
-                    false => Some(on_other_node(draft, name, &location)),
-                };
+        let leaving = volumes.iter().find(is_leaving);
+        let refusal = leaving.map(|it| Refusal::VolumeBeingRemoved { volume: it.name.clone() });
+        candidate.volume_affinity = VolumeAffinity { refusal, volumes_elsewhere: 0 };
+    }
+}
+
+pub(super) fn annotate(draft: &mut Draft<'_>, data: &TaskData<'_>, candidates: &mut [Candidate]) {
+    annotate_removals(draft, &data.volumes, candidates);
+
+    let mut homeless = Vec::new();
+    for volume in &data.volumes {
+        match (volume.tie, draft.home(&volume.name)) {
+            (Tie::Home, Some(home)) => require_home(draft, &volume.name, home, candidates),
+            (Tie::Home, None) => homeless.push(volume),
+            (Tie::PreferHome, Some(home)) => prefer(candidates, |node| node == home),
+            (Tie::PreferHome, None) | (Tie::PreferContent, _) => {
+                await_reports(draft, data, &volume.name, READER_REPORTS_WAIT, candidates);
+                prefer(candidates, |node| has_content(draft, &volume.name, node));
             }
-            candidate.volume_affinity.refusal = refusal;
+            (Tie::AvoidHome, Some(home)) => refuse(candidates, |node| {
+                let volume = volume.name.clone();
+                (node == home).then_some(Refusal::VolumeOfFirstReplica { volume })
+            }),
+            (Tie::AvoidHome, None) | (Tie::EachNode | Tie::Shared, _) => {}
         }
     }
+    if !homeless.is_empty() {
+        first_home::annotate(draft, data, &homeless, candidates);
+    }
+    if let Some(previous) = data.previous_node {
+        prefer(candidates, |node| node == previous);
+    }
+
+    // A prepared task does not start yet. The rolling update checks this when it starts it.
+    if data.task.desired != DesiredState::Ready {
+        let writers = previous_writer::nodes(draft, data.group.service, &data.task);
+        refuse(candidates, |node| writers.contains(&node).then_some(Refusal::VolumeInUse));
+    }
 }
 
-fn home(draft: &Draft<'_>, name: &str) -> BTreeSet<NodeId> {
-    draft.state.volume(name).and_then(|it| it.home).into_iter().collect()
+/// Call this after the task has got a node, so that the next tasks of this plan follow it.
+pub(super) fn record_placement(draft: &mut Draft<'_>, data: &TaskData<'_>, node: NodeId) {
+    for volume in data.volumes.iter().filter(|it| it.tie.sets_home()) {
+        let name = &volume.name;
+        let is_new_home = draft.home(name).is_none();
+        if is_new_home {
+            draft.set_home(name, node);
+        }
+        if draft.home(name) != Some(node) || !has_content(draft, name, node) {
+            continue;
+        }
+
+        // From now on, this home is never given up, and a task never starts without the content.
+        let volume = name.clone();
+        if is_new_home {
+            draft.push(Change::Volume(VolumeChange::FoundBeforeTask { volume, node }));
+        } else if draft.state.phase_on(name, node) == Some(VolumeHolderPhase::Expected) {
+            draft.push(Change::Volume(VolumeChange::Found { volume, node }));
+        }
+    }
+
+    if let Some(from) = data.previous_node.filter(|it| *it != node) {
+        draft.push(Change::Volume(VolumeChange::LeftBehind { task: data.task.id, from }));
+    }
 }
 
-/// The nodes with a volume's data: its home. If it has none yet: the nodes of live tasks that will
-/// create the data, or else the nodes with an existing copy. Empty: no node has data.
-fn location(draft: &Draft<'_>, name: &str) -> BTreeSet<NodeId> {
-    let home = home(draft, name);
-    if !home.is_empty() {
-        return home;
-    }
-    let creators = nodes_with_pinned_tasks(draft, name);
-    if !creators.is_empty() {
-        return creators;
-    }
-    let has_copy = |node: &Node| {
-        let volume = draft.state.volume(name);
-        let is_held = volume.is_some_and(|it| it.holders.contains_key(&node.id));
-        let is_leaving = volume.is_some_and(|it| it.is_leaving(node.id));
-        let is_reported = draft.reported.volumes_of(node.id).is_some_and(|it| it.contains(name));
-        (is_held || is_reported) && !is_leaving && !node.status.state.is_down()
+fn require_home(draft: &mut Draft<'_>, name: &VolumeName, home: NodeId, all: &mut [Candidate]) {
+    draft.inspect(name);
+
+    // A disk is not mounted, or a user has removed the volume by hand. Docker would create an empty
+    // one, which looks like data loss. A directory that is only empty may have been so before.
+    let must_exist = draft.state.phase_on(name, home) == Some(VolumeHolderPhase::Kept);
+    let at_home = match draft.reported.volume_state(home, name) {
+        Some(PathState::Missing) if name.kind() == VolumeKind::Device => {
+            Some(Refusal::DeviceMissing { device: name.clone() })
+        }
+        Some(PathState::Missing) if must_exist => {
+            Some(Refusal::VolumeMissing { volume: name.clone() })
+        }
+        None if must_exist => Some(Refusal::VolumesNotReported { until: None }),
+        Some(PathState::Missing | PathState::Empty | PathState::Content) | None => None,
     };
-    draft.nodes().filter(|it| has_copy(it)).map(|it| it.id).collect()
+
+    let on = draft.state.describe_holder(name, home);
+    let elsewhere = Refusal::VolumeOnOtherNode { volume: name.clone(), on };
+    refuse(all, |node| if node == home { at_home.clone() } else { Some(elsewhere.clone()) });
 }
 
-/// A service being removed may still use the data. Two databases must not write to the same
-/// directory.
-fn in_use_by_removed_service(
-    draft: &Draft<'_>,
-    group: TaskGroup<'_>,
-    name: &str,
-    node: NodeId,
-) -> Option<Refusal> {
-    let removing = services_pinned_to_volume(draft, name)
-        .filter(|it| it.id != group.service.id && it.phase == ServicePhase::Removing);
-    let uses_data = |it: &Task| it.placement.node() == Some(node) && !it.status.state.is_terminal();
-    let user = removing.into_iter().find(|it| draft.tasks_of(it.id).any(&uses_data))?;
-    let (volume, service) = (name.to_owned(), user.spec.name.to_string());
-    Some(Refusal::VolumeInUse { volume, service })
+/// Delays the task until all nodes have reported whether they have the volume, or for `wait`.
+fn await_reports(
+    draft: &mut Draft<'_>,
+    data: &TaskData<'_>,
+    name: &VolumeName,
+    wait: Duration,
+    candidates: &mut [Candidate],
+) {
+    let until: Timestamp = draft.inspect(name).max(data.task.created.at) + wait;
+    let mut ready = draft.nodes().filter(|it| it.status.state == NodeState::Ready);
+    let is_incomplete = ready.any(|it| draft.reported.volume_state(it.id, name).is_none());
+
+    if is_incomplete && draft.now.at < until {
+        refuse(candidates, |_| Some(Refusal::VolumesNotReported { until: Some(until) }));
+    }
 }
 
-fn being_removed(draft: &Draft<'_>, name: &str, node: NodeId) -> Option<Refusal> {
-    let is_leaving = draft.state.volume(name).is_some_and(|it| it.is_leaving(node));
-    is_leaving.then(|| Refusal::VolumeBeingRemoved { volume: name.to_owned() })
+fn has_content(draft: &Draft<'_>, name: &VolumeName, node: NodeId) -> bool {
+    draft.reported.volume_state(node, name) == Some(PathState::Content)
+        && draft.state.phase_on(name, node) != Some(VolumeHolderPhase::Leaving)
 }
 
-/// The node should have the volume, but does not report it: a disk is not mounted, or a user
-/// removed the volume by hand. Starting with a new, empty volume would look like data loss.
-fn missing(draft: &Draft<'_>, name: &str, node: NodeId) -> Option<Refusal> {
-    let is_recorded = draft.state.has_volume(node, name);
-    let is_missing = draft.reported.volumes_of(node).is_some_and(|it| !it.contains(name));
-    (is_recorded && is_missing).then(|| Refusal::VolumeMissing { volume: name.to_owned() })
+/// A node keeps its first refusal.
+fn refuse(candidates: &mut [Candidate], refusal: impl Fn(NodeId) -> Option<Refusal>) {
+    for candidate in candidates.iter_mut().filter(|it| it.volume_affinity.refusal.is_none()) {
+        candidate.volume_affinity.refusal = refusal(candidate.node);
+    }
 }
 
-fn on_other_node(draft: &Draft<'_>, name: &str, location: &BTreeSet<NodeId>) -> Refusal {
-    let nodes = location.iter().filter_map(|it| draft.node(*it));
-    let on = nodes.map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");
-    Refusal::VolumeOnOtherNode { volume: name.to_owned(), on }
+fn prefer(candidates: &mut [Candidate], is_preferred: impl Fn(NodeId) -> bool) {
+    for candidate in candidates.iter_mut().filter(|it| !is_preferred(it.node)) {
+        candidate.volume_affinity.volumes_elsewhere += 1;
+    }
 }

@@ -27,6 +27,7 @@ pub(super) fn sample(spec: &ServiceSpec) -> Result<Arc<TaskSpec>, PlaceholderErr
         spec: Arc::clone(&spec.task),
         target_ports: Vec::new(),
         was_running: false,
+        keeps_anonymous_volumes: false,
         addresses: BTreeMap::new(),
     };
     let platform = Platform::from_machine("linux", "armv7l");

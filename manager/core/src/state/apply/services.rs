@@ -25,6 +25,7 @@ impl State {
         let mut service = Service::new(id, spec, self.version(), self.clock());
         self.allocate_endpoint(&mut service)?;
         self.put_service(Arc::new(service));
+        self.record_volumes_of_service(id);
         Ok(Event::ServiceChanged(id))
     }
 
@@ -133,6 +134,7 @@ impl State {
         self.allocate_endpoint(&mut service)?;
         let id = service.id;
         self.replace_service(service);
+        self.record_volumes_of_service(id);
         Ok(Event::ServiceChanged(id))
     }
 
@@ -192,8 +194,10 @@ impl State {
         if self.tasks_of(id).next().is_some() {
             return Err(Conflict::Other("the service still has tasks".to_owned()));
         }
+        let service = Arc::clone(service);
         self.unindex_addresses(id);
         self.tables.services.remove(&id);
+        self.record_dropped_service(&service.spec);
         Ok(Event::ServiceChanged(id))
     }
 }

@@ -11,6 +11,7 @@ use common::resources::{Resources, display_cpus};
 use common::service::{Mode, RestartCondition, Service};
 use common::status::{Remedy, ServiceStatus};
 use common::task::{Failure, Task, TaskState};
+use common::volume::VolumeName;
 
 const REMEDIES_MAX: usize = 3;
 const MEBIBYTE: u64 = 1 << 20;
@@ -36,9 +37,15 @@ fn quoted(word: impl ToString) -> String {
     if is_plain { word } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
-fn forget_volume(volume: &str) -> Remedy {
+fn forget_volume(volume: &VolumeName) -> Remedy {
     let purpose = "give up the data, and start with an empty volume";
     remedy(purpose, format!("skep volume rm --forget {}", quoted(volume)))
+}
+
+fn other_home(node: &Node, refusal: &Refusal) -> Option<Remedy> {
+    let Refusal::VolumeOnOtherNode { volume, .. } = refusal else { return None };
+    let purpose = format!("use {}, after you have copied the data there", node.name);
+    Some(remedy(purpose, format!("skep volume update --home {} {}", node.name, quoted(volume))))
 }
 
 fn inspect(node: &Node) -> Remedy {
@@ -91,7 +98,7 @@ impl Remedies<'_> {
         self.service.spec.depends_on.iter().map(|it| of_dependency(it.service.as_str())).collect()
     }
 
-    pub(super) fn of_down_node(&self, node: &Node, volume: Option<&str>) -> Vec<Remedy> {
+    pub(super) fn of_down_node(&self, node: &Node, volume: Option<&VolumeName>) -> Vec<Remedy> {
         std::iter::once(inspect(node)).chain(volume.map(forget_volume)).collect()
     }
 
@@ -154,13 +161,18 @@ impl Remedies<'_> {
     /// Remedies for the nodes that fulfill the constraints come first: the others are excluded on
     /// purpose.
     pub(super) fn of_refusals(&self, refusals: &[(NodeId, Refusal)]) -> Vec<Remedy> {
+        if let Some(remedies) = refusals.iter().find_map(|(_, it)| self.of_removed_home(it)) {
+            return remedies;
+        }
         let known = refusals.iter().filter_map(|(id, it)| Some((&**self.state.node(*id)?, it)));
         let (mut candidates, excluded): (Vec<_>, Vec<_>) = known.partition(|(node, _)| {
             filter::check_constraints(node, &self.service.spec.task).is_ok()
         });
         // Nothing helps on a node without the data.
+        let other_home = candidates.iter().find_map(|(node, it)| other_home(node, it));
         candidates.retain(|(_, it)| !matches!(it, Refusal::VolumeOnOtherNode { .. }));
-        if candidates.is_empty() {
+        let is_home_excluded = candidates.is_empty();
+        if is_home_excluded {
             candidates = excluded;
             candidates.retain(|(_, it)| matches!(it, Refusal::Constraint(_)));
         }
@@ -172,7 +184,16 @@ impl Remedies<'_> {
                 remedies.push(new);
             }
         }
+        remedies.extend(other_home.filter(|_| is_home_excluded));
         remedies
+    }
+
+    fn of_removed_home(&self, refusal: &Refusal) -> Option<Vec<Remedy>> {
+        let Refusal::VolumeOnOtherNode { volume, .. } = refusal else { return None };
+        let home = self.state.home(volume).filter(|it| self.state.node(*it).is_none())?;
+
+        let purpose = format!("let {} join again", self.state.holder_name(volume, home));
+        Some(vec![remedy(purpose, "skep join-token worker".to_owned()), forget_volume(volume)])
     }
 
     fn of_refusal(&self, node: &Node, refusal: &Refusal) -> Vec<Remedy> {
@@ -208,6 +229,15 @@ impl Remedies<'_> {
                 scale_down.chain(remove).collect()
             }
             Refusal::VolumeMissing { volume } => vec![forget_volume(volume)],
+            Refusal::DeviceMissing { device } => {
+                let command = format!("skep volume rm --forget {}", quoted(device));
+                let has_home = self.state.home(device).is_some();
+                Vec::from_iter(has_home.then(|| remedy("look for it on other nodes", command)))
+            }
+            Refusal::VolumeOfFirstReplica { volume } => {
+                let flags = format!("--volume-policy {}=strict", quoted(volume.source()));
+                scale_down.chain([self.update("let all replicas write to it", &flags)]).collect()
+            }
             Refusal::ImageMissing { .. } | Refusal::ImageForOtherPlatform(_) => {
                 self.of_missing_image()
             }
@@ -217,7 +247,8 @@ impl Remedies<'_> {
             // The node with the volume has its own reason. The other states end by themselves.
             Refusal::VolumeOnOtherNode { .. }
             | Refusal::RecentlyDown { .. }
-            | Refusal::VolumeInUse { .. }
+            | Refusal::VolumeInUse
+            | Refusal::UnsuitableForGroup { .. }
             | Refusal::VolumesNotReported { .. }
             | Refusal::VolumeBeingRemoved { .. }
             | Refusal::ImageBeingPulled => Vec::new(),

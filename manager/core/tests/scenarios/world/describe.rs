@@ -50,8 +50,15 @@ impl World {
             Change::Volume(VolumeChange::Found { volume, node }) => {
                 format!("{volume} found on {}", self.state.node(*node).expect("a node").name)
             }
-            Change::Volume(VolumeChange::MoveHome { volume, node }) => {
-                format!("{volume} assigned to {}", self.state.node(*node).expect("a node").name)
+            Change::Volume(VolumeChange::FoundBeforeTask { volume, node }) => {
+                format!("{volume} exists on {}", self.state.node(*node).expect("a node").name)
+            }
+            Change::Volume(VolumeChange::NodeReturned { node, .. }) => {
+                format!("{} has returned", self.state.node(*node).expect("a node").name)
+            }
+            Change::Volume(VolumeChange::LeftBehind { task, from }) => {
+                let from = &self.state.node(*from).expect("a node").name;
+                format!("{} leaves its anonymous volumes on {from}", self.name_of(*task))
             }
             Change::Volume(VolumeChange::Gone { volume, node }) => {
                 format!("{volume} gone from {}", self.state.node(*node).expect("a node").name)

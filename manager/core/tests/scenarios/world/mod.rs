@@ -7,7 +7,7 @@
 //!             spread=node.labels.zone
 //!             parallelism=1 order=start-first action=rollback monitor=5s ratio=0.3
 //!             deadline=10m update-delay=1s needs=db:healthy,migrate:complete,cache? at-most-one
-//!             port=80 volume=data:strict share=only
+//!             port=80 volume=data:strict,/srv/db:ro device=/dev/ttyUSB0 share=only
 //! job sweep completions=3 at-a-time=2 | global
 //! update web image=web:2 reserve=1m constraint=…
 //! rollback web 1           without a number: to the previous version
@@ -28,12 +28,13 @@
 //!                          replicas`, and `status web 2` after a command that created version 2
 //! ```
 
+mod data;
 mod describe;
 mod settings;
 
 use crate::invariants;
 use common::config::Blob;
-use common::container::{ContainerSpec, MountSource};
+use common::container::ContainerSpec;
 use common::image::{ImageRef, NodeImage};
 use common::node::{Availability, DownReason, Node, NodeKind, NodeSpec, NodeState, Role};
 use common::platform::Platform;
@@ -43,6 +44,7 @@ use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::status::{Progress, ServiceStatus};
 use common::task::{DesiredState, Failure, Observation, Slot, Task, TaskState};
 use common::units::{parse_bytes, parse_cpus, parse_duration};
+use common::volume::VolumeKind;
 use common::{IdGen, NodeId, ServiceId, Stamp, TaskId, Timestamp, Version, WallTime};
 use expect_test::Expect;
 use manager_core::planner::Planner;
@@ -51,8 +53,8 @@ use manager_core::planner::reported_state::ReportedState;
 use manager_core::planner::scheduler::PendingReason;
 use manager_core::requests;
 use manager_core::requests::volumes::{self, VolumeRemoval};
-use manager_core::state::State;
 use manager_core::state::change::{Atomicity, Batch, Change, Event};
+use manager_core::state::{State, homes};
 use manager_core::status::{self, ClusterView, Goal};
 use settings::{configure, generic, pairs};
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,6 +71,9 @@ struct World {
     now: Timestamp,
     version: u64,
     nodes: u64,
+    /// The paths at which each node has content.
+    files: BTreeMap<NodeId, BTreeSet<String>>,
+    shows_risks: bool,
     out: String,
 }
 
@@ -87,6 +92,8 @@ pub(super) fn play(scenario: &str) -> String {
         now: Timestamp(1_000_000),
         version: 0,
         nodes: 0,
+        files: BTreeMap::new(),
+        shows_risks: false,
         out: String::new(),
     };
     for line in scenario.lines().map(str::trim).filter(|it| !it.is_empty()) {
@@ -96,9 +103,24 @@ pub(super) fn play(scenario: &str) -> String {
     world.out
 }
 
+fn service_spec(name: &str, settings: &[&str]) -> ServiceSpec {
+    let mode = match pairs(settings).get("replicas") {
+        Some(replicas) => Mode::Replicated { replicas: replicas.parse().expect("a number") },
+        None => Mode::Global,
+    };
+    let image = "web:1".parse().expect("an image");
+    let task = TaskSpec::of_container(ContainerSpec::of_image(image));
+    let mut spec = ServiceSpec::new(name.parse().expect("a name"), mode, task);
+    configure(&mut spec, settings);
+    spec
+}
+
 impl World {
     fn step(&mut self, line: &str) {
         let words: Vec<&str> = line.split_whitespace().collect();
+        if self.data_step(&words) {
+            return;
+        }
         match words.as_slice() {
             ["node", name, settings @ ..] => self.add_node(name, settings),
             ["service", name, settings @ ..] => self.add_service(name, settings),
@@ -173,6 +195,9 @@ impl World {
     }
 
     fn commit(&mut self, changes: Vec<Change>) {
+        if self.shows_risks {
+            self.show_risks(&changes);
+        }
         self.version += 1;
         self.now = self.now + Duration::from_millis(1);
         let batch = Batch::new(self.stamp(), Atomicity::BestEffort, changes);
@@ -191,6 +216,10 @@ impl World {
             let draft = Draft::new(&self.state, &self.reported, stamp, &mut self.ids);
             let plan = self.planner.plan(draft);
             plan.update_waiting(&mut self.waiting, &self.state);
+            let has_new_reports = self.inspect_paths(plan.inspected);
+            if plan.changes.is_empty() && has_new_reports {
+                continue;
+            }
             if plan.changes.is_empty() {
                 if let Some(at) = plan.wake_at {
                     lines.push(format!("next plan in {} ms", at.0.saturating_sub(self.now.0)));
@@ -286,6 +315,7 @@ impl World {
         let machine = get("machine", "x86_64");
         node.description.platform = Platform::from_machine("linux", machine);
         node.description.generic = generic(given.get("generic").copied());
+        node.description.hostname = given.get("hostname").unwrap_or(&name).to_string();
         node.status.state = NodeState::Ready;
         self.reported.set_up_to_date(id, true);
         self.reported.set_volumes(id, BTreeSet::new());
@@ -309,15 +339,7 @@ impl World {
     }
 
     fn add_service(&mut self, name: &str, settings: &[&str]) {
-        let mode = match pairs(settings).get("replicas") {
-            Some(replicas) => Mode::Replicated { replicas: replicas.parse().expect("a number") },
-            None => Mode::Global,
-        };
-        let image = "web:1".parse().expect("an image");
-        let task = TaskSpec::of_container(ContainerSpec::of_image(image));
-        let name = name.parse().expect("a name");
-        let mut spec = ServiceSpec::new(name, mode, task);
-        configure(&mut spec, settings);
+        let spec = service_spec(name, settings);
         let id = self.ids.service();
         self.commit(vec![Change::CreateService { id, spec: Box::new(spec) }]);
     }
@@ -444,13 +466,17 @@ impl World {
     /// The node reports the volumes that the task has created.
     fn report_volumes(&mut self, task: TaskId, node: NodeId) {
         let task = self.state.task(task).expect("a task");
-        let mounts = &self.state.task_spec(task).expect("a service").container.mounts;
-        let named = mounts.iter().filter_map(|it| match &it.source {
-            MountSource::Volume(volume) => volume.name.clone(),
-            MountSource::Bind(_) | MountSource::Tmpfs(_) => None,
-        });
-        let names: BTreeSet<String> =
-            named.chain(self.reported.volumes_of(node).into_iter().flatten().cloned()).collect();
+        let mut names = self.reported.volumes_of(node).cloned().unwrap_or_default();
+        for volume in homes::volumes_of_task(&self.state, task) {
+            let source = volume.name.source().to_owned();
+            match volume.name.kind() {
+                VolumeKind::Named => names.insert(source),
+                VolumeKind::Bind if volume.source.is_writable => {
+                    self.files.entry(node).or_default().insert(source)
+                }
+                VolumeKind::Bind | VolumeKind::Device => false,
+            };
+        }
         self.reported.set_volumes(node, names);
     }
 

@@ -1,9 +1,11 @@
 //! Parses the settings of services in a scenario.
 
-use common::container::{Access, ImageShare, Mount, MountSource, VolumeMount};
+use common::container::{Access, BindMount, Device, ImageShare, Mount, MountSource, VolumeMount};
 use common::network::{Port, PortMode, Protocol};
 use common::resources::GenericResources;
-use common::service::{Dependency, DependencyCondition, Mode, RestartCondition, ServiceSpec};
+use common::service::{
+    Dependency, DependencyCondition, Mode, RestartCondition, ServiceSpec, TaskSpec,
+};
 use common::units::{parse_bytes, parse_duration};
 use common::update::{FailureAction, Ratio, UpdateOrder, UpdatePolicy};
 use common::volume::VolumePolicy;
@@ -26,6 +28,9 @@ pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
         let (protocol, mode, host_ip) = (Protocol::Tcp, PortMode::Ingress, None);
         spec.ports = vec![Port { target: 80, published, protocol, mode, host_ip }];
     }
+    if let Some(stack) = get("stack") {
+        spec.stack = Some(stack.parse().expect("a name"));
+    }
     configure_update(&mut spec.update, &given);
     spec.rollback = UpdatePolicy { on_failure: FailureAction::Pause, ..spec.update.clone() };
     let task = Arc::make_mut(&mut spec.task);
@@ -39,14 +44,16 @@ pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
         task.reservations.memory_bytes = parse_bytes(reserve).expect("a size");
     }
     task.generic.extend(generic(get("generic")));
-    if let Some((name, policy)) = get("volume").map(|it| it.split_once(':').unwrap_or((it, ""))) {
-        let volume = VolumeMount { name: Some(name.to_owned()), ..VolumeMount::default() };
-        let source = MountSource::Volume(volume);
-        let target = "/data".to_owned();
-        task.container.mounts = vec![Mount { target, access: Access::ReadWrite, source }];
-        let known = VolumePolicy::VALUES.iter().find(|(word, _)| *word == policy);
-        task.volume_policies = known.map(|(_, it)| (name.to_owned(), *it)).into_iter().collect();
+    if let Some(mounts) = get("volume") {
+        task.container.mounts.clear();
+        task.volume_policies.clear();
+        mounts.split(',').for_each(|it| add_mount(task, it));
     }
+    task.container.kernel.devices.extend(get("device").map(|path| Device {
+        source: path.to_owned(),
+        target: path.to_owned(),
+        permissions: "rw".to_owned(),
+    }));
     if let Some(constraint) = get("constraint") {
         task.constraints = vec![constraint.parse().expect("a constraint")];
     }
@@ -66,6 +73,26 @@ pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
     task.restart.window = duration("window").unwrap_or(task.restart.window);
     task.at_most_one |= given.contains_key("at-most-one");
     task.force = number("force").map_or(task.force, u64::from);
+}
+
+/// Parses `data`, `/srv/db`, `./db` or `anonymous`, which may be followed by `:ro` or by a policy.
+fn add_mount(task: &mut TaskSpec, text: &str) {
+    let (given, option) = text.split_once(':').unwrap_or((text, ""));
+    let is_relative = given.starts_with("./");
+    let name = if is_relative { &given[1..] } else { given };
+    let source = if name.starts_with('/') {
+        MountSource::Bind(BindMount { is_relative, ..BindMount::of_path(name) })
+    } else {
+        let name = Some(name.to_owned()).filter(|it| it != "anonymous");
+        MountSource::Volume(VolumeMount { name, ..VolumeMount::default() })
+    };
+
+    let target = format!("/data{}", task.container.mounts.len() + 1);
+    let access = if option == "ro" { Access::ReadOnly } else { Access::ReadWrite };
+    task.container.mounts.push(Mount { target, access, source });
+
+    let policy = VolumePolicy::VALUES.iter().find(|(word, _)| *word == option);
+    task.volume_policies.extend(policy.map(|(_, it)| (name.to_owned(), *it)));
 }
 
 /// Parses `gpu:2`.

@@ -1,25 +1,25 @@
-//! The nodes to which tasks are bound by the data of their volumes.
+//! Where the records of volumes allow tasks. `databases` checks the data itself.
 
-use crate::bootstrap;
 use common::NodeId;
-use common::service::{Mode, Service, TaskSpec};
-use common::task::Task;
-use common::volume::VolumePolicy;
+use common::service::Service;
+use common::task::{Slot, Task};
 use manager_core::state::State;
+use manager_core::state::homes::{self, TaskVolume, Tie};
 
 /// None: the volume does not exist yet, or the task may run without its data.
 pub(crate) fn home(state: &State, task: &Task) -> Option<NodeId> {
-    let service = state.service(task.service)?;
-    home_of(state, service, state.task_spec(task)?)
+    home_with(state, &homes::volumes_of_task(state, task), Tie::Home)
 }
 
-pub(crate) fn home_of(state: &State, service: &Service, spec: &TaskSpec) -> Option<NodeId> {
-    let volume = bootstrap::volumes(spec).next()?;
-    let is_bound = match (spec.volume_policies.get(&volume), service.spec.mode) {
-        (_, Mode::Global | Mode::GlobalJob) => false,
-        (Some(policy), _) => *policy == VolumePolicy::Strict,
-        (None, Mode::Replicated { replicas: tasks }) => tasks < 2,
-        (None, Mode::ReplicatedJob { completions: tasks, .. }) => tasks < 2,
-    };
-    state.volume(&volume).filter(|_| is_bound)?.home
+pub(crate) fn home_of_slot(state: &State, service: &Service, slot: Slot) -> Option<NodeId> {
+    home_with(state, &homes::volumes(state, service, &service.spec.task, slot), Tie::Home)
+}
+
+/// The node of the first replica's data, where this slot must not run.
+pub(crate) fn avoided_home(state: &State, service: &Service, slot: Slot) -> Option<NodeId> {
+    home_with(state, &homes::volumes(state, service, &service.spec.task, slot), Tie::AvoidHome)
+}
+
+fn home_with(state: &State, volumes: &[TaskVolume<'_>], tie: Tie) -> Option<NodeId> {
+    volumes.iter().filter(|it| it.tie == tie).find_map(|it| state.home(&it.name))
 }

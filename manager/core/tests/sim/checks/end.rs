@@ -102,7 +102,8 @@ fn unfinished_job(world: &World, service: &Service, completions: u32) -> Option<
     let waits = live.iter().any(|it| it.placement.node().is_none() || is_on_lost(world, it));
     let fits = |node: &&Node| {
         let free = node.description.resources.saturating_sub(state.load(node.id).reserved);
-        may_run(world, service, node) && free.shortage_for(service.spec.task.reservations).is_none()
+        may_run(world, service, Slot::Replica(1), node)
+            && free.shortage_for(service.spec.task.reservations).is_none()
     };
     let candidate = state.nodes().map(|it| &**it).find(fits);
     let is_right =
@@ -127,7 +128,9 @@ fn wrong_replicas(world: &World, service: &Service, replicas: u32) -> Option<Str
     let reservations = service.spec.task.reservations;
     let fits = |node: &&Node| {
         let free = node.description.resources.saturating_sub(state.load(node.id).reserved);
-        may_run(world, service, node) && free.shortage_for(reservations).is_none()
+        let mut slots = live.iter().filter(waits).map(|it| it.slot);
+        slots.any(|it| may_run(world, service, it, node))
+            && free.shortage_for(reservations).is_none()
     };
     match state.nodes().map(|it| &**it).find(fits) {
         Some(node) if waiting > 0 => Some(format!("{waiting} wait, but {} fits", node.id)),
@@ -135,11 +138,14 @@ fn wrong_replicas(world: &World, service: &Service, replicas: u32) -> Option<Str
     }
 }
 
-fn may_run(world: &World, service: &Service, node: &Node) -> bool {
+fn may_run(world: &World, service: &Service, slot: Slot, node: &Node) -> bool {
     if order::unmet(world.log.state(), service).is_some() {
         return false;
     }
-    let home = data::home_of(world.log.state(), service, &service.spec.task);
+    if data::avoided_home(world.log.state(), service, slot) == Some(node.id) {
+        return false;
+    }
+    let home = data::home_of_slot(world.log.state(), service, slot);
     // A task that is bound to one node can run only if that node can get the image.
     let image = service.spec.task.container.image.full();
     let machine = world.machine(node.id);
@@ -157,8 +163,11 @@ fn may_run(world: &World, service: &Service, node: &Node) -> bool {
 fn wrong_nodes(world: &World, service: &Service) -> Option<String> {
     debug_assert_eq!(service.spec.task.reservations, Resources::NONE, "it fits everywhere");
     let state = world.log.state();
-    let expected: BTreeSet<NodeId> =
-        state.nodes().filter(|it| may_run(world, service, it)).map(|it| it.id).collect();
+    let expected: BTreeSet<NodeId> = state
+        .nodes()
+        .filter(|it| may_run(world, service, Slot::Node(it.id), it))
+        .map(|it| it.id)
+        .collect();
     let is_running = |it: &&Task| it.status.state == TaskState::Running && !is_on_lost(world, it);
     let running = live(state, service).filter(is_running).map(|it| it.slot);
     let running: Vec<Slot> = running.collect();

@@ -46,6 +46,8 @@ pub(crate) enum Rule {
     MembersAreNotRemoved,
     OneContainer,
     AtMostOne,
+    StartsWithItsData,
+    OneWriter,
     // After the faults and the time for recovery.
     HasLeader,
     Replicas,
@@ -89,6 +91,8 @@ impl Rule {
             Rule::CompleteAssignmentsFirst => "a session starts with the complete assignments",
             Rule::MembersAreNotRemoved => "a member is not asked to leave",
             Rule::AtMostOne => "at-most-one tasks never run twice",
+            Rule::StartsWithItsData => "a task starts only where its data is",
+            Rule::OneWriter => "data has one writer at a time",
             Rule::OneContainer => "a task has one container",
             Rule::HasLeader => "there is a leader",
             Rule::UpToDate => "all tasks match the current spec",

@@ -1,0 +1,81 @@
+//! Anonymous volumes that the next container of a slot takes over.
+//!
+//! Their names follow from the service, the slot and the path, so the agent keeps no record. Docker
+//! counts them as named volumes and does not remove them with a container. Instead, the agent
+//! removes each one when the last container that mounts it is gone.
+
+use super::error::{Context, operation_failure};
+use super::{Docker, allow_missing};
+use crate::engine::{EngineResult, OperationResult};
+use archive::Digest;
+use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptions};
+use common::assignment::Assignment;
+use common::container::{Access, Mount, MountSource, VolumeMount};
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// Its value is the name of the slot, for users of `docker volume inspect`.
+const LABEL: &str = "skep.anonymous-volume";
+
+/// The assignment with a name for each anonymous volume, including those that the image declares.
+pub(super) async fn name_volumes(
+    client: &bollard::Docker,
+    assignment: &Assignment,
+    image: &str,
+) -> OperationResult<Assignment> {
+    let mut named = assignment.clone();
+    if !assignment.keeps_anonymous_volumes {
+        return Ok(named);
+    }
+    let image = client.inspect_image(image).await;
+    let image = image.map_err(|error| operation_failure(Context::Create, &error))?;
+    let of_image = image.config.and_then(|it| it.volumes).unwrap_or_default();
+
+    for target in assignment.spec.container.anonymous_volumes(&of_image) {
+        let mounts = &mut Arc::make_mut(&mut named.spec).container.mounts;
+        if let MountSource::Volume(volume) = &mut mount_at(mounts, target).source {
+            volume.name = Some(name(assignment, target));
+            volume.labels.insert(LABEL.to_owned(), assignment.slot_name());
+        }
+    }
+    Ok(named)
+}
+
+/// Adds an anonymous volume if there is no mount at this path.
+fn mount_at<'a>(mounts: &'a mut Vec<Mount>, target: &str) -> &'a mut Mount {
+    let found = mounts.iter().position(|it| it.target.trim_end_matches('/') == target);
+    let position = found.unwrap_or_else(|| {
+        let source = MountSource::Volume(VolumeMount::default());
+        mounts.push(Mount { target: target.to_owned(), access: Access::ReadWrite, source });
+        mounts.len() - 1
+    });
+    &mut mounts[position]
+}
+
+/// It has the form of Docker's own names, so that all tools treat the volume as anonymous.
+fn name(assignment: &Assignment, target: &str) -> String {
+    let owner = format!("{} {} {target}", assignment.service, assignment.slot);
+    Digest::of(owner.as_bytes()).hex().to_owned()
+}
+
+impl Docker {
+    pub(super) async fn remove_unused_anonymous_volumes(
+        &self,
+        client: &bollard::Docker,
+    ) -> EngineResult {
+        // Docker would ask other drivers one by one, and one that hangs would block the list.
+        let filters = HashMap::from([
+            ("driver", vec!["local"]),
+            ("label", vec![LABEL]),
+            ("dangling", vec!["true"]),
+        ]);
+        let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
+        let unused = self.quickly(client.list_volumes(Some(options))).await?;
+
+        for volume in unused.volumes.into_iter().flatten() {
+            let removed = client.remove_volume(&volume.name, None::<RemoveVolumeOptions>);
+            self.quickly(Box::pin(async { allow_missing(removed.await) })).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,64 @@
+//! One writer at a time: a task does not start while an earlier one may still write to its data.
+//!
+//! A task that ignores SIGTERM keeps running for its grace period. Its replacement can be due on
+//! the same node long before that, such as after a short drain or when a stack is deployed again.
+
+use crate::planner::anonymous_volumes;
+use crate::planner::draft::Draft;
+use crate::planner::scheduler::PendingReason;
+use crate::state::homes::{self, Tie};
+use common::NodeId;
+use common::service::{Service, ServicePhase};
+use common::task::{DesiredState, Task};
+use std::collections::BTreeSet;
+
+/// Why a prepared task must not start on its node yet.
+pub(crate) fn start_delay(
+    draft: &Draft<'_>,
+    service: &Service,
+    task: &Task,
+) -> Option<PendingReason> {
+    let node = task.placement.node().filter(|it| nodes(draft, service, task).contains(it))?;
+    Some(PendingReason::PreviousTask {
+        node: draft.node(node).map(|it| it.name.clone()),
+        until: None,
+    })
+}
+
+/// The nodes on which the task must not start yet.
+pub(crate) fn nodes(draft: &Draft<'_>, service: &Service, task: &Task) -> BTreeSet<NodeId> {
+    let state = draft.state;
+    let spec = service.task_spec(task.template);
+    let mut written = homes::volumes(state, service, spec, task.slot);
+    written.retain(|it| it.source.is_writable && matches!(it.tie, Tie::Home | Tie::PreferHome));
+
+    let has_anonymous = !anonymous_volumes::kept(draft.reported, service, spec).is_empty();
+    if written.is_empty() && !has_anonymous {
+        return BTreeSet::new();
+    }
+    let writes_too = |other: &Task| {
+        let mut theirs = homes::volumes_of_task(state, other).into_iter();
+        theirs.any(|it| it.source.is_writable && written.iter().any(|own| own.name == it.name))
+    };
+
+    // Other slots write beside this one on purpose, unless they are being removed.
+    let mut previous = Vec::new();
+    for other in draft.tasks_of(service.id).filter(|it| is_stopping(it)) {
+        let is_same_slot = other.slot == task.slot;
+        let is_earlier = is_same_slot || other.desired == DesiredState::Remove;
+        if is_same_slot && has_anonymous || is_earlier && writes_too(other) {
+            previous.push(other);
+        }
+    }
+
+    // A removed service may wait for others before its tasks begin to stop.
+    let removed = state.services().filter(|it| it.phase == ServicePhase::Removing);
+    let of_removed = removed.filter(|it| it.id != service.id).flat_map(|it| draft.tasks_of(it.id));
+    previous.extend(of_removed.filter(|it| !it.status.state.is_terminal() && writes_too(it)));
+
+    previous.iter().filter_map(|it| it.placement.node()).collect()
+}
+
+fn is_stopping(task: &Task) -> bool {
+    task.desired > DesiredState::Running && !task.status.state.is_terminal()
+}

@@ -1,0 +1,181 @@
+//! Chooses the home of volumes that have none yet.
+//!
+//! This placement is permanent, and it also decides where all services run that share the volumes.
+//! So existing data comes first, and then the needs of that whole group.
+
+use super::{REPORTS_WAIT, TaskData, await_reports, has_content, prefer, refuse};
+use crate::planner::draft::Draft;
+use crate::planner::scheduler::filter::{self, Candidate};
+use crate::planner::scheduler::pending_reason::Refusal;
+use crate::state::homes::{self, FIRST_SLOT, TaskVolume, Tie};
+use common::NodeId;
+use common::resources::Resources;
+use common::service::Service;
+use common::volume::{PathState, VolumeHolderPhase, VolumeKind, VolumeName};
+use std::collections::BTreeSet;
+
+/// A service, and the volumes whose home it needs.
+struct Member<'a> {
+    service: &'a Service,
+    volumes: Vec<VolumeName>,
+}
+
+pub(super) fn annotate(
+    draft: &mut Draft<'_>,
+    data: &TaskData<'_>,
+    homeless: &[&TaskVolume<'_>],
+    candidates: &mut [Candidate],
+) {
+    let service = data.group.service;
+    let others = other_members(draft, data);
+
+    let of_others = others.iter().flat_map(|it| &it.volumes);
+    for name in homeless.iter().map(|it| &it.name).chain(of_others) {
+        if draft.home(name).is_none() {
+            await_reports(draft, data, name, REPORTS_WAIT, candidates);
+        }
+    }
+
+    for volume in homeless {
+        require_existing(draft, service, &volume.name, candidates);
+    }
+    for member in &others {
+        suit_volumes(draft, data, member, candidates);
+    }
+    for member in &others {
+        let suits = |it: &Candidate| {
+            draft.node(it.node).is_some_and(|node| member.service.spec.task.allows(node))
+        };
+        narrow(draft, data, member, candidates, suits);
+    }
+    suit_reservations(draft, data, &others, candidates);
+}
+
+/// Refuses the nodes without the volume, if some node has it already.
+fn require_existing(
+    draft: &Draft<'_>,
+    service: &Service,
+    name: &VolumeName,
+    candidates: &mut [Candidate],
+) {
+    let state_on = |node| draft.reported.volume_state(node, name);
+    if name.kind() == VolumeKind::Device {
+        let missing = Refusal::DeviceMissing { device: name.clone() };
+        let is_missing = |node| state_on(node) == Some(PathState::Missing);
+        refuse(candidates, |node| is_missing(node).then(|| missing.clone()));
+        return;
+    }
+
+    let holders = nodes_with(draft, service, name);
+    if holders.is_empty() {
+        // A user may have prepared the directory, or mounted a new disk there.
+        prefer(candidates, |node| state_on(node) == Some(PathState::Empty));
+        return;
+    }
+    let names: Vec<String> = holders.iter().map(|it| draft.state.holder_name(name, *it)).collect();
+    let elsewhere = Refusal::VolumeOnOtherNode { volume: name.clone(), on: names.join(", ") };
+    refuse(candidates, |node| (!holders.contains(&node)).then(|| elsewhere.clone()));
+}
+
+/// The nodes that are up and have data for a volume without a home.
+fn nodes_with(draft: &Draft<'_>, service: &Service, name: &VolumeName) -> BTreeSet<NodeId> {
+    // A path such as `/data` may hold anything on a node that the user has excluded.
+    let is_named = name.kind() == VolumeKind::Named;
+    let possible = draft.nodes().filter(|it| is_named || service.spec.task.allows(it));
+    let up = possible.filter(|it| !it.status.state.is_down()).map(|it| it.id);
+
+    let has_data = |node: &NodeId| match draft.reported.volume_state(*node, name) {
+        Some(_) => has_content(draft, name, *node),
+        None => draft.state.phase_on(name, *node) == Some(VolumeHolderPhase::Kept),
+    };
+    up.filter(has_data).collect()
+}
+
+/// The other services that must run on the same node, directly or through a third one.
+fn other_members<'a>(draft: &Draft<'a>, data: &TaskData<'a>) -> Vec<Member<'a>> {
+    let state = draft.state;
+    let member = |service, volumes: &[TaskVolume<'_>]| {
+        let tied = volumes.iter().filter(|it| it.tie == Tie::Home);
+        Member { service, volumes: tied.map(|it| it.name.clone()).collect() }
+    };
+
+    let mut outside = Vec::new();
+    for service in state.active_services().filter(|it| it.id != data.group.service.id) {
+        let volumes = homes::volumes(state, service, &service.spec.task, FIRST_SLOT);
+        if !volumes.is_empty() {
+            outside.push(member(&**service, &volumes));
+        }
+    }
+
+    let mut group = vec![member(data.group.service, &data.volumes)];
+    let mut checked = 0;
+    while let Some(current) = group.get(checked) {
+        let joining: Vec<_> = outside.extract_if(.., |it| share_data(current, it)).collect();
+        group.extend(joining);
+        checked += 1;
+    }
+    group.split_off(1)
+}
+
+fn share_data(one: &Member<'_>, other: &Member<'_>) -> bool {
+    let stack = &one.service.spec.stack;
+    let is_same_stack = stack.is_some() && *stack == other.service.spec.stack;
+    let overlap = |a, b| a == b || is_same_stack && homes::are_nested(a, b);
+    one.volumes.iter().any(|a| other.volumes.iter().any(|b| overlap(a, b)))
+}
+
+fn suit_volumes(
+    draft: &Draft<'_>,
+    data: &TaskData<'_>,
+    member: &Member<'_>,
+    candidates: &mut [Candidate],
+) {
+    for name in &member.volumes {
+        let nodes = match draft.home(name) {
+            Some(home) => BTreeSet::from([home]),
+            None => nodes_with(draft, member.service, name),
+        };
+        narrow(draft, data, member, candidates, |it| nodes.contains(&it.node));
+    }
+}
+
+/// The node needs room for the members that have no node yet, too.
+fn suit_reservations(
+    draft: &Draft<'_>,
+    data: &TaskData<'_>,
+    others: &[Member<'_>],
+    candidates: &mut [Candidate],
+) {
+    let mut needed = data.group.spec.reservations;
+    for member in others {
+        let tasks = draft.tasks_of(member.service.id);
+        let unplaced = tasks.filter(|it| it.is_live() && it.placement.node().is_none());
+        let reservations = unplaced.map(|it| draft.state.reservation(it));
+        needed = reservations.fold(needed, Resources::saturating_add);
+        narrow(draft, data, member, candidates, |it| it.free().shortage_for(needed).is_none());
+    }
+}
+
+/// Refuses the nodes that do not suit another member. If none of this task's nodes does, the group
+/// cannot run together anyway. Then this task runs, and the other member shows why it waits.
+fn narrow(
+    draft: &Draft<'_>,
+    data: &TaskData<'_>,
+    member: &Member<'_>,
+    candidates: &mut [Candidate],
+    suits: impl Fn(&Candidate) -> bool,
+) {
+    let is_possible = |it: &Candidate| {
+        let node = draft.node(it.node);
+        it.volume_affinity.refusal.is_none()
+            && node.is_some_and(|node| filter::check_constraints(node, data.group.spec).is_ok())
+    };
+    if !candidates.iter().any(|it| is_possible(it) && suits(it)) {
+        return;
+    }
+
+    for candidate in candidates.iter_mut().filter(|it| is_possible(it) && !suits(it)) {
+        let service = member.service.spec.name.clone();
+        candidate.volume_affinity.refusal = Some(Refusal::UnsuitableForGroup { service });
+    }
+}

@@ -1,0 +1,324 @@
+//! What a user must confirm before a request is carried out: a task that would start beside empty
+//! data, a second writer, or a task that stops and cannot run anywhere else.
+//!
+//! The risks follow from comparing the state before and after the changes. So they are the same
+//! whether a flag, a Compose file or a rollback causes them.
+
+use crate::state::change::{Change, VolumeChange};
+use crate::state::homes::{self, FIRST_SLOT, SECOND_SLOT, TaskVolume, Tie};
+use crate::state::{State, lookup};
+use common::node::{Availability, Node};
+use common::service::{Mode, Service};
+use common::task::{Slot, Task};
+use common::volume::{HomeReason, VolumeKind, VolumeName};
+use common::{Name, NodeId, ServiceId};
+use std::collections::BTreeSet;
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Risk {
+    #[error(
+        "{service} keeps its data in {} on {home}. Only {service}.1 has it: further replicas start \
+         without it, on other nodes. If all replicas can write to the same files, set the volume \
+         policy `strict`; if the data is only a cache, `none`",
+        volume.describe()
+    )]
+    ReplicasWithoutData { service: Name, volume: VolumeName, home: String },
+    #[error(
+        "several replicas of {service} would write to {} at the same time, which corrupts most \
+         databases",
+        volume.describe()
+    )]
+    SeveralWriters { service: Name, volume: VolumeName },
+    #[error(
+        "{service} has its data in {} on {home}, but would start with the new {} at {target}",
+        old.describe(),
+        new.describe()
+    )]
+    OtherData { service: Name, target: String, old: VolumeName, home: String, new: VolumeName },
+    #[error(
+        "{service} must not run on {home}, which has the data of {}, so it gets a directory of its \
+         own on another node",
+        volume.describe()
+    )]
+    SeparateDirectory { service: Name, volume: VolumeName, home: String },
+    #[error("{task} would leave its copy of {} behind on {node}", volume.describe())]
+    CopyLeftBehind { task: String, volume: VolumeName, node: String },
+    #[error("{task} would not run: {reason}")]
+    NoNode { task: String, reason: String },
+    #[error(
+        "{} is on {node}. Its tasks wait until the machine joins again, or until `skep volume rm \
+         --forget {volume}` gives up the data",
+        volume.describe()
+    )]
+    HomeRemoved { volume: VolumeName, node: String },
+    #[error(
+        "no data is copied from {from}: tasks use whatever {to} has as {}, which may be nothing",
+        volume.describe()
+    )]
+    HomeChanged { volume: VolumeName, from: String, to: String },
+}
+
+/// The risks of a request. A request that the state refuses has none.
+pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
+    let Ok(after) = before.dry_run(changes.to_vec()) else { return Vec::new() };
+    let comparison = Comparison { before, after: &after };
+
+    let mut risks = Vec::new();
+    let mut services = BTreeSet::new();
+    let mut nodes = BTreeSet::new();
+    for change in changes {
+        if let Change::SetNodeSpec { node, .. } | Change::RemoveNode { node, .. } = change {
+            nodes.insert(*node);
+            services.extend(before.services_on(*node));
+        }
+        risks.extend(comparison.of_homes(change));
+    }
+
+    // A change of one service can tie or move others that mount the same volume.
+    let with_volumes = after.active_services().filter(|it| homes::has_sources(&it.spec.task));
+    services.extend(with_volumes.map(|it| it.id));
+
+    for service in after.active_services().filter(|it| services.contains(&it.id)) {
+        risks.extend(comparison.of_scaling(service));
+        risks.extend(comparison.of_new_mounts(service));
+        risks.extend(comparison.of_moved_tasks(service));
+        risks.extend(comparison.of_stranded_tasks(service, &nodes));
+    }
+    risks
+}
+
+/// The services whose tasks on this drained node can move, and that have all their replicas now.
+pub fn movable_services(state: &State, node: NodeId) -> BTreeSet<ServiceId> {
+    let mut movable = BTreeSet::new();
+    let mut stuck = BTreeSet::new();
+    for task in state.tasks_on(node).filter(|it| it.is_live()) {
+        let Some(service) = state.service(task.service) else { continue };
+        let running = state.tasks_of(service.id).filter(|it| it.is_live() && it.ran.is_some());
+        let is_complete = running.count() >= homes::slot_count(service) as usize;
+        let is_replicated = matches!(service.spec.mode, Mode::Replicated { .. });
+
+        if is_replicated && is_complete && obstacle(state, service, task.slot).is_none() {
+            movable.insert(service.id);
+        } else {
+            stuck.insert(service.id);
+        }
+    }
+    &movable - &stuck
+}
+
+struct Comparison<'a> {
+    before: &'a State,
+    after: &'a State,
+}
+
+impl Comparison<'_> {
+    fn of_homes(&self, change: &Change) -> Vec<Risk> {
+        let before = self.before;
+        if let Change::RemoveNode { node, .. } = change {
+            let homed = before.volumes().filter(|it| it.home_node() == Some(*node));
+            let node = lookup::node_name(before, *node);
+            let risk = |volume| Risk::HomeRemoved { volume, node: node.clone() };
+            return homed.map(|it| risk(it.name.clone())).collect();
+        }
+
+        if let Change::Volume(VolumeChange::SetHome { volume, home }) = change
+            && home.reason == HomeReason::Command
+            && let Some(from) = self.home_before(volume)
+        {
+            let to = lookup::node_name(before, home.node);
+            return vec![Risk::HomeChanged { volume: volume.clone(), from, to }];
+        }
+        Vec::new()
+    }
+
+    fn home_before(&self, volume: &VolumeName) -> Option<String> {
+        Some(self.before.describe_holder(volume, self.before.home(volume)?))
+    }
+
+    fn of_scaling(&self, service: &Service) -> Vec<Risk> {
+        let old = self.before.service(service.id);
+        let old_max = old.map_or(0, |it| replicas_max(it));
+        if replicas_max(service) <= old_max.max(1) {
+            return Vec::new();
+        }
+
+        let name = &service.spec.name;
+        let was_at_most_one = old.is_some_and(|it| it.spec.task.at_most_one);
+        let risk = |TaskVolume { name: volume, tie, policy, .. }: TaskVolume<'_>| {
+            let service = name.clone();
+            let is_owner =
+                self.before.volume(&volume).is_some_and(|it| it.owners.contains_key(name));
+            let home = self.home_before(&volume).filter(|_| is_owner && policy.is_none());
+            match (tie, home) {
+                (Tie::AvoidHome, Some(home)) => {
+                    Some(Risk::ReplicasWithoutData { service, volume, home })
+                }
+                (Tie::Home, Some(_)) if old_max <= 1 => {
+                    Some(Risk::SeveralWriters { service, volume })
+                }
+                (Tie::Shared, _) if old_max <= 1 && was_at_most_one => {
+                    Some(Risk::SeveralWriters { service, volume })
+                }
+                (_, _) => None,
+            }
+        };
+
+        let volumes = homes::volumes(self.after, service, &service.spec.task, SECOND_SLOT);
+        let written = volumes.into_iter().filter(|it| it.source.is_writable);
+        written.filter(|it| !it.source.is_per_slot()).filter_map(risk).collect()
+    }
+
+    /// A service has data, but the place where it expects that data gets a new volume. This happens
+    /// when a volume is renamed, or when a file with relative paths is in another directory.
+    fn of_new_mounts(&self, service: &Service) -> Vec<Risk> {
+        let old_service = self.before.service(service.id);
+        let old_volumes = old_service.map(|it| homes::volumes_of_service(self.before, it));
+        let old_volumes = old_volumes.unwrap_or_default();
+
+        let mut volumes = homes::volumes_of_service(self.after, service);
+        volumes.retain(|it| it.source.is_writable && it.name.kind() != VolumeKind::Device);
+        volumes.retain(|it| self.before.home(&it.name).is_none());
+        volumes.retain(|new| old_volumes.iter().all(|old| old.name != new.name));
+
+        let name = &service.spec.name;
+        let risk = |new: TaskVolume<'_>| {
+            let target = new.source.target.to_owned();
+            let old = match old_service {
+                Some(_) => self.replaced_in_spec(&old_volumes, &new),
+                None => self.replaced_since_removal(name, &new),
+            };
+            if let Some(old) = old {
+                let home = self.home_before(&old)?;
+                return Some(Risk::OtherData {
+                    service: name.clone(),
+                    target,
+                    old,
+                    home,
+                    new: new.name,
+                });
+            }
+
+            let volume = VolumeName::new(new.name.source());
+            let home = self.home_before(&volume).filter(|_| !service.spec.mode.is_job())?;
+            Some(Risk::SeparateDirectory { service: name.clone(), volume, home })
+        };
+        volumes.into_iter().filter_map(risk).collect()
+    }
+
+    fn replaced_in_spec(&self, old: &[TaskVolume<'_>], new: &TaskVolume<'_>) -> Option<VolumeName> {
+        // With the same text, it is the volume of a new slot.
+        let is_replaced = |it: &&TaskVolume<'_>| {
+            let is_new_slot = it.source.is_per_slot() && it.source.text == new.source.text;
+            it.tie == Tie::Home && it.source.target == new.source.target && !is_new_slot
+        };
+        old.iter().find(is_replaced).map(|it| it.name.clone())
+    }
+
+    fn replaced_since_removal(&self, service: &Name, new: &TaskVolume<'_>) -> Option<VolumeName> {
+        let mut with_data = self.before.volumes().filter(|it| it.home.is_some());
+        let had_target = |target: &String| target == new.source.target;
+        let old = with_data.find(|it| it.owners.get(service).is_some_and(had_target));
+        old.map(|it| it.name.clone())
+    }
+
+    /// Tasks that write to their node's own copy, and must use the volume's home from now on.
+    fn of_moved_tasks(&self, service: &Service) -> Vec<Risk> {
+        let mut risks = Vec::new();
+        for task in self.after.tasks_of(service.id).filter(|it| stays_desired(service, it)) {
+            let Some(node) = task.placement.node() else { continue };
+            let old_volumes = homes::volumes_of_task(self.before, task);
+
+            for (old, new) in old_volumes.iter().zip(homes::volumes_of_task(self.after, task)) {
+                let is_newly_tied = old.tie != Tie::Home && new.tie == Tie::Home;
+                let is_at_home = self.after.home(&new.name) == Some(node);
+                if is_newly_tied && !is_at_home && new.source.is_writable {
+                    let task = lookup::slot_name(self.after, task);
+                    let node = lookup::node_name(self.after, node);
+                    risks.push(Risk::CopyLeftBehind { task, volume: new.name, node });
+                }
+            }
+        }
+        risks
+    }
+
+    /// `nodes`: those that the request changes.
+    fn of_stranded_tasks(&self, service: &Service, nodes: &BTreeSet<NodeId>) -> Vec<Risk> {
+        let live = || self.before.tasks_of(service.id).filter(|it| it.is_live());
+        let is_finished_job = service.spec.mode.is_job()
+            && service.spec.schedule.is_none()
+            && live().next().is_none();
+        if is_finished_job || homes::slot_count(service) == 0 {
+            return Vec::new();
+        }
+
+        let on_nodes =
+            live().filter(|it| it.placement.node().is_some_and(|it| nodes.contains(&it)));
+        let mut slots: BTreeSet<Slot> = on_nodes.map(|it| it.slot).collect();
+        let volumes = homes::volumes(self.after, service, &service.spec.task, FIRST_SLOT);
+        if volumes.iter().any(|it| it.tie == Tie::Home && self.after.home(&it.name).is_some()) {
+            let is_per_slot = volumes.iter().any(|it| it.source.is_per_slot());
+            let count = if is_per_slot { homes::slot_count(service) } else { 1 };
+            slots.extend((1..=count).map(Slot::Replica));
+        }
+
+        let old = self.before.service(service.id);
+        let risk = |slot| {
+            let could_run = old.is_none_or(|old| obstacle(self.before, old, slot).is_none());
+            let reason = obstacle(self.after, service, slot).filter(|_| could_run)?;
+            Some(Risk::NoNode { task: format!("{}.{slot}", service.spec.name), reason })
+        };
+        slots.into_iter().filter_map(risk).collect()
+    }
+}
+
+fn replicas_max(service: &Service) -> u32 {
+    match (&service.spec.autoscale, service.spec.mode) {
+        (Some(autoscale), _) => autoscale.max,
+        (None, Mode::Replicated { replicas }) => replicas,
+        (None, Mode::ReplicatedJob { .. } | Mode::Global | Mode::GlobalJob) => 0,
+    }
+}
+
+/// Whether the task is live, and its slot is not about to be removed.
+fn stays_desired(service: &Service, task: &Task) -> bool {
+    task.is_live() && task.slot <= Slot::Replica(homes::slot_count(service))
+}
+
+/// Why no node can run the slot's task. A home that is only down is no obstacle, because no request
+/// is the cause of that.
+fn obstacle(state: &State, service: &Service, slot: Slot) -> Option<String> {
+    let spec = &service.spec.task;
+    let volumes = homes::volumes(state, service, spec, slot);
+    let tied = volumes.iter().filter(|it| it.tie == Tie::Home);
+    let mut homed = tied.filter_map(|it| Some((&it.name, state.home(&it.name)?)));
+
+    let Some((volume, home)) = homed.next() else {
+        let is_suitable = |node: &Node| {
+            let has_task = || {
+                let mut tasks = state.tasks_on(node.id);
+                tasks.any(|it| it.service == service.id && it.slot == slot && it.is_live())
+            };
+            let is_available = match node.spec.availability {
+                Availability::Active => !node.status.state.is_down(),
+                Availability::Pause => has_task(),
+                Availability::Drain => false,
+            };
+            let is_allowed = |it: &TaskVolume<'_>| it.tie.allows(node.id, state.home(&it.name));
+            is_available && spec.allows(node) && volumes.iter().all(is_allowed)
+        };
+        let has_node = state.nodes().any(|it| is_suitable(it));
+        return (!has_node).then(|| "no other node is available and suitable".to_owned());
+    };
+
+    let place = format!("{} is on {}", volume.describe(), state.describe_holder(volume, home));
+    if let Some((other, node)) = homed.find(|(_, node)| *node != home) {
+        let on = state.describe_holder(other, node);
+        return Some(format!("{place}, but {} is on {on}", other.describe()));
+    }
+    let Some(node) = state.node(home) else { return Some(place) };
+    if node.spec.availability == Availability::Drain {
+        return Some(format!("{place}, and a drained node runs no tasks"));
+    }
+    let unmet = spec.constraints.iter().find(|it| !it.matches(&node.attributes()))?;
+    Some(format!("{place}, which does not match {unmet}"))
+}

@@ -1,0 +1,90 @@
+//! Where the data of a service is, and why: for `stack plan`, `service ps` and `why`.
+
+use super::ClusterView;
+use crate::planner::anonymous_volumes;
+use crate::state::State;
+use crate::state::homes::{self, TaskVolume, Tie};
+use common::service::Service;
+use common::status::VolumeLocation;
+use common::task::Task;
+
+/// A service with a volume per slot can have thousands.
+const LOCATIONS_MAX: usize = 20;
+
+/// One entry for each mount that can hold data.
+pub fn volume_locations(view: ClusterView<'_>, service: &Service) -> Vec<VolumeLocation> {
+    let volumes = homes::volumes_of_service(view.state, service);
+    let located = volumes.iter().filter_map(|it| location(view.state, service, it));
+    let mut locations: Vec<VolumeLocation> = located.take(LOCATIONS_MAX).collect();
+
+    let fate = if anonymous_volumes::are_kept(service) {
+        "kept in updates, but lost in a failover or with the service"
+    } else {
+        "each task starts with an empty one"
+    };
+    for target in anonymous_volumes::all(view.reported, &service.spec.task) {
+        locations.push(VolumeLocation {
+            volume: format!("anonymous volume {target}"),
+            home: String::new(),
+            explanation: format!("{fate}; if it holds data, mount a named volume there"),
+        });
+    }
+    locations
+}
+
+/// `rasp2 (volume shop_data)`. Empty: the task is not tied to a node, or it has ended.
+pub(super) fn home_of_task(state: &State, task: &Task) -> String {
+    if !task.is_live() {
+        return String::new();
+    }
+    let volumes = homes::volumes_of_task(state, task);
+    let mut tied = volumes.iter().filter(|it| it.tie == Tie::Home);
+    let Some((volume, home)) = tied.find_map(|it| Some((&it.name, state.home(&it.name)?))) else {
+        return String::new();
+    };
+
+    let removed = if state.node(home).is_none() { ", a removed node" } else { "" };
+    format!("{}{removed} ({})", state.holder_name(volume, home), volume.describe())
+}
+
+fn location(state: &State, service: &Service, volume: &TaskVolume<'_>) -> Option<VolumeLocation> {
+    let name = &volume.name;
+    let home = state.volume(name).and_then(|it| it.home).filter(|_| volume.tie.sets_home());
+    let place = match home {
+        Some(home) => format!("on {}, {}", state.describe_holder(name, home.node), home.reason),
+        None => "stays on the node of its first task".to_owned(),
+    };
+
+    let explanation = match volume.tie {
+        Tie::Home => place + &replicas(state, service, volume),
+        Tie::PreferHome => format!("{place}; on another node, a task starts without the data"),
+        // Files that a task only reads are nothing to worry about.
+        Tie::PreferContent => return None,
+        Tie::EachNode | Tie::Shared if !volume.source.is_writable => return None,
+        Tie::EachNode | Tie::AvoidHome => "each node has its own data".to_owned(),
+        Tie::Shared if service.spec.task.at_most_one => {
+            "shared storage; a task starts only after the previous one has stopped".to_owned()
+        }
+        Tie::Shared => "shared storage; two tasks can write at the same time".to_owned(),
+    };
+    let home = home.map(|it| state.holder_name(name, it.node)).unwrap_or_default();
+    Some(VolumeLocation { volume: name.describe(), home, explanation })
+}
+
+/// What the home means for a service with several tasks.
+fn replicas(state: &State, service: &Service, volume: &TaskVolume<'_>) -> String {
+    let is_single = homes::slot_count(service) <= 1 && service.spec.autoscale.is_none();
+    if is_single || volume.source.is_per_slot() {
+        let has_overlap = service.spec.starts_first() && volume.source.is_writable;
+        let remark =
+            if has_overlap { "; with start-first, two tasks write to it in updates" } else { "" };
+        return remark.to_owned();
+    }
+
+    let of_second = homes::volumes(state, service, &service.spec.task, homes::SECOND_SLOT);
+    if of_second.iter().any(|it| it.name == volume.name && it.tie == Tie::AvoidHome) {
+        format!("; only {}.1 has this data", service.spec.name)
+    } else {
+        "; all replicas run there".to_owned()
+    }
+}

@@ -1,0 +1,539 @@
+//! Homes: which mounts tie a task to a node, and what a user must confirm.
+
+use crate::world::check;
+use expect_test::expect;
+
+#[test]
+fn only_data_keeps_a_task_on_a_node_that_is_down() {
+    check(
+        "node a
+         files a /dev/ttyUSB0
+         service absolute replicas=1 volume=/srv/db
+         service sharded replicas=1 volume=shard-{{.Task.Slot}}
+         service stick replicas=1 device=/dev/ttyUSB0
+         service reader replicas=1 volume=/etc/app:ro
+         service system replicas=1 volume=/var/run/docker.sock,/etc/localtime
+         service nas replicas=1 volume=/mnt/nas:shared
+         service scratch replicas=1 volume=/var/cache/app:none
+         settle
+         node b
+         files b /dev/ttyUSB0
+         down a
+         plan",
+        expect![[r#"
+            absolute.1 new
+            absolute.1 on a placed
+            nas.1 on a new
+            reader.1 new
+            reader.1 on a placed
+            scratch.1 on a new
+            sharded.1 on a new
+            stick.1 new
+            stick.1 on a placed
+            stick:/dev/ttyUSB0 exists on a
+            system.1 on a new
+            --
+            --
+            --
+            --
+            --
+            --
+            --
+            --
+            nas.1 on a shutdown
+            nas.1 on b new
+            next plan in 86399998 ms
+            reader.1 new
+            reader.1 on a shutdown
+            reader.1 on b placed
+            scratch.1 on a shutdown
+            scratch.1 on b new
+            system.1 on a shutdown
+            system.1 on b new
+        "#]],
+    );
+}
+
+#[test]
+fn the_first_task_goes_to_the_node_with_content() {
+    check(
+        "node a
+         node b
+         node c
+         files b /srv/db
+         files c /dev/ttyUSB0 /etc/app
+         service db replicas=1 volume=/srv/db/
+         service stick replicas=1 device=/dev/ttyUSB0
+         service reader replicas=1 volume=/etc/app:ro
+         service unplugged replicas=1 device=/dev/ttyACM0
+         plan
+         locations db",
+        expect![[r#"
+            /srv/db exists on b
+            db.1 new
+            db.1 on b placed
+            reader.1 new
+            reader.1 on c placed
+            stick.1 new
+            stick.1 on c placed
+            stick:/dev/ttyUSB0 exists on c
+            unplugged.1 new
+            unplugged.1 waits: no suitable node: 3 without device /dev/ttyACM0
+            --
+            bind mount /srv/db: on b, where it existed before its first task
+        "#]],
+    );
+}
+
+#[test]
+fn a_task_waits_for_a_disk_that_is_not_mounted() {
+    check(
+        "node a
+         node b
+         service db replicas=1 volume=/mnt/usb/db
+         settle
+         db.1 rebooted
+         files a
+         plan
+         files a /mnt/usb/db
+         plan",
+        expect![[r#"
+            db.1 new
+            db.1 on a placed
+            --
+            --
+            db.1 new
+            db.1 waits: no suitable node: 1 missing bind mount /mnt/usb/db (is its disk mounted? To start without the data, use `skep volume rm --forget /mnt/usb/db`), 1 not the home of bind mount /mnt/usb/db (it is on a)
+            --
+            db.1 on a placed
+        "#]],
+    );
+}
+
+#[test]
+fn services_that_share_data_are_placed_for_all_of_them() {
+    check(
+        "node a
+         node b
+         node c
+         deploy c app replicas=1 volume=html + web replicas=2 volume=html:ro,./nginx.conf:ro + db replicas=1 volume=rows + backup replicas=1 volume=html:ro,rows:ro
+         plan
+         locations web",
+        expect![[r#"
+            app.1 on c new
+            backup.1 on c new
+            db.1 on c new
+            web.1 on c new
+            web.2 on c new
+            --
+            volume html: on c, where its first task was placed; all replicas run there
+            bind mount /nginx.conf: on c, where the Compose file with the relative path was deployed; all replicas run there
+        "#]],
+    );
+}
+
+#[test]
+fn a_group_meets_the_constraints_and_reservations_of_all_its_services() {
+    check(
+        "node a label=disk=ssd memory=512m
+         node b
+         node c label=disk=ssd
+         deploy a downloads replicas=1 volume=/media/downloads reserve=300m + player replicas=1 volume=/media reserve=300m constraint=node.labels.disk==ssd
+         plan",
+        expect![[r#"
+            downloads.1 new
+            downloads.1 on c placed
+            player.1 new
+            player.1 on c placed
+        "#]],
+    );
+}
+
+#[test]
+fn services_that_constraints_keep_apart_have_a_directory_each() {
+    check(
+        "node a
+         node b
+         deploy a primary replicas=1 volume=/data constraint=node.hostname==a + standby replicas=1 volume=/data constraint=node.hostname==b
+         settle
+         node c
+         asks service third replicas=1 volume=/data constraint=node.hostname==c
+         copies",
+        expect![[r#"
+            primary.1 new
+            primary.1 on a placed
+            standby.1 new
+            standby.1 on b placed
+            --
+            --
+            --
+            asks: third must not run on a, which has the data of bind mount /data, so it gets a directory of its own on another node
+            --
+            /data: home on a
+            standby:/data: home on b
+        "#]],
+    );
+}
+
+#[test]
+fn a_deployment_on_another_manager_moves_nothing() {
+    check(
+        "node a
+         node b
+         deploy b db replicas=1 volume=./db + agent volume=./agent.yml:ro
+         plan
+         db.1 running
+         asks deploy a db replicas=1 volume=./db + agent volume=./agent.yml:ro
+         plan
+         asks deploy a db replicas=1 volume=./other/db",
+        expect![[r#"
+            agent.b on b new
+            db.1 on b new
+            --
+            agent: it keeps using /agent.yml on b, not the files on a
+            db: it keeps using /db on b, not the files on a
+            --
+            asks nothing
+            --
+            --
+            asks: db has its data in bind mount /db on b, but would start with the new bind mount /other/db at /data1
+        "#]],
+    );
+}
+
+#[test]
+fn a_stack_that_is_deployed_again_with_another_path_asks() {
+    check(
+        "node a
+         node b
+         deploy a db replicas=1 volume=./db
+         settle
+         remove db
+         settle
+         asks deploy b db replicas=1 volume=./other/db",
+        expect![[r#"
+            db.1 on a new
+            --
+            --
+            db.1 on a remove
+            --
+            db.1 removed
+            service db dropped
+            --
+            asks: db has its data in bind mount /db on a, but would start with the new bind mount /other/db at /data1
+        "#]],
+    );
+}
+
+#[test]
+fn scaling_keeps_the_data_with_the_first_replica() {
+    check(
+        "node a
+         node b
+         service db replicas=1 volume=data
+         settle
+         asks scale db 3
+         settle
+         locations db
+         db.1 failed
+         asks scale db 1
+         advance 10s
+         settle
+         copies
+         remove-volume data a
+         remove-volume data b
+         volumes b
+         plan
+         copies",
+        expect![[r#"
+            db.1 on a new
+            --
+            --
+            asks: db keeps its data in volume data on a. Only db.1 has it: further replicas start without it, on other nodes. If all replicas can write to the same files, set the volume policy `strict`; if the data is only a cache, `none`
+            --
+            db.2 on b new
+            db.3 on b new
+            --
+            --
+            --
+            volume data: on a, where its first task was placed; only db.1 has this data
+            --
+            asks nothing
+            --
+            db.1 on a new
+            db.2 on b remove
+            db.3 on b remove
+            --
+            --
+            db.3 removed
+            --
+            db.2 removed
+            --
+            data: home on a
+            data: stray on b
+            --
+            volume data is in use by db: remove it from the service first
+            --
+            data gone from b
+            --
+            data: home on a
+        "#]],
+    );
+}
+
+#[test]
+fn services_that_are_deployed_with_several_replicas_have_data_on_each_node() {
+    check(
+        "node a
+         node b
+         service cache replicas=2 volume=/var/cache/app
+         settle
+         locations cache
+         asks scale cache 4
+         asks drain a
+         plan",
+        expect![[r#"
+            cache.1 on a new
+            cache.2 on b new
+            --
+            --
+            --
+            bind mount /var/cache/app: each node has its own data
+            --
+            asks nothing
+            --
+            asks nothing
+            --
+            cache.1 on a shutdown
+            cache.1 on b new
+            cache.3 on b new
+            cache.4 on b new
+        "#]],
+    );
+}
+
+#[test]
+fn each_slot_keeps_its_own_volume() {
+    check(
+        "node a
+         node b
+         service db replicas=2 volume=shard-{{.Task.Slot}}
+         settle
+         db.1 failed
+         asks scale db 1
+         advance 10s
+         settle
+         asks scale db 2
+         asks drain b
+         plan",
+        expect![[r#"
+            db.1 on a new
+            db.2 on b new
+            --
+            --
+            --
+            asks nothing
+            --
+            db.1 on a new
+            db.2 on b remove
+            --
+            --
+            db.2 removed
+            --
+            asks nothing
+            --
+            asks: db.2 would not run: volume shard-2 is on b, and a drained node runs no tasks
+            --
+            db.2 new
+            db.2 waits: no suitable node: 1 draining, 1 not the home of volume shard-2 (it is on b)
+        "#]],
+    );
+}
+
+#[test]
+fn a_machine_that_joins_again_gets_its_data_recognized() {
+    check(
+        "node a
+         node b
+         service db replicas=1 volume=/srv/db
+         settle
+         down a
+         asks remove-node a
+         plan
+         copies
+         node new-card hostname=a
+         node stranger
+         files stranger /srv/db
+         plan
+         node a-2 hostname=a
+         files a-2 /srv/db
+         plan
+         copies",
+        expect![[r#"
+            db.1 new
+            db.1 on a placed
+            --
+            --
+            asks: bind mount /srv/db is on a. Its tasks wait until the machine joins again, or until `skep volume rm --forget /srv/db` gives up the data
+            asks: db.1 would not run: bind mount /srv/db is on a removed node, a
+            --
+            db.1 new
+            db.1 orphaned
+            db.1 shutdown
+            db.1 waits: no suitable node: 1 not the home of bind mount /srv/db (it is on a removed node, a)
+            --
+            /srv/db: home on a, removed
+            --
+            db.1 waits: no suitable node: 3 not the home of bind mount /srv/db (it is on a removed node, a)
+            --
+            a-2 has returned
+            db.1 on a-2 placed
+            --
+            /srv/db: home on a-2
+        "#]],
+    );
+}
+
+#[test]
+fn a_task_does_not_start_beside_one_that_is_still_stopping() {
+    check(
+        "node a
+         service db replicas=1 volume=/srv/db
+         settle
+         drain a
+         plan
+         active a
+         plan
+         db.1 shutdown
+         plan",
+        expect![[r#"
+            db.1 new
+            db.1 on a placed
+            --
+            --
+            db.1 new
+            db.1 on a shutdown
+            db.1 waits: no suitable node: 1 draining
+            --
+            db.1 waits: no suitable node: 1 where a previous task still writes to its data
+            --
+            db.1 on a placed
+        "#]],
+    );
+}
+
+#[test]
+fn only_a_command_changes_a_home() {
+    check(
+        "node a
+         node b
+         service db replicas=1 volume=data
+         settle
+         asks update db constraint=node.hostname==b
+         plan
+         asks set-home data b
+         settle
+         copies",
+        expect![[r#"
+            db.1 on a new
+            --
+            --
+            asks: db.1 would not run: volume data is on a, which does not match node.hostname==b
+            --
+            db.1 prepared
+            db.1 waits: no suitable node: 1 not matching node.hostname==b, 1 not the home of volume data (it is on a)
+            next plan in 599999 ms
+            --
+            asks: no data is copied from a: tasks use whatever b has as volume data, which may be nothing
+            --
+            db.1 on a shutdown
+            db.1 on b placed
+            next plan in 599997 ms
+            --
+            db.1 on b running
+            next plan in 599995 ms
+            --
+            next plan in 5000 ms
+            --
+            data: stray on a
+            data: home on b
+        "#]],
+    );
+}
+
+#[test]
+fn a_drain_asks_about_tasks_that_no_other_node_can_run() {
+    check(
+        "node a
+         node b
+         service web replicas=1 constraint=node.hostname==a
+         service free replicas=2
+         settle
+         asks drain b
+         asks drain a",
+        expect![[r#"
+            free.1 on b new
+            free.2 on a new
+            web.1 on a new
+            --
+            --
+            --
+            --
+            asks nothing
+            --
+            asks: web.1 would not run: no other node is available and suitable
+            asks: free.2 would not run: no other node is available and suitable
+        "#]],
+    );
+}
+
+#[test]
+fn anonymous_volumes_survive_an_update_but_do_not_hold_back_a_failover() {
+    check(
+        "node a
+         node b
+         service cache replicas=1 volume=anonymous
+         settle
+         locations cache
+         service weight replicas=3 constraint=node.hostname==a
+         update cache image=web:2
+         settle
+         down a
+         remove weight
+         plan",
+        expect![[r#"
+            cache.1 on a new
+            --
+            --
+            anonymous volume /data1: kept in updates, but lost in a failover or with the service; if it holds data, mount a named volume there
+            --
+            cache.1 on a prepared web:2
+            next plan in 599999 ms
+            weight.1 on a new
+            weight.2 on a new
+            weight.3 on a new
+            --
+            cache.1 on a shutdown
+            next plan in 599998 ms
+            --
+            cache.1 on a running
+            next plan in 599996 ms
+            --
+            next plan in 5000 ms
+            --
+            next plan in 4999 ms
+            --
+            next plan in 4998 ms
+            --
+            next plan in 4997 ms
+            --
+            cache.1 leaves its anonymous volumes on a
+            cache.1 on a shutdown
+            cache.1 on b new web:2
+            next plan in 599989 ms
+            weight.1 on a remove
+            weight.2 on a remove
+            weight.3 on a remove
+        "#]],
+    );
+}

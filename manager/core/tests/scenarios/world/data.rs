@@ -1,0 +1,134 @@
+//! The commands of scenarios that concern data.
+//!
+//! ```text
+//! files a /srv/db /dev/ttyUSB0   the node has content at these paths, and at no others
+//! deploy a db replicas=1 volume=./db + web replicas=2
+//!                                deploys services as the stack `app`, on this node
+//! set-home data b
+//! remove-volume data b           only the copy on this node
+//! asks drain a                   prints what a user has to confirm for the command, and runs it
+//! locations db                   prints where the service's data is
+//! copies                         prints all volumes with their nodes
+//! ```
+
+use super::World;
+use common::NodeId;
+use common::stack::StackSpec;
+use common::volume::{PathState, VolumeName};
+use manager_core::requests::volumes::{self, VolumeRemoval};
+use manager_core::requests::{risks, stacks};
+use manager_core::state::change::Change;
+use manager_core::status;
+use std::collections::BTreeSet;
+
+impl World {
+    /// Returns whether it is one of these commands.
+    pub(super) fn data_step(&mut self, words: &[&str]) -> bool {
+        match words {
+            ["files", node, paths @ ..] => {
+                let paths = paths.iter().map(|it| (*it).to_owned()).collect();
+                self.files.insert(self.node(node).id, paths);
+            }
+            ["deploy", node, services @ ..] => self.deploy(node, services),
+            ["set-home", volume, node] => {
+                self.commit(volumes::set_home(&self.state, volume, node).expect("both exist"));
+            }
+            ["remove-volume", volume, node] => self.remove_copy(volume, node),
+            ["asks", command @ ..] => {
+                self.shows_risks = true;
+                self.step(&command.join(" "));
+                self.shows_risks = false;
+            }
+            ["locations", name] => {
+                let service = self.state.service_named(name).expect("a service");
+                let locations = status::volume_locations(self.view(), service);
+                self.show(&locations.iter().map(ToString::to_string).collect::<Vec<_>>());
+            }
+            ["copies"] => self.show_copies(),
+            _ => return false,
+        }
+        true
+    }
+
+    pub(super) fn show_risks(&mut self, changes: &[Change]) {
+        let risks = risks::of_changes(&self.state, changes);
+        let mut lines: Vec<String> = risks.iter().map(|it| format!("asks: {it}")).collect();
+        if lines.is_empty() {
+            lines.push("asks nothing".to_owned());
+        }
+        self.show(&lines);
+    }
+
+    /// Returns whether a node has reported something new.
+    pub(super) fn inspect_paths(&mut self, volumes: BTreeSet<VolumeName>) -> bool {
+        let before = format!("{:?}", self.reported);
+        self.reported.inspect(volumes, self.now);
+
+        let requested = self.reported.inspected_paths();
+        if requested.is_empty() {
+            return false;
+        }
+        let nodes = self.state.nodes().map(|it| it.id).filter(|it| self.state.is_up(*it));
+        for node in nodes.collect::<Vec<NodeId>>() {
+            let state = |path: &String| match self.files.get(&node) {
+                Some(files) if files.contains(path) => PathState::Content,
+                Some(_) | None => PathState::Missing,
+            };
+            self.reported
+                .set_paths(node, requested.iter().map(|it| (it.clone(), state(it))).collect());
+            self.planner.on_volumes_reported(node);
+        }
+        format!("{:?}", self.reported) != before
+    }
+
+    fn deploy(&mut self, node: &str, words: &[&str]) {
+        let service = |words: &[&str]| {
+            let settings = [&words[1..], &["stack=app"]].concat();
+            super::service_spec(words[0], &settings)
+        };
+        let stack = StackSpec {
+            name: "app".parse().expect("a name"),
+            services: words.split(|it| *it == "+").map(service).collect(),
+            configs: Vec::new(),
+            networks: Vec::new(),
+            prune: false,
+            is_partial: false,
+            node: Some(self.node(node).id),
+        };
+
+        let deployment = stacks::deploy(&self.state, stack, &mut self.ids).expect("it is valid");
+        if !deployment.warnings.is_empty() {
+            self.show(&deployment.warnings);
+        }
+        self.commit(deployment.changes);
+    }
+
+    fn remove_copy(&mut self, volume: &str, node: &str) {
+        let removal = VolumeRemoval {
+            volumes: vec![volume.to_owned()],
+            nodes: vec![node.to_owned()],
+            forget: false,
+        };
+        match volumes::remove(&self.state, &removal) {
+            Ok(changes) => self.commit(changes),
+            Err(refused) => self.show(&[refused.to_string()]),
+        }
+    }
+
+    fn show_copies(&mut self) {
+        let mut lines = Vec::new();
+        for volume in self.state.volumes() {
+            for (node, holder) in &volume.holders {
+                let role = match volume.home_node() {
+                    Some(home) if home == *node => "home",
+                    _ if self.state.is_stray(volume, *node) => "stray",
+                    _ => "copy",
+                };
+                let name = self.state.holder_name(&volume.name, *node);
+                let removed = if holder.removed_node.is_some() { ", removed" } else { "" };
+                lines.push(format!("{}: {role} on {name}{removed}", volume.name));
+            }
+        }
+        self.show(&lines);
+    }
+}
