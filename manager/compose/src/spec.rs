@@ -22,6 +22,7 @@ use common::service::STACK_IMAGE_LABEL;
 use common::service::{Dependency, DependencyCondition, ServiceSpec};
 use common::{Name, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Docker's label, so that existing tools recognize the stack.
 const STACK_LABEL: &str = "com.docker.stack.namespace";
@@ -70,7 +71,7 @@ impl ServiceConverter<'_> {
         let read = self.service;
         let mut labels = stack_labels(self.loaded, &read.labels);
         labels.insert(STACK_IMAGE_LABEL.to_owned(), task.container.image.to_string());
-        Some(ServiceSpec {
+        let mut spec = ServiceSpec {
             labels,
             stack: Some(stack(self.loaded)),
             update: read.update.clone(),
@@ -83,7 +84,12 @@ impl ServiceConverter<'_> {
             schedule: read.schedule.clone(),
             auto_update: read.auto_update.clone(),
             ..ServiceSpec::new(name?, read.mode, task)
-        })
+        };
+
+        if read.at_most_one.is_none() && spec.is_at_most_one_by_default() {
+            Arc::make_mut(&mut spec.task).at_most_one = true;
+        }
+        Some(spec)
     }
 
     fn full_name(&self, key: &str) -> Result<Name, BadName> {

@@ -369,6 +369,20 @@ impl PolicyFlags {
         self.log.apply(&mut task.container.logging);
         self.health.apply(&mut task.container.health)
     }
+
+    /// Call this when the spec has all its mounts. `previous`: the spec before an update, whose
+    /// setting stays unless the default has changed.
+    pub(super) fn apply_default_of_at_most_one(
+        &self,
+        spec: &mut ServiceSpec,
+        previous: Option<&ServiceSpec>,
+    ) {
+        let is_new_default = spec.is_at_most_one_by_default()
+            && !previous.is_some_and(ServiceSpec::is_at_most_one_by_default);
+        if is_new_default && self.restart.at_most_one.is_none() {
+            Arc::make_mut(&mut spec.task).at_most_one = true;
+        }
+    }
 }
 
 /// Sets a field if its flag is given.

@@ -164,6 +164,7 @@ impl CreateFlags {
         self.run.apply(container)?;
         self.kernel.apply(&mut container.kernel);
         self.set_lists(container, context);
+        self.policies.apply_default_of_at_most_one(&mut spec, None);
         Ok(spec)
     }
 

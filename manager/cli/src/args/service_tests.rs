@@ -310,3 +310,14 @@ fn networks_and_ports() {
         task.generic.gpu = 2"#]],
     );
 }
+
+#[test]
+fn one_writer_on_shared_storage_is_at_most_one_by_default() {
+    let nas = "--mount type=bind,src=/mnt/nas,dst=/data --volume-policy /mnt/nas=shared";
+    for (flags, is_at_most_one) in
+        [("", true), ("--at-most-one=false", false), ("--replicas 2", false)]
+    {
+        let spec = describe(&format!("{nas} {flags} redis")).expect("a valid line");
+        assert_eq!(spec["task"]["at_most_one"], is_at_most_one, "{flags}");
+    }
+}

@@ -98,6 +98,7 @@ impl UpdateFlags {
         self.kernel.apply(&mut container.kernel);
         self.lists.container(container, variable)?;
         self.config_refs.apply(&mut container.config_refs);
+        self.policies.apply_default_of_at_most_one(&mut spec, Some(current));
         Ok(spec)
     }
 }

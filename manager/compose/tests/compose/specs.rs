@@ -235,6 +235,25 @@ fn at_most_one_rejects_start_first() {
 }
 
 #[test]
+fn one_writer_on_shared_storage_is_at_most_one_by_default() {
+    let nas = "{type: bind, source: /mnt/nas, target: /data, bind: {x-volume-policy: shared}}";
+    for (keys, is_at_most_one) in [
+        ("volumes: ['nfs:/data']", true),
+        (&format!("volumes: [{nas}]"), true),
+        ("volumes: ['/srv/db:/data']", false),
+        ("volumes: ['nfs:/data:ro']", false),
+        ("volumes: ['nfs:/data'], x-at-most-one: false", false),
+        ("volumes: ['nfs:/data'], deploy: {replicas: 2}", false),
+        ("volumes: ['nfs:/data'], deploy: {update_config: {order: start-first}}", false),
+    ] {
+        let volumes = "volumes: {nfs: {driver_opts: {type: nfs, device: ':/export'}}}";
+        let text = format!("services: {{a: {{image: a, {keys}}}}}\n{volumes}\n");
+        let specs = specs(&loaded(&text, |_| {})).expect("the project is valid");
+        assert_eq!(specs.services[0].task.at_most_one, is_at_most_one, "{keys}");
+    }
+}
+
+#[test]
 fn dependencies() {
     check(
         &[

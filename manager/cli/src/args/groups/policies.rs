@@ -24,9 +24,10 @@ pub(crate) struct RestartFlags {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     restart_window: Option<Duration>,
     /// Never run a task and its replacement at the same time, even during a network failure. A node
-    /// that loses contact with the managers stops the task within 10s
+    /// that loses contact with the managers stops the task within 10s [default: true for one
+    /// replica that writes to shared storage, otherwise false]
     #[arg(long, value_name = "BOOL")]
-    at_most_one: Option<bool>,
+    pub(super) at_most_one: Option<bool>,
 }
 
 impl RestartFlags {
