@@ -27,6 +27,7 @@ pub struct Image {
     entrypoint: Vec<String>,
     command: Vec<String>,
     environment: Vec<String>,
+    volumes: Vec<String>,
     architecture: String,
 }
 
@@ -41,6 +42,7 @@ impl Image {
             entrypoint: Vec::new(),
             command: Vec::new(),
             environment: Vec::new(),
+            volumes: Vec::new(),
             architecture: own_architecture().to_owned(),
         }
     }
@@ -80,6 +82,12 @@ impl Image {
     /// Adds an environment variable: `NAME=value`.
     pub fn env(mut self, variable: &str) -> Image {
         self.environment.push(variable.to_owned());
+        self
+    }
+
+    /// Declares a path as a volume, like `VOLUME`.
+    pub fn volume(mut self, path: &str) -> Image {
+        self.volumes.push(path.to_owned());
         self
     }
 
@@ -125,6 +133,8 @@ impl Image {
         let digests: Vec<String> =
             layers.iter().map(|it| format!("sha256:{}", digest(it))).collect();
         let step = json!({ "created": "1970-01-01T00:00:00Z", "created_by": "skep's tests" });
+        let volumes: serde_json::Map<_, _> =
+            self.volumes.iter().map(|it| (it.clone(), json!({}))).collect();
         let config = json!({
             "architecture": self.architecture,
             "os": "linux",
@@ -136,6 +146,7 @@ impl Image {
                 // Otherwise, a node with one test image would have all of them.
                 "Labels": { "name": self.reference },
                 "WorkingDir": "/",
+                "Volumes": volumes,
             },
             "rootfs": { "type": "layers", "diff_ids": digests },
             "history": vec![step; layers.len()],

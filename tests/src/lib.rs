@@ -5,6 +5,7 @@ pub mod bench;
 pub mod browser;
 pub mod calls;
 pub mod cluster;
+pub mod counters;
 pub mod disk;
 pub mod hosts;
 pub mod images;

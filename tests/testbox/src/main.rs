@@ -15,6 +15,7 @@ use std::time::Duration;
 use nix::sys::signal::{SigSet, Signal};
 
 mod caller;
+mod counter;
 mod load;
 mod roles;
 mod speed;
@@ -70,7 +71,7 @@ fn main() -> ExitCode {
         ["graceful"] | ["http" | "print" | "stderr" | "write" | "memory", ..] => GRACEFUL,
         ["store" | "posts" | "comments" | "bus" | "visits" | "watch", ..] => GRACEFUL,
         ["graceful", ms] | ["stamps", _, ms] => OnTerm::Exit { code: 0, after: milliseconds(ms) },
-        ["ignore-term"] | ["late-http", ..] => OnTerm::Ignore,
+        ["ignore-term"] | ["late-http" | "counter", ..] => OnTerm::Ignore,
         _ => OnTerm::Exit { code: CODE_TERMINATED, after: Duration::ZERO },
     };
     // A blocked signal stays pending until a thread waits for it, even for the first process.
@@ -148,6 +149,7 @@ fn act(words: &[&str]) -> io::Result<u8> {
         ["stat", path] => writeln!(io::stdout(), "{}", stat(path)?)?,
         ["touch", path] => std::fs::write(path, [])?,
         ["stamps", folder, ..] => stamp(folder)?,
+        ["counter", folder, report] => counter::run(folder, report)?,
         ["remove", path] => std::fs::remove_file(path)?,
         ["exists", path] => return Ok(u8::from(!std::fs::exists(path)?)),
         ["write", path, text] => {
@@ -168,7 +170,9 @@ fn act(words: &[&str]) -> io::Result<u8> {
         _ => {
             let code = roles::act(words)?.map_or_else(|| caller::act(words), |it| Ok(Some(it)))?;
             if code.is_none() {
-                report(&[USAGE, roles::USAGE, caller::USAGE, load::USAGE, speed::USAGE].concat());
+                let others =
+                    [roles::USAGE, counter::USAGE, caller::USAGE, load::USAGE, speed::USAGE];
+                report(&(USAGE.to_owned() + &others.concat()));
             }
             return Ok(code.unwrap_or(CODE_USAGE));
         }

@@ -12,6 +12,7 @@ mod dashboard;
 mod disk;
 mod engine;
 mod failures;
+mod homes;
 mod hostile;
 mod identity;
 mod image_commands;
