@@ -110,7 +110,9 @@ fn docker_runs_the_tasks(lab: &Lab, settings: &Settings) -> anyhow::Result<()> {
     let counts = [settings[&Setting::Replicas].parse()?, active, 1];
     let extra = (settings[&Setting::Extra] == "true").then_some(("extra", 1));
     let mut listed = BTreeSet::new();
-    for (service, count) in SERVICES.into_iter().zip(counts).chain(extra) {
+    for (service, count) in
+        SERVICES.into_iter().zip(counts).chain(extra).chain([("idle", HOSTS - 1)])
+    {
         let found = running(first, service);
         ensure!(found.len() == count, "{}", missing_tasks(first, service, count));
         let version = settings.get(&Setting::Version(service)).map_or("0", |it| it);
@@ -121,8 +123,10 @@ fn docker_runs_the_tasks(lab: &Lab, settings: &Settings) -> anyhow::Result<()> {
     for host in lab.hosts() {
         let form =
             format!(r#"{} {{{{.Label "skep.task.id"}}}} {{{{.Label "version"}}}}"#, host.name());
-        let containers = host.docker(&["ps", "--format", &form]).lines();
+        let mut containers = host.docker(&["ps", "--format", &form]).lines();
         ensure!(host.index() <= active || containers.is_empty(), "a drained node has tasks");
+        // The stack with data has a check of its own, and its containers have no version.
+        containers.retain(|it| it.split_whitespace().count() == 3);
         actual.extend(containers);
     }
     let (missing, surplus) = (&listed - &actual, &actual - &listed);
@@ -198,6 +202,12 @@ pub(crate) fn nothing_is_left(lab: &Lab) {
     eventually(|| {
         let removed = skep(lab, "network rm back");
         ensure!(removed.is_ok(), "{}", removed.stderr);
+        Ok(())
+    });
+    eventually(|| {
+        skep(lab, "volume prune --all --force");
+        let left = skep(lab, "volume ls -q --filter driver=local").ok();
+        ensure!(left.is_empty(), "there are still volumes: {left}");
         Ok(())
     });
     // The network's subnet begins with 10.192.

@@ -5,6 +5,8 @@ use crate::workload::try_command;
 use crate::{MANAGERS, below};
 use common::IdGen;
 use std::path::Path;
+use std::time::Duration;
+use tests::cluster::{status, token};
 use tests::disk::{DiskFaults, Shim};
 use tests::hosts::{Clock, Daemon, Host, Lab, Signal};
 
@@ -26,9 +28,15 @@ pub(crate) enum Kind {
     RemovedImage,
     /// A manager is demoted, or a worker promoted.
     RoleChange,
+    /// The switch drops the host's packets for 0.5 to 3 s.
+    Pause,
+    /// All cables are out. It is the only fault of its round.
+    SwitchReboot,
+    /// A worker leaves, is removed, and joins again as a new node.
+    NodeRemoval,
 }
 
-pub(crate) const KINDS: [Kind; 15] = [
+pub(crate) const KINDS: [Kind; 18] = [
     Kind::PowerLoss,
     Kind::CutCable,
     Kind::CutToManager,
@@ -44,19 +52,44 @@ pub(crate) const KINDS: [Kind; 15] = [
     Kind::NewAddress,
     Kind::RemovedImage,
     Kind::RoleChange,
+    Kind::Pause,
+    Kind::SwitchReboot,
+    Kind::NodeRemoval,
 ];
 
 #[derive(Debug)]
 pub(crate) struct Fault {
     pub(crate) kind: Kind,
     pub(crate) host: usize,
-    /// Selects the clock's offset, or the address.
+    /// Selects the clock's offset, the address, or the length of a pause.
     variant: usize,
 }
 
 impl Fault {
-    pub(crate) fn choose(host: usize, random: &mut IdGen) -> Fault {
-        Fault { kind: KINDS[below(random, KINDS.len())], host, variant: below(random, 20) }
+    /// One fault for each of the hosts, unless a fault must be alone in its round.
+    pub(crate) fn choose(hosts: &[usize], random: &mut IdGen) -> Vec<Fault> {
+        let mut faults = Vec::new();
+        for &host in hosts {
+            let kind = KINDS[below(random, KINDS.len())];
+            let variant = below(random, 20);
+            match kind {
+                Kind::SwitchReboot => return vec![Fault { kind, host, variant }],
+                // It needs a quorum, and the first worker is the one with data.
+                Kind::NodeRemoval => return vec![Fault { kind, host: MANAGERS + 1, variant }],
+                _ => faults.push(Fault { kind, host, variant }),
+            }
+        }
+        faults
+    }
+
+    /// The hosts whose tasks the fault may replace. Of two hosts that lose their connection, the
+    /// one that is not the leader looks down.
+    pub(crate) fn affected_hosts(&self) -> Vec<usize> {
+        match self.kind {
+            Kind::SwitchReboot | Kind::ClockJump | Kind::RoleChange => Vec::new(),
+            Kind::CutToManager | Kind::CutOneWay => vec![self.host, self.host % MANAGERS + 1],
+            _ => vec![self.host],
+        }
     }
 
     /// Whether the managers must move the tasks of the host.
@@ -107,6 +140,17 @@ impl Machines<'_> {
                 lab.power_off(index);
             }
             Kind::CutCable => lab.cut_silently(index),
+            Kind::Pause => lab.pause_link(index, Duration::from_millis(500 + 130 * variant as u64)),
+            Kind::SwitchReboot => self.cut_all_cables(),
+            Kind::NodeRemoval => {
+                host.skep(&["leave"]).ok();
+                let line = format!("node rm --force --yes {}", host.name());
+                eventually(|| {
+                    try_command(lab.host(1), &line);
+                    anyhow::ensure!(status(lab.host(1), host.name()).is_empty(), "it is a member");
+                    Ok(())
+                });
+            }
             Kind::CutToManager => lab.cut_between(index, index % MANAGERS + 1),
             Kind::CutToAllManagers => {
                 (1..=MANAGERS).filter(|it| *it != index).for_each(|it| lab.cut_between(index, it));
@@ -136,6 +180,15 @@ impl Machines<'_> {
                 ]);
             }
         }
+    }
+
+    /// At the same moment: one cable after another would be a series of failed nodes.
+    fn cut_all_cables(&self) {
+        std::thread::scope(|scope| {
+            for host in self.lab.hosts() {
+                scope.spawn(|| self.lab.cut(host.index()));
+            }
+        });
     }
 
     /// Role changes need a quorum, so they end last.
@@ -176,7 +229,13 @@ impl Machines<'_> {
             Kind::FullDisk | Kind::SlowDisk => {
                 disk.set_faults(DiskFaults { sync_ms: 0, is_full: false })
             }
-            Kind::NewAddress | Kind::RemovedImage => {}
+            Kind::SwitchReboot => lab.heal_all(),
+            Kind::NodeRemoval => {
+                let manager = lab.host(1);
+                let token = token(manager, "worker");
+                host.skep(&["join", "--token", &token, &manager.current_address()]).ok();
+            }
+            Kind::NewAddress | Kind::RemovedImage | Kind::Pause => {}
         }
     }
 }

@@ -2,13 +2,17 @@
 //! requests. After each round the faults end, and the cluster must converge.
 
 mod checks;
+mod data;
 mod faults;
+mod replacements;
 mod report;
 mod workload;
 
 use clap::Parser;
 use common::IdGen;
+use data::Data;
 use faults::{Fault, Machines};
+use replacements::IdleTasks;
 use report::Round;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -77,7 +81,7 @@ fn main() -> anyhow::Result<ExitCode> {
 }
 
 fn create_cluster(lab: &Lab, program: &Path) {
-    lab.load_image(&testbox("box:1").archive());
+    lab.load_image(&data::with_sqlite(testbox("box:1")).archive());
     // The shell replaces the first word of the daemon's command.
     let wrapper = ["sh", "-c", r#"shift; exec "$0" "$@""#, &program.display().to_string()];
     lab.hosts().for_each(|it| it.start_daemon_through(&wrapper, Daemon::Full, &[]));
@@ -88,12 +92,17 @@ struct Chaos<'a> {
     lab: &'a Lab,
     machines: Machines<'a>,
     workload: Workload,
+    data: Data,
     history: checks::History,
 }
 
 fn run(lab: &Lab, seed: u64, duration: Duration, rounds: &mut Vec<Round>) {
-    let (machines, workload) = (Machines::new(lab), Workload::deploy(lab));
-    let mut chaos = Chaos { lab, machines, workload, history: checks::History::default() };
+    let machines = Machines::new(lab);
+    let workload = Workload::deploy(lab);
+    replacements::create_service(lab);
+    let data = Data::deploy(lab);
+
+    let mut chaos = Chaos { lab, machines, workload, data, history: checks::History::default() };
     chaos.wait_converged();
     chaos.upgrade(&mut IdGen::from_seed(!seed));
     let (started, mut seeds) = (Instant::now(), IdGen::from_seed(seed));
@@ -102,12 +111,14 @@ fn run(lab: &Lab, seed: u64, duration: Duration, rounds: &mut Vec<Round>) {
         rounds.push(chaos.round(&mut IdGen::from_seed(seeds.next_u64())));
     }
     checks::rolling_update(lab, &mut chaos.workload, &mut chaos.history);
+    data::schedule_runs(lab);
     checks::nothing_is_left(lab);
 }
 
 impl Chaos<'_> {
     fn wait_converged(&mut self) {
         checks::wait_converged(self.lab, &mut self.workload, &mut self.history);
+        self.data.wait_converged(self.lab);
     }
 
     /// Node by node, with a command after each. No request may fail.
@@ -138,13 +149,17 @@ impl Chaos<'_> {
 
     fn round(&mut self, random: &mut IdGen) -> Round {
         let (lab, hosts) = (self.lab, self.hosts(random));
-        let (count, client) = ([1, 1, 2, 2, 3][below(random, 5)], hosts[HOSTS - 1]);
-        let faults: Vec<Fault> =
-            hosts[..count].iter().map(|it| Fault::choose(*it, random)).collect();
+        let count = [1, 1, 2, 2, 3][below(random, 5)];
+        let faults = Fault::choose(&hosts[..count], random);
+        let is_healthy = |host: &usize| faults.iter().all(|it| it.host != *host);
+        let client = hosts.iter().copied().rfind(is_healthy).expect("a host has no fault");
+        let idle_tasks = IdleTasks::now(lab);
+
         let duration = Duration::from_secs(FAULT_SECONDS[below(random, FAULT_SECONDS.len())]);
         let started = Instant::now();
         let (calls, (broken, recovery)) = under_load(lab, &[client], PORT, PER_SECOND, || {
             self.workload.change(lab, random);
+            self.data.change(lab, random);
             faults.iter().for_each(|it| self.machines.begin(it));
             self.workload.change(lab, random);
             std::thread::sleep(duration.saturating_sub(started.elapsed()));
@@ -164,10 +179,12 @@ impl Chaos<'_> {
         if let Some(error) = calls.output.lines().find(|it| it.starts_with("error")) {
             eprintln!("  first {error}, through rasp{client}");
         }
+        let replacements = idle_tasks.check(lab, &faults);
+
         // Through the host that had the first fault.
         let after = call_host(lab, hosts[0], PORT, CALM_SECONDS * PER_SECOND, PER_SECOND);
         assert_eq!(after.failed, 0, "requests failed without a fault: {}", after.output);
-        Round { faults, broken, recovery, requests, failed }
+        Round { faults, broken, recovery, requests, failed, replacements }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::HOSTS;
 use crate::faults::{Fault, KINDS};
+use crate::replacements::Replacements;
 use std::time::Duration;
 
 const PIXELS_PER_SECOND: f64 = 8.0;
@@ -14,12 +15,14 @@ pub(crate) struct Round {
     pub(crate) recovery: Duration,
     pub(crate) requests: usize,
     pub(crate) failed: usize,
+    pub(crate) replacements: Replacements,
 }
 
 /// A round with several faults counts for each of them.
 pub(crate) fn table(rounds: &[Round]) -> String {
     let mut table =
-        "FAULT            ROUNDS  MEDIAN RECOVERY  LONGEST  FAILED REQUESTS\n".to_owned();
+        "FAULT            ROUNDS  MEDIAN RECOVERY  LONGEST  REPLACED TASKS  FAILED REQUESTS\n"
+            .to_owned();
     for kind in KINDS {
         let mut rounds: Vec<&Round> =
             rounds.iter().filter(|it| it.faults.iter().any(|it| it.kind == kind)).collect();
@@ -29,8 +32,12 @@ pub(crate) fn table(rounds: &[Round]) -> String {
             (format!("{kind:?}"), rounds.len(), rounds[rounds.len() / 2].recovery);
         let failed: usize = rounds.iter().map(|it| it.failed).sum();
         let all: usize = rounds.iter().map(|it| it.requests).sum();
-        table +=
-            &format!("{name:16} {count:6} {median:>16.1?} {longest:>8.1?}  {failed} of {all}\n");
+        let replaced: usize = rounds.iter().map(|it| it.replacements.replaced).sum();
+        let allowed: usize = rounds.iter().map(|it| it.replacements.allowed).sum();
+        let replaced = format!("{replaced} of {allowed}");
+        table += &format!(
+            "{name:16} {count:6} {median:>16.1?} {longest:>8.1?}  {replaced:14}  {failed} of {all}\n"
+        );
     }
     table
 }

@@ -10,7 +10,7 @@ use tests::hosts::{Host, Lab, binary};
 pub(crate) const SERVICES: [&str; 3] = ["web", "global", "once"];
 /// Replicated and global.
 pub(crate) const JOBS: [&str; 2] = ["job", "sweep"];
-const CREATE: &str = "service create -d --container-label version=0 --restart-delay 1s \
+pub(crate) const CREATE: &str = "service create -d --container-label version=0 --restart-delay 1s \
     --stop-grace-period 1s --update-monitor 1s --update-failure-action continue \
     --rollback-failure-action continue --name";
 
@@ -45,7 +45,9 @@ impl Workload {
         skep(lab, "secret create page /etc/hostname").ok();
         let stamps = lab.folder().join("once");
         std::fs::create_dir(&stamps).expect("the lab's folder is writable");
-        let mount = format!("--mount type=bind,src={},dst=/stamps", stamps.display());
+        let stamps = stamps.display();
+        let mount =
+            format!("--mount type=bind,src={stamps},dst=/stamps --volume-policy {stamps}=shared");
         for service in [
             &format!("web --replicas 3 --network back -p {PORT}:80 box:1 late-http 80 1000"),
             "global --mode global --network back --secret page --mount dst=/cache box:1",
@@ -80,7 +82,9 @@ impl Workload {
             Setting::Version(it) => {
                 format!("service update -d --container-label-add version={value} {it}")
             }
-            Setting::Availability => format!("node update --availability {value} rasp{HOSTS}"),
+            Setting::Availability => {
+                format!("node update -d --yes --availability {value} rasp{HOSTS}")
+            }
             Setting::Extra if value == "true" => format!("{CREATE} extra --network back box:1"),
             Setting::Extra => "service rm extra".to_owned(),
         };
