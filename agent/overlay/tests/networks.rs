@@ -122,12 +122,7 @@ fn networks_are_isolated(lab: &Lab) {
 fn hosts_are_protected(lab: &Lab) {
     // A container that sends packets for 127.0.0.1 to the host.
     lab.serve("m1", "127.0.0.1:90");
-    lab.run(
-        "web2",
-        "sysctl -q -w net.ipv4.conf.all.route_localnet=1; ip route del local 127.0.0.0/8 dev lo \
-         table local; ip route del local 127.0.0.1 dev lo table local; ip route add 127.0.0.1 via \
-         10.61.0.1 src 10.61.1.11",
-    );
+    route_localhost(lab, "web2", "via 10.61.0.1 src 10.61.1.11");
     lab.check("m1", Tcp, "127.0.0.1:90", &["m1 sees m1"]);
     lab.check("web2", Tcp, "127.0.0.1:90", &["timeout"]);
     // skep's own ports, and IPv6, for which the firewall has no rules.
@@ -151,10 +146,10 @@ fn hosts_are_protected(lab: &Lab) {
          vxskep; bridge fdb add 02:73:6b:00:00:09 dev vxskep dst 10.98.0.9",
     );
     let inner = |network| format!("inners {{ {} . 10.99.0.9 }}", bridge_name(NetworkId(network)));
-    lab.run("m1", &format!("nft add element ip skep-4 {}", inner(1)));
-    lab.run("m1", &format!("nft add element ip skep-4 {}", inner(4)));
+    lab.run("m1", &format!("nft add element ip skep-5 {}", inner(1)));
+    lab.run("m1", &format!("nft add element ip skep-5 {}", inner(4)));
     lab.check("client", Tcp, "10.61.1.10:80", &["timeout"]);
-    lab.run("m1", "nft add element ip skep-4 members { 10.98.0.9 }");
+    lab.run("m1", "nft add element ip skep-5 members { 10.98.0.9 }");
     lab.check("client", Tcp, "10.61.1.10:80", &["web1 sees m9 tunnel"]);
     // Encrypted networks reject unencrypted packets even from cluster nodes.
     lab.run(
@@ -163,14 +158,37 @@ fn hosts_are_protected(lab: &Lab) {
          dev tunnel",
     );
     lab.check("client", Tcp, "10.64.1.18:80", &["timeout"]);
-    lab.run("m1", "nft delete element ip skep-4 encrypted { 10.64.0.0/20 }");
+    lab.run("m1", "nft delete element ip skep-5 encrypted { 10.64.0.0/20 }");
     lab.check("client", Tcp, "10.64.1.18:80", &["safe1 sees m9 tunnel"]);
     // With another address inside the tunnel, only published ports are reachable.
     lab.serve("web1", "0.0.0.0:91");
     lab.check("client", Tcp, "10.61.1.10:91", &["web1 sees m9 tunnel"]);
-    lab.run("m1", &format!("nft delete element ip skep-4 {}", inner(1)));
+    lab.run("m1", &format!("nft delete element ip skep-5 {}", inner(1)));
     lab.check("client", Tcp, "10.61.1.10:91", &["timeout"]);
     lab.check("client", Tcp, "10.61.1.10:80", &["web1 sees m9 tunnel"]);
+}
+
+/// Sends packets for 127.0.0.1 to another machine, as an attacker would.
+fn route_localhost(lab: &Lab, at: &str, route: &str) {
+    lab.run(at, "sysctl -q -w net.ipv4.conf.all.route_localnet=1");
+    lab.run(at, "ip addr del 127.0.0.1/8 dev lo");
+    lab.run(at, &format!("ip route add 127.0.0.1 {route}"));
+}
+
+#[test]
+fn ports_that_are_bound_to_localhost_are_closed_to_neighbors() {
+    let lab = Lab::new("localhost", BridgeNetfilter::On);
+    route_localhost(&lab, "client", "via 10.98.0.1 src 10.98.0.9");
+
+    // Docker's rules for `127.0.0.1:8082:80` and `10.98.0.1:8082:80`.
+    for address in ["127.0.0.1", "10.98.0.1"] {
+        let rule = format!("-d {address} -p tcp --dport 8082 -j DNAT --to 10.61.1.10:80");
+        lab.run("m1", &format!("iptables -t nat -A PREROUTING {rule}"));
+    }
+    lab.run("m1", "iptables -A FORWARD -d 10.61.1.10 -p tcp --dport 80 -j ACCEPT");
+
+    lab.check("client", Tcp, "10.98.0.1:8082", &["web1 sees client"]);
+    lab.check("client", Tcp, "127.0.0.1:8082", &["timeout"]);
 }
 
 #[test]
@@ -333,8 +351,8 @@ fn restart_keeps_and_clear_removes_the_configuration() {
         machine.program();
         assert_same(&programmed, &machine.dump());
         for loss in [
-            "nft flush chain ip skep-4 pass",
-            "nft delete table ip skep-4; ip link del vxskep; iptables -F DOCKER-USER",
+            "nft flush chain ip skep-5 pass",
+            "nft delete table ip skep-5; ip link del vxskep; iptables -F DOCKER-USER",
         ] {
             lab.run("m1", loss);
             lab.machine(1).repair();

@@ -182,7 +182,7 @@ fn check_netcheck(lab: &Lab) {
             && output.stderr.contains("7375/udp")
             && output.stderr.contains(second.name())
     });
-    second.run(&["sh", "-c", &format!("iptables -D {rule}; nft delete table ip skep-4")]).ok();
+    second.run(&["sh", "-c", &format!("iptables -D {rule}; nft delete table ip skep-5")]).ok();
     let testbox = binary("testbox").display().to_string();
     let port = format!("{}:8080", second.address());
     lab.wait_for("the rules are restored", WAIT_LIMIT, || {

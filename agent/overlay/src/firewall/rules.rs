@@ -101,9 +101,6 @@ fn chains(has_zones: bool) -> Vec<Chain> {
     vec![
         chain("tunnelled", None, plain_tunnel()),
         chain("datagrams", None, incoming_udp()),
-        // `route_localnet` is needed for replies. It must not let containers connect to the host's
-        // loopback addresses.
-        chain("to_loopback", None, vec![from(BRIDGES).drop(), from(TUNNELS).drop()]),
         chain("first", filter(NF_INET_PRE_ROUTING, -310), prerouting(has_zones)),
         chain("sent", filter(NF_INET_LOCAL_OUT, -310), output()),
         chain("answers", filter(NF_INET_PRE_ROUTING, -160), replies()),
@@ -186,7 +183,10 @@ fn output() -> Vec<RuleBuilder> {
 fn prerouting(has_zones: bool) -> Vec<RuleBuilder> {
     let rules = [
         rule().is(PROTOCOL, &[UDP]).jump("datagrams"),
-        rule().is(DESTINATION_FIRST_BYTE, &[LOOPBACK]).jump("to_loopback"),
+        // The kernel's own check is not enough. Replies need `route_localnet`, which turns it off
+        // for containers. And Docker forwards ports that are bound to 127.0.0.1 before that check,
+        // also for other machines.
+        rule().is(DESTINATION_FIRST_BYTE, &[LOOPBACK]).not(INPUT, &device("lo")).drop(),
     ];
     rules.into_iter().chain(has_zones.then(zone_per_node)).collect()
 }
