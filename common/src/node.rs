@@ -9,7 +9,7 @@ use crate::resources::{GenericResources, Resources};
 use crate::time::{Stamp, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 /// How often an agent sends a heartbeat to the leader. Large clusters use a multiple.
@@ -76,6 +76,21 @@ impl Node {
     }
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "a node cannot advertise the IPv6 address {0}, because the tunnels between nodes need IPv4: \
+     set --advertise-addr to an IPv4 address of the machine"
+)]
+pub struct AdvertisesIpv6(Ipv6Addr);
+
+/// Other nodes could not reach the containers of a node with an IPv6 address.
+pub fn check_advertised(address: IpAddr) -> Result<(), AdvertisesIpv6> {
+    match address {
+        IpAddr::V4(_) => Ok(()),
+        IpAddr::V6(address) => Err(AdvertisesIpv6(address)),
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeSpec {
     pub role: Role,
@@ -124,7 +139,7 @@ pub enum NodeKind {
 #[serde(default)]
 pub struct NodeDescription {
     pub hostname: String,
-    pub addresses: Vec<std::net::IpAddr>,
+    pub addresses: Vec<IpAddr>,
     /// The subnets in the node's routing table, without default routes. The cluster's networks must
     /// not overlap with them.
     pub subnets: Vec<Subnet>,

@@ -21,7 +21,7 @@ pub(crate) fn boot_time() -> BootTime {
 pub(crate) fn description() -> NodeDescription {
     NodeDescription {
         hostname: hostname(),
-        addresses: reachable_addresses(),
+        addresses: addresses().into_iter().flatten().collect(),
         subnets: subnets(),
         foreign_ports: BTreeSet::new(),
         platform: Platform::from_machine(std::env::consts::OS, std::env::consts::ARCH),
@@ -63,25 +63,13 @@ pub(crate) fn hostname() -> String {
     name.filter(|it| !it.is_empty()).unwrap_or_else(|| "node".to_owned())
 }
 
-/// The addresses at which other machines may reach this one, without loopback and without the
+/// The IPv4 addresses at which other machines may reach this one, without loopback and without the
 /// interfaces of container engines.
 pub(crate) fn addresses() -> nix::Result<BTreeSet<IpAddr>> {
     let interfaces =
         nix::ifaddrs::getifaddrs()?.filter(|it| !is_virtual_interface(&it.interface_name));
-    let addresses = interfaces.filter_map(|it| {
-        let address = it.address?;
-        let v4 = address.as_sockaddr_in().map(|it| IpAddr::V4(it.ip()));
-        // IPv6 link-local addresses are not valid without an interface name.
-        let v6 = address.as_sockaddr_in6().map(|it| it.ip());
-        v4.or(v6.filter(|it| !it.is_unicast_link_local()).map(IpAddr::V6))
-    });
-    Ok(addresses.filter(|it| !it.is_loopback()).collect())
-}
-
-/// Without the IPv4 addresses that a machine assigns to itself if it finds no DHCP server.
-pub(crate) fn reachable_addresses() -> Vec<IpAddr> {
-    let is_link_local = |it: &IpAddr| matches!(it, IpAddr::V4(it) if it.is_link_local());
-    addresses().unwrap_or_default().into_iter().filter(|it| !is_link_local(it)).collect()
+    let addresses = interfaces.filter_map(|it| Some(it.address?.as_sockaddr_in()?.ip()));
+    Ok(addresses.filter(|it| !it.is_loopback()).map(IpAddr::V4).collect())
 }
 
 /// The interface name of routes that reject packets.

@@ -2,7 +2,8 @@
 
 use crate::engine::host;
 use common::network::ports;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use common::node::{AdvertisesIpv6, check_advertised};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::{collections::BTreeSet, time::Duration};
 
 pub(crate) const PORT: u16 = ports::MANAGER;
@@ -20,9 +21,17 @@ pub enum AddressError {
     )]
     Ambiguous(String),
     #[error(
-        "this machine has only loopback addresses: connect it to a network, or set --advertise-addr"
+        "this machine has no IPv4 address except loopback, and the tunnels between nodes need \
+         one: connect it to a network with IPv4, or set --advertise-addr"
     )]
     None,
+    #[error(transparent)]
+    Ipv6(#[from] AdvertisesIpv6),
+    #[error(
+        "`{0}` is reached with IPv6, but the tunnels between nodes need IPv4: use the manager's \
+         IPv4 address instead"
+    )]
+    Ipv6Manager(String),
     #[error("{0} cannot be reached from this machine: {1}")]
     NoRoute(String, std::io::Error),
     #[error("no IP address found for `{0}`: use the manager's IP address instead")]
@@ -63,13 +72,10 @@ pub(crate) fn advertised(given: &str) -> Result<SocketAddr, AddressError> {
     if let Some(address) = parse(given)? {
         return check_ours(address, &own);
     }
-    // Prefer IPv4, because it is easier to type.
-    let v4: BTreeSet<IpAddr> = own.iter().copied().filter(IpAddr::is_ipv4).collect();
-    let candidates = if v4.is_empty() { own } else { v4 };
-    match candidates.first() {
+    match own.first() {
         None => Err(AddressError::None),
-        Some(only) if candidates.len() == 1 => Ok(SocketAddr::new(*only, PORT)),
-        Some(_) => Err(AddressError::Ambiguous(list(&candidates))),
+        Some(only) if own.len() == 1 => Ok(SocketAddr::new(*only, PORT)),
+        Some(_) => Err(AddressError::Ambiguous(list(&own))),
     }
 }
 
@@ -82,9 +88,12 @@ pub(crate) async fn advertised_towards(
         return check_ours(address, &host::addresses()?);
     }
     let target = resolve(manager).await?;
-    let any: IpAddr = if target.is_ipv4() { [0; 4].into() } else { [0; 16].into() };
+    if target.is_ipv6() {
+        return Err(AddressError::Ipv6Manager(manager.to_owned()));
+    }
+
     // This sends nothing: the kernel only selects the local address for this route.
-    let local = UdpSocket::bind((any, 0)).and_then(|socket| {
+    let local = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).and_then(|socket| {
         socket.connect(target)?;
         socket.local_addr()
     });
@@ -103,7 +112,9 @@ pub(crate) async fn changed_address(previous: SocketAddr, manager: &str) -> Opti
 
 /// Where the agent reaches the manager on its own machine, even without a network.
 pub(crate) fn own_manager(port: u16) -> SocketAddr {
-    let own = host::reachable_addresses().first().copied();
+    // A machine assigns such an address to itself if it finds no DHCP server.
+    let is_link_local = |it: &IpAddr| matches!(it, IpAddr::V4(it) if it.is_link_local());
+    let own = host::addresses().unwrap_or_default().into_iter().find(|it| !is_link_local(it));
     SocketAddr::new(own.unwrap_or([127, 0, 0, 1].into()), port)
 }
 
@@ -112,14 +123,16 @@ pub(crate) fn is_gone(address: SocketAddr) -> bool {
     !ip.is_loopback() && host::addresses().is_ok_and(|it| !it.contains(&ip))
 }
 
+/// Prefers IPv4: a name such as `rasp1.local` often has an IPv6 address first.
 pub(crate) async fn resolve(manager: &str) -> Result<SocketAddr, AddressError> {
     let found = tokio::time::timeout(RESOLVE_LIMIT, tokio::net::lookup_host(manager)).await;
     let found = found.map_err(|_| AddressError::NoNameServer(manager.to_owned()))?;
-    let first = found.ok().and_then(|mut it| it.next());
+    let first = found.ok().and_then(|it| it.min_by_key(SocketAddr::is_ipv6));
     first.ok_or_else(|| AddressError::Unresolved(manager.to_owned()))
 }
 
 fn check_ours(address: SocketAddr, own: &BTreeSet<IpAddr>) -> Result<SocketAddr, AddressError> {
+    check_advertised(address.ip())?;
     if address.ip().is_loopback() || own.contains(&address.ip()) {
         return Ok(address);
     }
@@ -153,6 +166,18 @@ mod tests {
         let (own, gone) = ("127.0.0.1:7373", "192.0.2.1:7373");
         assert_eq!(changed_address(own.parse().unwrap(), own).await, None);
         assert_eq!(changed_address(gone.parse().unwrap(), own).await, None);
+    }
+
+    #[tokio::test]
+    async fn ipv6_addresses_are_not_advertised() {
+        let of_init = advertised("::1");
+        let of_join = advertised_towards("[::1]:7373", "127.0.0.1:7373").await;
+        let towards_manager = advertised_towards("", "[::1]:7373").await;
+
+        for result in [of_init, of_join, towards_manager] {
+            let error = result.unwrap_err().to_string();
+            assert!(error.contains("the tunnels between nodes need IPv4"), "{error}");
+        }
     }
 
     #[test]

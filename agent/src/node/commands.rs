@@ -231,8 +231,7 @@ pub(super) fn listen_address(given: &str, advertise: SocketAddr) -> Result<Socke
     match address::parse(given)? {
         Some(address) => Ok(address),
         None if advertise.ip().is_loopback() => Ok(advertise),
-        None if advertise.is_ipv4() => Ok(SocketAddr::new([0; 4].into(), advertise.port())),
-        None => Ok(SocketAddr::new([0; 16].into(), advertise.port())),
+        None => Ok(SocketAddr::new([0; 4].into(), advertise.port())),
     }
 }
 

@@ -31,9 +31,10 @@ type Answer<T> = Result<Response<T>, Status>;
 
 /// Distinguishes wrong input from failures.
 fn code(error: &NodeError) -> Code {
-    use AddressError::{Ambiguous, NotAnAddress, NotOurs};
+    use AddressError::{Ambiguous, Ipv6, Ipv6Manager, NotAnAddress, NotOurs};
     match error {
         NodeError::Address(NotAnAddress(_) | NotOurs(..) | Ambiguous(_) | AddressError::None)
+        | NodeError::Address(Ipv6(_) | Ipv6Manager(_))
         | NodeError::Join(JoinError::Token(_)) => Code::InvalidArgument,
         NodeError::AlreadyMember
         | NodeError::NotAMember

@@ -200,6 +200,7 @@ fn invalid_commands_report_the_cause() {
     expect_error(&["service", "ls"], 1, "not a member");
     expect_error(&["join", "--token", "nonsense", "10.1.1.1"], 2, "not a join token");
     expect_error(&["init", "--advertise-addr", "10.1.2.3"], 2, "not an address of this machine");
+    expect_error(&["init", "--advertise-addr", "::1"], 2, "tunnels between nodes need IPv4");
     host.skep(&["init", "--advertise-addr", host.address()]).ok();
     expect_error(&["init"], 1, "member of a cluster already");
     let create = |words: &[&'static str]| [&["service", "create", "-d"], words].concat();

@@ -3,13 +3,15 @@
 use crate::requests::{Answer, RequestError, conflict};
 use crate::state::State;
 use crate::state::change::Change;
-use common::node::{DownReason, Node, NodeState, Role};
+use common::node::{DownReason, Node, NodeState, Role, check_advertised};
 use common::{Name, NodeId};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 /// Without a `chosen` name, the node gets a free name that is derived from its host name.
 pub fn admit(state: &State, joiner: &Node, chosen: Option<&Name>) -> Answer<(Name, Vec<Change>)> {
+    check_ipv4(joiner.address.ip())?;
+
     let stale: Vec<&Node> =
         state.nodes().map(|it| &**it).filter(|it| is_stale_join(it, joiner)).collect();
     let stale_ids: BTreeSet<NodeId> = stale.iter().map(|it| it.id).collect();
@@ -67,6 +69,8 @@ pub fn node_to_rejoin<'a>(
 /// A node may take the address of another node only if it connects from there. Otherwise it could
 /// get the tasks and secrets that `node.ip` constraints reserve for the other node.
 pub fn check_address(state: &State, node: NodeId, claimed: IpAddr, source: IpAddr) -> Answer<()> {
+    check_ipv4(claimed)?;
+
     let owners = || state.nodes().filter(|it| it.address.ip() == claimed && it.has_connected());
     // A manager's own agent may connect over loopback.
     if source == claimed || source.is_loopback() || owners().any(|it| it.id == node) {
@@ -77,6 +81,10 @@ pub fn check_address(state: &State, node: NodeId, claimed: IpAddr, source: IpAdd
         "{claimed} is the address of node {name}, and this node connects from {source}: run \
          `skep node rm {name}` if that node is gone, or `skep rejoin --advertise-addr {source}`"
     ))
+}
+
+fn check_ipv4(advertised: IpAddr) -> Answer<()> {
+    check_advertised(advertised).map_err(|error| RequestError::Invalid(error.to_string()))
 }
 
 /// Whether `node` is the record of an interrupted join of the same machine. It will never connect,
@@ -139,6 +147,21 @@ mod tests {
             let [claimed, source] = [claimed, source].map(|it| IpAddr::from([10, 0, 0, it]));
             let checked = check_address(&state, NodeId(node), claimed, source);
             assert_eq!(checked.is_ok(), is_allowed, "node {node}: {claimed} from {source}");
+        }
+    }
+
+    #[test]
+    fn a_node_can_neither_join_nor_connect_with_an_ipv6_address() {
+        let state = State::default();
+        let address = "[fd00::1]:7373".parse().expect("an address");
+        let joiner = Node { address, ..machine(1, 1, "pi") };
+
+        let joined = admit(&state, &joiner, None).map(drop);
+        let connected = check_address(&state, joiner.id, address.ip(), address.ip());
+
+        for result in [joined, connected] {
+            let error = result.expect_err("it is refused").to_string();
+            assert!(error.contains("the tunnels between nodes need IPv4"), "{error}");
         }
     }
 
