@@ -1,6 +1,7 @@
 //! Netlink: configures the Linux kernel's network. It has only what `overlay` needs. Numbers of
 //! messages and attributes are from the kernel's headers, such as `linux/rtnetlink.h`.
 
+mod address_changes;
 pub mod conntrack;
 pub mod generic;
 pub mod message;
@@ -9,4 +10,5 @@ pub mod route;
 mod socket;
 pub mod wireguard;
 
+pub use address_changes::AddressChanges;
 pub use socket::{Error, Result};

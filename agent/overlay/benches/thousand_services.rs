@@ -89,7 +89,14 @@ fn view() -> LocalView {
     let mut view = LocalView { own: NodeId(1), ..LocalView::default() };
     for number in 1..=10_u8 {
         let (address, inner) = ([10, 98, 0, number].into(), [11, 0, 0, number].into());
-        let peer = Peer { address, inner, number: number.into(), public_key: None, serial_min: 0 };
+        let peer = Peer {
+            address,
+            inner,
+            number: number.into(),
+            public_key: None,
+            serial_min: 0,
+            other_addresses: Vec::new(),
+        };
         view.map.peers.insert(NodeId(number.into()), Arc::new(peer));
     }
     let subnet = |text: String| text.parse::<Subnet>().expect("a subnet");

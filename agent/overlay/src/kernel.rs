@@ -19,6 +19,7 @@ use std::path::Path;
 
 /// Whether bridged packets pass the IP firewall.
 const BRIDGE_NETFILTER: &str = "net/bridge/bridge-nf-call-iptables";
+const RP_FILTER: &str = "net/ipv4/conf/all/rp_filter";
 
 /// The kernel's network configuration. Create only one at a time.
 pub struct KernelNetwork {
@@ -163,11 +164,16 @@ impl KernelNetwork {
             Some(last) => last.actual,
             None => self.read(&devices, has_bridge_netfilter).await?,
         };
-        let tunnel_mtu = match view.map.peers.get(&view.own) {
-            Some(own) => self.routes.tunnel_mtu(&devices, own.address).await?,
-            None => 0,
+        let mut host = HostNetwork {
+            bridges: bridges.clone(),
+            has_bridge_netfilter,
+            has_strict_rp_filter: Sysctls::read(RP_FILTER).is_some_and(|it| it == "1"),
+            ..HostNetwork::default()
         };
-        let host = HostNetwork { tunnel_mtu, bridges: bridges.clone(), has_bridge_netfilter };
+        if let Some(own) = view.map.peers.get(&view.own) {
+            host.tunnel_mtu = self.routes.tunnel_mtu(&devices, own.address).await?;
+            host.uplinks = self.routes.uplinks(&devices, own.address).await?;
+        }
         let desired = DesiredNetworkState::new(view, &host);
         let changes = actual.changes_to(&desired);
         self.apply(&actual, &changes).await?;

@@ -15,3 +15,4 @@ pub use conntrack::forget_closed_connections;
 pub use error::KernelError;
 pub use kernel::KernelNetwork;
 pub use keys::WireGuardKeys;
+pub use netlink::AddressChanges;

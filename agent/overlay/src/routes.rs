@@ -7,7 +7,7 @@ use agent_core::network::kernel_state::{RouteEntry, TunnelDevice};
 use agent_core::network::plan::{Bridge, TUNNEL_OVERHEAD};
 use agent_core::network::tunnel::Tunnel;
 use agent_core::network::{BRIDGE_PREFIX, MacAddress};
-use common::network::Subnet;
+use common::network::{Subnet, is_virtual_interface};
 use netlink::route::{Address, ArpEntry, Device, FdbEntry, Route, RouteSocket, Rule, Vxlan};
 use nix::libc::{RTN_LOCAL, RTN_UNICAST, RTN_UNREACHABLE};
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,6 +91,23 @@ impl Routes {
         let device = self.device_with(local, devices).await?;
         let mtu = device.and_then(|it| it.mtu).unwrap_or(DEFAULT_MTU);
         Ok(mtu.saturating_sub(TUNNEL_OVERHEAD))
+    }
+
+    /// The devices whose subnets contain this address, without the bridges of containers.
+    pub(crate) async fn uplinks(
+        &self,
+        devices: &Devices,
+        local: IpAddr,
+    ) -> Result<BTreeSet<u32>, KernelError> {
+        let addresses = self.addresses().await?;
+        let is_on_subnet = |it: &&Address| {
+            Subnet::new(it.address.into(), it.prefix_bits).is_some_and(|it| it.contains(local))
+        };
+        let on_subnet: BTreeSet<u32> =
+            addresses.iter().filter(is_on_subnet).map(|it| it.device).collect();
+
+        let physical = devices.0.iter().filter(|it| !is_virtual_interface(&it.name));
+        Ok(physical.map(|it| it.index).filter(|it| on_subnet.contains(it)).collect())
     }
 
     async fn device_with<'a>(

@@ -168,6 +168,54 @@ fn hosts_are_protected(lab: &Lab) {
     lab.check("client", Tcp, "10.61.1.10:80", &["web1 sees m9 tunnel"]);
 }
 
+#[test]
+fn ports_are_published_on_a_second_network() {
+    let mut lab = Lab::new("second", BridgeNetfilter::On);
+    lab.run("m1", "sysctl -q -w net.ipv4.conf.all.rp_filter=0");
+    lab.run("m2", "sysctl -q -w net.ipv4.conf.all.rp_filter=1");
+    for (at, last) in [("m1", 1), ("m2", 2), ("m3", 3), ("client", 9)] {
+        lab.add_device(at, [10, 97, 0, last].into());
+    }
+
+    let by_client = ["web1 sees client", "web2 sees client", "web3 sees client"];
+    let by_m1 = ["web1 sees gateway", "web2 sees gateway", "web3 sees m1 tunnel"];
+    let by_m3 = ["web1 sees m3 tunnel", "web2 sees m3 tunnel", "web3 sees m3 tunnel"];
+    for protocol in [Tcp, Udp] {
+        for (from, to, expected) in [
+            ("client", "10.97.0.3:8080", &by_client),
+            ("m1", "10.97.0.1:8080", &by_m1),
+            ("data2", "10.97.0.1:8080", &by_m1),
+            // Some of the tasks run on the client's node.
+            ("m1", "10.97.0.3:8080", &by_m3),
+            ("data2", "10.97.0.3:8080", &by_m3),
+            ("m2", "10.97.0.1:8080", &by_m1),
+            ("web3", "10.97.0.1:8080", &by_m1),
+        ] {
+            lab.check(from, protocol, to, expected);
+        }
+    }
+
+    // The node of two tasks has no route to the client.
+    lab.run("m1", "ip link del eth1");
+    lab.check("client", Tcp, "10.97.0.3:8080", &by_client);
+}
+
+#[test]
+fn tunnel_packets_may_arrive_on_a_second_device_on_the_same_network() {
+    let mut lab = Lab::new("flux", BridgeNetfilter::On);
+    lab.run("m1", "sysctl -q -w net.ipv4.conf.all.rp_filter=2");
+    lab.add_device("m1", [10, 98, 0, 101].into());
+
+    // The second device was the first to answer an ARP request.
+    lab.run("m1", "ip link set eth1 address 02:00:00:00:01:01");
+    lab.run("m2", "ip neigh replace 10.98.0.1 lladdr 02:00:00:00:01:01 dev eth0");
+
+    let by_client = ["web1 sees client", "web2 sees client", "web3 sees client"];
+    for to in ["10.98.0.2:8080", "10.98.0.1:8080", "10.98.0.101:8080"] {
+        lab.check("client", Tcp, to, &by_client);
+    }
+}
+
 /// Sends packets for 127.0.0.1 to another machine, as an attacker would.
 fn route_localhost(lab: &Lab, at: &str, route: &str) {
     lab.run(at, "sysctl -q -w net.ipv4.conf.all.route_localnet=1");

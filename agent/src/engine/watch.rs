@@ -9,7 +9,7 @@ use crate::waiting::{Running, Schedule, send_if_new, sleep_until};
 use agent_core::container::{ContainerEvent, ListedContainer};
 use common::network::{Protocol, PublicKey};
 use common::{backoff, image::NodeImage, node::NodeDescription};
-use overlay::WireGuardKeys;
+use overlay::{AddressChanges, WireGuardKeys};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::threads::nearest_timer_tick;
 use std::collections::BTreeSet;
@@ -210,6 +210,9 @@ impl<C: ContainerEngine> EngineWatch<C> {
         self.schedule = first_queries(Instant::now());
         let mut running: Running<(EngineQuery, EngineResult<Done>)> = Running::default();
         let mut is_running = false;
+        // Without notifications, the next listing finds a new address.
+        let address_changes = AddressChanges::subscribe().ok();
+        let next_address_change = async || address_changes.as_ref()?.next().await.ok();
         loop {
             let due = self.schedule.next();
             // The order matters: the event stream opens before the first listing, so that no change
@@ -245,6 +248,7 @@ impl<C: ContainerEngine> EngineWatch<C> {
                     self.schedule.request(EngineQuery::Images, Instant::now());
                 }
                 Ok(()) = self.foreign_ports.changed() => self.update_host_properties(),
+                Some(()) = next_address_change() => self.update_host_properties(),
             }
         }
     }
@@ -338,6 +342,7 @@ impl<C: ContainerEngine> EngineWatch<C> {
         let foreign_ports = self.foreign_ports.borrow_and_update().clone();
         if self.node_report.borrow().is_some() {
             self.update_report(|NodeReport { description, .. }| {
+                description.addresses = host::addresses().into_iter().flatten().collect();
                 description.subnets = host::subnets();
                 description.foreign_ports = foreign_ports;
             });

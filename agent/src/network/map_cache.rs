@@ -73,6 +73,7 @@ mod tests {
             number: 1,
             public_key: None,
             serial_min: 0,
+            other_addresses: Vec::new(),
         };
         let map = NetworkMap {
             key: Some(Secret::new(vec![1, 2, 3])),

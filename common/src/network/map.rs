@@ -26,6 +26,8 @@ pub struct NetworkMap {
 pub struct Peer {
     /// The node's address on the physical network.
     pub address: IpAddr,
+    /// Its addresses on other networks or devices, such as Wi-Fi or a VPN.
+    pub other_addresses: Vec<IpAddr>,
     /// The node's address inside the overlay. Unique, and fixed while the node is a member.
     pub inner: IpAddr,
     /// The number from which `inner` is derived, starting at 1.
@@ -217,6 +219,7 @@ mod tests {
             number,
             public_key: None,
             serial_min: 0,
+            other_addresses: Vec::new(),
         })
     }
 

@@ -66,6 +66,7 @@ fn full() -> MapUpdate {
         number: 7,
         public_key: Some(PublicKey([7; 32])),
         serial_min: 9,
+        other_addresses: vec![[100, 64, 0, 9].into()],
     };
     MapUpdate {
         is_complete: true,

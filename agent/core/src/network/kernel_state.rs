@@ -69,6 +69,10 @@ pub enum Element {
     Encrypted(Subnet),
     /// A node's address on the host network.
     Member(Ipv4Addr),
+    /// Another address of a node. Its connections may come from there, but not its tunnel packets.
+    OtherAddress(Ipv4Addr),
+    /// One of several devices of this node on its host network. Tunnel packets may arrive on any.
+    Uplink(u32),
     /// A bridge, and the tunnel address of another node that has a subnet of its network.
     Inner(String, Ipv4Addr),
     /// A bridge and its network's subnet.

@@ -36,6 +36,10 @@ pub struct HostNetwork {
     pub bridges: BTreeMap<String, Bridge>,
     /// Whether bridged packets pass the IP firewall (`br_netfilter`).
     pub has_bridge_netfilter: bool,
+    /// The devices on the same subnet as the node's advertised address.
+    pub uplinks: BTreeSet<u32>,
+    /// Whether the setting for all devices asks for strict reverse path filtering.
+    pub has_strict_rp_filter: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -113,6 +117,7 @@ impl Plan<'_> {
         let peers = self.view.map.peers.values();
         let members = peers.filter_map(|it| Some(Element::Member(Ipv4Peer::new(it)?.address)));
         self.desired.setup.elements.extend(members);
+        self.other_addresses();
         let others = self.view.map.peers.iter().filter(|(id, _)| **id != self.view.own);
         let others: Vec<Ipv4Peer> = others.filter_map(|(_, it)| Ipv4Peer::new(it)).collect();
         let own = self.own;
@@ -123,6 +128,17 @@ impl Plan<'_> {
             let mtu = mtu.saturating_sub(WIREGUARD_OVERHEAD);
             self.tunnel(Tunnel::Encrypted, own.and_then(Ipv4Peer::encrypted), &encrypted, mtu);
             self.wireguard(&others);
+        }
+    }
+
+    fn other_addresses(&mut self) {
+        let elements = &mut self.desired.setup.elements;
+
+        let addresses = self.view.map.peers.values().flat_map(|it| &it.other_addresses);
+        elements.extend(addresses.copied().filter_map(ipv4).map(Element::OtherAddress));
+
+        if self.host.uplinks.len() > 1 {
+            elements.extend(self.host.uplinks.iter().copied().map(Element::Uplink));
         }
     }
 
@@ -343,6 +359,10 @@ impl Plan<'_> {
         if bridges.is_empty() && tunnels.is_empty() {
             return;
         }
+        // Replies may take another device than requests, so strict filtering (1) must be off. Loose
+        // filtering (2) drops clients to which only the node that they have connected to has a
+        // route, as in a VPN. The kernel uses the higher of a device's value and the one for all.
+        let tunnel_rp_filter = if self.host.has_strict_rp_filter { "2" } else { "0" };
         let mut set = |key: String, value: &str| {
             self.desired.setup.sysctls.insert(key, value.to_owned());
         };
@@ -352,14 +372,16 @@ impl Plan<'_> {
         set("net/ipv4/conf/all/send_redirects".to_owned(), "0");
         for device in bridges.iter().chain(&tunnels) {
             set(format!("net/ipv4/conf/{device}/send_redirects"), "0");
-            // Replies may arrive on another device than the one that a request would take.
-            set(format!("net/ipv4/conf/{device}/rp_filter"), "2");
             // For clients on the node that connect to a published port of `localhost`.
             set(format!("net/ipv4/conf/{device}/route_localnet"), "1");
             // The firewall has no rules for IPv6, so link-local addresses would bypass it.
             set(format!("net/ipv6/conf/{device}/disable_ipv6"), "1");
         }
+        for tunnel in &tunnels {
+            set(format!("net/ipv4/conf/{tunnel}/rp_filter"), tunnel_rp_filter);
+        }
         for bridge in &bridges {
+            set(format!("net/ipv4/conf/{bridge}/rp_filter"), "2");
             set(format!("net/ipv4/conf/{bridge}/proxy_arp"), "1");
             set(format!("net/ipv4/neigh/{bridge}/proxy_delay"), "0");
         }

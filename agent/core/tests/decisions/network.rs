@@ -25,7 +25,14 @@ fn view() -> LocalView {
     for number in 1..=2_u8 {
         let (address, inner) = ([192, 168, 0, number].into(), [10, 9, 0, number].into());
         let public_key = Some(PublicKey([number; 32]));
-        let peer = Peer { address, inner, number: number.into(), public_key, serial_min: 0 };
+        let peer = Peer {
+            address,
+            inner,
+            number: number.into(),
+            public_key,
+            serial_min: 0,
+            other_addresses: Vec::new(),
+        };
         view.map.peers.insert(NodeId(number.into()), Arc::new(peer));
     }
     let block = |number: u8| {
@@ -108,7 +115,7 @@ type Step = (&'static str, fn(&mut Scene));
 /// Runs the steps and compares the resulting kernel changes.
 fn check(steps: &[Step], expected: Expect) {
     let host =
-        HostNetwork { tunnel_mtu: 1450, bridges: BTreeMap::new(), has_bridge_netfilter: true };
+        HostNetwork { tunnel_mtu: 1450, has_bridge_netfilter: true, ..HostNetwork::default() };
     let mut scene = Scene { view: view(), host };
     let (mut actual, mut output) = (ActualNetworkState::default(), String::new());
     let mut wireguard = None;

@@ -212,13 +212,17 @@ fn incoming_udp() -> Vec<RuleBuilder> {
 /// all other rules.
 fn plain_tunnel() -> Vec<RuleBuilder> {
     // The index is faster than the name.
-    const SENDER: [Field; 2] = [Field::Meta(NFT_META_IIF), SOURCE];
+    const DEVICE: Field = Field::Meta(NFT_META_IIF);
+    const SENDER: [Field; 2] = [DEVICE, SOURCE];
     let reverse_path = Field::Route(NFT_FIB_RESULT_OIF, BY_SOURCE | SAME_DEVICE | EXISTS);
     let is_member = || rule().in_set(&[SOURCE], "members").not(reverse_path, &[0]);
     vec![
         rule().in_set(&SENDER, "proven").do_not_track().accept(),
         is_member().add_to_set(&SENDER, "proven"),
         is_member().do_not_track().accept(),
+        // With Ethernet and Wi-Fi on one network, both devices answer ARP requests for both
+        // addresses. So packets may arrive on the device that the route does not use.
+        rule().in_set(&[DEVICE], "uplinks").in_set(&[SOURCE], "members").do_not_track().accept(),
         rule().not(INPUT, &device("lo")).drop(),
     ]
 }
@@ -385,7 +389,9 @@ fn snat_after_dnat() -> Vec<RuleBuilder> {
         rule().in_set(&[ORIGINAL_DESTINATION], "virtual_ips").accept(),
         rule().is(SOURCE_FIRST_BYTE, &[LOOPBACK]).masquerade(),
         rule().in_set(&[SOURCE], "pool").masquerade(),
+        // The task may run on the client's node, which drops packets from its own addresses.
         rule().in_set(&[SOURCE], "members").masquerade(),
+        rule().in_set(&[SOURCE], "other_addresses").masquerade(),
         rule().is(SOURCE_TYPE, &LOCAL).masquerade(),
     ]
 }

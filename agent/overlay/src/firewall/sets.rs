@@ -79,6 +79,10 @@ pub(super) fn all() -> Vec<KernelSet> {
         subnets("virtual_ips", Element::VirtualIps),
         subnets("encrypted", Element::Encrypted),
         addresses("members", Element::Member),
+        addresses("other_addresses", Element::OtherAddress),
+        of(set("uplinks", &[DEVICE_INDEX]), |it| {
+            Some(Element::Uplink(u32::from_ne_bytes(bytes_at(&it.key, 0)?)))
+        }),
         of(set("inners", &[DEVICE, IPV4]), |it| {
             Some(Element::Inner(text(&it.key)?, address(it.key.get(16..)?)?))
         }),
@@ -159,6 +163,8 @@ pub(super) fn encode(element: &Element) -> (&'static str, SetElement) {
         Element::VirtualIps(subnet) => ("virtual_ips", range(&[], *subnet)),
         Element::Encrypted(subnet) => ("encrypted", range(&[], *subnet)),
         Element::Member(address) => ("members", ipv4(address)),
+        Element::OtherAddress(address) => ("other_addresses", ipv4(address)),
+        Element::Uplink(device) => ("uplinks", key(device.to_ne_bytes())),
         Element::Inner(bridge, address) => {
             ("inners", key([rules::device(bridge), ipv4(address).key].concat()))
         }

@@ -172,6 +172,25 @@ impl Lab {
         lab
     }
 
+    /// Connects a machine or the client to the switch a second time, as with Wi-Fi or a VPN.
+    pub(crate) fn add_device(&mut self, at: &str, address: Ipv4Addr) {
+        let namespace = self.namespace(at);
+        let port = format!("second-{at}");
+        let switch = &self.spaces["switch"];
+        ip(switch, &format!("link add {port} type veth peer name eth1 netns {namespace}"));
+        ip(switch, &format!("link set {port} master br0 up"));
+        ip(self.at(at), &format!("addr add {address}/24 dev eth1"));
+        ip(self.at(at), "link set eth1 up");
+
+        let Some(number) = at.strip_prefix('m') else { return };
+        let node = NodeId(number.parse().expect("a number"));
+        for machine in &mut self.machines {
+            let peer = machine.view.map.peers.get_mut(&node).expect("it exists");
+            Arc::make_mut(peer).other_addresses.push(address.into());
+            machine.program();
+        }
+    }
+
     pub(crate) fn capture(&self) -> Sniffer {
         Sniffer::new(&self.spaces["switch"])
     }
@@ -249,8 +268,8 @@ impl Lab {
         match (network, kind) {
             _ if first == 127 => "m1".to_owned(),
             _ if first == 240 => format!("m{last} encrypted"),
-            (98, _) if last == 9 => "client".to_owned(),
-            (98, _) => format!("m{last}"),
+            (97 | 98, _) if last == 9 => "client".to_owned(),
+            (97 | 98, _) => format!("m{last}"),
             (99, _) => format!("m{last} tunnel"),
             (_, 0) if last == 1 => "gateway".to_owned(),
             _ => {
@@ -396,7 +415,14 @@ fn map(machines: &[Machine]) -> NetworkMap {
         let number = machine.number;
         let (address, inner) = ([10, 98, 0, number].into(), [10, 99, 0, number].into());
         let public_key = Some(machine.public_key());
-        let peer = Peer { address, inner, number: number.into(), public_key, serial_min: 0 };
+        let peer = Peer {
+            address,
+            inner,
+            number: number.into(),
+            public_key,
+            serial_min: 0,
+            other_addresses: Vec::new(),
+        };
         (NodeId(number.into()), Arc::new(peer))
     };
     let subnet = |text: String| text.parse::<Subnet>().expect("a subnet");

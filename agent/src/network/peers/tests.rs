@@ -38,6 +38,7 @@ fn map(nodes: u8, key: u8) -> NetworkMap {
             number: number.into(),
             public_key: None,
             serial_min: 0,
+            other_addresses: Vec::new(),
         })
     };
     let (slot, node, addresses) = (Slot::Replica(1), NodeId(1), BTreeMap::new());

@@ -141,8 +141,16 @@ fn edits<K: Ord + Copy, V: PartialEq>(
 fn peer(state: &State, id: NodeId) -> Option<Peer> {
     let (inner, number) = state.overlay_node_address(id)?;
     let node = state.node(id)?;
-    let (address, public_key) = (node.address.ip(), node.description.public_key);
-    Some(Peer { address, inner, number, public_key, serial_min: state.certificate_serial_min(id) })
+    let address = node.address.ip();
+    let other_addresses = node.description.addresses.iter().filter(|it| **it != address);
+    Some(Peer {
+        address,
+        other_addresses: other_addresses.copied().collect(),
+        inner,
+        number,
+        public_key: node.description.public_key,
+        serial_min: state.certificate_serial_min(id),
+    })
 }
 
 fn segment(state: &State, id: NetworkId) -> Option<Segment> {
