@@ -88,9 +88,10 @@ impl Constraint {
             Key::Attribute(Attribute::Id) => node.id.to_string() == *value,
             Key::Attribute(Attribute::Hostname) => node.hostname == value,
             Key::Attribute(Attribute::Role) => node.role == value,
-            Key::Attribute(Attribute::Ip) => {
-                node.address.zip(network(value)).is_some_and(|(it, network)| network.contains(it))
-            }
+            Key::Attribute(Attribute::Ip) => node
+                .address
+                .zip(Subnet::parse_subnet_or_address(value).ok())
+                .is_some_and(|(it, network)| network.contains(it)),
             Key::Attribute(Attribute::PlatformOs) => node.platform.os == *value,
             Key::Attribute(Attribute::PlatformArch) => {
                 node.platform.arch == Platform::from_machine("", value).arch
@@ -100,14 +101,6 @@ impl Constraint {
         };
         is_equal == (self.operator == Operator::Equal)
     }
-}
-
-/// Parses a subnet such as `10.0.0.0/8`, or a single IP address.
-fn network(text: &str) -> Option<Subnet> {
-    text.parse().ok().or_else(|| {
-        let address: IpAddr = text.parse().ok()?;
-        Subnet::new(address, if address.is_ipv4() { 32 } else { 128 })
-    })
 }
 
 impl FromStr for Constraint {
@@ -127,7 +120,9 @@ impl FromStr for Constraint {
         if key == Key::Attribute(Attribute::Role) && !matches!(&*value, "manager" | "worker") {
             return Err(BadConstraint::NotARole(value));
         }
-        if key == Key::Attribute(Attribute::Ip) && network(&value).is_none() {
+        if key == Key::Attribute(Attribute::Ip)
+            && Subnet::parse_subnet_or_address(&value).is_err()
+        {
             return Err(BadConstraint::NotAnAddress(value));
         }
         Ok(Constraint { key, operator, value })

@@ -35,6 +35,9 @@ pub struct Port {
     pub mode: PortMode,
     /// `None`: all addresses of the node.
     pub host_ip: Option<IpAddr>,
+    /// Only clients in these networks may connect. Empty: all clients.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allowed_sources: Vec<Subnet>,
 }
 
 impl Port {

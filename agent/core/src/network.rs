@@ -6,6 +6,7 @@ pub mod balancing;
 pub mod difference;
 pub mod kernel_state;
 pub mod plan;
+mod source_limits;
 pub mod tunnel;
 
 pub use availability::ServiceAvailability;

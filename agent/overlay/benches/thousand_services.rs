@@ -136,6 +136,7 @@ fn service(number: u32) -> MappedService {
         protocol: Protocol::Tcp,
         target: 80,
         network: NETWORK,
+        allowed_sources: Vec::new(),
     };
     let endpoint =
         MappedEndpoint { virtual_ip: Some(address(200, number)), ..MappedEndpoint::default() };

@@ -70,6 +70,9 @@ fn filter(which: &StaleConnections) -> Option<Filter> {
         StaleConnections::Untranslated(Protocol::Udp, port) => {
             Filter { target: None, protocol: udp, port: Some(*port), without: DST_NAT }
         }
+        StaleConnections::DatagramsToPort(port) => {
+            Filter { protocol: udp, port: Some(*port), ..Filter::default() }
+        }
         StaleConnections::Withdrawn(_) => return None,
         // TCP and SCTP connections without an answer time out on their own.
         StaleConnections::Untranslated(Protocol::Tcp | Protocol::Sctp, _) => return None,

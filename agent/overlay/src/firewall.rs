@@ -162,7 +162,10 @@ impl Firewall {
         changes: &Changes,
     ) -> Result<(), KernelError> {
         let mut batch = Batch::default();
-        for element in &changes.elements.remove {
+        // A port that is no longer published keeps its limit until it has no targets.
+        let (limits, others): (Vec<&Element>, Vec<&Element>) =
+            changes.elements.remove.iter().partition(|it| matches!(it, Element::LimitedPort(..)));
+        for element in others {
             batch.remove(sets::encode(element));
             self.send(&mut batch, ELEMENTS_PER_TRANSACTION).await?;
         }
@@ -178,6 +181,10 @@ impl Firewall {
                 old.into_iter().for_each(|it| batch.remove(sets::encode_slot(*frontend, slot, it)));
                 new.into_iter().for_each(|it| batch.put(sets::encode_slot(*frontend, slot, it)));
             }
+            self.send(&mut batch, ELEMENTS_PER_TRANSACTION).await?;
+        }
+        for element in limits {
+            batch.remove(sets::encode(element));
             self.send(&mut batch, ELEMENTS_PER_TRANSACTION).await?;
         }
         self.send(&mut batch, 1).await

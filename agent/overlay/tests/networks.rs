@@ -216,6 +216,73 @@ fn tunnel_packets_may_arrive_on_a_second_device_on_the_same_network() {
     }
 }
 
+#[test]
+fn published_ports_can_be_limited_to_source_networks() {
+    let mut lab = Lab::new("limited", BridgeNetfilter::On);
+    let by_client = ["web1 sees client", "web2 sees client", "web3 sees client"];
+    let by_m1 = ["web1 sees gateway", "web2 sees gateway", "web3 sees m1 tunnel"];
+    let flow = lab.udp_flow("client", "10.98.0.1:8080");
+    assert!(flow.ask().starts_with("web"));
+
+    // The nodes and their containers, but not the client.
+    lab.allow_only(&["10.98.0.0/29", "10.98.0.2/32"]);
+    assert_eq!(flow.ask(), "timeout");
+    for node in ["10.98.0.1:8080", "10.98.0.3:8080"] {
+        lab.check("client", Tcp, node, &["timeout"]);
+    }
+    for from in ["m2", "data1", "data2"] {
+        lab.check(from, Tcp, "10.98.0.1:8080", &by_m1);
+    }
+    let encrypted = lab.ask_with_retries("m3", "10.98.0.3:8084");
+    assert!(encrypted.starts_with("safe"), "{encrypted}");
+
+    // Only the client. A node can always use its own ports.
+    lab.allow_only(&["10.98.0.9/32"]);
+    for protocol in [Tcp, Udp] {
+        lab.check("client", protocol, "10.98.0.1:8080", &by_client);
+        lab.check("client", protocol, "10.98.0.3:8080", &by_client);
+    }
+    for from in ["m2", "data1", "data2"] {
+        lab.check(from, Tcp, "10.98.0.1:8080", &["timeout"]);
+    }
+    lab.check("m1", Tcp, "127.0.0.1:8080", &by_m1);
+
+    // The same port number on other machines is not affected.
+    lab.serve("client", "0.0.0.0:8080");
+    lab.check("web1", Tcp, "10.98.0.9:8080", &["client sees m1"]);
+
+    // A restarted agent finds the entries, and can remove them.
+    lab.machine(1).restart();
+    lab.allow_only(&["10.98.0.2/32"]);
+    lab.check("client", Tcp, "10.98.0.1:8080", &["timeout"]);
+
+    for everything in [&["0.0.0.0/0"][..], &[]] {
+        lab.allow_only(everything);
+        lab.check("client", Tcp, "10.98.0.3:8080", &by_client);
+    }
+}
+
+#[test]
+fn a_forged_tunnel_packet_does_not_get_past_the_allowed_sources() {
+    let mut lab = Lab::new("forged", BridgeNetfilter::On);
+    // The outer packets have the address of the third node, and the inner ones that of the client.
+    for command in [
+        "ip addr add 10.98.0.3/32 dev lo",
+        "ip link add tunnel type vxlan id 7375 dstport 7375 local 10.98.0.3",
+        "ip link set tunnel up",
+        "ip route add 10.61.1.10 dev tunnel src 10.98.0.9",
+        "ip neigh add 10.61.1.10 lladdr 02:73:6b:00:00:01 dev tunnel",
+        "bridge fdb add 02:73:6b:00:00:01 dev tunnel dst 10.98.0.1",
+        "sysctl -q -w net.ipv4.conf.all.rp_filter=2",
+    ] {
+        lab.run("client", command);
+    }
+    lab.check("client", Tcp, "10.61.1.10:80", &["web1 sees client"]);
+
+    lab.allow_only(&["192.168.1.0/24"]);
+    lab.check("client", Tcp, "10.61.1.10:80", &["timeout"]);
+}
+
 /// Sends packets for 127.0.0.1 to another machine, as an attacker would.
 fn route_localhost(lab: &Lab, at: &str, route: &str) {
     lab.run(at, "sysctl -q -w net.ipv4.conf.all.route_localnet=1");

@@ -106,6 +106,7 @@ mod tests {
             protocol: Protocol::Tcp,
             target: 80,
             network: NetworkId(1),
+            allowed_sources: Vec::new(),
         };
         let service = MappedService {
             name: "web".parse().unwrap(),

@@ -99,13 +99,15 @@ pub struct MappedEndpoint {
 }
 
 /// A port that every node forwards to the service's tasks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PublishedPort {
     pub published: u16,
     pub protocol: Protocol,
     pub target: u16,
     /// The network through which nodes reach the tasks.
     pub network: NetworkId,
+    /// Only clients in these networks may connect. Empty: all clients.
+    pub allowed_sources: Vec<Subnet>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

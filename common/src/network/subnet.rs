@@ -32,6 +32,16 @@ impl Subnet {
         Some(Subnet { first, prefix_bits })
     }
 
+    /// Parses a subnet such as `10.0.0.0/8`, or a single IP address.
+    pub fn parse_subnet_or_address(text: &str) -> Result<Subnet, BadSubnet> {
+        text.parse().map(Subnet::single).or_else(|_| text.parse())
+    }
+
+    /// The subnet that has only this address.
+    pub fn single(address: IpAddr) -> Subnet {
+        Subnet { first: address, prefix_bits: if address.is_ipv4() { 32 } else { 128 } }
+    }
+
     pub fn first(self) -> IpAddr {
         self.first
     }

@@ -154,6 +154,12 @@ pub(super) async fn run(target: &Target, command: ClusterCommand) -> Result<(), 
 pub(super) async fn netcheck(target: &Target, added: bool, format: Format) -> Result<(), CliError> {
     let answer = warn_if_stale(target.control().await?.check_networks(v1::Empty {}).await?);
     out::write(render_netcheck::connectivity(&answer, format, added))?;
+
+    let (services, _) = super::service::find(target, v1::ListServicesRequest::default()).await?;
+    if let Some(note) = render_netcheck::open_ports(services.iter().map(|it| &it.service)) {
+        out::note(&note);
+    }
+
     let problems = render_netcheck::problems(&answer);
     if problems.is_empty() {
         return Ok(());

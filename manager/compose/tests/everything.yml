@@ -179,6 +179,8 @@ services:
         protocol: udp
       - target: 81
         mode: host
+      - target: 82
+        x-allow-from: [192.168.1.0/24]
     privileged: true
     profiles: [some]
     pull_policy: always

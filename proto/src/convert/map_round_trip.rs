@@ -40,8 +40,13 @@ fn service() -> MappedService {
         aliases: vec!["db".to_owned()],
         links: [("store".to_owned(), "shop_store".parse().expect("a name"))].into(),
     };
-    let port =
-        PublishedPort { published: 8080, protocol: Protocol::Udp, target: 80, network: NETWORK };
+    let port = PublishedPort {
+        published: 8080,
+        protocol: Protocol::Udp,
+        target: 80,
+        network: NETWORK,
+        allowed_sources: vec!["192.168.1.0/24".parse().expect("a subnet")],
+    };
     let task = |id, slot, serves| MappedTask {
         id: TaskId(id),
         slot,

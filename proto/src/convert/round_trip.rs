@@ -87,6 +87,7 @@ fn full_task_spec() -> TaskSpec {
             protocol: Protocol::Tcp,
             mode: PortMode::Host,
             host_ip: Some([127, 0, 0, 1].into()),
+            allowed_sources: vec!["192.168.1.0/24".parse().expect("a subnet")],
         }],
         force: 7,
     }
@@ -117,6 +118,7 @@ fn ports() -> Vec<Port> {
         protocol,
         mode,
         host_ip: Some([127, 0, 0, 1].into()),
+        allowed_sources: vec!["192.168.1.0/24".parse().expect("a subnet")],
     };
     let any = Port { published: None, host_ip: None, ..port(Protocol::Sctp, PortMode::Ingress) };
     vec![port(Protocol::Tcp, PortMode::Ingress), port(Protocol::Udp, PortMode::Host), any]

@@ -50,6 +50,7 @@ fn services_are_reachable_by_name_and_by_published_port() {
     wait_running(&lab, first, "client", 1);
     check_names(&lab);
     check_ports(&lab);
+    check_allowed_sources(&lab);
     check_isolation(&lab);
     check_external_containers(&lab);
     check_netcheck(&lab);
@@ -93,6 +94,25 @@ fn check_ports(lab: &Lab) {
         );
     }
     first.skep(&["service", "rm", "own"]).ok();
+}
+
+/// The limit applies on all nodes, and `netcheck` lists the ports without one.
+fn check_allowed_sources(lab: &Lab) {
+    let first = lab.host(1);
+    let port = format!("published=8083,target=80,allow-from={}", first.address());
+    first.skep(&["service", "update", "--publish-add", &port, "web"]).ok();
+
+    let testbox = binary("testbox").display().to_string();
+    for host in lab.hosts() {
+        let address = format!("{}:8083", host.address());
+        lab.wait_for("the allowed client gets an answer", WAIT_LIMIT, || {
+            first.run(&[&testbox, "get", &address]).is_ok()
+        });
+        assert!(!lab.run_outside(&[&testbox, "reach", &address]).is_ok(), "{address} is open");
+    }
+
+    let note = first.skep(&["netcheck"]).stderr;
+    assert!(note.contains("*:8080->80/tcp") && !note.contains("8083"), "{note}");
 }
 
 /// Containers only reach services on their own networks. Internal networks have no other

@@ -49,6 +49,8 @@ pub enum StaleConnections {
     /// UDP flows to a published port that began before it had a target. The entry stays alive while
     /// the sender continues.
     Untranslated(Protocol, u16),
+    /// All UDP flows to a published port that fewer clients may use now. They never end otherwise.
+    DatagramsToPort(u16),
 }
 
 impl<T> Default for Edits<T> {
@@ -79,12 +81,16 @@ impl ActualNetworkState {
             ..Edits::between(&remaining.entries, &desired.setup.entries)
         };
         let frontends = self.changed_frontends(desired);
+        let elements = Edits::between(&self.applied.setup.elements, &desired.setup.elements);
+        let mut stale_connections = self.stale_connections(desired, &frontends);
+        stale_connections
+            .extend(restricted_udp_ports(&elements).map(StaleConnections::DatagramsToPort));
         Changes {
             tunnels,
             sysctls: sysctls.map(|(key, value)| (key.clone(), value.clone())).collect(),
             entries,
-            elements: Edits::between(&self.applied.setup.elements, &desired.setup.elements),
-            stale_connections: self.stale_connections(desired, &frontends),
+            elements,
+            stale_connections,
             frontends,
         }
     }
@@ -164,4 +170,17 @@ impl ActualNetworkState {
             }
         }
     }
+}
+
+/// Published ports that get a limit, or lose an allowed source.
+fn restricted_udp_ports(elements: &Edits<Element>) -> impl Iterator<Item = u16> {
+    let limited = elements.put.iter().filter_map(|it| {
+        let Element::LimitedPort(Protocol::Udp, port) = it else { return None };
+        Some(*port)
+    });
+    let narrowed = elements.remove.iter().filter_map(|it| {
+        let Element::AllowedSource(Protocol::Udp, port, _) = it else { return None };
+        Some(*port)
+    });
+    limited.chain(narrowed)
 }

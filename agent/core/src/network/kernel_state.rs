@@ -90,6 +90,18 @@ pub enum Element {
     LocalTask(Ipv4Addr),
     /// A port of a task of this node to which a published port leads.
     PublishedTarget(Ipv4Addr, Protocol, u16),
+    /// The same for a published port with allowed sources, and one source of its packets.
+    LimitedTarget {
+        task: Ipv4Addr,
+        protocol: Protocol,
+        port: u16,
+        source: Subnet,
+    },
+    /// A published port that only its allowed sources may use.
+    LimitedPort(Protocol, u16),
+    AllowedSource(Protocol, u16, Subnet),
+    /// A limited port that the containers of this node may use.
+    OpenToContainers(Protocol, u16),
     /// A node's MAC address in the tunnel, and its number.
     Origin(MacAddress, u16),
     /// Sticky sessions: a client always reaches the same task.

@@ -4,7 +4,7 @@
 use super::balancing::Target;
 use super::kernel_state::{Element, Frontend, NetworkSetup, RouteEntry, TunnelDevice};
 use super::tunnel::{self, Tunnel, WIREGUARD_OVERHEAD, WireGuardConfig, WireGuardPeer};
-use super::{LocalView, MacAddress, bridge_name};
+use super::{LocalView, MacAddress, bridge_name, source_limits};
 use common::network::map::{MappedService, Peer, PublishedPort, Segment};
 use common::network::{INGRESS, PublicKey, Subnet};
 use common::{NetworkId, ServiceId};
@@ -144,7 +144,7 @@ impl Plan<'_> {
 
     fn tunnel(&mut self, tunnel: Tunnel, own: Option<Ipv4Peer>, others: &[Ipv4Peer], mtu: u32) {
         for node in own.iter().chain(others) {
-            self.desired.setup.elements.insert(Element::Pool(single(node.inner)));
+            self.desired.setup.elements.insert(Element::Pool(Subnet::single(node.inner.into())));
         }
         let Some(own) = own else { return };
         let needs_return_paths = self.needs_return_paths();
@@ -288,6 +288,8 @@ impl Plan<'_> {
                     self.desired.setup.elements.insert(Element::LoopbackPort(protocol, port));
                 }
             }
+            let published = service.ports.iter().filter(is_published_here);
+            self.desired.setup.elements.extend(source_limits::of_published_ports(view, published));
             for task in &service.tasks {
                 let addresses = task.addresses.values().copied().filter_map(ipv4);
                 let is_responsive = !view.unresponsive.contains(&task.node);
@@ -307,9 +309,12 @@ impl Plan<'_> {
     }
 
     fn local_task(&mut self, address: Ipv4Addr, ports: &[PublishedPort]) {
-        let targets =
-            ports.iter().map(|it| Element::PublishedTarget(address, it.protocol, it.target));
-        self.desired.setup.elements.extend(targets.chain([Element::LocalTask(address)]));
+        let elements = &mut self.desired.setup.elements;
+        elements.insert(Element::LocalTask(address));
+
+        let open = ports.iter().filter(|it| it.allowed_sources.is_empty());
+        elements.extend(open.map(|it| Element::PublishedTarget(address, it.protocol, it.target)));
+        elements.extend(source_limits::of_local_task(self.view, address, ports));
     }
 
     fn frontend(
@@ -393,8 +398,4 @@ pub fn ipv4(address: IpAddr) -> Option<Ipv4Addr> {
         IpAddr::V4(address) => Some(address),
         IpAddr::V6(_) => None,
     }
-}
-
-fn single(address: Ipv4Addr) -> Subnet {
-    Subnet::new(address.into(), 32).expect("an IPv4 address has 32 bits")
 }

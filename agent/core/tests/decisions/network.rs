@@ -106,7 +106,13 @@ fn create_bridge(scene: &mut Scene) {
 
 fn publish_port(view: &mut Scene) {
     let (protocol, network) = (Protocol::Tcp, NETWORK);
-    service(view).ports.push(PublishedPort { published: 8080, protocol, target: 80, network });
+    service(view).ports.push(PublishedPort {
+        published: 8080,
+        protocol,
+        target: 80,
+        network,
+        allowed_sources: Vec::new(),
+    });
 }
 
 /// (name, change). The changes of a step without a name are not shown.

@@ -104,6 +104,7 @@ fn chains(has_zones: bool) -> Vec<Chain> {
         chain("first", filter(NF_INET_PRE_ROUTING, -310), prerouting(has_zones)),
         chain("sent", filter(NF_INET_LOCAL_OUT, -310), output()),
         chain("answers", filter(NF_INET_PRE_ROUTING, -160), replies()),
+        chain("check_source", None, check_source()),
         chain("lead", nat(NF_INET_PRE_ROUTING, -110), dnat()),
         chain("lead_own", nat(NF_INET_LOCAL_OUT, -110), dnat_of_host()),
         chain("in_clear", None, vec![unencrypted.drop()]),
@@ -271,8 +272,22 @@ fn dnat() -> Vec<RuleBuilder> {
     ];
     rules.extend(to_virtual_ips(|| from(BRIDGES)));
     rules.push(rule().in_set(&[INPUT], "internal").accept());
+    rules.push(is_to_this_node(rule().in_set(&PORT, "limited_ports")).jump("check_source"));
     rules.extend(to_published_ports());
     rules
+}
+
+/// For published ports with allowed sources. The node's own programs do not pass this chain.
+fn check_source() -> Vec<RuleBuilder> {
+    let client = [PROTOCOL, DESTINATION_PORT, SOURCE];
+    vec![
+        from(BRIDGES).not_in_set(&PORT, "open_to_containers").drop(),
+        rule().not(INPUT, BRIDGES).not_in_set(&client, "allowed_sources").drop(),
+    ]
+}
+
+fn is_to_this_node(rule: RuleBuilder) -> RuleBuilder {
+    rule.is(DESTINATION_TYPE, &LOCAL).not_in_set(&[DESTINATION], "virtual_ips")
 }
 
 fn dnat_of_host() -> Vec<RuleBuilder> {
@@ -294,7 +309,7 @@ fn to_virtual_ips(begin: impl Fn() -> RuleBuilder) -> [RuleBuilder; 2] {
 
 fn to_published_ports() -> [RuleBuilder; 2] {
     let dnat = |rule: RuleBuilder, selection| {
-        let rule = rule.is(DESTINATION_TYPE, &LOCAL).not_in_set(&[DESTINATION], "virtual_ips");
+        let rule = is_to_this_node(rule);
         rule.select_target(&PORT, selection, "ports").mark_connection(LOCAL_INGRESS_MARK).dnat(true)
     };
     [
@@ -347,6 +362,9 @@ fn from_nodes() -> Vec<RuleBuilder> {
         // For nodes that are not on this network, and for machines on the local network that forge
         // a tunnel packet with their own address inside.
         rule().in_set(&[DESTINATION, PROTOCOL, DESTINATION_PORT], "published").accept(),
+        rule()
+            .in_set(&[DESTINATION, PROTOCOL, DESTINATION_PORT, SOURCE], "limited_targets")
+            .accept(),
         rule().drop(),
     ]
 }

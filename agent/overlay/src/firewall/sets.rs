@@ -101,6 +101,20 @@ pub(super) fn all() -> Vec<KernelSet> {
             let (protocol, port) = port_of(it.key.get(4..)?)?;
             Some(Element::PublishedTarget(address(&it.key)?, protocol, port))
         }),
+        of(
+            Set { has_ranges: true, ..set("limited_targets", &[IPV4, PROTOCOL, PORT, IPV4]) },
+            |it| {
+                let task = address(&it.key)?;
+                let (protocol, port) = port_of(it.key.get(4..)?)?;
+                Some(Element::LimitedTarget { task, protocol, port, source: subnet(it, 12)? })
+            },
+        ),
+        ports("limited_ports", Element::LimitedPort),
+        of(Set { has_ranges: true, ..set("allowed_sources", &[PROTOCOL, PORT, IPV4]) }, |it| {
+            let (protocol, port) = port_of(&it.key)?;
+            Some(Element::AllowedSource(protocol, port, subnet(it, 8)?))
+        }),
+        ports("open_to_containers", Element::OpenToContainers),
         addresses("sticky", |it| Element::Sticky(Frontend::Address(it))),
         ports("sticky_ports", |protocol, it| Element::Sticky(Frontend::Port(protocol, it))),
         addresses("held", |it| Element::Dropped(Frontend::Address(it))),
@@ -179,6 +193,15 @@ pub(super) fn encode(element: &Element) -> (&'static str, SetElement) {
         Element::PublishedTarget(address, protocol, it) => {
             ("published", key([ipv4(address).key, port(*protocol, *it).key].concat()))
         }
+        Element::LimitedTarget { task, protocol, port: number, source } => {
+            let target = [ipv4(task).key, port(*protocol, *number).key].concat();
+            ("limited_targets", range(&target, *source))
+        }
+        Element::LimitedPort(protocol, it) => ("limited_ports", port(*protocol, *it)),
+        Element::AllowedSource(protocol, it, source) => {
+            ("allowed_sources", range(&port(*protocol, *it).key, *source))
+        }
+        Element::OpenToContainers(protocol, it) => ("open_to_containers", port(*protocol, *it)),
         Element::Origin(mac, number) => {
             let mark = INGRESS_NODE_MARK | u32::from(*number);
             ("origins", SetElement { value: Some(mark.to_ne_bytes().to_vec()), ..key(mac.0) })

@@ -172,6 +172,18 @@ impl Lab {
         lab
     }
 
+    /// Sets the allowed sources of all published ports.
+    pub(crate) fn allow_only(&mut self, sources: &[&str]) {
+        let sources: Vec<Subnet> = sources.iter().map(|it| it.parse().expect("a subnet")).collect();
+        for machine in &mut self.machines {
+            let services = machine.view.map.services.values_mut();
+            for port in services.flat_map(|it| &mut Arc::make_mut(it).ports) {
+                port.allowed_sources.clone_from(&sources);
+            }
+            machine.program();
+        }
+    }
+
     /// Connects a machine or the client to the switch a second time, as with Wi-Fi or a VPN.
     pub(crate) fn add_device(&mut self, at: &str, address: Ipv4Addr) {
         let namespace = self.namespace(at);
@@ -453,6 +465,7 @@ fn map(machines: &[Machine]) -> NetworkMap {
             protocol,
             target: 80,
             network: *network,
+            allowed_sources: Vec::new(),
         };
         let service = MappedService {
             name: name.parse().expect("a name"),

@@ -3,7 +3,7 @@
 use super::options::{Options, any};
 use super::{Invalid, choices::choice, headings, invalid};
 use clap::Args;
-use common::network::{EndpointMode, Port, PortMode, Protocol};
+use common::network::{EndpointMode, Port, PortMode, Protocol, Subnet};
 use common::service::ServiceSpec;
 
 /// Maximum number of ports in the range of one flag.
@@ -17,7 +17,8 @@ struct Published(Vec<Port>);
 #[derive(Debug, Args)]
 #[command(next_help_heading = headings::NETWORKING)]
 pub(crate) struct PublishFlags {
-    /// Port to publish, such as 8080:80, 53:53/udp or published=80,target=80,mode=host
+    /// Port to publish, such as 8080:80, 53:53/udp or published=80,target=80,mode=host. It bypasses
+    /// the nodes' firewalls: limit its clients with published=80,target=80,allow-from=10.0.0.0/24
     #[arg(long = "publish", short, value_name = "PORT", value_parser = parse_publish)]
     ports: Vec<Published>,
     #[command(flatten)]
@@ -70,7 +71,14 @@ impl PublishUpdateFlags {
         };
         spec.ports.retain(|port| !self.ports_removed.iter().any(|it| is_selected(port, it)));
         for port in self.ports_added.iter().flat_map(|it| &it.0) {
-            if !spec.ports.contains(port) {
+            // New allowed sources replace the old ones. To remove the limit, remove the port first.
+            let is_replaced = |old: &Port| {
+                *old == Port { allowed_sources: old.allowed_sources.clone(), ..port.clone() }
+            };
+            let old = spec.ports.iter_mut().find(|it| is_replaced(it));
+            if let Some(old) = old.filter(|_| !port.allowed_sources.is_empty()) {
+                old.clone_from(port);
+            } else if !spec.ports.contains(port) {
                 spec.ports.push(port.clone());
             }
         }
@@ -103,7 +111,7 @@ fn short(text: &str) -> Result<Vec<Port>, Invalid> {
             ));
         }
     };
-    pair_up(published, target, (protocol, PortMode::Ingress))
+    pair_up(published, target, protocol)
 }
 
 fn long(text: &str) -> Result<Vec<Port>, Invalid> {
@@ -113,9 +121,13 @@ fn long(text: &str) -> Result<Vec<Port>, Invalid> {
     let protocol = options.take("protocol", parse_protocol)?.unwrap_or(Protocol::Tcp);
     let modes = choice(&[("host", PortMode::Host), ("ingress", PortMode::Ingress)]);
     let mode = options.take("mode", modes)?.unwrap_or(PortMode::Ingress);
-    options.finish(": expected published, target, protocol or mode")?;
+    let allowed_sources = options.take_all("allow-from", Subnet::parse_subnet_or_address)?;
+    options.finish(": expected published, target, protocol, mode or allow-from")?;
+
     let Some(target) = target else { return invalid("target=PORT is missing") };
-    pair_up(published.as_deref(), &target, (protocol, mode))
+    let ports = pair_up(published.as_deref(), &target, protocol)?;
+    let complete = |port| Port { mode, allowed_sources: allowed_sources.clone(), ..port };
+    Ok(ports.into_iter().map(complete).collect())
 }
 
 fn parse_protocol(text: &str) -> Result<Protocol, Invalid> {
@@ -125,7 +137,7 @@ fn parse_protocol(text: &str) -> Result<Protocol, Invalid> {
 fn pair_up(
     published: Option<&str>,
     target: &str,
-    (protocol, mode): (Protocol, PortMode),
+    protocol: Protocol,
 ) -> Result<Vec<Port>, Invalid> {
     let (first, last) = range(target)?;
     let published = published.map(range).transpose()?;
@@ -143,8 +155,9 @@ fn pair_up(
         target: first + offset,
         published: published.map(|(from, _)| from + offset),
         protocol,
-        mode,
+        mode: PortMode::Ingress,
         host_ip: None,
+        allowed_sources: Vec::new(),
     };
     Ok((0..=last - first).map(port).collect())
 }
@@ -169,6 +182,7 @@ mod tests {
             protocol: Protocol::Tcp,
             mode: PortMode::Ingress,
             host_ip: None,
+            allowed_sources: Vec::new(),
         }
     }
 
@@ -176,7 +190,10 @@ mod tests {
     fn short_and_long_forms() {
         let host = Port { mode: PortMode::Host, ..port(8080, 80) };
         let udp = Port { protocol: Protocol::Udp, ..port(53, 53) };
+        let sources = ["10.0.0.0/8", "192.168.1.5/32"].map(|it| it.parse().unwrap());
+        let limited = Port { allowed_sources: sources.into(), ..port(0, 80) };
         for (text, expected) in [
+            ("target=80,allow-from=10.0.0.0/8,allow-from=192.168.1.5", vec![limited]),
             ("8080:80", vec![port(8080, 80)]),
             ("80", vec![port(0, 80)]),
             ("53:53/UDP", vec![udp]),
@@ -203,6 +220,7 @@ mod tests {
             ("published=80", "target=PORT is missing"),
             ("target=80,mode=vip", "mode: expected host or ingress"),
             ("target=80,target=81", "`target` is given twice"),
+            ("target=80,allow-from=", "allow-from: `` is not a subnet"),
             ("target=80,ip=1", "unknown option `ip`"),
         ] {
             let error = parse_publish(text).expect_err(text).to_string();

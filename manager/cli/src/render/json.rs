@@ -1,5 +1,6 @@
 //! JSON objects in Docker's format and readable pages, built from tables with one line per value.
 
+use common::network::Subnet;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -90,6 +91,12 @@ macro_rules! values {
 values! { bool f64 i64 u16 u32 u64 &str String }
 
 impl ToJson for IpAddr {
+    fn json(&self) -> Json {
+        self.to_string().json()
+    }
+}
+
+impl ToJson for Subnet {
     fn json(&self) -> Json {
         self.to_string().json()
     }

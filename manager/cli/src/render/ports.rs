@@ -2,7 +2,7 @@
 
 use common::network::{Port, PortMode};
 
-/// `*:8000-8001->80-81/tcp, *:53->53/udp`: consecutive ports are shown as a range.
+/// `*:8000-8001->80-81/tcp, *:53->53/udp from 10.0.0.0/8`: consecutive ports are shown as a range.
 pub(super) fn format_ports(ports: &[Port], mode: PortMode) -> String {
     let mut ports: Vec<&Port> = ports.iter().filter(|it| it.mode == mode).collect();
     ports.sort_by_key(|it| (it.protocol, it.host_ip, it.published, it.target));
@@ -13,7 +13,10 @@ pub(super) fn format_ports(ports: &[Port], mode: PortMode) -> String {
 fn follows(one: &Port, next: &Port) -> bool {
     let is_next_target = one.target.checked_add(1) == Some(next.target);
     let is_next = one.published.is_some_and(|it| it.checked_add(1) == next.published);
-    is_next && is_next_target && (one.protocol, one.host_ip) == (next.protocol, next.host_ip)
+    let is_alike = one.protocol == next.protocol
+        && one.host_ip == next.host_ip
+        && one.allowed_sources == next.allowed_sources;
+    is_next && is_next_target && is_alike
 }
 
 fn range(ports: &[&Port]) -> String {
@@ -29,11 +32,14 @@ fn range(ports: &[&Port]) -> String {
         Some(std::net::IpAddr::V4(ip)) => ip.to_string(),
         Some(std::net::IpAddr::V6(ip)) => format!("[{ip}]"),
     };
-    match first.published.zip(last.published) {
+    let mapping = match first.published.zip(last.published) {
         Some((first, last)) => format!("{address}:{}->{target}/{protocol}", numbers(first, last)),
         // The published port is not yet assigned.
         None => format!("{target}/{protocol}"),
-    }
+    };
+
+    let sources: Vec<String> = first.allowed_sources.iter().map(ToString::to_string).collect();
+    if sources.is_empty() { mapping } else { format!("{mapping} from {}", sources.join(" ")) }
 }
 
 #[cfg(test)]
@@ -49,11 +55,14 @@ mod tests {
             protocol: Protocol::Tcp,
             mode: PortMode::Ingress,
             host_ip: None,
+            allowed_sources: Vec::new(),
         };
         let udp = Port { protocol: Protocol::Udp, ..port(53, 53) };
         let host = Port { mode: PortMode::Host, ..port(9, 9) };
         let here = Port { host_ip: Some([127, 0, 0, 1].into()), ..port(82, 82) };
+        let limited = Port { allowed_sources: vec!["10.0.0.0/8".parse().unwrap()], ..port(82, 82) };
         for (ports, expected) in [
+            (vec![port(81, 81), limited], "*:81->81/tcp, *:82->82/tcp from 10.0.0.0/8"),
             (vec![], ""),
             (vec![port(8000, 80)], "*:8000->80/tcp"),
             (vec![port(81, 81), udp.clone(), port(80, 80)], "*:80-81->80-81/tcp, *:53->53/udp"),

@@ -53,7 +53,14 @@ fn service(id: u64, name: &str, mode: Mode, task: TaskSpec) -> ServiceView {
 }
 
 fn port(published: u16, mode: PortMode) -> Port {
-    Port { target: 80, published: Some(published), protocol: Protocol::Tcp, mode, host_ip: None }
+    Port {
+        target: 80,
+        published: Some(published),
+        protocol: Protocol::Tcp,
+        mode,
+        host_ip: None,
+        allowed_sources: Vec::new(),
+    }
 }
 
 fn networks() -> BTreeMap<String, Attachment> {
@@ -131,7 +138,11 @@ pub(crate) fn odd_service() -> ServiceView {
     spec.rollback.order = UpdateOrder::StartFirst;
     spec.endpoint = EndpointMode::DnsRoundRobin;
     let here = Some([127, 0, 0, 1].into());
-    spec.ports = vec![Port { host_ip: here, published: None, ..port(53, PortMode::Host) }];
+    let allowed_sources = vec!["192.168.1.0/24".parse().expect("a subnet")];
+    spec.ports = vec![
+        Port { host_ip: here, published: None, ..port(53, PortMode::Host) },
+        Port { allowed_sources, ..port(8443, PortMode::Ingress) },
+    ];
     let task = Arc::make_mut(&mut spec.task);
     task.spread = words("node.labels.zone engine.labels.rack");
     task.pids_max = Some(50);

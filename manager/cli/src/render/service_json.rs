@@ -169,6 +169,7 @@ fn port(port: &Port) -> Object {
         ("PublishedPort", &port.published),
         ("PublishMode", &port.mode.as_str()),
         ("HostIP", &port.host_ip),
+        ("AllowFrom", &port.allowed_sources),
     ])
 }
 

@@ -175,6 +175,7 @@ fn port(port: &Port) -> String {
         (" Target Port", &port.target),
         ("  Published Port", &port.published),
         ("  Host IP", &port.host_ip),
+        ("  Allow From", &port.allowed_sources),
         ("  Protocol", &port.protocol.as_str()),
         ("  Publish Mode", &port.mode.as_str()),
     ])

@@ -82,6 +82,10 @@ impl Difference {
 
     /// The key of a service's field in Compose files.
     pub(super) fn compose_key(&self) -> String {
+        if self.path.starts_with("ports[") {
+            return self.path.replace("allowed_sources", "x-allow-from");
+        }
+
         let key = COMPOSE_KEYS.iter().find_map(|(field, key)| {
             let rest = self.path.strip_prefix(field)?;
             (rest.is_empty() || rest.starts_with(['.', '['])).then(|| format!("{key}{rest}"))
@@ -230,6 +234,7 @@ mod tests {
         new.mode = Mode::Replicated { replicas: 5 };
         new.labels.insert("c".to_owned(), "of the service".to_owned());
         new.update.failure_ratio_max = Ratio(250_000);
+        new.ports[0].allowed_sources = vec!["10.0.0.0/8".parse().expect("a subnet")];
         let task = Arc::make_mut(&mut new.task);
         task.limits.cpu_nanos *= 2;
         task.limits.memory_bytes *= 2;
@@ -247,6 +252,7 @@ mod tests {
             deploy.resources.limits.cpus: 0.5 -> 1
             deploy.resources.limits.memory: 64MiB -> 128MiB
             deploy.replicas: 3 -> 5
+            ports[0].x-allow-from[0]: (none) -> 10.0.0.0/8
             secrets[password]: content -> new content
             deploy.update_config.max_failure_ratio: 0 -> 0.25"#]]
         .assert_eq(&lines.join("\n"));

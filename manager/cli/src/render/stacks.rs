@@ -2,8 +2,10 @@
 
 use super::json_lines;
 use super::output::{Column, List};
+use super::ports::format_ports;
 use super::spec_diff::{Difference, differences};
 use crate::args::format::Format;
+use common::network::PortMode;
 use common::stack::{NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan};
 use proto::v1;
 use serde_json::{Value, json};
@@ -81,6 +83,10 @@ fn service_lines(plan: &ServicePlan) -> Vec<String> {
         PlannedAction::Create { spec } => {
             first += &format!(": {}", spec.task.container.image.as_given());
             details.extend(spec.task.constraints.iter().map(|it| format!("constraint: {it}")));
+
+            if spec.ports.iter().any(|it| !it.allowed_sources.is_empty()) {
+                details.push(format!("ports: {}", format_ports(&spec.ports, PortMode::Ingress)));
+            }
         }
         PlannedAction::Update { old, new, replaced } => {
             let changes = differences(old, new);

@@ -3,7 +3,7 @@
 use super::fields::Fields;
 use crate::model::{Link, ServiceNetwork};
 use crate::problem::{Fault, quote};
-use common::network::{Attachment, ExposedPort, Port, PortMode, Protocol};
+use common::network::{Attachment, ExposedPort, Port, PortMode, Protocol, Subnet};
 
 pub(super) fn network(fields: &Fields<'_>) -> ServiceNetwork {
     let mut networks = fields.each("networks", |_, it| Some(attachment(it)));
@@ -72,6 +72,7 @@ pub(super) fn port(fields: &Fields<'_>) -> Option<Port> {
         protocol: fields.choice("protocol", Protocol::VALUES).unwrap_or(Protocol::Tcp),
         mode: fields.choice("mode", PortMode::VALUES).unwrap_or(PortMode::Ingress),
         host_ip: fields.address("host_ip"),
+        allowed_sources: allowed_sources(fields),
     };
     // A port bound to one IP address, such as 127.0.0.1, must not be open on every node.
     if let Some(address) = port.bind_address()
@@ -86,6 +87,19 @@ pub(super) fn port(fields: &Fields<'_>) -> Option<Port> {
         port.mode = PortMode::Host;
     }
     Some(port)
+}
+
+fn allowed_sources(fields: &Fields<'_>) -> Vec<Subnet> {
+    const KEY: &str = "x-allow-from";
+
+    // An empty list reads as if it closed the port.
+    if fields.node(KEY).and_then(|it| it.as_list()).is_some_and(<[_]>::is_empty) {
+        let fault = Fault::new(fields.at(KEY), format!("`{KEY}` is empty"));
+        fields.report.error(fault.hint("list the subnets, or remove the key to allow all clients"));
+    }
+
+    fields
+        .parsed_list(KEY, |text| Subnet::parse_subnet_or_address(text).map_err(|it| it.to_string()))
 }
 
 /// Parses `80` or `80-90/udp`.

@@ -109,6 +109,7 @@ pub(super) static SERVICE: Object = Object {
         ("use_api_socket", Refused("bind-mount /var/run/docker.sock instead")),
         ("volume_driver", Refused("set `driver` under the top-level `volumes`")),
         ("volumes_from", Refused("list the volumes under `volumes` in both services")),
+        ("x-allow-from", Refused("set it in an item of `ports`, beside `target` and `published`")),
     ],
 };
 
@@ -163,7 +164,7 @@ static ATTACHMENT: Object = object("the network of a service").with(&[
 ]);
 
 static PORT: Object = object("a port").with(&[
-    ("target published host_ip protocol mode", Value),
+    ("target published host_ip protocol mode x-allow-from", Value),
     ("app_protocol", Ignored("traffic is forwarded unchanged for all protocols")),
     ("name", Ignored("it is only a description")),
 ]);

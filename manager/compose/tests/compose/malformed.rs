@@ -49,6 +49,21 @@ const CASES: &[(&str, &str, &str)] = &[
         "compose.yml:1:26: unknown key `enviroment` in a service; did you mean `environment`?",
     ),
     (
+        "no allowed sources",
+        "services: {a: {image: a, ports: [{target: 80, x-allow-from: []}]}}",
+        "compose.yml:1:61: `x-allow-from` is empty; list the subnets, or remove the key to allow all clients",
+    ),
+    (
+        "a bad allowed source",
+        "services: {a: {image: a, ports: [{target: 80, x-allow-from: [lan]}]}}",
+        "compose.yml:1:62: `lan` is not a subnet such as 10.1.0.0/16",
+    ),
+    (
+        "allowed sources beside the ports",
+        "services: {a: {image: a, x-allow-from: [10.0.0.0/8]}}",
+        "compose.yml:1:26: `x-allow-from` is not supported: set it in an item of `ports`, beside `target` and `published`",
+    ),
+    (
         "an unknown top key",
         "servces: {a: {image: a}}",
         "compose.yml:1:1: unknown key `servces` in a compose file; did you mean `services`?",

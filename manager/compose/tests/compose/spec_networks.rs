@@ -63,6 +63,17 @@ fn networks_and_ports() {
 }
 
 #[test]
+fn allowed_sources() {
+    check(
+        &["ports: [{target: 80, published: 81, x-allow-from: [10.0.0.0/8, 192.168.1.5]}]"],
+        expect![[r#"
+            ports: [{target: 80, published: 81, x-allow-from: [10.0.0.0/8, 192.168.1.5]}]
+              ports = [{"allowed_sources":["10.0.0.0/8","192.168.1.5/32"],"host_ip":null,"mode":"Ingress","protocol":"Tcp","published":81,"target":80}]
+        "#]],
+    );
+}
+
+#[test]
 fn enabling_ipv6_causes_a_warning() {
     let warning = "IPv6 is not supported yet: the setting is stored, and tasks get IPv4 addresses";
     for (network, expected) in [("{}", vec![]), ("{enable_ipv6: true}", vec![warning])] {

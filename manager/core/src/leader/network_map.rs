@@ -159,10 +159,12 @@ fn segment(state: &State, id: NetworkId) -> Option<Segment> {
     let mut blocks = allocation.blocks.clone();
     // Fixed addresses are on the nodes of their tasks. During an update the old task keeps the
     // address until its replacement is started.
-    blocks.extend(state.fixed_holders(id).into_iter().filter_map(|(address, task)| {
-        let prefix_bits = if address.is_ipv4() { 32 } else { 128 };
-        Some((Subnet::new(address, prefix_bits)?, task.placement.node()?))
-    }));
+    blocks.extend(
+        state
+            .fixed_holders(id)
+            .into_iter()
+            .filter_map(|(address, task)| Some((Subnet::single(address), task.placement.node()?))),
+    );
     Some(Segment {
         name: spec.name.clone(),
         subnet: allocation.subnet,
@@ -243,6 +245,7 @@ fn ports(state: &State, service: &Service, tasks: &[MappedTask]) -> Vec<Publishe
         protocol: port.protocol,
         target: port.target,
         network,
+        allowed_sources: port.allowed_sources.clone(),
     });
     ports.collect::<BTreeSet<PublishedPort>>().into_iter().collect()
 }

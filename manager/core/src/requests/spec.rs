@@ -216,6 +216,8 @@ fn check_ports(spec: &ServiceSpec) -> Checked {
              publish it in mode host, or leave the address out"
         ));
     }
+    spec.ports.iter().try_for_each(check_allowed_sources)?;
+
     let mut taken = BTreeSet::new();
     let key = |it: &Port| it.published.map(|port| (port, it.protocol, it.bind_address()));
     match spec.ports.iter().filter_map(key).find(|it| !taken.insert(*it)) {
@@ -224,6 +226,32 @@ fn check_ports(spec: &ServiceSpec) -> Checked {
         }
         None => Ok(()),
     }
+}
+
+fn check_allowed_sources(port: &Port) -> Checked {
+    /// Each of them becomes a firewall entry on every node.
+    const SOURCES_MAX: usize = 64;
+
+    let Port { target, allowed_sources, .. } = port;
+    if port.mode == PortMode::Host && !allowed_sources.is_empty() {
+        return Err(format!(
+            "port {target} cannot be limited to source networks in mode host, because Docker Engine \
+             opens it, also for IPv6 and while skep's firewall rules are missing: use mode \
+             ingress without a host address, which keeps the client's address too"
+        ));
+    }
+    if let Some(subnet) = allowed_sources.iter().find(|it| it.first().is_ipv6()) {
+        return Err(format!(
+            "published ports accept no IPv6 connections: remove {subnet} from the allowed sources \
+             of port {target}"
+        ));
+    }
+    if allowed_sources.len() > SOURCES_MAX {
+        return Err(format!(
+            "port {target} has more than {SOURCES_MAX} allowed sources: use larger subnets"
+        ));
+    }
+    Ok(())
 }
 
 /// A fixed address requires a service with a single task.

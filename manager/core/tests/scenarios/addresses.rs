@@ -188,7 +188,7 @@ fn service(text: &str, networks: &[&str], replicas: u32) -> ServiceSpec {
 
 fn publishing(spec: ServiceSpec, published: Option<u16>) -> ServiceSpec {
     let (protocol, mode, host_ip) = (Protocol::Tcp, PortMode::Ingress, None);
-    let port = Port { target: 80, published, protocol, mode, host_ip };
+    let port = Port { target: 80, published, protocol, mode, host_ip, allowed_sources: Vec::new() };
     ServiceSpec { ports: vec![port], ..spec }
 }
 

@@ -318,6 +318,7 @@ fn published(text: &str, ports: &[(u16, PortMode)]) -> ServiceSpec {
         protocol: Protocol::Tcp,
         mode: *mode,
         host_ip: None,
+        allowed_sources: Vec::new(),
     };
     ServiceSpec { ports: ports.iter().map(port).collect(), ..service(text, &[]) }
 }

@@ -72,7 +72,7 @@ fn connect(world: &mut World, number: u64, task: &mut TaskSpec) -> (Vec<Port>, E
     }
     let published = [None, Some(8_000 + number as u16 / 2)][world.rng.below(2) as usize];
     let (protocol, mode, host_ip) = (Protocol::Tcp, PortMode::Ingress, None);
-    let port = Port { target: 80, published, protocol, mode, host_ip };
+    let port = Port { target: 80, published, protocol, mode, host_ip, allowed_sources: Vec::new() };
     let ports = if world.one_in(3) { vec![port] } else { Vec::new() };
     (ports, EndpointMode::VirtualIp)
 }

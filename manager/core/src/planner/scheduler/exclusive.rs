@@ -96,6 +96,7 @@ mod tests {
             protocol: Protocol::Tcp,
             mode: PortMode::Host,
             host_ip: host_ip.parse().ok(),
+            allowed_sources: Vec::new(),
         }
     }
 

@@ -41,7 +41,14 @@ fn task(spec: &mut ServiceSpec) -> &mut TaskSpec {
 }
 
 fn port(published: u16, mode: PortMode) -> Port {
-    Port { target: 80, published: Some(published), protocol: Protocol::Tcp, mode, host_ip: None }
+    Port {
+        target: 80,
+        published: Some(published),
+        protocol: Protocol::Tcp,
+        mode,
+        host_ip: None,
+        allowed_sources: Vec::new(),
+    }
 }
 
 #[test]
@@ -74,7 +81,15 @@ fn ports() {
     let any = || Port { published: None, ..port(80, PortMode::Ingress) };
     let local = || Port { host_ip: Some([127, 0, 0, 1].into()), ..port(80, PortMode::Host) };
     let on = |ip: [u8; 4]| Port { host_ip: Some(ip.into()), ..port(80, PortMode::Ingress) };
+    let limited = |mode, source: &str, count| Port {
+        allowed_sources: vec![source.parse().expect("a subnet"); count],
+        ..port(80, mode)
+    };
     let cases = [
+        (EndpointMode::VirtualIp, vec![limited(ingress, "10.0.0.0/8", 64)], ""),
+        (EndpointMode::VirtualIp, vec![limited(ingress, "10.0.0.0/8", 65)], "use larger subnets"),
+        (EndpointMode::VirtualIp, vec![limited(ingress, "fd00::/8", 1)], "remove fd00::/8"),
+        (EndpointMode::VirtualIp, vec![limited(host, "10.0.0.0/8", 1)], "use mode ingress"),
         (EndpointMode::VirtualIp, vec![port(80, ingress), udp(), any(), any(), local()], ""),
         (
             EndpointMode::VirtualIp,

@@ -26,7 +26,14 @@ pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
     if let Some(published) = number("port") {
         let published = u16::try_from(published).ok();
         let (protocol, mode, host_ip) = (Protocol::Tcp, PortMode::Ingress, None);
-        spec.ports = vec![Port { target: 80, published, protocol, mode, host_ip }];
+        spec.ports = vec![Port {
+            target: 80,
+            published,
+            protocol,
+            mode,
+            host_ip,
+            allowed_sources: Vec::new(),
+        }];
     }
     if let Some(stack) = get("stack") {
         spec.stack = Some(stack.parse().expect("a name"));

@@ -67,6 +67,17 @@ fn networks_and_ports() {
 }
 
 #[test]
+fn allowed_sources_replace_earlier_ones() {
+    check_after(
+        "--publish-rm 80 --publish-add published=9000,target=90,allow-from=10.0.0.0/8",
+        "--publish-add published=9000,target=90,allow-from=10.1.0.0/16",
+        expect![[r#"
+            - ports = [{"allowed_sources":["10.0.0.0/8"],"host_ip":null,"mode":"Ingress","protocol":"Tcp","published":9000,"target":90}]
+            + ports = [{"allowed_sources":["10.1.0.0/16"],"host_ip":null,"mode":"Ingress","protocol":"Tcp","published":9000,"target":90}]"#]],
+    );
+}
+
+#[test]
 fn configs_and_resources() {
     check("--secret-rm db-password --config-rm other", expect![""]);
     check_after(
