@@ -287,7 +287,12 @@ impl<C: ContainerEngine> Agent<C> {
                 self.executor.begin(&self.worker, node_name, task, operation);
             }
             Action::Report(report) => self.outbox.push(report),
-            Action::WaitForPort { task, id, ports } => self.executor.wait_for_port(task, id, ports),
+            Action::WaitForPort { task, id, ports } => {
+                let service = self.worker.assignment(task).map(|it| it.service);
+                let of_other_tasks = service.and_then(|it| self.networks.listening_ports(it));
+                self.executor.wait_for_port(task, id, ports, of_other_tasks.unwrap_or_default());
+            }
+            Action::WatchPorts { task, id, known } => self.executor.watch_ports(task, id, known),
             Action::Probe(probe) => self.executor.probe(probe),
             // If the queue is full, a listing is already requested.
             Action::List => drop(self.engine.requests.try_send(EngineRequest::List)),

@@ -120,8 +120,7 @@ impl FromStr for Constraint {
         if key == Key::Attribute(Attribute::Role) && !matches!(&*value, "manager" | "worker") {
             return Err(BadConstraint::NotARole(value));
         }
-        if key == Key::Attribute(Attribute::Ip)
-            && Subnet::parse_subnet_or_address(&value).is_err()
+        if key == Key::Attribute(Attribute::Ip) && Subnet::parse_subnet_or_address(&value).is_err()
         {
             return Err(BadConstraint::NotAnAddress(value));
         }

@@ -14,7 +14,7 @@ pub use subnet::{BadSubnet, Subnet};
 use crate::id::NetworkId;
 use crate::name::Name;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 /// The network of services that publish ports but are on no other network with outside access.
@@ -71,6 +71,22 @@ pub struct ExposedPort {
     pub first: u16,
     pub last: u16,
     pub protocol: Protocol,
+}
+
+/// The ports on which a task accepts connections from other containers.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct ListeningPorts {
+    pub tcp: BTreeSet<u16>,
+}
+
+impl ListeningPorts {
+    /// Every node gets them with the network map.
+    const COUNT_MAX: usize = 16;
+
+    /// Keeps only the lowest ports if there are many.
+    pub fn new(tcp: BTreeSet<u16>) -> ListeningPorts {
+        ListeningPorts { tcp: tcp.into_iter().take(Self::COUNT_MAX).collect() }
+    }
 }
 
 string_enum! {

@@ -1,6 +1,7 @@
 //! Tasks: each runs one container once.
 
 use crate::id::{NetworkId, NodeId, ServiceId, TaskId, Version};
+use crate::network::ListeningPorts;
 use crate::time::{Stamp, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -131,15 +132,18 @@ pub struct Observation {
     /// Progress for display, such as `pulling redis:7 (12 of 30 MiB)`. Never stored.
     #[serde(default)]
     pub message: String,
+    /// Of a running task without a health check or published ports. `None`: unknown. Never stored.
+    #[serde(skip)]
+    pub listening_ports: Option<ListeningPorts>,
 }
 
 impl Observation {
     pub fn of(state: TaskState) -> Observation {
-        Observation { state, failure: None, message: String::new() }
+        Observation { state, failure: None, message: String::new(), listening_ports: None }
     }
 
     pub fn failed(state: TaskState, failure: Failure) -> Observation {
-        Observation { state, failure: Some(failure), message: String::new() }
+        Observation { failure: Some(failure), ..Observation::of(state) }
     }
 }
 

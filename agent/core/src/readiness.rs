@@ -1,5 +1,9 @@
 //! Readiness of tasks without a health check: an application gets connections once it listens.
+//!
+//! If a service publishes no port, the agents report where its tasks listen. The leader puts that
+//! into the network map, and new tasks wait for the same ports.
 
+use common::network::ListeningPorts;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -8,33 +12,82 @@ const PUBLISHED_LIMIT: Duration = Duration::from_secs(10);
 const EXPOSED_LIMIT: Duration = Duration::from_secs(5);
 /// How long the other published ports are waited for if one is open: some may be unused.
 const ALL_PUBLISHED_LIMIT: Duration = Duration::from_secs(2);
+/// Longer, because other tasks have shown that the application opens these ports.
+const OTHER_TASKS_LIMIT: Duration = Duration::from_secs(30);
+/// How long the ports of other tasks are waited for if another one is open: an update may have
+/// changed the port.
+const CHANGED_PORT_LIMIT: Duration = Duration::from_secs(2);
+/// For how long a running task is watched for new ports.
+const WATCH_LIMIT: Duration = Duration::from_secs(120);
+const WATCH_PAUSE_MIN: Duration = Duration::from_millis(100);
+/// A watch ends after so many changes, because some programs open new ports all the time.
+pub(crate) const WATCH_CHANGES_MAX: u8 = 8;
+/// The kernel assigns ports from here on to programs that ask for any port.
+const EPHEMERAL_MIN: u16 = 32_768;
 const STATE_LISTEN: &str = "0A";
+
+/// What a new task has to listen on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ExpectedPorts {
+    Declared(DeclaredPorts),
+    OfOtherTasks(ListeningPorts),
+}
 
 /// A task is ready when it listens on all published ports, or else on one of the exposed ports:
 /// images expose optional ones too.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ExpectedPorts {
+pub struct DeclaredPorts {
     ports: BTreeSet<u16>,
     /// After this time, one of the ports is enough.
     all_limit: Duration,
-    /// After this time, the task counts as ready anyway.
-    pub limit: Duration,
+    limit: Duration,
 }
 
 impl ExpectedPorts {
     /// `None`: the task is ready at once.
-    pub fn new(published: &[u16], exposed: &[u16]) -> Option<ExpectedPorts> {
-        let (ports, all_limit, limit) = match (published, exposed) {
-            ([], []) => return None,
-            ([], _) => (exposed, Duration::ZERO, EXPOSED_LIMIT),
-            _ => (published, ALL_PUBLISHED_LIMIT, PUBLISHED_LIMIT),
+    pub fn new(
+        published: &[u16],
+        exposed: &[u16],
+        of_other_tasks: ListeningPorts,
+    ) -> Option<ExpectedPorts> {
+        let declared = |ports: &[u16], all_limit, limit| {
+            let ports = ports.iter().copied().collect();
+            Some(ExpectedPorts::Declared(DeclaredPorts { ports, all_limit, limit }))
         };
-        Some(ExpectedPorts { ports: ports.iter().copied().collect(), all_limit, limit })
+        // A base image may expose a port that the application does not use.
+        let uses_exposed = exposed.iter().any(|it| of_other_tasks.tcp.contains(it));
+
+        if !published.is_empty() {
+            declared(published, ALL_PUBLISHED_LIMIT, PUBLISHED_LIMIT)
+        } else if !of_other_tasks.tcp.is_empty() && !uses_exposed {
+            Some(ExpectedPorts::OfOtherTasks(of_other_tasks))
+        } else if !exposed.is_empty() {
+            declared(exposed, Duration::ZERO, EXPOSED_LIMIT)
+        } else {
+            None
+        }
+    }
+
+    /// After this time, the task counts as ready anyway.
+    pub fn limit(&self) -> Duration {
+        match self {
+            ExpectedPorts::Declared(declared) => declared.limit,
+            ExpectedPorts::OfOtherTasks(_) => OTHER_TASKS_LIMIT,
+        }
     }
 
     /// `sockets`: the container's `/proc/net/tcp` and `tcp6`. Returns the remark for `service ps`,
     /// or `None` if the task is ready.
     pub fn check(&self, sockets: &str, waited: Duration) -> Option<String> {
+        match self {
+            ExpectedPorts::Declared(declared) => declared.check(sockets, waited),
+            ExpectedPorts::OfOtherTasks(expected) => compare(expected, sockets, waited),
+        }
+    }
+}
+
+impl DeclaredPorts {
+    fn check(&self, sockets: &str, waited: Duration) -> Option<String> {
         let found = sockets.lines().filter_map(listener).filter(|(_, it)| self.ports.contains(it));
         let found: BTreeSet<(bool, u16)> = found.collect();
         let closed = self.ports.iter().find(|it| !found.contains(&(false, **it)));
@@ -50,6 +103,48 @@ impl ExpectedPorts {
             )),
         }
     }
+}
+
+/// What to report about a running task. `None`: it has no port, but it may still be starting.
+pub fn ports_to_report(sockets: &str, watched: Duration) -> Option<ListeningPorts> {
+    Some(listening_ports(sockets)).filter(|it| !it.tcp.is_empty() || watched >= OTHER_TASKS_LIMIT)
+}
+
+/// When to read the sockets of a running task again. `None`: never, so that idle nodes stay idle.
+pub fn next_look_in(watched: Duration) -> Option<Duration> {
+    (watched < WATCH_LIMIT).then(|| (watched / 4).max(WATCH_PAUSE_MIN))
+}
+
+/// Like [`ExpectedPorts::check`], for the ports of other tasks.
+fn compare(expected: &ListeningPorts, sockets: &str, waited: Duration) -> Option<String> {
+    let wanted = comparable(expected);
+    let found = comparable(&listening_ports(sockets));
+
+    let has_other_port = found.iter().any(|it| !wanted.contains(it));
+    if has_other_port && waited >= CHANGED_PORT_LIMIT {
+        return None;
+    }
+
+    let (port, _) = expected.tcp.iter().zip(&wanted).find(|(_, it)| !found.contains(it))?;
+    Some(format!(
+        "port {port}, which other tasks use, was not open {} s after the start",
+        OTHER_TASKS_LIMIT.as_secs()
+    ))
+}
+
+/// Numbers high ports consecutively, so that only their count matters. The kernel may have chosen
+/// them, differently for each task. They cannot be ignored: gRPC servers use 50051.
+fn comparable(ports: &ListeningPorts) -> Vec<u16> {
+    let fixed = ports.tcp.range(..EPHEMERAL_MIN).copied();
+    let ephemeral_count = ports.tcp.range(EPHEMERAL_MIN..).count();
+    fixed.chain((EPHEMERAL_MIN..=u16::MAX).take(ephemeral_count)).collect()
+}
+
+/// Without loopback addresses, where Docker's DNS resolver listens in every container.
+fn listening_ports(sockets: &str) -> ListeningPorts {
+    let listeners = sockets.lines().filter_map(listener);
+    let reachable = listeners.filter(|(is_loopback, _)| !is_loopback);
+    ListeningPorts::new(reachable.map(|(_, port)| port).collect())
 }
 
 /// Whether a listening socket has a loopback address, and its port. Addresses consist of 32-bit
@@ -68,6 +163,69 @@ fn listener(line: &str) -> Option<(bool, u16)> {
 mod tests {
     use super::*;
 
+    /// Docker's DNS resolver.
+    const RESOLVER: &str = "0: 0B00007F:A1B2 0:0000 0A\n";
+
+    fn ports(tcp: &[u16]) -> ListeningPorts {
+        ListeningPorts::new(tcp.iter().copied().collect())
+    }
+
+    fn sockets(ports: &[u16]) -> String {
+        let lines = ports.iter().map(|it| format!("0: 00000000:{it:04X} 0:0000 0A\n"));
+        lines.chain([RESOLVER.to_owned()]).collect()
+    }
+
+    #[test]
+    fn a_task_waits_for_the_ports_of_other_tasks() {
+        /// The ports of other tasks, those of the new task, the seconds since its start, and
+        /// whether it is ready.
+        type Case = (&'static [u16], &'static [u16], u64, bool);
+        let cases: [Case; 11] = [
+            (&[4001], &[], 29, false),
+            (&[4001], &[4001], 0, true),
+            (&[4001, 9090], &[9090], 29, false),
+            // High ports may be random.
+            (&[4001, 41_000], &[4001, 39_000], 0, true),
+            (&[4001, 41_000], &[39_000], 29, false),
+            (&[50_051], &[], 29, false),
+            (&[41_000, 50_051], &[39_000], 29, false),
+            (&[41_000, 50_051], &[50_051, 52_000], 0, true),
+            // An update has changed the port.
+            (&[4001], &[4002], 1, false),
+            (&[4001], &[4002], 2, true),
+            (&[4001], &[50_051], 2, true),
+        ];
+        for (others, own, seconds, is_ready) in cases {
+            let expected = ExpectedPorts::new(&[], &[], ports(others)).unwrap();
+            let remark = expected.check(&sockets(own), Duration::from_secs(seconds));
+            assert_eq!(remark.is_none(), is_ready, "{others:?} {own:?} {seconds}: {remark:?}");
+        }
+    }
+
+    #[test]
+    fn the_ports_of_other_tasks_replace_only_unused_exposed_ones() {
+        let limit = |published: &[u16], exposed: &[u16]| {
+            ExpectedPorts::new(published, exposed, ports(&[4001])).unwrap().limit()
+        };
+        assert_eq!(limit(&[80], &[]), PUBLISHED_LIMIT);
+        assert_eq!(limit(&[], &[80, 4001]), EXPOSED_LIMIT);
+        assert_eq!(limit(&[], &[80]), OTHER_TASKS_LIMIT);
+    }
+
+    #[test]
+    fn a_task_without_ports_is_reported_only_when_it_had_time_to_start() {
+        assert_eq!(ports_to_report(&sockets(&[4001]), Duration::ZERO), Some(ports(&[4001])));
+        assert_eq!(ports_to_report(RESOLVER, Duration::ZERO), None);
+        assert_eq!(ports_to_report(RESOLVER, OTHER_TASKS_LIMIT), Some(ports(&[])));
+    }
+
+    #[test]
+    fn a_watch_ends_after_a_few_looks() {
+        let next = |watched: &Duration| Some(*watched + next_look_in(*watched)?);
+        let looks = std::iter::successors(Some(Duration::ZERO), next).take(100);
+        assert!(looks.count() < 40);
+    }
+
     #[test]
     fn only_reachable_listeners_count() {
         let closed = Some("port 80 or 443 was not open 10 s after the start");
@@ -80,19 +238,20 @@ mod tests {
             ("0: 00000000:0016 00000000:0000 0A", closed),
             ("0: 0200C00A:0050 0300C00A:9C40 01", closed),
         ] {
-            let ports = ExpectedPorts::new(&[80, 443], &[22]).unwrap();
-            assert_eq!(ports.check(sockets, ALL_PUBLISHED_LIMIT).as_deref(), expected, "{sockets}");
+            let expected_ports = ExpectedPorts::new(&[80, 443], &[22], ports(&[])).unwrap();
+            let remark = expected_ports.check(sockets, ALL_PUBLISHED_LIMIT);
+            assert_eq!(remark.as_deref(), expected, "{sockets}");
         }
-        assert_eq!(ExpectedPorts::new(&[], &[]), None);
+        assert_eq!(ExpectedPorts::new(&[], &[], ports(&[])), None);
     }
 
     #[test]
     fn at_first_all_published_ports_must_be_open() {
         let (metrics, web) = ("0: 00000000:2382 0:0000 0A\n", "1: 00000000:0050 0:0000 0A\n");
-        let published = ExpectedPorts::new(&[80, 9090], &[]).unwrap();
+        let published = ExpectedPorts::new(&[80, 9090], &[], ports(&[])).unwrap();
         assert!(published.check(metrics, Duration::ZERO).is_some());
         assert_eq!(published.check(&[metrics, web].concat(), Duration::ZERO), None);
-        let exposed = ExpectedPorts::new(&[], &[80, 9090]).unwrap();
+        let exposed = ExpectedPorts::new(&[], &[80, 9090], ports(&[])).unwrap();
         assert_eq!(exposed.check(metrics, Duration::ZERO), None);
     }
 }

@@ -14,6 +14,7 @@ use crate::task_machine::{
 };
 use common::TaskId;
 use common::assignment::{Assignment, AssignmentSet};
+use common::network::ListeningPorts;
 use common::task::{DesiredState, Observation, TaskState};
 use entry::{Entry, PortCheck};
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +51,11 @@ pub enum Input {
         task: TaskId,
         remark: Option<String>,
     },
+    /// The result of [`Action::WatchPorts`]. The watch is over if the ports have not changed.
+    PortsWatched {
+        task: TaskId,
+        ports: Option<ListeningPorts>,
+    },
     /// The result of a probe.
     Probed {
         task: TaskId,
@@ -67,11 +73,18 @@ pub enum Action {
     Report(TaskReport),
     /// At most one per task. It runs in parallel to the task's operations.
     Probe(Probe),
-    /// Wait until the container listens on one of these ports, or else on an exposed one.
+    /// Wait until the container listens: on these published ports, or else on those that
+    /// [`crate::readiness::ExpectedPorts`] selects.
     WaitForPort {
         task: TaskId,
         id: ContainerId,
         ports: Vec<u16>,
+    },
+    /// Wait for a while for the running container to listen on other ports than the known ones.
+    WatchPorts {
+        task: TaskId,
+        id: ContainerId,
+        known: Option<ListeningPorts>,
     },
     /// List the containers now: the state of a task is uncertain.
     List,
@@ -148,6 +161,12 @@ impl Worker {
             Input::PortChecked { task, remark } => {
                 if let Some(entry) = self.tasks.get_mut(&task) {
                     entry.port = PortCheck::Done { remark };
+                }
+                self.reconcile(BTreeSet::from([task]), &mut actions);
+            }
+            Input::PortsWatched { task, ports } => {
+                if let Some(entry) = self.tasks.get_mut(&task) {
+                    entry.ports_watched(ports);
                 }
                 self.reconcile(BTreeSet::from([task]), &mut actions);
             }
@@ -303,6 +322,7 @@ fn reconcile_task(
     } else {
         let mut observation = observe(goal, &entry.container, entry.busy);
         actions.extend(entry.check_port(&mut observation));
+        actions.extend(entry.watch_ports(&mut observation));
         let needs_lease = lease != LeaseStatus::MayStart && entry.waits_for_start();
         if observation.state == TaskState::Starting && needs_lease {
             NO_LEASE.clone_into(&mut observation.message);

@@ -145,6 +145,7 @@ fn service(number: u32) -> MappedService {
         endpoints: [(NETWORK, endpoint)].into(),
         ports: vec![port],
         sticky: false,
+        listening_ports: None,
         name_servers: Vec::new(),
         tasks: (0..TASKS).map(task).collect(),
     }

@@ -10,7 +10,7 @@ use crate::{agent::configs::ConfigStore, network::Networks};
 use agent_core::container::{ContainerEvent, ContainerEventKind, ContainerId, Operation};
 use agent_core::worker::{Input, Worker};
 use agent_core::{health::Probe, leased_state};
-use common::{TaskId, placeholder::PlaceholderContext};
+use common::{TaskId, network::ListeningPorts, placeholder::PlaceholderContext};
 use std::{path::Path, sync::Arc};
 use tokio::{sync::watch, time::Instant};
 
@@ -86,10 +86,29 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         });
     }
 
-    pub(super) fn wait_for_port(&mut self, task: TaskId, id: ContainerId, ports: Vec<u16>) {
+    pub(super) fn wait_for_port(
+        &mut self,
+        task: TaskId,
+        id: ContainerId,
+        published: Vec<u16>,
+        of_other_tasks: ListeningPorts,
+    ) {
         let docker = self.containers.docker().cloned();
-        let remark = async move { docker?.wait_for_port(&id, &ports).await };
+        let remark = async move { docker?.wait_for_port(&id, &published, of_other_tasks).await };
         self.probes.push(async move { Input::PortChecked { task, remark: remark.await } });
+    }
+
+    pub(super) fn watch_ports(
+        &mut self,
+        task: TaskId,
+        id: ContainerId,
+        known: Option<ListeningPorts>,
+    ) {
+        let Some(docker) = self.containers.docker().cloned() else { return };
+        self.probes.push(async move {
+            let changed = docker.wait_for_other_ports(&id, known.as_ref()).await;
+            Input::PortsWatched { task, ports: changed.or(known) }
+        });
     }
 
     /// Waits for the next results. Returns none when the lease allows less than before.
@@ -130,6 +149,7 @@ impl<C: ContainerEngine> TaskExecutor<C> {
             | Input::EngineLost
             | Input::Progress { .. }
             | Input::PortChecked { .. }
+            | Input::PortsWatched { .. }
             | Input::Probed { .. } => vec![input],
         }
     }

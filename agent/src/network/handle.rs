@@ -4,7 +4,8 @@ use crate::engine::{NetworkAttachments, OperationResult};
 use agent_core::container::{ContainerId, OperationFailure};
 use agent_core::network::LocalView;
 use common::network::map::{MapUpdate, NetworkMap};
-use common::{NetworkId, NodeId, TaskId, network::Protocol};
+use common::network::{ListeningPorts, Protocol};
+use common::{NetworkId, NodeId, ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::{convert::Infallible, net::IpAddr, time::Duration};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -67,6 +68,10 @@ impl Networks {
 
     pub(crate) fn is_member_address(&self, address: IpAddr) -> bool {
         self.map.borrow().peers.values().any(|it| it.address == address)
+    }
+
+    pub(crate) fn listening_ports(&self, service: ServiceId) -> Option<ListeningPorts> {
+        self.map.borrow().services.get(&service)?.listening_ports.clone()
     }
 
     /// The controller handles the requests. Without one, drop the receiver.

@@ -113,6 +113,7 @@ mod tests {
             endpoints: BTreeMap::new(),
             ports: published.iter().map(port).collect(),
             sticky: false,
+            listening_ports: None,
             name_servers: Vec::new(),
             tasks: Vec::new(),
         };

@@ -2,7 +2,7 @@
 //!
 //! Every node gets the same map, so that each node can route to any healthy task.
 
-use super::{Protocol, PublicKey, Subnet};
+use super::{ListeningPorts, Protocol, PublicKey, Subnet};
 use crate::id::{NetworkId, NodeId, ServiceId, TaskId};
 use crate::name::Name;
 use crate::secret::Secret;
@@ -86,6 +86,8 @@ pub struct MappedService {
     /// Upstream DNS servers for the service's tasks. Empty: those of the task's node.
     #[serde(default)]
     pub name_servers: Vec<IpAddr>,
+    /// Where the service's tasks listen: a new task waits for that. `None`: unknown.
+    pub listening_ports: Option<ListeningPorts>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -173,7 +175,8 @@ impl NetworkMap {
         (update != MapUpdate::default()).then_some(update)
     }
 
-    pub fn update(&mut self, update: MapUpdate) {
+    pub fn update(&mut self, mut update: MapUpdate) {
+        self.keep_listening_ports(&mut update);
         if update.is_complete {
             let peers = update.keeps_peers.then(|| std::mem::take(&mut self.peers));
             *self = NetworkMap { peers: peers.unwrap_or_default(), ..NetworkMap::default() };
@@ -184,6 +187,17 @@ impl NetworkMap {
         update.peers.apply_to(&mut self.peers);
         update.segments.apply_to(&mut self.segments);
         update.services.apply_to(&mut self.services);
+    }
+
+    /// A new leader has no listening ports until the agents report them again, but it may start
+    /// tasks before that.
+    fn keep_listening_ports(&self, update: &mut MapUpdate) {
+        for (id, service) in &mut update.services.put {
+            let known = self.services.get(id).and_then(|it| it.listening_ports.as_ref());
+            if known.is_some() && service.listening_ports.is_none() {
+                Arc::make_mut(service).listening_ports = known.cloned();
+            }
+        }
     }
 }
 

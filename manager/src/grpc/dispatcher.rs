@@ -6,6 +6,7 @@ use crate::leader::LeaderHandle;
 use crate::manager::Manager;
 use crate::raft::Leadership;
 use common::image::NodeImage;
+use common::network::ListeningPorts;
 use common::node::{DownReason, NodeDescription, NodeKind};
 use common::task::{Failure, Observation};
 use common::{NodeId, TaskId, Timestamp, WallTime};
@@ -256,6 +257,7 @@ fn read_report(report: v1::TaskReport) -> Reply<(TaskId, Observation)> {
     {
         *text = limits::text(std::mem::take(text));
     }
+    observed.listening_ports = observed.listening_ports.map(|it| ListeningPorts::new(it.tcp));
     Ok((TaskId(report.task), observed))
 }
 

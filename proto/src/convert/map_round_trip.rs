@@ -59,6 +59,7 @@ fn service() -> MappedService {
         endpoints: [(NETWORK, endpoint), (NetworkId(0), MappedEndpoint::default())].into(),
         ports: vec![port],
         sticky: true,
+        listening_ports: Some(common::network::ListeningPorts::new([4001].into())),
         tasks: vec![task(1, Slot::Replica(1), true), task(2, Slot::Node(NodeId(7)), false)],
         name_servers: vec![[192, 168, 1, 1].into()],
     }

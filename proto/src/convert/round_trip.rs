@@ -327,7 +327,9 @@ fn tasks() {
         let slot = Slot::Node(NodeId(6));
         round_trips::<v1::TaskView, TaskView>(&task(slot, None, state, None));
         let message = "pulling".to_owned();
-        round_trips::<v1::Observation, Observation>(&Observation { state, failure: None, message });
+        let listening_ports = Some(common::network::ListeningPorts::new([4001].into()));
+        let observation = Observation { state, failure: None, message, listening_ports };
+        round_trips::<v1::Observation, Observation>(&observation);
     }
 }
 

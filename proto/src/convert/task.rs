@@ -5,10 +5,12 @@ use super::field::{Field, enums, oneof_messages, oneofs, same_messages};
 use crate::v1::failure::{Exited, ImageCopyFailed, NoSuchImage, RegistryUnreachable};
 use crate::v1::{self, Empty, failure, slot};
 use common::assignment::{Assignment, AssignmentSet};
+use common::network::ListeningPorts;
 use common::task::{DesiredState, Failure, Observation, Slot, TaskState};
 
 same_messages! {
     "observation": Observation;
+    "listening_ports": ListeningPorts;
     "assignment": Assignment;
 }
 

@@ -1,7 +1,7 @@
 //! Applications without a health check that listen late, or never.
 
-use tests::calls::call_published_port;
-use tests::cluster::{boot, form, skep, wait_error};
+use tests::calls::{Calls, call_published_port, exec_in_service};
+use tests::cluster::{WAIT_LIMIT, boot, form, skep, wait_error};
 
 #[test]
 fn a_task_gets_connections_once_it_listens() {
@@ -17,4 +17,27 @@ fn a_task_gets_connections_once_it_listens() {
     });
     assert_eq!(calls.failed, 0, "{}", calls.output);
     wait_error(&lab, "wrong", "port 81 was not open");
+}
+
+#[test]
+fn a_task_waits_for_the_port_on_which_other_tasks_listen() {
+    let lab = boot("other-tasks", 2);
+    form(&lab, 1);
+    skep(&lab, "network create back").ok();
+    skep(&lab, "service create -q --name client --network back box:1 sleep").ok();
+    let create = "service create -q --name comments --network back --update-monitor 1s";
+    skep(&lab, &format!("{create} --stop-grace-period 1s box:1 late-http 4001 3000")).ok();
+    lab.wait_for("all nodes have the port of the first task", WAIT_LIMIT, || {
+        lab.hosts().all(|it| it.shell("grep -F '[4001]' /run/skep/network.json").is_ok())
+    });
+
+    let command = ["call", "comments:4001", "300", "100"];
+    let call = || Calls::read(&exec_in_service(&lab, "client", &command));
+    let calls = std::thread::scope(|scope| {
+        let scaling = scope.spawn(|| skep(&lab, "service scale comments=3").ok());
+        let during = std::iter::from_fn(|| (!scaling.is_finished()).then(call));
+        Calls::sum(during.chain(std::iter::once_with(call)))
+    });
+    eprintln!("{} of {} requests failed", calls.failed, calls.failed + calls.answered());
+    assert_eq!((calls.failed, calls.answers.len()), (0, 3), "{}", calls.output);
 }

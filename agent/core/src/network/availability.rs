@@ -65,6 +65,7 @@ mod tests {
             endpoints: [(NetworkId(1), endpoint)].into(),
             ports: Vec::new(),
             sticky: false,
+            listening_ports: None,
             name_servers: Vec::new(),
             tasks: vec![task],
         };

@@ -6,6 +6,7 @@ use crate::container::{
     Operation, OperationFailure, Outcome, Phase,
 };
 use crate::health::{Health, Probe};
+use crate::readiness::WATCH_CHANGES_MAX;
 use crate::reports::TaskReport;
 use crate::task_machine::{
     ContainerStatus, EndReason, ImageStatus, OperationKind, TaskGoal, may_run_soon,
@@ -13,6 +14,7 @@ use crate::task_machine::{
 use common::TaskId;
 use common::assignment::Assignment;
 use common::container::ContainerSpec;
+use common::network::ListeningPorts;
 use common::task::{DesiredState, Failure, Observation, TaskState};
 use std::sync::Arc;
 
@@ -38,6 +40,16 @@ pub(super) struct Entry {
     probing: Option<u64>,
     probes: u64,
     pub(super) port: PortCheck,
+    watch: PortWatch,
+}
+
+/// Where the running task listens. See [`crate::readiness`].
+#[derive(Debug, Clone, Default)]
+struct PortWatch {
+    ports: Option<ListeningPorts>,
+    changes: u8,
+    /// A watch has begun since the last change.
+    has_begun: bool,
 }
 
 /// See [`crate::readiness`].
@@ -104,7 +116,11 @@ impl Entry {
     pub(super) fn advance(&mut self, observation: Observation) -> Option<Action> {
         self.assignment.as_ref()?;
         let has_changed = self.observed.as_ref().is_none_or(|before| {
-            let is_news = !observation.message.is_empty() && observation.message != before.message;
+            let has_new_message =
+                !observation.message.is_empty() && observation.message != before.message;
+            let has_new_ports = observation.listening_ports.is_some()
+                && observation.listening_ports != before.listening_ports;
+            let is_news = has_new_message || has_new_ports;
             let is_newer =
                 observation.state > before.state || observation.state == before.state && is_news;
             is_newer && !before.state.is_terminal()
@@ -293,6 +309,37 @@ impl Entry {
             id: id.clone(),
             ports: target_ports.clone(),
         })
+    }
+
+    /// Adds the ports on which the task listens, if later tasks of its service need them.
+    pub(super) fn watch_ports(&mut self, observation: &mut Observation) -> Option<Action> {
+        let ContainerStatus::Running(id, Health::Unchecked) = &self.container else { return None };
+        let assignment = self.assignment.as_ref()?;
+        let is_serving =
+            observation.state == TaskState::Running && assignment.desired == DesiredState::Running;
+        let is_internal = assignment.target_ports.is_empty() && !assignment.addresses.is_empty();
+        if !is_serving || !is_internal {
+            return None;
+        }
+
+        observation.listening_ports.clone_from(&self.watch.ports);
+        if self.watch.has_begun || self.watch.changes >= WATCH_CHANGES_MAX {
+            return None;
+        }
+
+        self.watch.has_begun = true;
+        Some(Action::WatchPorts {
+            task: self.task,
+            id: id.clone(),
+            known: self.watch.ports.clone(),
+        })
+    }
+
+    pub(super) fn ports_watched(&mut self, ports: Option<ListeningPorts>) {
+        if ports != self.watch.ports {
+            let changes = self.watch.changes.saturating_add(1);
+            self.watch = PortWatch { ports, changes, has_begun: false };
+        }
     }
 
     /// A task runs only once, even if its container was lost while the agent was not running.

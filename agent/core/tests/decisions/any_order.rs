@@ -72,7 +72,10 @@ impl World {
                 Action::Begin { task, operation } => self.begin(task, operation),
                 Action::Report(report) => self.report(report),
                 Action::Probe(probe) => self.begin_probe(probe),
-                Action::List | Action::ListLater | Action::WaitForPort { .. } => {}
+                Action::List
+                | Action::ListLater
+                | Action::WaitForPort { .. }
+                | Action::WatchPorts { .. } => {}
             }
         }
     }

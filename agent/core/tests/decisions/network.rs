@@ -58,6 +58,7 @@ fn view() -> LocalView {
         endpoints: [(NETWORK, endpoint)].into(),
         ports: Vec::new(),
         sticky: false,
+        listening_ports: None,
         name_servers: Vec::new(),
         tasks: vec![task(1), task(2)],
     };

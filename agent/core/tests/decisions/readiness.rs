@@ -309,3 +309,38 @@ fn no_needless_probes() {
             event 1 died:1: report 1 Failed (task: non-zero exit (1))"#]],
     );
 }
+
+#[test]
+fn a_task_on_a_network_reports_where_it_listens() {
+    check(
+        "restart; listing; listed 1=created; all 1=run@; done 1 started; port-checked 1;
+         listens 1 9090; listens 1 4001 9090; reports; put 1=stop@; listens 1 9090",
+        expect![[r#"
+            all 1=run@: report 1 Starting, start 1
+            done 1 started: wait for port 1
+            port-checked 1: watch ports 1, report 1 Running
+            listens 1 9090: watch ports 1, report 1 Running on {9090}
+            listens 1 4001 9090: watch ports 1, report 1 Running on {4001, 9090}
+            reports: report 1 Running on {4001, 9090}
+            put 1=stop@: stop 1"#]],
+    );
+}
+
+#[test]
+fn a_task_whose_ports_keep_changing_is_not_watched_for_ever() {
+    let changes: String = (1..=8).map(|port| format!("listens 1 {port};")).collect();
+    check(
+        &format!("restart; listing; listed 1=running; all 1=run@; port-checked 1; {changes}"),
+        expect![[r#"
+            all 1=run@: wait for port 1, report 1 Starting
+            port-checked 1: watch ports 1, report 1 Running
+            listens 1 1: watch ports 1, report 1 Running on {1}
+            listens 1 2: watch ports 1, report 1 Running on {2}
+            listens 1 3: watch ports 1, report 1 Running on {3}
+            listens 1 4: watch ports 1, report 1 Running on {4}
+            listens 1 5: watch ports 1, report 1 Running on {5}
+            listens 1 6: watch ports 1, report 1 Running on {6}
+            listens 1 7: watch ports 1, report 1 Running on {7}
+            listens 1 8: report 1 Running on {8}"#]],
+    );
+}

@@ -478,6 +478,7 @@ fn map(machines: &[Machine]) -> NetworkMap {
                 .flat_map(|it| [Protocol::Tcp, Protocol::Udp].map(|by| port(it, by)))
                 .collect(),
             sticky: false,
+            listening_ports: None,
             name_servers: Vec::new(),
             tasks: tasks(name, network),
         };

@@ -47,6 +47,7 @@ fn map(nodes: u8, key: u8) -> NetworkMap {
         endpoints: BTreeMap::new(),
         ports: Vec::new(),
         sticky: false,
+        listening_ports: None,
         name_servers: Vec::new(),
         tasks: vec![MappedTask { id: TASK, slot, node, serves: true, addresses }],
     };

@@ -50,6 +50,7 @@ impl InheritedTasks {
     pub(super) fn has(&self, node: NodeId, task: TaskId, report: &Observation) -> bool {
         let tasks = self.0.get(&node).map_or(&[][..], Vec::as_slice);
         let index = tasks.binary_search_by_key(&task, |it| it.id);
-        index.is_ok_and(|it| tasks[it].state == report.state) && report.message.is_empty()
+        let has_details = !report.message.is_empty() || report.listening_ports.is_some();
+        index.is_ok_and(|it| tasks[it].state == report.state) && !has_details
     }
 }

@@ -3,15 +3,15 @@
 use crate::state::State;
 use crate::state::change::Event;
 use crate::state::networks;
-use common::network::Subnet;
 use common::network::map::{
     Edits, MapUpdate, MappedEndpoint, MappedService, MappedTask, NetworkMap, Peer, PublishedPort,
     Segment,
 };
+use common::network::{ListeningPorts, Subnet};
 use common::placeholder::has_placeholders;
 use common::service::{Service, ServicePhase};
 use common::task::{DesiredState, Task, TaskState};
-use common::{NetworkId, NodeId, ServiceId};
+use common::{NetworkId, NodeId, ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
@@ -24,6 +24,8 @@ pub struct NetworkMapBuilder {
     peers: BTreeSet<NodeId>,
     segments: BTreeSet<NetworkId>,
     services: BTreeSet<ServiceId>,
+    /// What the agents have reported about live tasks.
+    listening_ports: BTreeMap<TaskId, ListeningPorts>,
 }
 
 impl NetworkMapBuilder {
@@ -48,6 +50,13 @@ impl NetworkMapBuilder {
         MapUpdate { peers_digest: Some(self.peers_digest), ..complete }
     }
 
+    pub(super) fn set_listening_ports(&mut self, task: &Task, ports: &ListeningPorts) {
+        if task.is_live() && self.listening_ports.get(&task.id) != Some(ports) {
+            self.listening_ports.insert(task.id, ports.clone());
+            self.services.insert(task.service);
+        }
+    }
+
     pub fn on_event(&mut self, state: &State, event: Event) {
         match event {
             Event::ServiceChanged(service) => {
@@ -56,7 +65,12 @@ impl NetworkMapBuilder {
                 let same_name = state.services().filter(|it| Some(&it.spec.name) == name);
                 self.services.extend(same_name.map(|it| it.id).chain([service]));
             }
-            Event::TaskChanged { service, .. } => self.services.extend([service]),
+            Event::TaskChanged { service, task, .. } => {
+                self.services.insert(service);
+                if self.listening_ports.contains_key(&task) && !is_live(state, task) {
+                    self.listening_ports.remove(&task);
+                }
+            }
             Event::NetworkChanged(network) => self.segments.extend([network]),
             Event::NodeChanged(node) => {
                 self.peers.insert(node);
@@ -73,6 +87,7 @@ impl NetworkMapBuilder {
                 self.segments.extend(state.networks().map(|it| it.id));
                 self.services.extend(self.map.services.keys());
                 self.services.extend(state.services().map(|it| it.id));
+                self.listening_ports.retain(|task, _| is_live(state, *task));
             }
             Event::ConfigChanged(_)
             | Event::VolumesChanged
@@ -95,7 +110,14 @@ impl NetworkMapBuilder {
                 self.segments.extend(networks::attachments(&new.spec.task).map(|(id, _)| id));
             }
         }
-        let services = edits(services, &self.map.services, |id| service(state, state.service(id)?));
+        let services = edits(services, &self.map.services, |id| {
+            let stored = state.service(id)?;
+            let mapped = service(state, stored)?;
+            Some(MappedService {
+                listening_ports: self.listening_ports_of(state, stored),
+                ..mapped
+            })
+        });
         let peers = std::mem::take(&mut self.peers);
         let segments = std::mem::take(&mut self.segments);
         let mut update = MapUpdate {
@@ -117,6 +139,23 @@ impl NetworkMapBuilder {
         }
         Some(update)
     }
+
+    /// Prefers tasks of the current spec, because an update may change the ports. Among them it
+    /// takes the one with the fewest ports, because some replicas may open additional ones.
+    fn listening_ports_of(&self, state: &State, service: &Service) -> Option<ListeningPorts> {
+        let tasks = state.tasks_of(service.id);
+        let reported = tasks.filter_map(|it| Some((it, self.listening_ports.get(&it.id)?)));
+        let is_outdated = |task: &Task| state.task_spec(task) != Some(&service.spec.task);
+        let best = reported.min_by_key(|(task, ports)| (is_outdated(task), ports.tcp.len()));
+
+        // The only task may have stopped before its replacement starts.
+        let last_known = || self.map.services.get(&service.id)?.listening_ports.as_ref();
+        best.map(|(_, ports)| ports).or_else(last_known).cloned()
+    }
+}
+
+fn is_live(state: &State, task: TaskId) -> bool {
+    state.task(task).is_some_and(|it| it.is_live())
 }
 
 fn edits<K: Ord + Copy, V: PartialEq>(
@@ -200,7 +239,15 @@ fn service(state: &State, service: &Service) -> Option<MappedService> {
     }
     let (name, sticky) = (service.spec.name.clone(), service.spec.sticky);
     let name_servers = service.spec.task.container.dns.servers.clone();
-    Some(MappedService { name, endpoints, ports, sticky, tasks, name_servers })
+    Some(MappedService {
+        name,
+        endpoints,
+        ports,
+        sticky,
+        tasks,
+        name_servers,
+        listening_ports: None,
+    })
 }
 
 fn task(state: &State, task: &Task) -> Option<MappedTask> {

@@ -119,6 +119,9 @@ impl Leader {
             // A node may report only its own tasks.
             let known = self.state.task(task).filter(|it| it.placement.node() == Some(node));
             let Some(known) = known else { continue };
+            if let Some(ports) = &observed.listening_ports {
+                self.sessions.map.set_listening_ports(known, ports);
+            }
             self.reported.observe(task, observed.clone(), now);
             // Agents report all tasks to a new leader.
             if observed.state == known.status.state {

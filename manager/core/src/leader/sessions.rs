@@ -154,7 +154,7 @@ pub(super) struct Sessions {
     inspected_paths: BTreeSet<String>,
     pub(super) inherited: InheritedTasks,
     /// Common to all sessions: every agent has received the same version.
-    map: NetworkMapBuilder,
+    pub(super) map: NetworkMapBuilder,
     /// What the leader returns from the current call.
     pub(super) out: Vec<Output>,
 }

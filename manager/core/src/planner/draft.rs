@@ -369,7 +369,7 @@ fn push_task_changes(old: &Task, new: &Task, changes: &mut Vec<Change>) {
             (TaskState::Orphaned, _) | (_, None) => Change::OrphanTask { task },
             (state, Some(node)) => {
                 let failure = new.status.failure.clone();
-                let observed = Observation { state, failure, message: String::new() };
+                let observed = Observation { failure, ..Observation::of(state) };
                 Change::ObserveTask { task, node, observed }
             }
         });

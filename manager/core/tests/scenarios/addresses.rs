@@ -6,7 +6,7 @@ use common::cluster::Cluster;
 use common::container::ContainerSpec;
 use common::network::map::{MappedService, NetworkMap};
 use common::network::{
-    AddressPool, Attachment, EndpointMode, NetworkSpec, Port, PortMode, Protocol,
+    AddressPool, Attachment, EndpointMode, ListeningPorts, NetworkSpec, Port, PortMode, Protocol,
 };
 use common::node::{Node, NodeKind, NodeSpec, NodeState, Role};
 use common::secret::Secret;
@@ -15,6 +15,7 @@ use common::task::{Observation, TaskState};
 use common::update::UpdateOrder;
 use common::{IdGen, Name, NodeId, Stamp, TaskId, Version};
 use manager_core::leader::network_map::NetworkMapBuilder;
+use manager_core::leader::{AgentCommand, Hello, Input, Leader, Output, SessionId};
 use manager_core::planner::draft::Draft;
 use manager_core::planner::reported_state::ReportedState;
 use manager_core::planner::{CREATED_PER_PLAN_MAX, Planner};
@@ -468,4 +469,71 @@ fn a_cluster_from_an_earlier_version_can_enable_address_allocation() {
     assert_eq!(world.addresses("web").len(), 2);
     assert_eq!(world.mapped("open").ports.len(), 1);
     assert_eq!(world.tasks("alone"), alone, "tasks without a network keep running");
+}
+
+/// Connects the only node to a new leader, and returns the listening ports of `web` in its map.
+fn report_to_new_leader(
+    world: &World,
+    map: &mut NetworkMap,
+    reported: &[(TaskId, &[u16])],
+) -> Option<Vec<u16>> {
+    let (session, now) = (SessionId(1), Stamp::default());
+    let node = world.state.node(NodeId(1)).expect("it exists");
+    let hello = Box::new(Hello {
+        digests: Default::default(),
+        description: node.description.clone(),
+        images: None,
+        volumes: None,
+        kind: node.kind,
+        address: node.address,
+    });
+    let report = |(task, ports): &(TaskId, &[u16])| {
+        let listening_ports = Some(ListeningPorts::new(ports.iter().copied().collect()));
+        (*task, Observation { listening_ports, ..Observation::of(TaskState::Running) })
+    };
+    let reports = reported.iter().map(report).collect();
+
+    let state = Arc::new(world.state.clone());
+    let mut leader = Leader::new(NodeId(1), state, IdGen::from_seed(1), None, now);
+    let mut outputs = leader.handle(Input::SessionOpened { session, node: node.id, hello }, now);
+    outputs.extend(leader.handle(Input::TaskReports { session, number: 1, reports }, now));
+    outputs.extend(leader.plan_and_send(now).0);
+
+    for output in outputs {
+        if let Output::Send { message: AgentCommand::NetworkMap(update), .. } = output {
+            map.update(update);
+        }
+    }
+    let web = world.state.service_named("web").expect("it exists");
+    let ports = map.services[&web.id].listening_ports.as_ref()?;
+    Some(ports.tcp.iter().copied().collect())
+}
+
+#[test]
+fn the_map_has_the_ports_on_which_tasks_listen() {
+    let mut world = World::new(1);
+    world.network("back", "").expect("it is created");
+    world.service(service("web", &["back"], 2)).expect("it is created");
+    world.settle();
+    let old = world.tasks("web");
+    let mut map = NetworkMap::default();
+    assert_eq!(report_to_new_leader(&world, &mut map, &[]), None);
+
+    // One replica has an additional port.
+    let reported: [(TaskId, &[u16]); 2] = [(old[0], &[4001, 7000]), (old[1], &[4001])];
+    assert_eq!(report_to_new_leader(&world, &mut map, &reported), Some(vec![4001]));
+
+    // The node keeps the ports while the next leader has no reports.
+    assert_eq!(report_to_new_leader(&world, &mut map, &[]), Some(vec![4001]));
+
+    // An update that changes the port has replaced one of the tasks.
+    world.update("web", |spec| {
+        spec.update.delay = std::time::Duration::from_secs(60);
+        Arc::make_mut(&mut spec.task).container.image = "web:2".parse().expect("an image");
+    });
+    world.settle();
+    let (kept, new): (Vec<_>, Vec<_>) =
+        world.tasks("web").into_iter().partition(|it| old.contains(it));
+    let reported: [(TaskId, &[u16]); 2] = [(kept[0], &[4001]), (new[0], &[4002, 9090])];
+    assert_eq!(report_to_new_leader(&world, &mut map, &reported), Some(vec![4002, 9090]));
 }

@@ -277,8 +277,8 @@ fn handle(world: &mut World, node: NodeId, input: WorkerInput) {
                 world.violations.extend(violation);
                 world.machine_mut(node).agent.outbox.push(report);
             }
-            // The simulated containers have no health checks.
-            Action::Probe(_) => {}
+            // The simulated containers have no health checks and no sockets.
+            Action::Probe(_) | Action::WatchPorts { .. } => {}
             Action::WaitForPort { task, .. } => {
                 soon(world, node, (1, 300), Event::Listens { task })
             }

@@ -91,6 +91,7 @@ fn map(nodes: u64, serving: &[u64]) -> NetworkMap {
         endpoints: BTreeMap::new(),
         ports: Vec::new(),
         sticky: false,
+        listening_ports: None,
         name_servers: Vec::new(),
         tasks: serving.iter().map(task).collect(),
     };

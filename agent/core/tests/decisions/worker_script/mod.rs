@@ -12,9 +12,10 @@ use agent_core::reports::TaskReport;
 use agent_core::worker::{Action, AgentStart, Input, Worker};
 use common::assignment::{Assignment, AssignmentSet};
 use common::container::{ContainerSpec, ImageShare, PullPolicy};
+use common::network::ListeningPorts;
 use common::service::TaskSpec;
 use common::task::{DesiredState, Slot};
-use common::{NodeId, ServiceId, TaskId};
+use common::{NetworkId, NodeId, ServiceId, TaskId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,6 +85,11 @@ fn read(words: &[&str]) -> Input {
             };
             Input::Probed { task: task(name), number: number.parse().unwrap(), found }
         }
+        ["port-checked", name] => Input::PortChecked { task: task(name), remark: None },
+        ["listens", name, ports @ ..] => {
+            let ports = ListeningPorts::new(ports.iter().map(|it| it.parse().unwrap()).collect());
+            Input::PortsWatched { task: task(name), ports: Some(ports) }
+        }
         ["fail", name, what, why] => {
             Input::Finished { task: task(name), outcome: failed(what, failure(why)) }
         }
@@ -100,7 +106,13 @@ pub(crate) fn container(task: TaskId) -> ContainerId {
 }
 
 /// `1=run`, with the pull policy `1=run:never`, or also with the image share `1=run:never/only`.
+/// `1=run@` is on a network.
 fn assigned(text: &str) -> Assignment {
+    if let Some(text) = text.strip_suffix('@') {
+        let addresses = [(NetworkId(1), [10, 0, 0, 2].into())].into();
+        return Assignment { addresses, ..assigned(text) };
+    }
+
     let (name, desired) = text.split_once('=').unwrap();
     let (desired, at_most_one) =
         desired.strip_suffix("-once").map_or((desired, false), |it| (it, true));
@@ -243,6 +255,9 @@ fn show(action: &Action) -> String {
             if !observation.message.is_empty() {
                 text.push_str(&format!(" {:?}", observation.message));
             }
+            if let Some(ports) = &observation.listening_ports {
+                text.push_str(&format!(" on {:?}", ports.tcp));
+            }
             if let Some(failure) = &observation.failure {
                 text.push_str(&format!(" ({failure})"));
             }
@@ -264,6 +279,7 @@ fn show(action: &Action) -> String {
             format!("probe {} #{number} in {} s", task.0, after.as_secs())
         }
         Action::WaitForPort { task, .. } => format!("wait for port {}", task.0),
+        Action::WatchPorts { task, .. } => format!("watch ports {}", task.0),
         Action::List => "list".to_owned(),
         Action::ListLater => "list later".to_owned(),
     }
