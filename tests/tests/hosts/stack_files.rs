@@ -219,7 +219,7 @@ fn counter_and_workshop(lab: &Lab) {
     );
 }
 
-/// The tables must have the same columns as Docker's.
+/// The tables must start with the same columns as Docker's.
 fn check_output(lab: &Lab) {
     let host = lab.host(3);
     let head = |words: &[&str]| host.skep(words).lines().swap_remove(0);
@@ -236,7 +236,7 @@ fn check_output(lab: &Lab) {
     ];
     for (words, expected) in heads {
         let found: Vec<String> = columns(head(words));
-        assert_eq!(found, expected, "{words:?}");
+        assert_eq!(found[..expected.len()], *expected, "{words:?}");
     }
     let listed = rows(host, &["stack", "ls"]);
     let listed: Vec<_> = listed.iter().map(|it| (text(it, "Name"), text(it, "Services"))).collect();

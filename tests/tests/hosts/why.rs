@@ -98,7 +98,8 @@ fn mend(lab: &Lab, (name, _, cause, remedy): Case<'_>) {
         command.is_some()
     });
     let command = command.expect("the wait has ended");
-    assert!(host.skep(&["why", name]).ok().contains(&format!("\n    {command}")));
+    let page = host.skep(&["why", name]).ok();
+    assert!(page.contains(&format!("\n    {command}")), "`{command}` is not in:\n{page}");
     host.shell(&format!("mkdir -p /srv/app; cd /srv/app; {}", command.trim_start_matches("sudo ")))
         .ok();
     lab.wait_for(&format!("`{command}` has mended {name}"), WAIT_LIMIT, || {
