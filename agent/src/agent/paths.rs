@@ -9,10 +9,13 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::{Instant, timeout_at};
 
 /// A waiting task starts this long after a user has mounted the disk or plugged in the device.
 const INSPECT_EVERY: Duration = Duration::from_secs(3);
+/// A slower path, such as one on a disk that spins up, is reported in a later round.
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) type PathStates = BTreeMap<String, PathState>;
 
@@ -21,6 +24,7 @@ pub(super) async fn report(
     mut requests: watch::Receiver<BTreeSet<String>>,
     reports: watch::Sender<PathStates>,
 ) {
+    let mut inspections = Inspections::default();
     let mut next = None;
     loop {
         let is_requested = tokio::select! {
@@ -33,16 +37,44 @@ pub(super) async fn report(
             continue;
         }
 
-        // A path on a network file system can hang.
-        let inspect_all =
-            || paths.into_iter().map(|it| (it.clone(), inspect(it.as_ref()))).collect();
-        let inspected: Result<PathStates, _> = tokio::task::spawn_blocking(inspect_all).await;
-        if let Ok(states) = inspected
-            && (is_requested || states != *reports.borrow())
-        {
+        let states = inspections.run(paths, inspect).await;
+        if is_requested || states != *reports.borrow() {
             reports.send_replace(states);
         }
         next = Some(Instant::now() + INSPECT_EVERY);
+    }
+}
+
+/// A path on a network file system can hang for good. That must neither hide the other paths nor
+/// take another thread at each attempt.
+#[derive(Default)]
+struct Inspections {
+    hanging: BTreeMap<String, JoinHandle<PathState>>,
+}
+
+impl Inspections {
+    /// Leaves out the paths that do not answer.
+    async fn run(
+        &mut self,
+        paths: BTreeSet<String>,
+        inspect: fn(&Path) -> PathState,
+    ) -> PathStates {
+        self.hanging.retain(|_, it| !it.is_finished());
+
+        let start = |path: String| (path.clone(), spawn_blocking(move || inspect(path.as_ref())));
+        let responsive = paths.into_iter().filter(|it| !self.hanging.contains_key(it));
+        let started: Vec<_> = responsive.map(start).collect();
+
+        let deadline = Instant::now() + INSPECT_TIMEOUT;
+        let mut states = PathStates::new();
+        for (path, mut inspection) in started {
+            if let Ok(Ok(state)) = timeout_at(deadline, &mut inspection).await {
+                states.insert(path, state);
+            } else {
+                self.hanging.insert(path, inspection);
+            }
+        }
+        states
     }
 }
 
@@ -66,6 +98,27 @@ fn inspect(path: &Path) -> PathState {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::sync::Mutex;
+
+    #[tokio::test]
+    async fn a_path_that_hangs_does_not_hide_the_others() {
+        static NAS: Mutex<()> = Mutex::const_new(());
+        let inspect = |path: &Path| {
+            if path.starts_with("/nas") {
+                drop(NAS.blocking_lock());
+            }
+            PathState::Content
+        };
+        let paths = || BTreeSet::from(["/nas/photos".to_owned(), "/srv/db".to_owned()]);
+        let mut inspections = Inspections::default();
+
+        let is_off = NAS.lock().await;
+        for _ in 0..2 {
+            let states = inspections.run(paths(), inspect).await;
+            assert_eq!(states.keys().collect::<Vec<_>>(), ["/srv/db"]);
+        }
+        drop(is_off);
+    }
 
     #[test]
     fn only_files_devices_and_filled_directories_are_content() {
