@@ -8,6 +8,7 @@ use crate::id::{NetworkId, ServiceId, Version};
 use crate::name::Name;
 use crate::network::{Attachment, EndpointMode, INGRESS, Port, PortMode, Protocol};
 use crate::node::Node;
+use crate::placeholder::depends_on_slot;
 use crate::resources::{GenericResources, Resources};
 use crate::time::Stamp;
 use crate::update::{Update, UpdateOrder, UpdatePolicy};
@@ -69,8 +70,11 @@ impl ServiceSpec {
     /// Whether the service is at-most-one unless the user says otherwise. Its replacement can start
     /// on any node, and would write to the same files as a task that is only disconnected.
     pub fn is_at_most_one_by_default(&self) -> bool {
-        let is_single = self.mode == (Mode::Replicated { replicas: 1 }) && self.autoscale.is_none();
-        is_single && !self.starts_first() && self.task.writes_to_shared_storage()
+        let Mode::Replicated { replicas } = self.mode else { return false };
+        let is_single = replicas <= 1 && self.autoscale.is_none();
+
+        let mut written = self.task.written_shared_storage();
+        !self.starts_first() && written.any(|it| is_single || depends_on_slot(it))
     }
 
     /// Whether an update or a rollback runs a task beside the one that it replaces.
@@ -185,16 +189,20 @@ impl TaskSpec {
         task
     }
 
-    fn writes_to_shared_storage(&self) -> bool {
-        let is_declared = |source| self.volume_policies.get(source) == Some(&VolumePolicy::Shared);
-        let mut writable = self.container.mounts.iter().filter(|it| it.access == Access::ReadWrite);
+    /// The names and paths of the writable mounts whose data is the same on all nodes.
+    pub fn written_shared_storage(&self) -> impl Iterator<Item = &str> {
+        let writable = self.container.mounts.iter().filter(|it| it.access == Access::ReadWrite);
 
-        writable.any(|mount| match &mount.source {
-            MountSource::Bind(bind) => is_declared(&bind.path),
-            MountSource::Volume(volume) => {
-                volume.is_on_network() || volume.name.as_ref().is_some_and(is_declared)
-            }
-            MountSource::Tmpfs(_) => false,
+        writable.filter_map(|mount| {
+            let (source, is_on_network) = match &mount.source {
+                MountSource::Bind(bind) => (bind.path.as_str(), false),
+                MountSource::Volume(volume) => {
+                    (volume.name.as_deref().unwrap_or(&mount.target), volume.is_on_network())
+                }
+                MountSource::Tmpfs(_) => return None,
+            };
+            let policy = self.volume_policies.get(source);
+            policy.map_or(is_on_network, |it| *it == VolumePolicy::Shared).then_some(source)
         })
     }
 

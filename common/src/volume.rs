@@ -187,9 +187,18 @@ impl VolumeMount {
         let file_systems =
             "9p beegfs ceph cifs davfs fuse.sshfs glusterfs lustre nfs nfs4 smb3 smbfs";
         let is_network_type = |given: &String| file_systems.split(' ').any(|it| it == given);
-        let has_plugin = self.driver.as_deref().is_some_and(|it| it != "local");
 
-        has_plugin || self.options.get("type").is_some_and(is_network_type)
+        // Most plugins exist to reach network storage, except for these.
+        let local_plugins = ["bindfs", "btrfs", "local-persist", "loopback", "lvm", "zfs"];
+        let is_network_plugin = |given: &str| !local_plugins.iter().any(|it| given.contains(it));
+
+        self.plugin().is_some_and(is_network_plugin)
+            || self.options.get("type").is_some_and(is_network_type)
+    }
+
+    /// The driver, unless it is the one that is part of Docker Engine.
+    pub fn plugin(&self) -> Option<&str> {
+        self.driver.as_deref().filter(|it| *it != "local")
     }
 
     pub fn volume_options(&self) -> VolumeOptions {
@@ -245,6 +254,7 @@ mod tests {
             (named.clone(), false),
             (with_driver("local"), false),
             (with_driver("rclone"), true),
+            (with_driver("local-persist"), false),
             (with_type("none"), false),
             (with_type("tmpfs"), false),
             (with_type("nfs"), true),

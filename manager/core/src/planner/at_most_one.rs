@@ -66,12 +66,16 @@ pub(crate) fn start_delay(
         return holder.map(|it| wait_for(it, None));
     }
     let own = draft.tasks_of(service.id).filter(|it| it.slot == task.slot && it.id != task.id);
-    // A service that was removed and created again counts as the same one.
+    // A service that was removed and created again counts as the same one, even with a new name.
+    let has_same_storage = |other: &Service| {
+        let mut theirs = other.spec.task.written_shared_storage();
+        theirs.any(|it| spec.written_shared_storage().any(|own| own == it))
+    };
     let is_same_service = |it: &&Arc<Service>| {
         it.phase == ServicePhase::Removing
             && it.spec.task.at_most_one
             && it.id != service.id
-            && it.spec.name == service.spec.name
+            && (it.spec.name == service.spec.name || has_same_storage(it))
     };
     let removed = draft.state.services().filter(is_same_service);
     let previous = own.chain(removed.flat_map(|it| draft.tasks_of(it.id)));

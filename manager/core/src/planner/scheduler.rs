@@ -100,10 +100,12 @@ fn place_group(
         }
         let is_replacement = replaced.is_some();
 
+        let volumes = homes::volumes(draft.state, group.service, group.spec, task.slot);
         let data = TaskData {
             group,
             task: task.clone(),
-            volumes: homes::volumes(draft.state, group.service, group.spec, task.slot),
+            created_directories: homes::created_directories(draft.state, &volumes),
+            volumes,
             previous_node: previous_nodes.get(&task.slot).copied(),
         };
         match task.slot {

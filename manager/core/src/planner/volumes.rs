@@ -72,13 +72,21 @@ fn old_tasks_with(draft: &Draft<'_>, volume: &Volume, node: NodeId) -> Vec<TaskI
 /// The node that this machine was before it joined again.
 ///
 /// The host name alone is no proof, because a new SD card has the same one. So the machine must
-/// also have one of that node's volumes. If several former nodes fit, a user has to decide.
+/// also have one of that node's volumes, which none of its own tasks can have created. If several
+/// former nodes fit, a user has to decide.
 fn earlier_membership(draft: &Draft<'_>, node: &Node) -> Option<NodeId> {
     let mut fitting = BTreeSet::new();
     for volume in draft.state.volumes() {
         if draft.reported.volume_state(node.id, &volume.name) != Some(PathState::Content) {
             continue;
         }
+        let mut tasks = draft.state.tasks_on(node.id);
+        let may_be_new = volume.holders.contains_key(&node.id)
+            || tasks.any(|it| draft.state.is_mounted_by(it, &volume.name));
+        if may_be_new {
+            continue;
+        }
+
         for holder in volume.holders.keys() {
             let Some(former) = draft.state.former_member(volume, *holder) else { continue };
             if former.hostname == node.description.hostname && former.left_at <= node.created.at {

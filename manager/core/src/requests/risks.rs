@@ -10,7 +10,7 @@ use crate::state::{State, lookup};
 use common::node::{Availability, Node};
 use common::service::{Mode, Service};
 use common::task::{Slot, Task};
-use common::volume::{HomeReason, VolumeKind, VolumeName};
+use common::volume::{HomeReason, VolumeHolderPhase, VolumeKind, VolumeName};
 use common::{Name, NodeId, ServiceId};
 use std::collections::BTreeSet;
 
@@ -30,11 +30,16 @@ pub enum Risk {
     )]
     SeveralWriters { service: Name, volume: VolumeName },
     #[error(
-        "{service} has its data in {} on {home}, but would start with the new {} at {target}",
+        "{service} has its data in {} on {home}, but would start with {} at {target}",
         old.describe(),
         new.describe()
     )]
     OtherData { service: Name, target: String, old: VolumeName, home: String, new: VolumeName },
+    #[error(
+        "{service} has its data in {} on {home}, but would start with nothing mounted at {target}",
+        volume.describe()
+    )]
+    DataNotMounted { service: Name, target: String, volume: VolumeName, home: String },
     #[error(
         "{service} must not run on {home}, which has the data of {}, so it gets a directory of its \
          own on another node",
@@ -75,12 +80,13 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
     }
 
     // A change of one service can tie or move others that mount the same volume.
-    let with_volumes = after.active_services().filter(|it| homes::has_sources(&it.spec.task));
-    services.extend(with_volumes.map(|it| it.id));
+    let all = before.active_services().chain(after.active_services());
+    services.extend(all.filter(|it| homes::has_sources(&it.spec.task)).map(|it| it.id));
 
     for service in after.active_services().filter(|it| services.contains(&it.id)) {
         risks.extend(comparison.of_scaling(service));
         risks.extend(comparison.of_new_mounts(service));
+        risks.extend(comparison.of_removed_mounts(service));
         risks.extend(comparison.of_moved_tasks(service));
         risks.extend(comparison.of_stranded_tasks(service, &nodes));
     }
@@ -168,8 +174,8 @@ impl Comparison<'_> {
         written.filter(|it| !it.source.is_per_slot()).filter_map(risk).collect()
     }
 
-    /// A service has data, but the place where it expects that data gets a new volume. This happens
-    /// when a volume is renamed, or when a file with relative paths is in another directory.
+    /// A service has data, but the place where it expects that data gets another volume. This
+    /// happens when a volume is renamed or renamed back, or when a file with relative paths moves.
     fn of_new_mounts(&self, service: &Service) -> Vec<Risk> {
         let old_service = self.before.service(service.id);
         let old_volumes = old_service.map(|it| homes::volumes_of_service(self.before, it));
@@ -177,14 +183,15 @@ impl Comparison<'_> {
 
         let mut volumes = homes::volumes_of_service(self.after, service);
         volumes.retain(|it| it.source.is_writable && it.name.kind() != VolumeKind::Device);
-        volumes.retain(|it| self.before.home(&it.name).is_none());
         volumes.retain(|new| old_volumes.iter().all(|old| old.name != new.name));
 
         let name = &service.spec.name;
         let risk = |new: TaskVolume<'_>| {
             let target = new.source.target.to_owned();
+            let has_home = self.before.home(&new.name).is_some();
             let old = match old_service {
                 Some(_) => self.replaced_in_spec(&old_volumes, &new),
+                None if has_home => None,
                 None => self.replaced_since_removal(name, &new),
             };
             if let Some(old) = old {
@@ -199,8 +206,29 @@ impl Comparison<'_> {
             }
 
             let volume = VolumeName::new(new.name.source());
-            let home = self.home_before(&volume).filter(|_| !service.spec.mode.is_job())?;
+            let home =
+                self.home_before(&volume).filter(|_| !has_home && !service.spec.mode.is_job())?;
             Some(Risk::SeparateDirectory { service: name.clone(), volume, home })
+        };
+        volumes.into_iter().filter_map(risk).collect()
+    }
+
+    /// A service has data, but nothing is mounted where it expects that data, such as after a typo.
+    fn of_removed_mounts(&self, service: &Service) -> Vec<Risk> {
+        let Some(old) = self.before.service(service.id) else { return Vec::new() };
+        let mounts = &service.spec.task.container.mounts;
+        let is_mounted = |target| mounts.iter().any(|it| it.target.trim_end_matches('/') == target);
+
+        let mut volumes = homes::volumes(self.before, old, &old.spec.task, FIRST_SLOT);
+        volumes.retain(|it| it.tie == Tie::Home && it.source.is_writable);
+        volumes.retain(|it| it.name.kind() != VolumeKind::Device && !is_mounted(it.source.target));
+
+        let risk = |TaskVolume { name: volume, source, .. }: TaskVolume<'_>| {
+            let phase = self.before.phase_on(&volume, self.before.home(&volume)?);
+            let home =
+                self.home_before(&volume).filter(|_| phase == Some(VolumeHolderPhase::Kept))?;
+            let (service, target) = (service.spec.name.clone(), source.target.to_owned());
+            Some(Risk::DataNotMounted { service, target, volume, home })
         };
         volumes.into_iter().filter_map(risk).collect()
     }

@@ -8,7 +8,7 @@ use crate::state::lookup::{self, NotFound};
 use common::NodeId;
 use common::container::VolumeMount;
 use common::service::Service;
-use common::volume::{Home, HomeReason, Volume, VolumeName};
+use common::volume::{Home, HomeReason, Volume, VolumeHolderPhase, VolumeName};
 use std::collections::BTreeSet;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,6 +69,9 @@ pub fn remove(state: &State, removal: &VolumeRemoval) -> Answer<Vec<Change>> {
     for given in removal.volumes.iter().filter(|it| seen.insert(it.as_str())) {
         let volume = find(state, given)?;
         let nodes = holders(state, volume, &removal.nodes)?;
+        if removal.forget && removal.nodes.is_empty() {
+            check_no_stray_copy(state, volume)?;
+        }
         let volume = volume.name.clone();
 
         // With `forget` the volume may be in use: a service may be waiting for data that is lost.
@@ -80,6 +83,24 @@ pub fn remove(state: &State, removal: &VolumeRemoval) -> Answer<Vec<Change>> {
         }
     }
     Ok(changes)
+}
+
+/// A volume without a home gets the node that has it. So a stray copy would silently replace the
+/// data that a user gives up.
+fn check_no_stray_copy(state: &State, volume: &Volume) -> Answer<()> {
+    let name = &volume.name;
+    let is_reachable_stray = |node: &NodeId| {
+        volume.phase_on(*node) == Some(VolumeHolderPhase::Kept)
+            && state.is_up(*node)
+            && state.is_stray(volume, *node)
+    };
+    let Some(node) = volume.holders.keys().copied().find(is_reachable_stray) else { return Ok(()) };
+
+    let node = lookup::node_name(state, node);
+    conflict(format!(
+        "{node} has another copy of {name}, which tasks would start with: use it with `skep volume \
+         update --home {node} {name}`, or first remove it with `skep volume rm --node {node} {name}`"
+    ))
 }
 
 /// The relative paths of a service that was deployed on `node`.

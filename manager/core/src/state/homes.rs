@@ -134,6 +134,20 @@ pub(crate) fn forbidding_volume<'a>(
     volumes.find(|it| !it.tie.allows(node, state.home(&it.name)))
 }
 
+/// The directories with a home that Docker would create for these mounts if they were missing.
+/// The task that owns such a directory would then take the empty one for its data.
+pub(crate) fn created_directories(state: &State, volumes: &[TaskVolume<'_>]) -> Vec<VolumeName> {
+    let paths = volumes.iter().filter(|it| it.name.kind() == VolumeKind::Bind);
+    let untied = paths.filter(|it| !matches!(it.tie, Tie::Home | Tie::Shared));
+
+    let mut directories = Vec::new();
+    for path in untied.map(|it| it.name.source()) {
+        let created = parent_paths(path).chain([path]).map(VolumeName::new);
+        directories.extend(created.filter(|it| state.home(it).is_some()));
+    }
+    directories
+}
+
 /// Whether a global service may have a task on the node. Only relative paths tie it.
 pub(crate) fn allows_global_task(state: &State, service: &Service, node: NodeId) -> bool {
     let volumes = volumes(state, service, &service.spec.task, Slot::Node(node));
@@ -235,14 +249,13 @@ fn policy(service: &Service, spec: &TaskSpec, source: Source<'_>) -> Option<Volu
 }
 
 fn tie(state: &State, service: &Service, volume: &TaskVolume<'_>, slot: Slot) -> Tie {
-    if volume.source.named.is_some_and(VolumeMount::is_on_network) {
-        return Tie::Shared;
-    }
+    let is_on_network = volume.source.named.is_some_and(VolumeMount::is_on_network);
     let is_global = service.spec.mode.is_per_node();
 
     match volume.policy {
         Some(VolumePolicy::Shared) => Tie::Shared,
         Some(VolumePolicy::None) => Tie::EachNode,
+        None if is_on_network => Tie::Shared,
         // No other node has the files, whatever the task does with them.
         _ if volume.source.is_relative => Tie::Home,
         // Each task of a global service belongs to its node anyway.
@@ -255,6 +268,10 @@ fn tie(state: &State, service: &Service, volume: &TaskVolume<'_>, slot: Slot) ->
 }
 
 fn default_of_writer(state: &State, service: &Service, volume: &TaskVolume<'_>, slot: Slot) -> Tie {
+    if service.spec.mode.is_job() && is_written_on_each_node(state, &volume.name) {
+        return Tie::EachNode;
+    }
+
     // Autoscaling must not switch between two meanings, so all its replicas stay with the data.
     let is_single = slot_count(service) == 1 || service.spec.autoscale.is_some();
     if is_single || volume.source.is_per_slot() {
@@ -266,6 +283,20 @@ fn default_of_writer(state: &State, service: &Service, volume: &TaskVolume<'_>, 
         return if slot == FIRST_SLOT { Tie::Home } else { Tie::AvoidHome };
     }
     if is_data_of_another_service(state, service, &volume.name) { Tie::Home } else { Tie::EachNode }
+}
+
+/// Whether the replicas of a service each write to their node's own copy. A job with the same
+/// mounts, such as a migration, must not give that volume a home, which would pin its readers.
+fn is_written_on_each_node(state: &State, volume: &VolumeName) -> bool {
+    if state.volume(volume).is_some_and(|it| it.home.is_some() || !it.owners.is_empty()) {
+        return false;
+    }
+
+    let writes = |service: &Service| {
+        let written = sources(&service.spec.task).filter(|it| it.is_writable && !it.is_per_slot());
+        written.filter_map(|it| name(state, service, it, FIRST_SLOT)).any(|it| it == *volume)
+    };
+    state.active_services().any(|it| !it.spec.mode.is_job() && writes(it))
 }
 
 fn default_of_reader(state: &State, service: &Service, volume: &TaskVolume<'_>) -> Tie {

@@ -204,7 +204,9 @@ impl State {
             let Some(holder) = volume.holders.get(&previous).cloned() else { continue };
             let volume = Arc::make_mut(volume);
             volume.holders.remove(&previous);
-            volume.holders.insert(node, VolumeHolder { removed_node: None, ..holder });
+
+            // An old `volume rm` must not delete what the machine has got since it joined again.
+            volume.holders.entry(node).or_insert(VolumeHolder { removed_node: None, ..holder });
 
             if let Some(home) = volume.home.as_mut().filter(|it| it.node == previous) {
                 home.node = node;
@@ -243,7 +245,7 @@ impl State {
         let on_up_nodes = nodes.iter().filter(|it| self.is_up(**it));
         let tasks = on_up_nodes.flat_map(|it| self.tasks_on(*it)).filter(|it| it.is_live());
         for task in tasks.cloned().collect::<Vec<_>>() {
-            self.record_placement(&task);
+            self.record_writer(&task);
         }
     }
 
@@ -264,7 +266,7 @@ impl State {
             self.tasks_of(id).filter(|it| it.is_live()).cloned().collect();
         tasks.sort_by_key(|it| (it.slot, it.created.at));
         for task in tasks {
-            self.record_placement(&task);
+            self.record_writer(&task);
         }
         self.drop_unused_records();
     }
@@ -340,10 +342,23 @@ impl State {
 
     /// The task may write from now on, so its node becomes the home of volumes without one.
     pub(crate) fn record_placement(&mut self, task: &Task) {
+        self.record_homes(task, self.mounted_by(task));
+    }
+
+    /// The same for a task that was placed before it had ties. The scheduler has not looked for the
+    /// data then, so the node of a task that only reads says nothing about where that is.
+    fn record_writer(&mut self, task: &Task) {
+        let volumes = homes::volumes_of_task(self, task);
+        let written =
+            volumes.iter().filter(|it| it.source.is_writable).map(Mounted::from).collect();
+        self.record_homes(task, written);
+    }
+
+    fn record_homes(&mut self, task: &Task, volumes: Vec<Mounted>) {
         let Some(node) = task.placement.node().filter(|it| self.node(*it).is_some()) else {
             return;
         };
-        for Mounted { name, tie, options } in self.mounted_by(task) {
+        for Mounted { name, tie, options } in volumes {
             let is_leaving = self.phase_on(&name, node) == Some(VolumeHolderPhase::Leaving);
             if tie.sets_home() && self.home(&name).is_none() && !is_leaving {
                 let volume = self.add_holder(&name, &options, node, VolumeHolderPhase::Expected);

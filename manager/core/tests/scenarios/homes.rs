@@ -196,7 +196,7 @@ fn a_deployment_on_another_manager_moves_nothing() {
             asks nothing
             --
             --
-            asks: db has its data in bind mount /db on b, but would start with the new bind mount /other/db at /data1
+            asks: db has its data in bind mount /db on b, but would start with bind mount /other/db at /data1
         "#]],
     );
 }
@@ -220,7 +220,7 @@ fn a_stack_that_is_deployed_again_with_another_path_asks() {
             db.1 removed
             service db dropped
             --
-            asks: db has its data in bind mount /db on a, but would start with the new bind mount /other/db at /data1
+            asks: db has its data in bind mount /db on a, but would start with bind mount /other/db at /data1
         "#]],
     );
 }
@@ -534,6 +534,274 @@ fn anonymous_volumes_survive_an_update_but_do_not_hold_back_a_failover() {
             weight.1 on a remove
             weight.2 on a remove
             weight.3 on a remove
+        "#]],
+    );
+}
+
+#[test]
+fn a_volume_that_a_new_machine_creates_is_not_taken_for_the_lost_one() {
+    check(
+        "node a
+         node b
+         service db replicas=1 volume=data
+         settle
+         down a
+         remove-node a
+         service backup volume=data:ro
+         node new-card hostname=a
+         settle
+         volumes new-card data
+         plan
+         copies",
+        expect![[r#"
+            db.1 on a new
+            --
+            --
+            backup.b on b new
+            backup.new-card on new-card new
+            db.1 new
+            db.1 orphaned
+            db.1 shutdown
+            db.1 waits: no suitable node: 2 not the home of volume data (it is on a removed node, a)
+            --
+            db.1 waits: no suitable node: 2 not the home of volume data (it is on a removed node, a)
+            --
+            db.1 waits: no suitable node: 2 not the home of volume data (it is on a removed node, a)
+            --
+            db.1 waits: no suitable node: 2 not the home of volume data (it is on a removed node, a)
+            --
+            data: home on a, removed
+            data: copy on b
+            data: copy on new-card
+        "#]],
+    );
+}
+
+#[test]
+fn a_migration_does_not_pin_replicas_that_have_data_on_each_node() {
+    check(
+        "node a
+         node b
+         service app replicas=2 volume=static
+         service proxy replicas=2 volume=static:ro
+         settle
+         job migrate completions=1 volume=static
+         plan
+         locations proxy",
+        expect![[r#"
+            app.1 on a new
+            app.2 on b new
+            proxy.1 on a new
+            proxy.2 on b new
+            --
+            --
+            --
+            --
+            --
+            migrate.1 on a new
+            --
+        "#]],
+    );
+}
+
+#[test]
+fn a_policy_gives_the_volume_of_a_plugin_a_home() {
+    check(
+        "node a
+         node b
+         service db replicas=1 volume=plugin:strict
+         settle
+         volumes a
+         db.1 rebooted
+         plan
+         down a
+         plan",
+        expect![[r#"
+            db.1 on a new
+            --
+            --
+            db.1 on a new
+            --
+        "#]],
+    );
+}
+
+#[test]
+fn a_renamed_writer_on_shared_storage_waits_for_the_previous_one() {
+    check(
+        "node a
+         node b
+         service db replicas=1 volume=/mnt/nas:shared at-most-one
+         settle
+         remove db
+         service postgres replicas=1 volume=/mnt/nas:shared at-most-one
+         plan
+         db.1 shutdown
+         plan",
+        expect![[r#"
+            db.1 on a new
+            --
+            --
+            db.1 on a remove
+            postgres.1 new
+            postgres.1 waits: waits until the previous task on a has stopped
+            --
+            db.1 removed
+            postgres.1 on a placed
+            service db dropped
+        "#]],
+    );
+}
+
+#[test]
+fn no_other_task_creates_the_directory_of_a_disk_that_is_not_mounted() {
+    check(
+        "node a
+         node b
+         service db replicas=1 volume=/mnt/usb/db
+         settle
+         files a
+         service backup volume=/mnt/usb/db/dumps
+         plan
+         files a /mnt/usb/db
+         plan",
+        expect![[r#"
+            db.1 new
+            db.1 on a placed
+            --
+            --
+            backup.a new
+            backup.a waits: no suitable node: 1 missing bind mount /mnt/usb/db (is its disk mounted? To start without the data, use `skep volume rm --forget /mnt/usb/db`)
+            backup.b on b new
+            --
+            backup.a on a placed
+        "#]],
+    );
+}
+
+#[test]
+fn a_failed_pull_does_not_move_an_update_away_from_its_anonymous_volumes() {
+    check(
+        "node a
+         node b
+         service db replicas=1 volume=anonymous
+         settle
+         update db image=web:2
+         plan
+         db.1 no-registry
+         plan",
+        expect![[r#"
+            db.1 on a new
+            --
+            --
+            db.1 on a prepared web:2
+            next plan in 599999 ms
+            --
+            db.1 prepared web:2
+            db.1 waits: no suitable node: 1 without its anonymous volumes (they are on a), 1 without the image
+            next plan in 9999 ms
+        "#]],
+    );
+}
+
+#[test]
+fn going_back_to_an_old_volume_or_losing_a_mount_asks() {
+    check(
+        "node a
+         service db replicas=1 volume=data,logs
+         settle
+         asks update db volume=data2,logs
+         settle
+         asks rollback db
+         settle
+         asks update db volume=data",
+        expect![[r#"
+            db.1 on a new
+            --
+            --
+            asks: db has its data in volume data on a, but would start with volume data2 at /data1
+            --
+            db.1 on a prepared
+            next plan in 599999 ms
+            --
+            db.1 on a shutdown
+            next plan in 599998 ms
+            --
+            db.1 on a running
+            next plan in 599996 ms
+            --
+            next plan in 5000 ms
+            --
+            asks: db has its data in volume data2 on a, but would start with volume data at /data1
+            --
+            db.1 on a prepared
+            next plan in 599999 ms
+            --
+            db.1 on a shutdown
+            next plan in 599998 ms
+            --
+            db.1 on a running
+            next plan in 599996 ms
+            --
+            next plan in 5000 ms
+            --
+            asks: db has its data in volume logs on a, but would start with nothing mounted at /data2
+        "#]],
+    );
+}
+
+#[test]
+fn the_node_of_a_reader_does_not_become_the_home() {
+    check(
+        "node a
+         node b
+         files b /srv/www
+         deploy a web replicas=2 volume=/srv/www:ro
+         settle
+         deploy a editor replicas=1 volume=/srv/www + web replicas=2 volume=/srv/www:ro image=web:2
+         plan
+         copies",
+        expect![[r#"
+            web.1 on a new
+            web.2 on b new
+            --
+            --
+            --
+            /srv/www exists on b
+            editor.1 new
+            editor.1 on b placed
+            next plan in 599997 ms
+            web.1 on a shutdown
+            web.1 on b placed
+            web.1 prepared web:2
+            web.2 on b prepared web:2
+            --
+            /srv/www: home on b
+        "#]],
+    );
+}
+
+#[test]
+fn lost_data_is_not_silently_replaced_by_a_stray_copy() {
+    check(
+        "node a
+         node b
+         service db replicas=1 volume=data
+         settle
+         set-home data b
+         settle
+         down b
+         forget-volume data",
+        expect![[r#"
+            db.1 on a new
+            --
+            --
+            db.1 on a shutdown
+            db.1 on b new
+            --
+            --
+            --
+            a has another copy of data, which tasks would start with: use it with `skep volume update --home a data`, or first remove it with `skep volume rm --node a data`
         "#]],
     );
 }

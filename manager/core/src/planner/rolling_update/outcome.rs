@@ -234,6 +234,7 @@ fn is_image_unavailable(why: &PendingReason) -> bool {
         lacks_image(refusal)
             || matches!(refusal, Constraint(_) | Paused | Draining | MaxPerNode(_))
             || matches!(refusal, VolumeOnOtherNode { .. } | VolumeMissing { .. })
+            || matches!(refusal, Refusal::AnonymousVolumesOnOtherNode { .. })
     };
     refusals.iter().any(|(_, it)| lacks_image(it))
         && refusals.iter().all(|(_, it)| is_permanent(it))

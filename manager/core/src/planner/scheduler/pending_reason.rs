@@ -54,6 +54,8 @@ pub enum Refusal {
         volume.describe()
     )]
     VolumeMissing { volume: VolumeName },
+    #[error("without its anonymous volumes (they are on {on})")]
+    AnonymousVolumesOnOtherNode { on: Name },
     #[error("without {}", device.describe())]
     DeviceMissing { device: VolumeName },
     #[error("where the first replica writes to {}", volume.describe())]

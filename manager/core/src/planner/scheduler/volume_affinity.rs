@@ -9,7 +9,7 @@ use crate::planner::draft::Draft;
 use crate::planner::previous_writer;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{TaskVolume, Tie};
-use common::node::NodeState;
+use common::node::{Availability, Node, NodeState};
 use common::task::{DesiredState, Task};
 use common::volume::{PathState, VolumeHolderPhase, VolumeKind, VolumeName};
 use common::{NodeId, Timestamp};
@@ -35,13 +35,17 @@ pub(super) struct TaskData<'a> {
     pub(super) volumes: Vec<TaskVolume<'a>>,
     /// The node with the anonymous volumes of the slot's previous task.
     pub(super) previous_node: Option<NodeId>,
+    /// See [`homes::created_directories`](crate::state::homes::created_directories).
+    pub(super) created_directories: Vec<VolumeName>,
 }
 
 impl TaskData<'_> {
     /// Whether the nodes suit this task differently than other tasks of its service.
     pub(super) fn has_affinity(&self) -> bool {
         let matters = |it: &TaskVolume<'_>| !matches!(it.tie, Tie::EachNode | Tie::Shared);
-        self.previous_node.is_some() || self.volumes.iter().any(matters)
+        self.previous_node.is_some()
+            || !self.created_directories.is_empty()
+            || self.volumes.iter().any(matters)
     }
 }
 
@@ -67,7 +71,7 @@ pub(super) fn annotate(draft: &mut Draft<'_>, data: &TaskData<'_>, candidates: &
     let mut homeless = Vec::new();
     for volume in &data.volumes {
         match (volume.tie, draft.home(&volume.name)) {
-            (Tie::Home, Some(home)) => require_home(draft, &volume.name, home, candidates),
+            (Tie::Home, Some(home)) => require_home(draft, volume, home, candidates),
             (Tie::Home, None) => homeless.push(volume),
             (Tie::PreferHome, Some(home)) => prefer(candidates, |node| node == home),
             (Tie::PreferHome, None) | (Tie::PreferContent, _) => {
@@ -84,8 +88,13 @@ pub(super) fn annotate(draft: &mut Draft<'_>, data: &TaskData<'_>, candidates: &
     if !homeless.is_empty() {
         first_home::annotate(draft, data, &homeless, candidates);
     }
+    for directory in &data.created_directories {
+        let Some(home) = draft.home(directory) else { continue };
+        let at_home = check_exists(draft, directory, home);
+        refuse(candidates, |node| at_home.clone().filter(|_| node == home));
+    }
     if let Some(previous) = data.previous_node {
-        prefer(candidates, |node| node == previous);
+        follow_anonymous_volumes(draft, data, previous, candidates);
     }
 
     // A prepared task does not start yet. The rolling update checks this when it starts it.
@@ -121,13 +130,30 @@ pub(super) fn record_placement(draft: &mut Draft<'_>, data: &TaskData<'_>, node:
     }
 }
 
-fn require_home(draft: &mut Draft<'_>, name: &VolumeName, home: NodeId, all: &mut [Candidate]) {
+fn require_home(
+    draft: &mut Draft<'_>,
+    volume: &TaskVolume<'_>,
+    home: NodeId,
+    candidates: &mut [Candidate],
+) {
+    let name = &volume.name;
+
+    // Nodes do not report the volumes of plugins, because a plugin that hangs would block them.
+    let is_of_plugin = volume.source.named.is_some_and(|it| it.plugin().is_some());
+    let at_home = if is_of_plugin { None } else { check_exists(draft, name, home) };
+
+    let on = draft.state.describe_holder(name, home);
+    let elsewhere = Refusal::VolumeOnOtherNode { volume: name.clone(), on };
+    refuse(candidates, |node| if node == home { at_home.clone() } else { Some(elsewhere.clone()) });
+}
+
+/// A disk is not mounted, or a user has removed the volume by hand. Docker would create an empty
+/// one, which looks like data loss. A directory that is only empty may have been so before.
+fn check_exists(draft: &mut Draft<'_>, name: &VolumeName, home: NodeId) -> Option<Refusal> {
     draft.inspect(name);
 
-    // A disk is not mounted, or a user has removed the volume by hand. Docker would create an empty
-    // one, which looks like data loss. A directory that is only empty may have been so before.
     let must_exist = draft.state.phase_on(name, home) == Some(VolumeHolderPhase::Kept);
-    let at_home = match draft.reported.volume_state(home, name) {
+    match draft.reported.volume_state(home, name) {
         Some(PathState::Missing) if name.kind() == VolumeKind::Device => {
             Some(Refusal::DeviceMissing { device: name.clone() })
         }
@@ -136,11 +162,29 @@ fn require_home(draft: &mut Draft<'_>, name: &VolumeName, home: NodeId, all: &mu
         }
         None if must_exist => Some(Refusal::VolumesNotReported { until: None }),
         Some(PathState::Missing | PathState::Empty | PathState::Content) | None => None,
-    };
+    }
+}
 
-    let on = draft.state.describe_holder(name, home);
-    let elsewhere = Refusal::VolumeOnOtherNode { volume: name.clone(), on };
-    refuse(all, |node| if node == home { at_home.clone() } else { Some(elsewhere.clone()) });
+/// A failover leaves anonymous volumes behind, but an update rather waits for their node.
+fn follow_anonymous_volumes(
+    draft: &Draft<'_>,
+    data: &TaskData<'_>,
+    previous: NodeId,
+    candidates: &mut [Candidate],
+) {
+    prefer(candidates, |node| node == previous);
+
+    let is_update = data.task.desired == DesiredState::Ready;
+    let may_stay = |node: &&Node| {
+        !node.status.state.is_down()
+            && node.spec.availability != Availability::Drain
+            && data.group.spec.allows(node)
+            && data.volumes.iter().all(|it| it.tie.allows(node.id, draft.home(&it.name)))
+    };
+    if let Some(node) = draft.node(previous).filter(may_stay).filter(|_| is_update) {
+        let elsewhere = Refusal::AnonymousVolumesOnOtherNode { on: node.name.clone() };
+        refuse(candidates, |it| (it != previous).then(|| elsewhere.clone()));
+    }
 }
 
 /// Delays the task until all nodes have reported whether they have the volume, or for `wait`.

@@ -246,6 +246,7 @@ impl Remedies<'_> {
                 .collect(),
             // The node with the volume has its own reason. The other states end by themselves.
             Refusal::VolumeOnOtherNode { .. }
+            | Refusal::AnonymousVolumesOnOtherNode { .. }
             | Refusal::RecentlyDown { .. }
             | Refusal::VolumeInUse
             | Refusal::UnsuitableForGroup { .. }

@@ -109,7 +109,11 @@ impl World {
             nodes: vec![node.to_owned()],
             forget: false,
         };
-        match volumes::remove(&self.state, &removal) {
+        self.remove_volume(&removal);
+    }
+
+    pub(super) fn remove_volume(&mut self, removal: &VolumeRemoval) {
+        match volumes::remove(&self.state, removal) {
             Ok(changes) => self.commit(changes),
             Err(refused) => self.show(&[refused.to_string()]),
         }

@@ -52,7 +52,7 @@ use manager_core::planner::draft::Draft;
 use manager_core::planner::reported_state::ReportedState;
 use manager_core::planner::scheduler::PendingReason;
 use manager_core::requests;
-use manager_core::requests::volumes::{self, VolumeRemoval};
+use manager_core::requests::volumes::VolumeRemoval;
 use manager_core::state::change::{Atomicity, Batch, Change, Event};
 use manager_core::state::{State, homes};
 use manager_core::status::{self, ClusterView, Goal};
@@ -167,8 +167,7 @@ impl World {
             [command @ ("remove-volume" | "forget-volume"), name] => {
                 let (volumes, forget) = (vec![(*name).to_owned()], *command == "forget-volume");
                 let removal = VolumeRemoval { volumes, nodes: vec![], forget };
-                let changes = volumes::remove(&self.state, &removal).expect("it is not in use");
-                self.commit(changes);
+                self.remove_volume(&removal);
             }
             ["advance", duration] => {
                 self.now = self.now + parse_duration(duration).expect("a duration");

@@ -83,6 +83,7 @@ pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
 }
 
 /// Parses `data`, `/srv/db`, `./db` or `anonymous`, which may be followed by `:ro` or by a policy.
+/// Volumes whose name starts with `plugin` have a driver.
 fn add_mount(task: &mut TaskSpec, text: &str) {
     let (given, option) = text.split_once(':').unwrap_or((text, ""));
     let is_relative = given.starts_with("./");
@@ -91,7 +92,8 @@ fn add_mount(task: &mut TaskSpec, text: &str) {
         MountSource::Bind(BindMount { is_relative, ..BindMount::of_path(name) })
     } else {
         let name = Some(name.to_owned()).filter(|it| it != "anonymous");
-        MountSource::Volume(VolumeMount { name, ..VolumeMount::default() })
+        let driver = given.starts_with("plugin").then(|| "storage".to_owned());
+        MountSource::Volume(VolumeMount { name, driver, ..VolumeMount::default() })
     };
 
     let target = format!("/data{}", task.container.mounts.len() + 1);
