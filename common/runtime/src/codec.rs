@@ -24,6 +24,9 @@ const KEY_BYTES: usize = 32;
 const COMPRESSED: u8 = 0xc1;
 /// Smaller data needs only a few pages of the disk anyway.
 const COMPRESSED_BYTES_MIN: usize = 16 << 10;
+/// Far more levels than any value of skep has. The default of 1024 overflows the stack of a program
+/// that is built without optimization.
+const NESTING_MAX: usize = 64;
 
 /// Messages include their causes, because openraft keeps only the text of an error.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -225,7 +228,10 @@ fn append_payload<T: Serialize>(mut bytes: Vec<u8>, value: &T) -> Result<Vec<u8>
 }
 
 fn read_payload<T: DeserializeOwned>(mut payload: &[u8]) -> Result<T, String> {
-    let value = rmp_serde::from_read(&mut payload).map_err(|error| error.to_string())?;
+    let mut reader = rmp_serde::Deserializer::new(&mut payload);
+    reader.set_max_depth(NESTING_MAX);
+
+    let value = T::deserialize(&mut reader).map_err(|error| error.to_string())?;
     if payload.is_empty() { Ok(value) } else { Err("unexpected bytes after the value".to_owned()) }
 }
 

@@ -170,6 +170,25 @@ mod tests {
     }
 
     #[test]
+    fn deep_nesting_is_refused_before_the_stack_overflows() {
+        let templates = |depth: usize| {
+            [
+                format!("{}x{}", "{{if 1}}".repeat(depth), "{{end}}".repeat(depth)),
+                format!("{{{{if 0}}}}{}{{{{end}}}}", "{{else if 0}}".repeat(depth)),
+                format!("{{{{{}1{}}}}}", "(".repeat(depth), ")".repeat(depth)),
+                format!("{{{{if {}}}}}{{{{end}}}}", ".None".repeat(depth)),
+            ]
+        };
+
+        for template in templates(20) {
+            assert!(render(&template).is_ok(), "{template}");
+        }
+        for template in templates(100_000) {
+            assert!(render(&template).is_err_and(|it| it.contains("nested")));
+        }
+    }
+
+    #[test]
     fn errors_name_the_mistake() {
         for (template, expected) in [
             ("{{.Name", "}} is missing"),

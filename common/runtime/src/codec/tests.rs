@@ -132,3 +132,23 @@ fn large_values_can_be_compressed() {
     assert!(sealed.len() < value.len() / 10);
     assert_eq!(key.decode::<String>(CONTEXT, &sealed).unwrap(), value);
 }
+
+/// Fields of later versions are skipped by recursion, which must not overflow the stack.
+#[test]
+fn deeply_nested_data_is_refused() {
+    #[derive(Serialize)]
+    struct Nested(Vec<Nested>);
+
+    #[derive(Serialize)]
+    struct WithUnknownField {
+        name: &'static str,
+        count: u32,
+        unknown: Nested,
+    }
+
+    for (depth, is_accepted) in [(30, true), (100, false)] {
+        let unknown = (0..depth).fold(Nested(Vec::new()), |inner, _| Nested(vec![inner]));
+        let bytes = encode(&WithUnknownField { name: "consumer", count: 2, unknown }).unwrap();
+        assert_eq!(decode::<Early>(&bytes).is_ok(), is_accepted, "{depth} levels");
+    }
+}

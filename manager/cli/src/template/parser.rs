@@ -2,6 +2,9 @@
 
 use super::{Outcome, Value, functions};
 
+/// Parsing and rendering are recursive, so a deeper tree could overflow the stack.
+const DEPTH_MAX: usize = 100;
+
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Element {
     Text(String),
@@ -50,26 +53,31 @@ enum Stop {
 }
 
 pub(super) fn parse(text: &str) -> Outcome<Vec<Element>> {
-    match Parser(text).elements()? {
+    let mut parser = Parser { rest: text, depth: 0 };
+    match parser.elements()? {
         (elements, Stop::EndOfText) => Ok(elements),
         (_, Stop::End | Stop::Else) => Err("{{end}} or {{else}} without a beginning".to_owned()),
     }
 }
 
-/// The text that is left.
 #[derive(Clone, Copy)]
-struct Parser<'a>(&'a str);
+struct Parser<'a> {
+    /// The text that is left.
+    rest: &'a str,
+    /// The number of blocks, parentheses and fields around the current position.
+    depth: usize,
+}
 
 impl<'a> Parser<'a> {
     fn elements(&mut self) -> Outcome<(Vec<Element>, Stop)> {
         let mut elements = Vec::new();
-        while let Some((text, action)) = self.0.split_once("{{") {
+        while let Some((text, action)) = self.rest.split_once("{{") {
             let trimmed = action.strip_prefix("- ");
             elements
                 .push(Element::Text(if trimmed.is_some() { text.trim_end() } else { text }.into()));
-            self.0 = trimmed.unwrap_or(action);
+            self.rest = trimmed.unwrap_or(action);
             if self.take("/*") {
-                self.0 = self.0.split_once("*/").ok_or("*/ is missing")?.1;
+                self.rest = self.rest.split_once("*/").ok_or("*/ is missing")?.1;
                 self.close()?;
             } else if self.take_keyword("end") {
                 return self.close().map(|()| (elements, Stop::End));
@@ -79,7 +87,7 @@ impl<'a> Parser<'a> {
                 elements.push(self.action()?);
             }
         }
-        elements.push(Element::Text(self.0.to_owned()));
+        elements.push(Element::Text(self.rest.to_owned()));
         Ok((elements, Stop::EndOfText))
     }
 
@@ -97,6 +105,7 @@ impl<'a> Parser<'a> {
     }
 
     fn block(&mut self) -> Outcome<Block> {
+        self.descend()?;
         let pipeline = self.pipeline()?;
         self.close()?;
         let (body, stop) = self.elements()?;
@@ -105,13 +114,23 @@ impl<'a> Parser<'a> {
             Stop::Else => self.close().and_then(|()| self.elements())?,
             Stop::End | Stop::EndOfText => (Vec::new(), stop),
         };
+        self.depth -= 1;
+
         let block = Block { pipeline, body, otherwise };
         if stop == Stop::End { Ok(block) } else { Err("{{end}} is missing".to_owned()) }
     }
 
+    fn descend(&mut self) -> Outcome<()> {
+        self.depth += 1;
+        if self.depth > DEPTH_MAX {
+            return Err(format!("the template is nested more than {DEPTH_MAX} levels deep"));
+        }
+        Ok(())
+    }
+
     fn close(&mut self) -> Outcome<()> {
         if self.take("-}}") {
-            self.0 = self.0.trim_start();
+            self.rest = self.rest.trim_start();
         } else if !self.take("}}") {
             return Err("}} is missing".to_owned());
         }
@@ -140,26 +159,30 @@ impl<'a> Parser<'a> {
 
     /// `None` at the end of a command.
     fn operand(&mut self) -> Outcome<Option<Operand>> {
-        self.0 = self.0.trim_start();
-        let mut operand = match self.0.chars().next() {
+        let outer_depth = self.depth;
+        self.rest = self.rest.trim_start();
+        let mut operand = match self.rest.chars().next() {
             None | Some('|' | ')' | '}') => return Ok(None),
-            Some('-') if self.0.starts_with("-}}") => return Ok(None),
+            Some('-') if self.rest.starts_with("-}}") => return Ok(None),
             Some('.') => Operand::Dot,
             Some(quote @ ('"' | '`')) => Operand::Literal(Value::Text(self.quoted(quote)?)),
             _ if self.take("$") => Operand::Variable(format!("${}", self.word())),
             _ if self.take("(") => {
+                self.descend()?;
                 let nested = Operand::Nested(self.pipeline()?);
                 self.take(")").then_some(nested).ok_or(") is missing")?
             }
             _ => self.literal_or_function()?,
         };
-        while let Some(rest) = self.0.strip_prefix('.') {
-            self.0 = rest;
+        while let Some(rest) = self.rest.strip_prefix('.') {
+            self.rest = rest;
+            self.descend()?;
             match self.word() {
                 "" => break,
                 name => operand = Operand::Field(Box::new(operand), name.to_owned()),
             }
         }
+        self.depth = outer_depth;
         Ok(Some(operand))
     }
 
@@ -167,7 +190,7 @@ impl<'a> Parser<'a> {
         let sign = if self.take("-") { "-" } else { "" };
         let word = format!("{sign}{}", self.word());
         if word.is_empty() {
-            return Err(format!("unexpected text: {}", self.0));
+            return Err(format!("unexpected text: {}", self.rest));
         }
         serde_json::from_str(&word).map(Operand::Literal).or_else(|_| {
             let function = functions::NAMES.iter().find(|it| **it == word);
@@ -177,7 +200,7 @@ impl<'a> Parser<'a> {
     }
 
     fn quoted(&mut self, quote: char) -> Outcome<String> {
-        let (mut characters, mut text) = (self.0[1..].chars(), String::new());
+        let (mut characters, mut text) = (self.rest[1..].chars(), String::new());
         loop {
             match characters.next().ok_or("a closing quote is missing")? {
                 '\\' if quote == '"' => text.extend(characters.next().map(|it| match it {
@@ -189,24 +212,24 @@ impl<'a> Parser<'a> {
                 _ => break,
             }
         }
-        self.0 = characters.as_str();
+        self.rest = characters.as_str();
         Ok(text)
     }
 
     fn word(&mut self) -> &'a str {
-        let end = self.0.find(|it: char| !it.is_alphanumeric() && it != '_');
+        let end = self.rest.find(|it: char| !it.is_alphanumeric() && it != '_');
         let word;
-        (word, self.0) = self.0.split_at(end.unwrap_or(self.0.len()));
+        (word, self.rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
         word
     }
 
     /// Skips spaces and the symbol, if it is next.
     fn take(&mut self, symbol: &str) -> bool {
-        self.0.trim_start().strip_prefix(symbol).inspect(|rest| self.0 = rest).is_some()
+        self.rest.trim_start().strip_prefix(symbol).inspect(|rest| self.rest = rest).is_some()
     }
 
     fn take_keyword(&mut self, keyword: &str) -> bool {
-        let mut ahead = Parser(self.0.trim_start());
+        let mut ahead = Parser { rest: self.rest.trim_start(), ..*self };
         (ahead.word() == keyword).then(|| *self = ahead).is_some()
     }
 }
