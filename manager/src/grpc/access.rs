@@ -39,65 +39,173 @@ pub enum CallTarget {
     LeaderStream,
 }
 
+/// Whether read-only operators may make a call, and the audit log leaves it out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    /// The call changes nothing, returns no key, and gives no access to a task.
+    OnlyReads,
+    Privileged,
+}
+
+struct Rule {
+    service: &'static str,
+    /// Separated by spaces.
+    calls: &'static str,
+    access: Access,
+    target: CallTarget,
+    effect: Effect,
+}
+
 /// The calls of each gRPC service.
-const RULES: [(&str, &str, Access, CallTarget); 16] = [
-    ("Control", "OpenDashboard StopDashboard", Access::Users, CallTarget::Local),
-    (
-        "Control",
-        "ListServices ListTasks ListStacks ListConfigs ListLogins ListVolumes ListNetworks \
-         ListNodes ListImages ListEvents ListStackVersions ListOperators \
-         Diagnose GetBackup ListProblems ListReceivers",
-        Access::Users,
-        CallTarget::LeaderOrStale,
-    ),
-    (
-        "Control",
-        "CreateService UpdateService RollBackService ScaleServices RemoveServices DeployStack \
-         RemoveStacks CreateConfig SetConfigLabels RemoveConfigs GetSealingKey RemoveVolumes \
-         CreateNetwork RemoveNetworks PruneNetworks CheckNetworks UpdateNode RemoveNode \
-         GetJoinToken RemoveImages PruneImages Login Logout GetCa RotateCa Autolock \
-         ReadUsage RollBackStack CreateVolume UpdateVolume AddOperator RemoveOperators \
-         ReadLoadHistory AutomateService ListNewerImages AddReceiver RemoveReceivers TestReceivers",
-        Access::Users,
-        CallTarget::Leader,
-    ),
-    (
-        "Control",
-        "ServiceLogs Watch PushImage BuildImage AccessTask",
-        Access::Users,
-        CallTarget::LeaderStream,
-    ),
-    ("Ca", "Join", Access::Unauthenticated, CallTarget::Leader),
-    ("Ca", "Renew", Access::ExpiredMembers, CallTarget::Leader),
-    ("Dispatcher", "Session", Access::RemovedMembers, CallTarget::Local),
-    ("Dispatcher", "Attach", Access::Members, CallTarget::Local),
-    ("Dispatcher", "FindImage", Access::Members, CallTarget::LeaderStream),
-    ("Dispatcher", "ListUnusedImages", Access::Members, CallTarget::Leader),
-    ("Raft", "Append Vote InstallSnapshot", Access::Managers, CallTarget::Local),
-    ("Raft", "Heartbeats PreVote", Access::Managers, CallTarget::Local),
-    ("Raft", "AddLearner TransferLeadership", Access::Managers, CallTarget::Local),
-    ("Raft", "RemoveMember", Access::Managers, CallTarget::Leader),
-    ("Raft", "GetQuorum", Access::Unauthenticated, CallTarget::Local),
-    (
-        "Local",
-        "Init Join Recover Rejoin Leave Unlock Status CheckLogin",
-        Access::Socket,
-        CallTarget::Local,
-    ),
+const RULES: &[Rule] = &[
+    Rule {
+        service: "Control",
+        calls: "OpenDashboard StopDashboard",
+        access: Access::Users,
+        target: CallTarget::Local,
+        effect: Effect::Privileged,
+    },
+    Rule {
+        service: "Control",
+        calls: "ListServices ListTasks ListStacks ListConfigs ListLogins ListVolumes \
+            ListNetworks ListNodes ListImages ListEvents ListStackVersions ListOperators \
+            Diagnose ListProblems ListReceivers",
+        access: Access::Users,
+        target: CallTarget::LeaderOrStale,
+        effect: Effect::OnlyReads,
+    },
+    Rule {
+        service: "Control",
+        calls: "GetBackup",
+        access: Access::Users,
+        target: CallTarget::LeaderOrStale,
+        effect: Effect::Privileged,
+    },
+    Rule {
+        service: "Control",
+        calls: "CheckNetworks GetCa ReadUsage ReadLoadHistory ListNewerImages",
+        access: Access::Users,
+        target: CallTarget::Leader,
+        effect: Effect::OnlyReads,
+    },
+    Rule {
+        service: "Control",
+        calls: "CreateService UpdateService RollBackService ScaleServices RemoveServices \
+            DeployStack RemoveStacks CreateConfig SetConfigLabels RemoveConfigs GetSealingKey \
+            RemoveVolumes CreateNetwork RemoveNetworks PruneNetworks UpdateNode RemoveNode \
+            GetJoinToken RemoveImages PruneImages Login Logout RotateCa Autolock RollBackStack \
+            CreateVolume UpdateVolume AddOperator RemoveOperators AutomateService AddReceiver \
+            RemoveReceivers TestReceivers",
+        access: Access::Users,
+        target: CallTarget::Leader,
+        effect: Effect::Privileged,
+    },
+    Rule {
+        service: "Control",
+        calls: "ServiceLogs Watch",
+        access: Access::Users,
+        target: CallTarget::LeaderStream,
+        effect: Effect::OnlyReads,
+    },
+    Rule {
+        service: "Control",
+        calls: "PushImage BuildImage AccessTask",
+        access: Access::Users,
+        target: CallTarget::LeaderStream,
+        effect: Effect::Privileged,
+    },
+    Rule {
+        service: "Ca",
+        calls: "Join",
+        access: Access::Unauthenticated,
+        target: CallTarget::Leader,
+        effect: Effect::Privileged,
+    },
+    Rule {
+        service: "Ca",
+        calls: "Renew",
+        access: Access::ExpiredMembers,
+        target: CallTarget::Leader,
+        effect: Effect::Privileged,
+    },
+    Rule {
+        service: "Dispatcher",
+        calls: "Session",
+        access: Access::RemovedMembers,
+        target: CallTarget::Local,
+        effect: Effect::Privileged,
+    },
+    Rule {
+        service: "Dispatcher",
+        calls: "Attach",
+        access: Access::Members,
+        target: CallTarget::Local,
+        effect: Effect::Privileged,
+    },
+    Rule {
+        service: "Dispatcher",
+        calls: "FindImage",
+        access: Access::Members,
+        target: CallTarget::LeaderStream,
+        effect: Effect::Privileged,
+    },
+    Rule {
+        service: "Dispatcher",
+        calls: "ListUnusedImages",
+        access: Access::Members,
+        target: CallTarget::Leader,
+        effect: Effect::OnlyReads,
+    },
+    Rule {
+        service: "Raft",
+        calls: "Append Vote InstallSnapshot Heartbeats PreVote AddLearner TransferLeadership",
+        access: Access::Managers,
+        target: CallTarget::Local,
+        effect: Effect::Privileged,
+    },
+    Rule {
+        service: "Raft",
+        calls: "RemoveMember",
+        access: Access::Managers,
+        target: CallTarget::Leader,
+        effect: Effect::Privileged,
+    },
+    Rule {
+        service: "Raft",
+        calls: "GetQuorum",
+        access: Access::Unauthenticated,
+        target: CallTarget::Local,
+        effect: Effect::OnlyReads,
+    },
+    Rule {
+        service: "Local",
+        calls: "Init Join Recover Rejoin Leave Unlock CheckLogin",
+        access: Access::Socket,
+        target: CallTarget::Local,
+        effect: Effect::Privileged,
+    },
+    Rule {
+        service: "Local",
+        calls: "Status",
+        access: Access::Socket,
+        target: CallTarget::Local,
+        effect: Effect::OnlyReads,
+    },
 ];
 
-pub fn rule(path: &str) -> Option<(Access, CallTarget)> {
+fn find_rule(path: &str) -> Option<&'static Rule> {
     let (service, call) = path.strip_prefix("/skep.v1.")?.split_once('/')?;
-    let mut rules = RULES.iter().filter(|(of, ..)| *of == service);
-    let found = rules.find(|(_, calls, ..)| calls.split_whitespace().any(|it| it == call));
-    found.map(|(_, _, access, target)| (*access, *target))
+    let mut rules = RULES.iter().filter(|it| it.service == service);
+    rules.find(|rule| rule.calls.split_whitespace().any(|it| it == call))
+}
+
+pub fn rule(path: &str) -> Option<(Access, CallTarget)> {
+    find_rule(path).map(|it| (it.access, it.target))
 }
 
 /// Whether a user's call changes nothing, returns no key, and gives no access to a task.
 pub fn only_reads(path: &str) -> bool {
-    let call = path.rsplit('/').next().unwrap_or(path);
-    let others = ["Diagnose", "CheckNetworks", "Watch", "Status", "ServiceLogs", "GetCa"];
-    call.starts_with("List") || call.starts_with("Read") || others.contains(&call)
+    find_rule(path).is_some_and(|it| it.effect == Effect::OnlyReads)
 }
 
 /// The name of an operator that may make this call.
@@ -223,6 +331,22 @@ mod tests {
             let (access, _) = rule(path).expect("the path is in the table");
             let found = callers.clone().map(|it| check(access, &it, &state, |_| false).is_ok());
             assert_eq!(found, allowed, "{path}");
+        }
+    }
+
+    #[test]
+    fn only_the_table_makes_a_call_harmless() {
+        for (call, expected) in [
+            ("Control/ListServices", true),
+            ("Control/ReadUsage", true),
+            ("Control/ServiceLogs", true),
+            ("Local/Status", true),
+            ("Control/GetBackup", false),
+            ("Control/AccessTask", false),
+            ("Control/ListKeys", false),
+            ("Control/ReadSecret", false),
+        ] {
+            assert_eq!(only_reads(&format!("/skep.v1.{call}")), expected, "{call}");
         }
     }
 
