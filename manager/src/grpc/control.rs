@@ -1,12 +1,12 @@
 //! The control service: requests from users. Each call converts the request, checks it with
 //! `manager_core`, and commits the changes.
 
-use super::middleware::{AUTHOR, CONTACTED_NODE};
+use super::middleware::{AUTHOR, CONTACTED_NODE, READ_ONLY};
 use super::{
     Reply, Services, builds, configs, dry_run, image_versions, images, logs, network_checks,
     networks, registries, risks, stacks,
 };
-use super::{alerts, automation, dashboard};
+use super::{alerts, automation, dashboard, redaction};
 use super::{
     autolock, ca_rotation, events, operators, status, status_stream, task_access, usage, volumes,
 };
@@ -28,12 +28,13 @@ use tonic::{Request, Response, Status, Streaming};
 const ATTEMPTS_MAX: u32 = 4;
 
 /// Implements the service. Each listed call passes the local manager and the request to a function.
-/// Some functions also need the node on which the user ran the command.
+/// Some functions also need the node on which the user ran the command. A second function removes
+/// from the response what read-only operators must not see.
 macro_rules! control_service {
     (
         unary {$(
             $call:ident($Request:ident $(, $contacted:ident)?) -> $Response:ident
-                = $($handle:ident)::+;
+                = $($handle:ident)::+ $(, $redact:path)?;
         )*}
         others { $($others:tt)* }
     ) => {
@@ -45,8 +46,13 @@ macro_rules! control_service {
             ) -> Result<Response<v1::$Response>, Status> {
                 let manager = self.manager()?.on_behalf_of(author(&request));
                 $(let $contacted = contacted_node(&request);)?
+                let redactions: &[fn(&mut v1::$Response)] =
+                    if is_read_only(&request) { &[$($redact)?] } else { &[] };
+
                 let handled = $($handle)::+(&manager, request.into_inner() $(, $contacted)?);
-                handled.await.map(Response::new)
+                let mut response = handled.await?;
+                redactions.iter().for_each(|redact| redact(&mut response));
+                Ok(Response::new(response))
             })*
             $($others)*
         }
@@ -60,7 +66,8 @@ control_service! {
         roll_back_service(RollBackServiceRequest) -> RollBackServiceResponse = roll_back_service;
         scale_services(ScaleServicesRequest) -> ScaleServicesResponse = scale_services;
         remove_services(RemoveServicesRequest) -> RemoveServicesResponse = remove_services;
-        list_services(ListServicesRequest) -> ListServicesResponse = status::list_services;
+        list_services(ListServicesRequest) -> ListServicesResponse
+            = status::list_services, redaction::services;
         list_tasks(ListTasksRequest, contacted) -> ListTasksResponse = status::list_tasks;
         diagnose(DiagnoseRequest) -> DiagnoseResponse = status::diagnose;
         read_usage(ReadUsageRequest) -> ReadUsageResponse = usage::read;
@@ -77,7 +84,7 @@ control_service! {
         deploy_stack(DeployStackRequest) -> DeployStackResponse = stacks::deploy;
         list_stacks(Empty) -> ListStacksResponse = stacks::list;
         list_stack_versions(ListStackVersionsRequest) -> ListStackVersionsResponse
-            = stacks::history;
+            = stacks::history, redaction::stack_versions;
         roll_back_stack(RollBackStackRequest) -> DeployStackResponse = stacks::roll_back;
         remove_stacks(RemoveStacksRequest) -> RemoveServicesResponse = remove_stacks;
         create_config(CreateConfigRequest) -> CreateConfigResponse = configs::create;
@@ -95,7 +102,8 @@ control_service! {
         check_networks(Empty) -> CheckNetworksResponse = network_checks::check;
         create_volume(CreateVolumeRequest, contacted) -> Empty = volumes::create;
         update_volume(UpdateVolumeRequest, contacted) -> Empty = volumes::update;
-        list_volumes(ListVolumesRequest) -> ListVolumesResponse = volumes::list;
+        list_volumes(ListVolumesRequest) -> ListVolumesResponse
+            = volumes::list, redaction::volumes;
         remove_volumes(RemoveVolumesRequest) -> Empty = volumes::remove;
         list_images(ListImagesRequest) -> ListImagesResponse = images::list;
         remove_images(RemoveImagesRequest) -> RemoveImagesResponse = images::remove;
@@ -189,6 +197,10 @@ fn contacted_node<T>(request: &Request<T>) -> Option<NodeId> {
 
 fn author<T>(request: &Request<T>) -> &str {
     request.metadata().get(AUTHOR).and_then(|it| it.to_str().ok()).unwrap_or_default()
+}
+
+fn is_read_only<T>(request: &Request<T>) -> bool {
+    request.metadata().contains_key(READ_ONLY)
 }
 
 /// Replaces `self` by the node on which the user ran the command.

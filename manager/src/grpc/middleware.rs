@@ -31,6 +31,8 @@ const FORWARDED: &str = "skep-forwarded";
 pub const CONTACTED_NODE: &str = "skep-asked";
 /// The user that has run the command, such as `pi@rasp1`.
 pub const AUTHOR: &str = "skep-author";
+/// Marks the calls of a read-only operator.
+pub const READ_ONLY: &str = "skep-read-only";
 /// The node for which a manager forwards a call.
 pub const ON_BEHALF: &str = "skep-on-behalf";
 /// The serial number of that node's certificate.
@@ -167,6 +169,9 @@ async fn admit(local_role: &LocalRole, mut request: Request<Body>) -> Result<Adm
         access::check(Access::Managers, &caller, &state, |_| false)?;
     } else {
         set_headers(&mut request, manager.node, &caller, author);
+        if is_read_only(&state, &caller) {
+            request.headers_mut().insert(READ_ONLY, HeaderValue::from_static("true"));
+        }
     }
     let leads = matches!(raft_node.leadership(), Leadership::Mine { .. });
     let is_unknown = |node| state.node(node).is_none() && !state.was_removed(node);
@@ -195,6 +200,11 @@ fn author(
     }
     let user = client.user.filter(|_| !access::only_reads(path));
     Ok(user.map(|it| format!("{}@{}", user_name(it), lookup::node_name(state, me))))
+}
+
+fn is_read_only(state: &State, caller: &Caller) -> bool {
+    let Caller::Operator(operator) = caller else { return false };
+    state.operator(*operator).is_some_and(|(_, it)| it.is_read_only)
 }
 
 const UNKNOWN_NODE: &str = "the cluster has no record of this node, as after a restore from an \
@@ -226,6 +236,7 @@ fn set_headers(request: &mut Request<Body>, me: NodeId, caller: &Caller, author:
     if let Some(author) = author.and_then(|it| HeaderValue::from_str(&it).ok()) {
         headers.insert(AUTHOR, author);
     }
+    headers.remove(READ_ONLY);
     headers.remove(FORWARDED);
     headers.remove(ON_BEHALF);
     headers.remove(SERIAL);

@@ -43,6 +43,18 @@ fn operators_have_the_access_that_they_were_given() {
     for allowed in ["logs --tail 1 web", "why web", "status", "service inspect web"] {
         laptop.shell(&format!("skep -c viewer {allowed}")).ok();
     }
+
+    let stack =
+        "{services: {files: {image: 'box:1', volumes: ['nas:/nas'], deploy: {replicas: 0}}},
+        volumes: {nas: {driver_opts: {type: cifs, device: //nas/a, o: 'password=hunter2'}}}}";
+    laptop.write_file("/root/compose.yml", stack.as_bytes());
+    laptop.shell("skep -c alice stack deploy -q home").ok();
+    let inspect =
+        |operator| laptop.shell(&format!("skep -c {operator} service inspect home_files"));
+    assert!(inspect("alice").ok().contains("hunter2"));
+    let shown = inspect("viewer").ok();
+    assert!(shown.contains("cifs") && !shown.contains("hunter2"), "{shown}");
+
     for refused in [
         "service scale web=2",
         "exec web /testbox env",
