@@ -88,4 +88,18 @@ fn a_stack_from_a_url_is_deployed_only_in_its_context() {
     host.shell("skep context rm home; skep context create home /run/skep/skep.sock").ok();
     deploy("compose.yml").ok();
     assert_eq!(running(host, "blog_web").len(), 1);
+
+    host.write_file("/root/.env", b"TOKEN=hunter2");
+    let other = "{name: blog, services: {web: {image: 'box:1', environment: ['A=${TOKEN:-}']}}}";
+    host.write_file("/srv/other/compose.yml", other.as_bytes());
+    let with_other = |command: &str| {
+        host.shell(&format!("URL=http://127.0.0.1:8000/other/compose.yml; no_proxy='*' {command}"))
+    };
+    assert!(!with_other("skep stack config $URL").ok().contains("hunter2"));
+    assert!(with_other("skep stack config --env-file .env $URL").ok().contains("hunter2"));
+
+    let refusal = with_other("skep stack deploy $URL").refused();
+    assert!(refusal.contains("existing stack blog"), "{refusal}");
+    assert_eq!(host.shell("skep stack history --format {{.Version}} blog").ok(), "1");
+    with_other("skep stack deploy -d -c $URL blog").ok();
 }

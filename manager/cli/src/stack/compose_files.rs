@@ -60,6 +60,15 @@ fn is_url(text: &str) -> bool {
     text.starts_with("https://") || text.starts_with("http://")
 }
 
+/// Whether a download chooses the name of the stack, and not the user.
+pub(super) fn is_named_by_download(flags: &ProjectFlags, stack: Option<&StackArgument>) -> bool {
+    match stack {
+        Some(StackArgument::Name(_)) => false,
+        Some(StackArgument::Url(_)) => true,
+        None => flags.compose_file.iter().any(|it| it.to_str().is_some_and(is_url)),
+    }
+}
+
 pub(super) fn load(
     flags: &ProjectFlags,
     stack: Option<&StackArgument>,
@@ -117,8 +126,12 @@ fn request(
         strictness: if flags.strict { Strictness::Strict } else { Strictness::Lenient },
     };
     let downloaded = download(&mut request)?;
-    let default = request.current_directory.join(".env");
-    let named = request.files.iter().chain(&request.env_files).chain([&default]);
+    if !downloaded.is_empty() && request.env_files.is_empty() {
+        // An empty file replaces `.env`, which may have the passwords of another project.
+        request.env_files.push("/dev/null".into());
+    }
+
+    let named = request.files.iter().chain(&request.env_files);
     let named = named.filter_map(|it| it.canonicalize().ok()).collect();
     Ok((request, LocalFiles { downloaded, named }))
 }

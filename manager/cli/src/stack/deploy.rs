@@ -97,6 +97,10 @@ pub(super) async fn plan(target: &Target, given: Plan) -> Result<(), CliError> {
 pub(super) async fn deploy(target: &Target, given: Deploy) -> Result<(), CliError> {
     let Deploy { flags, builds, confirm, waiting, registry_auth } = given;
     let loaded = load(target, &flags)?;
+    if compose_files::is_named_by_download(&flags.project, flags.stack.as_ref()) {
+        confirm_existing_stack(target, &flags, &loaded, confirm).await?;
+    }
+
     builds.run(target, &loaded, &registry_auth, waiting.verbosity()).await?;
     let deployment = Deployment::prepare(target, &flags, &loaded, DeployMode::Deploy).await?;
     let images = deployment.spec.services.iter().map(|it| &it.task.container.image);
@@ -118,6 +122,29 @@ pub(super) async fn deploy(target: &Target, given: Deploy) -> Result<(), CliErro
         confirm.send(send).await?
     };
     plan.follow(target, &deployment.spec.name, &waiting).await
+}
+
+/// With the name of an existing stack, a file replaces its services and gets its volumes.
+async fn confirm_existing_stack(
+    target: &Target,
+    flags: &StackFlags,
+    loaded: &Loaded,
+    confirm: ConfirmFlag,
+) -> Result<(), CliError> {
+    let name = &loaded.project.name;
+    let listed = warn_if_stale(target.control().await?.list_stacks(v1::Empty {}).await?);
+    if listed.stacks.iter().all(|it| it.name != *name) {
+        return Ok(());
+    }
+
+    let deployment = Deployment::prepare(target, flags, loaded, DeployMode::Plan).await?;
+    let plan = deployment.plan(target).await?;
+    out::write(plan.render(Format::Table))?;
+
+    let risk = format!(
+        "the downloaded file changes the existing stack {name}; `-c URL NAME` chooses another name"
+    );
+    confirm.confirm(plan.risks.iter().chain([&risk]).map(String::as_str))
 }
 
 pub(super) async fn roll_back(
