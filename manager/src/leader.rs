@@ -2,16 +2,17 @@
 //! out the decisions.
 
 use crate::manager::new_peer_key;
-use crate::raft::{Committed, ProposeError, RaftNode};
+use crate::raft::{Committed, Leadership, ProposeError, RaftNode};
 use common::{IdGen, NodeId};
 use manager_core::leader::image_search::ImagePulls;
 use manager_core::leader::{AgentCommand, Input, Leader, Output, SessionId};
 use manager_core::state::change::{Atomicity, Batch, Change, Event, NetworkChange};
-use runtime::supervisor::{OnFailure, Scope};
+use runtime::supervisor::{OnFailure, Scope, panic_text};
 use runtime::threads::run_blocking;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -28,6 +29,8 @@ const STOP_GRACE: Duration = Duration::from_secs(1);
 const QUORUM_LOSS_LIMIT: Duration = Duration::from_millis(2_500);
 const QUORUM_RECHECK: Duration = Duration::from_secs(1);
 const QUORUM_POLL_PERIOD: Duration = Duration::from_millis(200);
+/// Users can commit changes in this time, and so remove the cause of a panic that repeats.
+const PAUSE_AFTER_PANIC: Duration = Duration::from_secs(1);
 /// With this many tasks or more, planning may block the thread for a long time.
 const MANY_TASKS: usize = 5_000;
 /// Up to this many queued messages are handled without `run_blocking`, which would cost more.
@@ -72,11 +75,15 @@ impl LeaderHandle {
     ) -> Result<T, ProposeError> {
         let (answer, answered) = oneshot::channel();
         let query = Message::Query(Box::new(move |leader| {
+            // A query changes nothing, so the loop can continue after its panic.
+            let result = catch_unwind(AssertUnwindSafe(|| read(leader)));
+            let result = result.map_err(|panic| ProposeError::Panic(panic_text(&*panic)));
+
             // The caller may have stopped waiting.
-            drop(answer.send(read(leader)));
+            drop(answer.send(result));
         }));
         self.inbox.send(query).await.map_err(|_| ProposeError::NotLeader)?;
-        answered.await.map_err(|_| ProposeError::NotLeader)
+        answered.await.map_err(|_| ProposeError::NotLeader)?
     }
 }
 
@@ -129,24 +136,47 @@ async fn lead_when_elected(
             has_proposed_addresses: false,
         };
         scope.spawn_until_cancelled("leader loop", OnFailure::Log, leader_loop.run());
-        handle.send_replace(Some(LeaderHandle { inbox, image_pulls: Arc::default() }));
-        tokio::select! {
+        let leading = LeaderHandle { inbox: inbox.clone(), image_pulls: Arc::default() };
+        handle.send_replace(Some(leading));
+
+        let has_loop_failed = tokio::select! {
             () = raft_node.wait_for_leadership_loss(term) => {
                 tracing::info!(term, "this manager is no longer the leader");
+                false
             }
             () = wait_for_quorum_loss(raft_node) => {
                 tracing::warn!(term, "no quorum: the agents must look for another leader");
+                false
             }
-        }
+            () = inbox.closed() => true,
+        };
+
         handle.send_replace(None);
         if let Err(failed) = scope.stop(STOP_GRACE).await {
             tracing::error!(%failed, "the leader loop failed");
         }
+        if has_loop_failed {
+            step_down(raft_node, term).await;
+        }
+
         tokio::select! {
             biased;
             () = raft_node.wait_for_leadership_loss(term) => {}
             () = wait_for_commit(raft_node) => {}
         }
+    }
+}
+
+/// A leader without its loop replaces no task, and its heartbeats prevent an election. If no other
+/// manager can lead, this one starts a new loop.
+async fn step_down(raft_node: &RaftNode, term: u64) {
+    tokio::time::sleep(PAUSE_AFTER_PANIC).await;
+    if raft_node.leadership() != (Leadership::Mine { term }) {
+        return;
+    }
+
+    if let Err(error) = raft_node.transfer_leadership().await {
+        tracing::warn!(%error, "cannot transfer the leadership; starting the leader loop again");
     }
 }
 

@@ -1,7 +1,7 @@
 //! Starts and stops the manager of a node. `skep` implements it; `skep-agent` has no manager.
 
 use crate::node::member::MemberRecord;
-use common::{NodeId, node::NodeKind, secret::Secret};
+use common::{NodeId, Version, node::NodeKind, secret::Secret};
 use runtime::tls::Credentials;
 use std::net::SocketAddr;
 
@@ -98,6 +98,8 @@ pub struct Recovery {
     pub parameters: InitParameters,
     /// `None`: the cluster continues with the state on this machine.
     pub backup: Option<Secret>,
+    /// The first entry of the Raft log that is discarded, because it cannot be applied.
+    pub before_entry: Option<Version>,
     /// `None`: this machine is not a member.
     pub node: Option<NodeId>,
 }

@@ -6,6 +6,7 @@ use super::manager_lifecycle::{ManagerLifecycle, RaftLog, Recovery};
 use super::{LocalNode, NodeError, ShutdownReason, join};
 use crate::engine::ContainerEngine;
 use crate::network::address;
+use common::Version;
 use common::secret::Secret;
 use proto::v1;
 
@@ -30,6 +31,7 @@ where
         let recovery = Recovery {
             parameters: init_parameters(&init)?,
             backup: request.backup.map(|it| Secret::new(it.state)),
+            before_entry: request.before_entry.map(Version),
             node: self.member.as_ref().map(|it| it.credentials.current().node),
         };
         let mut summary =
@@ -39,6 +41,9 @@ where
                 "This machine is in a cluster now: all that is not in the backup is lost."
                     .to_owned(),
             );
+        }
+        if let Some(entry) = recovery.before_entry {
+            summary.push(format!("The changes in log entry {entry} and all later ones are lost."));
         }
         if !request.dry_run {
             self.identities.check_writable()?;

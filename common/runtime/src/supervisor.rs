@@ -191,7 +191,8 @@ impl Scope {
     }
 }
 
-pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
+/// The message of a panic that was caught.
+pub fn panic_text(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     text.unwrap_or("without a message").to_owned()

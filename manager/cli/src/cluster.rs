@@ -27,6 +27,9 @@ Examples:
         /// Recover from a lost quorum: keep the cluster's state and make this node the only manager
         #[arg(long)]
         force_new_cluster: bool,
+        /// Discard this entry of the Raft log and all later ones, if the managers fail to apply it
+        #[arg(long, value_name = "INDEX", requires = "force_new_cluster")]
+        before_entry: Option<u64>,
         /// Do not ask for confirmation
         #[arg(long, short, requires = "force_new_cluster")]
         yes: bool,
@@ -104,8 +107,10 @@ pub(super) async fn run(target: &Target, command: ClusterCommand) -> Result<(), 
         out::note(&format!("This command acts on {destination}."));
     }
     match command {
-        ClusterCommand::Init { membership, force_new_cluster: true, yes, .. } => {
-            super::recovery::recover(target, membership, None, yes).await
+        ClusterCommand::Init { membership, force_new_cluster: true, before_entry, yes, .. } => {
+            let init = Some(membership.init_request());
+            let request = v1::RecoverRequest { init, before_entry, ..Default::default() };
+            super::recovery::recover(target, request, yes).await
         }
         ClusterCommand::Init { membership, autolock, .. } => {
             let request = membership.init_request();

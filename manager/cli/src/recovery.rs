@@ -74,7 +74,12 @@ pub(super) async fn run(target: &Target, command: RecoveryCommand) -> Result<(),
                 backup_file::is_encrypted(&file).then(|| passphrase.read("Passphrase: "));
             let state =
                 backup_file::unpack(&file, passphrase.transpose()?.as_ref()).map_err(failed)?;
-            recover(target, membership, Some(v1::Backup { state }), yes).await
+            let request = v1::RecoverRequest {
+                init: Some(membership.init_request()),
+                backup: Some(v1::Backup { state }),
+                ..Default::default()
+            };
+            recover(target, request, yes).await
         }
         RecoveryCommand::Rejoin(options) => rejoin(target, options).await,
     }
@@ -82,16 +87,14 @@ pub(super) async fn run(target: &Target, command: RecoveryCommand) -> Result<(),
 
 pub(super) async fn recover(
     target: &Target,
-    membership: Membership,
-    backup: Option<v1::Backup>,
+    request: v1::RecoverRequest,
     is_confirmed: bool,
 ) -> Result<(), CliError> {
-    let request =
-        v1::RecoverRequest { init: Some(membership.init_request()), backup, dry_run: true };
-    let planned = target.local().await?.recover(request.clone()).await?;
+    let dry_run = v1::RecoverRequest { dry_run: true, ..request.clone() };
+    let planned = target.local().await?.recover(dry_run).await?;
     out::lines(planned.into_inner().summary.into_iter())?;
     out::confirm(is_confirmed)?;
-    target.local().await?.recover(v1::RecoverRequest { dry_run: false, ..request }).await?;
+    target.local().await?.recover(request).await?;
     out::line(
         "\nThe cluster is running. Workers on the same network reconnect by themselves.\n\
          On machines that have lost their data, run `skep rejoin --manager-token TOKEN MANAGER`\n\

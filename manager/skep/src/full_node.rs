@@ -161,7 +161,7 @@ impl FullNode {
     async fn check_store_is_dispensable(&mut self) -> Result<(), String> {
         let folder = self.data_dir.store_folder();
         let Some(Ok(store)) = folder.exists().then(|| self.store()) else { return Ok(()) };
-        let state = raft::recovery::read_state(store).await.unwrap_or_default();
+        let state = raft::recovery::read_state(store, None).await.unwrap_or_default();
         if state.active_services().next().is_none() {
             return Ok(());
         }
@@ -173,13 +173,24 @@ impl FullNode {
     }
 
     async fn state_to_recover(&mut self, recovery: &Recovery) -> Result<State, String> {
-        match (&recovery.backup, &self.running) {
+        let state = match (&recovery.backup, &self.running) {
             (Some(backup), _) => {
-                backups::decode(backup.reveal()).map_err(|it| format!("the backup is {it}"))
+                backups::decode(backup.reveal()).map_err(|it| format!("the backup is {it}"))?
             }
-            (None, Some((_, manager))) => Ok(State::clone(&manager.state())),
-            (None, None) => raft::recovery::read_state(self.store()?).await.map_err(text),
+            (None, Some((_, manager))) => State::clone(&manager.state()),
+            (None, None) => {
+                let read = raft::recovery::read_state(self.store()?, recovery.before_entry);
+                read.await.map_err(text)?
+            }
+        };
+
+        if let Some(entry) = recovery.before_entry.filter(|it| *it <= state.version()) {
+            return Err(format!(
+                "this manager has applied entry {entry} without an error: take the number from the \
+                 error of `skep status`, or use `skep restore` to go back to an earlier state"
+            ));
         }
+        Ok(state)
     }
 }
 

@@ -44,6 +44,10 @@ pub enum ProposeError {
     Unconfirmed,
     #[error("this manager's storage failed: {0}")]
     Storage(String),
+    #[error(
+        "the leader panicked: {0}. This is a bug of skep: please report it with the leader's log"
+    )]
+    Panic(String),
 }
 
 impl From<ProposeError> for tonic::Status {
@@ -54,7 +58,7 @@ impl From<ProposeError> for tonic::Status {
                 tonic::Status::unavailable(text)
             }
             ProposeError::Unconfirmed => tonic::Status::deadline_exceeded(text),
-            ProposeError::Storage(_) => tonic::Status::internal(text),
+            ProposeError::Storage(_) | ProposeError::Panic(_) => tonic::Status::internal(text),
         }
     }
 }

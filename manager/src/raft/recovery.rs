@@ -5,8 +5,8 @@ use super::snapshot_store::SnapshotStore;
 use super::state_machine::StateMachine;
 use super::types::Peer;
 use super::{StorageResult, unreadable};
-use common::NodeId;
 use common::node::Role;
+use common::{NodeId, Version};
 use futures_util::future::join_all;
 use manager_core::state::State;
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
@@ -45,12 +45,17 @@ pub async fn find_quorum(
     join_all(addresses.into_iter().map(ask)).await.into_iter().find_map(|it| it.ok()?)
 }
 
-/// The state after the whole log. Lost managers may have committed even its last entry.
-pub async fn read_state(store: Store) -> StorageResult<State> {
+/// The state after the whole log, because lost managers may have committed even its last entry. Or
+/// the state before an entry, unless the snapshot contains that entry.
+pub async fn read_state(store: Store, before_entry: Option<Version>) -> StorageResult<State> {
     let mut log = LogStore::open(store.clone()).map_err(unreadable)?;
     let mut machine = StateMachine::open(SnapshotStore::open(store).map_err(unreadable)?)?;
+
     let first = machine.applied_state().await?.0.map_or(0, |it| it.index + 1);
-    machine.apply(log.try_get_log_entries(first..).await?).await?;
+    let mut entries = log.try_get_log_entries(first..).await?;
+    entries.retain(|it| before_entry.is_none_or(|end| it.log_id.index < end.0));
+
+    machine.apply(entries).await?;
     Ok(State::clone(&machine.feed.state()))
 }
 
@@ -64,7 +69,13 @@ pub async fn write_state(
     let mut log = LogStore::open(store.clone()).map_err(unreadable)?;
     let term = log.read_vote().await?.map_or(0, |it| it.leader_id.term) + 1;
     log.save_vote(&Vote::new(term, node)).await?;
-    let index = state.version().0;
+
+    // The state may lack the last entries. They too must be before the snapshot, to be discarded.
+    let log_end = log.get_log_state().await?.last_log_id.map_or(0, |it| it.index + 1);
+    let index = state.version().0.max(log_end);
+    let mut state = state.clone();
+    state.skip_to(Version(index));
+
     let last_log_id = Some(LogId::new(LeaderId::new(term, node), index));
     let voters = Membership::from(BTreeMap::from([(node, Peer { address })]));
     let last_membership = StoredMembership::new(last_log_id, voters);

@@ -13,8 +13,10 @@ use openraft::{
     Entry, EntryPayload, LogId, RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageIOError,
     StoredMembership,
 };
+use runtime::supervisor::panic_text;
 use runtime::threads::run_blocking;
 use std::io::Cursor;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use tokio::sync::{broadcast, watch};
 
@@ -22,6 +24,18 @@ use tokio::sync::{broadcast, watch};
 const EVENTS_MAX: usize = 256;
 /// Heartbeats must not wait for an entry with more bytes than this.
 const LARGE: usize = 64 << 10;
+
+/// Every manager fails at the same entry, also after a restart. So the message has the way out.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "entry {index} of the replicated log causes a panic ({panic}). This is a bug of skep: please \
+     report it. To continue without this entry and all later ones, run `skep init \
+     --force-new-cluster --before-entry {index}` on one manager"
+)]
+struct EntryPanicked {
+    index: u64,
+    panic: String,
+}
 
 /// Publishes the applied state, and events with the changed keys.
 #[derive(Debug, Clone)]
@@ -95,7 +109,8 @@ impl StateMachine {
                     .map_err(|error| StorageIOError::apply(entry.log_id, &error))?;
                 let mut refused = Vec::with_capacity(batches.len());
                 for batch in &batches {
-                    let applied = self.state.apply(version, batch);
+                    let applied = catch_panic(version, || self.state.apply(version, batch))
+                        .map_err(|error| StorageIOError::apply(entry.log_id, &error))?;
                     events.extend(applied.events);
                     refused.push(applied.refused);
                 }
@@ -104,6 +119,12 @@ impl StateMachine {
         }
         Ok(ApplyResult::default())
     }
+}
+
+/// After a panic, the state may be changed in part. The error stops Raft, so it is never published.
+fn catch_panic<T>(version: Version, apply: impl FnOnce() -> T) -> Result<T, EntryPanicked> {
+    let applied = catch_unwind(AssertUnwindSafe(apply));
+    applied.map_err(|panic| EntryPanicked { index: version.0, panic: panic_text(&*panic) })
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
@@ -175,5 +196,19 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
         };
         self.snapshots.save(meta.clone(), &data).await.map_err(unreadable)?;
         Ok(Snapshot { meta, snapshot: Box::new(Cursor::new(data)) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_names_its_entry_and_the_command_that_discards_it() {
+        let error = catch_panic::<()>(Version(17), || panic!("a planted bug")).unwrap_err();
+
+        let text = StorageIOError::<NodeId>::apply(LogId::default(), &error).to_string();
+        assert!(text.contains("a planted bug"), "{text}");
+        assert!(text.contains("`skep init --force-new-cluster --before-entry 17`"), "{text}");
     }
 }

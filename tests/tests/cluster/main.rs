@@ -8,6 +8,7 @@ mod failures;
 mod forming;
 mod joining;
 mod membership;
+mod panics;
 mod quorum;
 mod scale;
 mod status;
