@@ -2,6 +2,7 @@
 //! to newer images.
 
 use crate::cron::{Cron, TimeZone};
+use crate::image::ImageRef;
 use crate::{Stamp, Timestamp, WallTime};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -90,6 +91,9 @@ pub struct Automation {
     pub next_image_check: Option<WallTime>,
     /// The number of the spec that the last automatic update has created.
     pub image_update: Option<u32>,
+    /// The version that `skep build` or `skep image push` has given the service's tag since the
+    /// service got its image. The next automatic update takes it.
+    pub built_image: Option<ImageRef>,
 }
 
 /// No scheduled time from `first` to `last` has run.

@@ -10,6 +10,7 @@ use manager_core::leader::image_updates;
 use manager_core::state::change::Change;
 use std::sync::Arc;
 use std::time::Duration;
+use tonic::Status;
 
 /// Also the time in which the nodes report their images to a new leader.
 const CHECK_PERIOD: Duration = Duration::from_secs(5);
@@ -24,7 +25,7 @@ pub(crate) async fn run(manager: Manager, _: LeaderHandle) {
         for (service, next_check) in image_updates::due(&manager.state(), now) {
             let mut changes = vec![next_check];
             if image_updates::may_update(&service, now) {
-                match newest(&mut registries, &service).await {
+                match newest(&mut registries, &service, Chooser::AutomaticUpdate).await {
                     Ok(image) => changes.extend(image_updates::update(&service, image)),
                     Err(error) => {
                         tracing::warn!(service = %service.spec.name, error, "cannot look for an image");
@@ -40,15 +41,40 @@ pub(crate) async fn run(manager: Manager, _: LeaderHandle) {
     }
 }
 
-/// The version that the service would get if it were deployed now, with the highest patch number if
-/// it follows those.
+/// What gives a service another version.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Chooser {
+    /// It takes an image that any node has under the tag.
+    Deployment,
+    /// It takes only images from a registry, from `skep build` and from `skep image push`.
+    AutomaticUpdate,
+}
+
+/// The version that the service would get now, with the highest patch number if it follows those.
 pub(crate) async fn newest(
     registries: &mut Registries<'_>,
-    service: &Service,
+    service: &Arc<Service>,
+    chooser: Chooser,
 ) -> Result<ImageRef, String> {
-    let mut spec = service.spec.clone();
-    let image = &mut Arc::make_mut(&mut spec.task).container.image;
-    let Some(mut tag) = image.without_digest() else { return Ok(image.clone()) };
+    let current = &service.spec.task.container.image;
+    let Some(tag) = current.without_digest() else { return Ok(current.clone()) };
+    let tag = highest_patch(registries, service, tag).await;
+
+    let resolved = match chooser {
+        Chooser::Deployment => resolve_for_deployment(registries, service, tag).await,
+        Chooser::AutomaticUpdate => {
+            registries.resolve_for_automatic_update(Arc::clone(service), tag).await
+        }
+    };
+    let (found, warning) = resolved.map_err(|it| it.message().to_owned())?;
+    warning.filter(|_| !image_updates::is_newer(service, &found)).map_or(Ok(found), Err)
+}
+
+async fn highest_patch(
+    registries: &mut Registries<'_>,
+    service: &Service,
+    mut tag: ImageRef,
+) -> ImageRef {
     for _ in 0..PATCH_STEPS_MAX {
         let candidates = image_updates::next_patches(service, &tag);
         let answers = registries.ask(candidates.iter().collect()).await;
@@ -56,10 +82,20 @@ pub(crate) async fn newest(
         let Some(next) = candidates.into_iter().find(exists) else { break };
         tag = next;
     }
-    *image = tag;
+    tag
+}
+
+/// Also returns a warning.
+async fn resolve_for_deployment(
+    registries: &mut Registries<'_>,
+    service: &Service,
+    tag: ImageRef,
+) -> Result<(ImageRef, Option<String>), Status> {
+    let mut spec = service.spec.clone();
+    Arc::make_mut(&mut spec.task).container.image = tag;
+
     let specs = std::slice::from_mut(&mut spec);
-    let warnings = image_versions::resolve_with(registries, specs, ResolveImage::Always).await;
-    let warning = warnings.map_err(|it| it.message().to_owned())?.pop();
-    let found = spec.task.container.image.clone();
-    warning.filter(|_| !image_updates::is_newer(service, &found)).map_or(Ok(found), Err)
+    let mut warnings =
+        image_versions::resolve_with(registries, specs, ResolveImage::Always).await?;
+    Ok((spec.task.container.image.clone(), warnings.pop()))
 }

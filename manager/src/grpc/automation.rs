@@ -4,14 +4,26 @@ use super::Reply;
 use super::control::{not_found, refused};
 use super::image_versions::Registries;
 use super::status::select_services;
-use crate::image_updates::newest;
+use crate::image_updates::{Chooser, newest};
 use crate::manager::Manager;
+use common::service::Service;
 use manager_core::leader::image_updates::{is_newer, was_rejected};
 use manager_core::requests::automation::{self, Action};
 use manager_core::state::lookup;
 use proto::v1;
 use proto::v1::automate_service_request::Action as Requested;
+use std::sync::Arc;
 use tonic::Status;
+
+const ONLY_ON_A_NODE: &str = "only on a node: deploy it, or use `skep build` or `skep image push`";
+
+/// A newer version of a service's image.
+struct Newer {
+    /// Empty if the search has failed.
+    image: String,
+    /// Why no automatic update will take it.
+    remark: String,
+}
 
 pub(super) async fn act(
     manager: &Manager,
@@ -37,13 +49,9 @@ pub(super) async fn newer_images(
 ) -> Reply<v1::ListNewerImagesResponse> {
     let (mut registries, mut images) = (Registries::new(manager), Vec::new());
     for service in select_services(&manager.state(), &[])? {
-        let (newest, remark) = match newest(&mut registries, &service).await {
-            Ok(image) if !is_newer(&service, &image) => continue,
-            Ok(image) if was_rejected(&service, &image) => {
-                (image.to_string(), "was rolled back before".to_owned())
-            }
-            Ok(image) => (image.to_string(), String::new()),
-            Err(reason) => (String::new(), reason),
+        let Some(Newer { image: newest, remark }) = find_newer(&mut registries, &service).await
+        else {
+            continue;
         };
         let now = manager.now().wall;
         let policy = service.spec.auto_update.as_ref().filter(|_| remark.is_empty());
@@ -57,4 +65,34 @@ pub(super) async fn newer_images(
         });
     }
     Ok(v1::ListNewerImagesResponse { images })
+}
+
+async fn find_newer(registries: &mut Registries<'_>, service: &Arc<Service>) -> Option<Newer> {
+    if service.spec.auto_update.is_none() {
+        return newer(registries, service, Chooser::Deployment).await;
+    }
+    if let Some(found) = newer(registries, service, Chooser::AutomaticUpdate).await {
+        return Some(found);
+    }
+
+    let mut found = newer(registries, service, Chooser::Deployment).await?;
+    if found.remark.is_empty() {
+        ONLY_ON_A_NODE.clone_into(&mut found.remark);
+    }
+    Some(found)
+}
+
+async fn newer(
+    registries: &mut Registries<'_>,
+    service: &Arc<Service>,
+    chooser: Chooser,
+) -> Option<Newer> {
+    match newest(registries, service, chooser).await {
+        Ok(image) if !is_newer(service, &image) => None,
+        Ok(image) => {
+            let remark = if was_rejected(service, &image) { "was rolled back before" } else { "" };
+            Some(Newer { image: image.to_string(), remark: remark.to_owned() })
+        }
+        Err(reason) => Some(Newer { image: String::new(), remark: reason }),
+    }
 }

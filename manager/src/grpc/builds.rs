@@ -2,7 +2,7 @@
 //! `manager_core::leader::builders` chooses the nodes.
 
 use super::control::resolve;
-use super::image_versions::ask_registry;
+use super::image_versions::{ask_registry, record_builds};
 use super::{Reply, image_reports, registries};
 use crate::leader::LeaderHandle;
 use crate::manager::Manager;
@@ -104,9 +104,17 @@ impl Build {
         let nodes = streams.iter().flatten().map(|it| it.to_node.clone()).collect();
         let builds = builders.iter().zip(streams);
         let builds = join_all(builds.map(|(builder, stream)| self.follow(builder, stream)));
-        tokio::select! {
-            _ = builds => {}
-            () = send_context(input, nodes) => {}
+        let successes = tokio::select! {
+            successes = builds => successes,
+            () = send_context(input, nodes) => return,
+        };
+        if successes.contains(&false) {
+            return;
+        }
+
+        let nodes = builders.iter().map(|it| it.node).collect();
+        if let Err(status) = record_builds(&self.manager, &self.options.tags, nodes).await {
+            self.send("", Output::Warning(status.message().to_owned())).await;
         }
     }
 
@@ -143,17 +151,20 @@ impl Build {
         v1::BaseImage { reference: image.to_string(), login }
     }
 
-    /// Forwards the output of a node and the result.
-    async fn follow(&self, builder: &Builder, stream: StreamResult<NodeStream>) {
+    /// Forwards the output of a node and the result. Returns whether the node has built the image.
+    async fn follow(&self, builder: &Builder, stream: StreamResult<NodeStream>) -> bool {
         let result = match stream {
             Ok(stream) => self.forward(builder, stream).await,
             Err(error) => Err(error),
         };
+        let is_built = result.is_ok();
+
         let result = match result {
             Ok(image) => Output::Image(image),
             Err(error) => Output::Failure(error.to_string()),
         };
         self.send(&builder.node_name, result).await;
+        is_built
     }
 
     /// Returns the ID of the image.

@@ -5,15 +5,18 @@ use super::time_zones;
 use super::{Reply, image_reports, registries, status};
 use crate::manager::Manager;
 use crate::node_streams::{NodeStreamError, StreamResult};
+use common::NodeId;
 use common::image::{ImageRef, ResolveImage};
-use common::service::ServiceSpec;
+use common::service::{Service, ServiceSpec};
 use futures_util::future::join_all;
 use manager_core::requests::image_versions::{self, ImageVersion, RegistryAnswers};
+use manager_core::status::ClusterView;
 use proto::v1;
 use proto::v1::frame;
 use proto::v1::open_stream::Request;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tonic::Status;
 
 /// Asks the registries, but for each image only once.
 pub(crate) struct Registries<'a> {
@@ -35,6 +38,22 @@ impl<'a> Registries<'a> {
         });
         self.answers.extend(join_all(answers).await);
         &self.answers
+    }
+
+    /// The version of the tag that an automatic update may take, and a warning.
+    pub(crate) async fn resolve_for_automatic_update(
+        &mut self,
+        service: Arc<Service>,
+        tag: ImageRef,
+    ) -> Reply<(ImageRef, Option<String>)> {
+        let found = status::read(self.manager, move |cluster| {
+            let ClusterView { state, reported, .. } = cluster;
+            Ok(image_versions::find_for_automatic_update(state, reported, &service, &tag))
+        });
+        let version = found.await?;
+
+        let answers = self.ask(version.lookups().into_iter().collect()).await;
+        Ok(version.choose(answers))
     }
 }
 
@@ -74,6 +93,30 @@ pub(crate) async fn resolve_with(
         warnings.extend(warning);
     }
     Ok(warnings.into_iter().collect())
+}
+
+/// Lets automatic updates take the images that a user has just built or pushed on these nodes.
+pub(super) async fn record_builds(
+    manager: &Manager,
+    names: &[String],
+    nodes: Vec<NodeId>,
+) -> Reply<()> {
+    if manager.state().active_services().all(|it| it.spec.auto_update.is_none()) {
+        return Ok(());
+    }
+
+    image_reports::refresh(manager).await;
+    let tags: Vec<ImageRef> = names.iter().filter_map(|it| it.parse().ok()).collect();
+    let changes = status::read(manager, move |cluster| {
+        Ok(image_versions::record_builds(cluster.state, cluster.reported, &tags, &nodes))
+    });
+
+    let recorded = async { manager.commit(changes.await?).await };
+    recorded.await.map_err(|status| {
+        let reason = status.message();
+        let text = format!("the image exists, but automatic updates will not take it: {reason}");
+        Status::new(status.code(), text)
+    })
 }
 
 /// Returns the digest.

@@ -2,7 +2,7 @@
 //! nodes act.
 
 use super::control::{not_found, refused};
-use super::{Reply, image_reports, status};
+use super::{Reply, image_reports, image_versions, status};
 use crate::manager::Manager;
 use crate::node_streams::{NodeStream, NodeStreamError, NodeStreams, StreamResult, ToNode};
 use common::platform::Platform;
@@ -141,6 +141,8 @@ pub(super) async fn push(
         |error: NodeStreamError| Status::failed_precondition(format!("{node_name}: {error}"));
     let stream = manager.streams.open(node, Request::LoadImages(first.bytes)).await;
     let images = load(stream.map_err(failed)?, first.content, archive).await?.map_err(failed)?;
+
+    image_versions::record_builds(manager, &images, vec![node]).await?;
     Ok(v1::PushImageResponse { node_name, images })
 }
 

@@ -1,5 +1,6 @@
 //! Autoscaling, schedules and automatic updates, with real containers and a clock that jumps.
 
+use std::time::Instant;
 use tests::cluster::{
     WAIT_LIMIT, boot, form, form_started, inspect, rows, running, text, wait_running,
 };
@@ -95,6 +96,27 @@ fn a_scheduled_job_runs_keeps_its_logs_and_reports_a_failure() {
     wait_for_alert(&lab, "[firing] job-failed backup");
 }
 
+/// Moves the leader's clock. Each day is a night, once the leader has planned the first one.
+struct Nights<'a> {
+    lab: &'a Lab,
+    clock: Clock,
+    day: i64,
+}
+
+impl Nights<'_> {
+    fn until(&mut self, what: &str, is_done: impl Fn() -> bool) {
+        let mut changed_at = Instant::now();
+        self.lab.wait_for(what, WAIT_LIMIT, || {
+            if self.day == 0 || changed_at.elapsed().as_secs() >= 2 {
+                self.day += 1;
+                self.clock.set_days_ahead(self.day);
+                changed_at = Instant::now();
+            }
+            is_done()
+        });
+    }
+}
+
 #[test]
 fn a_broken_image_is_taken_at_night_and_rolled_back() {
     let lab = Lab::new("night", 1);
@@ -112,19 +134,8 @@ fn a_broken_image_is_taken_at_night_and_rolled_back() {
     let good = image();
     registry.push(&testbox(&first).command(&["exit", "1"]));
     assert!(text(&rows(host, &["outdated"])[0], "NextUpdate").ends_with("04:00"));
-    // Each day is a night, once the leader has planned the first one.
-    let mut day = 0;
-    let mut nights_until = |what: &str, is_done: &dyn Fn() -> bool| {
-        let mut checked_at = std::time::Instant::now();
-        lab.wait_for(what, WAIT_LIMIT, || {
-            if day == 0 || checked_at.elapsed().as_secs() >= 2 {
-                (day, checked_at) = (day + 1, std::time::Instant::now());
-                clock.set_days_ahead(day);
-            }
-            is_done()
-        });
-    };
-    nights_until("the update", &|| host.shell("skep events").ok().contains("newer image"));
+    let mut nights = Nights { lab: &lab, clock, day: 0 };
+    nights.until("the update", || host.shell("skep events").ok().contains("newer image"));
     wait_for_alert(&lab, "[firing] update-failed web");
     lab.wait_for("the old version runs", WAIT_LIMIT, || {
         image() == good && running(host, "web").len() == 1
@@ -133,7 +144,45 @@ fn a_broken_image_is_taken_at_night_and_rolled_back() {
 
     host.shell("skep service update -d --update-monitor 200ms web").ok();
     registry.push(&testbox(&fixed).env("FIXED=1"));
-    nights_until("the next patch", &|| image().starts_with(&fixed));
+    nights.until("the next patch", || image().starts_with(&fixed));
     wait_for_alert(&lab, "[info] image-updated web");
     assert_eq!(host.shell("skep events | grep -c 'newer image'").ok(), "2");
+}
+
+#[test]
+fn automatic_updates_take_builds_and_pushes_but_not_the_tags_of_a_worker() {
+    let lab = Lab::new("night-tags", 2);
+    let manager = lab.host(1);
+    let worker = lab.host(2);
+    worker.start_daemon(Daemon::Full);
+    let mut nights = Nights { lab: &lab, clock: with_clock(&lab), day: 0 };
+
+    let image = |service: &str| {
+        let container = &inspect(manager, service)["Spec"]["TaskTemplate"]["ContainerSpec"];
+        text(container, "Image").to_owned()
+    };
+    let services = ["proxy", "built", "pushed"];
+    for name in services {
+        manager.load_image(&testbox(&format!("{name}:1")).env(&format!("NAME={name}")).archive());
+        let flags = "--auto-update 04:00 --update-monitor 200ms --constraint node.role==manager";
+        manager.shell(&format!("skep service create -q --name {name} {flags} {name}:1")).ok();
+    }
+    let [proxy, built, pushed] = services.map(image);
+
+    worker.load_image(&testbox("other:1").env("HOSTILE=1").archive());
+    worker.docker(&["tag", "other:1", "proxy:1"]).ok();
+    manager.write_file("/root/pushed.tar", &testbox("pushed:1").env("NEW=1").archive());
+    manager.shell("skep image push pushed.tar").ok();
+    manager.write_file("/root/app/Dockerfile", b"FROM built:1\nENV NEW=1\n");
+    manager.shell("skep build -q -t built:1 app").ok();
+
+    nights.until("both updates", || image("built") != built && image("pushed") != pushed);
+    let first_push = image("pushed");
+    manager.write_file("/root/pushed.tar", &testbox("pushed:1").env("NEW=2").archive());
+    manager.shell("skep image push pushed.tar").ok();
+    nights.until("a later night", || image("pushed") != first_push);
+
+    assert_eq!(image("proxy"), proxy);
+    let outdated = manager.shell("skep outdated").ok();
+    assert!(outdated.contains("only on a node"), "{outdated}");
 }

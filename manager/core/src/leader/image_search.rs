@@ -3,7 +3,7 @@
 
 use super::Leader;
 use common::image::{ImageRef, NodeImage};
-use common::node::Node;
+use common::node::{Node, Role};
 use common::platform::Platform;
 use common::{NodeId, Timestamp};
 use std::collections::BTreeMap;
@@ -96,7 +96,20 @@ impl Leader {
         prefer(&mut sources, |it| it.platform.arch == wanted.arch);
         // If the digest is a version, other images do not have it, whatever their node reports.
         prefer(&mut sources, |it| image.digest() == Some(it.version.as_str()));
+
+        // A copy can be checked against a version, but not against the digest of a registry. Any
+        // worker can give that digest to another image, and wait for the next automatic update.
+        if self.is_from_automatic_update(image) && !image.is_build_for_several_platforms() {
+            sources.retain(|(source, it)| {
+                source.spec.role == Role::Manager || image.digest() == Some(it.version.as_str())
+            });
+        }
         sources
+    }
+
+    fn is_from_automatic_update(&self, image: &ImageRef) -> bool {
+        let mut updated = self.state().active_services().filter(|it| it.is_updated_automatically());
+        updated.any(|it| it.spec.task.container.image.full() == image.full())
     }
 
     /// Whether the registry may have the image for this platform, while the nodes have it only for
@@ -127,7 +140,7 @@ fn prefer(sources: &mut Vec<(&Node, &NodeImage)>, is_better: impl Fn(&NodeImage)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::node::{NodeKind, NodeSpec, Role};
+    use common::node::{NodeKind, NodeSpec};
 
     const NODE: NodeId = NodeId(1);
 

@@ -3,8 +3,10 @@
 
 use crate::planner::reported_state::ReportedState;
 use crate::state::State;
+use crate::state::automation::AutomationChange;
+use crate::state::change::Change;
 use common::NodeId;
-use common::container::{ContainerSpec, ImageShare};
+use common::container::{ContainerSpec, ImageShare, PullPolicy};
 use common::image::{ImageRef, NodeImage, ResolveImage};
 use common::node::{Availability, Role};
 use common::platform::Platform;
@@ -135,6 +137,72 @@ pub fn find(
         )
     });
     ImageVersion { warning, ..version(pinned.unwrap_or(image), origin) }
+}
+
+/// The version of `tag` for an automatic update. No user checks it, and every worker can give any
+/// image this tag. So only the registry and [`record_builds`] name a version. The nodes only show
+/// whether the current one is from the registry.
+pub fn find_for_automatic_update(
+    state: &State,
+    reported: &ReportedState,
+    service: &Service,
+    tag: &ImageRef,
+) -> ImageVersion {
+    let container = &service.spec.task.container;
+    let current = &container.image;
+    let version = |on_nodes: &ImageRef, origin| ImageVersion {
+        given: tag.clone(),
+        on_nodes: on_nodes.clone(),
+        origin,
+        warning: None,
+    };
+
+    let may_pull = match container.missing_image_source() {
+        None | Some(ImageShare::Only) => false,
+        Some(ImageShare::Prefer | ImageShare::Never) => true,
+    };
+    let is_next_patch = current.without_digest().is_none_or(|it| it.full() != tag.full());
+    if may_pull && (is_next_patch || container.pull_policy == PullPolicy::Always) {
+        return version(current, Origin::Registry);
+    }
+    if let Some(built) = &service.automation.built_image {
+        return version(built, Origin::Fixed);
+    }
+    if !may_pull {
+        return version(current, Origin::Fixed);
+    }
+
+    // A registry may have an image of another author under the name of a local build.
+    let copies = reported.image_sources(state.nodes().map(|it| &**it), current);
+    let copies = Candidates { tag, all: copies.map(|(_, image)| image).collect() };
+    version(current, copies.origin())
+}
+
+/// After a user has built or pushed images with these tags on these nodes: the changes that give
+/// them to the next automatic updates.
+pub fn record_builds(
+    state: &State,
+    reported: &ReportedState,
+    tags: &[ImageRef],
+    nodes: &[NodeId],
+) -> Vec<Change> {
+    let record = |service: &Service| {
+        let current = &service.spec.task.container.image;
+        let tag = current.without_digest()?;
+        tags.iter().find(|it| it.full() == tag.full())?;
+
+        let nodes = nodes.iter().filter_map(|it| state.node(*it)).map(|it| &**it);
+        let all = reported.image_sources(nodes, &tag).map(|(_, image)| image).collect();
+        let built = Candidates { tag: &tag, all }.with_common_digest(current.digest())?;
+
+        let image = (built.digest() != current.digest()).then_some(built);
+        let is_new = image != service.automation.built_image;
+        let change = AutomationChange::SetBuiltImage { image };
+        is_new.then_some(Change::Automate { service: service.id, change })
+    };
+
+    let services = state.active_services().filter(|it| it.spec.auto_update.is_some());
+    services.filter_map(|it| record(it)).collect()
 }
 
 /// The base image of a build, with its newest version on the nodes.

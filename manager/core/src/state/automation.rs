@@ -45,6 +45,10 @@ pub enum AutomationChange {
     PlanImageCheck {
         next: Option<WallTime>,
     },
+    /// A user has built or pushed an image with the service's tag. `None`: the one that it runs.
+    SetBuiltImage {
+        image: Option<ImageRef>,
+    },
     /// Starts an update, unless the spec no longer has this number.
     UpdateImage {
         number: u32,
@@ -98,6 +102,7 @@ impl State {
                 automation.is_schedule_paused = *is_paused;
             }
             AutomationChange::PlanImageCheck { next } => automation.next_image_check = *next,
+            AutomationChange::SetBuiltImage { image } => automation.built_image.clone_from(image),
             AutomationChange::UpdateImage { number, image } => {
                 expect(!automation.is_running() && service.number == *number)?;
                 return self.update_image(service, image);
@@ -136,6 +141,9 @@ pub(super) fn adapt_to_spec(Service { spec, automation, .. }: &mut Service, old:
     }
     if spec.auto_update != old.auto_update {
         automation.next_image_check = None;
+    }
+    if spec.auto_update.is_none() || spec.task.container.image != old.task.container.image {
+        automation.built_image = None;
     }
 }
 

@@ -282,7 +282,9 @@ fn of_automation(service: &Service, change: &AutomationChange) -> Option<Entry> 
         AutomationChange::UpdateImage { image, .. } => {
             event("update").with(format!("newer image {image}"))
         }
-        AutomationChange::Tick { .. } | AutomationChange::PlanImageCheck { .. } => return None,
+        AutomationChange::Tick { .. }
+        | AutomationChange::PlanImageCheck { .. }
+        | AutomationChange::SetBuiltImage { .. } => return None,
     })
 }
 

@@ -14,7 +14,7 @@ const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 
 /// A manager and a worker.
-fn nodes() -> State {
+pub(crate) fn nodes() -> State {
     let mut state = State::default();
     for (id, name, role) in [(A, "a", Role::Worker), (B, "b", Role::Manager)] {
         let (name, address) = (name.parse().expect("a name"), ([10, 0, 0, 1], 7373).into());
@@ -25,7 +25,7 @@ fn nodes() -> State {
     state
 }
 
-fn image(names: &str, version: &str, created: u64) -> NodeImage {
+pub(crate) fn image(names: &str, version: &str, created: u64) -> NodeImage {
     let (version, created) = (version.to_owned(), WallTime(created));
     let mut image = NodeImage { version, created, ..NodeImage::default() };
     for name in names.split(' ') {
@@ -34,7 +34,7 @@ fn image(names: &str, version: &str, created: u64) -> NodeImage {
     image
 }
 
-fn reports(a: Vec<NodeImage>, b: Vec<NodeImage>) -> ReportedState {
+pub(crate) fn reports(a: Vec<NodeImage>, b: Vec<NodeImage>) -> ReportedState {
     let mut reported = ReportedState::default();
     reported.set_images(A, a);
     reported.set_images(B, b);

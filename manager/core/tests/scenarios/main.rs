@@ -2,6 +2,7 @@
 
 mod addresses;
 mod at_most_one;
+mod automatic_updates;
 mod automation;
 mod builders;
 mod ca_rotation;
