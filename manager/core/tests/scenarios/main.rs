@@ -29,6 +29,7 @@ mod plan;
 mod spare_copies;
 mod stall_reason;
 mod status;
+mod unexpected_changes;
 mod update;
 mod volumes;
 mod world;

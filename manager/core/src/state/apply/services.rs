@@ -58,6 +58,10 @@ impl State {
         spec: &ServiceSpec,
     ) -> Outcome {
         let mut service = self.active_service(id, Some(base))?;
+        if spec.name != service.spec.name {
+            return Err(Conflict::Other("a service cannot be renamed".to_owned()));
+        }
+
         let spec = self.prepare_spec(spec)?;
         let (base, stamp) = (base_of_update(&service), self.clock());
         // A job is not updated slot by slot: it starts again with the new spec.
