@@ -2,7 +2,7 @@
 //! the answers. Queries for other names are forwarded to the host's name servers.
 
 mod fd_store;
-mod message;
+pub mod message;
 mod name_servers;
 mod resolver;
 mod sockets;

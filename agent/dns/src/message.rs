@@ -18,13 +18,13 @@ const EDNS_BYTES: usize = 11;
 type Target = StaticCompressor<Vec<u8>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Transport {
+pub enum Transport {
     Udp,
     Tcp,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Reply {
+pub enum Reply {
     Send(Vec<u8>),
     Forward,
     /// Not a query: answering an answer could cause an endless loop.
@@ -32,7 +32,7 @@ pub(crate) enum Reply {
 }
 
 /// `seed` as in [`Question`].
-pub(crate) fn reply(
+pub fn reply(
     index: &NameIndex,
     client: IpAddr,
     query: &[u8],
@@ -68,12 +68,12 @@ pub(crate) fn reply(
 }
 
 /// SERVFAIL: no upstream name server answered.
-pub(crate) fn server_failure(query: &[u8]) -> Vec<u8> {
+pub fn server_failure(query: &[u8]) -> Vec<u8> {
     let message = Message::from_slice(query).expect("only valid queries are forwarded");
     error_response(message, Rcode::SERVFAIL)
 }
 
-pub(crate) fn is_answer(answer: &[u8], query: &[u8]) -> bool {
+pub fn is_answer(answer: &[u8], query: &[u8]) -> bool {
     let (Ok(answer), Ok(query)) = (Message::from_slice(answer), Message::from_slice(query)) else {
         return false;
     };
@@ -87,18 +87,22 @@ pub(crate) fn is_answer(answer: &[u8], query: &[u8]) -> bool {
 }
 
 /// Whether the answer was truncated.
-pub(crate) fn is_truncated(answer: &[u8]) -> bool {
+pub fn is_truncated(answer: &[u8]) -> bool {
     Message::from_slice(answer).is_ok_and(|it| it.header().tc())
 }
 
 /// Whether the answer is final, so that no other server has to be asked.
-pub(crate) fn is_useful(answer: &[u8]) -> bool {
+pub fn is_useful(answer: &[u8]) -> bool {
     let code = Message::from_slice(answer).map(|it| it.header().rcode());
     !matches!(code, Err(_) | Ok(Rcode::SERVFAIL | Rcode::REFUSED | Rcode::NOTIMP))
 }
 
 fn error_response(message: &Message<[u8]>, code: Rcode) -> Vec<u8> {
-    let builder = MessageBuilder::new_vec().start_error(message, code);
+    let mut builder = MessageBuilder::new_vec().start_error(message, code).question();
+    // Compressed names are written in full, so many questions would give a huge answer.
+    if message.header_counts().qdcount() > 1 {
+        builder.rewind();
+    }
     with_edns(builder.additional(), message).finish()
 }
 

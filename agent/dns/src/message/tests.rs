@@ -34,3 +34,20 @@ fn damaged_queries_are_handled() {
     }
     assert!(answered > 10_000 && ignored > 1_000, "{answered} {ignored}");
 }
+
+/// With a forged source address, a container could flood another one with such answers.
+#[test]
+fn many_questions_get_a_short_answer() {
+    let mut query = b"\x12\x34\x01\0\0\xc8\0\0\0\0\0\0\x3f".to_vec();
+    query.extend([b'a'; 63]);
+    query.extend(b"\0\0\x01\0\x01");
+    // Each of the other questions points to the name of the first one.
+    query.extend(b"\xc0\x0c\0\x01\0\x01".repeat(199));
+
+    let client = IpAddr::from([127, 0, 0, 1]);
+    let reply = reply(&NameIndex::default(), client, &query, Transport::Udp, 0);
+
+    let Reply::Send(answer) = reply else { panic!("{reply:?}") };
+    assert!(answer.len() <= usize::from(DATAGRAM_BYTES), "{} bytes", answer.len());
+    assert_eq!(Message::from_slice(&answer).unwrap().header().rcode(), Rcode::FORMERR);
+}
