@@ -12,6 +12,7 @@ use common::secret::Secret;
 use common::service::ServiceSpec;
 use common::stack::StackSpec;
 use common::task::{DesiredState, Observation, Task, TaskState};
+use common::volume::{PathState, VolumeName};
 use common::{IdGen, NodeId, Stamp, TaskId, Version, WallTime};
 use manager_core::leader::network_map::NetworkMapBuilder;
 use manager_core::leader::{assignments, config_assignments};
@@ -24,7 +25,7 @@ use manager_core::state::change::{Atomicity, Batch, Change, Event};
 use manager_core::state::{State, Tables};
 use manager_core::status::{self, ClusterView, Quorum};
 use runtime::codec;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -139,7 +140,9 @@ impl Cluster {
             let draft = Draft::new(&self.state, &self.reported, self.now, &mut self.ids);
             let plan = self.planner.plan(draft);
             plan.update_waiting(&mut self.waiting, &self.state);
-            if plan.changes.is_empty() {
+
+            let has_new_reports = self.inspect(plan.inspected);
+            if plan.changes.is_empty() && !has_new_reports {
                 return;
             }
             self.commit(Atomicity::BestEffort, plan.changes);
@@ -172,6 +175,18 @@ impl Cluster {
     pub(crate) fn check_snapshot(&self) {
         let tables: Tables = codec::decode(&self.snapshot()).expect("the snapshot can be read");
         assert_eq!(State::from(tables), self.state);
+    }
+
+    /// The nodes report that they lack the paths that tasks need. Returns whether there are any.
+    fn inspect(&mut self, volumes: BTreeSet<VolumeName>) -> bool {
+        self.reported.inspect(volumes, self.now.at);
+        let paths = self.reported.inspected_paths();
+
+        for node in self.state.nodes() {
+            let missing = paths.iter().map(|it| (it.clone(), PathState::Missing));
+            self.reported.set_paths(node.id, missing.collect());
+        }
+        !paths.is_empty()
     }
 
     fn commit(&mut self, atomicity: Atomicity, changes: Vec<Change>) -> Verdict {

@@ -23,6 +23,7 @@ const MILLIS: [u64; 8] = [0, 1, 500, 5_000, 60_000, 3_600_000, 100_000_000, u64:
 /// Valid values of the types that are stored as text, by the name of the type.
 const TEXTS: &[(&str, &[&str])] = &[
     ("Name", &["new", "other", "ingress"]),
+    ("VolumeName", &["demo_data", "data", "/data", "demo_store:/data", "new:/dev/ttyUSB0"]),
     ("ImageRef", &["web:1", "web:2", "ghcr.io/team/app"]),
     ("Registry", &["docker.io", "ghcr.io"]),
     ("Cron", &["* * * * *", "0 3 * * 1", "0 0 29 2 *"]),

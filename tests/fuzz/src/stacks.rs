@@ -8,6 +8,8 @@ use compose::{FileError, FileReader, Loaded, Problems, Request, Strictness};
 use proto::v1;
 use std::path::Path;
 
+/// The node that has the files to which relative paths refer.
+const NODE: NodeId = NodeId(1);
 const EXAMPLE: &str = include_str!("../../../deploy/example/compose.yml");
 
 pub(crate) const FILES: [&str; 8] = [
@@ -60,7 +62,7 @@ pub(crate) fn load(compose: &[u8]) -> Result<Loaded, Problems> {
 /// The message that the command line sends.
 pub(crate) fn message(loaded: &Loaded) -> Option<v1::StackSpec> {
     let stack: Name = loaded.project.name.parse().expect("the loader has checked the name");
-    let specs = compose::spec::services(loaded, Some(NodeId(1))).ok()?;
+    let specs = compose::spec::services(loaded, Some(NODE)).ok()?;
     let configs = compose::spec::configs(loaded).ok()?;
 
     Some(v1::StackSpec {
@@ -68,6 +70,7 @@ pub(crate) fn message(loaded: &Loaded) -> Option<v1::StackSpec> {
         services: specs.services.iter().map(Into::into).collect(),
         networks: specs.networks.iter().map(Into::into).collect(),
         configs: configs.into_iter().map(|it| (&new_config(it, &stack)).into()).collect(),
+        node: Some(NODE.0),
         ..Default::default()
     })
 }
