@@ -21,6 +21,8 @@ string_enum! {
     #[derive(PartialOrd, Ord)]
     ProblemKind {
         Quorum "quorum",
+        /// The tasks of unreachable nodes wait for the end of a network outage.
+        FailoverDelayed "failover-delayed",
         NodeDown "node-down",
         CrashLoop "crash-loop",
         UpdateFailed "update-failed",
@@ -28,6 +30,7 @@ string_enum! {
         ReplicasMissing "replicas-missing",
         /// A job runs, or a service changes although it has its replicas.
         Progressing "progressing",
+        Unbalanced "unbalanced",
         NoRoom "no-room",
         DiskFull "disk-full",
         TooHot "too-hot",

@@ -1,9 +1,9 @@
-//! What the leader does with a service without a request: autoscaling, scheduled runs and updates
-//! to newer images.
+//! What the leader does with a service without a request: autoscaling, scheduled runs,
+//! rebalancing and updates to newer images.
 
 use crate::cron::{Cron, TimeZone};
 use crate::image::ImageRef;
-use crate::{Stamp, Timestamp, WallTime};
+use crate::{Stamp, TaskId, Timestamp, WallTime};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -94,6 +94,25 @@ pub struct Automation {
     /// The version that `skep build` or `skep image push` has given the service's tag since the
     /// service got its image. The next automatic update takes it.
     pub built_image: Option<ImageRef>,
+    /// A user has run `skep rebalance`, and the spread is not even yet.
+    pub is_rebalance_requested: bool,
+    pub task_move: Option<TaskMove>,
+    /// Set until the next move begins.
+    pub failed_move: Option<FailedMove>,
+}
+
+/// Two live tasks of one slot. The old one stops when the new one runs on another node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskMove {
+    pub old: TaskId,
+    pub new: TaskId,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedMove {
+    pub at: Timestamp,
+    /// Such as `web.3 on rasp2: task: non-zero exit (1)`.
+    pub reason: String,
 }
 
 /// No scheduled time from `first` to `last` has run.

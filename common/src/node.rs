@@ -207,6 +207,11 @@ impl NodeState {
     pub fn is_down(&self) -> bool {
         matches!(self, NodeState::Down(_))
     }
+
+    /// Whether the node is down because its heartbeats are missing.
+    pub fn is_without_heartbeats(&self) -> bool {
+        matches!(self, NodeState::Down(reason) if reason.is_without_heartbeats())
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -221,4 +226,39 @@ pub enum DownReason {
     #[serde(alias = "EngineIll")]
     #[error("its Docker Engine does not answer: {detail}")]
     EngineUnavailable { detail: String },
+    /// The network has probably failed, not the node. So its tasks are not replaced at once.
+    #[error("no heartbeat, and {0}")]
+    Unreachable(NetworkFault),
+}
+
+impl DownReason {
+    pub fn is_without_heartbeats(&self) -> bool {
+        match self {
+            DownReason::Silent { .. } | DownReason::Unreachable(_) => true,
+            DownReason::ShutDown | DownReason::Left | DownReason::EngineUnavailable { .. } => false,
+        }
+    }
+
+    /// Whether the node has announced it.
+    pub fn is_orderly(&self) -> bool {
+        match self {
+            DownReason::ShutDown | DownReason::Left => true,
+            DownReason::Silent { .. }
+            | DownReason::Unreachable(_)
+            | DownReason::EngineUnavailable { .. } => false,
+        }
+    }
+}
+
+/// Why the leader suspects the network when a node stops responding.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum NetworkFault {
+    #[error("other nodes stopped responding at the same time")]
+    SeveralNodes,
+    #[error("the cluster had no leader with a quorum at that time")]
+    NoQuorum,
+    #[error("the leader's own network link was down")]
+    NoCarrier,
+    #[error("the leader's gateway did not answer either")]
+    NoGateway,
 }

@@ -43,6 +43,9 @@ spec! {
     endpoint: EndpointMode,
     /// Whether a client's connections go to the same task, for as long as that task runs.
     sticky: bool,
+    /// The leader moves no tasks to nodes that have returned or joined, unless a user requests it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    no_rebalance: bool,
     /// The leader sets the number of replicas by their load.
     #[serde(skip_serializing_if = "Option::is_none")]
     autoscale: Option<Autoscale>,

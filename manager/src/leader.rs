@@ -5,13 +5,15 @@ use crate::manager::new_peer_key;
 use crate::raft::{Committed, Leadership, ProposeError, RaftNode};
 use common::{IdGen, NodeId};
 use manager_core::leader::image_search::ImagePulls;
-use manager_core::leader::{AgentCommand, Input, Leader, Output, SessionId};
+use manager_core::leader::{AgentCommand, Input, Leader, Output, SessionId, Uplink};
 use manager_core::state::change::{Atomicity, Batch, Change, Event, NetworkChange};
+use runtime::net::link::Link;
 use runtime::supervisor::{OnFailure, Scope, panic_text};
 use runtime::threads::run_blocking;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
+use std::net::IpAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -126,12 +128,14 @@ async fn lead_when_elected(
             run_blocking(|| Leader::new(me, raft_node.feed.state(), seed, previous_leader, now));
         let leader_loop = LeaderLoop {
             core,
+            me,
             raft_node: raft_node.clone(),
             scope: scope.clone(),
             messages,
             events,
             outboxes: BTreeMap::new(),
             proposed: Box::pin(pending()),
+            uplink_check: Box::pin(pending()),
             wake_at: None,
             has_proposed_addresses: false,
         };
@@ -210,10 +214,23 @@ async fn wait_for_commit(raft_node: &RaftNode) {
     }
 }
 
+async fn check_uplink(address: Option<IpAddr>) -> Uplink {
+    let Some(link) = address.and_then(Link::with_address) else { return Uplink::NoAddress };
+
+    if !link.has_carrier {
+        Uplink::NoCarrier
+    } else if link.gateway_answers().await {
+        Uplink::GatewayAnswers
+    } else {
+        Uplink::NoAnswer
+    }
+}
+
 type ProposalFuture = Pin<Box<dyn Future<Output = Result<Committed, ProposeError>> + Send>>;
 
 struct LeaderLoop {
     core: Leader,
+    me: NodeId,
     raft_node: RaftNode,
     scope: Scope,
     messages: mpsc::Receiver<Message>,
@@ -221,6 +238,8 @@ struct LeaderLoop {
     outboxes: BTreeMap<SessionId, mpsc::Sender<AgentCommand>>,
     /// Pending forever if there is no open proposal.
     proposed: ProposalFuture,
+    /// Pending forever if no check was requested.
+    uplink_check: Pin<Box<dyn Future<Output = Uplink> + Send>>,
     wake_at: Option<Instant>,
     has_proposed_addresses: bool,
 }
@@ -245,6 +264,10 @@ impl LeaderLoop {
                 result = &mut self.proposed => {
                     self.proposed = Box::pin(pending());
                     self.proposal_ended(result);
+                }
+                uplink = &mut self.uplink_check => {
+                    self.uplink_check = Box::pin(pending());
+                    self.input(Input::UplinkChecked(uplink));
                 }
                 () = sleep_until(self.wake_at.unwrap_or_else(Instant::now)),
                     if self.wake_at.is_some() => {}
@@ -331,6 +354,7 @@ impl LeaderLoop {
 
     fn plan(&mut self) {
         self.enable_address_allocation();
+        self.input(Input::QuorumConfirmed { at: self.raft_node.quorum_at() });
         let now = self.raft_node.clock.now();
         let (outputs, wake_at) =
             self.step(self.core.has_work(now.at), |it| it.core.plan_and_send(now));
@@ -353,6 +377,10 @@ impl LeaderLoop {
             }
             Output::Close { session } => {
                 self.outboxes.remove(&session);
+            }
+            Output::CheckUplink => {
+                let address = self.core.state().node(self.me).map(|it| it.address.ip());
+                self.uplink_check = Box::pin(check_uplink(address));
             }
         }
     }

@@ -3,6 +3,7 @@
 pub mod discovery;
 mod error;
 pub mod http;
+pub mod link;
 mod listen;
 pub mod quota;
 mod users;

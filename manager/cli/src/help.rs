@@ -4,7 +4,7 @@ use crate::{CliError, out};
 use std::path::Path;
 
 const COMMAND_GROUPS: [(&str, &[&str]); 9] = [
-    ("Applications", &["stack", "service", "build", "cron", "outdated"]),
+    ("Applications", &["stack", "service", "build", "cron", "rebalance", "outdated"]),
     ("Tasks", &["logs", "exec", "run", "cp", "forward"]),
     ("Cluster", &["init", "join", "leave", "join-token", "node", "context"]),
     ("Installation", &["add", "upgrade", "daemon", "completion"]),

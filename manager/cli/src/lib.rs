@@ -25,6 +25,7 @@ mod operator;
 mod out;
 mod progress;
 mod raw_mode;
+mod rebalance;
 mod recovery;
 mod render;
 mod service;
@@ -151,6 +152,15 @@ Examples:
     /// To create one, use `skep service create --schedule`, or `x-schedule` in a Compose file.
     #[command(subcommand)]
     Cron(cron::CronCommand),
+    /// Spread the tasks of stateless services evenly over the nodes
+    ///
+    /// One task moves at a time, and its replacement starts first. skep also does this by itself, a
+    /// minute after a node has returned or joined.
+    #[command(after_help = "\
+Examples:
+  skep rebalance --dry-run
+  skep rebalance web")]
+    Rebalance(rebalance::Rebalance),
     /// List the services whose image has a newer version
     Outdated {
         #[arg(long, default_value = "table", help = ListFormat::HELP)]
@@ -288,6 +298,7 @@ async fn call(target: &Target, command: Command) -> Result<(), CliError> {
         Command::Dashboard(given) => dashboard::run(target, given).await,
         Command::Alert(given) => alert::run(target, given).await,
         Command::Cron(given) => Box::pin(cron::run(target, given)).await,
+        Command::Rebalance(given) => Box::pin(rebalance::run(target, given)).await,
         Command::Outdated { format } => service::outdated(target, &format).await,
         Command::Netcheck { added, format } => cluster::netcheck(target, added, format).await,
         Command::Config(given) => configs::run(target, ConfigKind::Config, given).await,

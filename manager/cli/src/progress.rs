@@ -31,7 +31,7 @@ pub(super) struct WaitTarget {
     pub(super) request: v1::WatchRequest,
 }
 
-/// Flags of commands that wait until the cluster has converged.
+// Flags of commands that wait until the cluster has converged.
 #[derive(Debug, Args)]
 pub(super) struct WaitFlags {
     /// Do not wait until the change is complete

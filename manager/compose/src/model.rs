@@ -120,6 +120,8 @@ pub struct Service {
     pub at_most_one: Option<bool>,
     /// `x-sticky`: connections from one client go to the same task.
     pub sticky: bool,
+    /// `x-no-rebalance`: tasks do not move to nodes that return or join.
+    pub no_rebalance: bool,
     pub autoscale: Option<Autoscale>,
     pub schedule: Option<Schedule>,
     pub auto_update: Option<AutoUpdate>,

@@ -80,6 +80,7 @@ impl ServiceConverter<'_> {
             ports: self.ports(),
             endpoint: read.endpoint,
             sticky: read.sticky,
+            no_rebalance: read.no_rebalance,
             autoscale: read.autoscale.clone(),
             schedule: read.schedule.clone(),
             auto_update: read.auto_update.clone(),

@@ -236,6 +236,7 @@ services:
     working_dir: /w
     x-image-share: only
     x-sticky: true
+    x-no-rebalance: true
     x-scale:
       min: 2
       max: 6

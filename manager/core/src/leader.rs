@@ -17,6 +17,7 @@ mod inherited_tasks;
 pub mod liveness;
 pub mod log_reader;
 pub mod membership;
+mod network_faults;
 pub mod network_map;
 mod pending_reports;
 pub mod prefetch;
@@ -26,6 +27,7 @@ mod scaled_services;
 mod sessions;
 pub mod spare_copies;
 
+pub use network_faults::Uplink;
 pub use pending_reports::ReportedNodeState;
 pub use sessions::{AgentCommand, Digests, Disconnect, Heartbeat, Hello, Membership, SessionId};
 
@@ -43,6 +45,7 @@ use common::node::{DownReason, NodeDescription, NodeKind, NodeState};
 use common::task::{Observation, Task};
 use common::volume::PathState;
 use common::{IdGen, NodeId, Stamp, TaskId, Timestamp, Version};
+use network_faults::{ELECTION_MAX, NetworkObservations};
 use pending_reports::PendingReports;
 use proposal::ProposalState;
 use sessions::Sessions;
@@ -61,6 +64,7 @@ pub struct Leader {
     reported: ReportedState,
     planner: Planner,
     liveness: Liveness,
+    network: NetworkObservations,
     ids: IdGen,
     sessions: Sessions,
     pending_reports: PendingReports,
@@ -91,6 +95,9 @@ pub enum Input {
     Loads { session: SessionId, node: Option<NodeLoad>, tasks: Vec<(TaskId, Load)> },
     Described { session: SessionId, description: Box<NodeDescription> },
     Disconnect { session: SessionId, disconnect: Disconnect },
+    // A majority of the managers has replied to the heartbeats that were sent at this time.
+    QuorumConfirmed { at: Timestamp },
+    UplinkChecked(Uplink),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,6 +105,8 @@ pub enum Output {
     Propose(Batch),
     Send { session: SessionId, message: AgentCommand },
     Close { session: SessionId },
+    // The result is an `Input::UplinkChecked`.
+    CheckUplink,
 }
 
 /// How the previous leader lost the leadership.
@@ -128,6 +137,17 @@ impl Leader {
             Some(PreviousLeader::HandedOver { node }) => liveness.expect_restart(node),
             None => {}
         }
+
+        // After a time without any leader, the nodes return one by one.
+        let mut network = NetworkObservations::new(now.at);
+        let was_without_leader = previous_leader.is_none_or(|it| match it {
+            PreviousLeader::Silent { last_heard, .. } => now.at.since(last_heard) > ELECTION_MAX,
+            PreviousLeader::HandedOver { .. } => false,
+        });
+        if was_without_leader {
+            network.quorum_missing(now.at);
+        }
+
         let mut planner = Planner::new(CREATED_PER_PLAN_MAX);
         planner.on_event(&state, Event::Resync);
         planner.spread_checks(&state, now.at);
@@ -137,6 +157,7 @@ impl Leader {
             reported: ReportedState::for_leader_since(now.at),
             planner,
             liveness,
+            network,
             ids,
             sessions,
             pending_reports: PendingReports::default(),
@@ -222,6 +243,8 @@ impl Leader {
                 }
             }
             Input::Disconnect { session, disconnect } => self.disconnect(session, disconnect),
+            Input::QuorumConfirmed { at } => self.network.quorum_confirmed(at),
+            Input::UplinkChecked(uplink) => self.network.uplink_checked(uplink),
         }
         std::mem::take(&mut self.sessions.out)
     }
@@ -322,6 +345,9 @@ impl Leader {
             self.volumes_reported(id, names);
         }
         self.liveness.connected(id, now.at);
+        if !self.liveness.is_own(id) {
+            self.check_gateway_once(now.at);
+        }
         let period = self.liveness.heartbeat_period(id);
         self.sessions.open(session, &state, node, period, hello.digests);
         self.node_is_up(id, UpSignal::Connected);
@@ -444,9 +470,9 @@ impl Leader {
         if let Some(until) = self.liveness.paused_until(now.at) {
             return Some(until);
         }
-        for (id, reason) in self.liveness.overdue(now.at) {
-            self.plan_due |= self.state.is_up(id)
-                && self.pending_reports.node(id, ReportedNodeState::Down(reason));
+        let overdue = self.liveness.overdue(now.at);
+        for (id, reason) in self.judge(overdue, now.at) {
+            self.plan_due |= self.pending_reports.node(id, ReportedNodeState::Down(reason));
         }
         self.liveness.next_check_at(|id| self.state.is_up(id))
     }

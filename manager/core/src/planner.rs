@@ -8,9 +8,12 @@ pub(crate) mod crash_loop;
 mod dependencies;
 pub mod draft;
 pub(crate) mod eviction;
+mod memory;
 pub mod orchestrator;
+pub(crate) mod outage;
 mod previous_writer;
 mod reaper;
+pub(crate) mod rebalance;
 pub mod reported_state;
 pub(crate) mod restart;
 pub(crate) mod rolling_update;
@@ -18,6 +21,7 @@ pub mod scheduler;
 mod volumes;
 
 pub use reaper::TASK_HISTORY_DEFAULT;
+pub use rebalance::Obstacle;
 
 use crate::planner::draft::Draft;
 use crate::planner::orchestrator::ReconcileOutcome;
@@ -25,6 +29,7 @@ use crate::planner::scheduler::PendingReason;
 use crate::state::State;
 use crate::state::change::{Change, ConfigChange, Event, NetworkChange};
 use crate::state::homes;
+use common::node::NodeState;
 use common::service::{Service, ServicePhase};
 use common::task::Task;
 use common::volume::VolumeName;
@@ -56,6 +61,8 @@ pub struct Planner {
     homes_changed: bool,
     created_max: usize,
     autoscaler: autoscaler::Autoscaler,
+    outage: outage::Outage,
+    rebalancer: rebalance::Rebalancer,
 }
 
 #[derive(Debug, Default)]
@@ -87,6 +94,7 @@ impl Planner {
     }
 
     pub fn on_event(&mut self, state: &State, event: Event) {
+        self.mark_moves_due(state, event);
         match event {
             Event::ServiceChanged(service) => {
                 self.unused_due = true;
@@ -119,6 +127,29 @@ impl Planner {
             Event::ConfigChanged(_) | Event::NetworkChanged(_) => self.unused_due = true,
             // Tasks that wait for an image are placed in every plan.
             Event::ClusterChanged | Event::LoginsChanged | Event::AlertsChanged => {}
+        }
+    }
+
+    /// Tasks may have to leave unreachable nodes, or spread to a node that is ready.
+    fn mark_moves_due(&mut self, state: &State, event: Event) {
+        match event {
+            Event::NodeChanged(node) => {
+                self.outage.mark_due();
+                if state.node(node).is_some_and(|it| it.status.state == NodeState::Ready) {
+                    self.rebalancer.mark_all_due();
+                }
+            }
+            Event::Resync => {
+                self.outage.mark_due();
+                self.rebalancer.mark_all_due();
+            }
+            Event::ServiceChanged(_) | Event::VolumesChanged => self.outage.mark_due(),
+            Event::TaskChanged { .. }
+            | Event::ConfigChanged(_)
+            | Event::NetworkChanged(_)
+            | Event::ClusterChanged
+            | Event::LoginsChanged
+            | Event::AlertsChanged => {}
         }
     }
 
@@ -179,6 +210,8 @@ impl Planner {
             let with_volumes = draft.state.services().filter(|it| has_volumes(it));
             self.dirty.extend(with_volumes.map(|it| it.id));
         }
+        let replacements = self.outage.evict(&mut draft);
+        self.dirty.extend(replacements.keys().map(|(service, _)| *service));
         let unfinished = self.plan_services(&mut draft);
         self.autoscaler.plan(&mut draft);
         if std::mem::take(&mut self.unused_due) {
@@ -192,7 +225,7 @@ impl Planner {
         for node in std::mem::take(&mut self.volumes_due) {
             volumes::record_reported_volumes(&mut draft, node);
         }
-        let mut waiting = scheduler::place(&mut draft);
+        let mut waiting = scheduler::place(&mut draft, &replacements);
         self.homes_changed = draft.has_new_homes();
         let inspected = draft.take_inspected();
         let prepared = draft.take_waiting();
@@ -200,6 +233,10 @@ impl Planner {
         self.dirty.extend(prepared.keys().filter_map(|it| draft.task(*it)).map(|it| it.service));
         waiting.extend(prepared);
         rolling_update::fail_updates_without_image(&mut draft, &waiting);
+        // Only services that this plan has reconciled may be rebalanced.
+        if !unfinished {
+            self.rebalancer.plan(&mut draft);
+        }
         self.timers.values().for_each(|at| draft.wake_at(*at));
         let has_backlog = unfinished && draft.created() > 0;
         let (changes, wake_at) = draft.finish();
@@ -219,11 +256,14 @@ impl Planner {
             self.dirty.remove(&id);
             self.timers.remove(&id);
             let Some(service) = draft.service(id) else { continue };
-            let orphans_at = eviction::evict(draft, service);
+            let evicts_at = eviction::evict(draft, service);
+            let moves_at = rebalance::continue_move(draft, service);
+            self.rebalancer.mark_due(id);
             let created = draft.created();
             let budget = self.created_max.saturating_sub(created);
             let outcome = orchestrator::orchestrate(draft, service, budget);
-            match outcome.requeue_at(orphans_at).requeue_at(reaper::reap(draft, service)) {
+            let outcome = outcome.requeue_at(evicts_at).requeue_at(moves_at);
+            match outcome.requeue_at(reaper::reap(draft, service)) {
                 ReconcileOutcome::Done => {}
                 ReconcileOutcome::RequeueAt(at) => drop(self.timers.insert(id, at)),
                 ReconcileOutcome::PlanFull => {

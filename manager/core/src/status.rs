@@ -3,8 +3,10 @@
 
 mod diagnosis;
 mod drain;
+mod failover;
 mod node;
 mod problems;
+mod rebalancing;
 mod service;
 mod stall_reason;
 mod task;
@@ -14,16 +16,18 @@ pub use diagnosis::diagnose;
 pub use drain::drain;
 pub use node::{NodeView, node};
 pub use problems::{Quorum, problems};
+pub use rebalancing::{MoveView, current_move, planned_moves};
 pub use service::{Goal, combined, service, slots};
 pub use stall_reason::stall_reason;
 pub use task::task;
 pub use volumes::volume_locations;
 
+use crate::planner::draft::Draft;
 use crate::planner::reported_state::ReportedState;
 use crate::planner::scheduler::PendingReason;
 use crate::state::State;
 use common::task::Task;
-use common::{Stamp, TaskId};
+use common::{IdGen, Stamp, TaskId};
 use std::collections::BTreeMap;
 
 /// The data that the status is derived from. Without a leader, only `state` has data.
@@ -37,6 +41,12 @@ pub struct ClusterView<'a> {
 }
 
 impl ClusterView<'_> {
+    /// A draft without changes shows the cluster as the planner sees it.
+    fn with_draft<T>(&self, read: impl FnOnce(&Draft<'_>) -> T) -> T {
+        let mut ids = IdGen::from_seed(0);
+        read(&Draft::new(self.state, self.reported, self.now, &mut ids))
+    }
+
     fn is_on_up_node(&self, task: &Task) -> bool {
         task.placement.node().is_some_and(|it| self.state.is_up(it))
     }

@@ -83,7 +83,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         service: "Control",
-        calls: "CheckNetworks GetCa ReadUsage ReadLoadHistory ListNewerImages",
+        calls: "CheckNetworks GetCa ReadUsage ReadLoadHistory ListNewerImages ListRebalancing",
         access: Access::Users,
         target: CallTarget::Leader,
         effect: Effect::OnlyReads,

@@ -34,6 +34,7 @@ pub(super) async fn act(
         Requested::Run => Action::Run,
         Requested::PauseSchedule => Action::PauseSchedule,
         Requested::ResumeSchedule => Action::ResumeSchedule,
+        Requested::Rebalance => Action::Rebalance,
         Requested::Unspecified => return Err(Status::invalid_argument("no action")),
     };
     let change = automation::act(&manager.state(), &request.service, action).map_err(refused)?;

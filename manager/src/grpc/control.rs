@@ -6,7 +6,7 @@ use super::{
     Reply, Services, builds, configs, dry_run, image_versions, images, logs, network_checks,
     networks, registries, risks, stacks,
 };
-use super::{alerts, automation, dashboard, redaction};
+use super::{alerts, automation, dashboard, rebalancing, redaction};
 use super::{
     autolock, ca_rotation, events, operators, status, status_stream, task_access, usage, volumes,
 };
@@ -74,6 +74,7 @@ control_service! {
         list_events(ListEventsRequest) -> ListEventsResponse = events::list;
         read_load_history(ReadLoadHistoryRequest) -> LoadHistory = usage::history;
         automate_service(AutomateServiceRequest) -> AutomateServiceResponse = automation::act;
+        list_rebalancing(ListRebalancingRequest) -> ListRebalancingResponse = rebalancing::list;
         list_newer_images(Empty) -> ListNewerImagesResponse = automation::newer_images;
         list_problems(Empty) -> ListProblemsResponse = alerts::list_problems;
         add_receiver(AddReceiverRequest) -> Empty = alerts::add;

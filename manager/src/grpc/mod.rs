@@ -25,6 +25,7 @@ mod networks;
 mod operators;
 mod raft;
 mod rate_limits;
+mod rebalancing;
 mod redaction;
 mod registries;
 mod risks;

@@ -6,7 +6,8 @@ use crate::v1;
 use common::ServiceId;
 use common::alert::{Problem, ReceiverKind};
 use common::automation::{
-    AutoUpdate, Automation, Autoscale, Follow, Gap, MissedRuns, Overlap, Run, RunState, Schedule,
+    AutoUpdate, Automation, Autoscale, FailedMove, Follow, Gap, MissedRuns, Overlap, Run, RunState,
+    Schedule, TaskMove,
 };
 use common::cron::TimeZone;
 use common::load::{Load, NodeLoad, ScalingMetrics};
@@ -21,6 +22,8 @@ same_messages! {
     default "automation": Automation;
     "gap": Gap;
     "run": Run;
+    "task_move": TaskMove;
+    "failed_move": FailedMove;
     "load": Load;
     "node_load": NodeLoad;
     "scaling_metrics": ScalingMetrics;

@@ -149,6 +149,7 @@ fn service_spec(mode: Mode, task: TaskSpec) -> ServiceSpec {
         ports: ports(),
         endpoint: EndpointMode::DnsRoundRobin,
         sticky: true,
+        no_rebalance: true,
         autoscale: Some(Autoscale { max: 6, cpu_percent: Some(60), ..Autoscale::default() }),
         schedule: Some(Schedule::new("0 3 * * *".parse().expect("a schedule"))),
         auto_update: None,

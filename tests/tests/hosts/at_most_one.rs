@@ -8,8 +8,8 @@ use tests::hosts::{Daemon, Lab, Signal};
 
 const HOSTS: usize = 5;
 const MANAGERS: usize = 3;
-/// For the detection of a failure, an election, and the expiry of the lease.
-const REPLACEMENT_LIMIT: Duration = Duration::from_secs(25);
+/// For the detection of a failure, an election, and the wait after several nodes have failed.
+const REPLACEMENT_LIMIT: Duration = Duration::from_secs(100);
 
 fn folder(lab: &Lab, service: &str) -> PathBuf {
     lab.folder().join(service)
@@ -69,11 +69,11 @@ fn an_at_most_one_task_never_runs_twice() {
     lab.wait_for("the node is ready", WAIT_LIMIT, || ready(lab.host(via)) == HOSTS);
 
     lab.cut(4);
-    lab.host(5).kill_daemon(Signal::SIGSTOP);
-    lab.host(first).kill_daemon(Signal::SIGSTOP);
     lab.wait_for("the pending task shows the reason", WAIT_LIMIT, || {
         tasks(lab.host(via), "cut").iter().any(|it| text(it, "Error").contains("rasp4"))
     });
+    lab.host(5).kill_daemon(Signal::SIGSTOP);
+    lab.host(first).kill_daemon(Signal::SIGSTOP);
     for service in ["cut", "frozen", "led"] {
         wait_replaced(&lab, via, service, 2);
     }

@@ -1,8 +1,8 @@
 //! Shutdowns of machines, restarts of daemons, and the loss of several managers.
 
 use tests::cluster::{
-    WAIT_LIMIT, boot, containers, form, leader, reachable_managers, ready, reason, status,
-    wait_running,
+    WAIT_LIMIT, boot, containers, form, leader, reachable_managers, ready, reason, running, status,
+    text, wait_running,
 };
 use tests::hosts::{Daemon, Host, Lab, Signal};
 
@@ -164,13 +164,14 @@ fn five_managers_tolerate_two_failures() {
     let observer = lab.host(others[0]);
     lab.power_off(first);
     lab.power_off(others[1]);
-    lab.wait_for("three managers replace the tasks", WAIT_LIMIT, || {
-        leader(observer).is_some_and(|it| it != first)
-            && count_on(&lab, &[others[0], others[2], others[3]]) == 6
+    lab.wait_for("three managers elect a leader", WAIT_LIMIT, || {
+        leader(observer).is_some_and(|it| it != first) && ready(observer) == 3
     });
     let scale = |count: &str| observer.skep(&["service", "scale", "-d", &format!("web={count}")]);
     scale("7").ok();
-    wait_running(&lab, observer, "web", 7);
+    lab.wait_for("the new task runs", WAIT_LIMIT, || {
+        running(observer, "web").iter().any(|it| text(it, "Name") == "web.7")
+    });
 
     lab.power_off(others[2]);
     lab.wait_for("writes are refused without a quorum", WAIT_LIMIT, || {

@@ -51,6 +51,9 @@ pub(crate) struct ReplicaFlags {
     /// Number of job tasks that run at the same time [default: all]
     #[arg(long, value_name = "NUMBER")]
     max_concurrent: Option<u32>,
+    /// Do not move tasks to nodes that return or join; `skep rebalance SERVICE` still does
+    #[arg(long, value_name = "BOOL")]
+    no_rebalance: Option<bool>,
 }
 
 impl ReplicaFlags {
@@ -75,6 +78,7 @@ impl ReplicaFlags {
             }
             Mode::Global | Mode::GlobalJob => {}
         }
+        set(&mut spec.no_rebalance, &self.no_rebalance);
         let task = Arc::make_mut(&mut spec.task);
         set_option(&mut task.replicas_max_per_node, per_node_max);
         if spec.mode.is_per_node() && task.replicas_max_per_node.is_some() {

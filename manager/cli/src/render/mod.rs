@@ -19,6 +19,7 @@ pub(super) mod operators;
 mod output;
 mod ports;
 pub(super) mod progress;
+pub(super) mod rebalancing;
 pub(super) mod service_json;
 pub(super) mod service_page;
 pub(super) mod services;

@@ -22,6 +22,7 @@ const COMPOSE_KEYS: &[(&str, &str)] = &[
     ("mode.Replicated.replicas", "deploy.replicas"),
     ("mode.ReplicatedJob.completions", "deploy.replicas"),
     ("mode", "deploy.mode"),
+    ("no_rebalance", "x-no-rebalance"),
     ("rollback.failure_ratio_max", "deploy.rollback_config.max_failure_ratio"),
     ("rollback.on_failure", "deploy.rollback_config.failure_action"),
     ("rollback", "deploy.rollback_config"),

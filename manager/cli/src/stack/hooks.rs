@@ -3,11 +3,13 @@
 use super::deploy::{DeployMode, Deployment, StackPlan};
 use crate::progress::{Verbosity, WaitFlags};
 use crate::service_logs::{self, LogFlags};
+use crate::views::convert_all;
 use crate::{CliError, Target, out, progress, service};
 use common::Name;
 use common::name::BadName;
 use common::service::{DependencyCondition, Mode, ServiceSpec, UPDATE_HOOK_LABEL};
 use common::stack::{PlannedAction, PlannedNetwork, ServicePlan, StackSpec};
+use common::status::TaskView;
 use compose::model::Project;
 use proto::v1;
 use std::collections::BTreeMap;
@@ -133,13 +135,23 @@ async fn remove_earlier_jobs(target: &Target, jobs: &[String]) -> Result<(), Cli
     found.retain(|it| {
         it.service.spec.is_update_hook() && jobs.contains(&it.service.spec.name.to_string())
     });
-    if let Some(running) = found.iter().find(|it| it.status.running > 0) {
-        let name = &running.service.spec.name;
+    let services: Vec<String> = found.iter().map(|it| it.service.id.to_string()).collect();
+    if services.is_empty() {
+        return Ok(());
+    }
+
+    // A task may also be starting, or run on a node that does not respond.
+    let request = v1::ListTasksRequest { services: services.clone(), ..Default::default() };
+    let answer = target.control().await?.list_tasks(request).await?;
+    let tasks: Vec<TaskView> = convert_all(answer.into_inner().tasks)?;
+    if let Some(task) = tasks.iter().find(|it| it.node.is_some() && !it.state.is_terminal()) {
+        let TaskView { service_name: name, node_name, .. } = task;
         return Err(CliError::Failed(format!(
-            "{name} of an earlier deployment still runs: wait, or `skep service rm {name}`"
+            "{name} of an earlier deployment may still run on {node_name}: wait, or \
+             `skep service rm {name}`"
         )));
     }
-    let services = found.iter().map(|it| it.service.id.to_string()).collect();
+
     target.control().await?.remove_services(v1::RemoveServicesRequest { services }).await?;
     Ok(())
 }

@@ -37,6 +37,7 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
         rollback: deploy::update(&deploy.section("rollback_config")),
         at_most_one: fields.flag("x-at-most-one"),
         sticky: fields.is_set("x-sticky"),
+        no_rebalance: fields.is_set("x-no-rebalance"),
         autoscale: fields.object("x-scale").and_then(|it| automation::autoscale(&it)),
         schedule: fields.object("x-schedule").and_then(|it| automation::schedule(&it)),
         auto_update: fields.object("x-update").and_then(|it| automation::auto_update(&it)),

@@ -74,7 +74,7 @@ pub(super) static SERVICE: Object = Object {
         ("image container_name profiles scale restart x-before-update", Value),
         ("cpus mem_limit mem_reservation pids_limit", Value),
         ("expose label_file links network_mode tmpfs", Value),
-        ("x-at-most-one x-sticky", Flag),
+        ("x-at-most-one x-no-rebalance x-sticky", Flag),
         ("x-scale", Mapping(&AUTOSCALE)),
         ("x-schedule", Mapping(&SCHEDULE)),
         ("x-update", Mapping(&AUTO_UPDATE)),

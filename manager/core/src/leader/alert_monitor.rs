@@ -56,6 +56,8 @@ fn delays(kind: ProblemKind) -> Option<(Duration, Duration)> {
         ProblemKind::DiskFull | ProblemKind::TooHot | ProblemKind::Certificate => (30, 120),
         ProblemKind::UnderVoltage => (0, 300),
         ProblemKind::Progressing
+        | ProblemKind::FailoverDelayed
+        | ProblemKind::Unbalanced
         | ProblemKind::NoRoom
         | ProblemKind::NodeWarning
         | ProblemKind::Versions => return None,

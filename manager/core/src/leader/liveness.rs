@@ -50,6 +50,9 @@ const OWN_LATENESS_PERIOD_DIVISOR: u32 = 2;
 /// After such a delay, every node has at least this time to send a heartbeat.
 const GRACE_AFTER_OWN_LATENESS: Duration = Duration::from_secs(1);
 
+/// A node that is not overdue yet counts as silent after so many periods without a heartbeat.
+const SILENT_AFTER_PERIODS: u32 = 2;
+
 /// The heartbeats of all nodes, as received by one leader.
 #[derive(Debug)]
 pub struct Liveness {
@@ -86,6 +89,8 @@ struct Watched {
     /// Its last heartbeat has arrived in spite of that, as with a firewall that blocks only UDP. Or
     /// it was the leader, so nothing is known about its link.
     may_be_late: bool,
+    /// When its last silence ended.
+    silent_until: Timestamp,
 }
 
 fn period_for(nodes: usize) -> Duration {
@@ -156,6 +161,21 @@ impl Watched {
         }
     }
 
+    /// Whether heartbeats are missing, even if the node has more time until it is down.
+    fn is_silent(&self, period: Duration, now: Timestamp) -> bool {
+        let periods = match self.connected {
+            true => SILENT_AFTER_PERIODS,
+            false => RECONNECT_GRACE_PERIODS / 2,
+        };
+        !self.restarting && now.since(self.last_seen) >= period * periods
+    }
+
+    fn note_end_of_silence(&mut self, period: Duration, now: Timestamp) {
+        if self.is_silent(period, now) {
+            self.silent_until = now;
+        }
+    }
+
     fn due(&self, period: Duration) -> Timestamp {
         let silent = match self.overdue_since {
             Some(at) => at + SECOND_CHECK_AFTER,
@@ -203,7 +223,11 @@ impl Liveness {
     }
 
     /// For the previous leader: this manager has received its Raft heartbeats until `last_heard`.
+    /// However long the election took, its agent gets a moment to connect, unless other nodes
+    /// confirm that it does not respond.
     pub fn set_last_heartbeat(&mut self, node: NodeId, last_heard: Timestamp) {
+        let earliest = self.last_check.0.saturating_sub(common::time::millis(DOWN_AFTER_AGREED));
+        let last_heard = last_heard.max(Timestamp(earliest));
         if let Some(watched) = self.nodes.get_mut(&node) {
             (watched.last_seen, watched.connected, watched.may_be_late) = (last_heard, true, true);
         }
@@ -232,9 +256,29 @@ impl Liveness {
         self.nodes.keys().copied()
     }
 
+    pub fn is_own(&self, node: NodeId) -> bool {
+        node == self.own
+    }
+
+    pub fn last_contact(&self, node: NodeId) -> Option<Timestamp> {
+        self.nodes.get(&node).map(|it| it.last_seen)
+    }
+
+    /// Whether the node was silent together with another one, whose last heartbeat was at `since`.
+    pub fn was_silent(&self, node: NodeId, since: Timestamp, now: Timestamp) -> bool {
+        let Some(watched) = self.nodes.get(&node) else { return false };
+        let period = self.heartbeat_period(node);
+
+        watched.is_silent(period, now)
+            || watched.is_confirmed_by_peers && !watched.may_be_late
+            || watched.silent_until > since + period * SILENT_AFTER_PERIODS
+    }
+
     /// The agent has a new connection. The time without one does not count as lateness.
     pub fn connected(&mut self, node: NodeId, now: Timestamp) {
+        let period = self.heartbeat_period(node);
         if let Some(watched) = self.nodes.get_mut(&node) {
+            watched.note_end_of_silence(period, now);
             (watched.last_seen, watched.connected, watched.restarting) = (now, true, false);
         }
     }
@@ -242,6 +286,7 @@ impl Liveness {
     pub fn on_heartbeat(&mut self, node: NodeId, engine_failure: &str, now: Timestamp) {
         let period = self.heartbeat_period(node);
         let Some(watched) = self.nodes.get_mut(&node) else { return };
+        watched.note_end_of_silence(period, now);
         // The time of a restart does not count as lateness.
         if watched.connected && !watched.restarting {
             watched.record_lateness(now.since(watched.last_seen).saturating_sub(period), now);

@@ -51,7 +51,8 @@ impl PendingReports {
     }
 
     pub(super) fn reports_silent(&self, node: NodeId) -> bool {
-        matches!(self.nodes.get(&node), Some(ReportedNodeState::Down(DownReason::Silent { .. })))
+        let reported = self.nodes.get(&node);
+        matches!(reported, Some(ReportedNodeState::Down(it)) if it.is_without_heartbeats())
     }
 
     pub(super) fn reports_down(&self, node: NodeId) -> bool {
@@ -146,7 +147,7 @@ impl Leader {
 /// because the node reports it itself.
 fn is_known(node: &Node, reported: &ReportedNodeState) -> bool {
     match reported {
-        ReportedNodeState::Down(reason) => node.status.state.is_down() && !is_orderly(reason),
+        ReportedNodeState::Down(reason) => node.status.state.is_down() && !reason.is_orderly(),
         ReportedNodeState::Up => node.status.state == NodeState::Ready,
     }
 }
@@ -162,21 +163,14 @@ fn transition(
         ReportedNodeState::Down(reason) => {
             let recent = now.since(status.since.at) < FLAPS_COUNT_FOR;
             let before = if recent { status.flaps } else { 0 };
-            let flaps = before.saturating_add(u32::from(!is_orderly(reason)));
+            let flaps = before.saturating_add(u32::from(!reason.is_orderly()));
             (NodeState::Down(reason.clone()), now, flaps)
         }
         ReportedNodeState::Up => {
-            let has_failed = matches!(&status.state, NodeState::Down(it) if !is_orderly(it));
+            let has_failed = matches!(&status.state, NodeState::Down(it) if !it.is_orderly());
             let doublings = status.flaps.saturating_sub(FLAPS_FORGIVEN);
             let pause = doubled(STABLE_AFTER_MIN, STABLE_AFTER_MAX, doublings);
             (NodeState::Ready, if has_failed { now + pause } else { now }, status.flaps)
         }
-    }
-}
-
-fn is_orderly(reason: &DownReason) -> bool {
-    match reason {
-        DownReason::ShutDown | DownReason::Left => true,
-        DownReason::Silent { .. } | DownReason::EngineUnavailable { .. } => false,
     }
 }

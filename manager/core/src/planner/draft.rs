@@ -176,7 +176,7 @@ impl<'a> Draft<'a> {
         service: &Service,
         (slot, template): (Slot, Version),
         desired: DesiredState,
-    ) {
+    ) -> TaskId {
         let id = self.ids.task().with_suffix_of(service.id);
         let task = Task {
             id,
@@ -192,6 +192,7 @@ impl<'a> Draft<'a> {
         };
         self.tasks.insert(id, ChangedTask { stored: None, planned: Some(Box::new(task)) });
         self.created_of.entry(service.id).or_default().push(id);
+        id
     }
 
     pub fn place(&mut self, task: TaskId, node: NodeId) {

@@ -1,10 +1,11 @@
 //! Moves tasks away from nodes that are down, draining or no longer suitable.
 
 use crate::planner::draft::Draft;
+use crate::planner::outage::RECONNECT_WAIT;
 use crate::planner::reported_state::ReportedState;
 use crate::state::homes;
 use common::Timestamp;
-use common::node::{Availability, Node};
+use common::node::{Availability, DownReason, Node, NodeState};
 use common::service::Service;
 use common::task::{DesiredState, Task, TaskState};
 use std::time::Duration;
@@ -13,48 +14,107 @@ use std::time::Duration;
 const ORPHANED_AFTER: Duration = Duration::from_secs(24 * 3600);
 /// A task whose node has neither created its container nor begun to get its image is replaced.
 const STUCK_AFTER: Duration = Duration::from_secs(300);
+/// A job on a node that has stopped responding may still run, and would lose its work.
+const JOB_WAIT: Duration = Duration::from_secs(60);
+
+/// When a live task is replaced because its node is down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Failover {
+    Now,
+    At(Timestamp),
+    /// The module `outage` decides.
+    AfterOutage,
+    /// The node is up, or the task cannot run on another node.
+    Never,
+}
 
 /// Tasks become orphaned if their node was removed from the cluster or has been down for too long.
-/// Returns when the next one does.
+/// Returns when the next task is evicted or becomes orphaned.
 pub(crate) fn evict(draft: &mut Draft<'_>, service: &Service) -> Option<Timestamp> {
-    let (mut evicted, mut lost, mut orphans_at) = (Vec::new(), Vec::new(), None);
+    let mut evicted = Vec::new();
+    let mut lost = Vec::new();
+    let mut times = Vec::new();
+
     for task in draft.tasks_of(service.id) {
         let Some(node) = task.placement.node() else { continue };
         let node = draft.node(node);
-        if node.is_some_and(|it| task.is_live() && must_leave(draft, service, task, it)) {
-            evicted.push(task.id);
+
+        if let Some(node) = node.filter(|_| task.is_live()) {
+            let failover = failover(draft, service, task, node);
+            if failover == Failover::Now || must_leave(draft, service, task, node) {
+                evicted.push(task.id);
+            } else if let Failover::At(at) = failover {
+                times.push(at);
+            }
         }
+
         let orphaned_at = node.map_or(Some(draft.now.at), |it| orphaned_at(task, it));
         if orphaned_at.is_some_and(|at| at <= draft.now.at) {
             lost.push(task.id);
         } else {
-            orphans_at = [orphans_at, orphaned_at].into_iter().flatten().min();
+            times.extend(orphaned_at);
         }
     }
-    for task in evicted.iter().chain(&lost) {
-        draft.raise_desired(*task, DesiredState::Shutdown);
+
+    // A migration may still run, or be half done. It ends by itself or fails with its node, and
+    // only a user starts it again.
+    if !service.spec.is_update_hook() {
+        for task in evicted.iter().chain(&lost) {
+            draft.raise_desired(*task, DesiredState::Shutdown);
+        }
     }
     lost.into_iter().for_each(|it| draft.orphan(it));
-    orphans_at
+    times.into_iter().min()
+}
+
+pub(crate) fn failover(draft: &Draft<'_>, service: &Service, task: &Task, node: &Node) -> Failover {
+    let NodeState::Down(reason) = &node.status.state else { return Failover::Never };
+    if !can_move(draft, service, task, node) || service.spec.is_update_hook() {
+        return Failover::Never;
+    }
+
+    // A prepared task has not started, so nothing is lost with it.
+    if task.desired == DesiredState::Ready {
+        return Failover::Now;
+    }
+
+    if let Some(until) = job_waits_until(draft, node).filter(|_| service.spec.mode.is_job()) {
+        return Failover::At(until);
+    }
+
+    match reason {
+        DownReason::Unreachable(_) => Failover::AfterOutage,
+        DownReason::Silent { .. }
+        | DownReason::ShutDown
+        | DownReason::Left
+        | DownReason::EngineUnavailable { .. } => Failover::Now,
+    }
+}
+
+/// `None`: the node is up, or jobs no longer wait for it.
+pub(super) fn job_waits_until(draft: &Draft<'_>, node: &Node) -> Option<Timestamp> {
+    let may_run = matches!(&node.status.state, NodeState::Down(reason) if !reason.is_orderly());
+    let until = (node.status.since.at + JOB_WAIT).max(draft.reported.leader_since + RECONNECT_WAIT);
+    (may_run && until > draft.now.at).then_some(until)
+}
+
+/// A task that cannot move stays until its node returns: a global service's task, or one that is
+/// pinned to a volume on the node.
+fn can_move(draft: &Draft<'_>, service: &Service, task: &Task, node: &Node) -> bool {
+    let is_pinned = task.desired == DesiredState::Running
+        && homes::pinning_volume(draft.state, task, node.id).is_some();
+    !service.spec.mode.is_per_node() && !is_pinned
 }
 
 /// `scheduler::filter` has the same conditions for new tasks of global services.
 fn must_leave(draft: &Draft<'_>, service: &Service, task: &Task, node: &Node) -> bool {
-    // A task that cannot move stays until its node returns: a global service's task, or one that is
-    // pinned to a volume on the node.
-    let is_pinned = || {
-        task.desired == DesiredState::Running
-            && homes::pinning_volume(draft.state, task, node.id).is_some()
-    };
-    let must_move = node.status.state.is_down() && !service.spec.mode.is_per_node() && !is_pinned();
     // The constraints of the task's own template: an update handles new constraints of the service.
     let constraints = &service.task_spec(task.template).constraints;
     let no_longer_fits = !constraints.iter().all(|it| it.matches(&node.attributes()))
         || homes::forbidding_volume(draft.state, task, node.id).is_some();
-    let is_stuck = is_stuck(draft.reported, task, draft.now.at)
-        && !service.spec.mode.is_per_node()
-        && !is_pinned();
-    must_move || is_stuck || node.spec.availability == Availability::Drain || no_longer_fits
+    let is_stuck =
+        is_stuck(draft.reported, task, draft.now.at) && can_move(draft, service, task, node);
+    is_stuck || node.spec.availability == Availability::Drain || no_longer_fits
 }
 
 pub(crate) fn is_stuck(reported: &ReportedState, task: &Task, now: Timestamp) -> bool {

@@ -9,12 +9,14 @@ pub(crate) mod filter;
 pub(crate) mod images;
 mod pending_reason;
 mod rank;
+pub(crate) mod spread;
 mod volume_affinity;
 mod zones;
 
 pub use pending_reason::{PendingReason, Refusal};
 
 use crate::planner::draft::Draft;
+use crate::planner::outage::Replacements;
 use crate::planner::{anonymous_volumes, at_most_one, dependencies, rolling_update};
 use crate::state::{Load, homes};
 use common::node::Node;
@@ -35,8 +37,17 @@ pub(crate) struct TaskGroup<'a> {
     pub(crate) spec: &'a TaskSpec,
 }
 
+impl<'a> TaskGroup<'a> {
+    pub(crate) fn of(service: &'a Service, template: Version) -> TaskGroup<'a> {
+        TaskGroup { service, template, spec: service.task_spec(template) }
+    }
+}
+
 /// Assigns nodes to pending tasks. Returns the tasks that must wait, with the reason.
-pub(crate) fn place(draft: &mut Draft<'_>) -> BTreeMap<TaskId, PendingReason> {
+pub(crate) fn place(
+    draft: &mut Draft<'_>,
+    replacements: &Replacements,
+) -> BTreeMap<TaskId, PendingReason> {
     let unplaced = draft.unplaced();
     let mut waiting = BTreeMap::new();
     if unplaced.is_empty() {
@@ -48,7 +59,7 @@ pub(crate) fn place(draft: &mut Draft<'_>) -> BTreeMap<TaskId, PendingReason> {
         dependencies::hold_back(draft, service, &mut tasks, &mut waiting);
         at_most_one::hold_back(draft, service, &mut tasks, &mut waiting);
         let group = TaskGroup { service, template, spec: service.task_spec(template) };
-        place_group(draft, &mut loads, group, tasks, &mut waiting);
+        place_group(draft, &mut loads, group, tasks, replacements, &mut waiting);
     }
     waiting
 }
@@ -73,11 +84,28 @@ pub(crate) fn room(draft: &Draft<'_>, service: &Service, limit: u32) -> u32 {
     room
 }
 
+/// Up to `count` different nodes that can take a task of the group, the best one first.
+pub(crate) fn best_nodes(
+    draft: &Draft<'_>,
+    group: TaskGroup<'_>,
+    count: usize,
+    accepts: impl Fn(&Node) -> bool,
+) -> Vec<NodeId> {
+    let candidates = candidates(draft, &draft.loads(), group);
+    let mut ranking = Ranking::default();
+
+    let ranked = std::iter::from_fn(|| ranking.pop_best(&candidates)).map(|it| &candidates[it]);
+    let suitable = ranked.filter(|it| filter::check(draft, group.spec, it).is_ok());
+    let accepted = suitable.map(|it| it.node).filter(|it| draft.node(*it).is_some_and(&accepts));
+    accepted.take(count).collect()
+}
+
 fn place_group(
     draft: &mut Draft<'_>,
     loads: &mut [Load],
     group: TaskGroup<'_>,
     mut tasks: Vec<TaskId>,
+    replacements: &Replacements,
     waiting: &mut BTreeMap<TaskId, PendingReason>,
 ) {
     let mut candidates = candidates(draft, loads, group);
@@ -108,9 +136,17 @@ fn place_group(
             volumes,
             previous_node: previous_nodes.get(&task.slot).copied(),
         };
+        let with_room = replacements.get(&(task.service, task.slot));
+        let with_room = with_room.and_then(|it| index_of(&candidates, *it));
+
         match task.slot {
-            Slot::Replica(_) if data.has_affinity() => {
-                place_with_data(draft, &data, &mut candidates, waiting);
+            Slot::Replica(_) if data.has_affinity() || with_room.is_some() => {
+                // Data counts more than the free memory for which a node was chosen.
+                let allowed = match with_room.filter(|_| !data.has_affinity()) {
+                    Some(index) => &mut candidates[index..=index],
+                    None => &mut candidates,
+                };
+                place_with_data(draft, &data, allowed, waiting);
                 ranking = Ranking::default();
             }
             Slot::Replica(_) if is_replacement => {

@@ -1,4 +1,4 @@
-//! Requests about autoscaling and schedules.
+//! Requests about autoscaling, rebalancing and schedules.
 
 use super::{Answer, conflict};
 use crate::state::automation::AutomationChange;
@@ -14,6 +14,7 @@ pub enum Action {
     Run,
     PauseSchedule,
     ResumeSchedule,
+    Rebalance,
 }
 
 pub fn act(state: &State, given: &str, action: Action) -> Answer<Change> {
@@ -27,6 +28,7 @@ pub fn act(state: &State, given: &str, action: Action) -> Answer<Change> {
             ));
         }
         (Action::ResumeScaling, _) => AutomationChange::HoldScaling(false),
+        (Action::Rebalance, _) => AutomationChange::RequestRebalance(true),
         (_, None) => return conflict(format!("{name} has no schedule (see `skep cron ls`)")),
         (Action::Run, Some(it))
             if it.overlap == Overlap::Skip && service.automation.is_running() =>

@@ -1,10 +1,10 @@
-//! Applies the changes of autoscaling, schedules and automatic updates.
+//! Applies the changes of autoscaling, schedules, rebalancing and automatic updates.
 //!
 //! Only a new image raises the service's version. So they do not conflict with users' updates.
 
 use super::State;
 use super::change::{Conflict, Event, Outcome};
-use common::automation::{Automation, Gap, Overlap, Run, RunState, Schedule};
+use common::automation::{Automation, FailedMove, Gap, Overlap, Run, RunState, Schedule, TaskMove};
 use common::image::ImageRef;
 use common::service::{Mode, Service, ServiceSpec};
 use common::{ServiceId, Stamp, WallTime};
@@ -53,6 +53,12 @@ pub enum AutomationChange {
     UpdateImage {
         number: u32,
         image: ImageRef,
+    },
+    /// A user sets it, and the planner resets it when no more task can move.
+    RequestRebalance(bool),
+    StartMove(TaskMove),
+    EndMove {
+        failure: Option<String>,
     },
 }
 
@@ -106,6 +112,22 @@ impl State {
             AutomationChange::UpdateImage { number, image } => {
                 expect(!automation.is_running() && service.number == *number)?;
                 return self.update_image(service, image);
+            }
+            AutomationChange::RequestRebalance(is_requested) => {
+                automation.is_rebalance_requested = *is_requested;
+                automation.failed_move.take_if(|_| *is_requested);
+            }
+            AutomationChange::StartMove(task_move) => {
+                expect(automation.task_move.is_none())?;
+                automation.task_move = Some(*task_move);
+                automation.failed_move = None;
+            }
+            AutomationChange::EndMove { failure } => {
+                automation.task_move.take().ok_or(Conflict::Outdated)?;
+                if let Some(reason) = failure.clone() {
+                    automation.failed_move = Some(FailedMove { at: now.at, reason });
+                    automation.is_rebalance_requested = false;
+                }
             }
         }
         trim_runs(&mut service);

@@ -128,7 +128,9 @@ pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
         Change::RecordStack { stack, restored: Some(to) } => {
             entry(Stack, "rollback", stack).with(format!("to version {to}"))
         }
-        Change::Automate { service, change } => of_automation(state.service(*service)?, change)?,
+        Change::Automate { service, change } => {
+            of_automation(state, state.service(*service)?, change)?
+        }
         Change::Alert(change) => of_alert(change)?,
         Change::ObserveTask { task, node, observed } => {
             of_failure(state, (*task, *node), observed.failure.as_ref()?)?
@@ -253,7 +255,7 @@ fn of_update(service: String, state: UpdateState, reason: Option<&UpdateFailure>
     Some(entry(ObjectKind::Service, action, service).with(detail))
 }
 
-fn of_automation(service: &Service, change: &AutomationChange) -> Option<Entry> {
+fn of_automation(state: &State, service: &Service, change: &AutomationChange) -> Option<Entry> {
     let event = |action| entry(ObjectKind::Service, action, &service.spec.name);
     Some(match change {
         AutomationChange::Scale { from, to, reason, .. } if from == to => {
@@ -282,9 +284,22 @@ fn of_automation(service: &Service, change: &AutomationChange) -> Option<Entry> 
         AutomationChange::UpdateImage { image, .. } => {
             event("update").with(format!("newer image {image}"))
         }
+        AutomationChange::RequestRebalance(true) => event("rebalance"),
+        AutomationChange::StartMove(task_move) => {
+            let old = state.task(task_move.old)?;
+            let from = lookup::node_name(state, old.placement.node()?);
+            let to = lookup::node_name(state, state.task(task_move.new)?.placement.node()?);
+            event("rebalance")
+                .with(format!("{} from {from} to {to}", lookup::slot_name(state, old)))
+        }
+        AutomationChange::EndMove { failure: Some(failure) } => {
+            event("fail").with(format!("cannot move {failure}"))
+        }
         AutomationChange::Tick { .. }
         | AutomationChange::PlanImageCheck { .. }
-        | AutomationChange::SetBuiltImage { .. } => return None,
+        | AutomationChange::SetBuiltImage { .. }
+        | AutomationChange::RequestRebalance(false)
+        | AutomationChange::EndMove { failure: None } => return None,
     })
 }
 

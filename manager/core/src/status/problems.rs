@@ -1,6 +1,6 @@
 //! What needs a user's attention: for `skep status`, the dashboard and alerts.
 
-use super::{ClusterView, Goal};
+use super::{ClusterView, Goal, failover, rebalancing};
 use crate::planner::crash_loop;
 use common::Version;
 use common::alert::{Problem, ProblemKind};
@@ -40,6 +40,7 @@ pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
     let mut problems = Vec::from_iter(of_quorum(quorum));
     problems.extend(view.state.nodes().flat_map(|it| of_node(view, it)));
     problems.extend(view.state.active_services().flat_map(|it| of_service(view, it)));
+    problems.extend(failover::problem(view));
     problems.extend(of_versions(view));
     problems.sort_by(|a, b| (a.kind, &a.subject).cmp(&(b.kind, &b.subject)));
     problems
@@ -142,6 +143,7 @@ fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
         let text = format!("service {name} runs {running} of {desired} tasks: {reason}");
         problems.push(problem(kind, name, text, format!("skep why {name}")));
     }
+    problems.extend(rebalancing::problem(view, service));
     let rollback = update.filter(|it| {
         it.state.is_rollback()
             && !it.state.is_paused()

@@ -1,6 +1,6 @@
 //! The state of a task and the remark that explains it.
 
-use super::ClusterView;
+use super::{ClusterView, failover};
 use crate::planner::crash_loop;
 use crate::state::homes;
 use crate::state::lookup;
@@ -119,6 +119,11 @@ fn remark_of_live(view: ClusterView<'_>, task: &Task, spec: &TaskSpec, node: &No
         && let Some(volume) = homes::pinning_volume(view.state, task, node.id)
     {
         return format!("waits for its node, which holds its {}: {reason}", volume.describe());
+    }
+    if let NodeState::Down(reason) = &node.status.state
+        && let Some(delay) = failover::of_task(view, task, node)
+    {
+        return format!("{delay}: {reason}");
     }
     let limits = spec.limits;
     let unsupported = node.description.engine.unsupported_limits.iter().filter(|it| match it {

@@ -11,6 +11,7 @@ mod crash_loops;
 mod dependencies;
 mod disconnect;
 mod failed_updates;
+mod failover;
 mod homes;
 mod hostile_nodes;
 mod image_requests;

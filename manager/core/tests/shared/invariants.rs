@@ -44,11 +44,12 @@ fn tasks(state: &State, found: &mut Vec<String>) {
 }
 
 /// Each slot has at most one live task. During an update it may have a second one, created from
-/// another template.
+/// another template. The new task of a move does not count.
 fn slots(state: &State, found: &mut Vec<String>) {
     for service in state.services() {
         let mut live: BTreeMap<Slot, Vec<Version>> = BTreeMap::new();
-        for task in state.tasks_of(service.id).filter(|it| it.is_live()) {
+        let moving = service.automation.task_move.map(|it| it.new);
+        for task in state.tasks_of(service.id).filter(|it| it.is_live() && Some(it.id) != moving) {
             live.entry(task.slot).or_default().push(task.template);
             let is_per_node = match task.slot {
                 Slot::Replica(_) => false,

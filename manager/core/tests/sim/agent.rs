@@ -125,6 +125,10 @@ impl Agent {
         self.life
     }
 
+    pub(crate) fn session(&self) -> Option<SessionId> {
+        self.session.as_ref().map(|it| it.id)
+    }
+
     pub(crate) fn watch(&self) -> Option<u64> {
         self.watch.as_ref().map(|it| it.id)
     }

@@ -69,7 +69,7 @@ fn any(world: &mut World) -> NodeId {
     world.machines.keys().copied().nth(at).expect("there is a node")
 }
 
-fn cut_power(world: &mut World, id: NodeId) {
+pub(crate) fn cut_power(world: &mut World, id: NodeId) {
     world.stop_leader_on(id);
     agent::connection_lost(world, id);
     world.machine_mut(id).lose_power();

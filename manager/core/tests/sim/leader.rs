@@ -4,7 +4,7 @@ use crate::checks;
 use crate::world::{LastLeader, SimEvent, World};
 use common::image::NodeImage;
 use common::{IdGen, NodeId, Stamp, Timestamp, Version};
-use manager_core::leader::{Heartbeat, Input, Leader, Output, PreviousLeader, SessionId};
+use manager_core::leader::{Heartbeat, Input, Leader, Output, PreviousLeader, SessionId, Uplink};
 use manager_core::state::change::{Batch, Event};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,6 +15,7 @@ const EPOCH: u64 = 1_000_000;
 const CLOCK_BEHIND_MS: u64 = 3_000;
 /// The real leader gives up sooner after it has lost its quorum.
 const ISOLATED_MS_MAX: u64 = 20_000;
+const RAFT_HEARTBEAT_MS: u64 = 400;
 
 pub(crate) struct LeaderProcess {
     pub(crate) node: NodeId,
@@ -101,6 +102,8 @@ impl LeaderProcess {
             | Input::Paths { .. }
             | Input::Loads { .. }
             | Input::Described { .. }
+            | Input::QuorumConfirmed { .. }
+            | Input::UplinkChecked(_)
             | Input::Disconnect { .. } => {}
         }
     }
@@ -281,6 +284,10 @@ impl World {
         let leads = self.leader.as_ref().is_some_and(|it| it.term == term);
         let Some(mut leading) = self.leader.take_if(|_| leads) else { return };
         let mut outputs = act(&mut leading.core, now);
+        if !leading.is_isolated && self.has_quorum(leading.node) {
+            let at = Timestamp(now.at.0 - now.at.0 % RAFT_HEARTBEAT_MS);
+            outputs.extend(leading.core.handle(Input::QuorumConfirmed { at }, now));
+        }
         let (more, wake_at) = leading.core.plan_and_send(now);
         outputs.extend(more);
         let in_world = |at: Timestamp| (at.0 + leading.behind).saturating_sub(EPOCH);
@@ -307,6 +314,11 @@ impl World {
                 }
                 let delay = 2 + self.rng.below(60);
                 self.after(delay, SimEvent::ProposalEnds { term, batch });
+            }
+            Output::CheckUplink => {
+                let is_cut = self.leader.as_ref().is_some_and(|it| self.machine(it.node).is_cut);
+                let uplink = if is_cut { Uplink::NoCarrier } else { Uplink::GatewayAnswers };
+                self.after(1, SimEvent::ToLeader { term, input: Input::UplinkChecked(uplink) });
             }
             Output::Send { session, message } => self.send_to_agent(session, message),
             Output::Close { session } => {

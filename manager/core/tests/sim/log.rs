@@ -66,6 +66,8 @@ impl World {
         }
         self.violations.extend(checks::commit::violations(&before, &self.log, &self.machines));
         self.violations.extend(checks::commit::unsupported_changes(self, batch));
+        let violations = checks::automation::after_commit(self, &before, batch);
+        self.violations.extend(violations);
         if let Some(leading) = &mut self.leader {
             leading.expect_events();
             let term = leading.term;

@@ -8,6 +8,7 @@
 //! `deploy/planted-bugs` shows that the simulation finds bugs.
 
 mod agent;
+mod automation;
 mod bootstrap;
 mod checks;
 mod data_table;
@@ -20,6 +21,7 @@ mod leader;
 mod log;
 mod machine;
 mod network;
+mod outages;
 mod users;
 mod watchdog;
 mod world;
@@ -77,6 +79,7 @@ fn wrong_wall_clocks_change_no_decision() {
     for seed in 0..20 {
         let run = |wall_clocks| {
             let mut world = World::new(seed, wall_clocks, false);
+            world.automation.is_without_schedules = true;
             assert!(world.run().is_empty(), "seed {seed}");
             world.fingerprint()
         };

@@ -1,6 +1,7 @@
 //! The simulated world: a clock, an event queue, machines, a log, and the leaders.
 
 use crate::agent;
+use crate::automation::{self, Automation};
 use crate::bootstrap;
 use crate::checks::{self, Rule, Violation};
 use crate::databases::Ledger;
@@ -9,6 +10,7 @@ use crate::faults;
 use crate::leader::LeaderProcess;
 use crate::log::Log;
 use crate::machine::Machine;
+use crate::outages;
 use crate::watchdog;
 use common::task::Slot;
 use common::{IdGen, NodeId, TaskId, WallTime};
@@ -23,6 +25,8 @@ const FAULTS_MS: u64 = 60_000;
 const RECOVERY_MS: u64 = 400_000;
 /// How long nothing may be written after that.
 const QUIET_MS: u64 = 20_000;
+/// Every so many runs continue with outages of several nodes.
+const RUNS_PER_OUTAGE: u64 = 6;
 const STEPS_MAX: u64 = 2_000_000;
 const DAY_MS: u64 = 24 * 3_600_000;
 
@@ -60,6 +64,7 @@ pub(crate) struct World {
     /// The service name and slot of at-most-one tasks.
     pub(crate) at_most_one: BTreeMap<TaskId, (String, Slot)>,
     pub(crate) ledger: Ledger,
+    pub(crate) automation: Automation,
     pub(crate) violations: Vec<Violation>,
     wall_clocks: WallClocks,
     trace: bool,
@@ -109,6 +114,9 @@ pub(crate) enum SimEvent {
     Engine { node: NodeId, boot: u64, event: engine::Event },
     Watchdog { node: NodeId },
     Thaw { node: NodeId },
+    Automation,
+    SwitchReboot,
+    LinkReturns { node: NodeId },
 }
 
 impl World {
@@ -118,6 +126,8 @@ impl World {
         bootstrap::create_cluster(&mut world, workers);
         world.after(100, SimEvent::Election);
         world.after(500, SimEvent::Fault);
+        world.after(1_000, SimEvent::Automation);
+        outages::plan_random_outage(&mut world);
         world
     }
 
@@ -151,6 +161,7 @@ impl World {
             attempts: BTreeMap::new(),
             at_most_one: BTreeMap::new(),
             ledger: Ledger::default(),
+            automation: Automation::default(),
             violations: Vec::new(),
             wall_clocks,
             trace,
@@ -187,7 +198,14 @@ impl World {
                 self.report_violation(Rule::IdleIsQuiet, "an idle cluster writes".to_owned());
             }
         }
+        if self.violations.is_empty() && self.one_in(RUNS_PER_OUTAGE) {
+            outages::run_in_settled_cluster(self);
+        }
         std::mem::take(&mut self.violations)
+    }
+
+    pub(crate) fn run_for(&mut self, millis: u64) {
+        self.run_until(self.now + millis);
     }
 
     /// Whether there are still faults.
@@ -225,6 +243,9 @@ impl World {
             SimEvent::ToAgent { node, .. } | SimEvent::Agent { node, .. } => Some(*node),
             SimEvent::Fault
             | SimEvent::Election
+            | SimEvent::Automation
+            | SimEvent::SwitchReboot
+            | SimEvent::LinkReturns { .. }
             | SimEvent::Engine { .. }
             | SimEvent::Watchdog { .. }
             | SimEvent::Thaw { .. } => None,
@@ -248,6 +269,12 @@ impl World {
             SimEvent::Thaw { node } => self.thaw(node),
             SimEvent::Fault => faults::inject(self),
             SimEvent::Election => self.elect(),
+            SimEvent::Automation => automation::tick(self),
+            SimEvent::SwitchReboot => {
+                let length = self.between(500, 20_000);
+                outages::reboot_switch(self, length);
+            }
+            SimEvent::LinkReturns { node } => self.machine_mut(node).is_cut = false,
             SimEvent::LeaderWakes { term } => {
                 self.as_leader_of(term, |it| it.with_leader(term, |_, _| Vec::new()));
             }

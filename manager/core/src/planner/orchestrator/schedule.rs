@@ -6,16 +6,17 @@
 use super::slot::SlotView;
 use super::{ReconcileOutcome, job, raise_all};
 use crate::planner::draft::Draft;
+use crate::planner::eviction;
 use crate::planner::restart::Restart;
 use crate::state::automation::AutomationChange;
 use crate::state::change::Change;
 use crate::state::lookup;
-use common::WallTime;
 use common::automation::{Automation, Gap, MissedRuns, Schedule};
 use common::node::Availability;
 use common::service::Service;
 use common::task::{DesiredState, Slot, TaskState};
 use common::update::UpdateFailure;
+use common::{Timestamp, WallTime};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -42,10 +43,12 @@ pub(super) fn orchestrate(
     if service.automation.is_running() && !is_stopping {
         wanted.retain(|it| slots.contains_key(it) || !is_on_paused_node(draft, *it));
         let has_ended = |it: &SlotView| it.live.is_empty() && job::restart(it) == Restart::Never;
-        if wanted.iter().all(|it| slots.get(it).is_some_and(has_ended)) {
-            end_run(draft, service, slots);
-        } else {
+        if !wanted.iter().all(|it| slots.get(it).is_some_and(has_ended)) {
             outcome = job::orchestrate(draft, service, (slots, wanted), concurrent_max, budget);
+        } else if let Some(until) = waits_for_down_node(draft, slots) {
+            outcome = ReconcileOutcome::RequeueAt(until);
+        } else {
+            end_run(draft, service, slots);
         }
     }
     let (automation, now) = (&service.automation, draft.now);
@@ -56,6 +59,12 @@ pub(super) fn orchestrate(
     }
     let wait = automation.next_run.and_then(|it| it.0.checked_sub(now.wall.0).filter(|it| *it > 0));
     outcome.requeue_at(Some(now.at + wait.map_or(SLEEP_MAX, Duration::from_millis).min(SLEEP_MAX)))
+}
+
+/// A global job has no slot on a node that is down, but its task there may still complete.
+fn waits_for_down_node(draft: &Draft<'_>, slots: &BTreeMap<Slot, SlotView>) -> Option<Timestamp> {
+    let nodes = slots.values().flat_map(|it| &it.live).filter_map(|it| draft.node(it.node?));
+    nodes.filter_map(|it| eviction::job_waits_until(draft, it)).max()
 }
 
 /// Its task would wait, and the run would never end.

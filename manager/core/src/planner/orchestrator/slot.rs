@@ -2,7 +2,7 @@
 
 use crate::planner::draft::Draft;
 use crate::planner::restart::{self, Restart};
-use crate::planner::rolling_update;
+use crate::planner::{rebalance, rolling_update};
 use common::service::{Service, TaskSpec};
 use common::task::{DesiredState, Slot, Task, TaskState};
 use common::{NodeId, TaskId, Timestamp, Version};
@@ -48,7 +48,8 @@ pub(crate) fn slots(draft: &Draft<'_>, service: &Service) -> BTreeMap<Slot, Slot
     let tasks = draft
         .tasks_of(service.id)
         .filter(|it| it.desired != DesiredState::Remove && !service.is_of_earlier_run(it.created));
-    let mut tasks: Vec<&Task> = tasks.collect();
+    let starting = rebalance::starting_task(draft, service);
+    let mut tasks: Vec<&Task> = tasks.filter(|it| Some(it.id) != starting).collect();
     tasks.sort_by_cached_key(|it| (it.slot, it.created.at, it.id));
     let over_max_per_node =
         over_max_per_node(&service.spec.task, service.template, draft.tasks_of(service.id));

@@ -1,6 +1,6 @@
 //! Checks after the faults and the time for recovery: the desired state is reached.
 
-use super::{Rule, Violation, data, order, work};
+use super::{Rule, Violation, automation, data, failover, order, work};
 use crate::machine::{Machine, Membership};
 use crate::world::World;
 use common::node::{Availability, Node};
@@ -15,6 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) fn violations(world: &World) -> Vec<Violation> {
     let mut violations: Vec<Violation> = work::duplicate_containers(world).into_iter().collect();
+    violations.extend(failover::stranded_tasks(world));
+    violations.extend(failover::not_rebalanced(world));
+    violations.extend(automation::at_end(world));
     let mut report = |rule, detail| violations.push(Violation { rule, detail });
     if world.leader.is_none() {
         report(Rule::HasLeader, "no leader".to_owned());
@@ -23,6 +26,7 @@ pub(crate) fn violations(world: &World) -> Vec<Violation> {
     for service in state.services() {
         let wrong_tasks = match (service.phase, service.spec.mode) {
             (ServicePhase::Removing, _) => wrong_replicas(world, service, 0),
+            (ServicePhase::Active, _) if service.spec.schedule.is_some() => None,
             (ServicePhase::Active, Mode::Replicated { replicas }) => {
                 wrong_replicas(world, service, replicas)
             }

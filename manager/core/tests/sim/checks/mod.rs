@@ -1,9 +1,11 @@
 //! The rules of the simulation. The checks use only the committed state, the messages that the
 //! simulation has delivered, and the containers of the simulated engines.
 
+pub(crate) mod automation;
 pub(crate) mod commit;
 pub(crate) mod data;
 pub(crate) mod end;
+pub(crate) mod failover;
 pub(crate) mod order;
 pub(crate) mod plan;
 pub(crate) mod update;
@@ -19,6 +21,7 @@ pub(crate) enum Rule {
     NoRunningTaskRemoved,
     ManagersAgree,
     ManagersCanApply,
+    RunsOnce,
     // When a leader proposes a batch.
     OneProposal,
     NoOldState,
@@ -29,6 +32,8 @@ pub(crate) enum Rule {
     PlacedWithVolume,
     OneImagePull,
     NoFalseDown,
+    OutageWaits,
+    SafeRebalancing,
     UpdateParallelism,
     ReplacementReady,
     StopFirst,
@@ -56,6 +61,9 @@ pub(crate) enum Rule {
     NoLeftovers,
     RemovalsFinished,
     AllAcknowledged,
+    Rebalanced,
+    ScaledByLoad,
+    AlertsMatch,
     IdleIsQuiet,
 }
 
@@ -76,6 +84,12 @@ impl Rule {
             Rule::PlacedWithVolume => "a task is placed where its volume is",
             Rule::OneImagePull => "only one task tries to pull an image on a node",
             Rule::NoFalseDown => "no node with recent contact counts as down",
+            Rule::OutageWaits => "no task is replaced early in a network outage, and no job",
+            Rule::SafeRebalancing => "stateless tasks move one at a time, and start first",
+            Rule::RunsOnce => "each scheduled time runs once, alone, and to its end",
+            Rule::Rebalanced => "stateless services are spread evenly",
+            Rule::ScaledByLoad => "the number of replicas matches the load",
+            Rule::AlertsMatch => "exactly the nodes that are down have an alert",
             Rule::UpdateParallelism => "an update respects its parallelism",
             Rule::ReplacementReady => "no task is stopped before its replacement is ready",
             Rule::StopFirst => "with stop-first a new task starts after the old one has ended",

@@ -1,11 +1,11 @@
 //! Checks on proposals of a leader, based on its state and the messages it has received.
 
-use super::{Rule, Violation, data, order, update};
+use super::{Rule, Violation, data, failover, order, update};
 use crate::invariants;
 use crate::leader::{DeliveredInputs, LeaderProcess};
 use crate::world::LastLeader;
 use common::container::ImageShare;
-use common::node::{Availability, DownReason, NodeState};
+use common::node::{Availability, NodeState};
 use common::resources::Resources;
 use common::task::{DesiredState, Failure, Slot, Task, TaskState};
 use common::update::UpdateOrder;
@@ -53,6 +53,7 @@ pub(crate) fn violations(leading: &LeaderProcess, batch: &Batch, now: u64) -> Ve
     }
     found.extend(update::violations(leading, batch, &after));
     found.extend(order::violations(before, batch, &after));
+    found.extend(failover::violations(before, batch, &after));
     for change in &batch.changes {
         if let Some(task) = placed(change, &after) {
             found.extend(misplaced(task, &after, batch.stamp.at));
@@ -62,7 +63,7 @@ pub(crate) fn violations(leading: &LeaderProcess, batch: &Batch, now: u64) -> Ve
             found.extend(repeated_image_pull(task, &after, known));
         }
         if let Change::SetNodeState { node, state, .. } = change
-            && let NodeState::Down(DownReason::Silent { .. }) = state
+            && state.is_without_heartbeats()
         {
             found.extend(down_too_early(*node, known, now));
         }
@@ -81,7 +82,7 @@ fn placed<'a>(change: &Change, after: &'a State) -> Option<&'a Task> {
     after.task(id).map(|it| &**it).filter(|it| it.placement.node().is_some())
 }
 
-/// All tasks must leave a node immediately when it fails, is drained, or is removed.
+/// All tasks must leave a node immediately when it fails alone, is drained, or is removed.
 fn stranded(task: &Task, after: &State) -> Option<Violation> {
     let id = task.placement.node().filter(|_| task.is_live())?;
     let service = after.service(task.service)?;
@@ -90,6 +91,7 @@ fn stranded(task: &Task, after: &State) -> Option<Violation> {
         Some(node) if node.spec.availability == Availability::Drain => "is drained",
         Some(node)
             if node.status.state.is_down()
+                && failover::wait_on(node, service, task).is_none()
                 && !service.spec.mode.is_per_node()
                 && (task.desired < DesiredState::Running
                     || data::home(after, task) != Some(id)) =>

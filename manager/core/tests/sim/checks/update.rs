@@ -68,7 +68,8 @@ fn not_ready(leading: &LeaderProcess, after: &State, old: &Task) -> Option<Viola
     let persisted = replacement.status.state;
     let reported = leading.core.reported().newer_than(replacement.id, persisted);
     let state = reported.map_or(persisted, |(it, _)| it.state);
-    let required = match order(after, old)? {
+    // The same plan may also begin a rollback, which has an order of its own.
+    let required = match order(leading.core.state(), old)? {
         UpdateOrder::StopFirst => TaskState::Ready,
         UpdateOrder::StartFirst => TaskState::Running,
     };

@@ -1,0 +1,36 @@
+//! Whether a node has the memory for a task that could also stay where it is. Most tasks reserve
+//! nothing, so this goes by the memory that the node has reported as used.
+
+use crate::planner::draft::Draft;
+use common::node::Node;
+use common::service::TaskSpec;
+use common::task::Task;
+use std::time::Duration;
+
+/// The assumed size of a task without a reservation.
+const TASK_BYTES_DEFAULT: u64 = 64 << 20;
+const USED_PERCENT_MAX: u64 = 90;
+/// Programs need time to reach their size, and nodes report every 10 s.
+const MEASURED_AFTER: Duration = Duration::from_secs(30);
+
+pub(super) fn has_room(draft: &Draft<'_>, node: &Node, spec: &TaskSpec) -> bool {
+    let load = draft.reported.node_load(node.id).filter(|it| it.memory_total_bytes > 0);
+    let total = load.map_or(node.description.resources.memory_bytes, |it| it.memory_total_bytes);
+    let measured = load.map_or(0, |it| it.memory_bytes);
+
+    let is_measured = |task: &Task| {
+        load.is_some() && task.ran.is_some_and(|at| draft.now.at.since(at) >= MEASURED_AFTER)
+    };
+    let others = draft.state.tasks_on(node.id).filter(|it| it.is_live() && !is_measured(it));
+    let others = others.filter_map(|it| draft.spec(it)).map(|it| estimate(it));
+
+    let needed = others.chain([estimate(spec)]).fold(measured, u64::saturating_add);
+    needed <= total / 100 * USED_PERCENT_MAX
+}
+
+fn estimate(spec: &TaskSpec) -> u64 {
+    match spec.reservations.memory_bytes {
+        0 => TASK_BYTES_DEFAULT,
+        reserved => reserved,
+    }
+}

@@ -1,0 +1,378 @@
+//! Rebalancing: spreads the tasks of stateless services evenly again, after a node has returned or
+//! joined.
+//!
+//! One task of the whole cluster moves at a time. Its replacement starts first, in the same slot,
+//! and the task stops when that has run for a moment. The move is stored with the service.
+
+use crate::planner::draft::Draft;
+use crate::planner::scheduler::TaskGroup;
+use crate::planner::scheduler::spread::{Move, Spread};
+use crate::planner::{anonymous_volumes, memory};
+use crate::state::addresses::fixed_addresses;
+use crate::state::automation::AutomationChange;
+use crate::state::change::Change;
+use crate::state::homes::{self, Tie};
+use crate::state::lookup;
+use common::automation::TaskMove;
+use common::container::{Access, ContainerNetwork, Mount, MountSource};
+use common::node::Node;
+use common::service::{Mode, Service, ServicePhase};
+use common::task::{DesiredState, Task, TaskState};
+use common::update::{PROGRESS_DEADLINE_DEFAULT, UPDATE_MONITOR_DEFAULT};
+use common::{NodeId, ServiceId, TaskId, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A node gets tasks when it, the service and the leader have not changed for so long.
+const STEADY_AFTER: Duration = Duration::from_secs(60);
+/// Large clusters check this many tasks and nodes, and then pause.
+const CHECKED_PER_PLAN_MAX: usize = 20_000;
+const CHECK_PAUSE: Duration = Duration::from_secs(1);
+/// How soon to check again for a node whose session is not up to date.
+const UP_TO_DATE_POLL: Duration = Duration::from_secs(1);
+
+/// Why no task of a service moves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
+    #[error("only replicated services are rebalanced")]
+    NotReplicated,
+    #[error("its tasks write to a volume or bind mount")]
+    HasData,
+    #[error("its tasks read files that other nodes may not have")]
+    ReadsLocalFiles,
+    #[error("its tasks use devices")]
+    HasDevices,
+    #[error("it is at-most-one, so a new task cannot start first")]
+    AtMostOne,
+    #[error("clients connect to its tasks directly (host ports, host network or fixed address)")]
+    HasOwnAddress,
+    #[error("its clients would lose their sticky sessions")]
+    Sticky,
+    #[error("its update has not completed")]
+    Updating,
+    #[error("not all of its tasks are running")]
+    NotRunning,
+}
+
+/// Keeps only which services to check.
+#[derive(Debug, Default)]
+pub(super) struct Rebalancer {
+    due: BTreeSet<ServiceId>,
+    are_all_due: bool,
+    /// Services that wait until a node is steady.
+    timers: BTreeMap<ServiceId, Timestamp>,
+    paused_until: Timestamp,
+}
+
+enum Decision {
+    Nothing,
+    WaitUntil(Timestamp),
+    Start(Move),
+}
+
+impl Rebalancer {
+    pub(super) fn mark_due(&mut self, service: ServiceId) {
+        self.due.insert(service);
+    }
+
+    pub(super) fn mark_all_due(&mut self) {
+        self.are_all_due = true;
+    }
+
+    pub(super) fn plan(&mut self, draft: &mut Draft<'_>) {
+        let now = draft.now.at;
+        if self.paused_until <= now {
+            self.due.extend(self.timers.extract_if(.., |_, at| *at <= now).map(|(id, _)| id));
+            if std::mem::take(&mut self.are_all_due) {
+                self.due.extend(draft.state.active_services().map(|it| it.id));
+            }
+            self.check_services(draft);
+        }
+
+        if self.paused_until > now {
+            draft.wake_at(self.paused_until);
+        } else if let Some(at) = self.timers.values().min() {
+            draft.wake_at(*at);
+        }
+    }
+
+    fn check_services(&mut self, draft: &mut Draft<'_>) {
+        let mut checked = 0;
+
+        while let Some(id) = self.due.first().copied() {
+            if checked >= CHECKED_PER_PLAN_MAX {
+                self.paused_until = draft.now.at + CHECK_PAUSE;
+                return;
+            }
+            self.timers.remove(&id);
+
+            let service = draft.service(id).filter(|it| it.phase == ServicePhase::Active);
+            if let Some(service) = service {
+                checked += draft.state.task_count_of(id);
+
+                match decide(draft, service, &mut checked) {
+                    Decision::Nothing => {}
+                    Decision::WaitUntil(at) => drop(self.timers.insert(id, at)),
+                    Decision::Start(next) => {
+                        // The service stays due: the end of a move causes the next plan.
+                        if !is_any_task_moving(draft) {
+                            start_move(draft, service, next);
+                        }
+                        return;
+                    }
+                }
+            }
+            self.due.remove(&id);
+        }
+    }
+}
+
+/// Whether the tasks are stateless, and can be replaced by tasks that start first on other nodes.
+fn check_stateless(draft: &Draft<'_>, service: &Service) -> Result<(), Obstacle> {
+    let spec = &service.spec;
+    let task = &spec.task;
+    let kernel = &task.container.kernel;
+    let holds_data = |it: &Mount| match it.source {
+        MountSource::Bind(_) | MountSource::Volume(_) => it.access == Access::ReadWrite,
+        MountSource::Tmpfs(_) => false,
+    };
+    let has_anonymous_volumes = !anonymous_volumes::kept(draft.reported, service, task).is_empty();
+    let volumes = homes::volumes(draft.state, service, task, homes::FIRST_SLOT);
+    let has_own_address = !task.host_ports.is_empty()
+        || task.container.network == ContainerNetwork::Host
+        || fixed_addresses(task).next().is_some();
+
+    if !matches!(spec.mode, Mode::Replicated { .. }) {
+        Err(Obstacle::NotReplicated)
+    } else if task.container.mounts.iter().any(holds_data) || has_anonymous_volumes {
+        Err(Obstacle::HasData)
+    } else if !kernel.devices.is_empty() || !kernel.device_requests.is_empty() {
+        Err(Obstacle::HasDevices)
+    } else if volumes.iter().any(|it| !matches!(it.tie, Tie::EachNode | Tie::Shared)) {
+        Err(Obstacle::ReadsLocalFiles)
+    } else if task.at_most_one {
+        Err(Obstacle::AtMostOne)
+    } else if has_own_address {
+        Err(Obstacle::HasOwnAddress)
+    } else if spec.sticky {
+        Err(Obstacle::Sticky)
+    } else {
+        Ok(())
+    }
+}
+
+/// The moves that a user's request would cause now, each with its task.
+pub(crate) fn planned_moves(
+    draft: &Draft<'_>,
+    service: &Service,
+) -> Result<Vec<(TaskId, Move)>, Obstacle> {
+    check_movable(draft, service)?;
+    check_running(draft, service)?;
+
+    let mut spread = Spread::of(draft, TaskGroup::of(service, service.template));
+    let mut tasks = tasks_by_node(draft, service);
+    let mut moves = Vec::new();
+    while let Some(next) = spread.next_move(|it| memory::has_room(draft, it, &service.spec.task))
+        && let Some(task) = tasks.get_mut(&next.from).and_then(Vec::pop)
+    {
+        moves.push((task.id, next));
+    }
+    Ok(moves)
+}
+
+/// The new task of a move, for as long as the old task fills the slot.
+pub(crate) fn starting_task(draft: &Draft<'_>, service: &Service) -> Option<TaskId> {
+    let TaskMove { old, new } = service.automation.task_move?;
+    draft.task(old).is_some_and(Task::is_live).then_some(new)
+}
+
+/// Completes or cancels the move of one of the service's tasks. Returns when to check again.
+pub(super) fn continue_move(draft: &mut Draft<'_>, service: &Service) -> Option<Timestamp> {
+    let task_move =
+        service.automation.task_move.filter(|_| service.phase == ServicePhase::Active)?;
+    let now = draft.now.at;
+
+    if starting_task(draft, service).is_none() {
+        return end_move(draft, service, None);
+    }
+
+    let Some(new) = draft.task(task_move.new).cloned() else {
+        return end_move(draft, service, Some("the new task could not be created".to_owned()));
+    };
+
+    let deadline = new.created.at + PROGRESS_DEADLINE_DEFAULT;
+    let failure = failure_of(draft, &new, deadline);
+    if failure.is_some() || check_movable(draft, service).is_err() {
+        // As history of the slot, it would count as the slot's last task.
+        draft.raise_desired(new.id, DesiredState::Remove);
+        return end_move(draft, service, failure);
+    }
+
+    let Some(stable_at) = new.ran.map(|it| it + UPDATE_MONITOR_DEFAULT) else {
+        return Some(deadline);
+    };
+    if stable_at > now {
+        return Some(stable_at);
+    }
+
+    // The task may have failed without a report.
+    if !new.placement.node().is_some_and(|it| draft.reported.is_up_to_date(it)) {
+        return Some(now + UP_TO_DATE_POLL);
+    }
+
+    draft.raise_desired(task_move.old, DesiredState::Shutdown);
+    end_move(draft, service, None)
+}
+
+fn failure_of(draft: &Draft<'_>, new: &Task, deadline: Timestamp) -> Option<String> {
+    let cause = match &new.status.failure {
+        Some(failure) => failure.to_string(),
+        None if new.status.state.is_terminal() => "it has ended".to_owned(),
+        None if !new.is_live() || !draft.may_run(new) => "the node is down or drained".to_owned(),
+        None if new.ran.is_none() && deadline <= draft.now.at => "it does not start".to_owned(),
+        None => return None,
+    };
+    let node = lookup::node_name(draft.state, new.placement.node()?);
+    Some(format!("{} on {node}: {cause}", lookup::slot_name(draft.state, new)))
+}
+
+fn end_move(
+    draft: &mut Draft<'_>,
+    service: &Service,
+    failure: Option<String>,
+) -> Option<Timestamp> {
+    draft.push(Change::Automate {
+        service: service.id,
+        change: AutomationChange::EndMove { failure },
+    });
+    None
+}
+
+/// Adds the nodes that it has checked to `checked`.
+fn decide(draft: &mut Draft<'_>, service: &Service, checked: &mut usize) -> Decision {
+    let is_requested = service.automation.is_rebalance_requested;
+    if service.automation.task_move.is_some() || service.spec.no_rebalance && !is_requested {
+        return Decision::Nothing;
+    }
+
+    let is_possible =
+        check_movable(draft, service).and_then(|()| check_running(draft, service)).is_ok();
+    let is_stopping = |it: &Task| it.desired > DesiredState::Running && draft.may_run(it);
+    if is_possible && draft.tasks_of(service.id).any(is_stopping) {
+        return Decision::Nothing;
+    }
+
+    let mut decision = Decision::Nothing;
+    if is_possible && may_be_uneven(draft, service) {
+        *checked += draft.state.node_count();
+        decision = choose_move(draft, service);
+    }
+
+    if is_requested && matches!(decision, Decision::Nothing) {
+        let change = AutomationChange::RequestRebalance(false);
+        draft.push(Change::Automate { service: service.id, change });
+    }
+    decision
+}
+
+fn may_be_uneven(draft: &Draft<'_>, service: &Service) -> bool {
+    let shares_a_node = tasks_by_node(draft, service).values().any(|it| it.len() > 1);
+    shares_a_node || !service.spec.task.spread.is_empty()
+}
+
+fn choose_move(draft: &Draft<'_>, service: &Service) -> Decision {
+    let mut retry_at: Option<Timestamp> = None;
+    let accepts = |node: &Node| {
+        let Some(at) = earliest_move_to(draft, service, node) else { return false };
+        if at > draft.now.at {
+            retry_at = Some(retry_at.map_or(at, |it| it.min(at)));
+            return false;
+        }
+        memory::has_room(draft, node, &service.spec.task)
+    };
+
+    match Spread::of(draft, TaskGroup::of(service, service.template)).next_move(accepts) {
+        Some(next) => Decision::Start(next),
+        None => retry_at.map_or(Decision::Nothing, Decision::WaitUntil),
+    }
+}
+
+/// `None`: a task would probably fail there again, until the node or the service changes.
+fn earliest_move_to(draft: &Draft<'_>, service: &Service, node: &Node) -> Option<Timestamp> {
+    if service.automation.is_rebalance_requested {
+        return Some(node.status.schedulable_at);
+    }
+
+    let changed_at = node.updated.at.max(service.updated.at).max(node.status.since.at);
+    let has_failed_there = |it: &Task| {
+        it.placement.node() == Some(node.id)
+            && it.created.at >= changed_at
+            && it.desired <= DesiredState::Running
+            && it.status.failure.is_some()
+    };
+    let failed_move = service.automation.failed_move.as_ref();
+    if failed_move.is_some_and(|it| it.at >= changed_at)
+        || draft.tasks_of(service.id).any(has_failed_there)
+    {
+        return None;
+    }
+
+    let update_end = service.update.as_ref().map(|it| it.since.at).unwrap_or_default();
+    let quiet_since = changed_at.max(update_end).max(draft.reported.leader_since);
+    Some(node.status.schedulable_at.max(quiet_since + STEADY_AFTER))
+}
+
+fn start_move(draft: &mut Draft<'_>, service: &Service, next: Move) {
+    let tasks = tasks_by_node(draft, service);
+    let Some(old) = tasks.get(&next.from).and_then(|it| it.last()) else { return };
+    let slot = old.slot;
+    let old = old.id;
+
+    let new = draft.create_task_of(service, (slot, service.template), DesiredState::Running);
+    draft.place(new, next.to);
+
+    let change = AutomationChange::StartMove(TaskMove { old, new });
+    draft.push(Change::Automate { service: service.id, change });
+}
+
+fn is_any_task_moving(draft: &Draft<'_>) -> bool {
+    draft.state.active_services().any(|it| it.automation.task_move.is_some())
+}
+
+fn check_movable(draft: &Draft<'_>, service: &Service) -> Result<(), Obstacle> {
+    check_stateless(draft, service)?;
+
+    let update = service.update.as_ref().map(|it| it.state);
+    match update.is_some_and(|it| it.is_under_way() || it.is_paused()) {
+        true => Err(Obstacle::Updating),
+        false => Ok(()),
+    }
+}
+
+fn check_running(draft: &Draft<'_>, service: &Service) -> Result<(), Obstacle> {
+    let mut replicas = 0;
+    for task in draft.tasks_of(service.id).filter(|it| it.is_live()) {
+        if task.status.state != TaskState::Running || !draft.may_run(task) {
+            return Err(Obstacle::NotRunning);
+        }
+        replicas += 1;
+    }
+
+    match service.spec.mode == (Mode::Replicated { replicas }) {
+        true => Ok(()),
+        false => Err(Obstacle::NotRunning),
+    }
+}
+
+/// The live tasks of each node, ordered by their slots.
+fn tasks_by_node<'a>(draft: &'a Draft<'_>, service: &Service) -> BTreeMap<NodeId, Vec<&'a Task>> {
+    let mut tasks: BTreeMap<NodeId, Vec<&Task>> = BTreeMap::new();
+    for task in draft.tasks_of(service.id).filter(|it| it.is_live()) {
+        if let Some(node) = task.placement.node() {
+            tasks.entry(node).or_default().push(task);
+        }
+    }
+
+    tasks.values_mut().for_each(|it| it.sort_by_key(|task| task.slot));
+    tasks
+}

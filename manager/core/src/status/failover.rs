@@ -1,0 +1,72 @@
+//! What the leader waits for before it replaces the tasks of a node that is down.
+
+use super::ClusterView;
+use crate::planner::draft::Draft;
+use crate::planner::eviction::{self, Failover};
+use crate::planner::outage;
+use common::Timestamp;
+use common::alert::{Problem, ProblemKind};
+use common::node::Node;
+use common::task::Task;
+
+/// Why a live task stays on its node, which is down.
+pub(super) fn of_task(view: ClusterView<'_>, task: &Task, node: &Node) -> Option<String> {
+    let service = view.state.service(task.service)?;
+    if service.spec.is_update_hook() {
+        return Some("waits for its node, because a migration must not run twice".to_owned());
+    }
+
+    view.with_draft(|draft| match eviction::failover(draft, service, task, node) {
+        Failover::Now | Failover::Never => None,
+        Failover::At(at) => Some(format!(
+            "waits {} s for its node, because the job may still run",
+            seconds(draft, at)
+        )),
+        Failover::AfterOutage => Some(match seconds(draft, outage::waits_until(draft, node)?) {
+            0 => "waits for its node, or for its turn on another node with room".to_owned(),
+            left => format!("waits {left} s for its node, because the network may have failed"),
+        }),
+    })
+}
+
+/// One problem for all nodes whose tasks wait for the end of a network outage.
+pub(super) fn problem(view: ClusterView<'_>) -> Option<Problem> {
+    let mut names = Vec::new();
+    let mut tasks = 0;
+    let mut seconds_left = u64::MAX;
+
+    view.with_draft(|draft| {
+        for node in view.state.nodes() {
+            let Some(until) = outage::waits_until(draft, node) else { continue };
+            let waiting = outage::waiting_tasks(draft, node).len();
+            if waiting > 0 {
+                names.push(node.name.as_str());
+                tasks += waiting;
+                seconds_left = seconds_left.min(seconds(draft, until));
+            }
+        }
+    });
+
+    names.sort_unstable();
+    let nodes = names.join(", ");
+    let tasks = match tasks {
+        0 => return None,
+        1 => format!("1 task of {nodes}"),
+        _ => format!("{tasks} tasks of {nodes}"),
+    };
+    let action = match seconds_left {
+        0 => format!("replaces {tasks} slowly, and only where a node has room"),
+        _ => format!("waits {seconds_left} s before it replaces {tasks}"),
+    };
+
+    Some(Problem {
+        kind: ProblemKind::FailoverDelayed,
+        subject: String::new(),
+        text: format!("the network may have failed: skep {action} (a drain does it now)"),
+        command: format!("skep node update --availability drain {}", names.first()?),
+    })
+}
+
+fn seconds(draft: &Draft<'_>, until: Timestamp) -> u64 {
+    common::time::millis(until.since(draft.now.at)).div_ceil(1_000)
+}

@@ -1,0 +1,70 @@
+//! What `skep rebalance` would move, and services that stay uneven without it.
+
+use super::ClusterView;
+use crate::planner::rebalance::{self, Obstacle};
+use crate::state::{State, lookup};
+use common::TaskId;
+use common::alert::{Problem, ProblemKind};
+use common::automation::TaskMove;
+use common::service::Service;
+use common::task::Task;
+use std::collections::BTreeSet;
+
+/// The move of a task, with the names of its slot and of both nodes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MoveView {
+    pub task: String,
+    pub from: String,
+    pub to: String,
+}
+
+/// The moves that would make the service's spread even.
+pub fn planned_moves(view: ClusterView<'_>, service: &Service) -> Result<Vec<MoveView>, Obstacle> {
+    let state = view.state;
+    let moves = view.with_draft(|draft| rebalance::planned_moves(draft, service))?;
+
+    let named = moves.into_iter().filter_map(|(task, next)| {
+        Some(MoveView {
+            task: lookup::slot_name(state, state.task(task)?),
+            from: lookup::node_name(state, next.from),
+            to: lookup::node_name(state, next.to),
+        })
+    });
+    Ok(named.collect())
+}
+
+pub fn current_move(state: &State, service: &Service) -> Option<MoveView> {
+    let TaskMove { old, new } = service.automation.task_move?;
+    let node_of = |id: TaskId| Some(lookup::node_name(state, state.task(id)?.placement.node()?));
+
+    Some(MoveView {
+        task: lookup::slot_name(state, state.task(old)?),
+        from: node_of(old)?,
+        to: node_of(new)?,
+    })
+}
+
+/// A user who has turned rebalancing off is only warned if one node has all replicas.
+pub(super) fn problem(view: ClusterView<'_>, service: &Service) -> Option<Problem> {
+    let name = &service.spec.name;
+    let is_on_one_node = || {
+        let live = view.state.tasks_of(service.id).filter(|it| Task::is_live(it));
+        live.filter_map(|it| it.placement.node()).collect::<BTreeSet<_>>().len() == 1
+    };
+
+    let text = match &service.automation.failed_move {
+        Some(failed) => format!("service {name} is spread unevenly: cannot move {}", failed.reason),
+        None if service.spec.no_rebalance && is_on_one_node() => {
+            format!("service {name} runs all tasks on one node: automatic rebalancing is off")
+        }
+        None => return None,
+    };
+
+    let has_moves = planned_moves(view, service).is_ok_and(|it| !it.is_empty());
+    has_moves.then(|| Problem {
+        kind: ProblemKind::Unbalanced,
+        subject: name.to_string(),
+        text,
+        command: format!("skep rebalance {name}"),
+    })
+}

@@ -1,0 +1,202 @@
+//! Stateless services spread to nodes that return or join.
+
+use super::{Cluster, web};
+use common::NodeId;
+use common::container::{Access, BindMount, ContainerNetwork, Mount, MountSource};
+use common::load::NodeLoad;
+use common::node::NodeSpec;
+use common::service::{ServiceSpec, TaskSpec};
+use common::volume::VolumePolicy;
+use expect_test::expect;
+use manager_core::requests::{self, automation::Action};
+use manager_core::state::change::Change;
+use manager_core::status;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// `rasp1` has all tasks, and two more nodes have just joined.
+fn lopsided(spec: ServiceSpec) -> Cluster {
+    let mut cluster = Cluster::new(1, 0);
+    cluster.deploy(spec);
+    cluster.join();
+    cluster.join();
+    cluster.run(1_000);
+    cluster
+}
+
+fn request(cluster: &mut Cluster) {
+    let change = requests::automation::act(&cluster.state, "web", Action::Rebalance);
+    cluster.request(vec![change.expect("the service exists")]);
+}
+
+fn bind_mount(access: Access) -> Mount {
+    let source = MountSource::Bind(BindMount::of_path("/srv"));
+    Mount { target: "/data".to_owned(), access, source }
+}
+
+fn read_from_home_node(task: &mut TaskSpec) {
+    task.container.mounts = vec![bind_mount(Access::ReadOnly)];
+    task.volume_policies.insert("/srv".to_owned(), VolumePolicy::Preferred);
+}
+
+#[test]
+fn a_returned_node_gets_tasks_one_at_a_time_and_start_first() {
+    let mut cluster = Cluster::new(1, 2);
+    cluster.deploy(ServiceSpec { name: "api".parse().expect("a name"), ..web(6) });
+    cluster.deploy(web(6));
+    cluster.cut(&[3]);
+    cluster.run(10_000);
+
+    cluster.heal(&[3]);
+    cluster.created.clear();
+    let waited = cluster.run_until(|it| !it.created.is_empty());
+    assert_eq!(waited / 1_000, 60);
+
+    cluster.run_until(|it| {
+        let running = ["api", "web"].map(|name| it.running(name).count());
+        assert!(matches!(running, [6, 6] | [6, 7] | [7, 6]), "{running:?}");
+        it.spread("api") == [2, 2, 2] && it.spread("web") == [2, 2, 2]
+    });
+
+    cluster.run(200_000);
+    assert_eq!(cluster.created.len(), 4, "no task moves twice");
+}
+
+#[test]
+fn a_node_that_comes_and_goes_gets_no_tasks() {
+    let mut cluster = Cluster::new(1, 2);
+    cluster.deploy(web(6));
+
+    for _ in 0..5 {
+        cluster.cut(&[3]);
+        cluster.run(5_000);
+        cluster.heal(&[3]);
+        cluster.run(45_000);
+    }
+
+    assert_eq!(cluster.created.len(), 2, "only the first failover replaces tasks");
+}
+
+#[test]
+fn only_stateless_services_move() {
+    type Case = (fn(&mut TaskSpec), [usize; 3]);
+    let cases: [Case; 6] = [
+        (|it| it.container.mounts = vec![bind_mount(Access::ReadOnly)], [1, 1, 1]),
+        (|it| it.container.mounts = vec![bind_mount(Access::ReadWrite)], [3, 0, 0]),
+        (read_from_home_node, [3, 0, 0]),
+        (|it| it.at_most_one = true, [3, 0, 0]),
+        (|it| it.container.network = ContainerNetwork::Host, [3, 0, 0]),
+        (|it| it.constraints = vec!["node.hostname!=rasp2".parse().expect("valid")], [2, 0, 1]),
+    ];
+
+    for (number, (edit, spread)) in cases.into_iter().enumerate() {
+        let mut spec = web(3);
+        edit(Arc::make_mut(&mut spec.task));
+
+        let mut cluster = lopsided(spec);
+        cluster.run(100_000);
+
+        assert_eq!(cluster.spread("web"), spread, "case {number}");
+    }
+}
+
+#[test]
+fn a_node_without_free_memory_gets_no_tasks() {
+    let mut cluster = lopsided(web(4));
+    let full =
+        NodeLoad { memory_bytes: 450 << 20, memory_total_bytes: 512 << 20, ..NodeLoad::default() };
+
+    cluster.loads.insert(2, full);
+    cluster.run(100_000);
+
+    assert_eq!(cluster.spread("web"), [2, 0, 2]);
+}
+
+#[test]
+fn zones_count_more_than_nodes() {
+    let mut spec = web(8);
+    Arc::make_mut(&mut spec.task).spread = vec!["node.labels.zone".to_owned()];
+    let mut cluster = lopsided(spec);
+
+    let node = cluster.state.node(NodeId(3)).expect("it exists");
+    let spec =
+        NodeSpec { labels: [("zone".to_owned(), "b".to_owned())].into(), ..node.spec.clone() };
+    cluster.request(vec![Change::SetNodeSpec { node: node.id, base: node.version, spec }]);
+    cluster.run(150_000);
+
+    assert_eq!(cluster.spread("web"), [2, 2, 4]);
+}
+
+#[test]
+fn a_request_is_finished_by_the_next_leader_even_if_rebalancing_is_off() {
+    let mut cluster = lopsided(ServiceSpec { no_rebalance: true, ..web(6) });
+    cluster.run(100_000);
+    expect![[r#"
+        [
+            "service web runs all tasks on one node: automatic rebalancing is off",
+        ]
+    "#]]
+    .assert_debug_eq(&cluster.problems("unbalanced"));
+
+    let moves = status::planned_moves(cluster.view(), cluster.service("web")).expect("it runs");
+    let moves = moves.iter().map(|it| format!("{} {} {}\n", it.task, it.from, it.to));
+    expect![[r#"
+        web.6 rasp1 rasp3
+        web.5 rasp1 rasp2
+        web.4 rasp1 rasp3
+        web.3 rasp1 rasp2
+    "#]]
+    .assert_eq(&moves.collect::<String>());
+
+    request(&mut cluster);
+    cluster.run(7_000);
+    cluster.elect(1);
+    let took = cluster.run_until(|it| !it.service("web").automation.is_rebalance_requested);
+
+    assert_eq!(cluster.spread("web"), [2, 2, 2]);
+    assert_eq!(cluster.created.len(), 4);
+    assert!(took < 20_000, "{took} ms");
+}
+
+#[test]
+fn a_failed_move_keeps_the_old_task_and_is_not_repeated() {
+    let mut cluster = lopsided(web(3));
+    let before = Vec::from_iter(cluster.running("web").map(|it| it.id));
+
+    cluster.failing = [2, 3].into();
+    cluster.run(250_000);
+
+    assert_eq!(Vec::from_iter(cluster.running("web").map(|it| it.id)), before);
+    assert_eq!(cluster.created.len(), 1);
+    assert!(cluster.why("web").is_empty());
+    expect![[r#"
+        [
+            "service web is spread unevenly: cannot move web.3 on rasp3: task: non-zero exit (1)",
+        ]
+    "#]]
+    .assert_debug_eq(&cluster.problems("unbalanced"));
+
+    cluster.failing.clear();
+    request(&mut cluster);
+    cluster.run_until(|it| it.spread("web") == [1, 1, 1]);
+}
+
+#[test]
+fn an_update_cancels_a_move_and_no_other_one_begins() {
+    let mut cluster = lopsided(web(6));
+    cluster.run_until(|it| it.service("web").automation.task_move.is_some());
+
+    let service = cluster.service("web");
+    let mut spec = service.spec.clone();
+    Arc::make_mut(&mut spec.task).force = 1;
+    spec.update.delay = Duration::from_secs(30);
+    let update = requests::update_service(&cluster.state, (service.id, service.version), spec);
+    cluster.request(update.expect("the spec is valid").0);
+
+    cluster.run(100);
+    cluster.run_until(|it| {
+        let service = it.service("web");
+        assert_eq!(service.automation.task_move, None);
+        service.update.as_ref().is_some_and(|it| !it.state.is_under_way())
+    });
+}
