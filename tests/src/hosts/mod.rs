@@ -110,6 +110,16 @@ impl Lab {
         self.switch.lower(&self.host(index).names);
     }
 
+    /// All links go down at the same moment, as when the switch reboots.
+    pub fn cut_all(&self) {
+        self.switch.lower_all();
+    }
+
+    /// The address of the switch. It answers probes, but forwards nothing.
+    pub fn gateway(&self) -> String {
+        self.names.switch_address().trim_end_matches("/24").to_owned()
+    }
+
     /// Drops all packets from and to the host, but its link stays up.
     pub fn cut_silently(&self, index: usize) {
         self.switch.isolate(&self.host(index).names);

@@ -11,6 +11,8 @@ use super::poll;
 
 /// The kernel removes the interfaces of a namespace shortly after its last process has ended.
 const CABLE_REMOVAL_LIMIT: Duration = Duration::from_secs(10);
+/// One command changes all interfaces of a group.
+const PORTS_GROUP: u32 = 1;
 
 const FILTER: &str = "table bridge lab {
     set blocked { type ether_addr . ether_addr; }
@@ -67,7 +69,11 @@ impl Switch {
     }
 
     pub(super) fn raise(&self, host: &HostNames) {
-        self.link(&format!("link set {} master br0 up", host.port));
+        self.link(&format!("link set dev {} group {PORTS_GROUP} master br0 up", host.port));
+    }
+
+    pub(super) fn lower_all(&self) {
+        self.link(&format!("link set group {PORTS_GROUP} down"));
     }
 
     pub(super) fn lower(&self, host: &HostNames) {

@@ -26,6 +26,7 @@ mod monitoring;
 mod networks;
 mod no_failed_connection;
 mod operators;
+mod outages;
 mod placement;
 mod power_cuts;
 mod quickstart;
