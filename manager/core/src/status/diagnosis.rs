@@ -127,7 +127,12 @@ fn of_task(
     let failure = failures.first().and_then(|it| Some((*it, it.status.failure.as_ref()?)));
     let node = task.placement.node().and_then(|it| view.state.node(it));
     let down_node = node.filter(|it| it.status.state.is_down() && task.is_live());
-    let (cause, remedies) = match (view.waiting.get(&task.id), down_node, failure) {
+
+    // Each restart waits a moment for reports, which must not hide why the previous task failed.
+    let waiting = view.waiting.get(&task.id);
+    let waiting = waiting.filter(|it| failure.is_none() || !waits_for_reports(it));
+
+    let (cause, remedies) = match (waiting, down_node, failure) {
         (Some(PendingReason::NoSuitableNode { refusals }), ..) => {
             let failures = failures.iter().take(1).map(|it| task_view(view, it)).collect();
             return Some(Finding { failures, ..without_node(remedies, refusals) });
@@ -155,6 +160,11 @@ fn of_task(
     };
     let failures = failures.iter().take(FAILURES_MAX).map(|it| task_view(view, it)).collect();
     Some(Finding { cause, failures, remedies, ..Finding::default() })
+}
+
+fn waits_for_reports(reason: &PendingReason) -> bool {
+    let PendingReason::NoSuitableNode { refusals } = reason else { return false };
+    refusals.iter().any(|(_, it)| matches!(it, Refusal::VolumesNotReported { .. }))
 }
 
 fn without_node(remedies: &Remedies<'_>, refusals: &[(NodeId, Refusal)]) -> Finding {
