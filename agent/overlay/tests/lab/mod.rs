@@ -20,7 +20,7 @@ use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 use tokio::runtime::{Builder, Runtime};
 
 /// Prefix of the test's namespaces.
@@ -193,6 +193,15 @@ impl Lab {
         ip(switch, &format!("link set {port} master br0 up"));
         ip(self.at(at), &format!("addr add {address}/24 dev eth1"));
         ip(self.at(at), "link set eth1 up");
+
+        // The kernel acts on a new carrier up to a second later, and drops packets until then.
+        let is_forwarding = || {
+            let device = run(self.at(at), &["ip", "link", "show", "eth1"]);
+            let port = run(switch, &["ip", "-details", "link", "show", &port]);
+            device.contains("state UP") && port.contains("state forwarding")
+        };
+        let polls = std::iter::repeat_with(|| std::thread::sleep(Duration::from_millis(20)));
+        assert!(polls.take(500).any(|()| is_forwarding()), "{port} does not forward packets");
 
         let Some(number) = at.strip_prefix('m') else { return };
         let node = NodeId(number.parse().expect("a number"));
