@@ -11,7 +11,8 @@ use tests::calls::{answering, call_published_port};
 use tests::cluster::{ran_since, rows, running, runs, skep, tasks, text};
 use tests::hosts::{Host, Lab};
 
-const CONVERGENCE_LIMIT: Duration = Duration::from_secs(90);
+/// After a suspected network outage, skep waits for up to 75 s, and then replaces tasks slowly.
+const CONVERGENCE_LIMIT: Duration = Duration::from_secs(150);
 /// skep may wait for five minutes after repeated failures, but only if `service ps` says so.
 const BACK_OFF_LIMIT: Duration = Duration::from_secs(330);
 const BACK_OFF_REASONS: [&str; 3] = ["crash loop", "not yet stable", "without the image"];
