@@ -342,7 +342,8 @@ fn start(world: &mut World, node: NodeId, id: &ContainerId) -> Result<(), Operat
         let violations = checks::work::started(world, node, task)
             .or_else(|| checks::work::runs_twice(world, node, task));
         world.violations.extend(violations);
-        let life = world.machine(node).agent.life();
+        let agent = &world.machine(node).agent;
+        let life = agent.watch().map(|_| agent.life());
         world.attempts.insert(task, Attempt { node, life, is_removed_by_hand: false });
         let kind = ContainerEventKind::Started(Health::Unchecked);
         emit(world, node, ContainerEvent { task, id: id.clone(), kind });

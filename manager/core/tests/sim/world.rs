@@ -80,8 +80,8 @@ pub(crate) struct Registry {
 #[derive(Debug)]
 pub(crate) struct Attempt {
     pub(crate) node: NodeId,
-    /// The run of the agent that started the task.
-    pub(crate) life: u64,
+    /// The run of the agent that started the task. `None`: that had ended before the engine acted.
+    pub(crate) life: Option<u64>,
     pub(crate) is_removed_by_hand: bool,
 }
 

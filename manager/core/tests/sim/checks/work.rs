@@ -88,7 +88,7 @@ pub(crate) fn runs_twice(world: &World, node: NodeId, task: TaskId) -> Option<Vi
 /// the first container and the agent has restarted since: then it cannot know about the first.
 pub(crate) fn started(world: &World, node: NodeId, task: TaskId) -> Option<Violation> {
     let earlier = world.attempts.get(&task)?;
-    let is_same_agent = earlier.life == world.machine(node).agent.life();
+    let is_same_agent = earlier.life == Some(world.machine(node).agent.life());
     (is_same_agent || !earlier.is_removed_by_hand).then(|| {
         let detail = format!("{task} runs on {node} and ran on {} before", earlier.node);
         Violation { rule: Rule::StartedOnce, detail }
