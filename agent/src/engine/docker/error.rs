@@ -75,7 +75,17 @@ pub(super) fn operation_failure(context: Context, error: &Error) -> OperationFai
         (Context::Remove | Context::Other, 404) if message.contains("No such container") => {
             OperationFailure::NoSuchContainer
         }
-        _ => OperationFailure::Refused { detail: shortened(message) },
+        _ => OperationFailure::Refused { detail: shortened(&without_mount_options(message)) },
+    }
+}
+
+/// The engine repeats the options of a volume that it cannot mount, and they may contain a
+/// password. Read-only operators can see the errors of tasks.
+fn without_mount_options(message: &str) -> String {
+    let Some((before, rest)) = message.split_once(", data: ") else { return message.to_owned() };
+    match rest.rsplit_once(": ") {
+        Some((_, cause)) => format!("{before}: {cause}"),
+        None => before.to_owned(),
     }
 }
 
@@ -205,6 +215,16 @@ mod tests {
 
     fn server(status_code: u16, message: &str) -> Error {
         Error::DockerResponseServerError { status_code, message: message.to_owned() }
+    }
+
+    #[test]
+    fn a_failed_mount_does_not_show_its_options() {
+        let mount = "failed to mount local volume: mount //nas/x:/var/lib/docker/volumes/x/_data";
+        let error =
+            server(500, &format!("{mount}, data: username=ann,password=a: b: host is down"));
+
+        let detail = format!("{mount}: host is down");
+        assert_eq!(operation_failure(Context::Other, &error), OperationFailure::Refused { detail });
     }
 
     #[test]
