@@ -12,6 +12,7 @@ use common::node::Role;
 use common::secret::Secret;
 use common::token::{JoinToken, SECRET_LENGTH};
 use common::{IdGen, NodeId, Stamp};
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use manager_core::leader::membership;
 use manager_core::requests::{self, NodeUpdate, RequestError};
@@ -25,6 +26,7 @@ use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::Member;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -32,6 +34,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 const PEER_KEY_BYTES: usize = 32;
+const RESTART_AFTER_PANIC: Duration = Duration::from_secs(10);
 /// A change that is not committed within this time is reported as unconfirmed.
 const COMMIT_LIMIT: Duration = Duration::from_secs(20);
 /// A pending change fails earlier when there has been no quorum for this long.
@@ -111,9 +114,16 @@ impl Manager {
             while let Ok(Some(leading)) =
                 leader.wait_for(Option::is_some).await.map(|it| it.clone())
             {
-                tokio::select! {
-                    () = Box::pin(work(manager.clone(), leading)) => {}
-                    _ = leader.changed() => {}
+                let working = AssertUnwindSafe(Box::pin(work(manager.clone(), leading)));
+                let result = tokio::select! {
+                    result = working.catch_unwind() => result,
+                    _ = leader.changed() => Ok(()),
+                };
+
+                // Otherwise this manager would lead on without the work, such as sending alerts.
+                if result.is_err() {
+                    tracing::error!(name, "the leader's work has panicked, and starts again");
+                    tokio::time::sleep(RESTART_AFTER_PANIC).await;
                 }
             }
         });
