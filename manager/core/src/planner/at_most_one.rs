@@ -57,6 +57,9 @@ pub(crate) fn start_delay(
         let node = previous.placement.node().and_then(|id| draft.node(id));
         PendingReason::PreviousTask { node: node.map(|it| it.name.clone()), until }
     };
+    if let Some(previous) = running_migration(draft, service, task) {
+        return Some(wait_for(previous, None));
+    }
     if !spec.at_most_one {
         // A task with a fixed address waits as long as another task may still use the address.
         let holders = fixed_addresses(spec).flat_map(|it| draft.state.tasks_with_address(it));
@@ -83,6 +86,18 @@ pub(crate) fn start_delay(
     let ends = previous.map(|it| (end(draft, it), it)).filter(|(end, _)| may_run(end));
     let (end, last) = ends.max_by_key(|(end, _)| (end.is_none(), *end))?;
     Some(wait_for(last, end))
+}
+
+/// For the task of a migration: an earlier one that has not ended, even of a removed stack. It has
+/// no lease, so only its node can report that.
+fn running_migration<'a>(draft: &'a Draft<'_>, service: &Service, task: &Task) -> Option<&'a Task> {
+    if !service.spec.is_update_hook() {
+        return None;
+    }
+
+    let migrations = draft.state.services().filter(|it| it.spec.name == service.spec.name);
+    let mut others = migrations.flat_map(|it| draft.tasks_of(it.id)).filter(|it| it.id != task.id);
+    others.find(|it| it.placement.node().is_some() && !it.status.state.is_terminal())
 }
 
 /// When a task no longer runs: in the past if it has ended, or when the node's leases have expired.

@@ -12,7 +12,7 @@ use common::service::{Service, ServiceSpec};
 use common::stack::{
     NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan, StackSpec,
 };
-use common::task::{Task, TaskState};
+use common::task::Task;
 use common::{IdGen, Name, NodeId, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -139,7 +139,10 @@ fn is_changed_by_hand(state: &State, stack: &Name) -> bool {
 
 /// Jobs of `x-before-update` end with the deployment. A migration that still runs is not disturbed.
 fn remove_hooks(state: &State, stack: &Name) -> Vec<Change> {
-    let runs = |it: &Service| state.tasks_of(it.id).any(|it| it.status.state == TaskState::Running);
+    let runs = |it: &Service| {
+        let mut placed = state.tasks_of(it.id).filter(|it| it.placement.node().is_some());
+        placed.any(|it| !it.status.state.is_terminal())
+    };
     let hooks =
         services(state, stack).into_iter().filter(|it| it.spec.is_update_hook() && !runs(it));
     hooks.map(|it| Change::RemoveService { service: it.id, base: it.version }).collect()

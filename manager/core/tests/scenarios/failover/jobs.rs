@@ -8,6 +8,7 @@ use common::task::{Observation, TaskState};
 use common::{NodeId, TaskId};
 use expect_test::expect;
 use manager_core::requests::{self, automation::Action};
+use manager_core::state::change::Change;
 use manager_core::status::{self, Goal};
 use std::sync::Arc;
 
@@ -114,4 +115,20 @@ fn a_migration_is_never_started_again() {
     let status = status::service(cluster.view(), cluster.service("job"), Goal::Spec);
     assert!(matches!(status.progress, Progress::Failed { .. }), "{status:?}");
     assert_eq!(cluster.created, []);
+}
+
+#[test]
+fn a_new_migration_waits_for_a_removed_one_that_may_still_run() {
+    let mut cluster = on_rasp3(migration());
+    cluster.cut(&[3]);
+    cluster.run(5_000);
+
+    let old = cluster.service("job");
+    cluster.request(vec![Change::RemoveService { service: old.id, base: old.version }]);
+    cluster.deploy(migration());
+    cluster.run(200_000);
+    assert_eq!(cluster.running("job").count(), 0);
+
+    cluster.heal(&[3]);
+    cluster.run_until(|it| it.running("job").count() == 1);
 }
