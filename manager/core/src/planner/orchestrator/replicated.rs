@@ -22,7 +22,7 @@ pub(super) fn orchestrate(
         let last = Slot::Replica(homes::slot_count(service));
         slots.keys().copied().filter(|it| *it > last).collect()
     } else {
-        surplus(&slots, slots.len().saturating_sub(replicas))
+        surplus(draft, &slots, slots.len().saturating_sub(replicas))
     };
     if !surplus.is_empty() {
         slots.retain(|slot, _| !surplus.contains(slot));
@@ -49,17 +49,19 @@ fn has_numbered_data(draft: &Draft<'_>, service: &Service) -> bool {
     volumes.iter().any(|it| it.tie.sets_home() && it.source.is_writable)
 }
 
-/// Selects slots to remove. Slots without a running task go first, then slots on the node with the
-/// most tasks of the service.
-fn surplus(slots: &BTreeMap<Slot, SlotView>, count: usize) -> BTreeSet<Slot> {
+/// Selects slots to remove. Slots without a reachable running task go first, then slots on the node
+/// with the most tasks of the service.
+fn surplus(draft: &Draft<'_>, slots: &BTreeMap<Slot, SlotView>, count: usize) -> BTreeSet<Slot> {
     if count == 0 {
         return BTreeSet::new();
     }
+
+    let is_up = |node| draft.node(node).is_some_and(|it| !it.status.state.is_down());
     let mut idle = BTreeSet::new();
     let mut running: BTreeMap<Option<NodeId>, BTreeSet<Slot>> = BTreeMap::new();
     for (slot, view) in slots {
         match view.task_to_keep() {
-            Some(task) if task.state == TaskState::Running => {
+            Some(task) if task.state == TaskState::Running && task.node.is_some_and(is_up) => {
                 running.entry(task.node).or_default().insert(*slot);
             }
             Some(_) | None => {
