@@ -345,9 +345,6 @@ impl Leader {
             self.volumes_reported(id, names);
         }
         self.liveness.connected(id, now.at);
-        if !self.liveness.is_own(id) {
-            self.check_gateway_once(now.at);
-        }
         let period = self.liveness.heartbeat_period(id);
         self.sessions.open(session, &state, node, period, hello.digests);
         self.node_is_up(id, UpSignal::Connected);
@@ -388,6 +385,9 @@ impl Leader {
         self.reported.set_up_to_date(node, true);
         self.liveness.on_heartbeat(node, &heartbeat.engine_failure, now.at);
         self.liveness.set_silent_peers(node, &heartbeat.silent_peers);
+        if !self.liveness.is_own(node) {
+            self.check_gateway(now.at);
+        }
         if number.is_multiple_of(HEARTBEATS_PER_STUCK_CHECK) {
             let is_stuck =
                 |it: &&Arc<Task>| it.is_live() && eviction::is_stuck(&self.reported, it, now.at);

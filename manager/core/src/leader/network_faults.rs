@@ -18,6 +18,9 @@ const SEVERAL_NODES_PERCENT_MIN: usize = 20;
 pub(super) const ELECTION_MAX: Duration = Duration::from_secs(4);
 /// How long the leader waits for the result of a check, and how long that is valid.
 const UPLINK_CHECK_LIMIT: Duration = Duration::from_secs(1);
+/// For how long, and how often, a gateway that has never answered is probed again.
+const GATEWAY_BOOT_MAX: Duration = Duration::from_secs(600);
+const GATEWAY_RETRY: Duration = Duration::from_secs(30);
 
 /// The state of the leader's own connection to the local network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +36,7 @@ pub enum Uplink {
 /// What the leader has observed of the network, apart from heartbeats.
 #[derive(Debug)]
 pub(super) struct NetworkObservations {
+    since: Timestamp,
     quorum_at: Timestamp,
     /// The last time at which the lack of a quorum has prevented a decision.
     no_quorum_at: Option<Timestamp>,
@@ -52,6 +56,7 @@ impl NetworkObservations {
     /// A manager becomes the leader with a commit, so it has a quorum now.
     pub(super) fn new(now: Timestamp) -> NetworkObservations {
         NetworkObservations {
+            since: now,
             quorum_at: now,
             no_quorum_at: None,
             uplink_requested_at: None,
@@ -77,9 +82,14 @@ impl NetworkObservations {
 }
 
 impl Leader {
-    /// Finds out once, while the network works, whether the gateway answers probes.
-    pub(super) fn check_gateway_once(&mut self, now: Timestamp) {
-        if self.network.uplink_requested_at.is_none() {
+    /// Finds out, while the network works, whether the gateway answers probes. After a power cut,
+    /// the router may need longer to boot than the nodes.
+    pub(super) fn check_gateway(&mut self, now: Timestamp) {
+        let is_booting = now.since(self.network.since) < GATEWAY_BOOT_MAX;
+        let is_due = self.network.uplink_requested_at.is_none_or(|at| {
+            is_booting && !self.network.has_gateway_answered && now.since(at) >= GATEWAY_RETRY
+        });
+        if is_due {
             self.request_uplink_check(now);
         }
     }
