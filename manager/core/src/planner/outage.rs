@@ -87,6 +87,14 @@ pub(crate) fn waiting_tasks<'a>(draft: &Draft<'a>, node: &Node) -> Vec<&'a Task>
     draft.state.tasks_on(node.id).map(|it| &**it).filter(waits).collect()
 }
 
+/// Whether an earlier task of the slot was left on an unreachable node.
+pub(crate) fn is_replacement(draft: &Draft<'_>, task: &Task) -> bool {
+    let mut left_behind = unreachable_nodes(draft).flat_map(|it| draft.state.tasks_on(it.id));
+    left_behind.any(|it| {
+        it.service == task.service && it.slot == task.slot && !it.status.state.is_terminal()
+    })
+}
+
 fn unreachable_nodes<'a>(draft: &'a Draft<'_>) -> impl Iterator<Item = &'a Node> {
     draft
         .nodes()

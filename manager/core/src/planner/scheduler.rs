@@ -16,8 +16,8 @@ mod zones;
 pub use pending_reason::{PendingReason, Refusal};
 
 use crate::planner::draft::Draft;
-use crate::planner::outage::Replacements;
-use crate::planner::{anonymous_volumes, at_most_one, dependencies, rolling_update};
+use crate::planner::outage::{self, Replacements};
+use crate::planner::{anonymous_volumes, at_most_one, dependencies, memory, rolling_update};
 use crate::state::{Load, homes};
 use common::node::Node;
 use common::service::{Service, TaskSpec};
@@ -174,12 +174,20 @@ fn place_with_data(
     if data.has_affinity() {
         volume_affinity::annotate(draft, data, candidates);
     }
+    if outage::is_replacement(draft, &data.task) {
+        for candidate in candidates.iter_mut() {
+            let has_room = |node| memory::has_room(draft, node, data.group.spec);
+            candidate.lacks_memory = !draft.node(candidate.node).is_some_and(has_room);
+        }
+    }
+
     place_on_best(draft, data.group, (candidates, &mut Ranking::default()), vec![task], waiting);
 
     if let Some(node) = draft.task(task).and_then(|it| it.placement.node()) {
         volume_affinity::record_placement(draft, data, node);
     }
     volume_affinity::annotate_removals(draft, &data.volumes, candidates);
+    candidates.iter_mut().for_each(|it| it.lacks_memory = false);
 }
 
 fn live_tasks_by_slot(draft: &Draft<'_>, group: TaskGroup<'_>) -> BTreeMap<Slot, Vec<TaskId>> {

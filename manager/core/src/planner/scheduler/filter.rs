@@ -27,6 +27,8 @@ pub(crate) struct Candidate {
     /// The task is of a global service, so it cannot go to a more stable node instead.
     pub(crate) is_only_choice: bool,
     pub(crate) image: ImageView,
+    /// Only for the replacement of a task on an unreachable node, which must not overload this one.
+    pub(crate) lacks_memory: bool,
     pub(crate) volume_affinity: VolumeAffinity,
     pub(crate) address_error: Option<AllocationError>,
     /// Free generic resources. Only set if the spec requests some.

@@ -22,6 +22,7 @@ struct Rank {
     failures: u32,
     /// After the failures, because a preference must not keep a task on a node where it fails.
     volumes_elsewhere: u32,
+    lacks_memory: bool,
     zone_tasks: Vec<u32>,
     service_tasks: u32,
     share_permille: u64,
@@ -72,6 +73,7 @@ fn rank(candidate: &Candidate, zones: &Zones) -> Rank {
         image_is_last_choice: candidate.image.is_last_choice,
         volumes_elsewhere: candidate.volume_affinity.volumes_elsewhere,
         failures: candidate.recent_failures / FAILURES_TOLERATED,
+        lacks_memory: candidate.lacks_memory,
         zone_tasks: zones.tasks(candidate),
         service_tasks: candidate.service_tasks,
         share_permille: share_permille(candidate),

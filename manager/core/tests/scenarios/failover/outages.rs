@@ -2,11 +2,15 @@
 
 use super::{Cluster, TICK_MS, web};
 use common::NodeId;
+use common::container::{Access, Mount, MountSource, VolumeMount};
 use common::load::NodeLoad;
 use common::node::{Availability, NodeSpec};
+use common::volume::VolumePolicy;
 use expect_test::expect;
 use manager_core::leader::Uplink;
+use manager_core::requests;
 use manager_core::state::change::Change;
+use std::sync::Arc;
 
 fn with_web(managers: u64, workers: u64) -> Cluster {
     let mut cluster = Cluster::new(managers, workers);
@@ -183,4 +187,59 @@ fn with_two_nodes_the_carrier_and_the_gateway_are_the_witnesses() {
 
         assert_eq!((took + 500) / 1_000, seconds, "{before:?}, then {during:?}");
     }
+}
+
+#[test]
+fn a_gateway_that_boots_after_the_nodes_becomes_a_witness() {
+    let mut cluster = with_web(1, 1);
+    cluster.uplink = Uplink::NoAnswer;
+    cluster.elect(1);
+    cluster.run(100_000);
+    cluster.uplink = Uplink::GatewayAnswers;
+    cluster.run(100_000);
+
+    cluster.uplink = Uplink::NoAnswer;
+    cluster.cut(&[2]);
+    cluster.run(30_000);
+
+    assert_eq!(cluster.created, []);
+}
+
+#[test]
+fn scaling_down_keeps_the_task_that_is_reachable() {
+    let mut cluster = Cluster::new(1, 2);
+    cluster.deploy(web(3));
+    cluster.cut(&[2, 3]);
+    cluster.run(5_000);
+
+    let service = cluster.service("web");
+    let scaled = requests::update_service(&cluster.state, (service.id, service.version), web(1));
+    cluster.request(scaled.expect("the spec is valid").0);
+    cluster.run(1_000);
+
+    assert_eq!(cluster.spread("web"), [1, 0, 0]);
+}
+
+#[test]
+fn a_task_that_prefers_its_lost_node_also_goes_where_there_is_memory() {
+    let mut spec = web(1);
+    let task = Arc::make_mut(&mut spec.task);
+    let source =
+        MountSource::Volume(VolumeMount { name: Some("cache".to_owned()), ..Default::default() });
+    task.container.mounts =
+        vec![Mount { target: "/cache".to_owned(), access: Access::ReadWrite, source }];
+    task.volume_policies.insert("cache".to_owned(), VolumePolicy::Preferred);
+    task.constraints = vec!["node.role==worker".parse().expect("valid")];
+
+    let mut cluster = Cluster::new(1, 4);
+    cluster.deploy(spec);
+    assert_eq!(cluster.spread("web"), [0, 1, 0, 0, 0]);
+
+    let full =
+        NodeLoad { memory_bytes: 450 << 20, memory_total_bytes: 512 << 20, ..NodeLoad::default() };
+    cluster.loads.insert(4, full);
+    cluster.cut(&[2, 3]);
+    cluster.run(80_000);
+
+    assert_eq!(cluster.spread("web"), [0, 0, 0, 0, 1]);
 }
