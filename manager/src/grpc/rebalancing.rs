@@ -12,44 +12,62 @@ pub(super) async fn list(
     request: v1::ListRebalancingRequest,
 ) -> Reply<v1::ListRebalancingResponse> {
     let found = read(manager, move |view| {
-        let mut services = select_services(view.state, &request.services)?;
-        if !request.services.is_empty() {
-            return Ok(services.iter().map(|it| of_service(view, it)).collect());
-        }
+        let selected = select_services(view.state, &request.services)?;
 
-        services.retain(|it| matches!(it.spec.mode, Mode::Replicated { replicas: 2.. }));
-        Ok(services.iter().map(|it| of_unnamed_service(view, it)).collect())
+        // In the order of the moves. Requests in another order could lead to other nodes.
+        let mut services: Vec<&Service> = selected.iter().map(|it| &**it).collect();
+        services.sort_by_key(|it| it.id);
+
+        match request.services.is_empty() {
+            true => Ok(of_all_services(view, services)),
+            false => Ok(of_services(view, &services)),
+        }
     });
     Ok(v1::ListRebalancingResponse { services: found.await? })
 }
 
-fn of_unnamed_service(view: ClusterView<'_>, service: &Service) -> v1::Rebalancing {
-    if !service.spec.no_rebalance {
-        return of_service(view, service);
-    }
+/// Says why a service stays only if it has replicas to spread.
+fn of_all_services(view: ClusterView<'_>, services: Vec<&Service>) -> Vec<v1::Rebalancing> {
+    let has_replicas = |it: &Service| matches!(it.spec.mode, Mode::Replicated { replicas: 2.. });
+    let (turned_off, others): (Vec<&Service>, Vec<&Service>) =
+        services.into_iter().partition(|it| it.spec.no_rebalance);
 
-    let name = service.spec.name.to_string();
-    let obstacle = format!("it has turned that off (`skep rebalance {name}` does it anyway)");
-    v1::Rebalancing { service: name, obstacle, ..v1::Rebalancing::default() }
-}
-
-fn of_service(view: ClusterView<'_>, service: &Service) -> v1::Rebalancing {
-    let automation = &service.automation;
-    let mut listed = v1::Rebalancing {
-        service: service.spec.name.to_string(),
-        is_requested: automation.is_rebalance_requested,
-        current: status::current_move(view.state, service).map(planned_move),
-        failure: automation.failed_move.as_ref().map(|it| it.reason.clone()).unwrap_or_default(),
-        ..v1::Rebalancing::default()
-    };
-
-    if automation.task_move.is_none() {
-        match status::planned_moves(view, service) {
-            Ok(moves) => listed.moves = moves.into_iter().map(planned_move).collect(),
-            Err(obstacle) => listed.obstacle = obstacle.to_string(),
+    let mut listed = Vec::new();
+    for (service, rebalancing) in others.iter().zip(of_services(view, &others)) {
+        if has_replicas(service) || rebalancing.obstacle.is_empty() {
+            listed.push(rebalancing);
         }
     }
+    for service in turned_off.into_iter().filter(|it| has_replicas(it)) {
+        let name = service.spec.name.to_string();
+        let obstacle = format!("it has turned that off (`skep rebalance {name}` does it anyway)");
+        listed.push(v1::Rebalancing { service: name, obstacle, ..v1::Rebalancing::default() });
+    }
     listed
+}
+
+fn of_services(view: ClusterView<'_>, services: &[&Service]) -> Vec<v1::Rebalancing> {
+    let planned = status::planned_moves(view, services);
+
+    let of_service = |service: &&Service| {
+        let automation = &service.automation;
+        let failure = automation.failed_move.as_ref().map(|it| it.reason.clone());
+        let mut listed = v1::Rebalancing {
+            service: service.spec.name.to_string(),
+            is_requested: automation.is_rebalance_requested,
+            current: status::current_move(view.state, service).map(planned_move),
+            failure: failure.unwrap_or_default(),
+            ..v1::Rebalancing::default()
+        };
+
+        match planned.get(&service.id).filter(|_| automation.task_move.is_none()) {
+            Some(Ok(moves)) => listed.moves = moves.iter().cloned().map(planned_move).collect(),
+            Some(Err(obstacle)) => listed.obstacle = obstacle.to_string(),
+            None => {}
+        }
+        listed
+    };
+    services.iter().map(of_service).collect()
 }
 
 fn planned_move(MoveView { task, from, to }: MoveView) -> v1::PlannedMove {

@@ -6,19 +6,21 @@
 
 use crate::planner::draft::Draft;
 use crate::planner::scheduler::TaskGroup;
-use crate::planner::scheduler::spread::{Move, Spread};
+use crate::planner::scheduler::spread::{Goal, Move, Spread};
 use crate::planner::{anonymous_volumes, memory};
 use crate::state::addresses::fixed_addresses;
 use crate::state::automation::AutomationChange;
 use crate::state::change::Change;
-use crate::state::homes::{self, Tie};
-use crate::state::lookup;
+use crate::state::homes::{self, TaskVolume, Tie};
+use crate::state::{Load, lookup};
 use common::automation::TaskMove;
 use common::container::{Access, ContainerNetwork, Mount, MountSource};
+use common::network::EndpointMode;
 use common::node::Node;
 use common::service::{Mode, Service, ServicePhase};
 use common::task::{DesiredState, Task, TaskState};
 use common::update::{PROGRESS_DEADLINE_DEFAULT, UPDATE_MONITOR_DEFAULT};
+use common::volume::{VolumePolicy, is_system_path};
 use common::{NodeId, ServiceId, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -44,10 +46,12 @@ pub enum Obstacle {
     HasDevices,
     #[error("it is at-most-one, so a new task cannot start first")]
     AtMostOne,
-    #[error("clients connect to its tasks directly (host ports, host network or fixed address)")]
+    #[error("clients connect to its tasks directly (host ports or network, fixed address, dnsrr)")]
     HasOwnAddress,
     #[error("its clients would lose their sticky sessions")]
     Sticky,
+    #[error("its tasks got connections before they listened, so it needs a health check")]
+    StartsSlowly,
     #[error("its update has not completed")]
     Updating,
     #[error("not all of its tasks are running")]
@@ -132,15 +136,20 @@ fn check_stateless(draft: &Draft<'_>, service: &Service) -> Result<(), Obstacle>
     let spec = &service.spec;
     let task = &spec.task;
     let kernel = &task.container.kernel;
-    let holds_data = |it: &Mount| match it.source {
+    let holds_data = |it: &Mount| match &it.source {
+        MountSource::Bind(bind) if !bind.is_relative && is_system_path(&bind.path) => false,
         MountSource::Bind(_) | MountSource::Volume(_) => it.access == Access::ReadWrite,
         MountSource::Tmpfs(_) => false,
     };
+    // Without a policy, nothing says that another node has the files too.
+    let is_on_all_nodes =
+        |it: &TaskVolume<'_>| it.tie == Tie::Shared || it.policy == Some(VolumePolicy::None);
     let has_anonymous_volumes = !anonymous_volumes::kept(draft.reported, service, task).is_empty();
     let volumes = homes::volumes(draft.state, service, task, homes::FIRST_SLOT);
     let has_own_address = !task.host_ports.is_empty()
         || task.container.network == ContainerNetwork::Host
-        || fixed_addresses(task).next().is_some();
+        || fixed_addresses(task).next().is_some()
+        || spec.endpoint == EndpointMode::DnsRoundRobin;
 
     if !matches!(spec.mode, Mode::Replicated { .. }) {
         Err(Obstacle::NotReplicated)
@@ -148,7 +157,7 @@ fn check_stateless(draft: &Draft<'_>, service: &Service) -> Result<(), Obstacle>
         Err(Obstacle::HasData)
     } else if !kernel.devices.is_empty() || !kernel.device_requests.is_empty() {
         Err(Obstacle::HasDevices)
-    } else if volumes.iter().any(|it| !matches!(it.tie, Tie::EachNode | Tie::Shared)) {
+    } else if !volumes.iter().all(is_on_all_nodes) {
         Err(Obstacle::ReadsLocalFiles)
     } else if task.at_most_one {
         Err(Obstacle::AtMostOne)
@@ -156,20 +165,38 @@ fn check_stateless(draft: &Draft<'_>, service: &Service) -> Result<(), Obstacle>
         Err(Obstacle::HasOwnAddress)
     } else if spec.sticky {
         Err(Obstacle::Sticky)
+    } else if draft.tasks_of(service.id).any(|it| was_ready_too_early(draft, service, it)) {
+        Err(Obstacle::StartsSlowly)
     } else {
         Ok(())
     }
 }
 
-/// The moves that a user's request would cause now, each with its task.
+/// A running task has a message if its agent gave up waiting for its port. That does no harm in a
+/// task that never listens, such as a worker with the image of a web server.
+fn was_ready_too_early(draft: &Draft<'_>, service: &Service, task: &Task) -> bool {
+    let Some((report, _)) = draft.reported.newer_than(task.id, TaskState::Starting) else {
+        return false;
+    };
+    let listens = report.listening_ports.as_ref().is_some_and(|it| !it.tcp.is_empty());
+    let has_clients = listens || !service.spec.ports.is_empty();
+
+    let is_running = task.is_live() && report.state == TaskState::Running;
+    is_running && has_clients && !report.message.is_empty()
+}
+
+/// The moves that a user's request would cause now, each with its task. They are added to the
+/// `loads` of the nodes, so that the moves of the next service can follow them.
 pub(crate) fn planned_moves(
     draft: &Draft<'_>,
     service: &Service,
+    loads: &mut Vec<Load>,
 ) -> Result<Vec<(TaskId, Move)>, Obstacle> {
     check_movable(draft, service)?;
     check_running(draft, service)?;
 
-    let mut spread = Spread::of(draft, TaskGroup::of(service, service.template));
+    let group = TaskGroup::of(service, service.template);
+    let mut spread = Spread::of(draft, loads, group, Goal::EvenNodes);
     let mut tasks = tasks_by_node(draft, service);
     let mut moves = Vec::new();
     while let Some(next) = spread.next_move(|it| memory::has_room(draft, it, &service.spec.task))
@@ -177,6 +204,8 @@ pub(crate) fn planned_moves(
     {
         moves.push((task.id, next));
     }
+
+    *loads = spread.into_loads();
     Ok(moves)
 }
 
@@ -263,7 +292,7 @@ fn decide(draft: &mut Draft<'_>, service: &Service, checked: &mut usize) -> Deci
     }
 
     let mut decision = Decision::Nothing;
-    if is_possible && may_be_uneven(draft, service) {
+    if is_possible && (is_requested || may_be_uneven(draft, service)) {
         *checked += draft.state.node_count();
         decision = choose_move(draft, service);
     }
@@ -291,7 +320,11 @@ fn choose_move(draft: &Draft<'_>, service: &Service) -> Decision {
         memory::has_room(draft, node, &service.spec.task)
     };
 
-    match Spread::of(draft, TaskGroup::of(service, service.template)).next_move(accepts) {
+    let is_requested = service.automation.is_rebalance_requested;
+    let goal = if is_requested { Goal::EvenNodes } else { Goal::EvenService };
+    let group = TaskGroup::of(service, service.template);
+
+    match Spread::of(draft, &draft.loads(), group, goal).next_move(accepts) {
         Some(next) => Decision::Start(next),
         None => retry_at.map_or(Decision::Nothing, Decision::WaitUntil),
     }

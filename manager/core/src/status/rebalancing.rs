@@ -2,13 +2,14 @@
 
 use super::ClusterView;
 use crate::planner::rebalance::{self, Obstacle};
+use crate::planner::scheduler::spread::Move;
 use crate::state::{State, lookup};
-use common::TaskId;
 use common::alert::{Problem, ProblemKind};
 use common::automation::TaskMove;
 use common::service::Service;
 use common::task::Task;
-use std::collections::BTreeSet;
+use common::{ServiceId, TaskId};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The move of a task, with the names of its slot and of both nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,19 +19,34 @@ pub struct MoveView {
     pub to: String,
 }
 
-/// The moves that would make the service's spread even.
-pub fn planned_moves(view: ClusterView<'_>, service: &Service) -> Result<Vec<MoveView>, Obstacle> {
+/// The moves that a request for these services would cause.
+pub fn planned_moves(
+    view: ClusterView<'_>,
+    services: &[&Service],
+) -> BTreeMap<ServiceId, Result<Vec<MoveView>, Obstacle>> {
     let state = view.state;
-    let moves = view.with_draft(|draft| rebalance::planned_moves(draft, service))?;
-
-    let named = moves.into_iter().filter_map(|(task, next)| {
+    let with_names = |(task, next): (TaskId, Move)| {
         Some(MoveView {
             task: lookup::slot_name(state, state.task(task)?),
             from: lookup::node_name(state, next.from),
             to: lookup::node_name(state, next.to),
         })
-    });
-    Ok(named.collect())
+    };
+
+    // The planner also takes the services in the order of their IDs.
+    let mut services = services.to_vec();
+    services.sort_by_key(|it| it.id);
+
+    view.with_draft(|draft| {
+        let mut loads = draft.loads();
+        let mut planned = BTreeMap::new();
+        for service in services {
+            let moves = rebalance::planned_moves(draft, service, &mut loads);
+            let moves = moves.map(|it| it.into_iter().filter_map(with_names).collect());
+            planned.insert(service.id, moves);
+        }
+        planned
+    })
 }
 
 pub fn current_move(state: &State, service: &Service) -> Option<MoveView> {
@@ -49,7 +65,8 @@ pub(super) fn problem(view: ClusterView<'_>, service: &Service) -> Option<Proble
     let name = &service.spec.name;
     let is_on_one_node = || {
         let live = view.state.tasks_of(service.id).filter(|it| Task::is_live(it));
-        live.filter_map(|it| it.placement.node()).collect::<BTreeSet<_>>().len() == 1
+        let nodes = Vec::from_iter(live.filter_map(|it| it.placement.node()));
+        nodes.len() > 1 && BTreeSet::from_iter(nodes).len() == 1
     };
 
     let text = match &service.automation.failed_move {
@@ -60,7 +77,7 @@ pub(super) fn problem(view: ClusterView<'_>, service: &Service) -> Option<Proble
         None => return None,
     };
 
-    let has_moves = planned_moves(view, service).is_ok_and(|it| !it.is_empty());
+    let has_moves = planned_moves(view, &[service]).values().flatten().any(|it| !it.is_empty());
     has_moves.then(|| Problem {
         kind: ProblemKind::Unbalanced,
         subject: name.to_string(),

@@ -1,12 +1,14 @@
 //! Finds the moves of tasks that make the spread of a service more even.
 //!
-//! Each move lowers the differences between zones, or leaves them and lowers those between nodes.
-//! So no sequence of moves returns to an earlier spread.
+//! Each move lowers the differences between zones, or leaves them and lowers those between nodes:
+//! in the tasks of the service, or else in all tasks. So no sequence of moves returns to an
+//! earlier spread.
 
 use super::filter::{self, Candidate};
 use super::zones::Zones;
 use super::{TaskGroup, candidates};
 use crate::planner::draft::Draft;
+use crate::state::Load;
 use common::NodeId;
 use common::node::Node;
 use std::cmp::{Ordering, Reverse};
@@ -18,16 +20,35 @@ pub(crate) struct Move {
     pub(crate) to: NodeId,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Goal {
+    /// No node has two tasks of the service more than another.
+    EvenService,
+    /// The same also for the tasks of all services. This moves single replicas too, which then run
+    /// twice for a moment, so it needs a user's request.
+    EvenNodes,
+}
+
 /// The tasks of a service on each node, after the moves that were found so far.
 pub(crate) struct Spread<'a> {
     draft: &'a Draft<'a>,
     group: TaskGroup<'a>,
+    goal: Goal,
     candidates: Vec<Candidate>,
 }
 
 impl<'a> Spread<'a> {
-    pub(crate) fn of(draft: &'a Draft<'a>, group: TaskGroup<'a>) -> Spread<'a> {
-        Spread { draft, group, candidates: candidates(draft, &draft.loads(), group) }
+    pub(crate) fn of(
+        draft: &'a Draft<'a>,
+        loads: &[Load],
+        group: TaskGroup<'a>,
+        goal: Goal,
+    ) -> Spread<'a> {
+        Spread { draft, group, goal, candidates: candidates(draft, loads, group) }
+    }
+
+    pub(crate) fn into_loads(self) -> Vec<Load> {
+        self.candidates.into_iter().map(|it| it.load).collect()
     }
 
     /// `accepts` is asked only about nodes that would improve the spread, the best one first.
@@ -49,13 +70,15 @@ impl<'a> Spread<'a> {
 
         let (from, to) = emptiest_first.into_iter().find_map(|to| {
             let target = &self.candidates[to];
-            let from =
-                sources.iter().find(|it| improves(&zones, &self.candidates[**it], target))?;
+            let from = sources
+                .iter()
+                .find(|it| improves(self.goal, &zones, &self.candidates[**it], target))?;
             let may_take = self.may_take(target) && accepts(self.draft.node(target.node)?);
             may_take.then_some((*from, to))
         })?;
 
         self.candidates[from].service_tasks -= 1;
+        self.candidates[from].load.tasks -= 1;
         self.candidates[from].release(self.group.spec);
         self.candidates[to].take(self.group.spec);
         // The next move begins after this one, when the node has the image.
@@ -77,7 +100,7 @@ impl<'a> Spread<'a> {
     }
 }
 
-fn improves(zones: &Zones, source: &Candidate, target: &Candidate) -> bool {
+fn improves(goal: Goal, zones: &Zones, source: &Candidate, target: &Candidate) -> bool {
     let counts = zones.tasks(source).into_iter().zip(zones.tasks(target));
     let shared_zones = source.zone.iter().zip(&target.zone).take_while(|(a, b)| a == b).count();
 
@@ -88,5 +111,10 @@ fn improves(zones: &Zones, source: &Candidate, target: &Candidate) -> bool {
             Ordering::Equal => {}
         }
     }
-    source.service_tasks > target.service_tasks + 1
+
+    match source.service_tasks.cmp(&(target.service_tasks + 1)) {
+        Ordering::Greater => true,
+        Ordering::Equal => goal == Goal::EvenNodes && source.load.tasks > target.load.tasks + 1,
+        Ordering::Less => false,
+    }
 }

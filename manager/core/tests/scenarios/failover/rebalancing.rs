@@ -4,8 +4,10 @@ use super::{Cluster, web};
 use common::NodeId;
 use common::container::{Access, BindMount, ContainerNetwork, Mount, MountSource};
 use common::load::NodeLoad;
+use common::network::ListeningPorts;
 use common::node::NodeSpec;
 use common::service::{ServiceSpec, TaskSpec};
+use common::task::{Observation, TaskState};
 use common::volume::VolumePolicy;
 use expect_test::expect;
 use manager_core::requests::{self, automation::Action};
@@ -34,9 +36,14 @@ fn bind_mount(access: Access) -> Mount {
     Mount { target: "/data".to_owned(), access, source }
 }
 
-fn read_from_home_node(task: &mut TaskSpec) {
+fn mount_docker_socket(task: &mut TaskSpec) {
+    let source = MountSource::Bind(BindMount::of_path("/var/run/docker.sock"));
+    task.container.mounts = vec![Mount { source, ..bind_mount(Access::ReadWrite) }];
+}
+
+fn read_with_policy(task: &mut TaskSpec, policy: VolumePolicy) {
     task.container.mounts = vec![bind_mount(Access::ReadOnly)];
-    task.volume_policies.insert("/srv".to_owned(), VolumePolicy::Preferred);
+    task.volume_policies.insert("/srv".to_owned(), policy);
 }
 
 #[test]
@@ -80,10 +87,12 @@ fn a_node_that_comes_and_goes_gets_no_tasks() {
 #[test]
 fn only_stateless_services_move() {
     type Case = (fn(&mut TaskSpec), [usize; 3]);
-    let cases: [Case; 6] = [
-        (|it| it.container.mounts = vec![bind_mount(Access::ReadOnly)], [1, 1, 1]),
+    let cases: [Case; 8] = [
+        (|it| it.container.mounts = vec![bind_mount(Access::ReadOnly)], [3, 0, 0]),
+        (|it| read_with_policy(it, VolumePolicy::None), [1, 1, 1]),
+        (mount_docker_socket, [1, 1, 1]),
         (|it| it.container.mounts = vec![bind_mount(Access::ReadWrite)], [3, 0, 0]),
-        (read_from_home_node, [3, 0, 0]),
+        (|it| read_with_policy(it, VolumePolicy::Preferred), [3, 0, 0]),
         (|it| it.at_most_one = true, [3, 0, 0]),
         (|it| it.container.network = ContainerNetwork::Host, [3, 0, 0]),
         (|it| it.constraints = vec!["node.hostname!=rasp2".parse().expect("valid")], [2, 0, 1]),
@@ -138,8 +147,9 @@ fn a_request_is_finished_by_the_next_leader_even_if_rebalancing_is_off() {
     "#]]
     .assert_debug_eq(&cluster.problems("unbalanced"));
 
-    let moves = status::planned_moves(cluster.view(), cluster.service("web")).expect("it runs");
-    let moves = moves.iter().map(|it| format!("{} {} {}\n", it.task, it.from, it.to));
+    let moves = status::planned_moves(cluster.view(), &[cluster.service("web")]);
+    let moves =
+        moves.values().flatten().flatten().map(|it| format!("{} {} {}\n", it.task, it.from, it.to));
     expect![[r#"
         web.6 rasp1 rasp3
         web.5 rasp1 rasp2
@@ -199,4 +209,45 @@ fn an_update_cancels_a_move_and_no_other_one_begins() {
         assert_eq!(service.automation.task_move, None);
         service.update.as_ref().is_some_and(|it| !it.state.is_under_way())
     });
+}
+
+#[test]
+fn single_replicas_move_only_on_request() {
+    let names = ["a", "b", "c", "d", "e", "f"];
+    let mut cluster = Cluster::new(1, 0);
+    for name in names {
+        cluster.deploy(ServiceSpec { name: name.parse().expect("a name"), ..web(1) });
+    }
+    cluster.join();
+    cluster.join();
+    cluster.run(100_000);
+    assert_eq!(cluster.created, []);
+
+    let planned = status::planned_moves(cluster.view(), &names.map(|it| &**cluster.service(it)));
+    assert_eq!(planned.values().flatten().flatten().count(), 4);
+
+    let request = |name| requests::automation::act(&cluster.state, name, Action::Rebalance);
+    let requests = names.map(|it| request(it).expect("the service exists"));
+    cluster.request(requests.to_vec());
+    cluster.run(100_000);
+
+    let tasks_on = |node: usize| names.iter().map(|it| cluster.spread(it)[node]).sum::<usize>();
+    assert_eq!([0, 1, 2].map(tasks_on), [2, 2, 2]);
+    assert_eq!(cluster.created.len(), 4);
+}
+
+#[test]
+fn a_service_that_listens_late_is_not_moved() {
+    let mut cluster = lopsided(web(3));
+    let task = cluster.running("web").next().expect("it runs").id;
+
+    let observed = Observation {
+        message: "port 80 was not open 5 s after the start".to_owned(),
+        listening_ports: Some(ListeningPorts::new([80].into())),
+        ..Observation::of(TaskState::Running)
+    };
+    cluster.report(task, observed);
+    cluster.run(100_000);
+
+    assert_eq!(cluster.spread("web"), [3, 0, 0]);
 }

@@ -6,6 +6,7 @@ use crate::machine::Membership;
 use crate::world::World;
 use common::NodeId;
 use common::automation::TaskMove;
+use common::network::EndpointMode;
 use common::node::{Availability, DownReason, Node, NodeState};
 use common::resources::Resources;
 use common::service::{Mode, Service, ServicePhase};
@@ -100,6 +101,7 @@ fn is_stateless(service: &Service) -> bool {
     matches!(service.spec.mode, Mode::Replicated { .. })
         && !bootstrap::has_data(&service.spec.task)
         && !service.spec.task.at_most_one
+        && service.spec.endpoint == EndpointMode::VirtualIp
 }
 
 /// Tasks that fit on any node, but stay on one that has been down for long.
