@@ -134,9 +134,12 @@ impl Build {
     }
 
     async fn base_image(&self, given: ImageRef, builder: &Builder) -> v1::BaseImage {
-        let (image, platform) = (given.clone(), builder.platform.clone());
+        let image = given.clone();
+        let chosen = builder.clone();
+        let tags = self.options.tags.iter().filter_map(|it| it.parse().ok());
+        let tags: Vec<ImageRef> = tags.collect();
         let newest = self.leader.query(move |leader| {
-            image_versions::base_image(leader.state(), leader.reported(), &image, &platform)
+            image_versions::base_image(leader.state(), leader.reported(), &image, &chosen, &tags)
         });
         let image = match newest.await {
             _ if self.options.pull || given.digest().is_some() => given,

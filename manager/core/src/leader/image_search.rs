@@ -99,7 +99,7 @@ impl Leader {
 
         // A copy can be checked against a version, but not against the digest of a registry. Any
         // worker can give that digest to another image, and wait for the next automatic update.
-        if self.is_from_automatic_update(image) && !image.is_build_for_several_platforms() {
+        if self.has_automatic_updates(image) && !image.is_build_for_several_platforms() {
             sources.retain(|(source, it)| {
                 source.spec.role == Role::Manager || image.digest() == Some(it.version.as_str())
             });
@@ -107,8 +107,8 @@ impl Leader {
         sources
     }
 
-    fn is_from_automatic_update(&self, image: &ImageRef) -> bool {
-        let mut updated = self.state().active_services().filter(|it| it.is_updated_automatically());
+    fn has_automatic_updates(&self, image: &ImageRef) -> bool {
+        let mut updated = self.state().active_services().filter(|it| it.spec.auto_update.is_some());
         updated.any(|it| it.spec.task.container.image.full() == image.full())
     }
 

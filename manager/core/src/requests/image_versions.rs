@@ -1,6 +1,7 @@
 //! Decides which version of its image a service gets. A tag can move to a newer version, so the
 //! spec contains the digest of one version: `redis:7@sha256:…`.
 
+use crate::leader::builders::Builder;
 use crate::planner::reported_state::ReportedState;
 use crate::state::State;
 use crate::state::automation::AutomationChange;
@@ -8,7 +9,7 @@ use crate::state::change::Change;
 use common::NodeId;
 use common::container::{ContainerSpec, ImageShare, PullPolicy};
 use common::image::{ImageRef, NodeImage, ResolveImage};
-use common::node::{Availability, Role};
+use common::node::{Availability, Node, Role};
 use common::platform::Platform;
 use common::service::{Service, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
@@ -109,7 +110,7 @@ pub fn find(
     if keeps_current || resolve == ResolveImage::Never || image.repository_and_tag().is_none() {
         return version(current.unwrap_or(image), Origin::Fixed);
     }
-    let candidates = Candidates::of(state, reported, container, service);
+    let candidates = Candidates::of(state, reported, container, service, |_| true);
     let newest = candidates.all.last();
     let origin = match container.missing_image_source() {
         None | Some(ImageShare::Only) => Origin::Fixed,
@@ -172,10 +173,23 @@ pub fn find_for_automatic_update(
         return version(current, Origin::Fixed);
     }
 
-    // A registry may have an image of another author under the name of a local build.
-    let copies = reported.image_sources(state.nodes().map(|it| &**it), current);
-    let copies = Candidates { tag, all: copies.map(|(_, image)| image).collect() };
-    version(current, copies.origin())
+    // A registry may have an image of another author under the name of a local build. Only a
+    // manager or the registry itself can tell that the current version is not such a build.
+    let is_witness = |it: &&Node| it.spec.role == Role::Manager || current.digest().is_none();
+    let witnesses = state.nodes().map(|it| &**it).filter(is_witness);
+    let all: Vec<&NodeImage> =
+        reported.image_sources(witnesses, current).map(|(_, image)| image).collect();
+    if all.is_empty() && current.digest().is_some() {
+        return version(current, Origin::Unconfirmed(current.clone()));
+    }
+    version(current, Candidates { tag, all }.origin())
+}
+
+/// Whether the next automatic update of a service takes a build with one of these tags.
+pub fn is_taken_automatically(state: &State, tags: &[ImageRef]) -> bool {
+    let services = state.active_services().filter(|it| it.spec.auto_update.is_some());
+    let mut followed = services.filter_map(|it| it.spec.task.container.image.without_digest());
+    followed.any(|it| tags.iter().any(|tag| tag.full() == it.full()))
 }
 
 /// After a user has built or pushed images with these tags on these nodes: the changes that give
@@ -205,16 +219,22 @@ pub fn record_builds(
     services.filter_map(|it| record(it)).collect()
 }
 
-/// The base image of a build, with its newest version on the nodes.
+/// The base image of a build, with its newest version on the nodes. For a build that an automatic
+/// update takes, the tags of other workers than the builder do not count.
 pub fn base_image(
     state: &State,
     reported: &ReportedState,
     image: &ImageRef,
-    platform: &Platform,
+    builder: &Builder,
+    tags: &[ImageRef],
 ) -> Option<ImageRef> {
-    let platform = Some(platform.clone());
+    let platform = Some(builder.platform.clone());
     let container = ContainerSpec { platform, ..ContainerSpec::of_image(image.clone()) };
-    Candidates::of(state, reported, &container, None).with_common_digest(None)
+
+    let trusts_all = !is_taken_automatically(state, tags);
+    let is_trusted =
+        |it: &Node| trusts_all || it.spec.role == Role::Manager || it.id == builder.node;
+    Candidates::of(state, reported, &container, None, is_trusted).with_common_digest(None)
 }
 
 /// Whether an earlier version of the service has used the image.
@@ -236,9 +256,11 @@ impl<'a> Candidates<'a> {
         reported: &'a ReportedState,
         container: &'a ContainerSpec,
         service: Option<&Service>,
+        is_trusted: impl Fn(&Node) -> bool,
     ) -> Candidates<'a> {
         let tag = &container.image;
         let sources = reported.image_sources(state.nodes().map(|it| &**it), tag);
+        let sources = sources.filter(|(node, _)| is_trusted(node));
         let mut all: Vec<&NodeImage> = sources.map(|(_, image)| image).collect();
         all.retain(|it| container.platform.as_ref().is_none_or(|own| own.runs(&it.platform)));
         all.retain(|it| !container.always_pulls() || it.is_in_registry());

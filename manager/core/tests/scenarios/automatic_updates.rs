@@ -6,10 +6,13 @@ use common::automation::{AutoUpdate, Follow};
 use common::image::{ImageRef, NodeImage, build_digest};
 use common::service::Service;
 use common::{IdGen, NodeId, Stamp};
+use manager_core::leader::builders::Builder;
 use manager_core::leader::{Hello, Input, Leader, SessionId};
 use manager_core::planner::reported_state::ReportedState;
 use manager_core::requests::create_service;
-use manager_core::requests::image_versions::{find_for_automatic_update, record_builds};
+use manager_core::requests::image_versions::{
+    base_image, find_for_automatic_update, record_builds,
+};
 use manager_core::state::State;
 use manager_core::state::automation::AutomationChange;
 use manager_core::state::change::Change;
@@ -145,7 +148,33 @@ fn a_digest_of_the_registry_is_not_copied_from_workers() {
         let wanted = update_to(&mut state, digest);
         assert_eq!(sources(state, &wanted, &reported), expected, "{digest}");
 
-        let deployed_by_user = running(digest);
-        assert_eq!(sources(deployed_by_user, &wanted, &reported), [WORKER, MANAGER], "{digest}");
+        assert_eq!(sources(nodes(), &wanted, &reported), [WORKER, MANAGER], "{digest}");
     }
+}
+
+#[test]
+fn neither_a_worker_nor_its_absence_makes_a_local_build_look_pulled() {
+    let state = running("sha256:01");
+    for on_worker in [vec![image("me/app:1 me/app@sha256:bad", "sha256:01", 1)], Vec::new()] {
+        let reported = reports(on_worker, Vec::new());
+        assert_eq!(next_digest(&state, &reported, Ok("sha256:d2")), "sha256:01");
+    }
+}
+
+#[test]
+fn a_build_for_automatic_updates_takes_no_base_image_from_another_worker() {
+    let state = running("sha256:01");
+    let planted = image("node:20", "sha256:66", 9);
+    let builder = Builder {
+        node: MANAGER,
+        node_name: "b".to_owned(),
+        platform: planted.platform.clone(),
+        is_emulated: false,
+    };
+    let reported = reports(vec![planted], Vec::new());
+    let base = "node:20".parse().expect("an image");
+
+    let other_tag = "me/other:1".parse().expect("an image");
+    assert!(base_image(&state, &reported, &base, &builder, &[other_tag]).is_some());
+    assert_eq!(base_image(&state, &reported, &base, &builder, &[tag()]), None);
 }
