@@ -46,6 +46,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+/// Also for the completions of a job. The planner keeps a list of all slots in memory.
+pub(crate) const REPLICAS_MAX: u32 = 100_000;
+
 /// A clone is a cheap snapshot: the tables hold `Arc`s, and large ones are shared as a whole.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct State {

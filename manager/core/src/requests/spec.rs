@@ -8,6 +8,7 @@ mod placeholders;
 
 use super::RequestError;
 use crate::requests::configs;
+use crate::state::REPLICAS_MAX;
 use common::automation::{Autoscale, Follow, RUNS_KEPT_MAX};
 use common::container::ContainerNetwork;
 use common::network::{Attachment, EndpointMode, Port, PortMode};
@@ -19,7 +20,6 @@ use std::collections::BTreeSet;
 
 /// The minimum of Docker Engine.
 const MEMORY_LIMIT_MIN: u64 = 6 << 20;
-const REPLICAS_MAX: u32 = 100_000;
 
 type Checked = Result<(), String>;
 

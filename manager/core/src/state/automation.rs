@@ -2,8 +2,8 @@
 //!
 //! Only a new image raises the service's version. So they do not conflict with users' updates.
 
-use super::State;
 use super::change::{Conflict, Event, Outcome};
+use super::{REPLICAS_MAX, State};
 use common::automation::{Automation, FailedMove, Gap, Overlap, Run, RunState, Schedule, TaskMove};
 use common::image::ImageRef;
 use common::service::{Mode, Service, ServiceSpec};
@@ -73,6 +73,7 @@ impl State {
             AutomationChange::Scale { from, to, wanted, .. } => {
                 let is_active = spec.autoscale.is_some() && !automation.is_scaling_held;
                 expect(is_active && spec.mode == Mode::Replicated { replicas: *from })?;
+                expect(*to <= REPLICAS_MAX)?;
                 expect(from != to || automation.replicas_wanted != *wanted)?;
                 spec.mode = Mode::Replicated { replicas: *to };
                 (automation.replicas_wanted, automation.scaled_at) = (*wanted, now.at);

@@ -1,10 +1,10 @@
 //! Applies changes to services: specs, the history of previous specs, and updates.
 
-use crate::state::State;
 use crate::state::automation;
 use crate::state::change::{Conflict, Event, Outcome};
 use crate::state::feature_level::FAILED_VERSIONS_LEVEL;
-use common::service::{PreviousVersion, Service, ServicePhase, ServiceSpec};
+use crate::state::{REPLICAS_MAX, State};
+use common::service::{Mode, PreviousVersion, Service, ServicePhase, ServiceSpec};
 use common::update::{Update, UpdateFailure, UpdateState};
 use common::{ServiceId, Stamp, Version};
 use std::collections::BTreeSet;
@@ -32,6 +32,15 @@ impl State {
     /// Attaches the spec to the ingress network if necessary. Fails if a config or network was
     /// removed after the request was checked.
     fn prepare_spec(&mut self, spec: &ServiceSpec) -> Result<ServiceSpec, Conflict> {
+        let count = match spec.mode {
+            Mode::Replicated { replicas } => replicas,
+            Mode::ReplicatedJob { completions, .. } => completions,
+            Mode::Global | Mode::GlobalJob => 0,
+        };
+        if count > REPLICAS_MAX {
+            return Err(Conflict::Other(format!("{count} replicas are too many")));
+        }
+
         let spec = self.with_ingress(spec)?;
         self.check_config_refs(&spec)?;
         self.check_networks(&spec)?;
