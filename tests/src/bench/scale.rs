@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 use tonic::transport::Channel;
 
 const REPLICAS_MAX: u32 = 1_000;
+/// Failures that are closer together look like one network outage, whose tasks wait for a minute.
+const BETWEEN_FAILURES: Duration = Duration::from_secs(15);
 const SAMPLED_SERVICES: u32 = 10;
 const JOINS_AT_ONCE: usize = 16;
 /// After this time, real agents report a silent peer even without their probes.
@@ -66,6 +68,7 @@ impl Bench<'_> {
         self.add("Leader's process killed: until all have a session", Unit::Seconds, seconds);
         self.end("Leader's process killed", start, 2).await?;
 
+        tokio::time::sleep(BETWEEN_FAILURES).await;
         let ring: Vec<u64> = nodes.values().map(|it| it.id).collect();
         let start = self.begin();
         let lost = self.agents.split_off(self.agents.len() * 9 / 10);
