@@ -22,6 +22,7 @@ pub use host::{Daemon, Engine, Host};
 pub use nix::sys::signal::Signal;
 pub use sweep::sweep_orphans;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -223,6 +224,11 @@ impl Lab {
 
 impl Drop for Lab {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            // A second panic must not prevent the cleanup.
+            drop(catch_unwind(AssertUnwindSafe(|| report::print_events(self))));
+        }
+
         for host in &self.hosts {
             host.power_off();
         }

@@ -6,6 +6,7 @@ use super::power::tail;
 
 const DAEMON_LINES: usize = 60;
 const ENGINE_LINES: usize = 8;
+const EVENT_LINES: usize = 40;
 /// Short, because daemons without a leader answer slowly.
 const ANSWER_SECONDS: &str = "5";
 
@@ -25,6 +26,16 @@ pub(super) fn print(lab: &Lab) {
             view(host);
         }
     }
+}
+
+/// The cause of a failed assertion is often an earlier event, such as a node that was down.
+pub(super) fn print_events(lab: &Lab) {
+    let Some(host) = lab.hosts().find(|it| it.is_on() && it.daemon_runs()) else { return };
+
+    let events = output(host, &["events"]);
+    let events: Vec<&str> = events.lines().collect();
+    let last = &events[events.len().saturating_sub(EVENT_LINES)..];
+    section(&format!("{}: skep events", host.name()), &last.join("\n"));
 }
 
 /// Prints the cluster's state according to this host. Hosts may disagree, which is often the bug.
