@@ -147,6 +147,11 @@ fn listening_ports(sockets: &str) -> ListeningPorts {
     ListeningPorts::new(reachable.map(|(_, port)| port).collect())
 }
 
+/// For a line of `/proc/net/tcp`.
+pub fn is_listener(line: &str) -> bool {
+    listener(line).is_some()
+}
+
 /// Whether a listening socket has a loopback address, and its port. Addresses consist of 32-bit
 /// numbers in the machine's byte order.
 fn listener(line: &str) -> Option<(bool, u16)> {

@@ -3,12 +3,17 @@
 
 use super::{Docker, health_checks};
 use agent_core::container::ContainerId;
-use agent_core::readiness::{ExpectedPorts, next_look_in, ports_to_report};
+use agent_core::readiness::{ExpectedPorts, is_listener, next_look_in, ports_to_report};
 use common::network::ListeningPorts;
+use runtime::threads::run_blocking;
+use std::fs::File;
+use std::io::{BufRead, BufReader, Read};
 use std::time::Duration;
 use tokio::time::Instant;
 
 const CHECK_EVERY: Duration = Duration::from_millis(50);
+/// A few rows of the table of sockets.
+const READ_BYTES: usize = 1_024;
 
 impl Docker {
     /// Returns a remark if the container does not listen in time.
@@ -27,7 +32,7 @@ impl Docker {
 
         let started = Instant::now();
         loop {
-            let sockets = read_sockets(process).unwrap_or_default();
+            let sockets = read_listeners(process).unwrap_or_default();
             let remark = expected.check(&sockets, started.elapsed())?;
             if started.elapsed() >= expected.limit() {
                 return Some(remark);
@@ -48,7 +53,7 @@ impl Docker {
 
         let started = Instant::now();
         loop {
-            let found = ports_to_report(&read_sockets(process)?, started.elapsed());
+            let found = ports_to_report(&read_listeners(process)?, started.elapsed());
             if found.is_some() && found.as_ref() != known {
                 return found;
             }
@@ -58,8 +63,35 @@ impl Docker {
 }
 
 /// `None`: the process has ended.
-fn read_sockets(process: i64) -> Option<String> {
-    let read = |file| std::fs::read_to_string(format!("/proc/{process}/net/{file}"));
-    // The kernel may have no IPv6.
-    Some(read("tcp").ok()? + &read("tcp6").unwrap_or_default())
+fn read_listeners(process: i64) -> Option<String> {
+    let read = |name| File::open(format!("/proc/{process}/net/{name}")).map(listeners);
+
+    // The kernel may search its table of all connections, and heartbeats must not wait for that.
+    run_blocking(|| {
+        // The kernel may have no IPv6.
+        Some(read("tcp").ok()? + &read("tcp6").unwrap_or_default())
+    })
+}
+
+/// The kernel lists listening sockets first. The rest of the table can take seconds to read if the
+/// container has many connections.
+fn listeners(table: impl Read) -> String {
+    let rows = BufReader::with_capacity(READ_BYTES, table).lines().skip(1).map_while(Result::ok);
+    rows.take_while(|it| is_listener(it)).map(|it| it + "\n").collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_connections_of_a_busy_container_are_not_read() {
+        let listener = "0: 00000000:0050 00000000:0000 0A\n";
+        let connections = "1: 0200C00A:0050 0300C00A:9C40 06\n".repeat(10_000);
+        let table = format!("sl local_address rem_address st\n{listener}{connections}");
+
+        let mut unread = table.as_bytes();
+        assert_eq!(listeners(&mut unread), listener);
+        assert!(table.len() - unread.len() <= READ_BYTES);
+    }
 }
