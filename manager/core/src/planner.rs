@@ -225,6 +225,7 @@ impl Planner {
         for node in std::mem::take(&mut self.volumes_due) {
             volumes::record_reported_volumes(&mut draft, node);
         }
+        volumes::inspect_paths_of_former_members(&mut draft);
         let mut waiting = scheduler::place(&mut draft, &replacements);
         self.homes_changed = draft.has_new_homes();
         let inspected = draft.take_inspected();

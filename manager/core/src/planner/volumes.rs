@@ -5,9 +5,13 @@ use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{self, Tie};
 use common::node::Node;
 use common::task::Task;
-use common::volume::{PathState, Volume, VolumeHolderPhase, VolumeKind, VolumeName};
+use common::volume::{NodeIdentity, PathState, Volume, VolumeHolderPhase, VolumeKind, VolumeName};
 use common::{NodeId, TaskId};
 use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// For how long after it has joined a node looks for the directories of an earlier membership.
+const RECOGNITION_LIMIT: Duration = Duration::from_secs(600);
 
 /// Records the volumes that the node's tasks have created, those that it has removed, and those
 /// that it had in an earlier membership.
@@ -40,6 +44,24 @@ pub(crate) fn record_reported_volumes(draft: &mut Draft<'_>, node: NodeId) {
 
     for change in changes {
         draft.push(Change::Volume(change));
+    }
+}
+
+/// Asks for the paths that can prove an earlier membership. If their stack was removed, no task
+/// waits for them, and nodes report only named volumes by themselves.
+pub(crate) fn inspect_paths_of_former_members(draft: &mut Draft<'_>) {
+    let state = draft.state;
+
+    for volume in state.volumes().filter(|it| it.name.kind() != VolumeKind::Named) {
+        for former in volume.holders.keys().filter_map(|it| state.former_member(volume, *it)) {
+            let successors = state.nodes().filter(|it| may_be_same_machine(&former, it));
+            let until = successors.map(|it| it.created.at + RECOGNITION_LIMIT).max();
+
+            if let Some(until) = until.filter(|it| *it > draft.now.at) {
+                draft.inspect(&volume.name);
+                draft.wake_at(until);
+            }
+        }
     }
 }
 
@@ -89,10 +111,14 @@ fn earlier_membership(draft: &Draft<'_>, node: &Node) -> Option<NodeId> {
 
         for holder in volume.holders.keys() {
             let Some(former) = draft.state.former_member(volume, *holder) else { continue };
-            if former.hostname == node.description.hostname && former.left_at <= node.created.at {
+            if may_be_same_machine(&former, node) {
                 fitting.insert(*holder);
             }
         }
     }
     fitting.pop_first().filter(|_| fitting.is_empty())
+}
+
+fn may_be_same_machine(former: &NodeIdentity, node: &Node) -> bool {
+    former.hostname == node.description.hostname && former.left_at <= node.created.at
 }

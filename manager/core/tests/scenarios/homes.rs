@@ -385,6 +385,7 @@ fn a_machine_that_joins_again_gets_its_data_recognized() {
             /srv/db: home on a, removed
             --
             db.1 waits: no suitable node: 3 not the home of bind mount /srv/db (it is on a removed node, a)
+            next plan in 599999 ms
             --
             a-2 has returned
             db.1 on a-2 placed
@@ -802,6 +803,44 @@ fn lost_data_is_not_silently_replaced_by_a_stray_copy() {
             --
             --
             a has another copy of data, which tasks would start with: use it with `skep volume update --home a data`, or first remove it with `skep volume rm --node a data`
+        "#]],
+    );
+}
+
+#[test]
+fn a_node_that_joins_again_is_recognized_after_its_stack_was_removed() {
+    check(
+        "node a
+         node b
+         service db replicas=1 volume=/srv/db
+         settle
+         remove db
+         settle
+         down a
+         remove-node a
+         node a-2 hostname=a
+         plan
+         files a-2 /srv/db
+         plan
+         asks service db replicas=1 volume=/srv/db
+         copies",
+        expect![[r#"
+            db.1 new
+            db.1 on a placed
+            --
+            --
+            db.1 on a remove
+            --
+            db.1 removed
+            service db dropped
+            --
+            next plan in 600000 ms
+            --
+            a-2 has returned
+            --
+            asks nothing
+            --
+            /srv/db: home on a-2
         "#]],
     );
 }
