@@ -173,7 +173,14 @@ fn check_reports(lab: &Lab) {
 
 /// Whether the command was acknowledged. It may take effect even if not.
 fn run(host: &Host, line: &str) -> bool {
-    let is_acknowledged = host.is_on() && host.shell(&format!("timeout 8 {line}")).is_ok();
-    eprintln!("  {}: {line}{}", host.name(), if is_acknowledged { "" } else { " (failed)" });
-    is_acknowledged
+    if !host.is_on() {
+        return false;
+    }
+
+    let output = host.shell(&format!("timeout 8 {line}"));
+    match output.is_ok() {
+        true => eprintln!("  {}: {line}", host.name()),
+        false => eprintln!("  {}: {line} (failed) {}", host.name(), output.stderr.trim()),
+    }
+    output.is_ok()
 }
