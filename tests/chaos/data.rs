@@ -19,6 +19,8 @@ const AUTOSCALED: &str = "data_elastic";
 
 const MORE: &str = r#"
 services:
+  # Longer than a deployment and the start of a container, even on a busy machine.
+  named: {stop_grace_period: 8s}
   bank:
     image: box:1
     entrypoint: [/busybox, sh, /bank.sh]
@@ -112,6 +114,11 @@ impl Data {
             }
             2 => "skep service scale -d --yes data_named=2 data_absolute=2 data_slots=1".to_owned(),
             3 => format!("skep stack rm -d {STACK}"),
+            4 => {
+                // The previous tasks still write, because they ignore SIGTERM.
+                run(host, &format!("skep stack rm -d {STACK}"));
+                self.deployment()
+            }
             _ => return,
         };
         self.needs_deployment = true;
