@@ -215,6 +215,23 @@ async fn mounts_environment_and_output() {
 }
 
 #[tokio::test]
+async fn a_kept_anonymous_volume_is_removed_after_a_user_has_removed_the_last_container() {
+    let engine = TestEngine::open().await;
+    let source = MountSource::Volume(VolumeMount::default());
+    let mounts = vec![Mount { target: "/cache".to_owned(), access: Access::ReadWrite, source }];
+    let mut assignment = engine.assignment(ContainerSpec { mounts, ..engine.script("true") });
+    assignment.keeps_anonymous_volumes = true;
+
+    let attachments = NetworkAttachments::default();
+    let id = engine.docker.create(engine.owner, &assignment, &attachments).await.unwrap();
+    let volumes = engine.volumes_of(&id).await;
+
+    engine.remove_by_hand(&id).await;
+    assert_eq!(engine.docker.list(engine.owner).await, Ok(Vec::new()));
+    assert!(!engine.volume_exists(&volumes[0]).await);
+}
+
+#[tokio::test]
 async fn logs_are_followed_until_the_exit() {
     let engine = TestEngine::open().await;
     for tty in [false, true] {

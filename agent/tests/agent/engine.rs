@@ -173,6 +173,12 @@ impl TestEngine {
         volumes.map(|it| it["Name"].as_str().unwrap().to_owned()).collect()
     }
 
+    /// Like `docker rm --volumes`.
+    pub(crate) async fn remove_by_hand(&self, id: &ContainerId) {
+        let (status, _) = self.send("DELETE", &format!("/containers/{}?v=1", id.0), &[]).await;
+        assert_eq!(status, 204);
+    }
+
     pub(crate) async fn volume_exists(&self, name: &str) -> bool {
         let (status, _) = self.send("GET", &format!("/volumes/{name}"), &[]).await;
         status == 200

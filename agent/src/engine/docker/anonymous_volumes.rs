@@ -59,10 +59,14 @@ fn name(assignment: &Assignment, target: &str) -> String {
 }
 
 impl Docker {
-    pub(super) async fn remove_unused_anonymous_volumes(
-        &self,
-        client: &bollard::Docker,
-    ) -> EngineResult {
+    /// After an error, the removal of the next container tries again.
+    pub(super) async fn remove_unused_anonymous_volumes(&self, client: &bollard::Docker) {
+        if let Err(error) = self.remove_dangling(client).await {
+            tracing::debug!(%error, "cannot remove an anonymous volume");
+        }
+    }
+
+    async fn remove_dangling(&self, client: &bollard::Docker) -> EngineResult {
         // Docker would ask other drivers one by one, and one that hangs would block the list.
         let filters = HashMap::from([
             ("driver", vec!["local"]),

@@ -43,7 +43,7 @@ pub(crate) use files::VOLUME_PATH;
 pub(crate) use inventory::FreeSpace;
 pub(crate) use processes::{Attached, Process};
 use std::collections::{BTreeSet, HashMap};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{path::Path, sync::Arc, time::Duration};
 use tokio::sync::{Mutex, mpsc};
 
@@ -68,6 +68,8 @@ pub struct Docker {
     data_root: Arc<Mutex<Option<std::path::PathBuf>>>,
     /// Whether containers of an earlier membership may exist.
     has_leftovers: Arc<AtomicBool>,
+    /// Whether a container may have been created since the last listing that found none.
+    had_containers: Arc<AtomicBool>,
 }
 
 impl Docker {
@@ -84,6 +86,7 @@ impl Docker {
             inspected_images,
             data_root: Arc::default(),
             has_leftovers: Arc::default(),
+            had_containers: Arc::new(true.into()),
         }
     }
 
@@ -239,6 +242,13 @@ impl ContainerEngine for Docker {
         let mut containers: Vec<ListedContainer> =
             list.iter().filter_map(convert::listed_container).collect();
         Box::pin(listing::add_details(&client, &mut containers)).await;
+
+        // If a user has removed the last container, no later removal finds its volumes.
+        if self.had_containers.swap(!containers.is_empty(), Ordering::Relaxed)
+            && containers.is_empty()
+        {
+            Box::pin(self.remove_unused_anonymous_volumes(&client)).await;
+        }
         Ok(containers)
     }
 
@@ -271,6 +281,8 @@ impl ContainerEngine for Docker {
         let image = image
             .map_err(|error| OperationFailure::EngineUnreachable { detail: error.to_string() })?
             .ok_or(OperationFailure::ImageMissing)?;
+
+        self.had_containers.store(true, Ordering::Relaxed);
         within_operation(Box::pin(async {
             let assignment = anonymous_volumes::name_volumes(&client, assignment, &image).await?;
             create::create(&client, owner, (&assignment, &image), attachments).await
@@ -340,10 +352,7 @@ impl ContainerEngine for Docker {
         })
         .await?;
 
-        // The removal of the next container tries again.
-        if let Err(error) = Box::pin(self.remove_unused_anonymous_volumes(&client)).await {
-            tracing::debug!(%error, "cannot remove an anonymous volume");
-        }
+        Box::pin(self.remove_unused_anonymous_volumes(&client)).await;
         Ok(())
     }
 
