@@ -47,8 +47,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=skep");
     let descriptors = protox::compile(FILES, ["."])?;
     let folder = std::env::var("OUT_DIR")?;
-    std::fs::write(Path::new(&folder).join("with_fields.rs"), with_fields(&descriptors))?;
-    tonic_prost_build::configure().btree_map(".").skip_debug(HIDDEN).compile_fds(descriptors)?;
+    std::fs::write(
+        Path::new(&folder).join("with_fields.rs"),
+        with_fields(&descriptors),
+    )?;
+    tonic_prost_build::configure()
+        .btree_map(".")
+        .skip_debug(HIDDEN)
+        .compile_fds(descriptors)?;
     Ok(())
 }
 
@@ -59,7 +65,12 @@ fn with_fields(descriptors: &FileDescriptorSet) -> String {
         let call = format!("$crate::convert::field::messages! {{ $($head)* {{ {fields} }} }}");
         format!("({name}, $($head:tt)*) => {{ {call} }};\n")
     };
-    let rules: String = descriptors.file.iter().flat_map(|it| &it.message_type).map(rule).collect();
+    let rules: String = descriptors
+        .file
+        .iter()
+        .flat_map(|it| &it.message_type)
+        .map(rule)
+        .collect();
     format!("macro_rules! with_fields {{\n{rules}}}\n")
 }
 

@@ -65,12 +65,20 @@ pub fn start<C: ContainerEngine>(
     credentials: Credentials,
 ) -> AgentHandle {
     let containers = Arc::new(containers);
-    let owner = Owner { node: config.node, cluster: config.cluster };
+    let owner = Owner {
+        node: config.node,
+        cluster: config.cluster,
+    };
     let run_dir = &config.run_dir;
     let (stops, received_stops) = mpsc::channel(1);
     let (disconnects, received_disconnects) = mpsc::channel(1);
-    let networks =
-        network::start(scope, containers.docker(), owner, run_dir, &config.unresponsive_peers);
+    let networks = network::start(
+        scope,
+        containers.docker(),
+        owner,
+        run_dir,
+        &config.unresponsive_peers,
+    );
     // A fake engine has no networks, so it needs no keys.
     let keys = containers.docker().map(|_| network::keys(run_dir));
     let foreign_ports = networks.foreign_ports.subscribe();
@@ -85,21 +93,43 @@ pub fn start<C: ContainerEngine>(
     );
     let (sampled, loads) = start_sampler(scope, containers.docker(), &credentials, &config.usage);
     let reports = (config.unresponsive_peers.subscribe(), loads);
-    let session =
-        session::start(scope, &config, &credentials, &engine, reports, received_disconnects);
+    let session = session::start(
+        scope,
+        &config,
+        &credentials,
+        &engine,
+        reports,
+        received_disconnects,
+    );
     let membership = watch::Sender::new(session::membership(&config, &credentials));
     let is_removed = watch::Sender::new(false);
     let members = membership.subscribe();
     let images = (containers.docker()).map(|it| {
-        images::start(scope, &config, (it, &networks), &credentials, members, own_images)
+        images::start(
+            scope,
+            &config,
+            (it, &networks),
+            &credentials,
+            members,
+            own_images,
+        )
     });
-    let access = containers.docker().map(|it| Access::start(scope, it, run_dir));
+    let access = containers
+        .docker()
+        .map(|it| Access::start(scope, it, run_dir));
     let extras = images.clone().zip(access.clone());
     let agent = Agent {
         worker: Worker::new(host::boot_mark(run_dir)),
         images,
         access,
-        executor: TaskExecutor::new(&containers, extras, networks.clone(), owner, &engine, run_dir),
+        executor: TaskExecutor::new(
+            &containers,
+            extras,
+            networks.clone(),
+            owner,
+            &engine,
+            run_dir,
+        ),
         outbox: Outbox::default(),
         membership,
         is_removed,
@@ -228,10 +258,14 @@ impl<C: ContainerEngine> Agent<C> {
                 self.decide(Input::Container(event));
             }
             EngineWatchEvent::Listed(seen) => {
-                let ended = seen.iter().filter(|it| it.phase.has_ended()).map(|it| it.task);
+                let ended = seen
+                    .iter()
+                    .filter(|it| it.phase.has_ended())
+                    .map(|it| it.task);
                 self.networks.tasks_ended(ended);
                 let running = seen.iter().filter(|it| it.phase.is_running());
-                self.networks.tasks_started(running.map(|it| (it.task, it.id.clone())).collect());
+                self.networks
+                    .tasks_started(running.map(|it| (it.task, it.id.clone())).collect());
                 self.networks.engine_listed();
                 self.decide(Input::Listed(seen));
                 self.mark_boot();
@@ -284,13 +318,15 @@ impl<C: ContainerEngine> Agent<C> {
         match action {
             Action::Begin { task, operation } => {
                 let node_name = self.membership.borrow().node_name.clone();
-                self.executor.begin(&self.worker, node_name, task, operation);
+                self.executor
+                    .begin(&self.worker, node_name, task, operation);
             }
             Action::Report(report) => self.outbox.push(report),
             Action::WaitForPort { task, id, ports } => {
                 let service = self.worker.assignment(task).map(|it| it.service);
                 let of_other_tasks = service.and_then(|it| self.networks.listening_ports(it));
-                self.executor.wait_for_port(task, id, ports, of_other_tasks.unwrap_or_default());
+                self.executor
+                    .wait_for_port(task, id, ports, of_other_tasks.unwrap_or_default());
             }
             Action::WatchPorts { task, id, known } => self.executor.watch_ports(task, id, known),
             Action::Probe(probe) => self.executor.probe(probe),
@@ -316,7 +352,9 @@ impl<C: ContainerEngine> Agent<C> {
             let has_changed = !running.eq(targets.running.iter().map(|(it, _)| it.task));
             if has_changed {
                 let running = self.worker.running();
-                targets.running = running.map(|(it, id)| (Arc::clone(it), id.clone())).collect();
+                targets.running = running
+                    .map(|(it, id)| (Arc::clone(it), id.clone()))
+                    .collect();
             }
             has_changed
         });
@@ -339,9 +377,17 @@ impl<C: ContainerEngine> Agent<C> {
     }
 
     fn container_of(&self, request: &v1::TaskRequest) -> Option<access::TaskContainer> {
-        let Some(v1::task_request::Target::Task(task)) = request.target else { return None };
+        let Some(v1::task_request::Target::Task(task)) = request.target else {
+            return None;
+        };
         let task = common::TaskId(task);
-        let addresses = self.worker.assignment(task)?.addresses.values().copied().collect();
+        let addresses = self
+            .worker
+            .assignment(task)?
+            .addresses
+            .values()
+            .copied()
+            .collect();
         Some((self.worker.container(task)?.clone(), addresses))
     }
 
@@ -360,7 +406,9 @@ impl<C: ContainerEngine> Agent<C> {
             },
             Some(Request::AccessTask(request)) => {
                 let request = Box::new((request.clone(), self.container_of(request)));
-                self.access.clone().map_or(Answer::Unsupported, |it| Answer::Access(it, request))
+                self.access
+                    .clone()
+                    .map_or(Answer::Unsupported, |it| Answer::Access(it, request))
             }
             Some(Request::Usage(request)) => Answer::Usage(self.usage.clone(), request.clone()),
             Some(Request::LoadHistory(service)) => {
@@ -368,7 +416,10 @@ impl<C: ContainerEngine> Agent<C> {
             }
             Some(Request::CreateVolume(request)) => {
                 let answer = |docker| Answer::CreateVolume(docker, Box::new(request.clone()));
-                self.containers.docker().cloned().map_or(Answer::Unsupported, answer)
+                self.containers
+                    .docker()
+                    .cloned()
+                    .map_or(Answer::Unsupported, answer)
             }
             Some(request) => self.images.clone().map_or(Answer::Unsupported, |images| {
                 Answer::Images(Box::new(images), Box::new(request.clone()))

@@ -55,7 +55,10 @@ impl EngineError {
     /// Whether the same request may succeed later.
     pub fn is_transient(&self) -> bool {
         use EngineError::{Absent, NotRunning, Unresponsive};
-        matches!(self, Absent { .. } | NotRunning { .. } | Unresponsive { .. })
+        matches!(
+            self,
+            Absent { .. } | NotRunning { .. } | Unresponsive { .. }
+        )
     }
 }
 
@@ -210,6 +213,8 @@ async fn within<T>(
     call: impl Future<Output = EngineResult<T>>,
 ) -> EngineResult<T> {
     tokio::time::timeout(limit, call).await.unwrap_or_else(|_| {
-        Err(EngineError::Unresponsive { detail: format!("no answer within {} s", limit.as_secs()) })
+        Err(EngineError::Unresponsive {
+            detail: format!("no answer within {} s", limit.as_secs()),
+        })
     })
 }

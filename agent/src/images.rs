@@ -74,7 +74,12 @@ pub(crate) fn start(
     };
     let listen = SocketAddr::new(any, ports::IMAGES);
     let bandwidth = Bandwidth::new(config.images.image_bandwidth);
-    let images = (docker.clone(), transfers.clone(), bandwidth, networks.clone());
+    let images = (
+        docker.clone(),
+        transfers.clone(),
+        bandwidth,
+        networks.clone(),
+    );
     sender::start(scope, listen, credentials.clone(), images);
     let images = Images {
         docker: docker.clone(),
@@ -88,7 +93,11 @@ pub(crate) fn start(
         arriving: Arc::default(),
         free_bytes_min: config.images.min_free_space,
     };
-    scope.spawn_until_cancelled("free space", OnFailure::Log, images.clone().keep_space_free());
+    scope.spawn_until_cancelled(
+        "free space",
+        OnFailure::Log,
+        images.clone().keep_space_free(),
+    );
     images
 }
 
@@ -124,14 +133,19 @@ impl Images {
     }
 
     async fn has(&self, image: &ImageRef, platform: Option<&Platform>) -> bool {
-        let Ok(Some((_, found))) = self.docker.find_image(image).await else { return false };
+        let Ok(Some((_, found))) = self.docker.find_image(image).await else {
+            return false;
+        };
         platform.is_none_or(|it| it.runs(&found.platform))
     }
 
     async fn arrival_lock(&self, image: &ImageRef) -> Arc<Mutex<()>> {
         let mut arriving = self.arriving.lock().await;
         arriving.retain(|_, it| it.strong_count() > 0);
-        let lock = arriving.get(image.full()).and_then(Weak::upgrade).unwrap_or_default();
+        let lock = arriving
+            .get(image.full())
+            .and_then(Weak::upgrade)
+            .unwrap_or_default();
         arriving.insert(image.full().to_owned(), Arc::downgrade(&lock));
         lock
     }
@@ -151,7 +165,11 @@ impl Images {
     fn own_peer(&self) -> v1::ImagePeer {
         let address = SocketAddr::new(self.membership.borrow().address.ip(), ports::IMAGES);
         let node = self.credentials.current().node.0;
-        v1::ImagePeer { node, address: address.to_string(), ..v1::ImagePeer::default() }
+        v1::ImagePeer {
+            node,
+            address: address.to_string(),
+            ..v1::ImagePeer::default()
+        }
     }
 
     async fn record_copy(&self, image: &ImageRef, is_foreign: impl Fn(&NodeImage) -> bool) {
@@ -189,15 +207,26 @@ impl Images {
         }
         // The stream is kept until the end of a pull: other nodes wait for it.
         let (location, _stream) = self.search(request).await.unzip();
-        let (is_puller, refusal) =
-            location.as_ref().map(|it| (it.pull, it.refusal.clone())).unwrap_or_default();
+        let (is_puller, refusal) = location
+            .as_ref()
+            .map(|it| (it.pull, it.refusal.clone()))
+            .unwrap_or_default();
         // The sources have the image only for older processors.
-        let prefers_pull = location.as_ref().is_some_and(|it| it.pull && !it.sources.is_empty());
-        if prefers_pull && self.pull(request, login.clone(), progress.clone()).await.is_ok() {
+        let prefers_pull = location
+            .as_ref()
+            .is_some_and(|it| it.pull && !it.sources.is_empty());
+        if prefers_pull
+            && self
+                .pull(request, login.clone(), progress.clone())
+                .await
+                .is_ok()
+        {
             return Ok(());
         }
         let failure = match location.map(|it| it.sources) {
-            None => OperationFailure::ImageCopyFailed { detail: "no manager responds".to_owned() },
+            None => OperationFailure::ImageCopyFailed {
+                detail: "no manager responds".to_owned(),
+            },
             Some(sources) if sources.is_empty() => {
                 no_such_image(&format!("{NOT_ON_ANY_NODE}, and {NEVER_PULLED}"))
             }
@@ -239,7 +268,11 @@ impl Images {
     /// Returns the answer for the manager.
     pub(crate) async fn list(&self) -> v1::frame::Of {
         self.own_images.request_report();
-        let listed = self.docker.inventory().await.map_err(|error| error.to_string());
+        let listed = self
+            .docker
+            .inventory()
+            .await
+            .map_err(|error| error.to_string());
         let listed = listed.map(|it| {
             let mut images: Vec<NodeImage> = it.into_values().collect();
             self.own_images.annotate(&mut images);
@@ -250,7 +283,10 @@ impl Images {
 
     /// Copies an image that no task on this node needs yet.
     pub(crate) async fn prefetch(&self, request: v1::FindImageRequest) -> Result<(), String> {
-        let image = request.reference.parse::<ImageRef>().map_err(|error| error.to_string())?;
+        let image = request
+            .reference
+            .parse::<ImageRef>()
+            .map_err(|error| error.to_string())?;
         let platform = request.platform.map(Platform::try_from).transpose();
         let platform = platform.map_err(|error| error.to_string())?;
         // Each copy checks the free space only for itself.
@@ -259,15 +295,25 @@ impl Images {
             return Ok(());
         }
         let (is_update, share) = (false, ImageShare::Only);
-        let request = ImageRequest { image, platform, is_update, share };
+        let request = ImageRequest {
+            image,
+            platform,
+            is_update,
+            share,
+        };
         // Without a task, no command shows the progress.
         let (progress, _) = mpsc::channel(1);
-        Box::pin(self.get(&request, None, progress)).await.map_err(|error| error.to_string())
+        Box::pin(self.get(&request, None, progress))
+            .await
+            .map_err(|error| error.to_string())
     }
 
     /// Other nodes wait for the pull. They need not ask the registry too.
     async fn report_refusal(&self, request: &ImageRequest, reason: &str) {
-        let refused = v1::FindImageRequest { refusal: reason.to_owned(), ..find_request(request) };
+        let refused = v1::FindImageRequest {
+            refusal: reason.to_owned(),
+            ..find_request(request)
+        };
         // If no manager responds, the other nodes ask the registry themselves.
         drop(self.find(&refused).await);
     }
@@ -302,10 +348,16 @@ fn find_request(request: &ImageRequest) -> v1::FindImageRequest {
 }
 
 fn no_such_image(detail: &str) -> OperationFailure {
-    OperationFailure::NoSuchImage { detail: detail.to_owned() }
+    OperationFailure::NoSuchImage {
+        detail: detail.to_owned(),
+    }
 }
 
 /// Without the layers from the first invalid digest on.
 fn parse_layers(image: &v1::StoredImage) -> Vec<Digest> {
-    image.layers.iter().map_while(|it| it.parse().ok()).collect()
+    image
+        .layers
+        .iter()
+        .map_while(|it| it.parse().ok())
+        .collect()
 }

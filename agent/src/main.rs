@@ -15,7 +15,12 @@ use std::{io::Write, net::SocketAddr, path::PathBuf, process::ExitCode};
 #[command(name = "skep-agent", version, max_term_width = 100)]
 struct Arguments {
     /// Socket of the daemon
-    #[arg(long, global = true, env = "SKEP_HOST", default_value = "/run/skep/skep.sock")]
+    #[arg(
+        long,
+        global = true,
+        env = "SKEP_HOST",
+        default_value = "/run/skep/skep.sock"
+    )]
     #[arg(value_name = "SOCKET")]
     host: String,
     #[command(subcommand)]
@@ -36,7 +41,12 @@ enum Command {
         #[arg(long, env = "SKEP_TOKEN", hide_env_values = true, value_parser = check_token)]
         token: String,
         /// Address at which other nodes reach this one, as IP or IP:PORT [default: detected]
-        #[arg(long, value_name = "ADDRESS", default_value = "", hide_default_value = true)]
+        #[arg(
+            long,
+            value_name = "ADDRESS",
+            default_value = "",
+            hide_default_value = true
+        )]
         advertise_addr: String,
         /// Name of the node [default: the host name]
         #[arg(long, default_value = "", hide_default_value = true)]
@@ -81,14 +91,23 @@ fn main() -> ExitCode {
 
 /// Rejects a malformed token as a usage error, before a manager is contacted.
 fn check_token(token: &str) -> Result<String, common::token::BadToken> {
-    token.parse::<common::token::JoinToken>().map(|_| token.to_owned())
+    token
+        .parse::<common::token::JoinToken>()
+        .map(|_| token.to_owned())
 }
 
 async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let socket = PathBuf::from(arguments.host.trim_start_matches("unix://"));
     match arguments.command {
         Command::Run(options) => {
-            let DaemonOptions { data_dir, run_dir, docker, images, metrics_addr, .. } = options;
+            let DaemonOptions {
+                data_dir,
+                run_dir,
+                docker,
+                images,
+                metrics_addr,
+                ..
+            } = options;
             runtime::telemetry::init(&options.log);
             let socket = options.socket.unwrap_or(socket);
             let environment = agent::node::daemon::environment(docker, run_dir.clone());
@@ -109,7 +128,12 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
             };
             agent::node::daemon::run(options, environment, &socket, NoManager, serve).await
         }
-        Command::Join { token, advertise_addr, name, manager } => {
+        Command::Join {
+            token,
+            advertise_addr,
+            name,
+            manager,
+        } => {
             let mut client = connect(&socket).await?;
             let request = v1::LocalJoinRequest {
                 token,
@@ -118,10 +142,23 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
                 name,
                 ..v1::LocalJoinRequest::default()
             };
-            let joined = client.join(request).await.map_err(request_error)?.into_inner();
-            print_line(&format!("This node joined the cluster as a worker named {}.", joined.name))
+            let joined = client
+                .join(request)
+                .await
+                .map_err(request_error)?
+                .into_inner();
+            print_line(&format!(
+                "This node joined the cluster as a worker named {}.",
+                joined.name
+            ))
         }
-        Command::Rejoin(RejoinOptions { token, replace_state, name, advertise_addr, manager }) => {
+        Command::Rejoin(RejoinOptions {
+            token,
+            replace_state,
+            name,
+            advertise_addr,
+            manager,
+        }) => {
             let request = v1::LocalJoinRequest {
                 token,
                 manager,
@@ -130,8 +167,15 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
                 replace_state,
                 ..Default::default()
             };
-            let joined = connect(&socket).await?.rejoin(request).await.map_err(request_error)?;
-            print_line(&format!("This node is reconnecting as {}.", joined.get_ref().name))
+            let joined = connect(&socket)
+                .await?
+                .rejoin(request)
+                .await
+                .map_err(request_error)?;
+            print_line(&format!(
+                "This node is reconnecting as {}.",
+                joined.get_ref().name
+            ))
         }
         Command::Leave { force } => {
             connect(&socket)

@@ -57,13 +57,19 @@ pub(crate) fn start(
     run_dir: &Path,
     unresponsive_peers: &UnresponsivePeers,
 ) -> Networks {
-    let Some(docker) = docker else { return Networks::connect(NetworkMap::default()).0 };
+    let Some(docker) = docker else {
+        return Networks::connect(NetworkMap::default()).0;
+    };
     let map_cache = NetworkMapCache::at(run_dir);
     let map = map_cache.load();
     let (networks, requests) = Networks::connect(map.clone());
     let peer_map = watch::Sender::new(Arc::new(map.clone()));
     let peers = peers::start(scope, owner.node, peers::PORT, peer_map.subscribe());
-    let view = LocalView { own: owner.node, map, ..LocalView::default() };
+    let view = LocalView {
+        own: owner.node,
+        map,
+        ..LocalView::default()
+    };
     let controller = NetworkController {
         map: networks.map.subscribe(),
         unresponsive_peers: unresponsive_peers.clone(),
@@ -182,7 +188,8 @@ impl NetworkController {
         match event {
             Event::MapChanged => {
                 self.apply_map();
-                self.schedule.request(Timer::SaveMap, Instant::now() + SAVE_AFTER);
+                self.schedule
+                    .request(Timer::SaveMap, Instant::now() + SAVE_AFTER);
             }
             Event::PeersChanged => self.apply_observations(),
             Event::TasksEnded => self.withdraw_ended(),
@@ -230,9 +237,16 @@ impl NetworkController {
     fn reserve_ports(&mut self) {
         if let Some(own) = self.view.map.peers.get(&self.view.own) {
             self.reserved_ports.update(&self.view.map, own.address);
-            self.view.foreign_ports.clone_from(&self.reserved_ports.foreign);
-            self.view.loopback_ports.clone_from(&self.reserved_ports.loopback);
-            send_if_new(&self.networks.foreign_ports, self.reserved_ports.foreign.clone());
+            self.view
+                .foreign_ports
+                .clone_from(&self.reserved_ports.foreign);
+            self.view
+                .loopback_ports
+                .clone_from(&self.reserved_ports.loopback);
+            send_if_new(
+                &self.networks.foreign_ports,
+                self.reserved_ports.foreign.clone(),
+            );
         }
     }
 
@@ -245,7 +259,8 @@ impl NetworkController {
     }
 
     fn withdraw_ended(&mut self) {
-        self.withdrawals.withdraw_ended(&self.ended.borrow_and_update(), &self.view);
+        self.withdrawals
+            .withdraw_ended(&self.ended.borrow_and_update(), &self.view);
         self.apply_observations();
     }
 
@@ -257,17 +272,21 @@ impl NetworkController {
             return self.peers.mark_applied(self.observed_version);
         }
         if !self.dns_server.start() {
-            self.schedule.request(Timer::Repair, Instant::now() + RETRY_AFTER);
+            self.schedule
+                .request(Timer::Repair, Instant::now() + RETRY_AFTER);
         }
         let affected = self.kernel.program(&self.view).await;
         if let Some(affected) = affected {
-            self.bridges.reject(self.kernel.error(), affected, &self.view);
-            self.schedule.request(Timer::Repair, Instant::now() + RETRY_AFTER);
+            self.bridges
+                .reject(self.kernel.error(), affected, &self.view);
+            self.schedule
+                .request(Timer::Repair, Instant::now() + RETRY_AFTER);
         }
         if affected != Some(AffectedNetworks::All) {
             self.bridges.mark_applied();
             self.peers.mark_applied(self.observed_version);
-            self.schedule.request(Timer::Inspect, Instant::now() + INSPECT_EVERY);
+            self.schedule
+                .request(Timer::Inspect, Instant::now() + INSPECT_EVERY);
             if let Some(at) = self.kernel.next_program_at() {
                 self.schedule.request(Timer::Conntrack, at);
             }
@@ -281,7 +300,8 @@ impl NetworkController {
         self.view.unavailable = unavailable;
         self.schedule.0.remove(&Timer::Availability);
         if let Some(next) = next {
-            self.schedule.request(Timer::Availability, Instant::now() + now.until(next));
+            self.schedule
+                .request(Timer::Availability, Instant::now() + now.until(next));
         }
     }
 

@@ -212,10 +212,16 @@ where
     }
 
     async fn start_manager(&mut self) {
-        let Some(member) = &mut self.member else { return };
+        let Some(member) = &mut self.member else {
+            return;
+        };
         member.start_manager_at = None;
         let before = member.credentials.current();
-        if let Err(reason) = self.managers.start(&member.record, &member.credentials).await {
+        if let Err(reason) = self
+            .managers
+            .start(&member.record, &member.credentials)
+            .await
+        {
             return self.on_manager_failed(reason).await;
         }
         self.manager_failures = 0;
@@ -230,9 +236,14 @@ where
     /// The agent continues. The cause may be temporary, such as a full disk.
     async fn on_manager_failed(&mut self, reason: String) {
         tracing::error!("the manager on this node has stopped; trying again: {reason}");
-        self.managers.set_role(NonManagerRole::FailedManager { reason });
+        self.managers
+            .set_role(NonManagerRole::FailedManager { reason });
         self.managers.stop(RaftLog::Keep).await;
-        let delay = backoff::doubled(MANAGER_RETRY_FIRST, MANAGER_RETRY_MAX, self.manager_failures);
+        let delay = backoff::doubled(
+            MANAGER_RETRY_FIRST,
+            MANAGER_RETRY_MAX,
+            self.manager_failures,
+        );
         self.manager_failures += 1;
         if let Some(member) = &mut self.member {
             member.start_manager_at = Some(Instant::now() + delay);
@@ -242,7 +253,9 @@ where
     fn start_agent(&mut self, record: MemberRecord, credentials: Credentials) {
         let identity = credentials.current();
         if identity.role == Role::Worker {
-            self.managers.set_role(NonManagerRole::Worker { managers: record.managers.clone() });
+            self.managers.set_role(NonManagerRole::Worker {
+                managers: record.managers.clone(),
+            });
         }
         let scope = self.scope.child("member");
         let config = AgentConfig {
@@ -271,7 +284,9 @@ where
     }
 
     async fn on_membership(&mut self, membership: Membership) {
-        let Some(member) = &mut self.member else { return };
+        let Some(member) = &mut self.member else {
+            return;
+        };
         let role = member.credentials.current().role;
         let before = member.record.clone();
         member.record.managers = membership.managers;
@@ -295,7 +310,9 @@ where
     }
 
     async fn check_renewal(&mut self) {
-        let Some(member) = &mut self.member else { return };
+        let Some(member) = &mut self.member else {
+            return;
+        };
         let identity = member.credentials.current();
         let due = runtime::identity::renewal_due(&identity.certificate_pem, identity.node.0);
         let is_due = due.is_ok_and(|due| due <= runtime::clock::wall());
@@ -308,9 +325,15 @@ where
 
     /// Renews the certificate. The new one contains the role that the cluster gives this node.
     async fn renew(&mut self) {
-        let Some(member) = &mut self.member else { return };
+        let Some(member) = &mut self.member else {
+            return;
+        };
         let before = member.credentials.current();
-        let Membership { first_serial, role: desired, .. } = *member.agent.membership.borrow();
+        let Membership {
+            first_serial,
+            role: desired,
+            ..
+        } = *member.agent.membership.borrow();
         let renewed = join::renew(&member.credentials, &member.record.managers, first_serial).await;
         // Its first use revokes the old certificate, so it must be on the disk before.
         let saved = renewed.and_then(|it| Ok(self.identities.save(&it).map(|()| it)?));
@@ -348,7 +371,10 @@ where
             }
             // It was demoted and promoted again. Its log may be from before a disaster recovery.
             (Role::Manager, Role::Manager) if desired == Role::Worker => {
-                if join::leave_raft(&member.credentials, &member.record.managers).await.is_ok() {
+                if join::leave_raft(&member.credentials, &member.record.managers)
+                    .await
+                    .is_ok()
+                {
                     self.managers.stop(RaftLog::Replace).await;
                     self.start_manager().await;
                 }
@@ -370,7 +396,10 @@ where
                 ShutdownReason::Restart => DisconnectReason::Restart,
                 ShutdownReason::MachineShutdown => DisconnectReason::ShutDown,
             };
-            member.agent.disconnect(disconnect_reason, DISCONNECT_LIMIT).await;
+            member
+                .agent
+                .disconnect(disconnect_reason, DISCONNECT_LIMIT)
+                .await;
             self.managers.hand_over().await;
             stop(&member.scope).await;
         }
@@ -389,8 +418,14 @@ enum Event {
 }
 
 async fn member_event(member: &mut Option<Member>) -> Event {
-    let Some(member) = member else { return std::future::pending().await };
-    let AgentHandle { membership, is_removed, .. } = &mut member.agent;
+    let Some(member) = member else {
+        return std::future::pending().await;
+    };
+    let AgentHandle {
+        membership,
+        is_removed,
+        ..
+    } = &mut member.agent;
     tokio::select! {
         Ok(()) = membership.changed() => {
             Event::Membership(membership.borrow_and_update().clone())

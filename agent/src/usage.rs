@@ -46,17 +46,27 @@ impl Usage {
 
     pub(crate) fn history(&self, service: ServiceId) -> v1::LoadHistory {
         let sampled = self.0.borrow();
-        v1::LoadHistory { loads: sampled.history.of(service).map(|it| (&it).into()).collect() }
+        v1::LoadHistory {
+            loads: sampled.history.of(service).map(|it| (&it).into()).collect(),
+        }
     }
 
     /// For `skep stats` and `top`, which want the figures of this moment.
     pub(crate) async fn measure(&self, request: v1::UsageRequest) -> v1::NodeUsage {
         let mut tasks = self.tasks();
         tasks.retain(|it| request.tasks.contains(&it.assignment.task.0));
-        let cpu = ScalingMetrics { cpu: true, ..ScalingMetrics::default() };
+        let cpu = ScalingMetrics {
+            cpu: true,
+            ..ScalingMetrics::default()
+        };
         let before: Vec<_> = tasks.iter().map(|it| it.cgroup.sample(cpu)).collect();
         let ticks = host::cpu_ticks();
-        tokio::time::sleep(if request.with_cpu { CPU_SAMPLE_MIN } else { Duration::ZERO }).await;
+        tokio::time::sleep(if request.with_cpu {
+            CPU_SAMPLE_MIN
+        } else {
+            Duration::ZERO
+        })
+        .await;
         let node = self.0.borrow().node;
         let tasks = tasks.iter().zip(before).map(|(task, before)| {
             let load = task.cgroup.sample(ScalingMetrics::ALL).load_since(&before);
@@ -74,12 +84,20 @@ impl Usage {
                 written_bytes,
                 processes: task.cgroup.processes().unwrap_or(0),
             };
-            v1::TaskUsage { task: task.assignment.task.0, usage: Some(usage), ..Default::default() }
+            v1::TaskUsage {
+                task: task.assignment.task.0,
+                usage: Some(usage),
+                ..Default::default()
+            }
         });
         let (memory_bytes, memory_limit_bytes) = machine::memory_bytes();
         let cpu_percent = machine::cpu_percent(ticks, host::cpu_ticks());
-        let usage =
-            v1::Usage { cpu_percent, memory_bytes, memory_limit_bytes, ..Default::default() };
+        let usage = v1::Usage {
+            cpu_percent,
+            memory_bytes,
+            memory_limit_bytes,
+            ..Default::default()
+        };
         v1::NodeUsage {
             usage: Some(usage),
             disk_bytes: node.disk_bytes,

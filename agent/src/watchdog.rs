@@ -37,7 +37,11 @@ impl WatchdogHandle {
     pub(crate) fn open(run_dir: &Path, node: NodeId, engine: Option<PathBuf>) -> WatchdogHandle {
         let register = Register::at(run_dir.join("fence").join(node.to_string()));
         let registered: BTreeSet<ContainerId> = register.entries().into_keys().collect();
-        let lease = if registered.is_empty() { BootTime::default() } else { register.deadline() };
+        let lease = if registered.is_empty() {
+            BootTime::default()
+        } else {
+            register.deadline()
+        };
         let lease = watch::Sender::new(Lease::ending(lease));
         let mut handle = WatchdogHandle {
             register,
@@ -80,13 +84,20 @@ impl WatchdogHandle {
     pub(crate) fn guard(&mut self, container: &ContainerId) -> LeaseGuard {
         self.registered.insert(container.clone());
         let watched = self.extend().and_then(|()| self.ensure_watchdog());
-        LeaseGuard { register: self.register.clone(), lease: self.lease.subscribe(), watched }
+        LeaseGuard {
+            register: self.register.clone(),
+            lease: self.lease.subscribe(),
+            watched,
+        }
     }
 
     /// Starts a watchdog unless one is running. Previous ones exit by themselves.
     fn ensure_watchdog(&mut self) -> io::Result<()> {
-        self.previous.retain_mut(|it| matches!(it.try_wait(), Ok(None)));
-        let Some(engine) = &self.engine else { return Ok(()) };
+        self.previous
+            .retain_mut(|it| matches!(it.try_wait(), Ok(None)));
+        let Some(engine) = &self.engine else {
+            return Ok(());
+        };
         if let Some(watchdog) = &mut self.watchdog {
             match watchdog.try_wait()? {
                 None => return Ok(()),
@@ -97,7 +108,10 @@ impl WatchdogHandle {
         }
         // Works even if an upgrade has replaced the executable file.
         let mut program = Command::new("/proc/self/exe");
-        program.arg(process::SUBCOMMAND).arg(self.register.folder()).arg(engine);
+        program
+            .arg(process::SUBCOMMAND)
+            .arg(self.register.folder())
+            .arg(engine);
         // The kernel closes this pipe when the agent exits. The watchdog waits for that.
         program.stdin(Stdio::piped()).stdout(Stdio::null());
         self.watchdog = Some(program.spawn()?);
@@ -127,7 +141,10 @@ impl WatchdogHandle {
 
     /// `None`: the container was started without a lease.
     pub(crate) fn state_of(&self, container: &ContainerId) -> Option<LeasedState> {
-        self.registered.contains(container).then(|| self.register.state_of(container)).flatten()
+        self.registered
+            .contains(container)
+            .then(|| self.register.state_of(container))
+            .flatten()
     }
 }
 
@@ -163,7 +180,8 @@ impl LeaseGuard {
         }
         let health = containers.start(id).await?;
         // Has no effect if the watchdog has killed the container in the meantime.
-        self.register.transition(id, LeasedState::Starting, LeasedState::Running);
+        self.register
+            .transition(id, LeasedState::Starting, LeasedState::Running);
         Ok(health)
     }
 }

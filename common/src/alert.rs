@@ -93,10 +93,14 @@ impl ProblemKind {
 impl Notification {
     /// `[firing] node-down rasp2`
     pub fn title(&self) -> String {
-        format!("[{}] {} {}", self.status, self.cause, self.subject).trim_end().to_owned()
+        format!("[{}] {} {}", self.status, self.cause, self.subject)
+            .trim_end()
+            .to_owned()
     }
 
     pub fn body(&self) -> String {
-        format!("{}\n{}", self.text, self.command).trim_end().to_owned()
+        format!("{}\n{}", self.text, self.command)
+            .trim_end()
+            .to_owned()
     }
 }

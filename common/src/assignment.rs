@@ -34,7 +34,8 @@ pub struct Assignment {
 
 impl Assignment {
     pub fn is_one_off(&self) -> bool {
-        self.service_labels.contains_key(crate::service::ONE_OFF_LABEL)
+        self.service_labels
+            .contains_key(crate::service::ONE_OFF_LABEL)
     }
 
     /// `SERVICE.SLOT`: the task's name in `skep service ps`.
@@ -53,7 +54,10 @@ pub enum AssignmentSet {
     /// All assignments. The node removes its other skep containers.
     Complete(Vec<Assignment>),
     /// Changes since the last message.
-    Changes { put: Vec<Assignment>, remove: Vec<TaskId> },
+    Changes {
+        put: Vec<Assignment>,
+        remove: Vec<TaskId>,
+    },
 }
 
 /// The tasks that a node has received. The leader and the agent each keep track of them.
@@ -79,7 +83,10 @@ impl AssignedTasks {
 
     /// The same on all processors, and in all versions of skep.
     pub fn digest(&self) -> u64 {
-        let words = self.0.iter().flat_map(|(task, desired)| [task.0, *desired as u64]);
+        let words = self
+            .0
+            .iter()
+            .flat_map(|(task, desired)| [task.0, *desired as u64]);
         words.fold(0, |digest, word| IdGen::from_seed(digest ^ word).next_u64())
     }
 }

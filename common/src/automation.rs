@@ -162,7 +162,13 @@ impl Default for Autoscale {
 impl Schedule {
     pub fn new(cron: Cron) -> Schedule {
         let (overlap, missed) = (Overlap::Skip, MissedRuns::Once);
-        Schedule { cron, zone: TimeZone::default(), overlap, missed, keep: RUNS_KEPT_DEFAULT }
+        Schedule {
+            cron,
+            zone: TimeZone::default(),
+            overlap,
+            missed,
+            keep: RUNS_KEPT_DEFAULT,
+        }
     }
 
     pub fn next(&self, after: WallTime) -> Option<WallTime> {
@@ -177,18 +183,24 @@ impl Automation {
 
     /// The run that has started last.
     pub fn current_run(&self) -> Option<&Run> {
-        self.runs.iter().filter(|it| it.started.is_some()).max_by_key(|it| it.number)
+        self.runs
+            .iter()
+            .filter(|it| it.started.is_some())
+            .max_by_key(|it| it.number)
     }
 
     /// The number of the run to which a task belongs.
     pub fn run_of(&self, created: Stamp) -> Option<u32> {
-        let earlier =
-            self.runs.iter().rfind(|run| run.started.is_some_and(|it| it.at < created.at));
+        let earlier = self
+            .runs
+            .iter()
+            .rfind(|run| run.started.is_some_and(|it| it.at < created.at));
         earlier.map(|it| it.number)
     }
 
     pub fn is_running(&self) -> bool {
-        self.current_run().is_some_and(|it| it.state == RunState::Running)
+        self.current_run()
+            .is_some_and(|it| it.state == RunState::Running)
     }
 }
 

@@ -11,14 +11,22 @@ pub fn rfc3339(time: WallTime) -> String {
     let seconds = i64::try_from(time.0 / 1000).unwrap_or(i64::MAX);
     let utc = UtcDateTime::from_unix_timestamp(seconds).unwrap_or(UtcDateTime::MAX);
     let (hour, minute, second) = utc.as_hms();
-    format!("{}T{hour:02}:{minute:02}:{second:02}.{:03}Z", utc.date(), time.0 % 1000)
+    format!(
+        "{}T{hour:02}:{minute:02}:{second:02}.{:03}Z",
+        utc.date(),
+        time.0 % 1000
+    )
 }
 
 /// Returns seconds since 1970. The time of day, its seconds and the zone are optional.
 pub fn parse_rfc3339(text: &str) -> Option<i64> {
-    let (date, time) = text.split_once(['T', 't', ' ']).map_or((text, None), |(d, t)| (d, Some(t)));
+    let (date, time) = text
+        .split_once(['T', 't', ' '])
+        .map_or((text, None), |(d, t)| (d, Some(t)));
     let midnight = UtcDateTime::new(parse_date(date)?, Time::MIDNIGHT).unix_timestamp();
-    let Some(time) = time else { return Some(midnight) };
+    let Some(time) = time else {
+        return Some(midnight);
+    };
     let zone_at = time.find(['Z', 'z', '+', '-']).unwrap_or(time.len());
     let (clock, zone) = time.split_at(zone_at);
     let offset = match zone {
@@ -68,7 +76,11 @@ mod tests {
         ];
         for (millis, text) in cases {
             assert_eq!(rfc3339(WallTime(millis)), text);
-            assert_eq!(parse_rfc3339(text), i64::try_from(millis / 1000).ok(), "{text}");
+            assert_eq!(
+                parse_rfc3339(text),
+                i64::try_from(millis / 1000).ok(),
+                "{text}"
+            );
         }
     }
 

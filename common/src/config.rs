@@ -128,7 +128,9 @@ impl Serialize for Blob {
 
 impl<'de> Deserialize<'de> for Blob {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Blob, D::Error> {
-        Ok(serde_bytes::ByteBuf::deserialize(deserializer)?.into_vec().into())
+        Ok(serde_bytes::ByteBuf::deserialize(deserializer)?
+            .into_vec()
+            .into())
     }
 }
 
@@ -164,7 +166,15 @@ pub const CONFIG_MODE_DEFAULT: u32 = 0o444;
 impl ConfigRef {
     pub fn of(id: ConfigId, kind: ConfigKind, name: Name) -> ConfigRef {
         let target = name.to_string();
-        ConfigRef { file: id, kind, name, target, uid: 0, gid: 0, mode: CONFIG_MODE_DEFAULT }
+        ConfigRef {
+            file: id,
+            kind,
+            name,
+            target,
+            uid: 0,
+            gid: 0,
+            mode: CONFIG_MODE_DEFAULT,
+        }
     }
 
     pub fn path(&self) -> String {
@@ -187,8 +197,14 @@ pub struct DeliveredConfig {
 
 impl From<&ConfigObject> for DeliveredConfig {
     fn from(config: &ConfigObject) -> DeliveredConfig {
-        let ConfigObject { id, name, content, .. } = config;
-        DeliveredConfig { file: *id, name: name.clone(), content: content.clone() }
+        let ConfigObject {
+            id, name, content, ..
+        } = config;
+        DeliveredConfig {
+            file: *id,
+            name: name.clone(),
+            content: content.clone(),
+        }
     }
 }
 

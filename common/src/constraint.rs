@@ -73,12 +73,18 @@ pub struct NodeAttributes<'a> {
 impl Constraint {
     pub fn of_node(node: NodeId) -> Constraint {
         let key = Key::Attribute(Attribute::Id);
-        Constraint { key, operator: Operator::Equal, value: node.to_string() }
+        Constraint {
+            key,
+            operator: Operator::Equal,
+            value: node.to_string(),
+        }
     }
 
     /// The name and value of the label that a node must have.
     pub fn required_label(&self) -> Option<(&str, &str)> {
-        let Key::NodeLabel(name) = &self.key else { return None };
+        let Key::NodeLabel(name) = &self.key else {
+            return None;
+        };
         (self.operator == Operator::Equal).then_some((name, &self.value))
     }
 
@@ -124,13 +130,23 @@ impl FromStr for Constraint {
         {
             return Err(BadConstraint::NotAnAddress(value));
         }
-        Ok(Constraint { key, operator, value })
+        Ok(Constraint {
+            key,
+            operator,
+            value,
+        })
     }
 }
 
 fn parse_key(key: &str) -> Option<Key> {
-    let label = |prefix| key.strip_prefix(prefix).filter(|it| !it.is_empty()).map(str::to_owned);
-    let attribute = Attribute::VALUES.iter().find(|(name, _)| name.eq_ignore_ascii_case(key));
+    let label = |prefix| {
+        key.strip_prefix(prefix)
+            .filter(|it| !it.is_empty())
+            .map(str::to_owned)
+    };
+    let attribute = Attribute::VALUES
+        .iter()
+        .find(|(name, _)| name.eq_ignore_ascii_case(key));
     attribute
         .map(|(_, it)| Key::Attribute(*it))
         .or_else(|| label("node.labels.").map(Key::NodeLabel))
@@ -166,7 +182,9 @@ mod tests {
             labels: &labels,
             engine_labels: &BTreeMap::new(),
         };
-        text.parse::<Constraint>().map(|it| it.matches(&node)).expect(text)
+        text.parse::<Constraint>()
+            .map(|it| it.matches(&node))
+            .expect(text)
     }
 
     #[test]
@@ -185,15 +203,26 @@ mod tests {
         ] {
             assert!(matches(text), "{text}");
         }
-        for text in ["node.labels.none==x", "node.role!=worker", "node.ip==10.99.0.0/16"] {
+        for text in [
+            "node.labels.none==x",
+            "node.role!=worker",
+            "node.ip==10.99.0.0/16",
+        ] {
             assert!(!matches(text), "{text}");
         }
     }
 
     #[test]
     fn printed_constraints_can_be_parsed() {
-        for text in ["node.labels.a.b==c=d", "node.id!=x", "engine.labels.gpu==yes"] {
-            assert_eq!(text.parse::<Constraint>().map(|it| it.to_string()), Ok(text.to_owned()));
+        for text in [
+            "node.labels.a.b==c=d",
+            "node.id!=x",
+            "engine.labels.gpu==yes",
+        ] {
+            assert_eq!(
+                text.parse::<Constraint>().map(|it| it.to_string()),
+                Ok(text.to_owned())
+            );
         }
         let here = Constraint::of_node(NodeId(1));
         assert_eq!(here.to_string().parse(), Ok(here));

@@ -64,10 +64,15 @@ impl Cron {
         let dates = std::iter::successors(Some(start.date()), |it| it.tomorrow().ok());
         let dates = dates.take(SEARCH_DAYS_MAX).filter(|it| self.has_date(*it));
         let times = dates.flat_map(|date| {
-            let hours = self.hours.iter().filter(move |it| date.at(*it, 59, 0, 0) > start);
+            let hours = self
+                .hours
+                .iter()
+                .filter(move |it| date.at(*it, 59, 0, 0) > start);
             hours.flat_map(move |hour| self.minutes.iter().map(move |it| date.at(hour, it, 0, 0)))
         });
-        let mut times = times.filter(|it| *it > start).filter_map(|it| first_instant(&zone, it));
+        let mut times = times
+            .filter(|it| *it > start)
+            .filter_map(|it| first_instant(&zone, it));
         let next = times.find(|it| *it > after)?;
         u64::try_from(next.as_millisecond()).ok().map(WallTime)
     }
@@ -75,14 +80,21 @@ impl Cron {
     fn has_date(&self, date: Date) -> bool {
         let day = self.days.has(date.day());
         let weekday = self.weekdays.has(date.weekday().to_sunday_zero_offset());
-        let is_day = if self.is_either_day { day || weekday } else { day && weekday };
+        let is_day = if self.is_either_day {
+            day || weekday
+        } else {
+            day && weekday
+        };
         self.months.has(date.month()) && is_day
     }
 }
 
 impl TimeZone {
     pub fn named(name: impl Into<String>) -> TimeZone {
-        TimeZone { name: name.into(), rule: String::new() }
+        TimeZone {
+            name: name.into(),
+            rule: String::new(),
+        }
     }
 
     pub fn is_valid(&self) -> bool {
@@ -115,7 +127,10 @@ fn timestamp(time: WallTime) -> Timestamp {
 fn first_instant(zone: &tz::TimeZone, time: DateTime) -> Option<Timestamp> {
     let minutes = std::iter::successors(Some(time), |it| it.checked_add(MINUTE).ok());
     let mut instants = minutes.map(|it| zone.to_ambiguous_timestamp(it));
-    instants.find(|it| !matches!(it.offset(), tz::AmbiguousOffset::Gap { .. }))?.earlier().ok()
+    instants
+        .find(|it| !matches!(it.offset(), tz::AmbiguousOffset::Gap { .. }))?
+        .earlier()
+        .ok()
 }
 
 impl Numbers {
@@ -130,7 +145,9 @@ impl Numbers {
     /// `*`, `5`, `1-5`, `*/15`, or a list of those. `names` stand for `min` and the next numbers.
     fn parse(field: &str, (min, max): (usize, usize), names: &str) -> Result<Numbers, String> {
         let number = |text: &str| {
-            let named = names.split_whitespace().position(|it| it.eq_ignore_ascii_case(text));
+            let named = names
+                .split_whitespace()
+                .position(|it| it.eq_ignore_ascii_case(text));
             let number = named.map(|it| it + min).or(text.parse().ok());
             let number = number.filter(|it| (min..=max).contains(it));
             number.ok_or_else(|| format!("`{text}` is not a number from {min} to {max}"))
@@ -147,18 +164,27 @@ impl Numbers {
                 None => (number(range)?, max),
             };
             // Sunday is both 0 and 7.
-            let last = if names == WEEKDAYS && last == 0 && first > 0 { 7 } else { last };
+            let last = if names == WEEKDAYS && last == 0 && first > 0 {
+                7
+            } else {
+                last
+            };
             if first > last {
                 return Err(format!("the range `{range}` ends before it begins"));
             }
-            bits = (first..=last).step_by(step).fold(bits, |bits, it| bits | 1 << it);
+            bits = (first..=last)
+                .step_by(step)
+                .fold(bits, |bits, it| bits | 1 << it);
         }
         Ok(Numbers(bits))
     }
 }
 
 fn parse(text: &str) -> Result<Cron, String> {
-    let shortcut = SHORTCUTS.iter().find(|(name, _)| *name == text).map_or(text, |(_, it)| it);
+    let shortcut = SHORTCUTS
+        .iter()
+        .find(|(name, _)| *name == text)
+        .map_or(text, |(_, it)| it);
     let fields = match text.split_once(':') {
         Some((hour, minute)) => vec![minute, hour, "*", "*", "*"],
         None => shortcut.split_whitespace().collect(),
@@ -177,14 +203,19 @@ fn parse(text: &str) -> Result<Cron, String> {
         is_either_day: !days.starts_with('*') && !weekdays.starts_with('*'),
     };
     let first = cron.next(&TimeZone::default(), WallTime(0));
-    first.map(|_| cron).ok_or_else(|| "no year has this date".to_owned())
+    first
+        .map(|_| cron)
+        .ok_or_else(|| "no year has this date".to_owned())
 }
 
 impl FromStr for Cron {
     type Err = BadCron;
 
     fn from_str(text: &str) -> Result<Cron, BadCron> {
-        parse(text.trim()).map_err(|reason| BadCron { given: text.to_owned(), reason })
+        parse(text.trim()).map_err(|reason| BadCron {
+            given: text.to_owned(),
+            reason,
+        })
     }
 }
 
@@ -208,8 +239,18 @@ mod tests {
         let cases = [
             ("0 3 * * *", "", "2026-03-01T03:00", "2026-03-02T03:00"),
             ("04:05", "", "2026-03-01T04:04:59", "2026-03-01T04:05"),
-            ("*/20 9-17 * * MON-fri", "", "2026-03-06T17:40", "2026-03-09T09:00"),
-            ("0 0 * * sat-sun", "", "2026-03-07T00:00", "2026-03-08T00:00"),
+            (
+                "*/20 9-17 * * MON-fri",
+                "",
+                "2026-03-06T17:40",
+                "2026-03-09T09:00",
+            ),
+            (
+                "0 0 * * sat-sun",
+                "",
+                "2026-03-07T00:00",
+                "2026-03-08T00:00",
+            ),
             ("0 0 13 * 5", "", "2026-03-01T00:00", "2026-03-06T00:00"),
             ("0 0 29 feb *", "", "2026-03-01T00:00", "2028-02-29T00:00"),
             ("@weekly", "", "2026-03-01T00:00", "2026-03-08T00:00"),
@@ -220,7 +261,10 @@ mod tests {
             ("30 2 * * *", BERLIN, "2026-10-25T01:10", "2026-10-26T01:30"),
         ];
         for (cron, rule, after, expected) in cases {
-            let zone = TimeZone { name: String::new(), rule: rule.to_owned() };
+            let zone = TimeZone {
+                name: String::new(),
+                rule: rule.to_owned(),
+            };
             let after = WallTime(parse_rfc3339(after).unwrap().cast_unsigned() * 1000);
             let next = cron.parse::<Cron>().unwrap().next(&zone, after).unwrap();
             assert_eq!(rfc3339(next), format!("{expected}:00.000Z"), "{cron}");
@@ -238,7 +282,13 @@ mod tests {
             ("0 0 30 2 *", "no year"),
         ];
         for (text, reason) in cases {
-            assert!(text.parse::<Cron>().unwrap_err().to_string().contains(reason), "{text}");
+            assert!(
+                text.parse::<Cron>()
+                    .unwrap_err()
+                    .to_string()
+                    .contains(reason),
+                "{text}"
+            );
         }
     }
 }

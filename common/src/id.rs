@@ -32,7 +32,10 @@ fn read_id(text: &str) -> Result<u64, NotAnId> {
     }
     let mut value: u64 = 0;
     for byte in text.bytes() {
-        let digit = ALPHABET.iter().position(|it| *it == byte).ok_or_else(wrong)?;
+        let digit = ALPHABET
+            .iter()
+            .position(|it| *it == byte)
+            .ok_or_else(wrong)?;
         // The first digit has only four bits: 13 × 5 = 65.
         if value >> 59 != 0 {
             return Err(wrong());
@@ -147,7 +150,11 @@ impl IdGen {
 
     /// A number below `bound`. The distribution is even enough for delays and choices.
     pub fn below(&mut self, bound: u64) -> u64 {
-        if bound == 0 { 0 } else { self.next_u64() % bound }
+        if bound == 0 {
+            0
+        } else {
+            self.next_u64() % bound
+        }
     }
 }
 
@@ -166,8 +173,14 @@ mod tests {
 
     #[test]
     fn invalid_ids_are_rejected() {
-        for text in ["", "0", "zzzzzzzzzzzzz", "00000000000O0", "00000000000000", "ééééééé"]
-        {
+        for text in [
+            "",
+            "0",
+            "zzzzzzzzzzzzz",
+            "00000000000O0",
+            "00000000000000",
+            "ééééééé",
+        ] {
             assert!(text.parse::<NodeId>().is_err(), "{text}");
         }
     }

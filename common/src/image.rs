@@ -78,8 +78,14 @@ impl ImageRef {
         let name = self.name();
         let (_, tag) = name.rsplit_once(':').filter(|_| has_tag(name))?;
         let (version, suffix) = tag.split_at(tag.find(['-', '_']).unwrap_or(tag.len()));
-        let [_, _, patch] = version.split('.').collect::<Vec<_>>()[..] else { return None };
-        Some((&name[..name.len() - suffix.len() - patch.len()], patch.parse().ok()?, suffix))
+        let [_, _, patch] = version.split('.').collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        Some((
+            &name[..name.len() - suffix.len() - patch.len()],
+            patch.parse().ok()?,
+            suffix,
+        ))
     }
 
     pub fn digest(&self) -> Option<&str> {
@@ -90,7 +96,9 @@ impl ImageRef {
     /// has no digest.
     pub fn digest_tag(&self) -> Option<ImageRef> {
         let (repository, digest) = self.full.split_once('@')?;
-        format!("{repository}:{}", digest.replace(':', "-")).parse().ok()
+        format!("{repository}:{}", digest.replace(':', "-"))
+            .parse()
+            .ok()
     }
 }
 
@@ -121,7 +129,9 @@ fn check(text: &str) -> Result<(), &'static str> {
     }
     let path = text.split(['@']).next().unwrap_or(text);
     let last = path.rsplit('/').next().unwrap_or(path);
-    let (name, tag) = last.split_once(':').map_or((last, None), |(name, tag)| (name, Some(tag)));
+    let (name, tag) = last
+        .split_once(':')
+        .map_or((last, None), |(name, tag)| (name, Some(tag)));
     if path.split('/').any(str::is_empty) || name.is_empty() {
         return Err("a part of its path is empty");
     }
@@ -131,7 +141,10 @@ fn check(text: &str) -> Result<(), &'static str> {
     if tag.is_some_and(str::is_empty) {
         return Err("the tag after the colon is missing");
     }
-    if text.split_once('@').is_some_and(|(_, digest)| !digest.contains(':')) {
+    if text
+        .split_once('@')
+        .is_some_and(|(_, digest)| !digest.contains(':'))
+    {
         return Err("a digest such as sha256:… is expected after `@`");
     }
     Ok(())
@@ -142,10 +155,15 @@ fn normalize(text: &str) -> String {
     if text.starts_with("sha256:") {
         return text.to_owned();
     }
-    let (path, digest) = text.split_once('@').map_or((text, None), |(p, d)| (p, Some(d)));
+    let (path, digest) = text
+        .split_once('@')
+        .map_or((text, None), |(p, d)| (p, Some(d)));
     let last_slash = path.rfind('/').map_or(0, |at| at + 1);
     let (name, tag) = match path[last_slash..].find(':') {
-        Some(colon) => (&path[..last_slash + colon], Some(&path[last_slash + colon + 1..])),
+        Some(colon) => (
+            &path[..last_slash + colon],
+            Some(&path[last_slash + colon + 1..]),
+        ),
         None => (path, None),
     };
     let name = match name.split_once('/') {
@@ -168,8 +186,14 @@ impl FromStr for ImageRef {
     type Err = BadImage;
     fn from_str(text: &str) -> Result<Self, BadImage> {
         match check(text) {
-            Ok(()) => Ok(Self { given: text.to_owned(), full: normalize(text) }),
-            Err(reason) => Err(BadImage { given: text.to_owned(), reason }),
+            Ok(()) => Ok(Self {
+                given: text.to_owned(),
+                full: normalize(text),
+            }),
+            Err(reason) => Err(BadImage {
+                given: text.to_owned(),
+                reason,
+            }),
         }
     }
 }
@@ -195,11 +219,17 @@ mod tests {
             ("me/app", "docker.io/me/app:latest"),
             ("localhost:5000/app:1", "localhost:5000/app:1"),
             ("ghcr.io/a/b@sha256:00ff", "ghcr.io/a/b@sha256:00ff"),
-            ("index.docker.io/library/redis", "docker.io/library/redis:latest"),
+            (
+                "index.docker.io/library/redis",
+                "docker.io/library/redis:latest",
+            ),
             ("a:1@sha256:00ff", "docker.io/library/a@sha256:00ff"),
         ];
         for (given, full) in cases {
-            assert_eq!(given.parse::<ImageRef>().map(|it| it.full), Ok(full.to_owned()));
+            assert_eq!(
+                given.parse::<ImageRef>().map(|it| it.full),
+                Ok(full.to_owned())
+            );
         }
     }
 
@@ -207,9 +237,17 @@ mod tests {
     fn a_tag_can_have_a_digest() {
         for (given, pinned, tagged) in [
             ("redis", "redis:latest@sha256:00ff", "redis:latest"),
-            ("localhost:5000/app:1", "localhost:5000/app:1@sha256:00ff", "localhost:5000/app:1"),
+            (
+                "localhost:5000/app:1",
+                "localhost:5000/app:1@sha256:00ff",
+                "localhost:5000/app:1",
+            ),
         ] {
-            let image = given.parse::<ImageRef>().unwrap().with_digest("sha256:00ff").unwrap();
+            let image = given
+                .parse::<ImageRef>()
+                .unwrap()
+                .with_digest("sha256:00ff")
+                .unwrap();
             assert_eq!(image.as_given(), pinned);
             assert_eq!(image.without_digest(), tagged.parse().ok());
             let tag = image.digest_tag().unwrap();

@@ -21,7 +21,9 @@ impl std::ops::Add for Load {
     type Output = Load;
 
     fn add(self, other: Load) -> Load {
-        let memory = [self.memory_bytes, other.memory_bytes].into_iter().flatten();
+        let memory = [self.memory_bytes, other.memory_bytes]
+            .into_iter()
+            .flatten();
         Load {
             millicores: self.millicores.saturating_add(other.millicores),
             memory_bytes: memory.reduce(u64::saturating_add),
@@ -54,7 +56,11 @@ pub struct ScalingMetrics {
 }
 
 impl ScalingMetrics {
-    pub const ALL: ScalingMetrics = ScalingMetrics { cpu: true, memory: true, requests: true };
+    pub const ALL: ScalingMetrics = ScalingMetrics {
+        cpu: true,
+        memory: true,
+        requests: true,
+    };
 
     pub fn is_empty(self) -> bool {
         self == ScalingMetrics::default()

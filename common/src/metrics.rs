@@ -13,7 +13,11 @@ impl Metrics {
         help: &str,
         samples: impl IntoIterator<Item = (impl AsRef<str>, f64)>,
     ) {
-        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+        let kind = if name.ends_with("_total") {
+            "counter"
+        } else {
+            "gauge"
+        };
         let mut header = format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
         for (labels, value) in samples {
             let (header, labels) = (std::mem::take(&mut header), labels.as_ref());
@@ -30,8 +34,14 @@ impl Metrics {
 /// `{node="rasp1",role="manager"}`
 pub fn labels(pairs: &[(&str, &str)]) -> String {
     let pair = |(name, value): &(&str, &str)| {
-        let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
+        let value = value
+            .replace('\\', r"\\")
+            .replace('"', "\\\"")
+            .replace('\n', r"\n");
         format!("{name}=\"{value}\"")
     };
-    format!("{{{}}}", pairs.iter().map(pair).collect::<Vec<_>>().join(","))
+    format!(
+        "{{{}}}",
+        pairs.iter().map(pair).collect::<Vec<_>>().join(",")
+    )
 }

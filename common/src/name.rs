@@ -26,7 +26,12 @@ impl Name {
 impl FromStr for Name {
     type Err = BadName;
     fn from_str(text: &str) -> Result<Self, BadName> {
-        let invalid = |reason| Err(BadName { given: text.to_owned(), reason });
+        let invalid = |reason| {
+            Err(BadName {
+                given: text.to_owned(),
+                reason,
+            })
+        };
         let inner = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
         if text.is_empty() {
             return invalid("it is empty");

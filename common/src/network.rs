@@ -85,7 +85,9 @@ impl ListeningPorts {
 
     /// Keeps only the lowest ports if there are many.
     pub fn new(tcp: BTreeSet<u16>) -> ListeningPorts {
-        ListeningPorts { tcp: tcp.into_iter().take(Self::COUNT_MAX).collect() }
+        ListeningPorts {
+            tcp: tcp.into_iter().take(Self::COUNT_MAX).collect(),
+        }
     }
 }
 

@@ -104,7 +104,12 @@ pub struct NodeSpec {
 impl NodeSpec {
     pub fn of_role(role: Role) -> NodeSpec {
         let (availability, labels) = (Availability::Active, BTreeMap::new());
-        NodeSpec { role, availability, labels, down_after: None }
+        NodeSpec {
+            role,
+            availability,
+            labels,
+            down_after: None,
+        }
     }
 }
 

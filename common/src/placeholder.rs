@@ -70,7 +70,9 @@ pub enum BadPlaceholder {
 }
 
 fn supported_keys() -> String {
-    let keys = Key::VALUES.iter().map(|(word, _)| format!("{OPEN}{word}{CLOSE}"));
+    let keys = Key::VALUES
+        .iter()
+        .map(|(word, _)| format!("{OPEN}{word}{CLOSE}"));
     keys.collect::<Vec<_>>().join(", ")
 }
 
@@ -137,7 +139,9 @@ impl Assignment {
                 Part::Key(key) => expanded.push_str(&self.value(key, context)),
                 Part::Label(label) => {
                     let value = self.service_labels.get(label);
-                    let missing = || BadPlaceholder::NoLabel { label: label.to_owned() };
+                    let missing = || BadPlaceholder::NoLabel {
+                        label: label.to_owned(),
+                    };
                     expanded.push_str(value.ok_or_else(missing)?);
                 }
                 Part::OptionalLabel(label) => {
@@ -208,12 +212,16 @@ fn parts(mut text: &str) -> Result<Vec<Part<'_>>, BadPlaceholder> {
     while let Some(open) = text.find(OPEN) {
         let (before, at_open) = text.split_at(open);
         let Some((words, rest)) = words(&at_open[OPEN.len()..]) else {
-            return Err(BadPlaceholder::Open { given: at_open.chars().take(SHOWN_MAX).collect() });
+            return Err(BadPlaceholder::Open {
+                given: at_open.chars().take(SHOWN_MAX).collect(),
+            });
         };
         let given = at_open.strip_suffix(rest).unwrap_or(at_open);
         let part = part(&words);
         parts.push(Part::Text(before));
-        parts.push(part.ok_or_else(|| BadPlaceholder::Unknown { given: given.to_owned() })?);
+        parts.push(part.ok_or_else(|| BadPlaceholder::Unknown {
+            given: given.to_owned(),
+        })?);
         text = rest;
     }
     parts.push(Part::Text(text));
@@ -238,11 +246,17 @@ fn words(mut text: &str) -> Option<(Vec<Word<'_>>, &str)> {
             let (quoted, rest) = text.strip_prefix(quote)?.split_once(quote)?;
             // Go would interpret escape sequences, which are not supported here.
             let is_plain = quote == "`" || !quoted.contains('\\');
-            words.push(if is_plain { Word::Quoted(quoted) } else { Word::Bare(quoted) });
+            words.push(if is_plain {
+                Word::Quoted(quoted)
+            } else {
+                Word::Bare(quoted)
+            });
             text = rest;
         } else {
             let close = text.find(CLOSE)?;
-            let end = text.find(char::is_whitespace).map_or(close, |it| it.min(close));
+            let end = text
+                .find(char::is_whitespace)
+                .map_or(close, |it| it.min(close));
             let (word, rest) = text.split_at(end);
             words.push(Word::Bare(word));
             text = rest;
@@ -253,12 +267,17 @@ fn words(mut text: &str) -> Option<(Vec<Word<'_>>, &str)> {
 fn part<'a>(words: &[Word<'a>]) -> Option<Part<'a>> {
     match words {
         [Word::Quoted(text)] => Some(Part::Text(text)),
-        [Word::Bare("index"), Word::Bare(".Service.Labels"), Word::Quoted(label)] => {
-            Some(Part::OptionalLabel(label))
-        }
+        [
+            Word::Bare("index"),
+            Word::Bare(".Service.Labels"),
+            Word::Quoted(label),
+        ] => Some(Part::OptionalLabel(label)),
         [Word::Bare(word)] => match word.strip_prefix(LABEL_PREFIX) {
             Some(label) => is_identifier(label).then_some(Part::Label(label)),
-            None => Key::VALUES.iter().find(|(it, _)| it == word).map(|(_, key)| Part::Key(*key)),
+            None => Key::VALUES
+                .iter()
+                .find(|(it, _)| it == word)
+                .map(|(_, key)| Part::Key(*key)),
         },
         _ => None,
     }

@@ -25,7 +25,11 @@ impl Platform {
             "riscv64" => ("riscv64", None),
             other => (other, None),
         };
-        Platform { os: os.to_owned(), arch: arch.to_owned(), variant: variant.map(str::to_owned) }
+        Platform {
+            os: os.to_owned(),
+            arch: arch.to_owned(),
+            variant: variant.map(str::to_owned),
+        }
     }
 
     pub fn machine(&self) -> &str {
@@ -42,14 +46,20 @@ impl Platform {
 
     /// Without a variant that makes no difference: `linux/arm64/v8` is `linux/arm64`.
     pub fn normalized(&self) -> Platform {
-        Platform { variant: self.variant.clone().filter(|_| self.arch == "arm"), ..self.clone() }
+        Platform {
+            variant: self.variant.clone().filter(|_| self.arch == "arm"),
+            ..self.clone()
+        }
     }
 
     /// Whether a machine with this platform can run an image. ARM processors also run the images of
     /// older ones. Many Raspberry Pis have a 64-bit kernel with 32-bit programs.
     pub fn runs(&self, image: &Platform) -> bool {
         let arm_version = |it: &Platform, unknown: u32| {
-            let number = it.variant.as_deref().and_then(|it| it.strip_prefix('v')?.parse().ok());
+            let number = it
+                .variant
+                .as_deref()
+                .and_then(|it| it.strip_prefix('v')?.parse().ok());
             number.unwrap_or(unknown)
         };
         let fits = match (self.arch.as_str(), image.arch.as_str()) {
@@ -71,16 +81,25 @@ impl FromStr for Platform {
     type Err = BadPlatform;
     fn from_str(text: &str) -> Result<Platform, BadPlatform> {
         let is_word = |it: &str| {
-            !it.is_empty() && it.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_')
+            !it.is_empty()
+                && it
+                    .bytes()
+                    .all(|it| it.is_ascii_alphanumeric() || it == b'_')
         };
         let words: Vec<&str> = text.split('/').collect();
         let (os, arch, variant) = match words[..] {
             [os, arch] => (os, arch, None),
             [os, arch, variant] => (os, arch, Some(variant)),
-            _ => return Err(BadPlatform { given: text.to_owned() }),
+            _ => {
+                return Err(BadPlatform {
+                    given: text.to_owned(),
+                });
+            }
         };
         if words.iter().any(|it| !is_word(it)) {
-            return Err(BadPlatform { given: text.to_owned() });
+            return Err(BadPlatform {
+                given: text.to_owned(),
+            });
         }
         Ok(Platform {
             os: os.to_owned(),
@@ -106,7 +125,9 @@ mod tests {
 
     #[test]
     fn machine_names_are_converted_back() {
-        for machine in ["x86_64", "aarch64", "armv8l", "armv7l", "armv6l", "i686", "riscv64"] {
+        for machine in [
+            "x86_64", "aarch64", "armv8l", "armv7l", "armv6l", "i686", "riscv64",
+        ] {
             assert_eq!(Platform::from_machine("linux", machine).machine(), machine);
         }
     }
@@ -124,14 +145,21 @@ mod tests {
             ("linux/amd64", "windows/amd64", false),
         ] {
             let platform = |it: &str| it.parse::<Platform>().unwrap();
-            assert_eq!(platform(machine).runs(&platform(image)), expected, "{machine} {image}");
+            assert_eq!(
+                platform(machine).runs(&platform(image)),
+                expected,
+                "{machine} {image}"
+            );
         }
     }
 
     #[test]
     fn printed_platforms_can_be_parsed() {
         for text in ["linux/amd64", "linux/arm/v7"] {
-            assert_eq!(text.parse::<Platform>().map(|it| it.to_string()), Ok(text.to_owned()));
+            assert_eq!(
+                text.parse::<Platform>().map(|it| it.to_string()),
+                Ok(text.to_owned())
+            );
         }
         for text in ["", "linux", "linux/", "linux/arm/v7/x", "li nux/arm"] {
             assert!(text.parse::<Platform>().is_err(), "{text}");

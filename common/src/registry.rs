@@ -61,7 +61,11 @@ impl Registry {
 
     /// The name of the registry in Docker's API and for its credential helpers.
     pub fn server_address(&self) -> &str {
-        if self.0 == DOCKER_HUB { DOCKER_HUB_URL } else { &self.0 }
+        if self.0 == DOCKER_HUB {
+            DOCKER_HUB_URL
+        } else {
+            &self.0
+        }
     }
 }
 
@@ -102,7 +106,11 @@ mod tests {
             ("localhost", "localhost"),
         ];
         for (given, expected) in cases {
-            assert_eq!(given.parse::<Registry>().unwrap().to_string(), expected, "{given}");
+            assert_eq!(
+                given.parse::<Registry>().unwrap().to_string(),
+                expected,
+                "{given}"
+            );
         }
         for given in ["", "me", "a b.c", "/x.y"] {
             assert!(given.parse::<Registry>().is_err(), "{given}");

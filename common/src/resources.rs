@@ -19,7 +19,10 @@ pub type GenericResources = BTreeMap<String, u64>;
 pub type Shortage = Resources;
 
 impl Resources {
-    pub const NONE: Resources = Resources { cpu_nanos: 0, memory_bytes: 0 };
+    pub const NONE: Resources = Resources {
+        cpu_nanos: 0,
+        memory_bytes: 0,
+    };
 
     pub fn saturating_add(self, other: Resources) -> Resources {
         Resources {

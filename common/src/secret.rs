@@ -19,7 +19,11 @@ impl Secret {
 
     /// Compares in constant time, to prevent timing attacks.
     pub fn matches(&self, other: &[u8]) -> bool {
-        let difference = self.0.iter().zip(other).fold(0_u8, |sum, (a, b)| sum | (a ^ b));
+        let difference = self
+            .0
+            .iter()
+            .zip(other)
+            .fold(0_u8, |sum, (a, b)| sum | (a ^ b));
         self.0.len() == other.len() && difference == 0
     }
 }

@@ -73,7 +73,9 @@ impl ServiceSpec {
     /// Whether the service is at-most-one unless the user says otherwise. Its replacement can start
     /// on any node, and would write to the same files as a task that is only disconnected.
     pub fn is_at_most_one_by_default(&self) -> bool {
-        let Mode::Replicated { replicas } = self.mode else { return false };
+        let Mode::Replicated { replicas } = self.mode else {
+            return false;
+        };
         let is_single = replicas <= 1 && self.autoscale.is_none();
 
         let mut written = self.task.written_shared_storage();
@@ -82,7 +84,9 @@ impl ServiceSpec {
 
     /// Whether an update or a rollback runs a task beside the one that it replaces.
     pub fn starts_first(&self) -> bool {
-        [&self.update, &self.rollback].iter().any(|it| it.order == UpdateOrder::StartFirst)
+        [&self.update, &self.rollback]
+            .iter()
+            .any(|it| it.order == UpdateOrder::StartFirst)
     }
 
     pub fn has_automation(&self) -> bool {
@@ -102,7 +106,10 @@ pub enum Mode {
     /// One task on every suitable node.
     Global,
     /// Tasks that run to completion, at most `concurrent_max` at a time. 0: no limit.
-    ReplicatedJob { completions: u32, concurrent_max: u32 },
+    ReplicatedJob {
+        completions: u32,
+        concurrent_max: u32,
+    },
     /// One task on every suitable node, which runs to completion.
     GlobalJob,
 }
@@ -120,9 +127,10 @@ impl Mode {
     /// The job with the same number of tasks.
     pub fn as_job(self) -> Mode {
         match self {
-            Mode::Replicated { replicas } => {
-                Mode::ReplicatedJob { completions: replicas, concurrent_max: 0 }
-            }
+            Mode::Replicated { replicas } => Mode::ReplicatedJob {
+                completions: replicas,
+                concurrent_max: 0,
+            },
             Mode::Global | Mode::GlobalJob => Mode::GlobalJob,
             Mode::ReplicatedJob { .. } => self,
         }
@@ -173,13 +181,19 @@ impl TaskSpec {
 
     /// Whether the node matches all constraints.
     pub fn allows(&self, node: &Node) -> bool {
-        self.constraints.iter().all(|it| it.matches(&node.attributes()))
+        self.constraints
+            .iter()
+            .all(|it| it.matches(&node.attributes()))
     }
 
     /// For a command that runs once beside the service: without what would conflict with the
     /// service's own tasks, or attract their traffic.
     pub fn for_one_off(&self) -> TaskSpec {
-        let mut task = TaskSpec { host_ports: Vec::new(), at_most_one: false, ..self.clone() };
+        let mut task = TaskSpec {
+            host_ports: Vec::new(),
+            at_most_one: false,
+            ..self.clone()
+        };
         task.reservations = Resources::NONE;
         task.restart.condition = RestartCondition::Never;
         task.container.health = Some(HealthCheck::Disabled);
@@ -194,24 +208,37 @@ impl TaskSpec {
 
     /// The names and paths of the writable mounts whose data is the same on all nodes.
     pub fn written_shared_storage(&self) -> impl Iterator<Item = &str> {
-        let writable = self.container.mounts.iter().filter(|it| it.access == Access::ReadWrite);
+        let writable = self
+            .container
+            .mounts
+            .iter()
+            .filter(|it| it.access == Access::ReadWrite);
 
         writable.filter_map(|mount| {
             let (source, is_on_network) = match &mount.source {
                 MountSource::Bind(bind) => (bind.path.as_str(), false),
-                MountSource::Volume(volume) => {
-                    (volume.name.as_deref().unwrap_or(&mount.target), volume.is_on_network())
-                }
+                MountSource::Volume(volume) => (
+                    volume.name.as_deref().unwrap_or(&mount.target),
+                    volume.is_on_network(),
+                ),
                 MountSource::Tmpfs(_) => return None,
             };
             let policy = self.volume_policies.get(source);
-            policy.map_or(is_on_network, |it| *it == VolumePolicy::Shared).then_some(source)
+            policy
+                .map_or(is_on_network, |it| *it == VolumePolicy::Shared)
+                .then_some(source)
         })
     }
 
     /// The fields that cannot change while a task runs.
     fn fixed_fields(&self) -> impl PartialEq {
-        let Self { container, networks, host_ports, generic, .. } = self;
+        let Self {
+            container,
+            networks,
+            host_ports,
+            generic,
+            ..
+        } = self;
         let numbers = (self.limits, self.pids_max, self.at_most_one, self.force);
         // Containers get their generic resources as environment variables.
         (container, networks, host_ports, generic, numbers)
@@ -351,7 +378,10 @@ impl Service {
     pub fn ports(&self) -> Vec<Port> {
         let assigned = |it: &Port| self.endpoint.ports.get(&(it.protocol, it.target)).copied();
         let with_number = |it: &Port| match it.mode {
-            PortMode::Ingress => Port { published: it.published.or(assigned(it)), ..it.clone() },
+            PortMode::Ingress => Port {
+                published: it.published.or(assigned(it)),
+                ..it.clone()
+            },
             PortMode::Host => it.clone(),
         };
         self.spec.ports.iter().map(with_number).collect()
@@ -359,9 +389,18 @@ impl Service {
 
     /// The ports that are open on every node, with their published port numbers.
     pub fn ingress_ports(&self) -> impl Iterator<Item = (u16, &Port)> {
-        let on_all_nodes = self.spec.ports.iter().filter(|it| it.mode == PortMode::Ingress);
+        let on_all_nodes = self
+            .spec
+            .ports
+            .iter()
+            .filter(|it| it.mode == PortMode::Ingress);
         on_all_nodes.filter_map(|port| {
-            let assigned = || self.endpoint.ports.get(&(port.protocol, port.target)).copied();
+            let assigned = || {
+                self.endpoint
+                    .ports
+                    .get(&(port.protocol, port.target))
+                    .copied()
+            };
             Some((port.published.or_else(assigned)?, port))
         })
     }
@@ -370,8 +409,11 @@ impl Service {
     pub fn describe_autoscaling(&self) -> Option<String> {
         let Autoscale { min, max, .. } = self.spec.autoscale.as_ref()?;
         Some(
-            match (self.automation.is_scaling_held, self.automation.replicas_wanted, self.spec.mode)
-            {
+            match (
+                self.automation.is_scaling_held,
+                self.automation.replicas_wanted,
+                self.spec.mode,
+            ) {
                 (true, ..) => format!("{min}–{max}, paused"),
                 (_, Some(wanted), Mode::Replicated { replicas }) => {
                     format!("{min}–{max}, wants {wanted}, room for {replicas}")
@@ -424,7 +466,10 @@ mod tests {
             (|it| it.restart.attempts_max = Some(1), true),
             (|it| it.container.tty = true, false),
             (|it| it.force = 1, false),
-            (|it| it.networks = [("back".to_owned(), Attachment::default())].into(), false),
+            (
+                |it| it.networks = [("back".to_owned(), Attachment::default())].into(),
+                false,
+            ),
         ];
         for (number, (edit, can_stay)) in cases.into_iter().enumerate() {
             let mut edited = plain.clone();

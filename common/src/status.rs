@@ -85,7 +85,11 @@ impl TaskView {
 
     /// `web.1: preparing on rasp1`
     pub fn summary(&self) -> String {
-        let on = if self.node_name.is_empty() { "" } else { " on " };
+        let on = if self.node_name.is_empty() {
+            ""
+        } else {
+            " on "
+        };
         let state = self.state.as_str().to_lowercase();
         format!("{}: {state}{on}{}", self.name(), self.node_name)
     }

@@ -35,7 +35,11 @@ pub fn header(entry: &Entry<'_>) -> Vec<u8> {
     for (kind, path) in [(b'K', target), (b'L', entry.path)] {
         if path.len() > PATH_MAX {
             let bytes = path.len() as u64 + 1;
-            let long = Entry { path: LONG_PATH, kind: Kind::File { bytes }, ..*entry };
+            let long = Entry {
+                path: LONG_PATH,
+                kind: Kind::File { bytes },
+                ..*entry
+            };
             header.extend(block(&long, kind, b""));
             header.extend(path);
             header.resize(header.len() + 1 + padding(bytes), 0);
@@ -67,7 +71,10 @@ fn block(entry: &Entry<'_>, kind: u8, target: &[u8]) -> [u8; BLOCK] {
         set(124, &[0x80]);
         set(128, &size.to_be_bytes());
     }
-    set(136, format!("{:011o}\0", entry.modified.min((1 << 33) - 1)).as_bytes());
+    set(
+        136,
+        format!("{:011o}\0", entry.modified.min((1 << 33) - 1)).as_bytes(),
+    );
     // The checksum field contains spaces while the sum is calculated.
     set(148, b"        ");
     set(156, &[kind]);
@@ -90,16 +97,28 @@ mod tests {
     #[test]
     fn headers() {
         let file = Kind::File { bytes: 513 };
-        let entry = Entry { path: b"a/b", kind: file, mode: 0o755, modified: 8 };
+        let entry = Entry {
+            path: b"a/b",
+            kind: file,
+            mode: 0o755,
+            modified: 8,
+        };
         let short = header(&entry);
-        assert_eq!((short.len(), &short[..4], short[156]), (BLOCK, &b"a/b\0"[..], b'0'));
+        assert_eq!(
+            (short.len(), &short[..4], short[156]),
+            (BLOCK, &b"a/b\0"[..], b'0')
+        );
         assert_eq!(&short[100..108], b"0000755\0");
         assert_eq!(&short[124..148], b"00000001001\x0000000000010\0");
         assert_eq!(padding(513), 511);
 
         let target = [b'x'; 512];
         let kind = Kind::SymbolicLink { target: &target };
-        let long = header(&Entry { path: b"link", kind, ..entry });
+        let long = header(&Entry {
+            path: b"link",
+            kind,
+            ..entry
+        });
         // A header, the target with its zero, and the link itself.
         assert_eq!(long.len(), 4 * BLOCK);
         assert_eq!((long[156], long[3 * BLOCK + 156]), (b'K', b'2'));

@@ -139,11 +139,19 @@ pub struct Observation {
 
 impl Observation {
     pub fn of(state: TaskState) -> Observation {
-        Observation { state, failure: None, message: String::new(), listening_ports: None }
+        Observation {
+            state,
+            failure: None,
+            message: String::new(),
+            listening_ports: None,
+        }
     }
 
     pub fn failed(state: TaskState, failure: Failure) -> Observation {
-        Observation { failure: Some(failure), ..Observation::of(state) }
+        Observation {
+            failure: Some(failure),
+            ..Observation::of(state)
+        }
     }
 }
 
@@ -178,8 +186,15 @@ pub enum Failure {
     #[error("its node was cut off from the managers, and it must not run twice")]
     CutOff,
     /// A retry can succeed. `tries` is counted as for `RegistryUnreachable`.
-    #[error("No such image: {image}; cannot copy it from other nodes{}", paren(detail))]
-    ImageCopyFailed { image: String, detail: String, tries: u32 },
+    #[error(
+        "No such image: {image}; cannot copy it from other nodes{}",
+        paren(detail)
+    )]
+    ImageCopyFailed {
+        image: String,
+        detail: String,
+        tries: u32,
+    },
 }
 
 impl Failure {
@@ -202,7 +217,10 @@ impl Failure {
     /// Whether the image was missing. Another node can have it.
     pub fn is_missing_image(&self) -> bool {
         use Failure::{ImageCopyFailed, NoSuchImage, RegistryUnreachable};
-        matches!(self, NoSuchImage { .. } | RegistryUnreachable { .. } | ImageCopyFailed { .. })
+        matches!(
+            self,
+            NoSuchImage { .. } | RegistryUnreachable { .. } | ImageCopyFailed { .. }
+        )
     }
 }
 
@@ -215,7 +233,11 @@ fn describe_exit(code: i64, out_of_memory: bool) -> String {
 }
 
 fn paren(detail: &str) -> String {
-    if detail.is_empty() { String::new() } else { format!(" ({detail})") }
+    if detail.is_empty() {
+        String::new()
+    } else {
+        format!(" ({detail})")
+    }
 }
 
 impl Task {

@@ -37,7 +37,10 @@ impl FromStr for JoinToken {
         }
         let rest = text.strip_prefix(PREFIX).ok_or(BadToken::NotAToken)?;
         let (digest, secret) = rest.split_once('-').ok_or(BadToken::Damaged)?;
-        Ok(JoinToken { authority_digest: from_hex(digest)?, secret: from_hex(secret)? })
+        Ok(JoinToken {
+            authority_digest: from_hex(digest)?,
+            secret: from_hex(secret)?,
+        })
     }
 }
 
@@ -55,9 +58,13 @@ fn from_hex<const N: usize>(text: &str) -> Result<[u8; N], BadToken> {
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(PREFIX)?;
-        self.authority_digest.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
+        self.authority_digest
+            .iter()
+            .try_for_each(|byte| write!(f, "{byte:02x}"))?;
         f.write_str("-")?;
-        self.secret.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        self.secret
+            .iter()
+            .try_for_each(|byte| write!(f, "{byte:02x}"))
     }
 }
 
@@ -72,7 +79,10 @@ pub fn role_of(secret: &[u8], cluster: &crate::cluster::Cluster) -> Option<Role>
     if cluster.manager_secret.matches(secret) {
         return Some(Role::Manager);
     }
-    cluster.worker_secret.matches(secret).then_some(Role::Worker)
+    cluster
+        .worker_secret
+        .matches(secret)
+        .then_some(Role::Worker)
 }
 
 #[cfg(test)]
@@ -81,13 +91,23 @@ mod tests {
 
     #[test]
     fn a_printed_token_can_be_parsed() {
-        let token = JoinToken { authority_digest: [7; 32], secret: [0xab; SECRET_LENGTH] };
+        let token = JoinToken {
+            authority_digest: [7; 32],
+            secret: [0xab; SECRET_LENGTH],
+        };
         assert_eq!(token.to_string().parse(), Ok(token));
     }
 
     #[test]
     fn invalid_tokens_are_rejected() {
-        for text in ["", "abc", "SKEP-1-", "SKEP-1-zz-zz", "SKEP-1-é-é", "SWMTKN-1-a-b"] {
+        for text in [
+            "",
+            "abc",
+            "SKEP-1-",
+            "SKEP-1-zz-zz",
+            "SKEP-1-é-é",
+            "SWMTKN-1-a-b",
+        ] {
             assert!(text.parse::<JoinToken>().is_err(), "{text}");
         }
     }

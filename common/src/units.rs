@@ -14,19 +14,33 @@ const BYTE_UNITS: [(&str, u32); 5] = [("b", 0), ("k", 10), ("m", 20), ("g", 30),
 
 /// Parses `64m`, `1.5GiB` or `1073741824`. All units are powers of 1024, as in Docker.
 pub fn parse_bytes(text: &str) -> Result<u64, BadQuantity> {
-    let wrong =
-        || BadQuantity { given: text.to_owned(), expected: "a size such as 64m, 1.5g or 1GiB" };
+    let wrong = || BadQuantity {
+        given: text.to_owned(),
+        expected: "a size such as 64m, 1.5g or 1GiB",
+    };
     let lower = text.trim().to_ascii_lowercase();
-    let digits = lower.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(lower.len());
+    let digits = lower
+        .find(|c: char| !c.is_ascii_digit() && c != '.')
+        .unwrap_or(lower.len());
     let (number, unit) = lower.split_at(digits);
     let unit = unit.trim();
-    let unit = unit.strip_suffix("ib").or_else(|| unit.strip_suffix('b')).unwrap_or(unit);
+    let unit = unit
+        .strip_suffix("ib")
+        .or_else(|| unit.strip_suffix('b'))
+        .unwrap_or(unit);
     let unit = if unit.is_empty() { "b" } else { unit };
-    let (_, shift) = BYTE_UNITS.iter().find(|(name, _)| *name == unit).ok_or_else(wrong)?;
+    let (_, shift) = BYTE_UNITS
+        .iter()
+        .find(|(name, _)| *name == unit)
+        .ok_or_else(wrong)?;
     if number.contains('.') {
         let value: f64 = number.parse().map_err(|_| wrong())?;
         let bytes = value * f64::from(*shift).exp2();
-        return if bytes < 9e18 { Ok(bytes as u64) } else { Err(wrong()) };
+        return if bytes < 9e18 {
+            Ok(bytes as u64)
+        } else {
+            Err(wrong())
+        };
     }
     let value: u64 = number.parse().map_err(|_| wrong())?;
     value.checked_mul(1 << shift).ok_or_else(wrong)
@@ -34,8 +48,10 @@ pub fn parse_bytes(text: &str) -> Result<u64, BadQuantity> {
 
 /// Parses a number of CPUs such as `1.5` into billionths.
 pub fn parse_cpus(text: &str) -> Result<u64, BadQuantity> {
-    let wrong =
-        || BadQuantity { given: text.to_owned(), expected: "a number of CPUs such as 0.5 or 2" };
+    let wrong = || BadQuantity {
+        given: text.to_owned(),
+        expected: "a number of CPUs such as 0.5 or 2",
+    };
     let cpus: f64 = text.trim().parse().map_err(|_| wrong())?;
     if !cpus.is_finite() || !(0.0..=1e6).contains(&cpus) {
         return Err(wrong());
@@ -69,11 +85,15 @@ pub fn parse_duration(text: &str) -> Result<Duration, BadQuantity> {
     }
     let mut seconds = 0.0;
     while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.').ok_or_else(wrong)?;
+        let digits = rest
+            .find(|c: char| !c.is_ascii_digit() && c != '.')
+            .ok_or_else(wrong)?;
         let value: f64 = rest[..digits].parse().map_err(|_| wrong())?;
         rest = &rest[digits..];
-        let (unit, factor) =
-            DURATION_UNITS.iter().find(|(unit, _)| rest.starts_with(unit)).ok_or_else(wrong)?;
+        let (unit, factor) = DURATION_UNITS
+            .iter()
+            .find(|(unit, _)| rest.starts_with(unit))
+            .ok_or_else(wrong)?;
         seconds += value * factor;
         rest = &rest[unit.len()..];
     }
@@ -105,10 +125,21 @@ pub fn display_duration(duration: Duration) -> impl fmt::Display {
         };
     }
     let seconds = millis / 1000;
-    let parts = [(seconds / 3600, "h"), (seconds / 60 % 60, "m"), (seconds % 60, "s")];
-    let text: String =
-        parts.iter().filter(|(n, _)| *n > 0).map(|(n, unit)| format!("{n}{unit}")).collect();
-    if text.is_empty() { "0s".to_owned() } else { text }
+    let parts = [
+        (seconds / 3600, "h"),
+        (seconds / 60 % 60, "m"),
+        (seconds % 60, "s"),
+    ];
+    let text: String = parts
+        .iter()
+        .filter(|(n, _)| *n > 0)
+        .map(|(n, unit)| format!("{n}{unit}"))
+        .collect();
+    if text.is_empty() {
+        "0s".to_owned()
+    } else {
+        text
+    }
 }
 
 /// Prints an age such as `About a minute` or `2 hours`. Same wording as Docker, for scripts.
@@ -137,9 +168,13 @@ mod tests {
 
     #[test]
     fn sizes() {
-        for (text, bytes) in
-            [("64m", 64 << 20), ("1.5g", 3 << 29), ("1GiB", 1 << 30), ("7", 7), ("2kb", 2048)]
-        {
+        for (text, bytes) in [
+            ("64m", 64 << 20),
+            ("1.5g", 3 << 29),
+            ("1GiB", 1 << 30),
+            ("7", 7),
+            ("2kb", 2048),
+        ] {
             assert_eq!(parse_bytes(text), Ok(bytes), "{text}");
         }
         for text in ["", "m", "64x", "-1", "1..5g", "99999999999t", "1e3"] {
@@ -150,13 +185,25 @@ mod tests {
 
     #[test]
     fn durations() {
-        for (text, millis) in [("1m30s", 90_000), ("500ms", 500), ("0", 0), ("1.5h", 5_400_000)] {
-            assert_eq!(parse_duration(text), Ok(Duration::from_millis(millis)), "{text}");
+        for (text, millis) in [
+            ("1m30s", 90_000),
+            ("500ms", 500),
+            ("0", 0),
+            ("1.5h", 5_400_000),
+        ] {
+            assert_eq!(
+                parse_duration(text),
+                Ok(Duration::from_millis(millis)),
+                "{text}"
+            );
         }
         for text in ["", "5", "s", "5 s", "-5s", "5x", "1e400s"] {
             assert!(parse_duration(text).is_err(), "{text}");
         }
-        assert_eq!(display_duration(Duration::from_secs(90)).to_string(), "1m30s");
+        assert_eq!(
+            display_duration(Duration::from_secs(90)).to_string(),
+            "1m30s"
+        );
     }
 
     #[test]

@@ -117,15 +117,27 @@ impl UpdateState {
     }
 
     pub fn paused(self) -> UpdateState {
-        if self.is_rollback() { UpdateState::RollbackPaused } else { UpdateState::Paused }
+        if self.is_rollback() {
+            UpdateState::RollbackPaused
+        } else {
+            UpdateState::Paused
+        }
     }
 
     pub fn resumed(self) -> UpdateState {
-        if self.is_rollback() { UpdateState::RollingBack } else { UpdateState::Updating }
+        if self.is_rollback() {
+            UpdateState::RollingBack
+        } else {
+            UpdateState::Updating
+        }
     }
 
     pub fn completed(self) -> UpdateState {
-        if self.is_rollback() { UpdateState::RolledBack } else { UpdateState::Completed }
+        if self.is_rollback() {
+            UpdateState::RolledBack
+        } else {
+            UpdateState::Completed
+        }
     }
 }
 
@@ -136,7 +148,12 @@ pub enum UpdateFailure {
         "{slots} of {of} tasks failed, such as {task}{}",
         failure.as_ref().map_or(String::new(), |it| format!(": {it}"))
     )]
-    TasksFailed { slots: u32, of: u32, task: TaskId, failure: Option<Failure> },
+    TasksFailed {
+        slots: u32,
+        of: u32,
+        task: TaskId,
+        failure: Option<Failure>,
+    },
     #[serde(alias = "NobodyHasImage")]
     #[error("no node has the image {image} or can pull it")]
     ImageUnavailable { image: String },

@@ -243,12 +243,20 @@ mod tests {
 
     #[test]
     fn network_volumes_are_recognized_by_driver_and_type() {
-        let named = VolumeMount { name: Some("data".to_owned()), ..VolumeMount::default() };
-        let with_driver =
-            |driver: &str| VolumeMount { driver: Some(driver.to_owned()), ..named.clone() };
+        let named = VolumeMount {
+            name: Some("data".to_owned()),
+            ..VolumeMount::default()
+        };
+        let with_driver = |driver: &str| VolumeMount {
+            driver: Some(driver.to_owned()),
+            ..named.clone()
+        };
         let with_type = |kind: &str| {
             let options = [("type".to_owned(), kind.to_owned())].into();
-            VolumeMount { options, ..named.clone() }
+            VolumeMount {
+                options,
+                ..named.clone()
+            }
         };
         let cases = [
             (named.clone(), false),

@@ -35,18 +35,32 @@ pub(crate) async fn run(manager: Manager, leader: LeaderHandle) {
 /// Returns when the leader loop has stopped. Sleeps while there is no receiver.
 async fn monitor(manager: &Manager, leader: &LeaderHandle) {
     let (mut monitor, mut states) = (AlertMonitor::default(), manager.feed().states());
-    while states.wait_for(|it| !it.alerts().receivers.is_empty()).await.is_ok() {
+    while states
+        .wait_for(|it| !it.alerts().receivers.is_empty())
+        .await
+        .is_ok()
+    {
         tokio::time::sleep(CHECK_PERIOD).await;
         let (state, now, quorum) = (manager.state(), manager.now(), manager.quorum());
         let decided = leader.query(move |leader| {
             let (reported, waiting) = (leader.reported(), leader.waiting());
-            let view = ClusterView { state: &state, reported, waiting, now };
+            let view = ClusterView {
+                state: &state,
+                reported,
+                waiting,
+                now,
+            };
             let changes = monitor.check(view, &status::problems(view, quorum));
             (monitor, changes)
         });
-        let Ok((updated, changes)) = decided.await else { return };
+        let Ok((updated, changes)) = decided.await else {
+            return;
+        };
         monitor = updated;
-        if let Err(error) = manager.commit(changes.into_iter().map(Change::Alert).collect()).await {
+        if let Err(error) = manager
+            .commit(changes.into_iter().map(Change::Alert).collect())
+            .await
+        {
             tracing::warn!(error = error.message(), "cannot commit an alert");
         }
     }
@@ -59,9 +73,16 @@ async fn deliver(manager: &Manager) {
     loop {
         let is_new = |name: &Name| !started.contains(name);
         let new = async {
-            let state =
-                states.wait_for(|it| it.alerts().receivers.keys().any(is_new)).await.ok()?;
-            state.alerts().receivers.keys().find(|it| is_new(it)).cloned()
+            let state = states
+                .wait_for(|it| it.alerts().receivers.keys().any(is_new))
+                .await
+                .ok()?;
+            state
+                .alerts()
+                .receivers
+                .keys()
+                .find(|it| is_new(it))
+                .cloned()
         };
         tokio::select! {
             Some(name) = new => {
@@ -84,7 +105,9 @@ async fn deliver_to(manager: &Manager, name: Name) -> Name {
             Ok(()) => delay = RETRY_DELAY_MIN,
             Err(error) => {
                 tracing::warn!(receiver = %name, error, "cannot deliver an alert; trying again");
-                manager.delivery_failures.send_modify(|it| drop(it.insert(name.clone(), error)));
+                manager
+                    .delivery_failures
+                    .send_modify(|it| drop(it.insert(name.clone(), error)));
                 tokio::time::sleep(delay).await;
                 delay = RETRY_DELAY_MAX.min(delay * 2);
             }
@@ -99,14 +122,20 @@ async fn deliver_next(
     name: &Name,
     sent: &mut Option<u64>,
 ) -> Result<(), String> {
-    let commit =
-        async |changes| manager.commit(changes).await.map_err(|it| it.message().to_owned());
+    let commit = async |changes| {
+        manager
+            .commit(changes)
+            .await
+            .map_err(|it| it.message().to_owned())
+    };
     // A leader that was cut off must not send what the next leader sends too.
     if !manager.raft_node().is_confirmed_leader() {
         return Err("the leader has no quorum".to_owned());
     }
     let state = manager.state();
-    let (alerts, Some(cluster)) = (state.alerts(), state.cluster()) else { return Ok(()) };
+    let (alerts, Some(cluster)) = (state.alerts(), state.cluster()) else {
+        return Ok(());
+    };
     let Some((next, receiver)) = alerts.pending(name).next().zip(alerts.receivers.get(name)) else {
         return Ok(());
     };
@@ -114,6 +143,9 @@ async fn deliver_next(
         delivery::send(receiver, cluster.id, next).await?;
         *sent = Some(next.number);
     }
-    let delivered = AlertChange::Delivered { number: next.number, receiver: name.clone() };
+    let delivered = AlertChange::Delivered {
+        number: next.number,
+        receiver: name.clone(),
+    };
     commit(vec![Change::Alert(delivered)]).await
 }

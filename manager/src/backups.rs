@@ -40,7 +40,10 @@ pub async fn write_daily(feed: Feed, folder: PathBuf, keys: KeyFiles) {
 
 /// The name is the time of the last change, so an idle cluster writes nothing.
 fn write(state: &State, folder: &Path, passphrase: Option<&Secret>) -> io::Result<()> {
-    let name = format!("daily-{:.19}.backup", rfc3339(state.clock().wall).replace(':', "-"));
+    let name = format!(
+        "daily-{:.19}.backup",
+        rfc3339(state.clock().wall).replace(':', "-")
+    );
     let path = folder.join(name);
     if path.exists() {
         return Ok(());
@@ -50,7 +53,11 @@ fn write(state: &State, folder: &Path, passphrase: Option<&Secret>) -> io::Resul
     files::write_atomic(&path, &file.map_err(io::Error::other)?)?;
     let mut others: Vec<PathBuf> = daily_files(folder)?.filter(|it| *it != path).collect();
     others.sort();
-    others.iter().rev().skip(KEPT - 1).try_for_each(fs::remove_file)
+    others
+        .iter()
+        .rev()
+        .skip(KEPT - 1)
+        .try_for_each(fs::remove_file)
 }
 
 /// Also encrypts files that an interrupted call has left out. Skips those that `old` does not open.
@@ -67,7 +74,9 @@ pub fn change_passphrase(
         if old == new && backup_file::is_encrypted(&file) {
             continue;
         }
-        let Ok(state) = run_blocking(|| backup_file::unpack(&file, old)) else { continue };
+        let Ok(state) = run_blocking(|| backup_file::unpack(&file, old)) else {
+            continue;
+        };
         let file = run_blocking(|| backup_file::pack(&state, new)).map_err(io::Error::other)?;
         files::write_and_shred(&path, &file)?;
     }
@@ -76,9 +85,12 @@ pub fn change_passphrase(
 
 fn daily_files(folder: &Path) -> io::Result<impl Iterator<Item = PathBuf>> {
     let entries: Vec<_> = fs::read_dir(folder)?.flatten().collect();
-    let daily =
-        entries.into_iter().filter(|it| it.file_name().to_string_lossy().starts_with("daily-"));
-    Ok(daily.map(|it| it.path()).filter(|it| it.extension().is_some_and(|it| it == "backup")))
+    let daily = entries
+        .into_iter()
+        .filter(|it| it.file_name().to_string_lossy().starts_with("daily-"));
+    Ok(daily
+        .map(|it| it.path())
+        .filter(|it| it.extension().is_some_and(|it| it == "backup")))
 }
 
 #[cfg(test)]
@@ -91,12 +103,24 @@ mod tests {
     fn the_newest_backups_are_kept() {
         let (folder, mut state) = (tempfile::tempdir().unwrap(), State::default());
         for day in 1..=9 {
-            let stamp = Stamp { wall: WallTime(day * 86_400_000), ..Stamp::default() };
-            state.apply(Version(day), &Batch::new(stamp, Atomicity::BestEffort, Vec::new()));
+            let stamp = Stamp {
+                wall: WallTime(day * 86_400_000),
+                ..Stamp::default()
+            };
+            state.apply(
+                Version(day),
+                &Batch::new(stamp, Atomicity::BestEffort, Vec::new()),
+            );
             write(&state, folder.path(), None).unwrap();
-            fs::write(folder.path().join(format!("daily-9{day}.backup.new")), "partial").unwrap();
+            fs::write(
+                folder.path().join(format!("daily-9{day}.backup.new")),
+                "partial",
+            )
+            .unwrap();
         }
-        let files = daily_files(folder.path()).unwrap().map(|it| fs::read(it).unwrap());
+        let files = daily_files(folder.path())
+            .unwrap()
+            .map(|it| fs::read(it).unwrap());
         let states = files.map(|it| backup_file::unpack(&it, None).unwrap());
         let mut days: Vec<u64> = states.map(|it| decode(&it).unwrap().version().0).collect();
         days.sort_unstable();

@@ -51,7 +51,10 @@ pub fn make_authority(cluster: ClusterId, now: WallTime) -> Result<CertificateAu
         (DnType::OrganizationName, cluster.to_string()),
     ]);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
+    params.key_usages = vec![
+        KeyUsagePurpose::KeyCertSign,
+        KeyUsagePurpose::DigitalSignature,
+    ];
     params.not_before = date(now) - DAY;
     params.not_after = date(now) + AUTHORITY_VALIDITY;
     let certificate = params.self_signed(&key).expect("the parameters are valid");
@@ -74,10 +77,15 @@ pub fn sign(
     params.distinguished_name = name(&[
         (DnType::CommonName, subject.node.to_string()),
         (DnType::OrganizationName, subject.cluster.to_string()),
-        (DnType::OrganizationalUnitName, format!("skep-{}", subject.role)),
+        (
+            DnType::OrganizationalUnitName,
+            format!("skep-{}", subject.role),
+        ),
     ]);
-    params.extended_key_usages =
-        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    params.extended_key_usages = vec![
+        ExtendedKeyUsagePurpose::ServerAuth,
+        ExtendedKeyUsagePurpose::ClientAuth,
+    ];
     params.serial_number = (subject.serial > 0).then(|| subject.serial.into());
     sign_request(authority, csr_der, params, (now, NODE_VALIDITY))
 }
@@ -93,10 +101,18 @@ pub fn sign_for_operator(
     params.distinguished_name = name(&[
         (DnType::CommonName, operator.to_string()),
         (DnType::OrganizationName, cluster.id.to_string()),
-        (DnType::OrganizationalUnitName, runtime::identity::OPERATOR_UNIT.to_owned()),
+        (
+            DnType::OrganizationalUnitName,
+            runtime::identity::OPERATOR_UNIT.to_owned(),
+        ),
     ]);
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    sign_request(&cluster.authority, csr_der, params, (now, OPERATOR_VALIDITY))
+    sign_request(
+        &cluster.authority,
+        csr_der,
+        params,
+        (now, OPERATOR_VALIDITY),
+    )
 }
 
 fn sign_request(
@@ -121,8 +137,9 @@ fn sign_request(
     params.not_before = issued - DAY;
     params.not_after = params.not_before + validity;
     request.params = params;
-    let certificate =
-        request.signed_by(&issuer).map_err(|error| CaError::Request(error.to_string()))?;
+    let certificate = request
+        .signed_by(&issuer)
+        .map_err(|error| CaError::Request(error.to_string()))?;
     Ok(certificate.pem())
 }
 
@@ -163,7 +180,12 @@ mod tests {
     const DAY_MS: u64 = 24 * 3_600 * 1_000;
 
     fn subject() -> Subject {
-        Subject { node: NodeId(1), cluster: CLUSTER, role: Role::Worker, serial: 0 }
+        Subject {
+            node: NodeId(1),
+            cluster: CLUSTER,
+            role: Role::Worker,
+            serial: 0,
+        }
     }
 
     #[test]
@@ -185,7 +207,9 @@ mod tests {
         let authority = make_authority(CLUSTER, NOW).unwrap();
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
         let mut requested = CertificateParams::new(vec![role_name(Role::Manager)]).unwrap();
-        requested.distinguished_name.push(DnType::OrganizationalUnitName, "skep-manager");
+        requested
+            .distinguished_name
+            .push(DnType::OrganizationalUnitName, "skep-manager");
         requested.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let request = requested.serialize_request(&key).unwrap();
         let pem = sign(&authority, request.der(), subject(), NOW).unwrap();
@@ -195,7 +219,10 @@ mod tests {
         assert!(!format!("{:?}", found.subject()).contains("manager"));
         let names = found.subject_alternative_name().unwrap().unwrap();
         assert!(!format!("{names:?}").contains("manager"));
-        assert_eq!(found.public_key().raw, rcgen::PublicKeyData::subject_public_key_info(&key));
+        assert_eq!(
+            found.public_key().raw,
+            rcgen::PublicKeyData::subject_public_key_info(&key)
+        );
     }
 
     #[test]
@@ -207,7 +234,11 @@ mod tests {
         let cut = valid[..valid.len() / 2].to_vec();
         let other_kind = {
             let key = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
-            CertificateParams::default().serialize_request(&key).unwrap().der().to_vec()
+            CertificateParams::default()
+                .serialize_request(&key)
+                .unwrap()
+                .der()
+                .to_vec()
         };
         for bytes in [forged, cut, Vec::new(), other_kind] {
             let signed = sign(&authority, &bytes, subject(), NOW);
@@ -218,7 +249,10 @@ mod tests {
     #[test]
     fn no_authority_is_created_before_the_clock_is_set() {
         for now in [WallTime(0), WallTime(WallTime::PLAUSIBLE.0 - 1)] {
-            assert!(matches!(make_authority(CLUSTER, now), Err(CaError::ClockNotSet)));
+            assert!(matches!(
+                make_authority(CLUSTER, now),
+                Err(CaError::ClockNotSet)
+            ));
         }
     }
 }

@@ -27,11 +27,19 @@ pub struct ClusterClock {
 impl ClusterClock {
     /// Starts at the time of the last committed change.
     pub fn new(time: Timestamp) -> ClusterClock {
-        ClusterClock { anchor: watch::Sender::new(Anchor { time, at: Instant::now() }) }
+        ClusterClock {
+            anchor: watch::Sender::new(Anchor {
+                time,
+                at: Instant::now(),
+            }),
+        }
     }
 
     pub fn now(&self) -> Stamp {
-        Stamp { at: self.anchor.borrow().now(), wall: runtime::clock::wall() }
+        Stamp {
+            at: self.anchor.borrow().now(),
+            wall: runtime::clock::wall(),
+        }
     }
 
     /// Moves the clock forward, to the time of a leader's heartbeat or a committed change.
@@ -39,7 +47,10 @@ impl ClusterClock {
         self.anchor.send_if_modified(|anchor| {
             let behind = time.since(anchor.now()) > Duration::ZERO;
             if behind {
-                *anchor = Anchor { time, at: Instant::now() };
+                *anchor = Anchor {
+                    time,
+                    at: Instant::now(),
+                };
             }
             behind
         });
@@ -48,6 +59,9 @@ impl ClusterClock {
     /// The cluster time at `instant`.
     pub fn at(&self, instant: Instant) -> Timestamp {
         let now = self.anchor.borrow().now();
-        Timestamp(now.0.saturating_sub(common::time::millis(instant.elapsed())))
+        Timestamp(
+            now.0
+                .saturating_sub(common::time::millis(instant.elapsed())),
+        )
     }
 }

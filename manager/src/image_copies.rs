@@ -33,7 +33,9 @@ async fn request_spare_copies(manager: &Manager, leader: &LeaderHandle) {
             let next = copies.next(leader.state(), leader.reported(), now);
             (copies, next)
         });
-        let Ok((updated, next)) = decided.await else { return };
+        let Ok((updated, next)) = decided.await else {
+            return;
+        };
         copies = updated;
         let Some(copy) = next else { continue };
         tracing::info!(image = %copy.image, node = %copy.node, "copying an image to a second node");
@@ -49,11 +51,15 @@ async fn prefetch(manager: &Manager, leader: &LeaderHandle) {
             let copies = prefetches.next(leader.state(), leader.reported());
             (prefetches, copies)
         });
-        let Ok((updated, copies)) = decided.await else { return };
+        let Ok((updated, copies)) = decided.await else {
+            return;
+        };
         prefetches = updated;
         for copy in copies {
             let request = request(manager.clone(), copy);
-            manager.scope.spawn_until_cancelled("image prefetch", OnFailure::Log, request);
+            manager
+                .scope
+                .spawn_until_cancelled("image prefetch", OnFailure::Log, request);
         }
         tokio::time::sleep(PREFETCH_PAUSE).await;
     }
@@ -72,7 +78,10 @@ async fn try_request(manager: &Manager, copy: &ImageCopy) -> StreamResult<()> {
         never_pull: true,
         ..Default::default()
     };
-    let mut stream = manager.streams.open(copy.node, Request::CopyImage(request)).await?;
+    let mut stream = manager
+        .streams
+        .open(copy.node, Request::CopyImage(request))
+        .await?;
     match stream.next().await? {
         None => Ok(()),
         Some(_) => Err(NodeStreamError::Unexpected),

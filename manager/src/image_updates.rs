@@ -19,7 +19,11 @@ const PATCH_STEPS_MAX: usize = 20;
 pub(crate) async fn run(manager: Manager, _: LeaderHandle) {
     let mut states = manager.feed().states();
     let is_used = |it: &Arc<Service>| it.spec.auto_update.is_some();
-    while states.wait_for(|it| it.active_services().any(is_used)).await.is_ok() {
+    while states
+        .wait_for(|it| it.active_services().any(is_used))
+        .await
+        .is_ok()
+    {
         tokio::time::sleep(CHECK_PERIOD).await;
         let (now, mut registries) = (manager.now().wall, Registries::new(&manager));
         for (service, next_check) in image_updates::due(&manager.state(), now) {
@@ -32,8 +36,10 @@ pub(crate) async fn run(manager: Manager, _: LeaderHandle) {
                     }
                 }
             }
-            let changes =
-                changes.into_iter().map(|change| Change::Automate { service: service.id, change });
+            let changes = changes.into_iter().map(|change| Change::Automate {
+                service: service.id,
+                change,
+            });
             if let Err(error) = manager.commit(changes.collect()).await {
                 tracing::warn!(error = error.message(), "cannot commit an automatic update");
             }
@@ -57,17 +63,23 @@ pub(crate) async fn newest(
     chooser: Chooser,
 ) -> Result<ImageRef, String> {
     let current = &service.spec.task.container.image;
-    let Some(tag) = current.without_digest() else { return Ok(current.clone()) };
+    let Some(tag) = current.without_digest() else {
+        return Ok(current.clone());
+    };
     let tag = highest_patch(registries, service, tag).await;
 
     let resolved = match chooser {
         Chooser::Deployment => resolve_for_deployment(registries, service, tag).await,
         Chooser::AutomaticUpdate => {
-            registries.resolve_for_automatic_update(Arc::clone(service), tag).await
+            registries
+                .resolve_for_automatic_update(Arc::clone(service), tag)
+                .await
         }
     };
     let (found, warning) = resolved.map_err(|it| it.message().to_owned())?;
-    warning.filter(|_| !image_updates::is_newer(service, &found)).map_or(Ok(found), Err)
+    warning
+        .filter(|_| !image_updates::is_newer(service, &found))
+        .map_or(Ok(found), Err)
 }
 
 async fn highest_patch(
@@ -79,7 +91,9 @@ async fn highest_patch(
         let candidates = image_updates::next_patches(service, &tag);
         let answers = registries.ask(candidates.iter().collect()).await;
         let exists = |it: &ImageRef| matches!(answers.get(it), Some(Ok(it)) if !it.is_empty());
-        let Some(next) = candidates.into_iter().find(exists) else { break };
+        let Some(next) = candidates.into_iter().find(exists) else {
+            break;
+        };
         tag = next;
     }
     tag

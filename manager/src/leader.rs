@@ -43,7 +43,11 @@ type LeaderQuery = Box<dyn FnOnce(&Leader) + Send>;
 
 enum Message {
     Input(Input),
-    Open { input: Input, session: SessionId, outbox: mpsc::Sender<AgentCommand> },
+    Open {
+        input: Input,
+        session: SessionId,
+        outbox: mpsc::Sender<AgentCommand>,
+    },
     Query(LeaderQuery),
 }
 
@@ -56,7 +60,10 @@ pub struct LeaderHandle {
 
 impl LeaderHandle {
     pub async fn send(&self, input: Input) -> Result<(), ProposeError> {
-        self.inbox.send(Message::Input(input)).await.map_err(|_| ProposeError::NotLeader)
+        self.inbox
+            .send(Message::Input(input))
+            .await
+            .map_err(|_| ProposeError::NotLeader)
     }
 
     /// Returns the receiver of the commands for this session's agent.
@@ -66,8 +73,15 @@ impl LeaderHandle {
         input: Input,
     ) -> Result<mpsc::Receiver<AgentCommand>, ProposeError> {
         let (outbox, messages) = mpsc::channel(OUTBOX_MAX);
-        let open = Message::Open { input, session, outbox };
-        self.inbox.send(open).await.map_err(|_| ProposeError::NotLeader)?;
+        let open = Message::Open {
+            input,
+            session,
+            outbox,
+        };
+        self.inbox
+            .send(open)
+            .await
+            .map_err(|_| ProposeError::NotLeader)?;
         Ok(messages)
     }
 
@@ -84,7 +98,10 @@ impl LeaderHandle {
             // The caller may have stopped waiting.
             drop(answer.send(result));
         }));
-        self.inbox.send(query).await.map_err(|_| ProposeError::NotLeader)?;
+        self.inbox
+            .send(query)
+            .await
+            .map_err(|_| ProposeError::NotLeader)?;
         answered.await.map_err(|_| ProposeError::NotLeader)?
     }
 }
@@ -120,7 +137,9 @@ async fn lead_when_elected(
         let (inbox, messages) = mpsc::channel(INBOX_MAX);
         let events = raft_node.feed.events();
         // Cluster time must not be earlier than the last committed change.
-        raft_node.clock.advance_to(raft_node.feed.state().clock().at);
+        raft_node
+            .clock
+            .advance_to(raft_node.feed.state().clock().at);
         let now = raft_node.clock.now();
         let previous_leader = raft_node.take_previous_leader();
         let seed = IdGen::from_seed(ids.next_u64());
@@ -140,7 +159,10 @@ async fn lead_when_elected(
             has_proposed_addresses: false,
         };
         scope.spawn_until_cancelled("leader loop", OnFailure::Log, leader_loop.run());
-        let leading = LeaderHandle { inbox: inbox.clone(), image_pulls: Arc::default() };
+        let leading = LeaderHandle {
+            inbox: inbox.clone(),
+            image_pulls: Arc::default(),
+        };
         handle.send_replace(Some(leading));
 
         let has_loop_failed = tokio::select! {
@@ -215,7 +237,9 @@ async fn wait_for_commit(raft_node: &RaftNode) {
 }
 
 async fn check_uplink(address: Option<IpAddr>) -> Uplink {
-    let Some(link) = address.and_then(Link::with_address) else { return Uplink::NoAddress };
+    let Some(link) = address.and_then(Link::with_address) else {
+        return Uplink::NoAddress;
+    };
 
     if !link.has_carrier {
         Uplink::NoCarrier
@@ -278,13 +302,19 @@ impl LeaderLoop {
     /// Raft shares this thread, and its heartbeats must not wait for a long step.
     fn step<T>(&mut self, has_much_work: bool, step: impl FnOnce(&mut Self) -> T) -> T {
         let is_long = has_much_work && self.core.state().task_count() >= MANY_TASKS;
-        if is_long { run_blocking(|| step(self)) } else { step(self) }
+        if is_long {
+            run_blocking(|| step(self))
+        } else {
+            step(self)
+        }
     }
 
     /// Not the ones that arrive meanwhile: in a large cluster, that might never end.
     fn receive_queued(&mut self) {
         for _ in 0..self.messages.len() {
-            let Ok(message) = self.messages.try_recv() else { return };
+            let Ok(message) = self.messages.try_recv() else {
+                return;
+            };
             self.receive(message);
         }
     }
@@ -292,7 +322,11 @@ impl LeaderLoop {
     fn receive(&mut self, message: Message) {
         match message {
             Message::Input(input) => self.input(input),
-            Message::Open { input, session, outbox } => {
+            Message::Open {
+                input,
+                session,
+                outbox,
+            } => {
                 self.outboxes.insert(session, outbox);
                 self.input(input);
             }
@@ -306,7 +340,10 @@ impl LeaderLoop {
                 for (change, conflict) in &refused {
                     tracing::debug!(change, %conflict, "a planned change was refused");
                 }
-                Input::Committed { version, is_whole: refused.is_empty() }
+                Input::Committed {
+                    version,
+                    is_whole: refused.is_empty(),
+                }
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot commit a plan");
@@ -341,20 +378,24 @@ impl LeaderLoop {
             return;
         }
         self.has_proposed_addresses = true;
-        let change =
-            Change::Network(NetworkChange::EnableAddressAllocation { key: new_peer_key() });
+        let change = Change::Network(NetworkChange::EnableAddressAllocation {
+            key: new_peer_key(),
+        });
         let (stamp, atomicity) = (self.raft_node.clock.now(), Atomicity::AllOrNothing);
         let batch = Batch::new(stamp, atomicity, vec![change]);
         let proposer = self.raft_node.proposer.clone();
-        self.scope.spawn_until_cancelled("address allocation", OnFailure::Log, async move {
-            // If this fails, the next leader proposes it again.
-            drop(proposer.propose(batch).await);
-        });
+        self.scope
+            .spawn_until_cancelled("address allocation", OnFailure::Log, async move {
+                // If this fails, the next leader proposes it again.
+                drop(proposer.propose(batch).await);
+            });
     }
 
     fn plan(&mut self) {
         self.enable_address_allocation();
-        self.input(Input::QuorumConfirmed { at: self.raft_node.quorum_at() });
+        self.input(Input::QuorumConfirmed {
+            at: self.raft_node.quorum_at(),
+        });
         let now = self.raft_node.clock.now();
         let (outputs, wake_at) =
             self.step(self.core.has_work(now.at), |it| it.core.plan_and_send(now));
@@ -368,7 +409,9 @@ impl LeaderLoop {
         match output {
             Output::Propose(batch) => self.propose(batch),
             Output::Send { session, message } => {
-                let Some(outbox) = self.outboxes.get(&session) else { return };
+                let Some(outbox) = self.outboxes.get(&session) else {
+                    return;
+                };
                 if outbox.try_send(message).is_err() {
                     // The agent is disconnected or too far behind: it must reconnect.
                     self.outboxes.remove(&session);

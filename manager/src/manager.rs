@@ -75,7 +75,10 @@ impl Manager {
         let raft_node = RaftNode::start(scope, parts, start).await?;
         let ids = IdGen::from_seed(runtime::clock::seed());
         let leader = leader::start(scope, raft_node.clone(), node, ids);
-        let search = raft_node.channels.clone().find_moved_managers(bootstrap_managers.clone());
+        let search = raft_node
+            .channels
+            .clone()
+            .find_moved_managers(bootstrap_managers.clone());
         scope.spawn_until_cancelled("search for managers", OnFailure::Log, search);
         let streams = NodeStreams::new(raft_node.feed.states());
         let (scope, bootstrap_managers) = (scope.clone(), bootstrap_managers.into());
@@ -109,29 +112,33 @@ impl Manager {
         F: Future<Output = ()> + Send + 'static,
     {
         let (manager, mut leader) = (self.clone(), self.leader.clone());
-        self.scope.spawn_until_cancelled(name, OnFailure::Log, async move {
-            // An error means that the manager has stopped.
-            while let Ok(Some(leading)) =
-                leader.wait_for(Option::is_some).await.map(|it| it.clone())
-            {
-                let working = AssertUnwindSafe(Box::pin(work(manager.clone(), leading)));
-                let result = tokio::select! {
-                    result = working.catch_unwind() => result,
-                    _ = leader.changed() => Ok(()),
-                };
+        self.scope
+            .spawn_until_cancelled(name, OnFailure::Log, async move {
+                // An error means that the manager has stopped.
+                while let Ok(Some(leading)) =
+                    leader.wait_for(Option::is_some).await.map(|it| it.clone())
+                {
+                    let working = AssertUnwindSafe(Box::pin(work(manager.clone(), leading)));
+                    let result = tokio::select! {
+                        result = working.catch_unwind() => result,
+                        _ = leader.changed() => Ok(()),
+                    };
 
-                // Otherwise this manager would lead on without the work, such as sending alerts.
-                if result.is_err() {
-                    tracing::error!(name, "the leader's work has panicked, and starts again");
-                    tokio::time::sleep(RESTART_AFTER_PANIC).await;
+                    // Otherwise this manager would lead on without the work, such as sending alerts.
+                    if result.is_err() {
+                        tracing::error!(name, "the leader's work has panicked, and starts again");
+                        tokio::time::sleep(RESTART_AFTER_PANIC).await;
+                    }
                 }
-            }
-        });
+            });
     }
 
     /// The event log names this user for all commits of the result.
     pub(crate) fn on_behalf_of(self, author: &str) -> Manager {
-        Manager { author: author.to_owned(), ..self }
+        Manager {
+            author: author.to_owned(),
+            ..self
+        }
     }
 
     pub fn raft_node(&self) -> &RaftNode {
@@ -170,11 +177,17 @@ impl Manager {
         let raft = self.raft_node.voters();
         let responds = |it: &&NodeId| Some(**it) == leader || raft.answering.contains(it);
         let reachable = raft.voters.iter().filter(responds).count();
-        Quorum { reachable, voters: raft.voters.len(), has_leader: leader.is_some() }
+        Quorum {
+            reachable,
+            voters: raft.voters.len(),
+            has_leader: leader.is_some(),
+        }
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
-        self.state().node(self.node).map_or(self.address, |it| it.address)
+        self.state()
+            .node(self.node)
+            .map_or(self.address, |it| it.address)
     }
 
     pub fn manager_addresses(&self) -> Vec<String> {
@@ -196,7 +209,10 @@ impl Manager {
             Role::Manager => &cluster.manager_secret,
         };
         let authority_digest = ca::digest(&cluster.authority);
-        let mut token = JoinToken { authority_digest, secret: [0; SECRET_LENGTH] };
+        let mut token = JoinToken {
+            authority_digest,
+            secret: [0; SECRET_LENGTH],
+        };
         token.secret.copy_from_slice(secret.reveal());
         Ok(token)
     }
@@ -211,7 +227,10 @@ impl Manager {
         }
         self.check_versions(&changes)?;
         let batch = Batch::new(self.now(), Atomicity::AllOrNothing, changes);
-        let batch = Batch { author: self.author.clone(), ..batch };
+        let batch = Batch {
+            author: self.author.clone(),
+            ..batch
+        };
         let committed = tokio::select! {
             committed = self.raft_node.proposer.propose(batch) => committed,
             () = self.without_quorum() => Err(ProposeError::QuorumLost),
@@ -228,7 +247,9 @@ impl Manager {
         let Some(old) = changes.iter().find_map(|it| state.nodes_too_old_for(it)) else {
             return Ok(());
         };
-        Err(Status::failed_precondition(format!("this needs a newer skep: upgrade {old} first")))
+        Err(Status::failed_precondition(format!(
+            "this needs a newer skep: upgrade {old} first"
+        )))
     }
 
     /// Resolves when there has been no quorum for [`QUORUM_GRACE`].
@@ -244,7 +265,9 @@ impl Manager {
 
     /// Transfers the leadership to another manager, if this manager is the leader.
     pub async fn transfer_leadership(&self) {
-        let Leadership::Mine { .. } = self.raft_node.leadership() else { return };
+        let Leadership::Mine { .. } = self.raft_node.leadership() else {
+            return;
+        };
         if let Err(error) = self.raft_node.transfer_leadership().await {
             tracing::info!(%error, "cannot transfer the leadership");
         }
@@ -278,9 +301,12 @@ impl Manager {
         if !self.raft_node.has_quorum() {
             return Err(ProposeError::NoQuorum.into());
         }
-        let removal =
-            self.raft_node.change_membership(membership::MembershipChange::RemoveVoter(node));
-        removal.await.map_err(|error| Status::unavailable(error.to_string()))
+        let removal = self
+            .raft_node
+            .change_membership(membership::MembershipChange::RemoveVoter(node));
+        removal
+            .await
+            .map_err(|error| Status::unavailable(error.to_string()))
     }
 
     /// Checks a user's change of a node against the state, and against the nodes that respond.
@@ -327,14 +353,24 @@ impl Manager {
     async fn request_demotion(&self) -> Result<(), Status> {
         let node = self.node.to_string();
         if let Leadership::Mine { .. } = self.raft_node.leadership() {
-            let update = NodeUpdate { role: Some(Role::Worker), ..NodeUpdate::default() };
+            let update = NodeUpdate {
+                role: Some(Role::Worker),
+                ..NodeUpdate::default()
+            };
             let updated = self.update_node(&node, update);
             let (changes, _) = updated.map_err(|it| Status::failed_precondition(it.to_string()))?;
             return self.commit(changes).await;
         }
         let role = Some(v1::Role::Worker.into());
-        let request = v1::UpdateNodeRequest { node, role, ..v1::UpdateNodeRequest::default() };
-        match ControlClient::new(self.leader_channel().await?).update_node(request).await {
+        let request = v1::UpdateNodeRequest {
+            node,
+            role,
+            ..v1::UpdateNodeRequest::default()
+        };
+        match ControlClient::new(self.leader_channel().await?)
+            .update_node(request)
+            .await
+        {
             Err(status) if !is_denied(&status) => Err(status),
             // If the call is denied, the role is worker already.
             Ok(_) | Err(_) => Ok(()),
@@ -344,8 +380,12 @@ impl Manager {
     /// Only voters may send a pre-vote request, and it changes nothing. So the response shows
     /// whether this manager is still a voter.
     async fn has_lost_vote(&self) -> bool {
-        let Ok(channel) = self.leader_channel().await else { return false };
-        let response = RaftClient::new(channel).pre_vote(v1::PreVoteRequest::default()).await;
+        let Ok(channel) = self.leader_channel().await else {
+            return false;
+        };
+        let response = RaftClient::new(channel)
+            .pre_vote(v1::PreVoteRequest::default())
+            .await;
         response.is_err_and(|status| is_denied(&status))
     }
 
@@ -354,7 +394,11 @@ impl Manager {
         let Leadership::Other { node, address } = self.raft_node.leadership() else {
             return Err(Status::unavailable("no leader is known"));
         };
-        let channel = self.raft_node.channels.dedicated_channel(node, address).await;
+        let channel = self
+            .raft_node
+            .channels
+            .dedicated_channel(node, address)
+            .await;
         channel.map_err(|error| Status::unavailable(error.to_string()))
     }
 

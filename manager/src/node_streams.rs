@@ -88,7 +88,11 @@ impl NodeStreams {
     }
 
     pub fn new(states: watch::Receiver<Arc<State>>) -> NodeStreams {
-        NodeStreams { states, agents: watch::Sender::default(), requested: Arc::default() }
+        NodeStreams {
+            states,
+            agents: watch::Sender::default(),
+            requested: Arc::default(),
+        }
     }
 
     /// The connected agents.
@@ -113,14 +117,23 @@ impl NodeStreams {
             requested.retain(|_, it| !it.is_closed());
             requested.insert((node, id), opened);
         }
-        let open = manager_message::Of::OpenStream(v1::OpenStream { id, request: Some(request) });
+        let open = manager_message::Of::OpenStream(v1::OpenStream {
+            id,
+            request: Some(request),
+        });
         // This fails if the agent has just disconnected, or hangs and its queue is full.
         let sent = requests.try_send(v1::ManagerMessage { of: Some(open) });
         sent.map_err(|_| NodeStreamError::Unavailable)?;
         match tokio::time::timeout(OPEN_LIMIT, exchange).await {
             Ok(Ok((to_node, from_node))) => {
                 let states = self.states.clone();
-                Ok(NodeStream { to_node, from_node, node, states, _permit: permit })
+                Ok(NodeStream {
+                    to_node,
+                    from_node,
+                    node,
+                    states,
+                    _permit: permit,
+                })
             }
             Ok(Err(_)) | Err(_) => Err(NodeStreamError::NoResponse),
         }
@@ -151,7 +164,14 @@ impl NodeStreams {
                 Some(previous) => Arc::clone(&previous.free_streams),
                 None => Arc::new(Semaphore::new(STREAMS_MAX)),
             };
-            agents.insert(node, Agent { session, requests, free_streams });
+            agents.insert(
+                node,
+                Agent {
+                    session,
+                    requests,
+                    free_streams,
+                },
+            );
             true
         });
         receiver
@@ -166,7 +186,9 @@ impl NodeStreams {
 
     fn requested(&self) -> MutexGuard<'_, Requested> {
         // Each change of the map is complete, so the map is valid even after a panic.
-        self.requested.lock().unwrap_or_else(PoisonError::into_inner)
+        self.requested
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -33,7 +33,9 @@ pub fn list<T: Message>(items: impl IntoIterator<Item = T>) -> Vec<T> {
 pub fn images(mut images: Vec<v1::NodeImage>) -> v1::Images {
     let time = |it: &v1::NodeImage| it.created_millis.max(it.tagged_millis);
     images.sort_by_key(|it| (it.references.is_empty(), std::cmp::Reverse(time(it))));
-    v1::Images { images: list(images) }
+    v1::Images {
+        images: list(images),
+    }
 }
 
 /// `None`: it is too large, even with shorter lists.
@@ -50,7 +52,11 @@ fn within<T: Message>(bytes_max: usize, items: impl IntoIterator<Item = T>) -> V
         bytes += prost::encoding::message::encoded_len(1, it);
         bytes <= bytes_max
     };
-    let mut items: Vec<T> = items.into_iter().take(LIST_ITEMS_MAX).take_while(fits).collect();
+    let mut items: Vec<T> = items
+        .into_iter()
+        .take(LIST_ITEMS_MAX)
+        .take_while(fits)
+        .collect();
     items.shrink_to_fit();
     items
 }

@@ -48,7 +48,9 @@ fn main() {
     for ((name, ..), run) in VARIANTS.iter().zip(&runs) {
         let second = |column: usize| {
             let found = run.replicas.iter().find(|it| it[column] > 1.0);
-            found.map_or("never".to_owned(), |it| format!("{:.1} s", it[0] - STAGE_SECONDS as f64))
+            found.map_or("never".to_owned(), |it| {
+                format!("{:.1} s", it[0] - STAGE_SECONDS as f64)
+            })
         };
         let gain = 100.0 * (total(run) / total(&runs[0]) - 1.0);
         eprintln!(
@@ -74,17 +76,24 @@ fn measure(flags: &str, script: &str) -> Run {
         "cd /root; exec {} --config.file=prometheus.yml",
         binary("tools/prometheus").display()
     );
-    host.start_program("prometheus", &["sh".to_owned(), "-c".to_owned(), prometheus]);
-    host.shell(&format!("skep service create -q {flags} {PRODUCER}")).ok();
+    host.start_program(
+        "prometheus",
+        &["sh".to_owned(), "-c".to_owned(), prometheus],
+    );
+    host.shell(&format!("skep service create -q {flags} {PRODUCER}"))
+        .ok();
     let (mut run, start) = (Run::default(), Instant::now());
     std::thread::scope(|scope| {
         scope.spawn(|| host.shell(script).ok());
         let load = scope.spawn(|| CLIENTS.map(|it| consume(host, it)).concat());
         while !load.is_finished() {
             let service = &rows(host, &["service", "ls"])[0];
-            let numbers: Vec<f64> =
-                text(service, "Replicas").split(['/', ' ']).flat_map(str::parse).collect();
-            run.replicas.push([start.elapsed().as_secs_f64(), numbers[0], numbers[1]]);
+            let numbers: Vec<f64> = text(service, "Replicas")
+                .split(['/', ' '])
+                .flat_map(str::parse)
+                .collect();
+            run.replicas
+                .push([start.elapsed().as_secs_f64(), numbers[0], numbers[1]]);
             std::thread::sleep(Duration::from_millis(100));
         }
         for line in load.join().expect("the load has run") {
@@ -99,27 +108,52 @@ fn measure(flags: &str, script: &str) -> Run {
 
 fn consume(host: &Host, clients: u32) -> Vec<String> {
     let (program, address) = (binary("testbox"), host.address());
-    host.shell(&format!("{} consume {address}:5000 {clients} {STAGE_SECONDS}", program.display()))
-        .lines()
+    host.shell(&format!(
+        "{} consume {address}:5000 {clients} {STAGE_SECONDS}",
+        program.display()
+    ))
+    .lines()
 }
 
 type Line = (&'static str, Vec<[f64; 2]>);
 
 fn plot(runs: &[Run]) -> String {
-    let by_second =
-        |it: &[f64]| it.iter().zip(1..).map(|(value, at)| [f64::from(at), *value]).collect();
-    let lines = |points: &dyn Fn(&Run) -> Vec<[f64; 2]>| {
-        VARIANTS.iter().zip(runs).map(|(it, run)| (it.1, points(run))).collect::<Vec<Line>>()
+    let by_second = |it: &[f64]| {
+        it.iter()
+            .zip(1..)
+            .map(|(value, at)| [f64::from(at), *value])
+            .collect()
     };
-    let offered = CLIENTS.map(|it| [5.0 * f64::from(it); STAGE_SECONDS]).concat();
+    let lines = |points: &dyn Fn(&Run) -> Vec<[f64; 2]>| {
+        VARIANTS
+            .iter()
+            .zip(runs)
+            .map(|(it, run)| (it.1, points(run)))
+            .collect::<Vec<Line>>()
+    };
+    let offered = CLIENTS
+        .map(|it| [5.0 * f64::from(it); STAGE_SECONDS])
+        .concat();
     let panels = [
-        ("offered requests per second", vec![("#333", by_second(&offered))]),
+        (
+            "offered requests per second",
+            vec![("#333", by_second(&offered))],
+        ),
         (
             "running replicas",
-            lines(&|run| run.replicas.iter().step_by(4).map(|it| [it[0], it[1]]).collect()),
+            lines(&|run| {
+                run.replicas
+                    .iter()
+                    .step_by(4)
+                    .map(|it| [it[0], it[1]])
+                    .collect()
+            }),
         ),
         ("answers per second", lines(&|run| by_second(&run.answers))),
-        ("median latency in ms", lines(&|run| by_second(&run.latency_millis))),
+        (
+            "median latency in ms",
+            lines(&|run| by_second(&run.latency_millis)),
+        ),
     ];
     let mut svg = r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 700 620" font-family="sans-serif" font-size="12"><rect width="700" height="620" fill="#fff"/>"##.to_owned();
     for ((name, color, ..), x) in VARIANTS.iter().zip([440, 540, 610]) {
@@ -138,7 +172,11 @@ fn plot(runs: &[Run]) -> String {
 }
 
 fn panel(title: &str, lines: &[Line], bottom: f64) -> String {
-    let max = lines.iter().flat_map(|it| &it.1).map(|it| it[1]).fold(1.0, f64::max);
+    let max = lines
+        .iter()
+        .flat_map(|it| &it.1)
+        .map(|it| it[1])
+        .fold(1.0, f64::max);
     let mut svg = format!(
         r##"
 <g transform="translate(50 {bottom})"><path d="M0 -105V0H600" fill="none" stroke="#bbb"/><text y="-116">{title}</text><text x="-6" y="-100" text-anchor="end">{max}</text><text x="-6" text-anchor="end">0</text>"##

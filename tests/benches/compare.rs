@@ -11,9 +11,18 @@ fn main() -> std::io::Result<()> {
     let scenarios = std::env::var("SKEP_BENCH_SCENARIOS").unwrap_or_default();
     let scenarios: Vec<String> = scenarios.split_whitespace().map(str::to_owned).collect();
     let is_complete = scenarios.is_empty();
-    let orchestrators = if is_complete { &Orchestrator::ALL[..] } else { &[Orchestrator::Skep] };
+    let orchestrators = if is_complete {
+        &Orchestrator::ALL[..]
+    } else {
+        &[Orchestrator::Skep]
+    };
     let (orchestrators, pause) = (orchestrators.to_vec(), Duration::from_secs(2));
-    let results = run(&Plan { orchestrators, scenarios, rounds: rounds(), pause });
+    let results = run(&Plan {
+        orchestrators,
+        scenarios,
+        rounds: rounds(),
+        pause,
+    });
     if !is_complete {
         eprintln!("\n{}", results.table());
         return Ok(());

@@ -17,13 +17,21 @@ fn main() {
     form(&lab, 1);
     let manager = lab.host(1);
     let create = "skep service create -q --name web --constraint node.role==worker --replicas 20";
-    manager.shell(&format!("{create} -p 80:80 box:1 http 80")).ok();
+    manager
+        .shell(&format!("{create} -p 80:80 box:1 http 80"))
+        .ok();
     measure(&lab, "20 tasks");
-    manager.shell("skep service update -q --scale-min 20 --scale-max 30 --scale-cpu 60% web").ok();
+    manager
+        .shell("skep service update -q --scale-min 20 --scale-max 30 --scale-cpu 60% web")
+        .ok();
     measure(&lab, "autoscaling");
     let browser = Browser::start(&lab, manager);
     browser.open(text(&rows(manager, &["dashboard"])[0], "URL"));
-    let base = browser.evaluate("location.href").as_str().expect("a URL").to_owned();
+    let base = browser
+        .evaluate("location.href")
+        .as_str()
+        .expect("a URL")
+        .to_owned();
     for page in ["", "events", "nodes/rasp2", "services/web"] {
         first_paint(&browser, &base, page);
     }
@@ -41,7 +49,10 @@ fn first_paint(browser: &Browser<'_>, base: &str, page: &str) {
         std::thread::sleep(Duration::from_millis(300));
         browser.open(&format!("{base}{page}"));
         std::thread::sleep(Duration::from_millis(300));
-        browser.evaluate(paint).as_f64().expect("the page is painted")
+        browser
+            .evaluate(paint)
+            .as_f64()
+            .expect("the page is painted")
     };
     let mut millis: Vec<f64> = (0..PAGE_LOADS).map(load).collect();
     millis.sort_by(f64::total_cmp);

@@ -36,7 +36,9 @@ struct Failover {
 }
 
 fn main() {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
     let runtime = runtime.expect("a runtime can be created");
     runtime.block_on(measure(number("SKEP_ELECTIONS", ELECTIONS)));
 }
@@ -46,7 +48,11 @@ async fn measure(count: u64) {
     let mut rng = IdGen::from_seed(runtime::clock::seed());
     let mut failovers: BTreeMap<Failure, Vec<Failover>> = BTreeMap::new();
     for number in 0..count {
-        let failure = if number % 2 == 0 { Failure::Killed } else { Failure::Hangs };
+        let failure = if number % 2 == 0 {
+            Failure::Killed
+        } else {
+            Failure::Hangs
+        };
         tokio::time::sleep(Duration::from_millis(rng.below(HEARTBEAT_MILLIS))).await;
         let failover = fail_leader(&mut cluster, failure, number).await;
         failovers.entry(failure).or_default().push(failover);
@@ -66,21 +72,31 @@ async fn fail_leader(cluster: &mut Cluster, failure: Failure, number: u64) -> Fa
         Failure::Hangs => cluster.node(failed).hang(),
     }
     let client = cluster.client(follower);
-    let ((errors, write_after), (leader_after, next_term)) =
-        tokio::join!(write(&client, number, started), next_leader(cluster, started));
+    let ((errors, write_after), (leader_after, next_term)) = tokio::join!(
+        write(&client, number, started),
+        next_leader(cluster, started)
+    );
     match failure {
         Failure::Killed => cluster.start(failed).await,
         Failure::Hangs => cluster.node(failed).resume(),
     }
     cluster.wait_healthy().await;
-    Failover { leader_after, write_after, terms: next_term - term, errors }
+    Failover {
+        leader_after,
+        write_after,
+        terms: next_term - term,
+        errors,
+    }
 }
 
 /// Repeats a write until the cluster accepts it.
 async fn write(client: &Client, number: u64, started: Instant) -> (Vec<String>, Duration) {
     let mut errors = Vec::new();
     loop {
-        match client.put_label("n1", "election", &number.to_string()).await {
+        match client
+            .put_label("n1", "election", &number.to_string())
+            .await
+        {
             Ok(()) => return (errors, started.elapsed()),
             Err(status) => {
                 errors.push(format!("{:.2?}: {}", started.elapsed(), status.message()));
@@ -108,13 +124,24 @@ fn report(failure: Failure, failovers: &[Failover]) -> String {
         let at = |share: usize| sorted[(sorted.len() - 1) * share / 100];
         let longest: Vec<_> = sorted.iter().rev().take(5).collect();
         let (median, most) = (at(50), at(90));
-        write_line(&mut text, &format!("{what}: median {median:.2?}, 90 % {most:.2?}"));
+        write_line(
+            &mut text,
+            &format!("{what}: median {median:.2?}, 90 % {most:.2?}"),
+        );
         write_line(&mut text, &format!("    longest {longest:.2?}"));
     }
     let mut terms = BTreeMap::<u64, usize>::new();
-    failovers.iter().for_each(|it| *terms.entry(it.terms).or_default() += 1);
-    let late = failovers.iter().filter(|it| it.leader_after > ELECTION_TIMEOUT_MAX).count();
-    write_line(&mut text, &format!("terms per failover: {terms:?}; {late} had several elections"));
+    failovers
+        .iter()
+        .for_each(|it| *terms.entry(it.terms).or_default() += 1);
+    let late = failovers
+        .iter()
+        .filter(|it| it.leader_after > ELECTION_TIMEOUT_MAX)
+        .count();
+    write_line(
+        &mut text,
+        &format!("terms per failover: {terms:?}; {late} had several elections"),
+    );
     for error in failovers.iter().flat_map(|it| &it.errors) {
         write_line(&mut text, &format!("write failed after {error}"));
     }

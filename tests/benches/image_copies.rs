@@ -26,11 +26,21 @@ fn main() {
         for host in lab.hosts() {
             host.limit_speed(&format!("{}mbit", number("SKEP_BENCH_MBIT", 300)));
         }
-        copy(&lab, "skep, 10 MB to one node", &large("small:1", 1, 10_000_000), ONE);
+        copy(
+            &lab,
+            "skep, 10 MB to one node",
+            &large("small:1", 1, 10_000_000),
+            ONE,
+        );
         copy(&lab, "skep, to one node", &image("one:1"), ONE);
         let four = image("four:1");
         copy(&lab, "skep, to four nodes", &four, FOUR);
-        copy(&lab, "skep, one new layer to four", &four.layer("version", "2"), FOUR);
+        copy(
+            &lab,
+            "skep, one new layer to four",
+            &four.layer("version", "2"),
+            FOUR,
+        );
         load_locally(&lab, "local load, on one node", 1);
         load_locally(&lab, "local load, on four nodes", 4);
         if number("SKEP_BENCH_OTHERS", 1) > 0 {
@@ -53,8 +63,10 @@ fn measure(lab: &Lab, what: &str, work: impl FnOnce() + Send) {
     std::thread::scope(|scope| {
         let work = scope.spawn(work);
         while !work.is_finished() {
-            let grown =
-                lab.hosts().zip(&before).map(|(it, old)| memory_bytes(it).saturating_sub(*old));
+            let grown = lab
+                .hosts()
+                .zip(&before)
+                .map(|(it, old)| memory_bytes(it).saturating_sub(*old));
             growth = grown.fold(growth, u64::max);
             std::thread::sleep(Duration::from_millis(50));
         }
@@ -67,15 +79,26 @@ fn measure(lab: &Lab, what: &str, work: impl FnOnce() + Send) {
 fn memory_bytes(host: &Host) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", host.daemon_process()));
     let status = status.expect("the daemon runs");
-    let number = status.split_whitespace().skip_while(|it| *it != "VmRSS:").nth(1);
-    number.and_then(|it| it.parse::<u64>().ok()).expect("the kernel prints KiB") << 10
+    let number = status
+        .split_whitespace()
+        .skip_while(|it| *it != "VmRSS:")
+        .nth(1);
+    number
+        .and_then(|it| it.parse::<u64>().ok())
+        .expect("the kernel prints KiB")
+        << 10
 }
 
 fn copy(lab: &Lab, what: &str, image: &Image, constraint: &str) {
     lab.host(1).load_image(&image.archive());
-    let (name, image) = (format!("web{:x}", runtime::clock::seed()), image.reference());
+    let (name, image) = (
+        format!("web{:x}", runtime::clock::seed()),
+        image.reference(),
+    );
     let create = format!("service create -q --mode global --name {name} --constraint {constraint}");
-    measure(lab, what, || drop(skep(lab, &format!("{create} {image}")).ok()));
+    measure(lab, what, || {
+        drop(skep(lab, &format!("{create} {image}")).ok())
+    });
     assert_no_errors(lab.host(1), &name);
 }
 
@@ -99,7 +122,8 @@ fn load_locally(lab: &Lab, what: &str, hosts: usize) {
 fn pull(lab: &Lab) {
     let (registry, name) = (Registry::new(lab), format!("{ADDRESS}/pulled:1"));
     registry.push(&image(&name));
-    lab.hosts().for_each(|it| drop(registry.docker_login(it).ok()));
+    lab.hosts()
+        .for_each(|it| drop(registry.docker_login(it).ok()));
     measure(lab, "registry, to four nodes", || {
         std::thread::scope(|scope| {
             for host in lab.hosts().skip(1) {
@@ -121,7 +145,9 @@ fn save_and_load(lab: &Lab) {
         for host in lab.hosts().skip(1) {
             let send = format!("docker save saved:1 | busybox nc {} 9000", host.address());
             lab.host(1).run(&["sh", "-c", &send]).ok();
-            lab.wait_for("it runs", WAIT_LIMIT, || host.docker(&["run", "-d", "saved:1"]).is_ok());
+            lab.wait_for("it runs", WAIT_LIMIT, || {
+                host.docker(&["run", "-d", "saved:1"]).is_ok()
+            });
         }
     });
 }

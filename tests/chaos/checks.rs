@@ -40,7 +40,10 @@ pub(crate) fn eventually<T>(mut check: impl FnMut() -> anyhow::Result<T>) -> T {
         if BACK_OFF_REASONS.iter().any(|it| error.contains(it)) {
             back_off = waited.min(BACK_OFF_LIMIT);
         }
-        assert!(waited < back_off + CONVERGENCE_LIMIT, "after {waited:.0?}: {error}");
+        assert!(
+            waited < back_off + CONVERGENCE_LIMIT,
+            "after {waited:.0?}: {error}"
+        );
         if waited > next_report {
             eprintln!("  waiting: {error}");
             next_report *= 2;
@@ -60,9 +63,15 @@ pub(crate) fn wait_converged(lab: &Lab, workload: &mut Workload, history: &mut H
     });
     workload.confirm(settings);
     let runs = runs(lab, "once");
-    assert!(runs.windows(2).all(|it| it[0].1 < it[1].0), "at-most-one tasks overlap: {runs:?}");
+    assert!(
+        runs.windows(2).all(|it| it[0].1 < it[1].0),
+        "at-most-one tasks overlap: {runs:?}"
+    );
     let last_stamp = runs.last().map_or(0, |(_, end)| *end);
-    assert!(last_stamp > history.last_stamp, "the at-most-one task writes no stamps");
+    assert!(
+        last_stamp > history.last_stamp,
+        "the at-most-one task writes no stamps"
+    );
     history.last_stamp = last_stamp;
 }
 
@@ -86,19 +95,31 @@ pub(crate) fn wait_failed_over(lab: &Lab, down: usize, client: usize) {
 
 fn has_all_nodes(lab: &Lab) -> anyhow::Result<()> {
     let nodes = rows(lab.host(1), &["node", "ls"]);
-    let count =
-        |key, values: &[&str]| nodes.iter().filter(|it| values.contains(&text(it, key))).count();
+    let count = |key, values: &[&str]| {
+        nodes
+            .iter()
+            .filter(|it| values.contains(&text(it, key)))
+            .count()
+    };
     let managers = count("ManagerStatus", &["Leader", "Reachable"]);
     let ready = count("Status", &["Ready"]);
-    ensure!((ready, managers) == (HOSTS, MANAGERS), "{ready} nodes and {managers} managers are up");
+    ensure!(
+        (ready, managers) == (HOSTS, MANAGERS),
+        "{ready} nodes and {managers} managers are up"
+    );
     // After this write, no earlier command is pending in the log.
-    let write = format!("node update --label-add check={} rasp1", runtime::clock::seed());
+    let write = format!(
+        "node update --label-add check={} rasp1",
+        runtime::clock::seed()
+    );
     ensure!(skep(lab, &write).is_ok(), "the cluster accepts no writes");
     Ok(())
 }
 
 fn missing_tasks(manager: &Host, service: &str, count: usize) -> String {
-    let list = manager.skep(&["service", "ps", "--no-trunc", service]).stdout;
+    let list = manager
+        .skep(&["service", "ps", "--no-trunc", service])
+        .stdout;
     format!("{service} does not have {count} tasks:\n{list}")
 }
 
@@ -111,27 +132,44 @@ fn docker_runs_the_tasks(lab: &Lab, settings: &Settings) -> anyhow::Result<()> {
     let counts = [settings[&Setting::Replicas].parse()?, active, 1];
     let extra = (settings[&Setting::Extra] == "true").then_some(("extra", 1));
     let mut listed = BTreeSet::new();
-    for (service, count) in
-        SERVICES.into_iter().zip(counts).chain(extra).chain([("idle", HOSTS - 1)])
+    for (service, count) in SERVICES
+        .into_iter()
+        .zip(counts)
+        .chain(extra)
+        .chain([("idle", HOSTS - 1)])
     {
         let found = running(first, service);
-        ensure!(found.len() == count, "{}", missing_tasks(first, service, count));
-        let version = settings.get(&Setting::Version(service)).map_or("0", |it| it);
+        ensure!(
+            found.len() == count,
+            "{}",
+            missing_tasks(first, service, count)
+        );
+        let version = settings
+            .get(&Setting::Version(service))
+            .map_or("0", |it| it);
         let describe = |it| format!("{} {} {version}", text(it, "Node"), text(it, "ID"));
         listed.extend(found.iter().map(describe));
     }
     let mut actual = BTreeSet::new();
     for host in lab.hosts() {
-        let form =
-            format!(r#"{} {{{{.Label "skep.task.id"}}}} {{{{.Label "version"}}}}"#, host.name());
+        let form = format!(
+            r#"{} {{{{.Label "skep.task.id"}}}} {{{{.Label "version"}}}}"#,
+            host.name()
+        );
         let mut containers = host.docker(&["ps", "--format", &form]).lines();
-        ensure!(host.index() <= active || containers.is_empty(), "a drained node has tasks");
+        ensure!(
+            host.index() <= active || containers.is_empty(),
+            "a drained node has tasks"
+        );
         // The stack with data has a check of its own, and its containers have no version.
         containers.retain(|it| it.split_whitespace().count() == 3);
         actual.extend(containers);
     }
     let (missing, surplus) = (&listed - &actual, &actual - &listed);
-    ensure!(listed == actual, "skep lists {missing:?}, but Docker runs {surplus:?}");
+    ensure!(
+        listed == actual,
+        "skep lists {missing:?}, but Docker runs {surplus:?}"
+    );
     Ok(())
 }
 
@@ -143,17 +181,34 @@ fn jobs_are_complete(lab: &Lab, settings: &Settings, history: &mut History) -> a
         newest.dedup_by_key(|it| text(it, "Name").to_owned());
         newest.retain(|it| {
             text(it, "CurrentState").starts_with("Complete")
-                && history.completed.get(text(it, "ID")).is_none_or(|it| it == version)
+                && history
+                    .completed
+                    .get(text(it, "ID"))
+                    .is_none_or(|it| it == version)
         });
-        ensure!(newest.len() >= count, "{}", missing_tasks(lab.host(1), job, count));
-        history.completed.extend(newest.iter().map(|it| (text(it, "ID").into(), version.clone())));
+        ensure!(
+            newest.len() >= count,
+            "{}",
+            missing_tasks(lab.host(1), job, count)
+        );
+        history.completed.extend(
+            newest
+                .iter()
+                .map(|it| (text(it, "ID").into(), version.clone())),
+        );
     }
     Ok(())
 }
 
 fn all_replicas_answer(lab: &Lab, host: usize, settings: &Settings) -> anyhow::Result<()> {
-    let (found, replicas) = (answering(lab, host, PORT), settings[&Setting::Replicas].parse()?);
-    ensure!(found == Some(replicas), "{found:?} of {replicas} replicas answer on rasp{host}");
+    let (found, replicas) = (
+        answering(lab, host, PORT),
+        settings[&Setting::Replicas].parse()?,
+    );
+    ensure!(
+        found == Some(replicas),
+        "{found:?} of {replicas} replicas answer on rasp{host}"
+    );
     Ok(())
 }
 
@@ -163,7 +218,9 @@ fn settings(manager: &Host) -> anyhow::Result<Settings> {
         serde_json::from_str::<Value>(&output.stdout).map_err(|_| anyhow!(output.stderr))
     };
     let read = |object: &Value, path: &str| {
-        let value = object["Spec"].pointer(path).with_context(|| format!("no {path}"))?;
+        let value = object["Spec"]
+            .pointer(path)
+            .with_context(|| format!("no {path}"))?;
         anyhow::Ok(value.to_string().replace('"', ""))
     };
     let names: Vec<&str> = SERVICES.into_iter().chain(JOBS).collect();
@@ -174,12 +231,18 @@ fn settings(manager: &Host) -> anyhow::Result<Settings> {
         inspected => inspected.is_ok(),
     };
     let mut settings = BTreeMap::from([
-        (Setting::Replicas, read(&services[0], "/Mode/Replicated/Replicas")?),
+        (
+            Setting::Replicas,
+            read(&services[0], "/Mode/Replicated/Replicas")?,
+        ),
         (Setting::Availability, read(&node[0], "/Availability")?),
         (Setting::Extra, has_extra.to_string()),
     ]);
     for (index, name) in names.into_iter().enumerate() {
-        let version = read(&services[index], "/TaskTemplate/ContainerSpec/Labels/version")?;
+        let version = read(
+            &services[index],
+            "/TaskTemplate/ContainerSpec/Labels/version",
+        )?;
         settings.insert(Setting::Version(name), version);
     }
     Ok(settings)
@@ -192,9 +255,16 @@ pub(crate) fn rolling_update(lab: &Lab, workload: &mut Workload, history: &mut H
         skep(lab, "service update -d --force web").ok();
     });
     wait_converged(lab, workload, history);
-    assert_eq!(calls.failed, 0, "requests failed during an update: {}", calls.output);
+    assert_eq!(
+        calls.failed, 0,
+        "requests failed during an update: {}",
+        calls.output
+    );
     let counts = ran_since(lab, "web", since, replicas);
-    assert!(*counts.start() >= replicas - 1, "{counts:?} of {replicas} replicas ran");
+    assert!(
+        *counts.start() >= replicas - 1,
+        "{counts:?} of {replicas} replicas ran"
+    );
 }
 
 pub(crate) fn nothing_is_left(lab: &Lab) {

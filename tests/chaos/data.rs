@@ -73,11 +73,15 @@ pub(crate) fn with_sqlite(mut image: Image) -> Image {
     let linked = String::from_utf8_lossy(&linked.stdout);
     let read = |path: &str| std::fs::read(path).unwrap_or_else(|it| panic!("{path}: {it}"));
 
-    let libraries = linked.split_whitespace().filter(|it| Path::new(it).is_absolute());
+    let libraries = linked
+        .split_whitespace()
+        .filter(|it| Path::new(it).is_absolute());
     for path in libraries.chain([sqlite]) {
         image = image.file(path, read(path));
     }
-    image.file("/busybox", read("/bin/busybox")).file("/bank.sh", BANK_SCRIPT)
+    image
+        .file("/busybox", read("/bin/busybox"))
+        .file("/bank.sh", BANK_SCRIPT)
 }
 
 #[derive(Debug, Default)]
@@ -99,7 +103,10 @@ impl Data {
         let more = MORE.replace("REPORT", &report);
         managers().for_each(|it| it.write_file(MORE_FILE, more.as_bytes()));
 
-        let mut data = Data { revision: 0, needs_deployment: true };
+        let mut data = Data {
+            revision: 0,
+            needs_deployment: true,
+        };
         data.wait_converged(lab);
         data
     }
@@ -127,7 +134,10 @@ impl Data {
 
     /// The last host is often drained, which would stop the tasks with a home there.
     fn deployment(&self) -> String {
-        let variables = format!("REVISION={} CONSTRAINT=node.hostname!=rasp{HOSTS}", self.revision);
+        let variables = format!(
+            "REVISION={} CONSTRAINT=node.hostname!=rasp{HOSTS}",
+            self.revision
+        );
         format!("env {variables} skep stack deploy -d -q -c {FILE} -c {MORE_FILE} {STACK}")
     }
 
@@ -135,7 +145,10 @@ impl Data {
         if std::mem::take(&mut self.needs_deployment) {
             let host = lab.host(1 + self.revision as usize % MANAGERS);
             eventually(|| {
-                ensure!(run(host, &self.deployment()), "the stack cannot be deployed");
+                ensure!(
+                    run(host, &self.deployment()),
+                    "the stack cannot be deployed"
+                );
                 Ok(())
             });
         }
@@ -150,11 +163,19 @@ impl Data {
     fn all_run(&self, manager: &Host) -> anyhow::Result<()> {
         let why = || manager.skep(&["why"]).stdout;
         for (service, replicas) in WITH_HOME.into_iter().chain([(SHARED, 1), (BANK, 1)]) {
-            ensure!(running(manager, service).len() == replicas, "{service} is down:\n{}", why());
+            ensure!(
+                running(manager, service).len() == replicas,
+                "{service} is down:\n{}",
+                why()
+            );
         }
 
         // Its target is so low that the autoscaler must choose the maximum.
-        ensure!(running(manager, AUTOSCALED).len() == 2, "it is not scaled up:\n{}", why());
+        ensure!(
+            running(manager, AUTOSCALED).len() == 2,
+            "it is not scaled up:\n{}",
+            why()
+        );
         Ok(())
     }
 }
@@ -162,8 +183,14 @@ impl Data {
 /// Without faults, the scheduled job must have a successful run.
 pub(crate) fn schedule_runs(lab: &Lab) {
     let successes = || {
-        let events = rows(lab.host(1), &["events", "--filter", &format!("service={SCHEDULED}")]);
-        events.iter().rfind(|it| text(it, "Action") == "succeed").cloned()
+        let events = rows(
+            lab.host(1),
+            &["events", "--filter", &format!("service={SCHEDULED}")],
+        );
+        events
+            .iter()
+            .rfind(|it| text(it, "Action") == "succeed")
+            .cloned()
     };
     let before = successes();
     eventually(|| {
@@ -187,7 +214,11 @@ fn run(host: &Host, line: &str) -> bool {
     let output = host.shell(&format!("timeout 8 {line}"));
     match output.is_ok() {
         true => eprintln!("  {}: {line}", host.name()),
-        false => eprintln!("  {}: {line} (failed) {}", host.name(), output.stderr.trim()),
+        false => eprintln!(
+            "  {}: {line} (failed) {}",
+            host.name(),
+            output.stderr.trim()
+        ),
     }
     output.is_ok()
 }

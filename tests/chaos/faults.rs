@@ -73,10 +73,26 @@ impl Fault {
             let kind = KINDS[below(random, KINDS.len())];
             let variant = below(random, 20);
             match kind {
-                Kind::SwitchReboot => return vec![Fault { kind, host, variant }],
+                Kind::SwitchReboot => {
+                    return vec![Fault {
+                        kind,
+                        host,
+                        variant,
+                    }];
+                }
                 // It needs a quorum, and the first worker is the one with data.
-                Kind::NodeRemoval => return vec![Fault { kind, host: MANAGERS + 1, variant }],
-                _ => faults.push(Fault { kind, host, variant }),
+                Kind::NodeRemoval => {
+                    return vec![Fault {
+                        kind,
+                        host: MANAGERS + 1,
+                        variant,
+                    }];
+                }
+                _ => faults.push(Fault {
+                    kind,
+                    host,
+                    variant,
+                }),
             }
         }
         faults
@@ -95,7 +111,10 @@ impl Fault {
     /// Whether the managers must move the tasks of the host.
     pub(crate) fn takes_node_down(&self) -> bool {
         use Kind::{CutCable, FrozenDaemon, KilledDaemon, PowerLoss};
-        matches!(self.kind, PowerLoss | CutCable | FrozenDaemon | KilledDaemon)
+        matches!(
+            self.kind,
+            PowerLoss | CutCable | FrozenDaemon | KilledDaemon
+        )
     }
 }
 
@@ -109,8 +128,15 @@ impl Machines<'_> {
     pub(crate) fn new(lab: &Lab) -> Machines<'_> {
         let disk =
             |it: &Host| Shim::build(&lab.folder().join(it.name()), Path::new("/var/lib/skep"));
-        let clocks = lab.hosts().map(|it| Clock::build(&lab.folder().join(it.name()))).collect();
-        Machines { lab, disks: lab.hosts().map(disk).collect(), clocks }
+        let clocks = lab
+            .hosts()
+            .map(|it| Clock::build(&lab.folder().join(it.name())))
+            .collect();
+        Machines {
+            lab,
+            disks: lab.hosts().map(disk).collect(),
+            clocks,
+        }
     }
 
     /// Restarts the daemon with the program under test, on a disk that can fail.
@@ -123,14 +149,23 @@ impl Machines<'_> {
         let mut command = vec!["env".to_owned()];
         for (name, value) in self.disks[host.index() - 1].variables() {
             let clock = (name == "LD_PRELOAD").then(|| &self.clocks[host.index() - 1].library);
-            let clock = clock.map(|it| format!(":{}", it.display())).unwrap_or_default();
+            let clock = clock
+                .map(|it| format!(":{}", it.display()))
+                .unwrap_or_default();
             command.push(format!("{name}={}{clock}", value.display()));
         }
         let command: Vec<&str> = command.iter().map(String::as_str).collect();
         host.start_daemon_through(&command, Daemon::Full, &[]);
     }
 
-    pub(crate) fn begin(&self, &Fault { kind, host: index, variant }: &Fault) {
+    pub(crate) fn begin(
+        &self,
+        &Fault {
+            kind,
+            host: index,
+            variant,
+        }: &Fault,
+    ) {
         let (lab, host, disk) = (self.lab, self.lab.host(index), &self.disks[index - 1]);
         eprintln!("  {}: {kind:?}", host.name());
         match kind {
@@ -147,13 +182,18 @@ impl Machines<'_> {
                 let line = format!("node rm --force --yes {}", host.name());
                 eventually(|| {
                     try_command(lab.host(1), &line);
-                    anyhow::ensure!(status(lab.host(1), host.name()).is_empty(), "it is a member");
+                    anyhow::ensure!(
+                        status(lab.host(1), host.name()).is_empty(),
+                        "it is a member"
+                    );
                     Ok(())
                 });
             }
             Kind::CutToManager => lab.cut_between(index, index % MANAGERS + 1),
             Kind::CutToAllManagers => {
-                (1..=MANAGERS).filter(|it| *it != index).for_each(|it| lab.cut_between(index, it));
+                (1..=MANAGERS)
+                    .filter(|it| *it != index)
+                    .for_each(|it| lab.cut_between(index, it));
             }
             Kind::CutOneWay => lab.cut_one_way(index, index % MANAGERS + 1),
             Kind::FrozenDaemon => host.kill_daemon(Signal::SIGSTOP),
@@ -162,12 +202,25 @@ impl Machines<'_> {
             Kind::RestartedEngine => host.kill_engine(Signal::SIGTERM),
             Kind::ClockJump => self.clocks[index - 1].set_days_ahead([-30, -1, 1, 30][variant % 4]),
             Kind::RoleChange => {
-                let role = if index <= MANAGERS { "worker" } else { "manager" };
+                let role = if index <= MANAGERS {
+                    "worker"
+                } else {
+                    "manager"
+                };
                 let manager = lab.host(index % MANAGERS + 1);
-                try_command(manager, &format!("node update --role {role} {}", host.name()));
+                try_command(
+                    manager,
+                    &format!("node update --role {role} {}", host.name()),
+                );
             }
-            Kind::FullDisk => disk.set_faults(DiskFaults { sync_ms: 0, is_full: true }),
-            Kind::SlowDisk => disk.set_faults(DiskFaults { sync_ms: 1_500, is_full: false }),
+            Kind::FullDisk => disk.set_faults(DiskFaults {
+                sync_ms: 0,
+                is_full: true,
+            }),
+            Kind::SlowDisk => disk.set_faults(DiskFaults {
+                sync_ms: 1_500,
+                is_full: false,
+            }),
             Kind::NewAddress => {
                 let (subnet, _) = host.address().rsplit_once('.').expect("it is IPv4");
                 host.change_address(&format!("{subnet}.{}", 10 * variant + index));
@@ -200,7 +253,11 @@ impl Machines<'_> {
 
     /// The label makes it a write in any case, after which no earlier change is pending.
     fn restore_role(&self, host: &Host) {
-        let role = if host.index() <= MANAGERS { "manager" } else { "worker" };
+        let role = if host.index() <= MANAGERS {
+            "manager"
+        } else {
+            "worker"
+        };
         eventually(|| {
             let (name, label) = (host.name(), runtime::clock::seed());
             let line = format!("node update --role {role} --label-add check={label} {name}");
@@ -210,7 +267,12 @@ impl Machines<'_> {
         });
     }
 
-    fn end(&self, &Fault { kind, host: index, .. }: &Fault) {
+    fn end(
+        &self,
+        &Fault {
+            kind, host: index, ..
+        }: &Fault,
+    ) {
         let (lab, host, disk) = (self.lab, self.lab.host(index), &self.disks[index - 1]);
         match kind {
             Kind::PowerLoss => {
@@ -226,14 +288,16 @@ impl Machines<'_> {
             Kind::RestartedEngine => host.start_engine(),
             Kind::ClockJump => self.clocks[index - 1].set_days_ahead(0),
             Kind::RoleChange => self.restore_role(host),
-            Kind::FullDisk | Kind::SlowDisk => {
-                disk.set_faults(DiskFaults { sync_ms: 0, is_full: false })
-            }
+            Kind::FullDisk | Kind::SlowDisk => disk.set_faults(DiskFaults {
+                sync_ms: 0,
+                is_full: false,
+            }),
             Kind::SwitchReboot => lab.heal_all(),
             Kind::NodeRemoval => {
                 let manager = lab.host(1);
                 let token = token(manager, "worker");
-                host.skep(&["join", "--token", &token, &manager.current_address()]).ok();
+                host.skep(&["join", "--token", &token, &manager.current_address()])
+                    .ok();
             }
             Kind::NewAddress | Kind::RemovedImage | Kind::Pause => {}
         }

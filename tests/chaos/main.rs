@@ -53,12 +53,17 @@ struct Options {
 
 fn main() -> anyhow::Result<ExitCode> {
     let options = Options::parse();
-    let seed = options.seed.unwrap_or_else(|| runtime::clock::seed() % 1_000_000);
+    let seed = options
+        .seed
+        .unwrap_or_else(|| runtime::clock::seed() % 1_000_000);
     eprintln!("seed {seed}: booting {HOSTS} hosts");
     let started = Instant::now();
     let (lab, mut rounds) = (Lab::new(&format!("chaos-{seed}"), HOSTS), Vec::new());
     let duration = Duration::from_secs(60 * options.minutes);
-    let first_program = options.upgrade_from.unwrap_or_else(|| binary("skep")).canonicalize()?;
+    let first_program = options
+        .upgrade_from
+        .unwrap_or_else(|| binary("skep"))
+        .canonicalize()?;
     let result = catch_unwind(AssertUnwindSafe(|| {
         create_cluster(&lab, &first_program);
         run(&lab, seed, duration, &mut rounds);
@@ -70,7 +75,10 @@ fn main() -> anyhow::Result<ExitCode> {
     if result.is_err() {
         lab.report();
         eprintln!("seed {seed}: a violation after {count} rounds in {seconds} s");
-        eprintln!("repeat it: deploy/chaos --seed {seed} --minutes {}", options.minutes);
+        eprintln!(
+            "repeat it: deploy/chaos --seed {seed} --minutes {}",
+            options.minutes
+        );
         return Ok(ExitCode::FAILURE);
     }
     eprintln!(
@@ -83,8 +91,14 @@ fn main() -> anyhow::Result<ExitCode> {
 fn create_cluster(lab: &Lab, program: &Path) {
     lab.load_image(&data::with_sqlite(testbox("box:1")).archive());
     // The shell replaces the first word of the daemon's command.
-    let wrapper = ["sh", "-c", r#"shift; exec "$0" "$@""#, &program.display().to_string()];
-    lab.hosts().for_each(|it| it.start_daemon_through(&wrapper, Daemon::Full, &[]));
+    let wrapper = [
+        "sh",
+        "-c",
+        r#"shift; exec "$0" "$@""#,
+        &program.display().to_string(),
+    ];
+    lab.hosts()
+        .for_each(|it| it.start_daemon_through(&wrapper, Daemon::Full, &[]));
     form_started(lab, MANAGERS, Daemon::Full);
 }
 
@@ -102,12 +116,22 @@ fn run(lab: &Lab, seed: u64, duration: Duration, rounds: &mut Vec<Round>) {
     replacements::create_service(lab);
     let data = Data::deploy(lab);
 
-    let mut chaos = Chaos { lab, machines, workload, data, history: checks::History::default() };
+    let mut chaos = Chaos {
+        lab,
+        machines,
+        workload,
+        data,
+        history: checks::History::default(),
+    };
     chaos.wait_converged();
     chaos.upgrade(&mut IdGen::from_seed(!seed));
     let (started, mut seeds) = (Instant::now(), IdGen::from_seed(seed));
     while started.elapsed() < duration {
-        eprintln!("round {} at {} s", rounds.len() + 1, started.elapsed().as_secs());
+        eprintln!(
+            "round {} at {} s",
+            rounds.len() + 1,
+            started.elapsed().as_secs()
+        );
         rounds.push(chaos.round(&mut IdGen::from_seed(seeds.next_u64())));
     }
     checks::rolling_update(lab, &mut chaos.workload, &mut chaos.history);
@@ -127,7 +151,11 @@ impl Chaos<'_> {
         for host in lab.hosts() {
             let upgrade = || self.machines.upgrade(host);
             let calls = call_published_port(lab, &[host.index()], PORT, 300, upgrade);
-            assert_eq!(calls.failed, 0, "requests failed during an upgrade: {}", calls.output);
+            assert_eq!(
+                calls.failed, 0,
+                "requests failed during an upgrade: {}",
+                calls.output
+            );
             eprintln!("upgraded {}; no request failed", host.name());
             self.workload.change(lab, random);
             self.wait_converged();
@@ -140,7 +168,9 @@ impl Chaos<'_> {
         hosts.sort_by_cached_key(|_| random.next_u64());
         let preferred = match below(random, 4) {
             0 | 1 => leader(first),
-            2 => running(first, "once").first().and_then(|it| text(it, "Node")[4..].parse().ok()),
+            2 => running(first, "once")
+                .first()
+                .and_then(|it| text(it, "Node")[4..].parse().ok()),
             _ => None,
         };
         hosts.sort_by_key(|it| Some(*it) != preferred);
@@ -152,7 +182,11 @@ impl Chaos<'_> {
         let count = [1, 1, 2, 2, 3][below(random, 5)];
         let faults = Fault::choose(&hosts[..count], random);
         let is_healthy = |host: &usize| faults.iter().all(|it| it.host != *host);
-        let client = hosts.iter().copied().rfind(is_healthy).expect("a host has no fault");
+        let client = hosts
+            .iter()
+            .copied()
+            .rfind(is_healthy)
+            .expect("a host has no fault");
         let idle_tasks = IdleTasks::now(lab);
 
         let duration = Duration::from_secs(FAULT_SECONDS[below(random, FAULT_SECONDS.len())]);
@@ -183,8 +217,19 @@ impl Chaos<'_> {
 
         // Through the host that had the first fault.
         let after = call_host(lab, hosts[0], PORT, CALM_SECONDS * PER_SECOND, PER_SECOND);
-        assert_eq!(after.failed, 0, "requests failed without a fault: {}", after.output);
-        Round { faults, broken, recovery, requests, failed, replacements }
+        assert_eq!(
+            after.failed, 0,
+            "requests failed without a fault: {}",
+            after.output
+        );
+        Round {
+            faults,
+            broken,
+            recovery,
+            requests,
+            failed,
+            replacements,
+        }
     }
 }
 

@@ -26,7 +26,11 @@ pub(crate) struct Replacements {
 
 pub(crate) fn create_service(lab: &Lab) {
     let placement = format!("--no-rebalance --constraint node.hostname!=rasp{HOSTS}");
-    skep(lab, &format!("{CREATE} idle --replicas {REPLICAS} {placement} box:1")).ok();
+    skep(
+        lab,
+        &format!("{CREATE} idle --replicas {REPLICAS} {placement} box:1"),
+    )
+    .ok();
 }
 
 impl IdleTasks {
@@ -34,27 +38,42 @@ impl IdleTasks {
         eventually(|| {
             let tasks = running(lab.host(1), "idle");
             ensure!(tasks.len() == REPLICAS, "idle does not have its tasks");
-            let located = tasks.iter().map(|it| (text(it, "ID").into(), text(it, "Node").into()));
+            let located = tasks
+                .iter()
+                .map(|it| (text(it, "ID").into(), text(it, "Node").into()));
             Ok(IdleTasks(located.collect()))
         })
     }
 
     /// Call this when the cluster has converged after the faults.
     pub(crate) fn check(&self, lab: &Lab, faults: &[Fault]) -> Replacements {
-        let affected: Vec<&str> =
-            faults.iter().flat_map(Fault::affected_hosts).map(|it| lab.host(it).name()).collect();
+        let affected: Vec<&str> = faults
+            .iter()
+            .flat_map(Fault::affected_hosts)
+            .map(|it| lab.host(it).name())
+            .collect();
         let after = IdleTasks::now(lab);
-        let replaced = self.0.iter().filter(|(task, _)| !after.0.contains_key(*task));
+        let replaced = self
+            .0
+            .iter()
+            .filter(|(task, _)| !after.0.contains_key(*task));
 
         for (task, node) in replaced.clone() {
-            assert!(affected.contains(&&**node), "{task} was replaced, but {node} had no fault");
+            assert!(
+                affected.contains(&&**node),
+                "{task} was replaced, but {node} had no fault"
+            );
         }
         let replaced = replaced.count();
         if replaced > 0 {
             spread_again(lab);
         }
 
-        let allowed = self.0.values().filter(|it| affected.contains(&it.as_str())).count();
+        let allowed = self
+            .0
+            .values()
+            .filter(|it| affected.contains(&it.as_str()))
+            .count();
         Replacements { replaced, allowed }
     }
 }
@@ -63,11 +82,17 @@ impl IdleTasks {
 fn spread_again(lab: &Lab) {
     for replicas in [0, REPLICAS] {
         eventually(|| {
-            ensure!(try_command(lab.host(1), &format!("service scale -d idle={replicas}")));
+            ensure!(try_command(
+                lab.host(1),
+                &format!("service scale -d idle={replicas}")
+            ));
             Ok(())
         });
         eventually(|| {
-            ensure!(running(lab.host(1), "idle").len() == replicas, "idle is not scaled");
+            ensure!(
+                running(lab.host(1), "idle").len() == replicas,
+                "idle is not scaled"
+            );
             Ok(())
         });
     }

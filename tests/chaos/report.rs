@@ -24,12 +24,19 @@ pub(crate) fn table(rounds: &[Round]) -> String {
         "FAULT            ROUNDS  MEDIAN RECOVERY  LONGEST  REPLACED TASKS  FAILED REQUESTS\n"
             .to_owned();
     for kind in KINDS {
-        let mut rounds: Vec<&Round> =
-            rounds.iter().filter(|it| it.faults.iter().any(|it| it.kind == kind)).collect();
+        let mut rounds: Vec<&Round> = rounds
+            .iter()
+            .filter(|it| it.faults.iter().any(|it| it.kind == kind))
+            .collect();
         rounds.sort_by_key(|it| it.recovery);
-        let Some(longest) = rounds.last().map(|it| it.recovery) else { continue };
-        let (name, count, median) =
-            (format!("{kind:?}"), rounds.len(), rounds[rounds.len() / 2].recovery);
+        let Some(longest) = rounds.last().map(|it| it.recovery) else {
+            continue;
+        };
+        let (name, count, median) = (
+            format!("{kind:?}"),
+            rounds.len(),
+            rounds[rounds.len() / 2].recovery,
+        );
         let failed: usize = rounds.iter().map(|it| it.failed).sum();
         let all: usize = rounds.iter().map(|it| it.requests).sum();
         let replaced: usize = rounds.iter().map(|it| it.replacements.replaced).sum();
@@ -60,7 +67,13 @@ pub(crate) fn timeline(rounds: &[Round]) -> String {
             .faults
             .iter()
             .for_each(|it| bar(it.host, x, broken, "#f4a6a0", format!("{:?}", it.kind)));
-        bar(0, x + broken, recovery, "#a8dab5", format!("{:.1?}", round.recovery));
+        bar(
+            0,
+            x + broken,
+            recovery,
+            "#a8dab5",
+            format!("{:.1?}", round.recovery),
+        );
         x += broken + recovery;
     }
     let size = format!("width='{x:.0}' height='{}'", (HOSTS + 1) * ROW_PIXELS);

@@ -66,7 +66,10 @@ impl Workload {
         let (setting, value) = match below(random, 10) {
             service @ 0..3 => (Setting::Version(SERVICES[service]), number.to_string()),
             3 => (Setting::Version(JOBS[number % 2]), number.to_string()),
-            4 => (Setting::Availability, ["active", "drain"][number % 2].to_owned()),
+            4 => (
+                Setting::Availability,
+                ["active", "drain"][number % 2].to_owned(),
+            ),
             5 => (Setting::Extra, number.is_multiple_of(2).to_string()),
             6 => {
                 match try_command(host, "service rollback -d web") {
@@ -104,18 +107,31 @@ impl Workload {
                 || self.uncertain.contains(&(*setting, value.clone()))
                 || (self.is_rolled_back || self.may_roll_back)
                     && *setting == Setting::Version("web");
-            assert!(is_possible, "{setting:?} is {value}, but {promised} was acknowledged");
+            assert!(
+                is_possible,
+                "{setting:?} is {value}, but {promised} was acknowledged"
+            );
         }
-        *self = Workload { acknowledged: found, ..Workload::default() };
+        *self = Workload {
+            acknowledged: found,
+            ..Workload::default()
+        };
     }
 }
 
 /// Whether the command was acknowledged. It may take effect even if not.
 pub(crate) fn try_command(host: &Host, line: &str) -> bool {
     let program = binary("skep").display().to_string();
-    let words: Vec<&str> = ["timeout", "4", &program].into_iter().chain(line.split(' ')).collect();
+    let words: Vec<&str> = ["timeout", "4", &program]
+        .into_iter()
+        .chain(line.split(' '))
+        .collect();
     let is_acknowledged = host.is_on() && host.run(&words).is_ok();
     let line = line.replace(CREATE, "service create");
-    eprintln!("  {}: {line}{}", host.name(), if is_acknowledged { "" } else { " (failed)" });
+    eprintln!(
+        "  {}: {line}{}",
+        host.name(),
+        if is_acknowledged { "" } else { " (failed)" }
+    );
     is_acknowledged
 }

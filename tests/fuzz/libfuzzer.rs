@@ -19,7 +19,10 @@ extern "C" fn LLVMFuzzerInitialize(_: *mut c_int, _: *mut *mut *mut c_char) -> c
         process::exit(0);
     };
 
-    let target = TARGETS.iter().find(|it| it.name == name).expect("the target exists");
+    let target = TARGETS
+        .iter()
+        .find(|it| it.name == name)
+        .expect("the target exists");
     TARGET.get_or_init(|| target);
 
     fs::create_dir_all("seeds").expect("the folder can be created");
@@ -35,7 +38,9 @@ unsafe extern "C" fn LLVMFuzzerTestOneInput(data: *const u8, length: usize) -> c
     // SAFETY: libFuzzer passes an allocation of this length, also for an empty input.
     let input = unsafe { slice::from_raw_parts(data, length) };
 
-    let target = TARGET.get().expect("libFuzzer has called the initialization");
+    let target = TARGET
+        .get()
+        .expect("libFuzzer has called the initialization");
     (target.run)(input);
     0
 }

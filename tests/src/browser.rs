@@ -30,7 +30,11 @@ impl<'a> Browser<'a> {
         lab.wait_for("the driver listens", WAIT_LIMIT, || {
             host.run(&["curl", "-s", DRIVER]).is_ok()
         });
-        let mut browser = Browser { lab, host, session: "session".to_owned() };
+        let mut browser = Browser {
+            lab,
+            host,
+            session: "session".to_owned(),
+        };
         let options = json!({"capabilities": {"alwaysMatch": {
             "acceptInsecureCerts": true,
             "goog:chromeOptions": {"args": ARGUMENTS},
@@ -50,12 +54,18 @@ impl<'a> Browser<'a> {
 
     fn try_post(&self, path: &str, body: &Value) -> Value {
         let url = format!("{DRIVER}/{}{path}", self.session);
-        let answer = self.host.run(&["curl", "-s", "--json", &body.to_string(), &url]).ok();
+        let answer = self
+            .host
+            .run(&["curl", "-s", "--json", &body.to_string(), &url])
+            .ok();
         serde_json::from_str::<Value>(&answer).expect("the driver sends JSON")["value"].take()
     }
 
     fn devtools(&self, command: &str, params: &Value) -> Value {
-        self.post("/goog/cdp/execute", &json!({"cmd": command, "params": params}))
+        self.post(
+            "/goog/cdp/execute",
+            &json!({"cmd": command, "params": params}),
+        )
     }
 
     pub fn open(&self, url: &str) {
@@ -71,10 +81,12 @@ impl<'a> Browser<'a> {
 
     #[track_caller]
     pub fn wait_for_text(&self, selector: &str, text: &str) {
-        self.lab.wait_for(&format!("{selector} shows `{text}`"), WAIT_LIMIT, || {
-            let shown = self.evaluate(&format!("document.querySelector('{selector}')?.innerText"));
-            shown.as_str().is_some_and(|it| it.contains(text))
-        });
+        self.lab
+            .wait_for(&format!("{selector} shows `{text}`"), WAIT_LIMIT, || {
+                let shown =
+                    self.evaluate(&format!("document.querySelector('{selector}')?.innerText"));
+                shown.as_str().is_some_and(|it| it.contains(text))
+            });
     }
 
     #[track_caller]
@@ -86,18 +98,28 @@ impl<'a> Browser<'a> {
     #[track_caller]
     pub fn type_into(&self, selector: &str, text: &str) {
         let control_a = "\u{e009}a\u{e000}";
-        self.use_element(selector, "value", &json!({"text": format!("{control_a}{text}")}));
+        self.use_element(
+            selector,
+            "value",
+            &json!({"text": format!("{control_a}{text}")}),
+        );
     }
 
     /// A live update may replace the element between the two requests.
     #[track_caller]
     fn use_element(&self, selector: &str, action: &str, body: &Value) {
-        self.lab.wait_for(&format!("{action} {selector}"), WAIT_LIMIT, || {
-            let found =
-                self.try_post("/element", &json!({"using": "css selector", "value": selector}));
-            let id = found["element-6066-11e4-a52e-4f735466cecf"].as_str();
-            id.is_some_and(|it| self.try_post(&format!("/element/{it}/{action}"), body).is_null())
-        });
+        self.lab
+            .wait_for(&format!("{action} {selector}"), WAIT_LIMIT, || {
+                let found = self.try_post(
+                    "/element",
+                    &json!({"using": "css selector", "value": selector}),
+                );
+                let id = found["element-6066-11e4-a52e-4f735466cecf"].as_str();
+                id.is_some_and(|it| {
+                    self.try_post(&format!("/element/{it}/{action}"), body)
+                        .is_null()
+                })
+            });
     }
 
     pub fn set_screen(&self, (width, height): (u32, u32), color_scheme: &str) {
@@ -108,7 +130,10 @@ impl<'a> Browser<'a> {
     }
 
     pub fn disable_scripts(&self) {
-        self.devtools("Emulation.setScriptExecutionDisabled", &json!({"value": true}));
+        self.devtools(
+            "Emulation.setScriptExecutionDisabled",
+            &json!({"value": true}),
+        );
     }
 
     /// The messages of the console since the last call, such as violations of the content policy.
@@ -119,7 +144,10 @@ impl<'a> Browser<'a> {
     pub fn save_screenshot(&self, file: &Path) {
         let shot = self.devtools("Page.captureScreenshot", &json!({}));
         let text = shot["data"].as_str().expect("an image").as_bytes();
-        let save = format!("base64 -d > {}", self.lab.folder().join("shot.png").display());
+        let save = format!(
+            "base64 -d > {}",
+            self.lab.folder().join("shot.png").display()
+        );
         self.host.run_with_input(&["sh", "-c", &save], text).ok();
         std::fs::copy(self.lab.folder().join("shot.png"), file).expect("the folder exists");
     }

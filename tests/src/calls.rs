@@ -16,7 +16,9 @@ pub struct Calls {
 impl Calls {
     pub fn read(output: &Output) -> Calls {
         let lines = output.clone().lines();
-        let first = lines.first().unwrap_or_else(|| panic!("no output: {output:?}"));
+        let first = lines
+            .first()
+            .unwrap_or_else(|| panic!("no output: {output:?}"));
         let failed = first.split(' ').nth(3).and_then(|it| it.parse().ok());
         let answer = |line: &String| {
             let (count, replica) = line.split_once(' ')?;
@@ -30,7 +32,11 @@ impl Calls {
     }
 
     pub fn sum(all: impl Iterator<Item = Calls>) -> Calls {
-        let mut sum = Calls { failed: 0, answers: Vec::new(), output: String::new() };
+        let mut sum = Calls {
+            failed: 0,
+            answers: Vec::new(),
+            output: String::new(),
+        };
         let mut answers = std::collections::BTreeMap::new();
         for calls in all {
             sum.failed += calls.failed;
@@ -39,7 +45,10 @@ impl Calls {
                 *answers.entry(replica).or_insert(0) += count;
             }
         }
-        sum.answers = answers.into_iter().map(|(replica, count)| (count, replica)).collect();
+        sum.answers = answers
+            .into_iter()
+            .map(|(replica, count)| (count, replica))
+            .collect();
         sum
     }
 
@@ -50,10 +59,19 @@ impl Calls {
     /// Asserts that each task answered about the same number of requests.
     #[track_caller]
     pub fn expect_equal_shares(&self, tasks: usize) {
-        assert_eq!((self.failed, self.answers.len()), (0, tasks), "{}", self.output);
+        assert_eq!(
+            (self.failed, self.answers.len()),
+            (0, tasks),
+            "{}",
+            self.output
+        );
         let share = self.answered() / tasks;
         for (count, _) in &self.answers {
-            assert!(count.abs_diff(share) <= share / 2, "unequal shares: {}", self.output);
+            assert!(
+                count.abs_diff(share) <= share / 2,
+                "unequal shares: {}",
+                self.output
+            );
         }
     }
 }
@@ -83,7 +101,11 @@ pub fn call_published_port(
             |&host: &usize| scope.spawn(move || call_host(lab, host, port, each, PER_SECOND));
         let callers: Vec<_> = hosts.iter().map(call).collect();
         during();
-        Calls::sum(callers.into_iter().map(|it| it.join().expect("the caller does not panic")))
+        Calls::sum(
+            callers
+                .into_iter()
+                .map(|it| it.join().expect("the caller does not panic")),
+        )
     })
 }
 
@@ -108,22 +130,31 @@ pub fn under_load<T>(
         let (running, clients): (Vec<_>, Vec<_>) = hosts.iter().map(start).unzip();
         let result = during();
         drop(running);
-        let calls = clients.into_iter().map(|it| it.join().expect("the client does not panic"));
+        let calls = clients
+            .into_iter()
+            .map(|it| it.join().expect("the client does not panic"));
         (Calls::sum(calls), result)
     })
 }
 
 /// Runs the test program in a container of a service.
 pub fn exec_in_service(lab: &Lab, service: &str, command: &[&str]) -> Output {
-    let found = lab.hosts().find_map(|host| Some((host, containers(host, service).pop()?)));
+    let found = lab
+        .hosts()
+        .find_map(|host| Some((host, containers(host, service).pop()?)));
     let (host, container) = found.unwrap_or_else(|| panic!("{service} has no running container"));
     host.docker(&[&["exec", &container, "/testbox"][..], command].concat())
 }
 
 /// The number of tasks to which a published port of this host leads. `None` if a request fails.
 pub fn answering(lab: &Lab, host: usize, port: u16) -> Option<usize> {
-    let (testbox, address) = (binary("testbox").display().to_string(), format!("127.0.0.1:{port}"));
-    let output = lab.host(host).run(&["timeout", "1", &testbox, "call", &address, "50", "200"]);
+    let (testbox, address) = (
+        binary("testbox").display().to_string(),
+        format!("127.0.0.1:{port}"),
+    );
+    let output = lab
+        .host(host)
+        .run(&["timeout", "1", &testbox, "call", &address, "50", "200"]);
     let calls = output.is_ok().then(|| Calls::read(&output))?;
     (calls.failed == 0).then_some(calls.answers.len())
 }
@@ -131,5 +162,7 @@ pub fn answering(lab: &Lab, host: usize, port: u16) -> Option<usize> {
 #[track_caller]
 pub fn wait_answering(lab: &Lab, host: usize, port: u16, tasks: usize) {
     let what = format!("{tasks} tasks answer");
-    lab.wait_for(&what, 2 * WAIT_LIMIT, || answering(lab, host, port) == Some(tasks));
+    lab.wait_for(&what, 2 * WAIT_LIMIT, || {
+        answering(lab, host, port) == Some(tasks)
+    });
 }

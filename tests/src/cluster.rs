@@ -29,7 +29,11 @@ pub fn form_with(lab: &Lab, managers: usize, workers: Daemon) {
         lab.load_image(&testbox(IMAGE).archive());
     }
     for host in lab.hosts() {
-        let kind = if host.index() <= managers { Daemon::Full } else { workers };
+        let kind = if host.index() <= managers {
+            Daemon::Full
+        } else {
+            workers
+        };
         host.start_daemon(kind);
     }
     form_started(lab, managers, workers);
@@ -38,16 +42,28 @@ pub fn form_with(lab: &Lab, managers: usize, workers: Daemon) {
 /// For hosts whose daemons run already.
 pub fn form_started(lab: &Lab, managers: usize, workers: Daemon) {
     let first = lab.host(1);
-    first.skep(&["init", "--advertise-addr", first.address()]).ok();
+    first
+        .skep(&["init", "--advertise-addr", first.address()])
+        .ok();
     let address = format!("{}:7373", first.address());
     for host in lab.hosts().filter(|it| it.index() > 1) {
-        let role = if host.index() <= managers { "manager" } else { "worker" };
-        let program = if host.index() <= managers { Daemon::Full } else { workers };
+        let role = if host.index() <= managers {
+            "manager"
+        } else {
+            "worker"
+        };
+        let program = if host.index() <= managers {
+            Daemon::Full
+        } else {
+            workers
+        };
         join(host, program, &token(first, role), &address);
     }
     let count = lab.hosts().count();
     lab.wait_for("all nodes ready", WAIT_LIMIT, || ready(first) == count);
-    lab.wait_for("all managers reachable", WAIT_LIMIT, || reachable_managers(first) == managers);
+    lab.wait_for("all managers reachable", WAIT_LIMIT, || {
+        reachable_managers(first) == managers
+    });
 }
 
 /// The join token for `manager` or `worker`.
@@ -76,7 +92,9 @@ pub fn rows(host: &Host, command: &[&str]) -> Vec<Value> {
 }
 
 pub fn text<'a>(row: &'a Value, key: &str) -> &'a str {
-    row[key].as_str().unwrap_or_else(|| panic!("no {key} in {row}"))
+    row[key]
+        .as_str()
+        .unwrap_or_else(|| panic!("no {key} in {row}"))
 }
 
 /// The image of a task or of a previous version, without its digest.
@@ -86,7 +104,10 @@ pub fn image(row: &Value) -> &str {
 }
 
 pub fn ready(host: &Host) -> usize {
-    rows(host, &["node", "ls"]).iter().filter(|it| text(it, "Status") == "Ready").count()
+    rows(host, &["node", "ls"])
+        .iter()
+        .filter(|it| text(it, "Status") == "Ready")
+        .count()
 }
 
 pub fn reachable_managers(host: &Host) -> usize {
@@ -98,21 +119,31 @@ pub fn reachable_managers(host: &Host) -> usize {
 pub fn status(host: &Host, node: &str) -> String {
     let nodes = rows(host, &["node", "ls"]);
     let found = nodes.iter().find(|it| text(it, "Hostname") == node);
-    found.map(|it| text(it, "Status").to_owned()).unwrap_or_default()
+    found
+        .map(|it| text(it, "Status").to_owned())
+        .unwrap_or_default()
 }
 
 /// Why a node is down, from `node inspect`.
 pub fn reason(host: &Host, node: &str) -> String {
     let shown = host.skep(&["node", "inspect", node]).ok();
     let nodes: Value = serde_json::from_str(&shown).expect("inspect prints JSON");
-    nodes[0]["Status"]["Message"].as_str().unwrap_or_default().to_owned()
+    nodes[0]["Status"]["Message"]
+        .as_str()
+        .unwrap_or_default()
+        .to_owned()
 }
 
 /// The number of the leader's host, according to another host.
 pub fn leader(host: &Host) -> Option<usize> {
     let nodes = rows(host, &["node", "ls"]);
-    let leader = nodes.iter().find(|it| text(it, "ManagerStatus") == "Leader")?;
-    text(leader, "Hostname").trim_start_matches("rasp").parse().ok()
+    let leader = nodes
+        .iter()
+        .find(|it| text(it, "ManagerStatus") == "Leader")?;
+    text(leader, "Hostname")
+        .trim_start_matches("rasp")
+        .parse()
+        .ok()
 }
 
 /// The tasks in `service ps`: the newest of each slot first.
@@ -136,34 +167,44 @@ pub fn wait_running(lab: &Lab, host: &Host, service: &str, count: usize) {
 /// The running containers of a service on a host, according to its Docker Engine.
 pub fn containers(host: &Host, service: &str) -> Vec<String> {
     let filter = format!("label=skep.service.name={service}");
-    host.docker(&["ps", "-q", "--no-trunc", "--filter", &filter]).lines()
+    host.docker(&["ps", "-q", "--no-trunc", "--filter", &filter])
+        .lines()
 }
 
 /// The content of a file in each running container of a service, in the order of the hosts.
 pub fn read_in_containers(lab: &Lab, service: &str, path: &str) -> Vec<String> {
-    let all = lab
-        .hosts()
-        .flat_map(|host| containers(host, service).into_iter().map(move |it| (host, it)));
-    all.map(|(host, id)| host.docker(&["exec", &id, "/testbox", "cat", path]).ok()).collect()
+    let all = lab.hosts().flat_map(|host| {
+        containers(host, service)
+            .into_iter()
+            .map(move |it| (host, it))
+    });
+    all.map(|(host, id)| host.docker(&["exec", &id, "/testbox", "cat", path]).ok())
+        .collect()
 }
 
 /// Waits until `service ps` on the first host shows an error with this text.
 #[track_caller]
 pub fn wait_error(lab: &Lab, service: &str, error: &str) {
     lab.wait_for(&format!("a task shows `{error}`"), WAIT_LIMIT, || {
-        tasks(lab.host(1), service).iter().any(|it| text(it, "Error").contains(error))
+        tasks(lab.host(1), service)
+            .iter()
+            .any(|it| text(it, "Error").contains(error))
     });
 }
 
 #[track_caller]
 pub fn assert_no_errors(host: &Host, service: &str) {
     let tasks = tasks(host, service);
-    assert!(tasks.iter().all(|it| text(it, "Error").is_empty()), "{tasks:#?}");
+    assert!(
+        tasks.iter().all(|it| text(it, "Error").is_empty()),
+        "{tasks:#?}"
+    );
 }
 
 /// Runs `skep` on the first host, with arguments that contain no spaces.
 pub fn skep(lab: &Lab, line: &str) -> Output {
-    lab.host(1).skep(&line.split_whitespace().collect::<Vec<_>>())
+    lab.host(1)
+        .skep(&line.split_whitespace().collect::<Vec<_>>())
 }
 
 /// The output of `service inspect`.
@@ -180,7 +221,9 @@ pub fn ran_since(lab: &Lab, service: &str, since: WallTime, count: usize) -> Ran
     let label = format!("label=skep.service.name={service}");
     let since = unix_seconds(since);
     let until = unix_seconds(runtime::clock::wall());
-    let ask = ["events", "--since", &since, "--until", &until, "--filter", &label];
+    let ask = [
+        "events", "--since", &since, "--until", &until, "--filter", &label,
+    ];
     let which = ["--filter", "event=start", "--filter", "event=die"];
     let form = ["--format", "{{.TimeNano}} {{.Status}}"];
     let mut events: Vec<(u128, bool)> = Vec::new();
@@ -215,12 +258,15 @@ pub fn runs(lab: &Lab, service: &str) -> Vec<(u64, u64)> {
     let read = |path: std::path::PathBuf| {
         let text = std::fs::read_to_string(path).expect("the file can be read");
         let whole = text.rsplit_once('\n').map_or("", |(whole, _)| whole);
-        let mut stamps = whole.lines().map(|it| it.parse::<u64>().expect("timestamps are numbers"));
+        let mut stamps = whole
+            .lines()
+            .map(|it| it.parse::<u64>().expect("timestamps are numbers"));
         let first = stamps.next()?;
         Some((first, stamps.next_back().unwrap_or(first)))
     };
-    let mut runs: Vec<(u64, u64)> =
-        files.filter_map(|it| read(it.expect("the folder can be read").path())).collect();
+    let mut runs: Vec<(u64, u64)> = files
+        .filter_map(|it| read(it.expect("the folder can be read").path()))
+        .collect();
     runs.sort_unstable();
     runs
 }

@@ -7,8 +7,12 @@ use std::path::PathBuf;
 pub const STACK: &str = "data";
 pub const FILE: &str = "/root/data.yml";
 /// The services whose tasks have a home, with their numbers of replicas.
-pub const WITH_HOME: [(&str, usize); 4] =
-    [("data_named", 1), ("data_slots", 2), ("data_absolute", 1), ("data_relative", 1)];
+pub const WITH_HOME: [(&str, usize); 4] = [
+    ("data_named", 1),
+    ("data_slots", 2),
+    ("data_absolute", 1),
+    ("data_relative", 1),
+];
 /// Its folder is on all hosts, as with NFS.
 pub const SHARED: &str = "data_shared";
 
@@ -67,7 +71,9 @@ pub fn starts(lab: &Lab) -> anyhow::Result<Vec<usize>> {
     let services = WITH_HOME.into_iter().chain([(SHARED, 1)]);
     let slots =
         services.flat_map(|(service, replicas)| (1..=replicas).map(move |it| (service, it)));
-    slots.map(|(service, slot)| starts_of_slot(lab, service, slot)).collect()
+    slots
+        .map(|(service, slot)| starts_of_slot(lab, service, slot))
+        .collect()
 }
 
 /// Each start must find a higher count than the one before.
@@ -76,9 +82,14 @@ pub fn starts_of_slot(lab: &Lab, service: &str, slot: usize) -> anyhow::Result<u
 
     let mut previous = 0;
     for line in text.lines() {
-        let count = line.strip_prefix("start ").and_then(|it| it.parse::<u64>().ok());
+        let count = line
+            .strip_prefix("start ")
+            .and_then(|it| it.parse::<u64>().ok());
         let count = count.with_context(|| format!("{service}.{slot} reports: {line}"))?;
-        ensure!(count > previous, "{service}.{slot} has started at {count}, after {previous}");
+        ensure!(
+            count > previous,
+            "{service}.{slot} has started at {count}, after {previous}"
+        );
         previous = count;
     }
     Ok(text.lines().count())

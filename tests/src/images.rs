@@ -33,7 +33,10 @@ pub struct Image {
 
 impl Image {
     pub fn new(reference: &str) -> Image {
-        assert!(reference.contains(':'), "the image name needs a tag: {reference}:latest");
+        assert!(
+            reference.contains(':'),
+            "the image name needs a tag: {reference}:latest"
+        );
         Image {
             reference: reference.to_owned(),
             files: Vec::new(),
@@ -52,19 +55,22 @@ impl Image {
     }
 
     pub fn file(mut self, path: &str, bytes: impl Into<Vec<u8>>) -> Image {
-        self.files.push((path.trim_start_matches('/').to_owned(), bytes.into()));
+        self.files
+            .push((path.trim_start_matches('/').to_owned(), bytes.into()));
         self
     }
 
     /// Adds a symbolic link.
     pub fn link(mut self, path: &str, to: &str) -> Image {
-        self.links.push((path.trim_start_matches('/').to_owned(), to.to_owned()));
+        self.links
+            .push((path.trim_start_matches('/').to_owned(), to.to_owned()));
         self
     }
 
     /// Adds a layer with one file. All other files and links are in the first layer.
     pub fn layer(mut self, path: &str, bytes: impl Into<Vec<u8>>) -> Image {
-        self.upper_layers.push((path.trim_start_matches('/').to_owned(), bytes.into()));
+        self.upper_layers
+            .push((path.trim_start_matches('/').to_owned(), bytes.into()));
         self
     }
 
@@ -101,8 +107,10 @@ impl Image {
     pub fn archive(&self) -> Vec<u8> {
         let (config, layers) = self.config_and_layers();
         let config_name = format!("{}.json", digest(config.as_bytes()));
-        let layer_names: Vec<String> =
-            layers.iter().map(|it| format!("{}/layer.tar", digest(it))).collect();
+        let layer_names: Vec<String> = layers
+            .iter()
+            .map(|it| format!("{}/layer.tar", digest(it)))
+            .collect();
         let manifest = json!([
             { "Config": config_name, "RepoTags": [self.reference], "Layers": layer_names }
         ]);
@@ -130,11 +138,16 @@ impl Image {
             layer.end()
         });
         let layers: Vec<Vec<u8>> = std::iter::once(first.end()).chain(upper).collect();
-        let digests: Vec<String> =
-            layers.iter().map(|it| format!("sha256:{}", digest(it))).collect();
+        let digests: Vec<String> = layers
+            .iter()
+            .map(|it| format!("sha256:{}", digest(it)))
+            .collect();
         let step = json!({ "created": "1970-01-01T00:00:00Z", "created_by": "skep's tests" });
-        let volumes: serde_json::Map<_, _> =
-            self.volumes.iter().map(|it| (it.clone(), json!({}))).collect();
+        let volumes: serde_json::Map<_, _> = self
+            .volumes
+            .iter()
+            .map(|it| (it.clone(), json!({})))
+            .collect();
         let config = json!({
             "architecture": self.architecture,
             "os": "linux",
@@ -159,13 +172,17 @@ impl Image {
 /// An image with the program `testbox`, whose arguments select what it does. By default it sleeps.
 /// It is also installed as `sh`, for health checks.
 pub fn testbox(reference: &str) -> Image {
-    testbox_at(reference, "/testbox").entrypoint(&["/testbox"]).command(&["sleep"])
+    testbox_at(reference, "/testbox")
+        .entrypoint(&["/testbox"])
+        .command(&["sleep"])
 }
 
 /// An image with `testbox` at another path, to replace another program. Has no entrypoint.
 pub fn testbox_at(reference: &str, path: &str) -> Image {
     let program = binary("testbox");
-    let mut image = Image::new(reference).file(path, read(&program)).link("bin/sh", path);
+    let mut image = Image::new(reference)
+        .file(path, read(&program))
+        .link("bin/sh", path);
     for library in libraries(&program) {
         image = image.file(&library, read(Path::new(&library)));
     }
@@ -176,20 +193,30 @@ pub fn testbox_at(reference: &str, path: &str) -> Image {
 /// images, so a node must copy all of them.
 pub fn large(reference: &str, layers: usize, layer_bytes: usize) -> Image {
     let image = testbox(reference).file("random", random(ID_BYTES));
-    (0..layers).fold(image, |it, number| it.layer(&format!("random{number}"), random(layer_bytes)))
+    (0..layers).fold(image, |it, number| {
+        it.layer(&format!("random{number}"), random(layer_bytes))
+    })
 }
 
 fn random(bytes: usize) -> Vec<u8> {
     let mut random = vec![0; bytes];
-    SystemRandom::new().fill(&mut random).expect("the kernel has random numbers");
+    SystemRandom::new()
+        .fill(&mut random)
+        .expect("the kernel has random numbers");
     random
 }
 
 /// The shared libraries and the loader of a program. Empty if it is statically linked.
 fn libraries(program: &Path) -> Vec<String> {
-    let output = Command::new("ldd").arg(program).output().expect("ldd is part of the C library");
+    let output = Command::new("ldd")
+        .arg(program)
+        .output()
+        .expect("ldd is part of the C library");
     let text = String::from_utf8_lossy(&output.stdout);
-    text.split_whitespace().filter(|word| word.starts_with('/')).map(str::to_owned).collect()
+    text.split_whitespace()
+        .filter(|word| word.starts_with('/'))
+        .map(str::to_owned)
+        .collect()
 }
 
 fn read(path: &Path) -> Vec<u8> {
@@ -206,7 +233,11 @@ fn own_architecture() -> &'static str {
 
 pub(crate) fn digest(bytes: &[u8]) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
-    digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    digest
+        .as_ref()
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
 }
 
 /// A tar archive in memory.
@@ -228,7 +259,13 @@ impl Archive {
     }
 
     fn link(&mut self, path: &str, to: &str) {
-        self.header(path, MODE_PROGRAM, Kind::SymbolicLink { target: to.as_bytes() });
+        self.header(
+            path,
+            MODE_PROGRAM,
+            Kind::SymbolicLink {
+                target: to.as_bytes(),
+            },
+        );
     }
 
     fn end(mut self) -> Vec<u8> {
@@ -237,7 +274,12 @@ impl Archive {
     }
 
     fn header(&mut self, path: &str, mode: u32, kind: Kind<'_>) {
-        let entry = Entry { path: path.as_bytes(), kind, mode, modified: 0 };
+        let entry = Entry {
+            path: path.as_bytes(),
+            kind,
+            mode,
+            modified: 0,
+        };
         self.bytes.extend(tar::header(&entry));
     }
 }

@@ -35,7 +35,10 @@ impl<'a> Registry<'a> {
         }
         host.write_file("/srv/key", own.signing_key.serialize_pem().as_bytes());
         host.write_file("/srv/registry.yml", CONFIG.as_bytes());
-        let mut registry = Registry { lab, password: String::new() };
+        let mut registry = Registry {
+            lab,
+            password: String::new(),
+        };
         registry.change_password();
         registry.start();
         registry
@@ -45,7 +48,9 @@ impl<'a> Registry<'a> {
         let (host, program) = (self.lab.host(1), binary("tools/docker-registry"));
         let command = [&program.display().to_string(), "serve", "/srv/registry.yml"];
         host.start_program(PROGRAM, &command.map(str::to_owned));
-        self.lab.wait_for("the registry answers", WAIT_LIMIT, || self.docker_login(host).is_ok());
+        self.lab.wait_for("the registry answers", WAIT_LIMIT, || {
+            self.docker_login(host).is_ok()
+        });
     }
 
     pub fn kill(&self) {
@@ -56,7 +61,9 @@ impl<'a> Registry<'a> {
     pub fn change_password(&mut self) {
         self.password = format!("{:x}", runtime::clock::seed());
         let (host, bcrypt) = (self.lab.host(1), "print crypt(<>, '$2b$04$' . '.' x 22)");
-        let hash = host.run_with_input(&["perl", "-e", bcrypt], self.password.as_bytes()).ok();
+        let hash = host
+            .run_with_input(&["perl", "-e", bcrypt], self.password.as_bytes())
+            .ok();
         host.write_file("/srv/users", format!("{USER}:{hash}\n").as_bytes());
     }
 
@@ -79,7 +86,9 @@ impl<'a> Registry<'a> {
     /// The digests of the layers and configurations that it has sent.
     pub fn downloads(&self) -> Vec<String> {
         let log = self.lab.host(1).program_log(PROGRAM);
-        let sent = log.lines().filter(|it| it.contains("\"GET ") && it.contains("\" 200 "));
+        let sent = log
+            .lines()
+            .filter(|it| it.contains("\"GET ") && it.contains("\" 200 "));
         sent.filter_map(|it| Some(it.split_once("/blobs/")?.1.split_once(' ')?.0.to_owned()))
             .collect()
     }

@@ -9,7 +9,10 @@ pub struct Terminal<'a>(&'a Lab, &'a Host);
 impl<'a> Terminal<'a> {
     pub fn open(lab: &'a Lab, host: &'a Host, (columns, rows): (u16, u16)) -> Terminal<'a> {
         let (terminal, skep) = (Terminal(lab, host), binary("skep"));
-        let folder = skep.parent().expect("a program has a parent folder").display();
+        let folder = skep
+            .parent()
+            .expect("a program has a parent folder")
+            .display();
         let shell = format!("PATH={folder}:$PATH; cd /root; PS1='client> ' exec sh");
         let (columns, rows) = (columns.to_string(), rows.to_string());
         terminal.tmux(&["new-session", "-d", "-x", &columns, "-y", &rows, &shell]);
@@ -18,7 +21,15 @@ impl<'a> Terminal<'a> {
     }
 
     pub fn tmux(&self, arguments: &[&str]) -> String {
-        self.1.run(&[&["env", "SHELL=/bin/sh", "tmux", "-S", "/run/tmux"], arguments].concat()).ok()
+        self.1
+            .run(
+                &[
+                    &["env", "SHELL=/bin/sh", "tmux", "-S", "/run/tmux"],
+                    arguments,
+                ]
+                .concat(),
+            )
+            .ok()
     }
 
     pub fn enter(&self, line: &str) {
@@ -27,7 +38,11 @@ impl<'a> Terminal<'a> {
 
     pub fn screen(&self) -> String {
         let screen = self.tmux(&["capture-pane", "-p", "-J"]);
-        screen.lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
+        screen
+            .lines()
+            .map(str::trim_end)
+            .collect::<Vec<_>>()
+            .join("\n")
     }
 
     /// Waits until the screen ends with these lines.
@@ -37,6 +52,7 @@ impl<'a> Terminal<'a> {
 
     pub fn wait_for(&self, what: &str, condition: impl Fn(&str) -> bool) {
         let what = format!("{what:?} on the screen");
-        self.0.wait_for(&what, WAIT_LIMIT, || condition(&self.screen()));
+        self.0
+            .wait_for(&what, WAIT_LIMIT, || condition(&self.screen()));
     }
 }

@@ -11,24 +11,80 @@ const LINE_COLUMNS_MAX: usize = 100;
 
 /// Code that may only be used in some folders and files: (code, allowed paths, reason).
 const NAMES: &[(&str, &[&str], &str)] = &[
-    ("openraft::", &["manager/src/raft/"], "other modules use `RaftNode`"),
-    ("sled::", &["common/runtime/src/store/"], "other modules use `Store`"),
-    ("domain::", &["agent/dns/"], "other modules do not parse DNS messages"),
-    ("bollard::", &["agent/src/engine/docker/"], "other modules use the trait `Engine`"),
-    ("boringtun::", &["agent/overlay/"], "other modules do not configure the kernel"),
-    ("netlink::", &["agent/overlay/"], "other modules do not configure the kernel"),
-    ("tokio::spawn", SUPERVISOR, "every task needs an owner: use `Scope::spawn`"),
-    ("task::spawn(", SUPERVISOR, "every task needs an owner: use `Scope::spawn`"),
-    ("JoinSet", SUPERVISOR, "every task needs an owner: use `Scope::spawn`"),
-    ("SystemTime", CLOCK, "wall clocks of small boards are often wrong: use `runtime::clock`"),
+    (
+        "openraft::",
+        &["manager/src/raft/"],
+        "other modules use `RaftNode`",
+    ),
+    (
+        "sled::",
+        &["common/runtime/src/store/"],
+        "other modules use `Store`",
+    ),
+    (
+        "domain::",
+        &["agent/dns/"],
+        "other modules do not parse DNS messages",
+    ),
+    (
+        "bollard::",
+        &["agent/src/engine/docker/"],
+        "other modules use the trait `Engine`",
+    ),
+    (
+        "boringtun::",
+        &["agent/overlay/"],
+        "other modules do not configure the kernel",
+    ),
+    (
+        "netlink::",
+        &["agent/overlay/"],
+        "other modules do not configure the kernel",
+    ),
+    (
+        "tokio::spawn",
+        SUPERVISOR,
+        "every task needs an owner: use `Scope::spawn`",
+    ),
+    (
+        "task::spawn(",
+        SUPERVISOR,
+        "every task needs an owner: use `Scope::spawn`",
+    ),
+    (
+        "JoinSet",
+        SUPERVISOR,
+        "every task needs an owner: use `Scope::spawn`",
+    ),
+    (
+        "SystemTime",
+        CLOCK,
+        "wall clocks of small boards are often wrong: use `runtime::clock`",
+    ),
     ("unbounded_channel", &[], "every queue needs a limit"),
     ("OsRng", CLOCK, "use `runtime::clock` for random numbers"),
-    ("for v1::", CONVERSIONS, "protobuf conversions belong to `proto::convert`"),
-    ("From<v1::", CONVERSIONS, "protobuf conversions belong to `proto::convert`"),
-    ("From<&v1::", CONVERSIONS, "protobuf conversions belong to `proto::convert`"),
+    (
+        "for v1::",
+        CONVERSIONS,
+        "protobuf conversions belong to `proto::convert`",
+    ),
+    (
+        "From<v1::",
+        CONVERSIONS,
+        "protobuf conversions belong to `proto::convert`",
+    ),
+    (
+        "From<&v1::",
+        CONVERSIONS,
+        "protobuf conversions belong to `proto::convert`",
+    ),
 ];
 const CLOCK: &[&str] = &["common/runtime/src/clock.rs"];
-const CONVERSIONS: &[&str] = &["proto/src/convert/", "manager/src/grpc/", "manager/cli/src/"];
+const CONVERSIONS: &[&str] = &[
+    "proto/src/convert/",
+    "manager/src/grpc/",
+    "manager/cli/src/",
+];
 const SUPERVISOR: &[&str] = &["common/runtime/src/supervisor.rs"];
 
 /// Unclear words, and what to write instead.
@@ -66,8 +122,13 @@ const RETIRED: &[(&str, &str)] = &[
 
 /// Markers of unfinished work, and paths outside the repository. Split, because this file is
 /// checked too.
-const MARKERS: [(&str, &str); 5] =
-    [("TO", "DO"), ("FIX", "ME"), ("dbg", "!("), ("/wo", "rk/"), ("/ho", "me/")];
+const MARKERS: [(&str, &str); 5] = [
+    ("TO", "DO"),
+    ("FIX", "ME"),
+    ("dbg", "!("),
+    ("/wo", "rk/"),
+    ("/ho", "me/"),
+];
 
 struct File {
     /// Relative to the repository's root.
@@ -87,27 +148,40 @@ impl File {
     }
 
     fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
-        self.text.lines().enumerate().map(|(index, line)| (index + 1, line))
+        self.text
+            .lines()
+            .enumerate()
+            .map(|(index, line)| (index + 1, line))
     }
 
     /// All lines except comments.
     fn code(&self) -> impl Iterator<Item = (usize, &str)> {
-        self.lines().filter(|(_, line)| !line.trim_start().starts_with("//"))
+        self.lines()
+            .filter(|(_, line)| !line.trim_start().starts_with("//"))
     }
 }
 
 #[test]
 fn every_rust_file_starts_with_a_description() {
-    check(files().into_iter().filter(File::is_rust).filter_map(|file| {
-        let has_description = file.text.starts_with("//! ");
-        (!has_description).then(|| format!("{}: add a description (//!) at the start", file.path))
-    }));
+    check(
+        files()
+            .into_iter()
+            .filter(File::is_rust)
+            .filter_map(|file| {
+                let has_description = file.text.starts_with("//! ");
+                (!has_description)
+                    .then(|| format!("{}: add a description (//!) at the start", file.path))
+            }),
+    );
 }
 
 #[test]
 fn crates_are_only_used_in_their_modules() {
     let mut violations = Vec::new();
-    for file in files().iter().filter(|file| file.is_rust() && !file.is_test()) {
+    for file in files()
+        .iter()
+        .filter(|file| file.is_rust() && !file.is_test())
+    {
         for (name, places, reason) in NAMES {
             if !places.iter().any(|place| file.path.starts_with(place)) {
                 for (number, _) in file.code().filter(|(_, line)| line.contains(name)) {
@@ -122,12 +196,21 @@ fn crates_are_only_used_in_their_modules() {
 #[test]
 fn there_are_no_retired_words() {
     let mut violations = Vec::new();
-    for file in files().iter().filter(|file| file.path != "tests/tests/tidy.rs") {
+    for file in files()
+        .iter()
+        .filter(|file| file.path != "tests/tests/tidy.rs")
+    {
         // Serialized fields keep their old names as aliases.
-        for (number, line) in file.lines().filter(|(_, line)| !line.contains("alias = \"")) {
+        for (number, line) in file
+            .lines()
+            .filter(|(_, line)| !line.contains("alias = \""))
+        {
             let line = line.to_lowercase();
             for (word, replacement) in RETIRED.iter().filter(|(word, _)| has_word(&line, word)) {
-                violations.push(format!("{}:{number}: {word} (write: {replacement})", file.path));
+                violations.push(format!(
+                    "{}:{number}: {word} (write: {replacement})",
+                    file.path
+                ));
             }
         }
     }
@@ -181,7 +264,10 @@ fn lines_are_clean() {
 #[test]
 fn all_dependencies_are_from_crates_io() {
     let lock = fs::read_to_string(root().join("Cargo.lock")).expect("Cargo.lock exists");
-    let sources: Vec<&str> = lock.lines().filter(|line| line.starts_with("source = ")).collect();
+    let sources: Vec<&str> = lock
+        .lines()
+        .filter(|line| line.starts_with("source = "))
+        .collect();
     assert!(!sources.is_empty(), "Cargo.lock has no sources");
     check(sources.into_iter().filter_map(|line| {
         let known = line.contains("registry+https://github.com/rust-lang/crates.io-index");
@@ -193,7 +279,11 @@ fn all_dependencies_are_from_crates_io() {
 fn architecture_lists_the_dependencies_between_crates() {
     let read = |path: &str| fs::read_to_string(root().join(path)).expect("the file exists");
     let text = read("ARCHITECTURE.md");
-    let cells = |line: &str| line.split('|').map(|it| it.trim().replace('`', "")).collect();
+    let cells = |line: &str| {
+        line.split('|')
+            .map(|it| it.trim().replace('`', ""))
+            .collect()
+    };
     let rows: Vec<Vec<String>> = text.lines().map(cells).collect();
     // Between the outer bars: crate, folder, dependencies, contents.
     let crates: Vec<&[String]> = rows
@@ -204,8 +294,13 @@ fn architecture_lists_the_dependencies_between_crates() {
     assert!(crates.len() > 10, "the table of crates is missing");
     let dependencies = |folder: &str| {
         let manifest = read(&format!("{folder}Cargo.toml"));
-        let section = manifest.split("\n[").find_map(|it| it.strip_prefix("dependencies]"));
-        let names = section.unwrap_or_default().lines().filter_map(|it| it.split_once(['.', ' ']));
+        let section = manifest
+            .split("\n[")
+            .find_map(|it| it.strip_prefix("dependencies]"));
+        let names = section
+            .unwrap_or_default()
+            .lines()
+            .filter_map(|it| it.split_once(['.', ' ']));
         let is_ours = |name: &&str| crates.iter().any(|it| it[0] == **name);
         let mut ours: Vec<&str> = names.map(|(name, _)| name).filter(is_ours).collect();
         ours.sort_unstable();
@@ -221,7 +316,9 @@ fn architecture_lists_the_dependencies_between_crates() {
 #[test]
 fn the_patches_with_planted_bugs_apply() {
     let folders = ["manager/core/tests/planted", "tests/chaos/planted"].map(|it| root().join(it));
-    let entries = folders.iter().flat_map(|it| fs::read_dir(it).expect("the folder exists"));
+    let entries = folders
+        .iter()
+        .flat_map(|it| fs::read_dir(it).expect("the folder exists"));
     let patches = entries.map(|it| it.expect("the folder can be read").path());
     let patches = patches.filter(|it| it.extension().is_some_and(|it| it == "patch"));
     // The same options as in `deploy/planted-bugs`.
@@ -231,7 +328,11 @@ fn the_patches_with_planted_bugs_apply() {
         git.args(arguments).arg(patch).current_dir(root());
         git.status().expect("git runs").success()
     };
-    check(patches.filter(|it| !fits(it)).map(|it| format!("{}: does not apply", it.display())));
+    check(
+        patches
+            .filter(|it| !fits(it))
+            .map(|it| format!("{}: does not apply", it.display())),
+    );
 }
 
 fn is_too_long(file: &File, line: &str) -> bool {
@@ -245,7 +346,12 @@ fn is_too_long(file: &File, line: &str) -> bool {
 #[track_caller]
 fn check(violations: impl Iterator<Item = String>) {
     let violations: Vec<String> = violations.collect();
-    assert!(violations.is_empty(), "{} violations:\n{}", violations.len(), violations.join("\n"));
+    assert!(
+        violations.is_empty(),
+        "{} violations:\n{}",
+        violations.len(),
+        violations.join("\n")
+    );
 }
 
 /// All text files of the repository.
@@ -259,15 +365,23 @@ fn files() -> Vec<File> {
 fn find_files(folder: &Path, found: &mut Vec<File>) {
     for entry in fs::read_dir(folder).expect("the repository can be read") {
         let path = entry.expect("the repository can be read").path();
-        let name = path.file_name().and_then(|name| name.to_str()).expect("file names are UTF-8");
+        let name = path
+            .file_name()
+            .and_then(|name| name.to_str())
+            .expect("file names are UTF-8");
         if path.is_dir() {
             if !matches!(name, "target" | ".git") {
                 find_files(&path, found);
             }
         } else if is_text(&path, name) {
             let text = fs::read_to_string(&path).expect("text files are UTF-8");
-            let path = path.strip_prefix(root()).expect("the file is in the repository");
-            found.push(File { path: path.display().to_string(), text });
+            let path = path
+                .strip_prefix(root())
+                .expect("the file is in the repository");
+            found.push(File {
+                path: path.display().to_string(),
+                text,
+            });
         }
     }
 }

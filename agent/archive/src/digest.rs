@@ -47,7 +47,9 @@ impl Digest {
 
     pub(crate) fn from_hex(hex: &str) -> Option<Digest> {
         let is_digit = |it: u8| it.is_ascii_digit() || (b'a'..=b'f').contains(&it);
-        (hex.len() == 64 && hex.bytes().all(is_digit)).then(|| Digest { hex: hex.to_owned() })
+        (hex.len() == 64 && hex.bytes().all(is_digit)).then(|| Digest {
+            hex: hex.to_owned(),
+        })
     }
 }
 

@@ -56,7 +56,10 @@ impl Export {
     /// description (`RootFS.Layers`). For the containerd store, [`Export::survey`] finds them.
     pub fn new(layers: Vec<Digest>, skipped: usize) -> Export {
         let wanted = layers.iter().skip(skipped).cloned().collect();
-        let directories = old_directories(&layers).into_iter().zip(layers.clone()).collect();
+        let directories = old_directories(&layers)
+            .into_iter()
+            .zip(layers.clone())
+            .collect();
         Export {
             reader: Reader::default(),
             layers,
@@ -98,7 +101,11 @@ impl Export {
     }
 
     fn begin(&mut self, entry: Entry, output: &mut Vec<Bytes>) {
-        let Entry { path, size, is_file } = entry;
+        let Entry {
+            path,
+            size,
+            is_file,
+        } = entry;
         if !is_file {
             return;
         }
@@ -113,7 +120,10 @@ impl Export {
                     Current::Ignored
                 }
             }
-            None if size <= BLOB_MAX => Current::File { path, content: Vec::new() },
+            None if size <= BLOB_MAX => Current::File {
+                path,
+                content: Vec::new(),
+            },
             None => Current::Ignored,
         };
     }
@@ -122,7 +132,11 @@ impl Export {
     fn layer_at(&self, path: &str) -> Option<Digest> {
         match path.strip_suffix("/layer.tar") {
             // The name of the top layer's directory depends on settings that are unknown here.
-            Some(directory) => self.directories.get(directory).or(self.layers.last()).cloned(),
+            Some(directory) => self
+                .directories
+                .get(directory)
+                .or(self.layers.last())
+                .cloned(),
             None => Digest::of_path(path).filter(|it| self.layers.contains(it)),
         }
     }
@@ -130,17 +144,25 @@ impl Export {
     /// After a survey: the digests of the layer files of the image with these uncompressed layers.
     pub fn layer_files(&self, uncompressed: &[Digest]) -> Result<Vec<Digest>, ArchiveError> {
         for image in self.saved_images()? {
-            let config = self.files.get(&image.config).ok_or(ArchiveError::Incomplete)?;
+            let config = self
+                .files
+                .get(&image.config)
+                .ok_or(ArchiveError::Incomplete)?;
             if layers_of(config)? == uncompressed {
                 let files = image.layers.iter().map(|it| Digest::of_path(it));
-                return files.collect::<Option<_>>().ok_or(ArchiveError::UnknownFormat);
+                return files
+                    .collect::<Option<_>>()
+                    .ok_or(ArchiveError::UnknownFormat);
             }
         }
         Err(ArchiveError::Incomplete)
     }
 
     fn saved_images(&self) -> Result<Vec<SavedImage>, ArchiveError> {
-        let list = self.files.get("manifest.json").ok_or(ArchiveError::Incomplete)?;
+        let list = self
+            .files
+            .get("manifest.json")
+            .ok_or(ArchiveError::Incomplete)?;
         parse(list)
     }
 
@@ -158,7 +180,10 @@ impl Export {
         };
         let image = self.saved_images()?.into_iter().find(is_ours);
         let image = image.ok_or(ArchiveError::UnknownFormat)?;
-        let config = self.files.get(&image.config).ok_or(ArchiveError::Incomplete)?;
+        let config = self
+            .files
+            .get(&image.config)
+            .ok_or(ArchiveError::Incomplete)?;
         let digest = Digest::of(config);
         let manifest = match self.own_manifest(&digest) {
             Some(manifest) => manifest.clone(),
@@ -181,12 +206,19 @@ impl Export {
             (Digest::of(&manifest).path(), manifest),
             ("index.json".to_owned(), index.to_string().into_bytes()),
             ("oci-layout".to_owned(), layout.to_string().into_bytes()),
-            ("manifest.json".to_owned(), json!(saved).to_string().into_bytes()),
+            (
+                "manifest.json".to_owned(),
+                json!(saved).to_string().into_bytes(),
+            ),
         ];
         let mut output = Vec::new();
         for (path, content) in files {
             let size = content.len() as u64;
-            output.extend([tar::header(&path, size), content.into(), tar::padding_bytes(size)]);
+            output.extend([
+                tar::header(&path, size),
+                content.into(),
+                tar::padding_bytes(size),
+            ]);
         }
         output.push(tar::end());
         Ok(output)
@@ -194,7 +226,10 @@ impl Export {
 
     /// The manifest with which the engine received the image, if it is in the export.
     fn own_manifest(&self, config: &Digest) -> Option<&Vec<u8>> {
-        let blobs = self.files.iter().filter(|(path, _)| Digest::of_path(path).is_some());
+        let blobs = self
+            .files
+            .iter()
+            .filter(|(path, _)| Digest::of_path(path).is_some());
         blobs.map(|(_, content)| content).find(|content| {
             let manifest: Option<Manifest> = serde_json::from_slice(content).ok();
             manifest.is_some_and(|it| it.config.digest == config.to_string())
@@ -207,7 +242,11 @@ impl Export {
             let media_type = "application/vnd.oci.image.layer.v1.tar";
             Ok(json!({"mediaType": media_type, "digest": it.to_string(), "size": size}))
         };
-        let layers = self.layers.iter().map(layer).collect::<Result<Vec<_>, _>>()?;
+        let layers = self
+            .layers
+            .iter()
+            .map(layer)
+            .collect::<Result<Vec<_>, _>>()?;
         let manifest = json!({
             "schemaVersion": 2,
             "mediaType": MANIFEST_TYPE,
@@ -243,7 +282,9 @@ fn media_type(manifest: &[u8]) -> String {
         media_type: Option<String>,
     }
     let typed: Option<Typed> = serde_json::from_slice(manifest).ok();
-    typed.and_then(|it| it.media_type).unwrap_or_else(|| MANIFEST_TYPE.to_owned())
+    typed
+        .and_then(|it| it.media_type)
+        .unwrap_or_else(|| MANIFEST_TYPE.to_owned())
 }
 
 /// The uncompressed layers in an image's configuration.
@@ -258,7 +299,9 @@ fn layers_of(config: &[u8]) -> Result<Vec<Digest>, ArchiveError> {
     }
     let config: Config = parse(config)?;
     let layers = config.rootfs.diff_ids.iter().map(|it| it.parse().ok());
-    layers.collect::<Option<_>>().ok_or(ArchiveError::UnknownFormat)
+    layers
+        .collect::<Option<_>>()
+        .ok_or(ArchiveError::UnknownFormat)
 }
 
 fn parse<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, ArchiveError> {
@@ -275,7 +318,10 @@ pub fn old_directories(layers: &[Digest]) -> Vec<String> {
             None => layer.clone(),
             Some(below) => Digest::of(format!("{below} {layer}").as_bytes()),
         };
-        let below = parent.as_ref().map(|it| format!(r#","parent":"{it}""#)).unwrap_or_default();
+        let below = parent
+            .as_ref()
+            .map(|it| format!(r#","parent":"{it}""#))
+            .unwrap_or_default();
         let name = Digest::of(
             format!(
                 r#"{{"container_config":{NO_CONTAINER},"created":"1970-01-01T00:00:00Z","layer_id":"{id}"{below}}}"#

@@ -87,7 +87,11 @@ impl Reader {
                         }
                     }
                 }
-                State::Extension { kind, size, content } => {
+                State::Extension {
+                    kind,
+                    size,
+                    content,
+                } => {
                     take(input, content, *size as usize);
                     if content.len() as u64 == *size {
                         let (kind, size, content) = (*kind, *size, std::mem::take(content));
@@ -96,7 +100,9 @@ impl Reader {
                     }
                 }
                 State::Content { left, .. } => {
-                    let length = input.len().min(usize::try_from(*left).unwrap_or(usize::MAX));
+                    let length = input
+                        .len()
+                        .min(usize::try_from(*left).unwrap_or(usize::MAX));
                     *left -= length as u64;
                     return Ok(Some(Part::Content(input.split_to(length))));
                 }
@@ -123,17 +129,32 @@ impl Reader {
                 return Err(ArchiveError::Damaged("a header is too long"));
             }
             self.has_extended_headers = true;
-            self.state = State::Extension { kind, size, content: Vec::new() };
+            self.state = State::Extension {
+                kind,
+                size,
+                content: Vec::new(),
+            };
             return Ok(None);
         }
         let (name, prefix) = (text(&header[..100]), text(&header[345..500]));
         let is_ustar = header[257..263] == *b"ustar\0";
-        let path = if is_ustar && !prefix.is_empty() { format!("{prefix}/{name}") } else { name };
+        let path = if is_ustar && !prefix.is_empty() {
+            format!("{prefix}/{name}")
+        } else {
+            name
+        };
         let is_file = matches!(kind, b'0' | 0);
         let size = self.size.take().unwrap_or(size);
         let size = if is_file { size } else { 0 };
-        self.state = State::Content { left: size, padding: padding(size) };
-        Ok(Some(Entry { path: self.path.take().unwrap_or(path), size, is_file }))
+        self.state = State::Content {
+            left: size,
+            padding: padding(size),
+        };
+        Ok(Some(Entry {
+            path: self.path.take().unwrap_or(path),
+            size,
+            is_file,
+        }))
     }
 
     /// Reads a path or size that does not fit into a normal header.
@@ -193,7 +214,13 @@ fn number(field: &[u8]) -> Option<u64> {
 /// The header of a file.
 pub(crate) fn header(path: &str, size: u64) -> Bytes {
     let kind = Kind::File { bytes: size };
-    tar::header(&tar::Entry { path: path.as_bytes(), kind, mode: 0o644, modified: 0 }).into()
+    tar::header(&tar::Entry {
+        path: path.as_bytes(),
+        kind,
+        mode: 0o644,
+        modified: 0,
+    })
+    .into()
 }
 
 /// The end of an archive.

@@ -96,6 +96,8 @@ fn is_unnamed(description: &Value) -> bool {
 
 impl std::fmt::Debug for Verifier {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Verifier").field("files", &self.files).finish_non_exhaustive()
+        f.debug_struct("Verifier")
+            .field("files", &self.files)
+            .finish_non_exhaustive()
     }
 }

@@ -20,7 +20,9 @@ fn hex(digest: &Digest) -> String {
 
 fn config() -> Vec<u8> {
     let layers: Vec<String> = digests().iter().map(ToString::to_string).collect();
-    json!({"os": "linux", "rootfs": {"type": "layers", "diff_ids": layers}}).to_string().into()
+    json!({"os": "linux", "rootfs": {"type": "layers", "diff_ids": layers}})
+        .to_string()
+        .into()
 }
 
 /// Writes an archive with the `tar` command's format: `None` is a link.
@@ -43,7 +45,9 @@ fn tar(files: &[(String, Option<Vec<u8>>)]) -> Bytes {
 /// The names that Docker Engine 20.10 gives to the layers of this image.
 fn old_format() -> Bytes {
     let names = archive::old_directories(&digests());
-    let [base, shared, again] = &names[..] else { panic!("three names: {names:?}") };
+    let [base, shared, again] = &names[..] else {
+        panic!("three names: {names:?}")
+    };
     let top = "7b2f386e42f29bfdd894a1f0fa3e7df3ec62b0116f53ba02a71cc0d575d9d173".to_owned();
     let at = |name: &String| format!("{name}/layer.tar");
     let config_path = format!("{}.json", hex(&Digest::of(&config())));
@@ -59,7 +63,10 @@ fn old_format() -> Bytes {
         (config_path, Some(config())),
         (at(shared), Some(layer("shared"))),
         (at(base), Some(layer("base"))),
-        ("manifest.json".to_owned(), Some(manifest.to_string().into())),
+        (
+            "manifest.json".to_owned(),
+            Some(manifest.to_string().into()),
+        ),
     ])
 }
 
@@ -69,16 +76,24 @@ fn new_format() -> Bytes {
     let manifest = json!([{"Config": path(&Digest::of(&config())), "Layers": layers}]);
     let mut blobs: Vec<_> = ["base", "shared", "top"].map(layer).into();
     blobs.push(config());
-    let mut files: Vec<_> =
-        blobs.into_iter().map(|it| (path(&Digest::of(&it)), Some(it))).collect();
-    files.push(("manifest.json".to_owned(), Some(manifest.to_string().into())));
+    let mut files: Vec<_> = blobs
+        .into_iter()
+        .map(|it| (path(&Digest::of(&it)), Some(it)))
+        .collect();
+    files.push((
+        "manifest.json".to_owned(),
+        Some(manifest.to_string().into()),
+    ));
     tar(&files)
 }
 
 fn convert(input: &Bytes, skipped: usize, piece: usize) -> Result<Vec<u8>, ArchiveError> {
     let (mut export, mut output) = (Export::new(digests(), skipped), Vec::new());
     for start in (0..input.len()).step_by(piece) {
-        export.push(input.slice(start..input.len().min(start + piece)), &mut output)?;
+        export.push(
+            input.slice(start..input.len().min(start + piece)),
+            &mut output,
+        )?;
     }
     output.extend(export.finish()?);
     Ok(output.concat())
@@ -112,10 +127,16 @@ fn all_formats_become_the_same_files() {
         let files = files(&output);
         let layers = sent.iter().map(|it| {
             let content = layer(it);
-            (format!("blobs/sha256/{}", hex(&Digest::of(&content))), content.len())
+            (
+                format!("blobs/sha256/{}", hex(&Digest::of(&content))),
+                content.len(),
+            )
         });
         assert_eq!(files[..sent.len()], layers.collect::<Vec<_>>());
-        let others: Vec<&str> = files[sent.len() + 2..].iter().map(|it| it.0.as_str()).collect();
+        let others: Vec<&str> = files[sent.len() + 2..]
+            .iter()
+            .map(|it| it.0.as_str())
+            .collect();
         assert_eq!(others, ["index.json", "oci-layout", "manifest.json"]);
         verify(&output, 700).unwrap();
     }
@@ -135,7 +156,10 @@ fn damage_is_found_before_a_file_is_complete() {
     let output = convert(&new_format(), 0, 1 << 16).unwrap();
     let mut damaged = output.clone();
     damaged[512 + 100] ^= 1;
-    assert!(matches!(verify(&damaged, 512), Err(ArchiveError::WrongDigest { .. })));
+    assert!(matches!(
+        verify(&damaged, 512),
+        Err(ArchiveError::WrongDigest { .. })
+    ));
     let end_of_layer = 512 + layer("base").len();
     let mut verifier = Verifier::default();
     let all_but_last = Bytes::copy_from_slice(&damaged[..end_of_layer - 1]);
@@ -153,13 +177,25 @@ fn an_archive_cannot_name_images() {
     for (path, content, is_allowed) in [
         ("manifest.json", image.to_owned(), true),
         ("manifest.json", image.replace(no_tags, tags), false),
-        ("manifest.json", image.replace(no_tags, &tags.to_lowercase()), false),
+        (
+            "manifest.json",
+            image.replace(no_tags, &tags.to_lowercase()),
+            false,
+        ),
         ("index.json", index.to_owned(), true),
-        ("index.json", index.replace(r#""size": 1"#, annotations), false),
+        (
+            "index.json",
+            index.replace(r#""size": 1"#, annotations),
+            false,
+        ),
         ("repositories", "{}".to_owned(), false),
     ] {
         let archive = tar(&[(path.to_owned(), Some(content.clone().into_bytes()))]);
-        assert_eq!(Verifier::default().check(&archive).is_ok(), is_allowed, "{path}: {content}");
+        assert_eq!(
+            Verifier::default().check(&archive).is_ok(),
+            is_allowed,
+            "{path}: {content}"
+        );
     }
 }
 
@@ -184,9 +220,14 @@ fn a_survey_finds_the_layer_files() {
 
 #[test]
 fn only_a_common_beginning_of_layers_counts() {
-    let [a, b, c, d] = &digests()[..] else { panic!() };
+    let [a, b, c, d] = &digests()[..] else {
+        panic!()
+    };
     let image = [a.clone(), b.clone(), d.clone()];
-    let stored = [vec![b.clone(), a.clone(), d.clone()], vec![a.clone(), b.clone(), c.clone()]];
+    let stored = [
+        vec![b.clone(), a.clone(), d.clone()],
+        vec![a.clone(), b.clone(), c.clone()],
+    ];
     assert_eq!(common_layers(&image, stored.iter().map(Vec::as_slice)), 2);
     assert_eq!(common_layers(&image, []), 0);
 }

@@ -61,15 +61,25 @@ pub enum Answer {
 
 impl NameIndex {
     pub fn answer(&self, client: IpAddr, question: &Question<'_>) -> Answer {
-        let Some(client) = self.client(client) else { return Answer::Refused };
-        let name = question.name.strip_suffix('.').unwrap_or(question.name).to_ascii_lowercase();
+        let Some(client) = self.client(client) else {
+            return Answer::Refused;
+        };
+        let name = question
+            .name
+            .strip_suffix('.')
+            .unwrap_or(question.name)
+            .to_ascii_lowercase();
         let answer = match (question.kind, reverse::address(&name)) {
             (QueryType::Ptr, Some(address)) => self.reverse_lookup(client, address),
             (QueryType::Ptr | QueryType::A | QueryType::Aaaa | QueryType::Other, _) => {
                 self.forward_lookup(client, &name, question)
             }
         };
-        if answer == Answer::Forward { self.unknown_name(client) } else { answer }
+        if answer == Answer::Forward {
+            self.unknown_name(client)
+        } else {
+            answer
+        }
     }
 
     fn unknown_name(&self, client: Client<'_>) -> Answer {
@@ -83,7 +93,11 @@ impl NameIndex {
             }
         };
         // On internal networks, a forwarded query could leak data to the outside.
-        if has_outside_access { Answer::Forward } else { Answer::NxDomain }
+        if has_outside_access {
+            Answer::Forward
+        } else {
+            Answer::NxDomain
+        }
     }
 
     fn forward_lookup(&self, client: Client<'_>, name: &str, question: &Question<'_>) -> Answer {
@@ -93,8 +107,10 @@ impl NameIndex {
         if let Some(service) = name.strip_prefix(TASKS_PREFIX) {
             return match self.services(client, service) {
                 Some(found) => {
-                    let serving =
-                        found.services.iter().map(|it| self.serving(client, *it, found.network));
+                    let serving = found
+                        .services
+                        .iter()
+                        .map(|it| self.serving(client, *it, found.network));
                     shuffled(serving, question, TASK_SECONDS)
                 }
                 // `tasks.example.com` may be a public name.
@@ -117,7 +133,11 @@ impl NameIndex {
     ) -> Answer {
         let virtual_ip = |it: &usize| self.virtual_ip(*it, found.network);
         let all_have_virtual_ips = found.services.iter().all(|it| virtual_ip(it).is_some());
-        let ttl_seconds = if all_have_virtual_ips { VIRTUAL_IP_SECONDS } else { TASK_SECONDS };
+        let ttl_seconds = if all_have_virtual_ips {
+            VIRTUAL_IP_SECONDS
+        } else {
+            TASK_SECONDS
+        };
         let addresses = found.services.iter().map(|it| match virtual_ip(it) {
             Some(address) => std::slice::from_ref(address),
             None => self.serving(client, *it, found.network),
@@ -126,8 +146,13 @@ impl NameIndex {
     }
 
     fn reverse_lookup(&self, client: Client<'_>, address: IpAddr) -> Answer {
-        let Some((network, _)) = self.network(address) else { return Answer::Forward };
-        let name = self.is_on(client, network).then(|| self.name(address)).flatten();
+        let Some((network, _)) = self.network(address) else {
+            return Answer::Forward;
+        };
+        let name = self
+            .is_on(client, network)
+            .then(|| self.name(address))
+            .flatten();
         name.map_or(Answer::NxDomain, Answer::Name)
     }
 
@@ -165,5 +190,8 @@ fn shuffled<'a>(
     if addresses.is_empty() {
         return Answer::NoData;
     }
-    Answer::Addresses { addresses, ttl_seconds }
+    Answer::Addresses {
+        addresses,
+        ttl_seconds,
+    }
 }

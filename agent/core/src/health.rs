@@ -63,13 +63,17 @@ impl StartupHealth {
     /// agent's probes never count. Without a configured `start_interval`, a healthy container is
     /// detected after 5 seconds, instead of after the engine's default interval of 30 seconds.
     pub fn probe_after(&self, check: Option<&HealthCheck>) -> Option<Duration> {
-        let StartupProbes::Agent { interval } = self.startup_probes else { return None };
+        let StartupProbes::Agent { interval } = self.startup_probes else {
+            return None;
+        };
         let configured = match check {
             Some(HealthCheck::Enabled(probe)) => probe.start_interval,
             Some(HealthCheck::Disabled) | None => None,
         };
         // As with every health check setting, zero means not configured.
-        let after = configured.filter(|it| !it.is_zero()).unwrap_or(START_INTERVAL_DEFAULT);
+        let after = configured
+            .filter(|it| !it.is_zero())
+            .unwrap_or(START_INTERVAL_DEFAULT);
         (after < interval).then_some(after)
     }
 }
@@ -84,7 +88,11 @@ impl fmt::Display for StartupHealth {
                 write!(f, "health check: {failures} of {max} failures so far")?;
             }
         }
-        if self.output.is_empty() { Ok(()) } else { write!(f, ": {}", self.output) }
+        if self.output.is_empty() {
+            Ok(())
+        } else {
+            write!(f, ": {}", self.output)
+        }
     }
 }
 
@@ -96,9 +104,14 @@ mod tests {
     #[test]
     fn probe_interval() {
         let seconds = Duration::from_secs;
-        let agent = |interval| StartupProbes::Agent { interval: seconds(interval) };
+        let agent = |interval| StartupProbes::Agent {
+            interval: seconds(interval),
+        };
         let start_interval = |it: Duration| {
-            Some(HealthCheck::Enabled(Check { start_interval: Some(it), ..Check::default() }))
+            Some(HealthCheck::Enabled(Check {
+                start_interval: Some(it),
+                ..Check::default()
+            }))
         };
         let cases = [
             (StartupProbes::Engine, start_interval(seconds(1)), None),
@@ -106,7 +119,11 @@ mod tests {
             (agent(30), start_interval(seconds(30)), None),
             (agent(30), start_interval(Duration::ZERO), Some(seconds(5))),
             (agent(30), None, Some(seconds(5))),
-            (agent(30), Some(HealthCheck::Enabled(Check::default())), Some(seconds(5))),
+            (
+                agent(30),
+                Some(HealthCheck::Enabled(Check::default())),
+                Some(seconds(5)),
+            ),
             (agent(5), None, None),
             (agent(2), None, None),
         ];
@@ -117,7 +134,11 @@ mod tests {
                 output: String::new(),
                 startup_probes,
             };
-            assert_eq!(startup.probe_after(check.as_ref()), expected, "{startup:?} {check:?}");
+            assert_eq!(
+                startup.probe_after(check.as_ref()),
+                expected,
+                "{startup:?} {check:?}"
+            );
         }
     }
 
@@ -126,12 +147,21 @@ mod tests {
         let check = |failures, output: &str, expected: &str| {
             let output = output.to_owned();
             let startup_probes = StartupProbes::Engine;
-            let startup = StartupHealth { failures, failures_max: 3, output, startup_probes };
+            let startup = StartupHealth {
+                failures,
+                failures_max: 3,
+                output,
+                startup_probes,
+            };
             assert_eq!(startup.to_string(), expected);
         };
         check(0, "", "health check: no success yet");
         check(0, "refused", "health check: no success yet: refused");
         check(2, "", "health check: 2 of 3 failures so far");
-        check(2, "refused", "health check: 2 of 3 failures so far: refused");
+        check(
+            2,
+            "refused",
+            "health check: 2 of 3 failures so far: refused",
+        );
     }
 }

@@ -71,7 +71,11 @@ impl Lease {
     /// Time until the status gets worse, unless the lease is renewed.
     pub fn next_status_change_in(&self, now: BootTime) -> Option<Duration> {
         let left = now.until(self.ends);
-        [TO_START, TO_STOP].into_iter().filter(|it| left > *it).map(|it| left - it).min()
+        [TO_START, TO_STOP]
+            .into_iter()
+            .filter(|it| left > *it)
+            .map(|it| left - it)
+            .min()
     }
 }
 
@@ -84,7 +88,10 @@ mod tests {
         let at = |millis| BootTime(0) + Duration::from_millis(millis);
         let mut lease = Lease::default();
         assert_eq!(
-            (lease.lease_status(at(0)), lease.next_status_change_in(at(0))),
+            (
+                lease.lease_status(at(0)),
+                lease.next_status_change_in(at(0))
+            ),
             (LeaseStatus::Expired, None)
         );
         lease.renew(at(1_000));

@@ -19,7 +19,10 @@ pub enum LeasedState {
 
 impl LeasedState {
     fn was_stopped_by_watchdog(self) -> bool {
-        matches!(self, LeasedState::KilledByWatchdog | LeasedState::StartPrevented)
+        matches!(
+            self,
+            LeasedState::KilledByWatchdog | LeasedState::StartPrevented
+        )
     }
 
     /// Also true for a prevented start: the engine completes a start request after its client is
@@ -63,22 +66,40 @@ mod tests {
 
     #[test]
     fn exit_after_watchdog_kill_is_reported_as_kill() {
-        let exit = Exit { code: 137, out_of_memory: false };
+        let exit = Exit {
+            code: 137,
+            out_of_memory: false,
+        };
         let died = |state| {
             let kind = ContainerEventKind::Died(exit);
-            let (task, id) = ("000000000000d".parse().unwrap(), ContainerId("c1".to_owned()));
+            let (task, id) = (
+                "000000000000d".parse().unwrap(),
+                ContainerId("c1".to_owned()),
+            );
             correct_event(state, ContainerEvent { task, id, kind }).kind
         };
-        assert_eq!(died(Some(LeasedState::KilledByWatchdog)), ContainerEventKind::KilledByWatchdog);
-        assert_eq!(died(Some(LeasedState::StartPrevented)), ContainerEventKind::KilledByWatchdog);
-        assert_eq!(died(Some(LeasedState::Running)), ContainerEventKind::Died(exit));
+        assert_eq!(
+            died(Some(LeasedState::KilledByWatchdog)),
+            ContainerEventKind::KilledByWatchdog
+        );
+        assert_eq!(
+            died(Some(LeasedState::StartPrevented)),
+            ContainerEventKind::KilledByWatchdog
+        );
+        assert_eq!(
+            died(Some(LeasedState::Running)),
+            ContainerEventKind::Died(exit)
+        );
         assert_eq!(died(None), ContainerEventKind::Died(exit));
     }
 
     #[test]
     fn missing_container_counts_as_prevented_start_only_after_watchdog() {
         let is_gone = Outcome::Started(Err(OperationFailure::NoSuchContainer));
-        assert!(was_start_prevented(Some(LeasedState::StartPrevented), &is_gone));
+        assert!(was_start_prevented(
+            Some(LeasedState::StartPrevented),
+            &is_gone
+        ));
         assert!(!was_start_prevented(Some(LeasedState::Starting), &is_gone));
         assert!(!was_start_prevented(None, &is_gone));
     }

@@ -47,7 +47,9 @@ impl ManagerSelector {
     }
 
     pub fn address(&self) -> Option<&str> {
-        self.redirect.as_deref().or_else(|| self.managers.get(self.next).map(String::as_str))
+        self.redirect
+            .as_deref()
+            .or_else(|| self.managers.get(self.next).map(String::as_str))
     }
 
     /// The period that the leader has set for workers.
@@ -65,7 +67,11 @@ impl ManagerSelector {
     /// A handshake that is given up and repeated only adds to the load of a busy manager. But
     /// a node with a lease must not spend it on a manager without power.
     pub fn connect_limit(&self) -> Duration {
-        if self.needs_lease { CONNECT_LIMIT } else { CONNECT_LIMIT + 2 * self.stagger }
+        if self.needs_lease {
+            CONNECT_LIMIT
+        } else {
+            CONNECT_LIMIT + 2 * self.stagger
+        }
     }
 
     /// How long the leader may leave the heartbeats of a session unanswered. The session's `period`
@@ -80,22 +86,35 @@ impl ManagerSelector {
     /// their handshakes (thundering herd), so they wait for it, and then connect one after another.
     pub fn retry_delay(&self, random: u64) -> Option<Duration> {
         let delay = backoff::delay(RETRY_FIRST, RETRY_MAX, self.rounds_failed()?, random);
-        let turns = if self.failures == 1 { FIRST_TURN_PERCENT } else { LATER_TURN_PERCENT };
-        let percent =
-            if self.needs_lease { 0 } else { turns.start + random % (turns.end - turns.start) };
+        let turns = if self.failures == 1 {
+            FIRST_TURN_PERCENT
+        } else {
+            LATER_TURN_PERCENT
+        };
+        let percent = if self.needs_lease {
+            0
+        } else {
+            turns.start + random % (turns.end - turns.start)
+        };
         Some(delay + self.stagger * u32::try_from(percent).unwrap_or(0) / 100)
     }
 
     /// How many times all managers have failed. `None`: connect without a delay.
     fn rounds_failed(&self) -> Option<u32> {
-        let managers = u32::try_from(self.managers.len()).unwrap_or(u32::MAX).max(1);
+        let managers = u32::try_from(self.managers.len())
+            .unwrap_or(u32::MAX)
+            .max(1);
         (self.failures > 0 && self.redirect.is_none()).then(|| (self.failures - 1) / managers)
     }
 
     pub fn set_managers(&mut self, managers: &[String]) {
         let current = self.managers.get(self.next).cloned();
         self.managers = managers.to_vec();
-        self.next = self.managers.iter().position(|it| Some(it) == current.as_ref()).unwrap_or(0);
+        self.next = self
+            .managers
+            .iter()
+            .position(|it| Some(it) == current.as_ref())
+            .unwrap_or(0);
     }
 
     pub fn discovered(&mut self, addresses: Vec<String>) {

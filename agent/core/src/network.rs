@@ -56,13 +56,17 @@ impl LocalView {
     pub fn needed_networks(&self) -> BTreeSet<NetworkId> {
         let tasks = self.map.services.values().flat_map(|it| &it.tasks);
         let own = tasks.filter(|it| it.node == self.own);
-        own.flat_map(|it| it.addresses.keys().copied()).chain(self.attachable_networks()).collect()
+        own.flat_map(|it| it.addresses.keys().copied())
+            .chain(self.attachable_networks())
+            .collect()
     }
 
     /// Attachable networks, which containers started by `docker run` may join.
     pub fn attachable_networks(&self) -> impl Iterator<Item = NetworkId> {
         let segments = self.map.segments.iter();
-        segments.filter(|(_, it)| it.external_range(self.own).is_some()).map(|(id, _)| *id)
+        segments
+            .filter(|(_, it)| it.external_range(self.own).is_some())
+            .map(|(id, _)| *id)
     }
 
     /// The tasks that receive a service's connections. Tasks on unresponsive nodes are left out,
@@ -74,6 +78,10 @@ impl LocalView {
         let serves = |it: &&MappedTask| it.serves && !self.ended.contains(&it.id);
         let is_responsive = |it: &MappedTask| !self.unresponsive.contains(&it.node);
         let any_responsive = service.tasks.iter().filter(serves).any(is_responsive);
-        service.tasks.iter().filter(serves).filter(move |it| !any_responsive || is_responsive(it))
+        service
+            .tasks
+            .iter()
+            .filter(serves)
+            .filter(move |it| !any_responsive || is_responsive(it))
     }
 }

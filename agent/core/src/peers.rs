@@ -62,7 +62,10 @@ impl Peers {
         Peers {
             own,
             own_number: 0,
-            nonce: Nonce { incarnation, at: BootTime(0) },
+            nonce: Nonce {
+                incarnation,
+                at: BootTime(0),
+            },
             has_networks: false,
             peers: BTreeMap::new(),
             ended_tasks: EndedTasks::default(),
@@ -81,8 +84,11 @@ impl Peers {
         self.check_delay(now);
         self.ended_tasks.update_map(map, now);
         self.has_networks = !map.segments.is_empty();
-        let mut ring: Vec<(u16, NodeId)> =
-            map.peers.iter().map(|(id, peer)| (peer.number, *id)).collect();
+        let mut ring: Vec<(u16, NodeId)> = map
+            .peers
+            .iter()
+            .map(|(id, peer)| (peer.number, *id))
+            .collect();
         ring.sort_unstable();
         let own_position = ring.iter().position(|(_, id)| *id == self.own);
         // In a cluster of two nodes, heartbeats only help if tasks of one depend on tasks of the
@@ -90,7 +96,9 @@ impl Peers {
         let is_useful = ring.len() > 2 || ring.len() == 2 && self.has_networks;
         let mut old_peers = std::mem::take(&mut self.peers);
         for (position, (number, id)) in ring.iter().enumerate() {
-            let Some(own_position) = own_position else { break };
+            let Some(own_position) = own_position else {
+                break;
+            };
             if position == own_position {
                 self.own_number = *number;
                 continue;
@@ -100,13 +108,16 @@ impl Peers {
             peer.update(*number, is_useful && is_near);
             self.peers.insert(*id, peer);
         }
-        self.heartbeats.enable(self.peers.values().any(|it| it.is_watched), now);
+        self.heartbeats
+            .enable(self.peers.values().any(|it| it.is_watched), now);
     }
 
     /// The datagram must have a valid signature.
     pub fn receive(&mut self, datagram: &Datagram, now: BootTime) {
         self.check_delay(now);
-        let Some(peer) = self.peers.get_mut(&datagram.from) else { return };
+        let Some(peer) = self.peers.get_mut(&datagram.from) else {
+            return;
+        };
         if datagram.to != self.own {
             return;
         }
@@ -115,7 +126,11 @@ impl Peers {
         if freshness == Freshness::Old {
             return;
         }
-        if datagram.failure_reports.iter().any(|it| it.node == self.own_number) {
+        if datagram
+            .failure_reports
+            .iter()
+            .any(|it| it.node == self.own_number)
+        {
             self.refute_until = now + REFUTE_FOR;
         }
         // A task never restarts, so a replayed announcement of its end is still true.
@@ -123,7 +138,12 @@ impl Peers {
         let mut ended = datagram.ended.clone();
         ended.retain(|it| self.ended_tasks.may_announce(datagram.from, *it));
         peer.to_acknowledge.extend(&ended);
-        self.ended_tasks.note(&ended, Some(datagram.from), self.observations.version + 1, now);
+        self.ended_tasks.note(
+            &ended,
+            Some(datagram.from),
+            self.observations.version + 1,
+            now,
+        );
         match freshness {
             Freshness::Verified => {
                 self.add_failure_reports(&datagram.failure_reports, now);
@@ -145,8 +165,11 @@ impl Peers {
         if !self.has_networks {
             return;
         }
-        self.ended_tasks.note(tasks, None, self.observations.version + 1, now);
-        self.ended_tasks.waiting.extend(tasks.iter().map(|it| (*it, now)));
+        self.ended_tasks
+            .note(tasks, None, self.observations.version + 1, now);
+        self.ended_tasks
+            .waiting
+            .extend(tasks.iter().map(|it| (*it, now)));
         self.peers.values_mut().for_each(|it| it.queue_ended(tasks));
     }
 
@@ -163,19 +186,28 @@ impl Peers {
     pub fn announce_restart(&mut self, now: BootTime) -> Vec<Datagram> {
         let watched = self.peers.iter().filter(|(_, it)| it.is_watched);
         let watched: Vec<NodeId> = watched.map(|(id, _)| *id).collect();
-        let datagram = |id| Datagram { is_restarting: true, ..self.datagram(id, now) };
+        let datagram = |id| Datagram {
+            is_restarting: true,
+            ..self.datagram(id, now)
+        };
         watched.into_iter().map(datagram).collect()
     }
 
     /// The nodes to probe now. Call it before [`Peers::poll`].
     pub fn take_probes(&mut self, now: BootTime) -> Vec<NodeId> {
         self.check_delay(now);
-        self.peers.iter_mut().filter_map(|(id, it)| it.take_probe(now).then_some(*id)).collect()
+        self.peers
+            .iter_mut()
+            .filter_map(|(id, it)| it.take_probe(now).then_some(*id))
+            .collect()
     }
 
     /// The node's kernel has accepted or refused a connection.
     pub fn probe_answered(&mut self, node: NodeId) {
-        self.peers.get_mut(&node).into_iter().for_each(PeerState::probe_answered);
+        self.peers
+            .get_mut(&node)
+            .into_iter()
+            .for_each(PeerState::probe_answered);
     }
 
     /// Whether a node is being probed. Then timers must be exact.
@@ -202,7 +234,10 @@ impl Peers {
         };
         let recipients = self.peers.iter().filter(|(id, it)| needs_datagram(*id, it));
         let recipients: Vec<NodeId> = recipients.map(|(id, _)| *id).collect();
-        let datagrams = recipients.into_iter().map(|id| self.datagram(id, now)).collect();
+        let datagrams = recipients
+            .into_iter()
+            .map(|id| self.datagram(id, now))
+            .collect();
         self.stop_waiting(now);
         let timers = self
             .peers
@@ -218,7 +253,9 @@ impl Peers {
     /// timeouts start again.
     fn check_delay(&mut self, now: BootTime) {
         if self.heartbeats.was_delayed(now) {
-            self.peers.values_mut().for_each(|it| it.extend_timeout(now));
+            self.peers
+                .values_mut()
+                .for_each(|it| it.extend_timeout(now));
         }
     }
 
@@ -231,7 +268,10 @@ impl Peers {
 
     fn add_failure_reports(&mut self, reports: &[FailureReport], now: BootTime) {
         let is_peer = |number| self.peers.values().any(|it| it.number == number);
-        for report in reports.iter().filter(|it| is_peer(it.node) && is_peer(it.reporter)) {
+        for report in reports
+            .iter()
+            .filter(|it| is_peer(it.node) && is_peer(it.reporter))
+        {
             if self.failure_reports.add(report, now) {
                 self.heartbeats.hurry(now);
             }
@@ -259,7 +299,11 @@ impl Peers {
         let is_unresponsive =
             |it: &PeerState| it.is_unresponsive() || it.is_unknown() && is_reported(it);
         let nodes_where = |which: &dyn Fn(&PeerState) -> bool| -> BTreeSet<NodeId> {
-            self.peers.iter().filter(|(_, it)| which(it)).map(|(id, _)| *id).collect()
+            self.peers
+                .iter()
+                .filter(|(_, it)| which(it))
+                .map(|(id, _)| *id)
+                .collect()
         };
         let watched = self.peers.iter().filter(|(_, it)| it.is_watched);
         let responds = |it: &PeerState| !it.is_unresponsive() && !it.is_unknown();
@@ -271,8 +315,10 @@ impl Peers {
             watched: watched.map(|(id, it)| (*id, responds(it))).collect(),
         };
         if observations != self.observations {
-            self.observations =
-                PeerObservations { version: observations.version + 1, ..observations };
+            self.observations = PeerObservations {
+                version: observations.version + 1,
+                ..observations
+            };
         }
     }
 
@@ -288,7 +334,12 @@ impl Peers {
     fn datagram(&mut self, to: NodeId, now: BootTime) -> Datagram {
         self.nonce.at = now.max(BootTime(self.nonce.at.0 + 1));
         let (from, nonce) = (self.own, self.nonce);
-        let mut datagram = Datagram { from, to, nonce, ..Datagram::default() };
+        let mut datagram = Datagram {
+            from,
+            to,
+            nonce,
+            ..Datagram::default()
+        };
         if let Some(peer) = self.peers.get_mut(&to) {
             datagram.echoed = peer.nonces_to_echo();
             datagram.ended = peer.ended_to_send(now);

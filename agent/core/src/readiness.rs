@@ -52,7 +52,11 @@ impl ExpectedPorts {
     ) -> Option<ExpectedPorts> {
         let declared = |ports: &[u16], all_limit, limit| {
             let ports = ports.iter().copied().collect();
-            Some(ExpectedPorts::Declared(DeclaredPorts { ports, all_limit, limit }))
+            Some(ExpectedPorts::Declared(DeclaredPorts {
+                ports,
+                all_limit,
+                limit,
+            }))
         };
         // A base image may expose a port that the application does not use.
         let uses_exposed = exposed.iter().any(|it| of_other_tasks.tcp.contains(it));
@@ -88,7 +92,10 @@ impl ExpectedPorts {
 
 impl DeclaredPorts {
     fn check(&self, sockets: &str, waited: Duration) -> Option<String> {
-        let found = sockets.lines().filter_map(listener).filter(|(_, it)| self.ports.contains(it));
+        let found = sockets
+            .lines()
+            .filter_map(listener)
+            .filter(|(_, it)| self.ports.contains(it));
         let found: BTreeSet<(bool, u16)> = found.collect();
         let closed = self.ports.iter().find(|it| !found.contains(&(false, **it)));
         let ports: Vec<String> = self.ports.iter().map(u16::to_string).collect();
@@ -125,7 +132,11 @@ fn compare(expected: &ListeningPorts, sockets: &str, waited: Duration) -> Option
         return None;
     }
 
-    let (port, _) = expected.tcp.iter().zip(&wanted).find(|(_, it)| !found.contains(it))?;
+    let (port, _) = expected
+        .tcp
+        .iter()
+        .zip(&wanted)
+        .find(|(_, it)| !found.contains(it))?;
     Some(format!(
         "port {port}, which other tasks use, was not open {} s after the start",
         OTHER_TASKS_LIMIT.as_secs()
@@ -137,7 +148,9 @@ fn compare(expected: &ListeningPorts, sockets: &str, waited: Duration) -> Option
 fn comparable(ports: &ListeningPorts) -> Vec<u16> {
     let fixed = ports.tcp.range(..EPHEMERAL_MIN).copied();
     let ephemeral_count = ports.tcp.range(EPHEMERAL_MIN..).count();
-    fixed.chain((EPHEMERAL_MIN..=u16::MAX).take(ephemeral_count)).collect()
+    fixed
+        .chain((EPHEMERAL_MIN..=u16::MAX).take(ephemeral_count))
+        .collect()
 }
 
 /// Without loopback addresses, where Docker's DNS resolver listens in every container.
@@ -176,7 +189,9 @@ mod tests {
     }
 
     fn sockets(ports: &[u16]) -> String {
-        let lines = ports.iter().map(|it| format!("0: 00000000:{it:04X} 0:0000 0A\n"));
+        let lines = ports
+            .iter()
+            .map(|it| format!("0: 00000000:{it:04X} 0:0000 0A\n"));
         lines.chain([RESOLVER.to_owned()]).collect()
     }
 
@@ -203,14 +218,20 @@ mod tests {
         for (others, own, seconds, is_ready) in cases {
             let expected = ExpectedPorts::new(&[], &[], ports(others)).unwrap();
             let remark = expected.check(&sockets(own), Duration::from_secs(seconds));
-            assert_eq!(remark.is_none(), is_ready, "{others:?} {own:?} {seconds}: {remark:?}");
+            assert_eq!(
+                remark.is_none(),
+                is_ready,
+                "{others:?} {own:?} {seconds}: {remark:?}"
+            );
         }
     }
 
     #[test]
     fn the_ports_of_other_tasks_replace_only_unused_exposed_ones() {
         let limit = |published: &[u16], exposed: &[u16]| {
-            ExpectedPorts::new(published, exposed, ports(&[4001])).unwrap().limit()
+            ExpectedPorts::new(published, exposed, ports(&[4001]))
+                .unwrap()
+                .limit()
         };
         assert_eq!(limit(&[80], &[]), PUBLISHED_LIMIT);
         assert_eq!(limit(&[], &[80, 4001]), EXPOSED_LIMIT);
@@ -219,9 +240,15 @@ mod tests {
 
     #[test]
     fn a_task_without_ports_is_reported_only_when_it_had_time_to_start() {
-        assert_eq!(ports_to_report(&sockets(&[4001]), Duration::ZERO), Some(ports(&[4001])));
+        assert_eq!(
+            ports_to_report(&sockets(&[4001]), Duration::ZERO),
+            Some(ports(&[4001]))
+        );
         assert_eq!(ports_to_report(RESOLVER, Duration::ZERO), None);
-        assert_eq!(ports_to_report(RESOLVER, OTHER_TASKS_LIMIT), Some(ports(&[])));
+        assert_eq!(
+            ports_to_report(RESOLVER, OTHER_TASKS_LIMIT),
+            Some(ports(&[]))
+        );
     }
 
     #[test]
@@ -252,10 +279,16 @@ mod tests {
 
     #[test]
     fn at_first_all_published_ports_must_be_open() {
-        let (metrics, web) = ("0: 00000000:2382 0:0000 0A\n", "1: 00000000:0050 0:0000 0A\n");
+        let (metrics, web) = (
+            "0: 00000000:2382 0:0000 0A\n",
+            "1: 00000000:0050 0:0000 0A\n",
+        );
         let published = ExpectedPorts::new(&[80, 9090], &[], ports(&[])).unwrap();
         assert!(published.check(metrics, Duration::ZERO).is_some());
-        assert_eq!(published.check(&[metrics, web].concat(), Duration::ZERO), None);
+        assert_eq!(
+            published.check(&[metrics, web].concat(), Duration::ZERO),
+            None
+        );
         let exposed = ExpectedPorts::new(&[], &[80, 9090], ports(&[])).unwrap();
         assert_eq!(exposed.check(metrics, Duration::ZERO), None);
     }

@@ -38,9 +38,18 @@ impl Outbox {
     /// A newer report replaces an older one, but a terminal state is final.
     pub fn push(&mut self, report: TaskReport) {
         let TaskReport { task, observation } = report;
-        let ended = self.queue.get(&task).is_some_and(|it| it.observation.state.is_terminal());
+        let ended = self
+            .queue
+            .get(&task)
+            .is_some_and(|it| it.observation.state.is_terminal());
         if !ended {
-            self.queue.insert(task, QueuedReport { observation, sent: None });
+            self.queue.insert(
+                task,
+                QueuedReport {
+                    observation,
+                    sent: None,
+                },
+            );
         }
     }
 
@@ -52,7 +61,10 @@ impl Outbox {
             .take(BATCH_REPORTS_MAX)
             .map(|(task, queued)| {
                 queued.sent = Some(number);
-                TaskReport { task: *task, observation: queued.observation.clone() }
+                TaskReport {
+                    task: *task,
+                    observation: queued.observation.clone(),
+                }
             })
             .collect();
         if reports.is_empty() {
@@ -65,7 +77,8 @@ impl Outbox {
     /// Removes the reports of all messages up to `number`: a manager that batches several messages
     /// acknowledges only the last one.
     pub fn acknowledged(&mut self, number: u64) {
-        self.queue.retain(|_, it| it.sent.is_none_or(|sent| sent > number));
+        self.queue
+            .retain(|_, it| it.sent.is_none_or(|sent| sent > number));
     }
 
     /// After a connection to a new manager: sends every unacknowledged report again, and the
@@ -110,13 +123,20 @@ mod tests {
             "Failed" => TaskState::Failed,
             other => panic!("{other}"),
         };
-        TaskReport { task: TaskId(task.parse().unwrap()), observation: Observation::of(state) }
+        TaskReport {
+            task: TaskId(task.parse().unwrap()),
+            observation: Observation::of(state),
+        }
     }
 
     fn show(batch: &ReportBatch) -> String {
         let reports = batch.reports.iter();
         let reports = reports.map(|it| format!("{}={}", it.task.0, it.observation.state));
-        format!("#{} {}", batch.number, reports.collect::<Vec<_>>().join(" "))
+        format!(
+            "#{} {}",
+            batch.number,
+            reports.collect::<Vec<_>>().join(" ")
+        )
     }
 
     #[test]
@@ -137,7 +157,10 @@ mod tests {
             &["#1 1=Running", "#2 1=Failed", "#3 1=Failed"],
         );
         // A terminal state is final, also after a resync.
-        check("push 1 Failed\npush 1 Running\nresync 1 Running\nbatch", &["#1 1=Failed"]);
+        check(
+            "push 1 Failed\npush 1 Running\nresync 1 Running\nbatch",
+            &["#1 1=Failed"],
+        );
         // An acknowledgement covers earlier messages, but no unsent report.
         check(
             "push 1 Failed\nbatch\npush 2 Accepted\nbatch\npush 3 Accepted\nack 2\nresync\nbatch",

@@ -82,14 +82,16 @@ pub fn forced_end(
     container: &ContainerStatus,
     lease: LeaseStatus,
 ) -> Option<EndReason> {
-    let ContainerStatus::Running(_, health) = container else { return None };
+    let ContainerStatus::Running(_, health) = container else {
+        return None;
+    };
     match (goal?, health) {
         (DesiredState::Running, _) if lease == LeaseStatus::Expired => {
             Some(EndReason::LeaseExpired)
         }
-        (DesiredState::Running, Health::Unhealthy { detail }) => {
-            Some(EndReason::Unhealthy { detail: detail.clone() })
-        }
+        (DesiredState::Running, Health::Unhealthy { detail }) => Some(EndReason::Unhealthy {
+            detail: detail.clone(),
+        }),
         // Another task still runs in the slot: two of them must not run at once.
         (DesiredState::Ready, _) => Some(EndReason::StartedExternally),
         (DesiredState::Running | DesiredState::Shutdown | DesiredState::Remove, _) => None,
@@ -153,7 +155,10 @@ pub fn observe(
         ContainerStatus::Running(_, Health::Unchecked | Health::Healthy) => TaskState::Running,
         ContainerStatus::Running(_, Health::Starting(startup)) if !is_stopping => {
             let message = startup.to_string();
-            return Observation { message, ..Observation::of(TaskState::Starting) };
+            return Observation {
+                message,
+                ..Observation::of(TaskState::Starting)
+            };
         }
         // A task that is stopped on request has not failed, even if its health check fails.
         ContainerStatus::Running(_, Health::Starting(_) | Health::Unhealthy { .. }) => {
@@ -181,12 +186,20 @@ fn observe_end(end: &EndReason) -> Observation {
     let failure = match end.clone() {
         EndReason::Stopped => return Observation::of(TaskState::Shutdown),
         EndReason::Exited(Exit { code: 0, .. }) => return Observation::of(TaskState::Complete),
-        EndReason::Exited(Exit { code, out_of_memory }) => Failure::Exited { code, out_of_memory },
+        EndReason::Exited(Exit {
+            code,
+            out_of_memory,
+        }) => Failure::Exited {
+            code,
+            out_of_memory,
+        },
         EndReason::MachineRestarted => Failure::MachineRestarted,
         EndReason::Unhealthy { detail } => Failure::Unhealthy { detail },
         EndReason::StartedExternally => {
             let detail = "another program started the container before the task was due to run";
-            Failure::EngineRefused { detail: detail.to_owned() }
+            Failure::EngineRefused {
+                detail: detail.to_owned(),
+            }
         }
         EndReason::LeaseExpired => Failure::CutOff,
     };

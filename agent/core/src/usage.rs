@@ -20,8 +20,12 @@ pub enum CgroupPath {
 impl CgroupPath {
     /// Prefers cgroup v1: if both are mounted, the controllers are there.
     pub fn of(groups: &str, controller: &str) -> Option<CgroupPath> {
-        let entries = groups.lines().filter_map(|it| it.split_once(':')?.1.split_once(':'));
-        let v1 = entries.clone().find(|(names, _)| names.split(',').any(|it| it == controller));
+        let entries = groups
+            .lines()
+            .filter_map(|it| it.split_once(':')?.1.split_once(':'));
+        let v1 = entries
+            .clone()
+            .find(|(names, _)| names.split(',').any(|it| it == controller));
         let v2 = || entries.clone().find(|(names, _)| names.is_empty());
         let v1 = v1.map(|(_, path)| CgroupPath::V1(format!("/{controller}{path}")));
         v1.or_else(|| v2().map(|(_, path)| CgroupPath::V2(path.to_owned())))
@@ -31,14 +35,23 @@ impl CgroupPath {
 /// The number after a word at the start of a line, as in `memory.stat`.
 pub fn field(text: &str, name: &str) -> Option<u64> {
     let mut lines = text.lines().filter_map(|it| it.split_once(' '));
-    lines.find(|(key, _)| *key == name)?.1.split_whitespace().next()?.parse().ok()
+    lines
+        .find(|(key, _)| *key == name)?
+        .1
+        .split_whitespace()
+        .next()?
+        .parse()
+        .ok()
 }
 
 /// Read and written bytes of all disks, from `io.stat` or `blkio.throttle.io_service_bytes`.
 pub fn disk_bytes(text: &str) -> [u64; 2] {
     [["rbytes", "Read"], ["wbytes", "Write"]].map(|names| {
         let words = text.split([' ', '=', '\n']);
-        let pairs = words.clone().zip(words.skip(1)).filter(|(name, _)| names.contains(name));
+        let pairs = words
+            .clone()
+            .zip(words.skip(1))
+            .filter(|(name, _)| names.contains(name));
         pairs.filter_map(|(_, it)| it.parse::<u64>().ok()).sum()
     })
 }
@@ -46,7 +59,10 @@ pub fn disk_bytes(text: &str) -> [u64; 2] {
 /// Received and sent bytes of each interface but loopback, from `/proc/net/dev`.
 pub fn interfaces(text: &str) -> impl Iterator<Item = (&str, [u64; 2])> {
     text.lines().filter_map(|line| {
-        let (name, numbers) = line.trim_start().split_once(':').filter(|it| it.0 != "lo")?;
+        let (name, numbers) = line
+            .trim_start()
+            .split_once(':')
+            .filter(|it| it.0 != "lo")?;
         let number = |column| numbers.split_whitespace().nth(column)?.parse().ok();
         Some((name, [number(0)?, number(8)?]))
     })
@@ -54,14 +70,27 @@ pub fn interfaces(text: &str) -> impl Iterator<Item = (&str, [u64; 2])> {
 
 /// From `/proc/net/snmp`. It counts IPv6 connections too.
 pub fn accepted_connections(text: &str) -> Option<u64> {
-    let mut lines = text.lines().filter(|it| it.starts_with("Tcp:")).map(str::split_whitespace);
+    let mut lines = text
+        .lines()
+        .filter(|it| it.starts_with("Tcp:"))
+        .map(str::split_whitespace);
     let mut columns = lines.next()?.zip(lines.next()?);
-    columns.find(|(name, _)| *name == "PassiveOpens")?.1.parse().ok()
+    columns
+        .find(|(name, _)| *name == "PassiveOpens")?
+        .1
+        .parse()
+        .ok()
 }
 
 /// How long some processes have waited for a resource, from a file in `/proc/pressure`.
 pub fn pressure(text: &str) -> Option<Duration> {
-    text.lines().next()?.rsplit_once("total=")?.1.parse().ok().map(Duration::from_micros)
+    text.lines()
+        .next()?
+        .rsplit_once("total=")?
+        .1
+        .parse()
+        .ok()
+        .map(Duration::from_micros)
 }
 
 /// The counters from which a load is computed.
@@ -76,7 +105,10 @@ pub struct Sample {
 impl Sample {
     pub fn load_since(&self, earlier: &Sample) -> Load {
         let seconds = self.at.saturating_sub(earlier.at).as_secs_f64().max(0.001);
-        let cpu = self.cpu.zip(earlier.cpu).map(|(now, then)| now.saturating_sub(then));
+        let cpu = self
+            .cpu
+            .zip(earlier.cpu)
+            .map(|(now, then)| now.saturating_sub(then));
         let connections = self.connections.zip(earlier.connections);
         let connections = connections.map_or(0, |(now, then)| now.saturating_sub(then));
         Load {
@@ -105,15 +137,24 @@ impl History {
     pub fn push(&mut self, loads: &BTreeMap<ServiceId, Load>) {
         for service in loads.keys() {
             if self.0.len() < SERIES_MAX {
-                self.0.entry(*service).or_insert_with(|| VecDeque::with_capacity(HISTORY_POINTS));
+                self.0
+                    .entry(*service)
+                    .or_insert_with(|| VecDeque::with_capacity(HISTORY_POINTS));
             }
         }
         self.0.retain(|service, points| {
-            let Load { millicores, memory_bytes, requests } =
-                loads.get(service).copied().unwrap_or_default();
+            let Load {
+                millicores,
+                memory_bytes,
+                requests,
+            } = loads.get(service).copied().unwrap_or_default();
             let memory_kib = u32::try_from(memory_bytes.unwrap_or(0) >> 10).unwrap_or(u32::MAX);
             points.truncate(HISTORY_POINTS - 1);
-            points.push_front(Point { millicores, memory_kib, requests });
+            points.push_front(Point {
+                millicores,
+                memory_kib,
+                requests,
+            });
             loads.contains_key(service) || points.iter().any(|it| *it != Point::default())
         });
     }
@@ -134,29 +175,50 @@ mod tests {
 
     #[test]
     fn both_versions_of_cgroups_are_parsed() {
-        let (v1, v2) = ("3:cpu,cpuacct:/docker/a\n0::/b\n", "0::/system.slice/docker-a.scope\n");
-        assert_eq!(CgroupPath::of(v1, "cpuacct"), Some(CgroupPath::V1("/cpuacct/docker/a".into())));
+        let (v1, v2) = (
+            "3:cpu,cpuacct:/docker/a\n0::/b\n",
+            "0::/system.slice/docker-a.scope\n",
+        );
+        assert_eq!(
+            CgroupPath::of(v1, "cpuacct"),
+            Some(CgroupPath::V1("/cpuacct/docker/a".into()))
+        );
         let expected = CgroupPath::V2("/system.slice/docker-a.scope".into());
         assert_eq!(CgroupPath::of(v2, "memory"), Some(expected));
         assert_eq!(
             disk_bytes("8:0 Read 5\n8:0 Write 7\n8:1 Read 1\n8:0 Total 12\nTotal 13"),
             [6, 7]
         );
-        assert_eq!(disk_bytes("8:0 rbytes=5 wbytes=7 rios=1\n8:1 rbytes=1 wbytes=0"), [6, 7]);
-        assert_eq!(field("active_file 1\ninactive_file 2\n", "inactive_file"), Some(2));
+        assert_eq!(
+            disk_bytes("8:0 rbytes=5 wbytes=7 rios=1\n8:1 rbytes=1 wbytes=0"),
+            [6, 7]
+        );
+        assert_eq!(
+            field("active_file 1\ninactive_file 2\n", "inactive_file"),
+            Some(2)
+        );
         let snmp = "Ip: A\nIp: 1\nTcp: ActiveOpens PassiveOpens\nTcp: 3 4\n";
         assert_eq!(accepted_connections(snmp), Some(4));
     }
 
     #[test]
     fn the_history_has_a_fixed_size_and_forgets_removed_services() {
-        let (mut history, load) = (History::default(), Load { millicores: 5, ..Load::default() });
+        let (mut history, load) = (
+            History::default(),
+            Load {
+                millicores: 5,
+                ..Load::default()
+            },
+        );
         let many = (1..1_000).map(|it| (ServiceId(it), load)).collect();
         (0..HISTORY_POINTS + 5).for_each(|_| history.push(&many));
         assert_eq!(history.0.len(), SERIES_MAX);
         assert!(history.0.values().all(|it| it.capacity() == HISTORY_POINTS));
         history.push(&BTreeMap::new());
-        assert_eq!(history.of(ServiceId(1)).take(2).collect::<Vec<_>>(), [Load::default(), load]);
+        assert_eq!(
+            history.of(ServiceId(1)).take(2).collect::<Vec<_>>(),
+            [Load::default(), load]
+        );
         (1..HISTORY_POINTS).for_each(|_| history.push(&BTreeMap::new()));
         assert!(history.0.is_empty());
     }

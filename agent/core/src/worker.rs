@@ -132,7 +132,10 @@ impl Worker {
                     self.reconcile(leased, &mut actions);
                 }
             }
-            Input::ListingBegun => self.tasks.values_mut().for_each(|it| it.has_changed = false),
+            Input::ListingBegun => self
+                .tasks
+                .values_mut()
+                .for_each(|it| it.has_changed = false),
             Input::Listed(containers) => {
                 self.listed(containers);
                 self.reconcile(self.tasks.keys().copied().collect(), &mut actions);
@@ -140,7 +143,9 @@ impl Worker {
             Input::EngineLost => {
                 self.is_listed = false;
                 self.interrupted = true;
-                self.tasks.values_mut().for_each(|it| it.is_uncertain = true);
+                self.tasks
+                    .values_mut()
+                    .for_each(|it| it.is_uncertain = true);
             }
             Input::Container(event) => {
                 let task = event.task;
@@ -170,7 +175,11 @@ impl Worker {
                 }
                 self.reconcile(BTreeSet::from([task]), &mut actions);
             }
-            Input::Probed { task, number, found } => {
+            Input::Probed {
+                task,
+                number,
+                found,
+            } => {
                 if let Some(entry) = self.tasks.get_mut(&task) {
                     entry.probed(number, found);
                 }
@@ -182,10 +191,16 @@ impl Worker {
 
     /// Reports the current state of every assigned task, for a new manager.
     pub fn task_reports(&self) -> impl Iterator<Item = TaskReport> {
-        self.tasks.values().filter(|it| it.assignment.is_some()).filter_map(|entry| {
-            let observation = entry.observed.clone()?;
-            Some(TaskReport { task: entry.task, observation })
-        })
+        self.tasks
+            .values()
+            .filter(|it| it.assignment.is_some())
+            .filter_map(|entry| {
+                let observation = entry.observed.clone()?;
+                Some(TaskReport {
+                    task: entry.task,
+                    observation,
+                })
+            })
     }
 
     /// The tasks whose containers run.
@@ -213,7 +228,9 @@ impl Worker {
 
     /// Whether the task's container runs or may still start. True if unknown.
     pub fn may_run(&self, task: TaskId) -> bool {
-        self.tasks.get(&task).map_or_else(|| self.is_incomplete(), Entry::may_run)
+        self.tasks
+            .get(&task)
+            .map_or_else(|| self.is_incomplete(), Entry::may_run)
     }
 
     pub fn is_at_most_one(&self, task: TaskId) -> bool {
@@ -253,8 +270,10 @@ impl Worker {
         for assignment in put {
             let task = assignment.task;
             changed.insert(task);
-            self.tasks.entry(task).or_insert_with(|| Entry::new(task, is_uncertain)).assignment =
-                Some(Arc::new(assignment));
+            self.tasks
+                .entry(task)
+                .or_insert_with(|| Entry::new(task, is_uncertain))
+                .assignment = Some(Arc::new(assignment));
         }
         changed
     }
@@ -265,7 +284,9 @@ impl Worker {
         let mut containers: BTreeMap<TaskId, ListedContainer> =
             containers.into_iter().map(|it| (it.task, it)).collect();
         for task in containers.keys().copied() {
-            self.tasks.entry(task).or_insert_with(|| Entry::new(task, false));
+            self.tasks
+                .entry(task)
+                .or_insert_with(|| Entry::new(task, false));
         }
         for (task, entry) in &mut self.tasks {
             entry.listed(containers.remove(task), interrupted);
@@ -282,12 +303,21 @@ impl Worker {
     /// Reports the state of these tasks and starts the next operations.
     fn reconcile(&mut self, tasks: BTreeSet<TaskId>, actions: &mut Vec<Action>) {
         for task in tasks {
-            let Some(entry) = self.tasks.get(&task) else { continue };
+            let Some(entry) = self.tasks.get(&task) else {
+                continue;
+            };
             let goal = self.goal(entry);
             // Other tasks need no lease.
-            let lease = if entry.is_at_most_one() { self.lease } else { LeaseStatus::MayStart };
+            let lease = if entry.is_at_most_one() {
+                self.lease
+            } else {
+                LeaseStatus::MayStart
+            };
             let is_certain = self.is_listed && !entry.is_uncertain;
-            let entry = self.tasks.get_mut(&task).expect("the task was looked up above");
+            let entry = self
+                .tasks
+                .get_mut(&task)
+                .expect("the task was looked up above");
             if is_certain {
                 reconcile_task(entry, goal, lease, actions);
             } else if is_desired(goal) && entry.observed.is_none() {
@@ -334,7 +364,11 @@ fn reconcile_task(
     }
     // A task is a single attempt: it never starts again after it has ended.
     let is_over = is_desired(goal) && entry.has_ended();
-    let next_goal = if is_over { Some(DesiredState::Shutdown) } else { goal };
+    let next_goal = if is_over {
+        Some(DesiredState::Shutdown)
+    } else {
+        goal
+    };
     let next = match forced_end {
         Some(_) => Some(OperationKind::Stop),
         None => next_operation(next_goal, &entry.container, entry.image(), lease),
@@ -344,19 +378,27 @@ fn reconcile_task(
         if let Operation::Pull(request) = &operation {
             actions.extend(entry.advance(preparing(format!("pulling {}", request.image.name()))));
         }
-        actions.push(Action::Begin { task: entry.task, operation });
+        actions.push(Action::Begin {
+            task: entry.task,
+            operation,
+        });
     } else if goal == Some(DesiredState::Running) {
         actions.extend(entry.begin_probe().map(Action::Probe));
     }
 }
 
 fn preparing(message: String) -> Observation {
-    Observation { message, ..Observation::of(TaskState::Preparing) }
+    Observation {
+        message,
+        ..Observation::of(TaskState::Preparing)
+    }
 }
 
 fn progress(entry: &mut Entry, message: String) -> Option<Action> {
     let is_pulling = entry.busy == Some(OperationKind::Pull) && !entry.has_ended();
-    is_pulling.then(|| entry.advance(preparing(message))).flatten()
+    is_pulling
+        .then(|| entry.advance(preparing(message)))
+        .flatten()
 }
 
 /// The task is not assigned and has no container. A pull in progress may finish on its own.

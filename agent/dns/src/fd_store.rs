@@ -31,20 +31,30 @@ impl InheritedSockets {
         let mut inherited = ListenFd::from_env();
         let mut sockets = InheritedSockets::default();
         for number in 0..inherited.len() {
-            sockets.sockets.extend(inherited.take_udp_socket(number).ok().flatten());
-            sockets.listeners.extend(inherited.take_tcp_listener(number).ok().flatten());
+            sockets
+                .sockets
+                .extend(inherited.take_udp_socket(number).ok().flatten());
+            sockets
+                .listeners
+                .extend(inherited.take_tcp_listener(number).ok().flatten());
         }
         sockets
     }
 
     pub(crate) fn socket(&mut self, address: SocketAddr) -> Option<UdpSocket> {
         let has_address = |it: &UdpSocket| it.local_addr().is_ok_and(|it| it == address);
-        self.sockets.iter().position(has_address).map(|index| self.sockets.swap_remove(index))
+        self.sockets
+            .iter()
+            .position(has_address)
+            .map(|index| self.sockets.swap_remove(index))
     }
 
     pub(crate) fn listener(&mut self, address: SocketAddr) -> Option<TcpListener> {
         let has_address = |it: &TcpListener| it.local_addr().is_ok_and(|it| it == address);
-        self.listeners.iter().position(has_address).map(|index| self.listeners.swap_remove(index))
+        self.listeners
+            .iter()
+            .position(has_address)
+            .map(|index| self.listeners.swap_remove(index))
     }
 }
 
@@ -64,8 +74,9 @@ pub fn release() {
 
 fn send_to_systemd(manager: &OsStr, sockets: &Sockets) -> io::Result<()> {
     let datagrams = sockets.datagrams.iter().map(|it| it.as_raw_fd());
-    let all: Vec<RawFd> =
-        datagrams.chain(sockets.listeners.iter().map(|it| it.as_raw_fd())).collect();
+    let all: Vec<RawFd> = datagrams
+        .chain(sockets.listeners.iter().map(|it| it.as_raw_fd()))
+        .collect();
     notify(manager, STORE_MESSAGE, &[ControlMessage::ScmRights(&all)])
 }
 
@@ -75,7 +86,13 @@ fn notify(manager: &OsStr, message: &[u8], with: &[ControlMessage<'_>]) -> io::R
         path => UnixAddr::new(path)?,
     };
     let own = UnixDatagram::unbound()?;
-    sendmsg(own.as_raw_fd(), &[IoSlice::new(message)], with, MsgFlags::empty(), Some(&address))?;
+    sendmsg(
+        own.as_raw_fd(),
+        &[IoSlice::new(message)],
+        with,
+        MsgFlags::empty(),
+        Some(&address),
+    )?;
     Ok(())
 }
 

@@ -38,7 +38,11 @@ pub fn serve(
     let tasks = scope.clone();
     threads::run_on_own_thread(scope, "dns", OnFailure::StopScope, async move {
         let token = tasks.token();
-        let has_network = async { view.wait_for(|it| !it.map.segments.is_empty()).await.is_ok() };
+        let has_network = async {
+            view.wait_for(|it| !it.map.segments.is_empty())
+                .await
+                .is_ok()
+        };
         if token.run_until_cancelled(has_network).await != Some(true) {
             return Ok(());
         }

@@ -39,7 +39,9 @@ pub fn reply(
     transport: Transport,
     seed: u64,
 ) -> Reply {
-    let Ok(message) = Message::from_slice(query) else { return Reply::Ignore };
+    let Ok(message) = Message::from_slice(query) else {
+        return Reply::Ignore;
+    };
     if message.header().qr() {
         return Reply::Ignore;
     }
@@ -59,7 +61,14 @@ pub fn reply(
         _ => QueryType::Other,
     };
     let name = text(question.qname());
-    let answer = index.answer(client.to_canonical(), &Question { name: &name, kind, seed });
+    let answer = index.answer(
+        client.to_canonical(),
+        &Question {
+            name: &name,
+            kind,
+            seed,
+        },
+    );
     if answer == Answer::Forward {
         return Reply::Forward;
     }
@@ -94,11 +103,16 @@ pub fn is_truncated(answer: &[u8]) -> bool {
 /// Whether the answer is final, so that no other server has to be asked.
 pub fn is_useful(answer: &[u8]) -> bool {
     let code = Message::from_slice(answer).map(|it| it.header().rcode());
-    !matches!(code, Err(_) | Ok(Rcode::SERVFAIL | Rcode::REFUSED | Rcode::NOTIMP))
+    !matches!(
+        code,
+        Err(_) | Ok(Rcode::SERVFAIL | Rcode::REFUSED | Rcode::NOTIMP)
+    )
 }
 
 fn error_response(message: &Message<[u8]>, code: Rcode) -> Vec<u8> {
-    let mut builder = MessageBuilder::new_vec().start_error(message, code).question();
+    let mut builder = MessageBuilder::new_vec()
+        .start_error(message, code)
+        .question();
     // Compressed names are written in full, so many questions would give a huge answer.
     if message.header_counts().qdcount() > 1 {
         builder.rewind();
@@ -111,7 +125,11 @@ fn text(name: &ParsedName<&[u8]>) -> String {
     let mut text = String::with_capacity(64);
     for label in name.iter().filter(|it| !it.is_root()) {
         let is_plain = |it: &u8| it.is_ascii_graphic() && *it != b'.';
-        text.extend(label.iter().map(|it| if is_plain(&it) { char::from(it) } else { '?' }));
+        text.extend(
+            label
+                .iter()
+                .map(|it| if is_plain(&it) { char::from(it) } else { '?' }),
+        );
         text.push('.');
     }
     text
@@ -127,9 +145,16 @@ fn write(
     if *answer == Answer::Refused {
         return Some(error_response(message, Rcode::REFUSED));
     }
-    let code = if *answer == Answer::NxDomain { Rcode::NXDOMAIN } else { Rcode::NOERROR };
+    let code = if *answer == Answer::NxDomain {
+        Rcode::NXDOMAIN
+    } else {
+        Rcode::NOERROR
+    };
     let target = StaticCompressor::new(Vec::with_capacity(usize::from(DATAGRAM_BYTES)));
-    let mut builder = MessageBuilder::from_target(target).ok()?.start_answer(message, code).ok()?;
+    let mut builder = MessageBuilder::from_target(target)
+        .ok()?
+        .start_answer(message, code)
+        .ok()?;
     let header = builder.header_mut();
     // Docker's resolver tries the next server if these flags are missing.
     header.set_aa(true);
@@ -150,12 +175,13 @@ fn push(
     answer: &Answer,
 ) -> Result<(), PushError> {
     match answer {
-        Answer::Addresses { addresses, ttl_seconds } => {
-            addresses.iter().try_for_each(|address| match address {
-                IpAddr::V4(it) => builder.push((question, *ttl_seconds, A::new(*it))),
-                IpAddr::V6(it) => builder.push((question, *ttl_seconds, Aaaa::new(*it))),
-            })
-        }
+        Answer::Addresses {
+            addresses,
+            ttl_seconds,
+        } => addresses.iter().try_for_each(|address| match address {
+            IpAddr::V4(it) => builder.push((question, *ttl_seconds, A::new(*it))),
+            IpAddr::V6(it) => builder.push((question, *ttl_seconds, Aaaa::new(*it))),
+        }),
         Answer::Name(name) => match Name::<Vec<u8>>::from_str(name) {
             Ok(name) => builder.push((question, 1, Ptr::new(name))),
             // The name of a task with a very long service name is not valid in DNS.
@@ -166,7 +192,9 @@ fn push(
 }
 
 fn bytes_max(message: &Message<[u8]>, transport: Transport) -> usize {
-    let accepted = message.opt().map_or(DATAGRAM_BYTES, |it| it.udp_payload_size());
+    let accepted = message
+        .opt()
+        .map_or(DATAGRAM_BYTES, |it| it.udp_payload_size());
     usize::from(match transport {
         Transport::Udp => accepted.clamp(DATAGRAM_BYTES, DATAGRAM_BYTES_MAX),
         Transport::Tcp => u16::MAX,

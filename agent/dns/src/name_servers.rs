@@ -90,9 +90,15 @@ mod tests {
         for (text, expected) in [
             ("", ""),
             ("# nameserver 1.1.1.1\nsearch lan\n", ""),
-            ("nameserver 192.168.1.1\nnameserver\t::1 # why\n", "192.168.1.1:53 [::1]:53"),
+            (
+                "nameserver 192.168.1.1\nnameserver\t::1 # why\n",
+                "192.168.1.1:53 [::1]:53",
+            ),
             ("nameserver nonsense\nnameserver 1.1.1.1", "1.1.1.1:53"),
-            ("nameserver fe80::1%7\nnameserver fe80::2%lo", "[fe80::1%7]:53 [fe80::2%1]:53"),
+            (
+                "nameserver fe80::1%7\nnameserver fe80::2%lo",
+                "[fe80::1%7]:53 [fe80::2%1]:53",
+            ),
             (
                 "nameserver 1.1.1.1\nnameserver 2.2.2.2\nnameserver 3.3.3.3\nnameserver 4.4.4.4",
                 "1.1.1.1:53 2.2.2.2:53 3.3.3.3:53",

@@ -26,7 +26,11 @@ impl Resolver {
     ) -> Resolver {
         let index = Arc::new(NameIndex::of(&view.borrow_and_update()));
         let current = Mutex::new((view, index));
-        Resolver { scope, upstream: Upstream::new(name_servers), current }
+        Resolver {
+            scope,
+            upstream: Upstream::new(name_servers),
+            current,
+        }
     }
 
     pub(crate) async fn forward(
@@ -36,7 +40,9 @@ impl Resolver {
         transport: Transport,
     ) -> Vec<u8> {
         let index = self.index();
-        self.upstream.ask(index.name_servers(client.to_canonical()), query, transport).await
+        self.upstream
+            .ask(index.name_servers(client.to_canonical()), query, transport)
+            .await
     }
 
     /// Rebuilt on the first query after a change, so that changes without queries cost nothing.

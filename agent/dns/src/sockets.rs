@@ -37,9 +37,15 @@ impl Sockets {
 /// environment, so call it before starting threads.
 pub fn open(addresses: &[SocketAddr]) -> Result<Sockets, OpenError> {
     let mut inherited = InheritedSockets::take();
-    let mut sockets = Sockets { datagrams: Vec::new(), listeners: Vec::new() };
+    let mut sockets = Sockets {
+        datagrams: Vec::new(),
+        listeners: Vec::new(),
+    };
     for address in addresses {
-        let failed = |source| OpenError { address: *address, source };
+        let failed = |source| OpenError {
+            address: *address,
+            source,
+        };
         let (socket, listener) = open_one(*address, &mut inherited).map_err(failed)?;
         sockets.datagrams.push(socket);
         sockets.listeners.push(listener);
@@ -54,10 +60,14 @@ fn open_one(
     address: SocketAddr,
     inherited: &mut InheritedSockets,
 ) -> io::Result<(UdpSocket, TcpListener)> {
-    let socket = inherited.socket(address).map_or_else(|| UdpSocket::bind(address), Ok)?;
+    let socket = inherited
+        .socket(address)
+        .map_or_else(|| UdpSocket::bind(address), Ok)?;
     // With port 0, TCP has to use the port that UDP got.
     let address = socket.local_addr()?;
-    let listener = inherited.listener(address).map_or_else(|| TcpListener::bind(address), Ok)?;
+    let listener = inherited
+        .listener(address)
+        .map_or_else(|| TcpListener::bind(address), Ok)?;
     socket.set_nonblocking(true)?;
     listener.set_nonblocking(true)?;
     Ok((socket, listener))

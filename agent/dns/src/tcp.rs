@@ -42,15 +42,19 @@ pub(crate) async fn serve(
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        let Some(share) = clients.acquire(client.ip()) else { continue };
+        let Some(share) = clients.acquire(client.ip()) else {
+            continue;
+        };
         let own = Arc::clone(&resolver);
-        resolver.scope.spawn("dns tcp connection", OnFailure::Log, async move {
-            if let Err(error) = answer_queries(&own, stream, client.ip()).await {
-                tracing::debug!(%client, %error, "DNS connection closed");
-            }
-            drop((permit, share));
-            Ok::<(), Infallible>(())
-        });
+        resolver
+            .scope
+            .spawn("dns tcp connection", OnFailure::Log, async move {
+                if let Err(error) = answer_queries(&own, stream, client.ip()).await {
+                    tracing::debug!(%client, %error, "DNS connection closed");
+                }
+                drop((permit, share));
+                Ok::<(), Infallible>(())
+            });
     }
 }
 
@@ -63,15 +67,20 @@ async fn answer_queries(
     let mut random = IdGen::from_seed(clock::seed());
     loop {
         let query = timeout(IDLE_LIMIT, read_message(&mut stream, QUERY_BYTES_MAX)).await??;
-        let answer =
-            match reply(&resolver.index(), client, &query, Transport::Tcp, random.next_u64()) {
-                Reply::Send(answer) => answer,
-                Reply::Forward => match resolver.upstream.permit(client) {
-                    Some(_permit) => resolver.forward(client, &query, Transport::Tcp).await,
-                    None => server_failure(&query),
-                },
-                Reply::Ignore => return Ok(()),
-            };
+        let answer = match reply(
+            &resolver.index(),
+            client,
+            &query,
+            Transport::Tcp,
+            random.next_u64(),
+        ) {
+            Reply::Send(answer) => answer,
+            Reply::Forward => match resolver.upstream.permit(client) {
+                Some(_permit) => resolver.forward(client, &query, Transport::Tcp).await,
+                None => server_failure(&query),
+            },
+            Reply::Ignore => return Ok(()),
+        };
         timeout(IDLE_LIMIT, write_message(&mut stream, &answer)).await??;
     }
 }

@@ -33,7 +33,13 @@ pub(crate) async fn serve(resolver: Arc<Resolver>, socket: Arc<UdpSocket>) -> io
                 Err(_) => continue,
             };
             let query = &query[..length];
-            match reply(&resolver.index(), client.ip(), query, Transport::Udp, random.next_u64()) {
+            match reply(
+                &resolver.index(),
+                client.ip(),
+                query,
+                Transport::Udp,
+                random.next_u64(),
+            ) {
                 Reply::Send(reply) => send(&socket, &reply, client),
                 Reply::Forward => forward(&resolver, &socket, query, client),
                 Reply::Ignore => {}
@@ -48,11 +54,17 @@ fn forward(resolver: &Arc<Resolver>, socket: &Arc<UdpSocket>, query: &[u8], clie
         return send(socket, &server_failure(query), client);
     };
     let (own, socket, query) = (Arc::clone(resolver), Arc::clone(socket), query.to_vec());
-    resolver.scope.spawn("dns upstream query", OnFailure::Log, async move {
-        send(&socket, &own.forward(client.ip(), &query, Transport::Udp).await, client);
-        drop(permit);
-        Ok::<(), Infallible>(())
-    });
+    resolver
+        .scope
+        .spawn("dns upstream query", OnFailure::Log, async move {
+            send(
+                &socket,
+                &own.forward(client.ip(), &query, Transport::Udp).await,
+                client,
+            );
+            drop(permit);
+            Ok::<(), Infallible>(())
+        });
 }
 
 /// If sending fails, the client retries.

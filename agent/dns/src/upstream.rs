@@ -42,7 +42,10 @@ impl Upstream {
 
     /// Hold the permit while a query is in progress. `None` if there are too many queries.
     pub(crate) fn permit(&self, client: IpAddr) -> Option<(Permit, OwnedSemaphorePermit)> {
-        Some((self.clients.acquire(client)?, Arc::clone(&self.permits).try_acquire_owned().ok()?))
+        Some((
+            self.clients.acquire(client)?,
+            Arc::clone(&self.permits).try_acquire_owned().ok()?,
+        ))
     }
 
     /// Returns a server's answer, or SERVFAIL if none answers. `chosen` are the name servers of the
@@ -116,8 +119,9 @@ mod tests {
     #[test]
     fn one_client_cannot_use_up_all_queries() {
         let upstream = Upstream::new(NameServers::of_host());
-        let flood: Vec<_> =
-            (0..QUERIES_MAX).map(|_| upstream.permit([10, 0, 0, 1].into())).collect();
+        let flood: Vec<_> = (0..QUERIES_MAX)
+            .map(|_| upstream.permit([10, 0, 0, 1].into()))
+            .collect();
         assert_eq!(flood.iter().flatten().count(), QUERIES_PER_CLIENT_MAX);
         assert!(upstream.permit([10, 0, 0, 2].into()).is_some());
     }

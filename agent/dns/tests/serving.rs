@@ -34,13 +34,22 @@ impl Served {
         let upstream = runtime.block_on(async { upstream_servers(&Scope::root("upstream")) });
         // A port may be free for UDP but in use for TCP.
         let open = || open(&[(Ipv4Addr::UNSPECIFIED, 0).into()]).ok();
-        let sockets = std::iter::repeat_with(open).take(10).flatten().next().expect("a free port");
+        let sockets = std::iter::repeat_with(open)
+            .take(10)
+            .flatten()
+            .next()
+            .expect("a free port");
         let port = sockets.addresses().next().expect("an address").port();
         let (view, seen) = watch::channel(Arc::new(view));
         runtime.block_on(async {
             dns::serve(&scope, sockets, seen, NameServers::Fixed(upstream.into()));
         });
-        Served { address: (Ipv4Addr::LOCALHOST, port).into(), scope, runtime, view }
+        Served {
+            address: (Ipv4Addr::LOCALHOST, port).into(),
+            scope,
+            runtime,
+            view,
+        }
     }
 
     fn ask(&self, query: &[u8]) -> Vec<u8> {
@@ -52,12 +61,16 @@ impl Served {
     fn socket(&self) -> UdpSocket {
         let socket = UdpSocket::bind((CLIENT, 0)).expect("a free port");
         socket.connect(self.address).expect("an address");
-        socket.set_read_timeout(Some(TIMEOUT)).expect("a time limit");
+        socket
+            .set_read_timeout(Some(TIMEOUT))
+            .expect("a time limit");
         socket
     }
 
     fn stop(self) {
-        self.runtime.block_on(self.scope.stop(TIMEOUT)).expect("nothing failed");
+        self.runtime
+            .block_on(self.scope.stop(TIMEOUT))
+            .expect("nothing failed");
     }
 }
 
@@ -70,7 +83,9 @@ fn receive(socket: &UdpSocket) -> Vec<u8> {
 
 /// Two servers: the first returns SERVFAIL, the second answers every query.
 fn upstream_servers(scope: &Scope) -> Vec<SocketAddr> {
-    [Rcode::SERVFAIL, Rcode::NOERROR].map(|code| upstream_server(scope, code)).to_vec()
+    [Rcode::SERVFAIL, Rcode::NOERROR]
+        .map(|code| upstream_server(scope, code))
+        .to_vec()
 }
 
 /// Resolves every name. Names with `long` do not fit into a UDP answer, and names with `lost` get
@@ -88,7 +103,9 @@ fn upstream_server(scope: &Scope, code: Rcode) -> SocketAddr {
             let name = String::from_utf8_lossy(&query[..length]).into_owned();
             if !name.contains("lost") {
                 let is_truncated = name.contains("long");
-                socket.send_to(&answer(&query[..length], code, is_truncated), client).await?;
+                socket
+                    .send_to(&answer(&query[..length], code, is_truncated), client)
+                    .await?;
             }
         }
         #[expect(unreachable_code, reason = "it declares the error type")]
@@ -102,7 +119,9 @@ fn upstream_server(scope: &Scope, code: Rcode) -> SocketAddr {
             let mut query = vec![0; usize::from(stream.read_u16().await?)];
             stream.read_exact(&mut query).await?;
             let answer = answer(&query, code, false);
-            stream.write_u16(u16::try_from(answer.len()).expect("it is short")).await?;
+            stream
+                .write_u16(u16::try_from(answer.len()).expect("it is short"))
+                .await?;
             stream.write_all(&answer).await?;
         }
         #[expect(unreachable_code, reason = "it declares the error type")]
@@ -113,11 +132,15 @@ fn upstream_server(scope: &Scope, code: Rcode) -> SocketAddr {
 
 fn answer(query: &[u8], code: Rcode, is_truncated: bool) -> Vec<u8> {
     let query = Message::from_slice(query).expect("a query");
-    let mut builder = MessageBuilder::new_vec().start_answer(query, code).expect("room");
+    let mut builder = MessageBuilder::new_vec()
+        .start_answer(query, code)
+        .expect("room");
     builder.header_mut().set_tc(is_truncated);
     if code == Rcode::NOERROR && !is_truncated {
         let name = query.sole_question().expect("a question").into_qname();
-        builder.push((name, 60, A::from_octets(192, 0, 2, 1))).expect("room");
+        builder
+            .push((name, 60, A::from_octets(192, 0, 2, 1)))
+            .expect("room");
     }
     builder.finish()
 }
@@ -133,9 +156,19 @@ fn udp_queries() {
         ("tasks.missing", Rtype::A, None, "NXDOMAIN, authoritative"),
         ("db", Rtype::A, None, "25 answers, authoritative"),
         (&long, Rtype::A, None, "0 answers, authoritative, truncated"),
-        (&long, Rtype::A, Some(100), "0 answers, authoritative, truncated"),
+        (
+            &long,
+            Rtype::A,
+            Some(100),
+            "0 answers, authoritative, truncated",
+        ),
         (&long, Rtype::A, Some(4_096), "25 answers, authoritative"),
-        ("1.240.1.127.in-addr.arpa", Rtype::PTR, None, "1 answers, authoritative"),
+        (
+            "1.240.1.127.in-addr.arpa",
+            Rtype::PTR,
+            None,
+            "1 answers, authoritative",
+        ),
         ("example.com", Rtype::A, None, "1 answers"),
         ("long.example.com", Rtype::A, None, "0 answers, truncated"),
     ] {
@@ -154,13 +187,17 @@ fn tcp_queries() {
     // Without a task's address, the client is the host.
     let mut stream = TcpStream::connect(served.address).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    for (name, expected) in [("db", "25 answers, authoritative"), ("long.example.com", "REFUSED")] {
+    for (name, expected) in [
+        ("db", "25 answers, authoritative"),
+        ("long.example.com", "REFUSED"),
+    ] {
         assert_eq!(shown(&ask_over_tcp(&mut stream, name)), expected, "{name}");
     }
     let mut stream = connect_as_task(served.address);
-    for (name, expected) in
-        [(&*long_alias(), "25 answers, authoritative"), ("long.example.com", "1 answers")]
-    {
+    for (name, expected) in [
+        (&*long_alias(), "25 answers, authoritative"),
+        ("long.example.com", "1 answers"),
+    ] {
         assert_eq!(shown(&ask_over_tcp(&mut stream, name)), expected, "{name}");
     }
     served.stop();
@@ -171,17 +208,28 @@ fn connect_as_task(server: SocketAddr) -> TcpStream {
     let stream = runtime.block_on(async {
         let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
         socket.bind((CLIENT, 0).into()).expect("a free port");
-        socket.connect(server).await.expect("a connection").into_std().expect("a socket")
+        socket
+            .connect(server)
+            .await
+            .expect("a connection")
+            .into_std()
+            .expect("a socket")
     });
     stream.set_nonblocking(false).expect("it can wait");
-    stream.set_read_timeout(Some(TIMEOUT)).expect("a time limit");
+    stream
+        .set_read_timeout(Some(TIMEOUT))
+        .expect("a time limit");
     stream
 }
 
 fn ask_over_tcp(stream: &mut TcpStream, name: &str) -> Vec<u8> {
     let query = query(8, name, Rtype::A, None);
-    let length = u16::try_from(query.len()).expect("it is short").to_be_bytes();
-    stream.write_all(&[&length[..], &query].concat()).expect("it can be sent");
+    let length = u16::try_from(query.len())
+        .expect("it is short")
+        .to_be_bytes();
+    stream
+        .write_all(&[&length[..], &query].concat())
+        .expect("it can be sent");
     let mut length = [0; 2];
     stream.read_exact(&mut length).expect("an answer");
     let mut answer = vec![0; usize::from(u16::from_be_bytes(length))];
@@ -193,14 +241,19 @@ fn ask_over_tcp(stream: &mut TcpStream, name: &str) -> Vec<u8> {
 fn answers_follow_changes_and_wait_for_the_first_network() {
     let served = Served::new(agent_core::network::LocalView::default());
     let socket = served.socket();
-    socket.send(&query(1, "web", Rtype::A, None)).expect("it can be sent");
+    socket
+        .send(&query(1, "web", Rtype::A, None))
+        .expect("it can be sent");
     served.view.send_replace(Arc::new(view(1)));
     assert_eq!(shown(&receive(&socket)), "1 answers, authoritative");
     for tasks in [3, 0, 5] {
         served.view.send_replace(Arc::new(view(tasks)));
         let expected = format!("{tasks} answers, authoritative");
         // Without tasks, the client counts as an external container.
-        assert_eq!(shown(&served.ask(&query(2, "db", Rtype::A, None))), expected);
+        assert_eq!(
+            shown(&served.ask(&query(2, "db", Rtype::A, None))),
+            expected
+        );
     }
     served.stop();
 }
@@ -210,9 +263,18 @@ fn unanswered_query_times_out_and_blocks_no_other() {
     let served = Served::new(view(1));
     let socket = served.socket();
     let begin = std::time::Instant::now();
-    socket.send(&query(1, "lost.example.com", Rtype::A, None)).expect("it can be sent");
-    assert_eq!(shown(&served.ask(&query(2, "web", Rtype::A, None))), "1 answers, authoritative");
-    assert!(begin.elapsed() < Duration::from_secs(1), "{:?}", begin.elapsed());
+    socket
+        .send(&query(1, "lost.example.com", Rtype::A, None))
+        .expect("it can be sent");
+    assert_eq!(
+        shown(&served.ask(&query(2, "web", Rtype::A, None))),
+        "1 answers, authoritative"
+    );
+    assert!(
+        begin.elapsed() < Duration::from_secs(1),
+        "{:?}",
+        begin.elapsed()
+    );
     assert_eq!(shown(&receive(&socket)), "SERVFAIL");
     served.stop();
 }
@@ -227,7 +289,9 @@ fn invalid_datagrams_are_ignored() {
     for datagram in [&[][..], &[0; 5], &[0xff; 600], &response] {
         socket.send(datagram).expect("it can be sent");
     }
-    socket.send(&query(2, "web", Rtype::A, None)).expect("it can be sent");
+    socket
+        .send(&query(2, "web", Rtype::A, None))
+        .expect("it can be sent");
     let answer = receive(&socket);
     assert_eq!(shown(&answer), "1 answers, authoritative");
     assert_eq!(answer[..2], [0, 2], "nothing else was answered");
@@ -248,8 +312,12 @@ fn restarted_server_answers_waiting_queries() {
     let address = inherited.local_addr().expect("an address");
     let client = UdpSocket::bind((CLIENT, 0)).expect("a free port");
     client.connect(address).expect("an address");
-    client.set_read_timeout(Some(TIMEOUT)).expect("a time limit");
-    client.send(&query(3, "web", Rtype::A, None)).expect("it can be sent");
+    client
+        .set_read_timeout(Some(TIMEOUT))
+        .expect("a time limit");
+    client
+        .send(&query(3, "web", Rtype::A, None))
+        .expect("it can be sent");
     let mut restarted = Command::new("sh")
         .args(["-c", "exec \"$0\" \"$@\" 3<&0 4<&1 0</dev/null 1>&2"])
         .arg(std::env::current_exe().expect("this program"))
@@ -271,7 +339,12 @@ fn serve_inherited(port: u16) {
     let sockets = open(&[(Ipv4Addr::LOCALHOST, port).into()]).expect("the port is inherited");
     let (_view, seen) = watch::channel(Arc::new(view(1)));
     runtime.block_on(async {
-        dns::serve(&Scope::root("test"), sockets, seen, NameServers::Fixed([].into()));
+        dns::serve(
+            &Scope::root("test"),
+            sockets,
+            seen,
+            NameServers::Fixed([].into()),
+        );
         tokio::time::sleep(TIMEOUT).await;
     });
 }

@@ -25,7 +25,9 @@ impl AddressChanges {
     /// Waits for a change. The caller has to list the addresses to find out what has changed.
     pub async fn next(&self) -> Result<()> {
         let discard = |socket: &Socket| socket.recv(&mut Vec::with_capacity(1), 0);
-        self.0.async_io(tokio::io::Interest::READABLE, discard).await?;
+        self.0
+            .async_io(tokio::io::Interest::READABLE, discard)
+            .await?;
         Ok(())
     }
 }

@@ -59,12 +59,15 @@ impl Filter {
                 it.nest(CTA_TUPLE_IP, |it| it.put(CTA_IP_V4_SRC, target.octets()))
             })
             .nest(CTA_FILTER, |it| {
-                it.put(1, flags.to_ne_bytes()).put(2, reply_flags.to_ne_bytes())
+                it.put(1, flags.to_ne_bytes())
+                    .put(2, reply_flags.to_ne_bytes())
             });
         if self.without == 0 {
             return filter;
         }
-        filter.put(CTA_STATUS, [0; 4]).put(CTA_STATUS_MASK, self.without.to_be_bytes())
+        filter
+            .put(CTA_STATUS, [0; 4])
+            .put(CTA_STATUS_MASK, self.without.to_be_bytes())
     }
 
     fn matches(&self, entry: &[u8]) -> bool {
@@ -91,7 +94,9 @@ pub async fn delete(filters: &[Filter]) -> Result<()> {
         // A new connection may have replaced a closed one by now, and would be deleted instead.
         if tcp_state(&entry) != Some(TCP_TIME_WAIT) && filters.iter().any(|it| it.matches(&entry)) {
             // The connection may have expired in the meantime.
-            socket.change(DELETE, 0, Attributes(entry), &[Errno::ENOENT]).await?;
+            socket
+                .change(DELETE, 0, Attributes(entry), &[Errno::ENOENT])
+                .await?;
         }
     }
     Ok(())

@@ -17,10 +17,19 @@ impl Subsystem {
     pub(crate) async fn open(name: &str) -> Result<Subsystem> {
         let socket = Socket::open(NETLINK_GENERIC)?;
         let content = header(CTRL_CMD_GETFAMILY as u8).put(CTRL_ATTR_FAMILY_NAME as u16, name);
-        let request = Message { kind: GENL_ID_CTRL as u16, flags: ACK, content };
+        let request = Message {
+            kind: GENL_ID_CTRL as u16,
+            flags: ACK,
+            content,
+        };
         let replies = socket.send(&[request]).await?;
-        let id = replies.first().and_then(|it| array(it.get(4..)?, CTRL_ATTR_FAMILY_ID as u16));
-        Ok(Subsystem { socket, id: u16::from_ne_bytes(id.ok_or(Errno::ENOENT)?) })
+        let id = replies
+            .first()
+            .and_then(|it| array(it.get(4..)?, CTRL_ATTR_FAMILY_ID as u16));
+        Ok(Subsystem {
+            socket,
+            id: u16::from_ne_bytes(id.ok_or(Errno::ENOENT)?),
+        })
     }
 
     pub(crate) async fn change(
@@ -28,7 +37,9 @@ impl Subsystem {
         command: u8,
         fill: impl FnOnce(Attributes) -> Attributes,
     ) -> Result<()> {
-        self.socket.change(self.id, 0, fill(header(command)), &[]).await
+        self.socket
+            .change(self.id, 0, fill(header(command)), &[])
+            .await
     }
 
     pub(crate) async fn dump(
@@ -53,5 +64,8 @@ pub async fn disable_gro(device: u32) -> Result<()> {
         let it = it.nest(1, |it| it.put(1, device.to_ne_bytes()));
         it.nest(3, |it| it.nest(3, |it| it.nest(1, feature)))
     };
-    Subsystem::open("ethtool\0").await?.change(SET_FEATURES, request).await
+    Subsystem::open("ethtool\0")
+        .await?
+        .change(SET_FEATURES, request)
+        .await
 }

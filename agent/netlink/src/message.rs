@@ -49,7 +49,9 @@ impl Attributes {
     /// Puts values in network byte order, as nftables needs them, into consecutive attributes.
     #[must_use]
     pub fn numbers(self, first: u16, values: &[i32]) -> Attributes {
-        (first..).zip(values).fold(self, |it, (number, value)| it.put(number, value.to_be_bytes()))
+        (first..).zip(values).fold(self, |it, (number, value)| {
+            it.put(number, value.to_be_bytes())
+        })
     }
 
     #[must_use]
@@ -70,7 +72,9 @@ impl Attributes {
         items: impl IntoIterator<Item = T>,
         fill: impl Fn(Attributes, T) -> Attributes,
     ) -> Attributes {
-        items.into_iter().fold(self, |all, item| all.nest(number, |it| fill(it, item)))
+        items
+            .into_iter()
+            .fold(self, |all, item| all.nest(number, |it| fill(it, item)))
     }
 
     fn write(mut self, number: u16, fill: impl FnOnce(Attributes) -> Attributes) -> Attributes {

@@ -93,8 +93,11 @@ impl Set {
         ];
         let flags = flags.iter().filter(|it| it.0).map(|it| it.1).sum();
         let [(key, key_bytes), (value, value_bytes)] = [self.key, self.value].map(type_and_size);
-        let fields =
-            |it: Attributes| it.list(ITEM, self.key, |it, Type(_, bytes)| it.numbers(1, &[*bytes]));
+        let fields = |it: Attributes| {
+            it.list(ITEM, self.key, |it, Type(_, bytes)| {
+                it.numbers(1, &[*bytes])
+            })
+        };
         let description = |it: Attributes| {
             let it = it.put_some(1, self.cache.map(|(_, size)| size.to_be_bytes()));
             if concatenates { it.nest(2, fields) } else { it }
@@ -103,7 +106,10 @@ impl Set {
         // The kernel needs an ID, but skep refers to sets by their names.
         named(table, self.name)
             .numbers(3, &[flags, key, key_bytes])
-            .numbers(6, &[value, value_bytes][..if self.value.is_empty() { 0 } else { 2 }])
+            .numbers(
+                6,
+                &[value, value_bytes][..if self.value.is_empty() { 0 } else { 2 }],
+            )
             .nest(9, description)
             .numbers(10, &[1])
             .put_some(11, lifetime.map(u64::to_be_bytes))
@@ -114,9 +120,9 @@ impl Set {
 fn type_and_size(fields: &[Type]) -> (i32, i32) {
     match fields {
         [Type(id, bytes)] => (*id, *bytes),
-        _ => fields
-            .iter()
-            .fold((0, 0), |(ids, sum), Type(id, bytes)| (ids << 6 | id, sum + (bytes + 3) / 4 * 4)),
+        _ => fields.iter().fold((0, 0), |(ids, sum), Type(id, bytes)| {
+            (ids << 6 | id, sum + (bytes + 3) / 4 * 4)
+        }),
     }
 }
 
@@ -139,7 +145,11 @@ pub struct Transaction(Vec<Message>);
 
 impl Transaction {
     fn push(&mut self, message: i32, flags: u16, content: Attributes) {
-        self.0.push(Message { kind: kind(message), flags, content });
+        self.0.push(Message {
+            kind: kind(message),
+            flags,
+            content,
+        });
     }
 
     pub fn add_table(&mut self, table: &Table) {
@@ -160,7 +170,9 @@ impl Transaction {
     pub fn add_chain(&mut self, table: &Table, name: &str, hook: Option<Hook>) {
         let content = header(table.family as u8).put(1, &table.name).put(3, name);
         let content = content.put_some(7, hook.map(|it| it.kind));
-        let content = content.list(4, hook, |it, hook| it.numbers(1, &[hook.point, hook.priority]));
+        let content = content.list(4, hook, |it, hook| {
+            it.numbers(1, &[hook.point, hook.priority])
+        });
         self.push(NFT_MSG_NEWCHAIN, CREATE | EXCLUSIVE, content);
     }
 
@@ -172,7 +184,11 @@ impl Transaction {
 
     /// At most about 1,000 elements: an attribute is limited to 64 KiB.
     pub fn add_elements(&mut self, table: &Table, set: &Set, elements: &[Element]) {
-        self.push(NFT_MSG_NEWSETELEM, CREATE, write_elements(table, set, elements));
+        self.push(
+            NFT_MSG_NEWSETELEM,
+            CREATE,
+            write_elements(table, set, elements),
+        );
     }
 
     /// See [`Transaction::add_elements`].
@@ -203,10 +219,13 @@ fn write_elements(table: &Table, set: &Set, elements: &[Element]) -> Attributes 
             end => (end.as_ref(), None),
         };
         let it = it.nest(ITEM, |it| {
-            it.constant(KEY, key).list(DATA, value, constant).list(KEY_END, end, constant)
+            it.constant(KEY, key)
+                .list(DATA, value, constant)
+                .list(KEY_END, end, constant)
         });
         it.list(ITEM, after, |it, after| {
-            it.constant(KEY, after).numbers(FLAGS, &[NFT_SET_ELEM_INTERVAL_END])
+            it.constant(KEY, after)
+                .numbers(FLAGS, &[NFT_SET_ELEM_INTERVAL_END])
         })
     };
     named(table, set.name).nest(3, |it| elements.iter().fold(it, write))
@@ -216,7 +235,11 @@ fn write_elements(table: &Table, set: &Set, elements: &[Element]) -> Attributes 
 fn read_element(attributes: &[u8]) -> Option<(Element, bool)> {
     let constant = |number| find(find(attributes, number)?, VALUE).map(<[u8]>::to_vec);
     let flags = array(attributes, FLAGS).map_or(0, i32::from_be_bytes);
-    let element = Element { key: constant(KEY)?, end: constant(KEY_END), value: constant(DATA) };
+    let element = Element {
+        key: constant(KEY)?,
+        end: constant(KEY_END),
+        value: constant(DATA),
+    };
     Some((element, flags & NFT_SET_ELEM_INTERVAL_END != 0))
 }
 
@@ -232,7 +255,11 @@ fn join_ranges(elements: Vec<(Element, bool)>) -> Vec<Element> {
     let ends: BTreeSet<Vec<u8>> = ends.into_iter().map(|(it, _)| it.key).collect();
     for (range, _) in &mut ranges {
         let after = neighbor(&range.key, 1).and_then(|it| ends.range(it..).next());
-        range.end = Some(after.and_then(|it| neighbor(it, -1)).unwrap_or_else(|| vec![0xff; 4]));
+        range.end = Some(
+            after
+                .and_then(|it| neighbor(it, -1))
+                .unwrap_or_else(|| vec![0xff; 4]),
+        );
     }
     ranges.into_iter().map(|it| it.0).collect()
 }
@@ -246,7 +273,9 @@ impl Nftables {
     }
 
     pub async fn commit(&self, Transaction(mut messages): Transaction) -> Result<()> {
-        let Some(last) = messages.last_mut() else { return Ok(()) };
+        let Some(last) = messages.last_mut() else {
+            return Ok(());
+        };
         last.flags |= ACK;
         let content = Attributes::after(&[[0, 0, 0, NFNL_SUBSYS_NFTABLES as u8]]);
         let [begin, end] = [NFNL_MSG_BATCH_BEGIN, NFNL_MSG_BATCH_END].map(|it| Message {
@@ -265,7 +294,10 @@ impl Nftables {
             let (header, attributes) = reply.split_at_checked(4)?;
             let family = [Family::Ip, Family::Bridge].into_iter();
             let family = family.clone().find(|it| *it as u8 == header[0])?;
-            Some(Table { family, name: text(attributes, 1)? })
+            Some(Table {
+                family,
+                name: text(attributes, 1)?,
+            })
         };
         Ok(replies.iter().filter_map(read).collect())
     }
@@ -276,9 +308,14 @@ impl Nftables {
     }
 
     pub async fn elements(&self, table: &Table, set: &Set) -> Result<Vec<Element>> {
-        let replies = self.0.dump(kind(NFT_MSG_GETSETELEM), named(table, set.name)).await?;
+        let replies = self
+            .0
+            .dump(kind(NFT_MSG_GETSETELEM), named(table, set.name))
+            .await?;
         let lists = replies.iter().filter_map(|it| find(it.get(4..)?, 3));
-        let elements = lists.flat_map(attributes).filter_map(|(_, it)| read_element(it));
+        let elements = lists
+            .flat_map(attributes)
+            .filter_map(|(_, it)| read_element(it));
         Ok(if set.splits_ranges() {
             join_ranges(elements.collect())
         } else {
@@ -295,10 +332,17 @@ mod tests {
     fn adjacent_ranges_are_kept_apart() {
         let element = |last, end: Option<u8>| {
             let address = |last| vec![10, 0, 0, last];
-            Element { key: address(last), end: end.map(address), value: None }
+            Element {
+                key: address(last),
+                end: end.map(address),
+                value: None,
+            }
         };
         let listed = [(8, true), (4, false), (4, true), (2, false)];
         let listed = listed.map(|(last, is_end)| (element(last, None), is_end));
-        assert_eq!(join_ranges(listed.into()), [element(4, Some(7)), element(2, Some(3))]);
+        assert_eq!(
+            join_ranges(listed.into()),
+            [element(4, Some(7)), element(2, Some(3))]
+        );
     }
 }

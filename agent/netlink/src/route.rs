@@ -45,14 +45,24 @@ impl RouteSocket {
         let mut header = vec![0; T::HEADER_BYTES];
         header[0] = T::FAMILY;
         let replies = self.0.dump(T::ADD + 2, Attributes(header)).await?;
-        let entries = replies.iter().filter_map(|it| it.split_at_checked(T::HEADER_BYTES));
-        Ok(entries.filter_map(|(header, attributes)| T::read(header, attributes)).collect())
+        let entries = replies
+            .iter()
+            .filter_map(|it| it.split_at_checked(T::HEADER_BYTES));
+        Ok(entries
+            .filter_map(|(header, attributes)| T::read(header, attributes))
+            .collect())
     }
 
     /// Adds or replaces the entry.
     pub async fn put<T: Entry>(&self, entry: &T) -> Result<()> {
-        let ignored: &[Errno] = if T::FLAGS & EXCLUSIVE == 0 { &[] } else { &[Errno::EEXIST] };
-        self.0.change(T::ADD, T::FLAGS, entry.write(), ignored).await
+        let ignored: &[Errno] = if T::FLAGS & EXCLUSIVE == 0 {
+            &[]
+        } else {
+            &[Errno::EEXIST]
+        };
+        self.0
+            .change(T::ADD, T::FLAGS, entry.write(), ignored)
+            .await
     }
 
     /// Does nothing if the entry or its device does not exist.
@@ -110,7 +120,9 @@ impl Entry for Device {
     fn write(&self) -> Attributes {
         let vxlan = |it: Attributes, vxlan: Vxlan| {
             let it = it.put(IFLA_VXLAN_ID, vxlan.id.to_ne_bytes());
-            let it = it.put(IFLA_VXLAN_LOCAL, vxlan.local.octets()).put(IFLA_VXLAN_LEARNING, [0]);
+            let it = it
+                .put(IFLA_VXLAN_LOCAL, vxlan.local.octets())
+                .put(IFLA_VXLAN_LEARNING, [0]);
             it.put(IFLA_VXLAN_PORT, vxlan.port.to_be_bytes())
         };
         let flags = if self.is_up { IFF_UP } else { 0 }.to_ne_bytes();
@@ -123,7 +135,8 @@ impl Entry for Device {
             return content;
         }
         content.nest(IFLA_LINKINFO, |it| {
-            it.put(IFLA_INFO_KIND, &self.kind).list(IFLA_INFO_DATA, self.vxlan, vxlan)
+            it.put(IFLA_INFO_KIND, &self.kind)
+                .list(IFLA_INFO_DATA, self.vxlan, vxlan)
         })
     }
 
@@ -131,13 +144,15 @@ impl Entry for Device {
         let info = find(attributes, IFLA_LINKINFO).unwrap_or_default();
         let kind = text(info, IFLA_INFO_KIND).unwrap_or_default();
         let port = find(info, IFLA_INFO_SLAVE_DATA).unwrap_or_default();
-        let vxlan = find(info, IFLA_INFO_DATA).filter(|_| kind == "vxlan").and_then(|it| {
-            Some(Vxlan {
-                id: number(it, IFLA_VXLAN_ID)?,
-                local: ipv4(it, IFLA_VXLAN_LOCAL)?,
-                port: array(it, IFLA_VXLAN_PORT).map(u16::from_be_bytes)?,
-            })
-        });
+        let vxlan = find(info, IFLA_INFO_DATA)
+            .filter(|_| kind == "vxlan")
+            .and_then(|it| {
+                Some(Vxlan {
+                    id: number(it, IFLA_VXLAN_ID)?,
+                    local: ipv4(it, IFLA_VXLAN_LOCAL)?,
+                    port: array(it, IFLA_VXLAN_PORT).map(u16::from_be_bytes)?,
+                })
+            });
         Some(Device {
             index: number_at(header, 4),
             name: text(attributes, IFLA_IFNAME)?,
@@ -172,7 +187,11 @@ impl Entry for Address {
 
     fn read(header: &[u8], attributes: &[u8]) -> Option<Address> {
         let (device, address) = (number_at(header, 4), ipv4(attributes, IFA_LOCAL)?);
-        Some(Address { device, address, prefix_bits: header[1] })
+        Some(Address {
+            device,
+            address,
+            prefix_bits: header[1],
+        })
     }
 }
 
@@ -293,6 +312,10 @@ impl<const FAMILY: u8> Entry for Neighbor<FAMILY> {
     fn read(header: &[u8], attributes: &[u8]) -> Option<Self> {
         let is_permanent = u16::from_ne_bytes([header[8], header[9]]) & NUD_PERMANENT != 0;
         let (address, mac) = (ipv4(attributes, NDA_DST)?, array(attributes, NDA_LLADDR)?);
-        is_permanent.then_some(Neighbor { device: number_at(header, 4), address, mac })
+        is_permanent.then_some(Neighbor {
+            device: number_at(header, 4),
+            address,
+            mac,
+        })
     }
 }

@@ -30,7 +30,10 @@ pub struct Error {
 
 impl From<Errno> for Error {
     fn from(errno: Errno) -> Error {
-        Error { errno, explanation: String::new() }
+        Error {
+            errno,
+            explanation: String::new(),
+        }
     }
 }
 
@@ -54,7 +57,10 @@ impl Socket {
         // Errors contain an explanation, but not the whole request.
         socket.set_ext_ack(true)?;
         socket.set_cap_ack(true)?;
-        Ok(Socket { socket, sequence: AtomicU32::new(0) })
+        Ok(Socket {
+            socket,
+            sequence: AtomicU32::new(0),
+        })
     }
 
     /// Changes an entry. The ignored errors count as success.
@@ -65,7 +71,14 @@ impl Socket {
         content: Attributes,
         ignored: &[Errno],
     ) -> Result<()> {
-        match self.send(&[Message { kind, flags: flags | ACK, content }]).await {
+        match self
+            .send(&[Message {
+                kind,
+                flags: flags | ACK,
+                content,
+            }])
+            .await
+        {
             Err(error) if !ignored.contains(&error.errno) => Err(error),
             _ => Ok(()),
         }
@@ -73,7 +86,11 @@ impl Socket {
 
     /// Reads a table.
     pub(crate) async fn dump(&self, kind: u16, content: Attributes) -> Result<Vec<Vec<u8>>> {
-        let request = [Message { kind, flags: DUMP, content }];
+        let request = [Message {
+            kind,
+            flags: DUMP,
+            content,
+        }];
         for _ in 1..DUMPS_MAX {
             match self.send(&request).await {
                 Err(error) if error.errno == Errno::EINTR => {}
@@ -87,16 +104,27 @@ impl Socket {
     pub(crate) async fn send(&self, messages: &[Message]) -> Result<Vec<Vec<u8>>> {
         let sequence = self.sequence.fetch_add(1, Ordering::Relaxed);
         let mut bytes = Vec::new();
-        for Message { kind, flags, content } in messages {
+        for Message {
+            kind,
+            flags,
+            content,
+        } in messages
+        {
             const REQUEST: u16 = 1;
             let length = (HEADER_BYTES + content.0.len()) as u32;
             bytes.extend(length.to_ne_bytes());
-            bytes.extend([*kind, flags | REQUEST].map(u16::to_ne_bytes).as_flattened());
+            bytes.extend(
+                [*kind, flags | REQUEST]
+                    .map(u16::to_ne_bytes)
+                    .as_flattened(),
+            );
             bytes.extend([sequence, 0].map(u32::to_ne_bytes).as_flattened());
             bytes.extend(&content.0);
         }
         let sent = self.socket.send(&bytes, 0);
-        let replies = sent.map_err(Error::from).and_then(|_| self.receive(sequence));
+        let replies = sent
+            .map_err(Error::from)
+            .and_then(|_| self.receive(sequence));
         // The kernel does everything while it is called, which can take long.
         tokio::task::yield_now().await;
         replies
@@ -146,5 +174,8 @@ fn result(kind: u16, content: &[u8]) -> Result<()> {
     let start = if kind == ERROR { 4 + HEADER_BYTES } else { 4 };
     let explanation = text(content.get(start..).unwrap_or_default(), MESSAGE);
     let explanation = explanation.map(|it| format!(" ({it})")).unwrap_or_default();
-    Err(Error { errno: Errno::from_raw(-code), explanation })
+    Err(Error {
+        errno: Errno::from_raw(-code),
+        explanation,
+    })
 }

@@ -43,14 +43,22 @@ pub struct WireGuard {
 
 impl WireGuard {
     pub async fn open(device: u32) -> Result<WireGuard> {
-        Ok(WireGuard { subsystem: Subsystem::open("wireguard\0").await?, device })
+        Ok(WireGuard {
+            subsystem: Subsystem::open("wireguard\0").await?,
+            device,
+        })
     }
 
     /// The device's public key, if it has one, and its peers.
     pub async fn read(&self) -> Result<(Option<[u8; 32]>, Vec<Peer>)> {
-        let replies = self.subsystem.dump(GET_DEVICE, |it| self.select(it)).await?;
+        let replies = self
+            .subsystem
+            .dump(GET_DEVICE, |it| self.select(it))
+            .await?;
         let contents: Vec<&[u8]> = replies.iter().filter_map(|it| it.get(4..)).collect();
-        let public_key = contents.first().and_then(|it| array(it, WGDEVICE_A_PUBLIC_KEY));
+        let public_key = contents
+            .first()
+            .and_then(|it| array(it, WGDEVICE_A_PUBLIC_KEY));
         Ok((public_key, read_peers(&contents)))
     }
 
@@ -65,7 +73,8 @@ impl WireGuard {
 
     pub async fn put_peers(&self, peers: &[Peer], keepalive_seconds: u16) -> Result<()> {
         for peers in peers.chunks(PEERS_PER_MESSAGE) {
-            self.set(|it| write_peers(it, peers, keepalive_seconds)).await?;
+            self.set(|it| write_peers(it, peers, keepalive_seconds))
+                .await?;
         }
         Ok(())
     }
@@ -73,13 +82,17 @@ impl WireGuard {
     pub async fn remove_peer(&self, peer: &Peer) -> Result<()> {
         const REMOVE: u32 = 1;
         let write = |it: Attributes| {
-            it.put(WGPEER_A_PUBLIC_KEY, peer.public_key).put(WGPEER_A_FLAGS, REMOVE.to_ne_bytes())
+            it.put(WGPEER_A_PUBLIC_KEY, peer.public_key)
+                .put(WGPEER_A_FLAGS, REMOVE.to_ne_bytes())
         };
-        self.set(|it| it.nest(WGDEVICE_A_PEERS, |it| it.nest(0, write))).await
+        self.set(|it| it.nest(WGDEVICE_A_PEERS, |it| it.nest(0, write)))
+            .await
     }
 
     async fn set(&self, fill: impl FnOnce(Attributes) -> Attributes) -> Result<()> {
-        self.subsystem.change(SET_DEVICE, |it| fill(self.select(it))).await
+        self.subsystem
+            .change(SET_DEVICE, |it| fill(self.select(it)))
+            .await
     }
 
     fn select(&self, request: Attributes) -> Attributes {
@@ -91,7 +104,8 @@ fn write_peers(request: Attributes, peers: &[Peer], keepalive_seconds: u16) -> A
     const REPLACE_ALLOWED_IPS: u32 = 2;
     let address = |it: Attributes, address: Ipv4Addr| {
         let it = it.put(WGALLOWEDIP_A_FAMILY, AF_INET.to_ne_bytes());
-        it.put(WGALLOWEDIP_A_IPADDR, address.octets()).put(WGALLOWEDIP_A_CIDR_MASK, [32])
+        it.put(WGALLOWEDIP_A_IPADDR, address.octets())
+            .put(WGALLOWEDIP_A_CIDR_MASK, [32])
     };
     let endpoint = |it: SocketAddrV4| {
         let ([a, b], [c, d]) = (AF_INET.to_ne_bytes(), it.port().to_be_bytes());
@@ -101,7 +115,10 @@ fn write_peers(request: Attributes, peers: &[Peer], keepalive_seconds: u16) -> A
         it.put(WGPEER_A_PUBLIC_KEY, peer.public_key)
             .put(WGPEER_A_FLAGS, REPLACE_ALLOWED_IPS.to_ne_bytes())
             .put_some(WGPEER_A_ENDPOINT, peer.endpoint.map(endpoint))
-            .put(WGPEER_A_PERSISTENT_KEEPALIVE_INTERVAL, keepalive_seconds.to_ne_bytes())
+            .put(
+                WGPEER_A_PERSISTENT_KEEPALIVE_INTERVAL,
+                keepalive_seconds.to_ne_bytes(),
+            )
             .nest(WGPEER_A_ALLOWEDIPS, |it| it.list(0, peer.address, address))
     };
     request.nest(WGDEVICE_A_PEERS, |it| it.list(0, peers, peer))
@@ -129,12 +146,19 @@ fn read_peer(peer: &[u8]) -> Option<Peer> {
         SocketAddrV4::new([a, b, c, d].into(), u16::from_be_bytes([high, low]))
     });
     let lists = attributes(peer).filter(|it| it.0 == WGPEER_A_ALLOWEDIPS);
-    let addresses: Vec<&[u8]> = lists.flat_map(|it| attributes(it.1)).map(|it| it.1).collect();
+    let addresses: Vec<&[u8]> = lists
+        .flat_map(|it| attributes(it.1))
+        .map(|it| it.1)
+        .collect();
     let address = match addresses[..] {
         [it] if array(it, WGALLOWEDIP_A_CIDR_MASK) == Some([32]) => ipv4(it, WGALLOWEDIP_A_IPADDR),
         _ => None,
     };
-    Some(Peer { public_key: key(peer)?, endpoint, address })
+    Some(Peer {
+        public_key: key(peer)?,
+        endpoint,
+        address,
+    })
 }
 
 #[cfg(test)]
@@ -158,7 +182,9 @@ mod tests {
         // Flags: replace the allowed IPs.
         expected.extend([8, 0, 3, 0, 2, 0, 0, 0]);
         // The endpoint as `struct sockaddr_in`; 7376 is 0x1cd0.
-        expected.extend([20, 0, 4, 0, 2, 0, 0x1c, 0xd0, 10, 98, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0]);
+        expected.extend([
+            20, 0, 4, 0, 2, 0, 0x1c, 0xd0, 10, 98, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0,
+        ]);
         // Keepalive, with padding.
         expected.extend([6, 0, 5, 0, 60, 0, 0, 0]);
         // Allowed IPs: family, address and prefix length.

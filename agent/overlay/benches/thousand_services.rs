@@ -38,8 +38,13 @@ fn measure() {
         "ip link set lo up; ip addr add 10.98.0.1/32 dev lo; ip link add {bridge} type bridge; ip addr add 10.0.0.1/8 dev {bridge}; ip \
          link set {bridge} up"
     );
-    Command::new("sh").args(["-c", &script]).status().expect("a shell runs");
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    Command::new("sh")
+        .args(["-c", &script])
+        .status()
+        .expect("a shell runs");
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
     let runtime = runtime.expect("a runtime");
     let folder = tempfile::tempdir().expect("a folder");
     let open = || {
@@ -50,9 +55,14 @@ fn measure() {
     let mut view = view();
     let program = |what: &str, kernel: &mut KernelNetwork, view: &LocalView| {
         let (start, busy) = (Instant::now(), cpu_ms());
-        runtime.block_on(kernel.program(view)).expect("the kernel accepts the configuration");
+        runtime
+            .block_on(kernel.program(view))
+            .expect("the kernel accepts the configuration");
         let (elapsed, busy) = (start.elapsed().as_secs_f64() * 1e3, cpu_ms() - busy);
-        println!("{what}: {elapsed:.1} ms, {busy:.1} ms of CPU time, {}", memory());
+        println!(
+            "{what}: {elapsed:.1} ms, {busy:.1} ms of CPU time, {}",
+            memory()
+        );
     };
     program("first time", &mut kernel, &view);
     program("without changes", &mut kernel, &view);
@@ -61,7 +71,11 @@ fn measure() {
         program("one task ended", &mut kernel, &view);
     }
     view.unresponsive.insert(NodeId(5));
-    program("a node with 1,000 tasks is unresponsive", &mut kernel, &view);
+    program(
+        "a node with 1,000 tasks is unresponsive",
+        &mut kernel,
+        &view,
+    );
     view.unresponsive.clear();
     program("the node responds again", &mut kernel, &view);
     let mut kernel = open().expect("a kernel");
@@ -78,7 +92,9 @@ fn cpu_ms() -> f64 {
 
 fn memory() -> String {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let lines = status.lines().filter(|it| it.starts_with("VmRSS") || it.starts_with("VmHWM"));
+    let lines = status
+        .lines()
+        .filter(|it| it.starts_with("VmRSS") || it.starts_with("VmHWM"));
     lines
         .map(|it| it.split_whitespace().collect::<Vec<_>>().join(" "))
         .collect::<Vec<_>>()
@@ -86,7 +102,10 @@ fn memory() -> String {
 }
 
 fn view() -> LocalView {
-    let mut view = LocalView { own: NodeId(1), ..LocalView::default() };
+    let mut view = LocalView {
+        own: NodeId(1),
+        ..LocalView::default()
+    };
     for number in 1..=10_u8 {
         let (address, inner) = ([10, 98, 0, number].into(), [11, 0, 0, number].into());
         let peer = Peer {
@@ -115,14 +134,18 @@ fn view() -> LocalView {
     view.map.segments.insert(NETWORK, Arc::new(segment));
     let services = std::env::args().find_map(|it| it.parse::<u32>().ok());
     for number in 0..services.unwrap_or(SERVICES) {
-        view.map.services.insert(ServiceId(number.into()), Arc::new(service(number)));
+        view.map
+            .services
+            .insert(ServiceId(number.into()), Arc::new(service(number)));
     }
     view
 }
 
 fn service(number: u32) -> MappedService {
     let address = |net: u32, host: u32| {
-        IpAddr::from(Ipv4Addr::from(u32::from_be_bytes([10, 0, 0, 0]) + (net << 16) + host + 2))
+        IpAddr::from(Ipv4Addr::from(
+            u32::from_be_bytes([10, 0, 0, 0]) + (net << 16) + host + 2,
+        ))
     };
     let task = |index: u32| MappedTask {
         id: TaskId(u64::from(number * TASKS + index)),
@@ -138,8 +161,10 @@ fn service(number: u32) -> MappedService {
         network: NETWORK,
         allowed_sources: Vec::new(),
     };
-    let endpoint =
-        MappedEndpoint { virtual_ip: Some(address(200, number)), ..MappedEndpoint::default() };
+    let endpoint = MappedEndpoint {
+        virtual_ip: Some(address(200, number)),
+        ..MappedEndpoint::default()
+    };
     MappedService {
         name: format!("service{number}").parse().expect("a name"),
         endpoints: [(NETWORK, endpoint)].into(),

@@ -22,8 +22,12 @@ impl Withdrawn {
     /// Remembers the withdrawn tasks, and returns the entries to delete now.
     pub(crate) fn update(&mut self, changes: &Changes) -> BTreeSet<StaleConnections> {
         let (now, mut stale) = (Instant::now(), changes.stale_connections.clone());
-        let targets: BTreeSet<Ipv4Addr> =
-            changes.frontends.values().flat_map(|it| it.targets()).map(|it| it.address).collect();
+        let targets: BTreeSet<Ipv4Addr> = changes
+            .frontends
+            .values()
+            .flat_map(|it| it.targets())
+            .map(|it| it.address)
+            .collect();
         self.0.retain(|(_, address)| !targets.contains(address));
         for it in &changes.stale_connections {
             if let StaleConnections::Withdrawn(address) = it {
@@ -46,7 +50,9 @@ pub(crate) async fn delete(which: &BTreeSet<StaleConnections>) -> Result<(), Ker
     if filters.is_empty() {
         return Ok(());
     }
-    conntrack::delete(&filters).await.of("delete conntrack entries")
+    conntrack::delete(&filters)
+        .await
+        .of("delete conntrack entries")
 }
 
 /// To be called before a task stops, when it gets no new connections any more.
@@ -56,23 +62,43 @@ pub(crate) async fn delete(which: &BTreeSet<StaleConnections>) -> Result<(), Ker
 /// another task is cut. The kernel can only delete all entries at once, so open ones prevent this.
 pub async fn forget_closed_connections(task: Ipv4Addr) -> Result<(), KernelError> {
     let protocol = Some(protocol_number(Protocol::Tcp));
-    let filter = Filter { target: Some(task), protocol, ..Filter::default() };
-    conntrack::delete_if_closed(filter).await.of("delete conntrack entries")
+    let filter = Filter {
+        target: Some(task),
+        protocol,
+        ..Filter::default()
+    };
+    conntrack::delete_if_closed(filter)
+        .await
+        .of("delete conntrack entries")
 }
 
 fn filter(which: &StaleConnections) -> Option<Filter> {
-    let to = |address: &Ipv4Addr| Filter { target: Some(*address), ..Filter::default() };
+    let to = |address: &Ipv4Addr| Filter {
+        target: Some(*address),
+        ..Filter::default()
+    };
     let udp = Some(protocol_number(Protocol::Udp));
     Some(match which {
         StaleConnections::To(address) => to(address),
-        StaleConnections::Unanswered(address) => Filter { without: SEEN_REPLY, ..to(address) },
-        StaleConnections::Datagrams(address) => Filter { protocol: udp, ..to(address) },
-        StaleConnections::Untranslated(Protocol::Udp, port) => {
-            Filter { target: None, protocol: udp, port: Some(*port), without: DST_NAT }
-        }
-        StaleConnections::DatagramsToPort(port) => {
-            Filter { protocol: udp, port: Some(*port), ..Filter::default() }
-        }
+        StaleConnections::Unanswered(address) => Filter {
+            without: SEEN_REPLY,
+            ..to(address)
+        },
+        StaleConnections::Datagrams(address) => Filter {
+            protocol: udp,
+            ..to(address)
+        },
+        StaleConnections::Untranslated(Protocol::Udp, port) => Filter {
+            target: None,
+            protocol: udp,
+            port: Some(*port),
+            without: DST_NAT,
+        },
+        StaleConnections::DatagramsToPort(port) => Filter {
+            protocol: udp,
+            port: Some(*port),
+            ..Filter::default()
+        },
         StaleConnections::Withdrawn(_) => return None,
         // TCP and SCTP connections without an answer time out on their own.
         StaleConnections::Untranslated(Protocol::Tcp | Protocol::Sctp, _) => return None,

@@ -31,7 +31,10 @@ pub(crate) struct Firewall {
 impl Firewall {
     pub(crate) fn open() -> Result<Firewall, KernelError> {
         let nftables = Nftables::open().of("open a netlink socket for nftables")?;
-        Ok(Firewall { nftables, has_zones: OnceCell::new() })
+        Ok(Firewall {
+            nftables,
+            has_zones: OnceCell::new(),
+        })
     }
 
     /// skep's tables of all versions.
@@ -50,10 +53,13 @@ impl Firewall {
                     _ => KernelError::NoFirewall,
                 };
                 let exists = self.tables().await?.contains(&table(family));
-                self.load_table(&table(family), chains, exists).await.map_err(error)?;
+                self.load_table(&table(family), chains, exists)
+                    .await
+                    .map_err(error)?;
             }
         }
-        self.remove(|it| has_bridge_netfilter && *it == table(Family::Bridge)).await
+        self.remove(|it| has_bridge_netfilter && *it == table(Family::Bridge))
+            .await
     }
 
     pub(crate) async fn is_complete(
@@ -71,9 +77,15 @@ impl Firewall {
     /// Some kernels are built without conntrack zones. Tries the rule in a temporary table.
     async fn has_zones(&self) -> bool {
         let probe = async || {
-            let table = Table { family: Family::Ip, name: format!("{TABLE_PREFIX}probe") };
-            let chain =
-                rules::Chain { name: "probe", hook: None, rules: vec![rules::zone_per_node()] };
+            let table = Table {
+                family: Family::Ip,
+                name: format!("{TABLE_PREFIX}probe"),
+            };
+            let chain = rules::Chain {
+                name: "probe",
+                hook: None,
+                rules: vec![rules::zone_per_node()],
+            };
             let loaded = self.load_table(&table, vec![chain], false).await;
             loaded.is_ok() && self.remove(|it| *it == table).await.is_ok()
         };
@@ -89,7 +101,11 @@ impl Firewall {
         if !self.tables().await?.contains(&table(family)) {
             return Ok(false);
         }
-        let rules = self.nftables.count_rules(&table(family)).await.of("list nftables rules")?;
+        let rules = self
+            .nftables
+            .count_rules(&table(family))
+            .await
+            .of("list nftables rules")?;
         Ok(rules == chains.iter().map(|it| it.rules.len()).sum::<usize>())
     }
 
@@ -131,7 +147,10 @@ impl Firewall {
         for table in self.tables().await?.iter().filter(|it| which(it)) {
             transaction.delete_table(table);
         }
-        self.nftables.commit(transaction).await.of("remove nftables tables")
+        self.nftables
+            .commit(transaction)
+            .await
+            .of("remove nftables tables")
     }
 
     pub(crate) async fn read(
@@ -140,9 +159,16 @@ impl Firewall {
         let mut elements = BTreeSet::new();
         let mut frontends = BTreeMap::<Frontend, BalancingTable>::new();
         let tables = self.tables().await?;
-        for it in sets::all().into_iter().filter(|it| tables.contains(&table(it.family))) {
+        for it in sets::all()
+            .into_iter()
+            .filter(|it| tables.contains(&table(it.family)))
+        {
             let found = self.nftables.elements(&table(it.family), &it.set).await;
-            for parsed in found.of("list nftables set elements")?.iter().filter_map(&it.decode) {
+            for parsed in found
+                .of("list nftables set elements")?
+                .iter()
+                .filter_map(&it.decode)
+            {
                 match parsed {
                     ParsedElement::Element(element) => elements.extend([element]),
                     ParsedElement::Slot(frontend, slot, target) => {
@@ -163,8 +189,11 @@ impl Firewall {
     ) -> Result<(), KernelError> {
         let mut batch = Batch::default();
         // A port that is no longer published keeps its limit until it has no targets.
-        let (limits, others): (Vec<&Element>, Vec<&Element>) =
-            changes.elements.remove.iter().partition(|it| matches!(it, Element::LimitedPort(..)));
+        let (limits, others): (Vec<&Element>, Vec<&Element>) = changes
+            .elements
+            .remove
+            .iter()
+            .partition(|it| matches!(it, Element::LimitedPort(..)));
         for element in others {
             batch.remove(sets::encode(element));
             self.send(&mut batch, ELEMENTS_PER_TRANSACTION).await?;
@@ -178,8 +207,10 @@ impl Firewall {
             let old = actual.frontends.get(frontend).unwrap_or(&none);
             let slots = old.iter().zip(slots.iter()).enumerate();
             for (slot, (old, new)) in slots.filter(|(_, (old, new))| old != new) {
-                old.into_iter().for_each(|it| batch.remove(sets::encode_slot(*frontend, slot, it)));
-                new.into_iter().for_each(|it| batch.put(sets::encode_slot(*frontend, slot, it)));
+                old.into_iter()
+                    .for_each(|it| batch.remove(sets::encode_slot(*frontend, slot, it)));
+                new.into_iter()
+                    .for_each(|it| batch.put(sets::encode_slot(*frontend, slot, it)));
             }
             self.send(&mut batch, ELEMENTS_PER_TRANSACTION).await?;
         }
@@ -196,13 +227,19 @@ impl Firewall {
             return Ok(());
         }
         let transaction = std::mem::take(batch).into();
-        self.nftables.commit(transaction).await.of("change nftables set elements")
+        self.nftables
+            .commit(transaction)
+            .await
+            .of("change nftables set elements")
     }
 }
 
 /// The table of this version.
 fn table(family: Family) -> Table {
-    Table { family, name: sets::TABLE.to_owned() }
+    Table {
+        family,
+        name: sets::TABLE.to_owned(),
+    }
 }
 
 #[derive(Default)]
@@ -226,7 +263,9 @@ impl Batch {
     fn into(self) -> Transaction {
         let mut transaction = Transaction::default();
         for KernelSet { family, set, .. } in sets::all() {
-            let Some(Edits { put, remove }) = self.sets.get(set.name) else { continue };
+            let Some(Edits { put, remove }) = self.sets.get(set.name) else {
+                continue;
+            };
             for elements in remove.chunks(ELEMENTS_PER_MESSAGE) {
                 transaction.delete_elements(&table(family), &set, elements);
             }

@@ -80,14 +80,20 @@ fn input_rules() -> Vec<String> {
 /// Whether the INPUT chain filters at all: it has other rules than skep's, or a policy other than
 /// ACCEPT.
 async fn has_input_rules() -> bool {
-    let Some(rules) = output(&["-w", "-S", INPUT]).await else { return false };
-    let foreign = rules.lines().filter(|it| !it.contains(&format!("--comment {COMMENT} ")));
+    let Some(rules) = output(&["-w", "-S", INPUT]).await else {
+        return false;
+    };
+    let foreign = rules
+        .lines()
+        .filter(|it| !it.contains(&format!("--comment {COMMENT} ")));
     foreign.ne([format!("-P {INPUT} ACCEPT")])
 }
 
 /// Appends after the user's own rules, which may restrict access to containers.
 async fn append(chain: &str, rule: &str) -> bool {
-    let Some(rules) = output(&["-w", "-S", chain]).await else { return false };
+    let Some(rules) = output(&["-w", "-S", chain]).await else {
+        return false;
+    };
     let position = position_at_end(chain, &rules).to_string();
     run(&["-I", chain, &position], rule).await
 }
@@ -95,7 +101,9 @@ async fn append(chain: &str, rule: &str) -> bool {
 /// Older Docker versions end the chain with a RETURN rule: insert before it.
 fn position_at_end(chain: &str, rules: &str) -> usize {
     let rules: Vec<&str> = rules.lines().filter(|it| it.starts_with("-A ")).collect();
-    let ends_with_return = rules.last().is_some_and(|it| **it == format!("-A {chain} -j RETURN"));
+    let ends_with_return = rules
+        .last()
+        .is_some_and(|it| **it == format!("-A {chain} -j RETURN"));
     rules.len() + usize::from(!ends_with_return)
 }
 
@@ -109,8 +117,16 @@ async fn run(verb: &[&str], rule: &str) -> bool {
 
 /// `None` if the program fails or is not installed.
 async fn output(arguments: &[&str]) -> Option<String> {
-    let output = Command::new(PROGRAM).args(arguments).kill_on_drop(true).output().await.ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+    let output = Command::new(PROGRAM)
+        .args(arguments)
+        .kill_on_drop(true)
+        .output()
+        .await
+        .ok()?;
+    output
+        .status
+        .success()
+        .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 #[cfg(test)]

@@ -100,7 +100,9 @@ impl KernelNetwork {
     /// Whether the configuration is still in place. For nftables only the rules are compared, not
     /// the sets: a program that removes sets also removes the rules.
     pub async fn is_intact(&mut self) -> Result<bool, KernelError> {
-        let Some(last) = &self.last else { return Ok(false) };
+        let Some(last) = &self.last else {
+            return Ok(false);
+        };
         let devices = self.routes.devices().await?;
         let (tunnels, entries) = self.routes.read(&devices).await?;
         let setup = &last.actual.applied.setup;
@@ -115,10 +117,21 @@ impl KernelNetwork {
         let bridges = devices.bridges();
         let tunnels = tunnels.keys().map(|it| format!("device {}", it.device()));
         let mut added: Vec<String> = tunnels.collect();
-        added.extend(self.wireguard.is_active().then(|| format!("device {WIREGUARD_DEVICE}")));
-        added.extend(bridges.keys().map(|it| format!("device {it} (Docker bridge)")));
+        added.extend(
+            self.wireguard
+                .is_active()
+                .then(|| format!("device {WIREGUARD_DEVICE}")),
+        );
+        added.extend(
+            bridges
+                .keys()
+                .map(|it| format!("device {it} (Docker bridge)")),
+        );
         if !entries.is_empty() {
-            added.push(format!("{} routes, rules and neighbors (protocol 73)", entries.len()));
+            added.push(format!(
+                "{} routes, rules and neighbors (protocol 73)",
+                entries.len()
+            ));
         }
         let tables = self.firewall.tables().await?.into_iter();
         added.extend(tables.map(|it| format!("nft table {it}")));
@@ -143,7 +156,9 @@ impl KernelNetwork {
             self.routes.remove(entry).await?;
         }
         for tunnel in Tunnel::ALL {
-            self.routes.change_tunnel(tunnel, TunnelChange::Remove).await?;
+            self.routes
+                .change_tunnel(tunnel, TunnelChange::Remove)
+                .await?;
         }
         self.wireguard.remove().await?;
         self.firewall.clear().await?;
@@ -183,7 +198,11 @@ impl KernelNetwork {
             self.routes.enable_hairpin(&devices).await?;
         }
         actual.record(changes, desired);
-        self.last = Some(LastState { actual, bridges, has_bridge_netfilter });
+        self.last = Some(LastState {
+            actual,
+            bridges,
+            has_bridge_netfilter,
+        });
         Ok(())
     }
 
@@ -198,10 +217,19 @@ impl KernelNetwork {
         let targets = frontends.values().flat_map(|it| it.targets());
         let reachable: BTreeSet<_> = targets.map(|it| it.address).collect();
         // `Sysctls::set` reads the actual values itself.
-        let setup = NetworkSetup { tunnels, entries, elements, ..NetworkSetup::default() };
+        let setup = NetworkSetup {
+            tunnels,
+            entries,
+            elements,
+            ..NetworkSetup::default()
+        };
         let responsive = reachable.clone();
-        let applied =
-            DesiredNetworkState { setup, reachable, responsive, ..DesiredNetworkState::default() };
+        let applied = DesiredNetworkState {
+            setup,
+            reachable,
+            responsive,
+            ..DesiredNetworkState::default()
+        };
         Ok(ActualNetworkState { applied, frontends })
     }
 
@@ -215,8 +243,11 @@ impl KernelNetwork {
             self.routes.change_tunnel(*tunnel, *change).await?;
         }
         self.sysctls.set(&changes.sysctls)?;
-        let (neighbors, others): (Vec<RouteEntry>, Vec<RouteEntry>) =
-            changes.entries.remove.iter().partition(|it| matches!(it, RouteEntry::Neighbor { .. }));
+        let (neighbors, others): (Vec<RouteEntry>, Vec<RouteEntry>) = changes
+            .entries
+            .remove
+            .iter()
+            .partition(|it| matches!(it, RouteEntry::Neighbor { .. }));
         // A node with a new host address keeps its tunnel address, so the old neighbor entry must
         // go first.
         for entry in neighbors {

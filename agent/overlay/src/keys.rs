@@ -20,7 +20,9 @@ pub struct WireGuardKeys {
 
 impl WireGuardKeys {
     pub fn at(path: &Path) -> WireGuardKeys {
-        WireGuardKeys { path: path.to_owned() }
+        WireGuardKeys {
+            path: path.to_owned(),
+        }
     }
 
     /// Returns the public key for the other nodes. Creates a new key pair if the last one is too
@@ -92,9 +94,16 @@ mod tests {
         let current = || keys.current_public_key().expect("it can be written");
         let has = |it| keys.private_key(it).expect("it can be read").is_some();
         let make_old = || {
-            let file = File::options().write(true).open(&path).expect("it is there");
-            let now = file.metadata().and_then(|it| it.modified()).expect("it has a time");
-            file.set_modified(now - KEY_LIFETIME).expect("the file is writable");
+            let file = File::options()
+                .write(true)
+                .open(&path)
+                .expect("it is there");
+            let now = file
+                .metadata()
+                .and_then(|it| it.modified())
+                .expect("it has a time");
+            file.set_modified(now - KEY_LIFETIME)
+                .expect("the file is writable");
         };
         let first = current();
         assert_eq!(current(), first);
@@ -105,9 +114,16 @@ mod tests {
         make_old();
         let third = current();
         assert!(!has(first) && has(second) && has(third));
-        let file = File::options().write(true).open(&path).expect("it is there");
-        let written = file.metadata().and_then(|it| it.modified()).expect("it has a time");
-        file.set_modified(written + KEY_LIFETIME).expect("the file is writable");
+        let file = File::options()
+            .write(true)
+            .open(&path)
+            .expect("it is there");
+        let written = file
+            .metadata()
+            .and_then(|it| it.modified())
+            .expect("it has a time");
+        file.set_modified(written + KEY_LIFETIME)
+            .expect("the file is writable");
         assert!(current() != third, "the clock was set back");
         keys.forget().expect("it can be removed");
         assert!(!has(second) && !has(third));

@@ -39,10 +39,18 @@ pub(crate) struct Devices(Vec<Device>);
 impl Devices {
     /// skep's bridges by name.
     pub(crate) fn bridges(&self) -> BTreeMap<String, Bridge> {
-        let bridges =
-            self.0.iter().filter(|it| it.kind == "bridge" && it.name.starts_with(BRIDGE_PREFIX));
+        let bridges = self
+            .0
+            .iter()
+            .filter(|it| it.kind == "bridge" && it.name.starts_with(BRIDGE_PREFIX));
         let bridge = |it: &Device| {
-            Some((it.name.clone(), Bridge { device: it.index, mac: MacAddress(it.mac?) }))
+            Some((
+                it.name.clone(),
+                Bridge {
+                    device: it.index,
+                    mac: MacAddress(it.mac?),
+                },
+            ))
         };
         bridges.filter_map(bridge).collect()
     }
@@ -51,7 +59,11 @@ impl Devices {
     fn ports_without_hairpin(&self) -> impl Iterator<Item = u32> {
         let bridges: BTreeSet<u32> = self.bridges().values().map(|it| it.device).collect();
         let is_port = move |it: &&Device| it.master.is_some_and(|it| bridges.contains(&it));
-        self.0.iter().filter(is_port).filter(|it| !it.has_hairpin).map(|it| it.index)
+        self.0
+            .iter()
+            .filter(is_port)
+            .filter(|it| !it.has_hairpin)
+            .map(|it| it.index)
     }
 
     fn named(&self, name: &str) -> Option<&Device> {
@@ -72,7 +84,10 @@ fn has_gro(device: &Path) -> bool {
 impl Routes {
     pub(crate) fn open() -> Result<Routes, KernelError> {
         let socket = RouteSocket::open().of("open a netlink socket for routes")?;
-        Ok(Routes { socket, tunnels: BTreeMap::new() })
+        Ok(Routes {
+            socket,
+            tunnels: BTreeMap::new(),
+        })
     }
 
     pub(crate) async fn devices(&mut self) -> Result<Devices, KernelError> {
@@ -103,11 +118,20 @@ impl Routes {
         let is_on_subnet = |it: &&Address| {
             Subnet::new(it.address.into(), it.prefix_bits).is_some_and(|it| it.contains(local))
         };
-        let on_subnet: BTreeSet<u32> =
-            addresses.iter().filter(is_on_subnet).map(|it| it.device).collect();
+        let on_subnet: BTreeSet<u32> = addresses
+            .iter()
+            .filter(is_on_subnet)
+            .map(|it| it.device)
+            .collect();
 
-        let physical = devices.0.iter().filter(|it| !is_virtual_interface(&it.name));
-        Ok(physical.map(|it| it.index).filter(|it| on_subnet.contains(it)).collect())
+        let physical = devices
+            .0
+            .iter()
+            .filter(|it| !is_virtual_interface(&it.name));
+        Ok(physical
+            .map(|it| it.index)
+            .filter(|it| on_subnet.contains(it))
+            .collect())
     }
 
     async fn device_with<'a>(
@@ -128,7 +152,10 @@ impl Routes {
     /// needs its packets back on the same bridge port. This is only needed with `br_netfilter`.
     pub(crate) async fn enable_hairpin(&self, devices: &Devices) -> Result<(), KernelError> {
         for port in devices.ports_without_hairpin() {
-            self.socket.enable_hairpin(port).await.of("enable hairpin mode")?;
+            self.socket
+                .enable_hairpin(port)
+                .await
+                .of("enable hairpin mode")?;
         }
         Ok(())
     }
@@ -139,10 +166,22 @@ impl Routes {
         change: TunnelChange,
     ) -> Result<(), KernelError> {
         let name = tunnel.device().to_owned();
-        let old = Device { name: name.clone(), ..Device::default() };
-        self.socket.remove(&old).await.of("remove the tunnel device")?;
+        let old = Device {
+            name: name.clone(),
+            ..Device::default()
+        };
+        self.socket
+            .remove(&old)
+            .await
+            .of("remove the tunnel device")?;
         self.tunnels.remove(&tunnel);
-        let TunnelChange::Create(TunnelDevice { local, inner, mac, mtu }) = change else {
+        let TunnelChange::Create(TunnelDevice {
+            local,
+            inner,
+            mac,
+            mtu,
+        }) = change
+        else {
             return Ok(());
         };
         let port = tunnel.port();
@@ -151,14 +190,30 @@ impl Routes {
             is_up: true,
             mac: Some(mac.0),
             mtu: Some(mtu),
-            vxlan: Some(Vxlan { id: port.into(), local, port }),
+            vxlan: Some(Vxlan {
+                id: port.into(),
+                local,
+                port,
+            }),
             ..old
         };
-        self.socket.put(&device).await.map_err(KernelError::NoTunnel)?;
+        self.socket
+            .put(&device)
+            .await
+            .map_err(KernelError::NoTunnel)?;
         let devices = self.devices().await?;
-        let Some(index) = devices.named(&name).map(|it| it.index) else { return Ok(()) };
-        let address = Address { device: index, address: inner, prefix_bits: 32 };
-        self.socket.put(&address).await.of("set the tunnel's address")?;
+        let Some(index) = devices.named(&name).map(|it| it.index) else {
+            return Ok(());
+        };
+        let address = Address {
+            device: index,
+            address: inner,
+            prefix_bits: 32,
+        };
+        self.socket
+            .put(&address)
+            .await
+            .of("set the tunnel's address")?;
         // If the device below the tunnel already merges packets (GRO), the tunnel need not try it
         // again, which costs time for every small packet. USB and Wi-Fi devices mostly do not
         // merge.
@@ -174,13 +229,24 @@ impl Routes {
     }
 
     pub(crate) async fn put(&self, entry: RouteEntry) -> Result<(), KernelError> {
-        if let RouteEntry::Neighbor { inner, mac, address } = entry {
+        if let RouteEntry::Neighbor {
+            inner,
+            mac,
+            address,
+        } = entry
+        {
             let (arp_entry, fdb_entry) = neighbor(self.device_to(inner), inner, mac, address);
-            self.socket.put(&arp_entry).await.of("add a neighbor entry")?;
+            self.socket
+                .put(&arp_entry)
+                .await
+                .of("add a neighbor entry")?;
             self.socket.put(&fdb_entry).await.of("add an FDB entry")?;
         }
         if let RouteEntry::ReturnPath { number, .. } = entry {
-            self.socket.put(&return_rule(number)).await.of("add a routing rule")?;
+            self.socket
+                .put(&return_rule(number))
+                .await
+                .of("add a routing rule")?;
         }
         match self.route(entry) {
             Some(route) => self.socket.put(&route).await.of("add a route"),
@@ -191,14 +257,27 @@ impl Routes {
     /// Entries that the kernel has removed with their device are not an error.
     pub(crate) async fn remove(&self, entry: RouteEntry) -> Result<(), KernelError> {
         if let RouteEntry::ReturnPath { number, .. } = entry {
-            self.socket.remove(&return_rule(number)).await.of("remove a routing rule")?;
+            self.socket
+                .remove(&return_rule(number))
+                .await
+                .of("remove a routing rule")?;
         }
-        if let RouteEntry::Neighbor { inner, mac, address } = entry
+        if let RouteEntry::Neighbor {
+            inner,
+            mac,
+            address,
+        } = entry
             && let Some(device) = self.tunnels.get(&Tunnel::to(inner)).copied()
         {
             let (arp_entry, fdb_entry) = neighbor(device, inner, mac, address);
-            self.socket.remove(&arp_entry).await.of("remove a neighbor entry")?;
-            self.socket.remove(&fdb_entry).await.of("remove an FDB entry")?;
+            self.socket
+                .remove(&arp_entry)
+                .await
+                .of("remove a neighbor entry")?;
+            self.socket
+                .remove(&fdb_entry)
+                .await
+                .of("remove an FDB entry")?;
         }
         match self.route(entry) {
             Some(route) => self.socket.remove(&route).await.of("remove a route"),
@@ -207,7 +286,10 @@ impl Routes {
     }
 
     fn device_to(&self, inner: Ipv4Addr) -> u32 {
-        self.tunnels.get(&Tunnel::to(inner)).copied().unwrap_or_default()
+        self.tunnels
+            .get(&Tunnel::to(inner))
+            .copied()
+            .unwrap_or_default()
     }
 
     fn route(&self, entry: RouteEntry) -> Option<Route> {
@@ -222,22 +304,41 @@ impl Routes {
         };
         Some(match entry {
             RouteEntry::Neighbor { .. } => return None,
-            RouteEntry::Node { inner } => {
-                Route { device: Some(self.device_to(inner)), ..route(inner, 32) }
-            }
-            RouteEntry::Block { subnet, through: node } => through(to(subnet)?, node),
-            RouteEntry::LocalSubnet { subnet, device } => {
-                Route { device: Some(device), ..to(subnet)? }
-            }
-            RouteEntry::Unreachable { subnet } => {
-                Route { kind: RTN_UNREACHABLE, metric: Some(UNREACHABLE_METRIC), ..to(subnet)? }
-            }
-            RouteEntry::VirtualIps { subnet, device } => {
-                Route { kind: RTN_LOCAL, device: Some(device), table: TABLE_LOCAL, ..to(subnet)? }
-            }
-            RouteEntry::ReturnPath { number, through: node } => {
+            RouteEntry::Node { inner } => Route {
+                device: Some(self.device_to(inner)),
+                ..route(inner, 32)
+            },
+            RouteEntry::Block {
+                subnet,
+                through: node,
+            } => through(to(subnet)?, node),
+            RouteEntry::LocalSubnet { subnet, device } => Route {
+                device: Some(device),
+                ..to(subnet)?
+            },
+            RouteEntry::Unreachable { subnet } => Route {
+                kind: RTN_UNREACHABLE,
+                metric: Some(UNREACHABLE_METRIC),
+                ..to(subnet)?
+            },
+            RouteEntry::VirtualIps { subnet, device } => Route {
+                kind: RTN_LOCAL,
+                device: Some(device),
+                table: TABLE_LOCAL,
+                ..to(subnet)?
+            },
+            RouteEntry::ReturnPath {
+                number,
+                through: node,
+            } => {
                 let default = route(Ipv4Addr::UNSPECIFIED, 0);
-                through(Route { table: return_table(number), ..default }, node)
+                through(
+                    Route {
+                        table: return_table(number),
+                        ..default
+                    },
+                    node,
+                )
             }
         })
     }
@@ -252,13 +353,17 @@ impl Routes {
         let ours = rules.iter().filter(|it| it.protocol == PROTOCOL);
         let return_tables: BTreeSet<u32> = ours.map(|it| it.table).collect();
         let ours = routes.iter().filter(|it| it.protocol == PROTOCOL);
-        let mut entries: BTreeSet<RouteEntry> =
-            ours.filter_map(|it| read_route(it, &return_tables, &self.tunnels)).collect();
+        let mut entries: BTreeSet<RouteEntry> = ours
+            .filter_map(|it| read_route(it, &return_tables, &self.tunnels))
+            .collect();
         entries.extend(self.neighbors().await?);
         let addresses = self.addresses().await?;
         let read = |tunnel: Tunnel| {
             let device = devices.named(tunnel.device())?;
-            let inner = addresses.iter().find(|it| it.device == device.index)?.address;
+            let inner = addresses
+                .iter()
+                .find(|it| it.device == device.index)?
+                .address;
             Some((tunnel, read_tunnel(tunnel, device, inner)?))
         };
         Ok((Tunnel::ALL.into_iter().filter_map(read).collect(), entries))
@@ -269,11 +374,17 @@ impl Routes {
             self.socket.list().await.of("list neighbor entries")?;
         arp_entries.retain(|it| self.tunnels.values().any(|tunnel| *tunnel == it.device));
         let fdb_entries: Vec<FdbEntry> = self.socket.list().await.of("list FDB entries")?;
-        let addresses: BTreeMap<_, _> =
-            fdb_entries.iter().map(|it| ((it.device, it.mac), it.address)).collect();
+        let addresses: BTreeMap<_, _> = fdb_entries
+            .iter()
+            .map(|it| ((it.device, it.mac), it.address))
+            .collect();
         let entries = arp_entries.iter().filter_map(|it| {
             let address = *addresses.get(&(it.device, it.mac))?;
-            Some(RouteEntry::Neighbor { inner: it.address, mac: MacAddress(it.mac), address })
+            Some(RouteEntry::Neighbor {
+                inner: it.address,
+                mac: MacAddress(it.mac),
+                address,
+            })
         });
         Ok(entries.collect())
     }
@@ -285,7 +396,18 @@ fn neighbor(
     MacAddress(mac): MacAddress,
     address: Ipv4Addr,
 ) -> (ArpEntry, FdbEntry) {
-    (ArpEntry { device, address: inner, mac }, FdbEntry { device, address, mac })
+    (
+        ArpEntry {
+            device,
+            address: inner,
+            mac,
+        },
+        FdbEntry {
+            device,
+            address,
+            mac,
+        },
+    )
 }
 
 fn route(to: Ipv4Addr, prefix_bits: u8) -> Route {
@@ -307,7 +429,12 @@ fn return_table(number: u16) -> u32 {
 
 fn return_rule(number: u16) -> Rule {
     let (mark, table) = (INGRESS_NODE_MARK | u32::from(number), return_table(number));
-    Rule { mark, table, priority: RULE_PRIORITY, protocol: PROTOCOL }
+    Rule {
+        mark,
+        table,
+        priority: RULE_PRIORITY,
+        protocol: PROTOCOL,
+    }
 }
 
 fn read_route(
@@ -325,7 +452,10 @@ fn read_route(
     }
     if return_tables.contains(&route.table) {
         let number = u16::try_from(route.table.checked_sub(TABLE_RETURN)?).ok()?;
-        return Some(RouteEntry::ReturnPath { number, through: route.gateway? });
+        return Some(RouteEntry::ReturnPath {
+            number,
+            through: route.gateway?,
+        });
     }
     if let Some(through) = route.gateway {
         return Some(RouteEntry::Block { subnet, through });
@@ -343,5 +473,10 @@ fn read_tunnel(tunnel: Tunnel, device: &Device, inner: Ipv4Addr) -> Option<Tunne
     let Vxlan { id, local, port } = device.vxlan?;
     let is_ours = device.is_up && port == tunnel.port() && id == u32::from(port);
     let (mac, mtu) = (MacAddress(device.mac?), device.mtu?);
-    is_ours.then_some(TunnelDevice { local, inner, mac, mtu })
+    is_ours.then_some(TunnelDevice {
+        local,
+        inner,
+        mac,
+        mtu,
+    })
 }

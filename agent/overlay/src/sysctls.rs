@@ -24,8 +24,13 @@ impl Sysctls {
         let text = files::if_exists(fs::read_to_string(file));
         let text = text.map_err(failed(file))?.unwrap_or_default();
         let pairs = text.lines().filter_map(|line| line.split_once('='));
-        let original = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-        Ok(Sysctls { file: file.to_owned(), original })
+        let original = pairs
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect();
+        Ok(Sysctls {
+            file: file.to_owned(),
+            original,
+        })
     }
 
     /// `None` if the kernel has no such value.
@@ -50,7 +55,9 @@ impl Sysctls {
     pub(crate) fn set(&mut self, values: &BTreeMap<String, String>) -> Result<(), KernelError> {
         let mut changes = Vec::new();
         for (key, value) in values {
-            let Some(found) = Sysctls::read(key).filter(|found| found != value) else { continue };
+            let Some(found) = Sysctls::read(key).filter(|found| found != value) else {
+                continue;
+            };
             self.original.entry(key.clone()).or_insert(found);
             changes.push((key, value));
         }
@@ -58,9 +65,12 @@ impl Sysctls {
             return Ok(());
         }
         // The settings of removed devices are gone.
-        self.original.retain(|key, _| Path::new(ROOT).join(key).exists());
+        self.original
+            .retain(|key, _| Path::new(ROOT).join(key).exists());
         self.save()?;
-        changes.into_iter().try_for_each(|(key, value)| write(key, value))
+        changes
+            .into_iter()
+            .try_for_each(|(key, value)| write(key, value))
     }
 
     pub(crate) fn clear(&mut self) -> Result<(), KernelError> {
@@ -76,18 +86,26 @@ impl Sysctls {
     }
 
     fn save(&self) -> Result<(), KernelError> {
-        let lines = self.original.iter().map(|(key, value)| format!("{key}={value}\n"));
+        let lines = self
+            .original
+            .iter()
+            .map(|(key, value)| format!("{key}={value}\n"));
         let text: String = lines.collect();
         files::write_atomic(&self.file, text.as_bytes()).map_err(failed(&self.file))
     }
 }
 
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> KernelError {
-    move |source| KernelError::Setting { path: path.to_owned(), source }
+    move |source| KernelError::Setting {
+        path: path.to_owned(),
+        source,
+    }
 }
 
 fn write(key: &str, value: &str) -> Result<(), KernelError> {
     let path = Path::new(ROOT).join(key);
     // The device may have been removed in the meantime.
-    files::if_exists(fs::write(&path, value)).map(drop).map_err(failed(&path))
+    files::if_exists(fs::write(&path, value))
+        .map(drop)
+        .map_err(failed(&path))
 }

@@ -35,7 +35,11 @@ impl Implementation {
 
 impl WireGuard {
     pub(crate) fn new(keys: WireGuardKeys) -> WireGuard {
-        WireGuard { keys, active: None, is_known: false }
+        WireGuard {
+            keys,
+            active: None,
+            is_known: false,
+        }
     }
 
     /// Does nothing if the configuration has not changed since the last call.
@@ -47,10 +51,17 @@ impl WireGuard {
         if self.is_known && active.map(|(_, config)| config) == desired {
             return Ok(());
         }
-        let Some(config) = desired else { return self.remove().await };
-        let private_key = self.keys.private_key(config.public_key).map_err(KernelError::Keys)?;
+        let Some(config) = desired else {
+            return self.remove().await;
+        };
+        let private_key = self
+            .keys
+            .private_key(config.public_key)
+            .map_err(KernelError::Keys)?;
         // After a reboot the old key is gone: wait until the map has the new one.
-        let Some(private_key) = private_key else { return Ok(()) };
+        let Some(private_key) = private_key else {
+            return Ok(());
+        };
         let implementation = match self.active.take() {
             Some((it, _)) if !it.has_ended() => it,
             // Drop the stopped one first: the new one needs the same device.
@@ -80,7 +91,10 @@ impl WireGuard {
 
     pub(crate) async fn remove(&mut self) -> Result<(), KernelError> {
         self.active = None;
-        routes()?.remove(&device()).await.of("remove the WireGuard device")?;
+        routes()?
+            .remove(&device())
+            .await
+            .of("remove the WireGuard device")?;
         self.is_known = true;
         Ok(())
     }
@@ -91,7 +105,10 @@ fn routes() -> Result<RouteSocket, KernelError> {
 }
 
 fn device() -> Device {
-    Device { name: WIREGUARD_DEVICE.to_owned(), ..Device::default() }
+    Device {
+        name: WIREGUARD_DEVICE.to_owned(),
+        ..Device::default()
+    }
 }
 
 async fn find_device() -> Result<Option<Device>, KernelError> {
@@ -101,7 +118,10 @@ async fn find_device() -> Result<Option<Device>, KernelError> {
 
 /// Uses the device of an earlier agent if there is one.
 async fn open() -> Result<Implementation, KernelError> {
-    let module = Device { kind: "wireguard".to_owned(), ..device() };
+    let module = Device {
+        kind: "wireguard".to_owned(),
+        ..device()
+    };
     let is_module = match find_device().await? {
         Some(device) => device.kind == module.kind,
         None => routes()?.put(&module).await.is_ok(),
@@ -115,10 +135,21 @@ async fn open() -> Result<Implementation, KernelError> {
 /// Settings for both implementations. Returns the device's index.
 async fn configure_device(config: &WireGuardConfig) -> Result<u32, KernelError> {
     let routes = routes()?;
-    let settings = Device { mtu: Some(config.mtu), is_up: true, ..device() };
-    routes.put(&settings).await.of("activate the WireGuard device")?;
+    let settings = Device {
+        mtu: Some(config.mtu),
+        is_up: true,
+        ..device()
+    };
+    routes
+        .put(&settings)
+        .await
+        .of("activate the WireGuard device")?;
     let index = find_device().await?.unwrap_or_default().index;
-    let address = Address { device: index, address: config.address, prefix_bits: PREFIX_BITS };
+    let address = Address {
+        device: index,
+        address: config.address,
+        prefix_bits: PREFIX_BITS,
+    };
     routes.put(&address).await.of("set WireGuard's address")?;
     Ok(index)
 }

@@ -35,18 +35,39 @@ fn virtual_ips_work(lab: &Lab) {
     for protocol in [Tcp, Udp] {
         for (from, to, expected) in [
             // A task that connects to itself sees the gateway as the client.
-            ("web1", "10.61.15.1:80", ["web1 sees gateway", "web2 sees web1", "web3 sees web1"]),
-            ("web3", "10.61.15.1:80", ["web1 sees web3", "web2 sees web3", "web3 sees gateway"]),
-            ("both", "10.61.15.1:80", ["web1 sees both", "web2 sees both", "web3 sees both"]),
+            (
+                "web1",
+                "10.61.15.1:80",
+                ["web1 sees gateway", "web2 sees web1", "web3 sees web1"],
+            ),
+            (
+                "web3",
+                "10.61.15.1:80",
+                ["web1 sees web3", "web2 sees web3", "web3 sees gateway"],
+            ),
+            (
+                "both",
+                "10.61.15.1:80",
+                ["web1 sees both", "web2 sees both", "web3 sees both"],
+            ),
             (
                 "m1",
                 "10.61.15.1:80",
-                ["web1 sees gateway", "web2 sees gateway", "web3 sees m1 tunnel"],
+                [
+                    "web1 sees gateway",
+                    "web2 sees gateway",
+                    "web3 sees m1 tunnel",
+                ],
             ),
         ] {
             lab.check(from, protocol, to, &expected);
         }
-        lab.check("both", protocol, "10.62.15.1:80", &["data1 sees both", "data2 sees both"]);
+        lab.check(
+            "both",
+            protocol,
+            "10.62.15.1:80",
+            &["data1 sees both", "data2 sees both"],
+        );
         lab.check(
             "vault1",
             protocol,
@@ -58,9 +79,21 @@ fn virtual_ips_work(lab: &Lab) {
 
 fn ports_are_published_on_all_nodes(lab: &Lab) {
     let by_client = ["web1 sees client", "web2 sees client", "web3 sees client"];
-    let by_m1 = ["web1 sees gateway", "web2 sees gateway", "web3 sees m1 tunnel"];
-    let by_m2 = ["web1 sees m2 tunnel", "web2 sees m2 tunnel", "web3 sees gateway"];
-    let by_m3 = ["web1 sees m3 tunnel", "web2 sees m3 tunnel", "web3 sees m3 tunnel"];
+    let by_m1 = [
+        "web1 sees gateway",
+        "web2 sees gateway",
+        "web3 sees m1 tunnel",
+    ];
+    let by_m2 = [
+        "web1 sees m2 tunnel",
+        "web2 sees m2 tunnel",
+        "web3 sees gateway",
+    ];
+    let by_m3 = [
+        "web1 sees m3 tunnel",
+        "web2 sees m3 tunnel",
+        "web3 sees m3 tunnel",
+    ];
     for protocol in [Tcp, Udp] {
         for (from, to, expected) in [
             // The client's address is preserved, also through a node without a task.
@@ -131,7 +164,13 @@ fn hosts_are_protected(lab: &Lab) {
         lab.serve("m1", &format!("0.0.0.0:{port}"));
         lab.check("web1", Tcp, &format!("10.61.0.1:{port}"), &[expected]);
     }
-    lab.run("m1", &format!("! ip -6 addr show dev {} | grep inet6", bridge_name(NetworkId(1))));
+    lab.run(
+        "m1",
+        &format!(
+            "! ip -6 addr show dev {} | grep inet6",
+            bridge_name(NetworkId(1))
+        ),
+    );
     // An outside host with a matching VXLAN device, before and after it is a cluster node.
     lab.run(
         "client",
@@ -145,7 +184,12 @@ fn hosts_are_protected(lab: &Lab) {
         "ip route add 10.99.0.9 dev vxskep; ip neigh add 10.99.0.9 lladdr 02:73:6b:00:00:09 dev \
          vxskep; bridge fdb add 02:73:6b:00:00:09 dev vxskep dst 10.98.0.9",
     );
-    let inner = |network| format!("inners {{ {} . 10.99.0.9 }}", bridge_name(NetworkId(network)));
+    let inner = |network| {
+        format!(
+            "inners {{ {} . 10.99.0.9 }}",
+            bridge_name(NetworkId(network))
+        )
+    };
     lab.run("m1", &format!("nft add element ip skep-5 {}", inner(1)));
     lab.run("m1", &format!("nft add element ip skep-5 {}", inner(4)));
     lab.check("client", Tcp, "10.61.1.10:80", &["timeout"]);
@@ -158,7 +202,10 @@ fn hosts_are_protected(lab: &Lab) {
          dev tunnel",
     );
     lab.check("client", Tcp, "10.64.1.18:80", &["timeout"]);
-    lab.run("m1", "nft delete element ip skep-5 encrypted { 10.64.0.0/20 }");
+    lab.run(
+        "m1",
+        "nft delete element ip skep-5 encrypted { 10.64.0.0/20 }",
+    );
     lab.check("client", Tcp, "10.64.1.18:80", &["safe1 sees m9 tunnel"]);
     // With another address inside the tunnel, only published ports are reachable.
     lab.serve("web1", "0.0.0.0:91");
@@ -178,8 +225,16 @@ fn ports_are_published_on_a_second_network() {
     }
 
     let by_client = ["web1 sees client", "web2 sees client", "web3 sees client"];
-    let by_m1 = ["web1 sees gateway", "web2 sees gateway", "web3 sees m1 tunnel"];
-    let by_m3 = ["web1 sees m3 tunnel", "web2 sees m3 tunnel", "web3 sees m3 tunnel"];
+    let by_m1 = [
+        "web1 sees gateway",
+        "web2 sees gateway",
+        "web3 sees m1 tunnel",
+    ];
+    let by_m3 = [
+        "web1 sees m3 tunnel",
+        "web2 sees m3 tunnel",
+        "web3 sees m3 tunnel",
+    ];
     for protocol in [Tcp, Udp] {
         for (from, to, expected) in [
             ("client", "10.97.0.3:8080", &by_client),
@@ -208,7 +263,10 @@ fn tunnel_packets_may_arrive_on_a_second_device_on_the_same_network() {
 
     // The second device was the first to answer an ARP request.
     lab.run("m1", "ip link set eth1 address 02:00:00:00:01:01");
-    lab.run("m2", "ip neigh replace 10.98.0.1 lladdr 02:00:00:00:01:01 dev eth0");
+    lab.run(
+        "m2",
+        "ip neigh replace 10.98.0.1 lladdr 02:00:00:00:01:01 dev eth0",
+    );
 
     let by_client = ["web1 sees client", "web2 sees client", "web3 sees client"];
     for to in ["10.98.0.2:8080", "10.98.0.1:8080", "10.98.0.101:8080"] {
@@ -220,7 +278,11 @@ fn tunnel_packets_may_arrive_on_a_second_device_on_the_same_network() {
 fn published_ports_can_be_limited_to_source_networks() {
     let mut lab = Lab::new("limited", BridgeNetfilter::On);
     let by_client = ["web1 sees client", "web2 sees client", "web3 sees client"];
-    let by_m1 = ["web1 sees gateway", "web2 sees gateway", "web3 sees m1 tunnel"];
+    let by_m1 = [
+        "web1 sees gateway",
+        "web2 sees gateway",
+        "web3 sees m1 tunnel",
+    ];
     let flow = lab.udp_flow("client", "10.98.0.1:8080");
     assert!(flow.ask().starts_with("web"));
 
@@ -300,7 +362,10 @@ fn ports_that_are_bound_to_localhost_are_closed_to_neighbors() {
         let rule = format!("-d {address} -p tcp --dport 8082 -j DNAT --to 10.61.1.10:80");
         lab.run("m1", &format!("iptables -t nat -A PREROUTING {rule}"));
     }
-    lab.run("m1", "iptables -A FORWARD -d 10.61.1.10 -p tcp --dport 80 -j ACCEPT");
+    lab.run(
+        "m1",
+        "iptables -A FORWARD -d 10.61.1.10 -p tcp --dport 80 -j ACCEPT",
+    );
 
     lab.check("client", Tcp, "10.98.0.1:8082", &["web1 sees client"]);
     lab.check("client", Tcp, "127.0.0.1:8082", &["timeout"]);
@@ -312,21 +377,39 @@ fn a_node_that_is_not_on_a_network_reaches_only_its_published_ports() {
     lab.serve("web1", "0.0.0.0:91");
     lab.check("m3", Tcp, "10.61.1.10:91", &["web1 sees m3 tunnel"]);
     let machine = lab.machine(1);
-    let segment = machine.view.map.segments.get_mut(&NetworkId(1)).expect("it exists");
-    std::sync::Arc::make_mut(segment).blocks.retain(|_, node| *node != NodeId(3));
+    let segment = machine
+        .view
+        .map
+        .segments
+        .get_mut(&NetworkId(1))
+        .expect("it exists");
+    std::sync::Arc::make_mut(segment)
+        .blocks
+        .retain(|_, node| *node != NodeId(3));
     machine.program();
     lab.check("m3", Tcp, "10.61.1.10:91", &["timeout"]);
-    let by_m3 = ["web1 sees m3 tunnel", "web2 sees m3 tunnel", "web3 sees m3 tunnel"];
+    let by_m3 = [
+        "web1 sees m3 tunnel",
+        "web2 sees m3 tunnel",
+        "web3 sees m3 tunnel",
+    ];
     lab.check("m3", Tcp, "127.0.0.1:8080", &by_m3);
 }
 
 #[test]
 fn ingress_network_allows_published_ports_only() {
-    for (name, bridge_netfilter) in [("ports", BridgeNetfilter::On), ("open", BridgeNetfilter::Off)]
-    {
+    for (name, bridge_netfilter) in [
+        ("ports", BridgeNetfilter::On),
+        ("open", BridgeNetfilter::Off),
+    ] {
         let mut lab = Lab::new(name, bridge_netfilter);
         for machine in &mut lab.machines {
-            let segment = machine.view.map.segments.get_mut(&NetworkId(1)).expect("it exists");
+            let segment = machine
+                .view
+                .map
+                .segments
+                .get_mut(&NetworkId(1))
+                .expect("it exists");
             std::sync::Arc::make_mut(segment).name = INGRESS.parse().expect("a name");
             machine.program();
         }
@@ -336,7 +419,11 @@ fn ingress_network_allows_published_ports_only() {
         lab.check("web1", Tcp, "10.98.0.9:80", &["client sees m1"]);
         let by_client = ["web1 sees client", "web2 sees client", "web3 sees client"];
         lab.check("client", Tcp, "10.98.0.1:8080", &by_client);
-        let by_m1 = ["web1 sees gateway", "web2 sees gateway", "web3 sees m1 tunnel"];
+        let by_m1 = [
+            "web1 sees gateway",
+            "web2 sees gateway",
+            "web3 sees m1 tunnel",
+        ];
         lab.check("web1", Tcp, "10.98.0.1:8080", &by_m1);
     }
 }
@@ -347,13 +434,23 @@ fn connections_avoid_unresponsive_and_ended_tasks() {
     let (service, port) = ("10.61.15.1:80", "10.98.0.1:8080");
     let flows = [("web1", service), ("client", port)].map(|(from, to)| {
         let mut flows = (0..200).map(|_| lab.udp_flow(from, to));
-        flows.find(|it| it.ask() == "web3").expect("a third of the flows go to web3")
+        flows
+            .find(|it| it.ask() == "web3")
+            .expect("a third of the flows go to web3")
     });
     lab.machine(1).view.unresponsive.insert(NodeId(2));
     lab.machine(1).program();
-    lab.check("web1", Tcp, service, &["web1 sees gateway", "web2 sees web1"]);
+    lab.check(
+        "web1",
+        Tcp,
+        service,
+        &["web1 sees gateway", "web2 sees web1"],
+    );
     for flow in &flows {
-        assert!(["web1", "web2"].contains(&&*flow.ask()), "the flow moves to another task");
+        assert!(
+            ["web1", "web2"].contains(&&*flow.ask()),
+            "the flow moves to another task"
+        );
     }
     // If no other task is left, tasks on unresponsive nodes are used.
     lab.machine(1).view.ended.extend([TaskId(0), TaskId(1)]);
@@ -362,12 +459,22 @@ fn connections_avoid_unresponsive_and_ended_tasks() {
     // Packets are dropped for a while, then rejected.
     lab.machine(1).view.ended.insert(TaskId(2));
     lab.machine(1).program();
-    for (from, to) in [("web1", service), ("client", port), ("m1", service), ("m1", port)] {
+    for (from, to) in [
+        ("web1", service),
+        ("client", port),
+        ("m1", service),
+        ("m1", port),
+    ] {
         lab.check(from, Tcp, to, &["timeout"]);
     }
     lab.machine(1).view.unavailable.insert(ServiceId(1));
     lab.machine(1).program();
-    for (from, to) in [("web1", service), ("client", port), ("m1", service), ("m1", port)] {
+    for (from, to) in [
+        ("web1", service),
+        ("client", port),
+        ("m1", service),
+        ("m1", port),
+    ] {
         lab.check(from, Tcp, to, &["refused"]);
         lab.check(from, Udp, to, &["refused"]);
     }
@@ -413,14 +520,21 @@ fn closed_connections_are_forgotten_unless_one_is_open() {
         before - lab.machines[0].connection_count()
     };
     assert_eq!(lab.ask("web1", Tcp, "10.61.15.1:80"), "web3 sees web1");
-    let mut open = lab.at("web1").run(|| TcpStream::connect("10.61.15.1:80")).unwrap();
+    let mut open = lab
+        .at("web1")
+        .run(|| TcpStream::connect("10.61.15.1:80"))
+        .unwrap();
     open.read_to_end(&mut Vec::new()).unwrap();
     assert_eq!(forgotten(&lab), 0);
     drop(open);
     assert_eq!(lab.ask("web1", Tcp, "10.61.15.1:80"), "web3 sees web1");
     let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
     let version: Vec<u32> = release.split('.').take(2).flat_map(str::parse).collect();
-    assert_eq!(forgotten(&lab) >= 2, version >= vec![6, 12], "Linux {release}");
+    assert_eq!(
+        forgotten(&lab) >= 2,
+        version >= vec![6, 12],
+        "Linux {release}"
+    );
 }
 
 /// A task that has just stopped refuses connections before the node notices.
@@ -428,12 +542,16 @@ fn closed_connections_are_forgotten_unless_one_is_open() {
 fn first_refusal_is_dropped_so_that_clients_retry() {
     const REFUSE: &str = "INPUT -p tcp --syn --dport 80 -j REJECT --reject-with tcp-reset";
     const ONCE: &str = "-m limit --limit 1/hour --limit-burst 1";
-    for (name, bridge_netfilter) in
-        [("refused", BridgeNetfilter::On), ("refused2", BridgeNetfilter::Off)]
-    {
+    for (name, bridge_netfilter) in [
+        ("refused", BridgeNetfilter::On),
+        ("refused2", BridgeNetfilter::Off),
+    ] {
         let mut lab = Lab::new(name, bridge_netfilter);
         for number in 1..=3 {
-            lab.machine(number).view.ended.extend([TaskId(0), TaskId(1)]);
+            lab.machine(number)
+                .view
+                .ended
+                .extend([TaskId(0), TaskId(1)]);
             lab.machine(number).program();
         }
         for (from, to) in [
@@ -442,12 +560,16 @@ fn first_refusal_is_dropped_so_that_clients_retry() {
             ("client", "10.98.0.2:8080"),
             ("m1", "127.0.0.1:8080"),
         ] {
-            for (rule, expected) in
-                [(format!("{REFUSE} {ONCE}"), "web3"), (REFUSE.into(), "refused")]
-            {
+            for (rule, expected) in [
+                (format!("{REFUSE} {ONCE}"), "web3"),
+                (REFUSE.into(), "refused"),
+            ] {
                 lab.run("web3", &format!("iptables -A {rule}"));
                 let answer = lab.ask_with_retries(from, to);
-                assert!(answer.starts_with(expected), "{from} asks {to}: {answer}, {rule}");
+                assert!(
+                    answer.starts_with(expected),
+                    "{from} asks {to}: {answer}, {rule}"
+                );
                 lab.run("web3", &format!("iptables -D {rule}"));
             }
         }
@@ -456,9 +578,10 @@ fn first_refusal_is_dropped_so_that_clients_retry() {
 
 #[test]
 fn restart_keeps_and_clear_removes_the_configuration() {
-    for (name, bridge_netfilter) in
-        [("restart", BridgeNetfilter::On), ("restart2", BridgeNetfilter::Off)]
-    {
+    for (name, bridge_netfilter) in [
+        ("restart", BridgeNetfilter::On),
+        ("restart2", BridgeNetfilter::Off),
+    ] {
         let mut lab = Lab::new(name, bridge_netfilter);
         let machine = lab.machine(1);
         let programmed = machine.dump();
@@ -472,7 +595,12 @@ fn restart_keeps_and_clear_removes_the_configuration() {
             lab.run("m1", loss);
             lab.machine(1).repair();
             lab.check("web3", Tcp, "10.61.1.10:80", &["web1 sees web3"]);
-            lab.check("client", Tcp, "10.98.0.1:8081", &["data1 sees client", "data2 sees client"]);
+            lab.check(
+                "client",
+                Tcp,
+                "10.98.0.1:8081",
+                &["data1 sees client", "data2 sees client"],
+            );
         }
         let machine = lab.machine(1);
         machine.restart();
@@ -503,8 +631,10 @@ fn sticky_sessions() {
 /// The traffic of encrypted networks is unreadable on the wire.
 #[test]
 fn encrypted_networks_work_and_send_nothing_in_clear_text() {
-    for (name, bridge_netfilter) in [("safe", BridgeNetfilter::On), ("safer", BridgeNetfilter::Off)]
-    {
+    for (name, bridge_netfilter) in [
+        ("safe", BridgeNetfilter::On),
+        ("safer", BridgeNetfilter::Off),
+    ] {
         let mut lab = Lab::new(name, bridge_netfilter);
         let sniffer = lab.capture();
         encrypted_tasks_answer(&lab);
@@ -521,12 +651,19 @@ fn encrypted_networks_work_and_send_nothing_in_clear_text() {
 
 fn encrypted_tasks_answer(lab: &Lab) {
     // After a restart the first packet may be lost; TCP sends it again after a second.
-    for (from, to) in [("safe1", "10.64.2.19:80"), ("m3", "10.64.1.18:80"), ("m3", "10.64.2.19:80")]
-    {
+    for (from, to) in [
+        ("safe1", "10.64.2.19:80"),
+        ("m3", "10.64.1.18:80"),
+        ("m3", "10.64.2.19:80"),
+    ] {
         let answer = lab.ask_with_retries(from, to);
         assert!(answer.starts_with("safe"), "{from} asks {to}: {answer}");
     }
-    let by_client = ["safe1 sees client", "safe2 sees client", "safe3 sees client"];
+    let by_client = [
+        "safe1 sees client",
+        "safe2 sees client",
+        "safe3 sees client",
+    ];
     for protocol in [Tcp, Udp] {
         lab.check("safe1", protocol, "10.64.2.19:80", &["safe2 sees safe1"]);
         for (from, to, expected) in [
@@ -538,7 +675,11 @@ fn encrypted_tasks_answer(lab: &Lab) {
             (
                 "m1",
                 "10.64.15.1:80",
-                ["safe1 sees gateway", "safe2 sees m1 encrypted", "safe3 sees m1 encrypted"],
+                [
+                    "safe1 sees gateway",
+                    "safe2 sees m1 encrypted",
+                    "safe3 sees m1 encrypted",
+                ],
             ),
             ("client", "10.98.0.1:8084", by_client),
             ("client", "10.98.0.3:8084", by_client),
@@ -553,8 +694,13 @@ fn encrypted_tasks_answer(lab: &Lab) {
 fn a_client_can_use_the_same_source_port_for_several_nodes() {
     let lab = Lab::new("sameport", BridgeNetfilter::On);
     for _ in 0..20 {
-        let socket = lab.at("client").run(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
-        socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        let socket = lab
+            .at("client")
+            .run(|| UdpSocket::bind("0.0.0.0:0"))
+            .unwrap();
+        socket
+            .set_read_timeout(Some(Duration::from_secs(5)))
+            .unwrap();
         for node in ["10.98.0.1:8080", "10.98.0.2:8080", "10.98.0.3:8080"] {
             socket.send_to(b"who", node).unwrap();
             let (_, sender) = socket.recv_from(&mut [0; 64]).expect(node);

@@ -51,7 +51,11 @@ impl Input<'_> {
 
     /// `None` at the end of the data.
     async fn data(&mut self) -> Outcome<Option<Vec<u8>>> {
-        Ok(if let Of::Data(data) = self.next().await? { Some(data) } else { None })
+        Ok(if let Of::Data(data) = self.next().await? {
+            Some(data)
+        } else {
+            None
+        })
     }
 }
 
@@ -60,7 +64,10 @@ struct Output<'a>(&'a mpsc::Sender<v1::Frame>);
 
 impl Output<'_> {
     async fn send(self, frame: Of) -> Outcome {
-        self.0.send(v1::TaskFrame::from(frame).into()).await.map_err(|_| DISCONNECTED.to_owned())
+        self.0
+            .send(v1::TaskFrame::from(frame).into())
+            .await
+            .map_err(|_| DISCONNECTED.to_owned())
     }
 
     async fn started(self) -> Outcome {
@@ -78,15 +85,22 @@ impl Output<'_> {
 impl Access {
     pub(crate) fn start(scope: &Scope, docker: &Docker, run_dir: &Path) -> Access {
         let cleanup = Cleanup::start(scope, docker.clone(), run_dir.join("access"));
-        Access { docker: docker.clone(), cleanup }
+        Access {
+            docker: docker.clone(),
+            cleanup,
+        }
     }
 
     /// A one-off container must not start before, or its first output would be lost. So it also
     /// runs at most once: the replacement after a node failure has no client.
     pub(crate) async fn wait_for_client(&self, id: &ContainerId) -> Outcome {
-        let attached = self.cleanup.wait_for(Resource::Process(Process::Main(id.clone())));
+        let attached = self
+            .cleanup
+            .wait_for(Resource::Process(Process::Main(id.clone())));
         let late = |_| "`skep run` is no longer connected".to_owned();
-        tokio::time::timeout(ATTACH_LIMIT, attached).await.map_err(late)
+        tokio::time::timeout(ATTACH_LIMIT, attached)
+            .await
+            .map_err(late)
     }
 
     /// Returns the last frame.
@@ -100,8 +114,9 @@ impl Access {
         let ((queue, frames), output) =
             (mpsc::channel(4 * TASK_FRAMES_AHEAD_MAX), Output(to_manager));
         let until_disconnected = async {
-            while let Ok(Some(v1::Frame { of: Some(frame::Of::Task(frame)) })) =
-                from_manager.message().await
+            while let Ok(Some(v1::Frame {
+                of: Some(frame::Of::Task(frame)),
+            })) = from_manager.message().await
             {
                 if let Some(frame) = frame.of {
                     // The operation may need no more input.
@@ -127,9 +142,14 @@ impl Access {
         input: Input<'_>,
         output: Output<'_>,
     ) -> Outcome<i32> {
-        let operation = request.operation.ok_or("this node needs a newer version of skep")?;
+        let operation = request
+            .operation
+            .ok_or("this node needs a newer version of skep")?;
         if let Some(Target::Volume(volume)) = request.target {
-            return self.copy_volume(&volume.name, operation, input, output).await.map(|()| 0);
+            return self
+                .copy_volume(&volume.name, operation, input, output)
+                .await
+                .map(|()| 0);
         }
         let (id, addresses) = container.ok_or("the task has no container on its node")?;
         match operation {
@@ -138,8 +158,17 @@ impl Access {
             Operation::Download(path) => self.download(&id, &path, output).await?,
             Operation::Upload(path) => self.upload(&id, &path, input, output).await?,
             Operation::Connect(port) => {
-                let process = self.docker.process(&id).await.ok_or("the task is not running")?;
-                port::relay(port::connect(process, addresses, port).await?, input, output).await?;
+                let process = self
+                    .docker
+                    .process(&id)
+                    .await
+                    .ok_or("the task is not running")?;
+                port::relay(
+                    port::connect(process, addresses, port).await?,
+                    input,
+                    output,
+                )
+                .await?;
             }
         }
         Ok(0)

@@ -28,7 +28,12 @@ impl ConfigStore {
     pub(crate) fn open(run_dir: &Path) -> ConfigStore {
         let root = run_dir.join("files");
         let tasks = folder::tasks(&root);
-        ConfigStore { root, held: BTreeMap::new(), key: None, tasks }
+        ConfigStore {
+            root,
+            held: BTreeMap::new(),
+            key: None,
+            tasks,
+        }
     }
 
     pub(crate) fn update(&mut self, set: ConfigSet) {
@@ -42,13 +47,19 @@ impl ConfigStore {
         }
         self.key = key.or(self.key.take());
         self.held.extend(put.into_iter().map(|it| (it.file, it)));
-        if self.held.values().all(|it| it.content.kind() == ConfigKind::Config) {
+        if self
+            .held
+            .values()
+            .all(|it| it.content.kind() == ConfigKind::Config)
+        {
             self.key = None;
         }
     }
 
     pub(crate) fn mounts_for(&mut self, operation: &Operation) -> Option<ConfigMounts> {
-        let Operation::Create(assignment) = operation else { return None };
+        let Operation::Create(assignment) = operation else {
+            return None;
+        };
         let config_refs = &assignment.spec.container.config_refs;
         if config_refs.is_empty() {
             return None;
@@ -110,7 +121,10 @@ enum ConfigWriteError {
         "{} is on a disk, but secrets must stay in memory, and no tmpfs can be mounted there \
          ({source}): start skep with a --run-dir on a tmpfs, such as /run/skep", path.display()
     )]
-    OnDisk { path: PathBuf, source: Arc<io::Error> },
+    OnDisk {
+        path: PathBuf,
+        source: Arc<io::Error>,
+    },
     #[error("cannot write {}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
 }
@@ -123,15 +137,18 @@ impl ConfigMounts {
         written.map_err(|(ConfigRef { kind, name, .. }, error)| {
             // The container is not created, so remove what was already written.
             drop(folder::remove(&self.root, self.task));
-            OperationFailure::Refused { detail: format!("{kind} {name}: {error}") }
+            OperationFailure::Refused {
+                detail: format!("{kind} {name}: {error}"),
+            }
         })?;
         Ok(assignment)
     }
 
     fn write_all(&self, mounts: &mut Vec<Mount>) -> Result<(), (&ConfigRef, ConfigWriteError)> {
         for (number, (config_ref, delivery)) in self.configs.iter().enumerate() {
-            let path =
-                self.write(number, config_ref, delivery.as_ref()).map_err(|it| (config_ref, it))?;
+            let path = self
+                .write(number, config_ref, delivery.as_ref())
+                .map_err(|it| (config_ref, it))?;
             mounts.push(Mount {
                 target: config_ref.path(),
                 access: Access::ReadOnly,

@@ -37,8 +37,14 @@ impl<C: ContainerEngine> Logs<C> {
             since_seconds: request.since_seconds,
             until_seconds: request.until_seconds,
         };
-        let containers = tasks.filter_map(|task| Some((task, container(task)?))).collect();
-        Logs { engine, query, containers }
+        let containers = tasks
+            .filter_map(|task| Some((task, container(task)?)))
+            .collect();
+        Logs {
+            engine,
+            query,
+            containers,
+        }
     }
 
     pub(crate) async fn send(self, frames: &mpsc::Sender<v1::Frame>) -> Result<(), EngineLost> {
@@ -59,7 +65,11 @@ impl<C: ContainerEngine> Logs<C> {
             let mut lines = Vec::with_capacity(LINES_MAX);
             while !lines.is_empty() || queue.recv_many(&mut lines, LINES_MAX).await > 0 {
                 let bytes: usize = lines.iter().map(|it: &LogLine| it.line.len()).sum();
-                let count = if bytes < AGENT_MESSAGE_BYTES_MAX / 2 { lines.len() } else { 1 };
+                let count = if bytes < AGENT_MESSAGE_BYTES_MAX / 2 {
+                    lines.len()
+                } else {
+                    1
+                };
                 let chunks = lines.drain(..count).map(|it| chunk(task, it)).collect();
                 if frames.send(frame(chunks)).await.is_err() {
                     break;
@@ -86,7 +96,9 @@ impl<C: ContainerEngine> Logs<C> {
 }
 
 fn frame(chunks: Vec<v1::LogChunk>) -> v1::Frame {
-    v1::Frame { of: Some(frame::Of::LogLines(v1::LogLines { chunks })) }
+    v1::Frame {
+        of: Some(frame::Of::LogLines(v1::LogLines { chunks })),
+    }
 }
 
 fn chunk(task: TaskId, line: LogLine) -> v1::LogChunk {

@@ -24,8 +24,20 @@ pub(crate) async fn check(networks: &Networks, managers: &[String]) -> v1::Netwo
     };
     let manager_checks = join_all(managers.iter().map(|it| check_manager(it)));
     let (managers, peer_checks) = tokio::join!(manager_checks, peer_checks);
-    let mut report = v1::NetworkReport { managers, ..v1::NetworkReport::default() };
-    if let Some((NetworkDiagnostics { view, kernel_error, added, .. }, peers)) = peer_checks {
+    let mut report = v1::NetworkReport {
+        managers,
+        ..v1::NetworkReport::default()
+    };
+    if let Some((
+        NetworkDiagnostics {
+            view,
+            kernel_error,
+            added,
+            ..
+        },
+        peers,
+    )) = peer_checks
+    {
         let own = view.map.peers.get(&view.own);
         report.address = own.map(|it| it.address.to_string()).unwrap_or_default();
         (report.trouble, report.peers, report.added) = (kernel_error, peers, added);
@@ -41,32 +53,46 @@ async fn check_manager(manager: &str) -> ManagerCheck {
         Ok(Err(error)) => error.to_string(),
         Err(_) => format!("no answer within {} s", CONNECT_LIMIT.as_secs()),
     };
-    ManagerCheck { address: manager.to_owned(), trouble }
+    ManagerCheck {
+        address: manager.to_owned(),
+        trouble,
+    }
 }
 
 async fn check_peers(diagnostics: &NetworkDiagnostics) -> Vec<PeerCheck> {
-    let peers = diagnostics.view.map.peers.iter().filter(|(id, _)| **id != diagnostics.view.own);
+    let peers = diagnostics
+        .view
+        .map
+        .peers
+        .iter()
+        .filter(|(id, _)| **id != diagnostics.view.own);
     let peers: Vec<(NodeId, &Peer)> = peers.map(|(id, it)| (*id, &**it)).collect();
-    let (plain, encrypted) =
-        (ping_peers(Tunnel::Plain, &peers), ping_peers(Tunnel::Encrypted, &peers));
+    let (plain, encrypted) = (
+        ping_peers(Tunnel::Plain, &peers),
+        ping_peers(Tunnel::Encrypted, &peers),
+    );
     let (plain, encrypted) = tokio::join!(plain, encrypted);
     let micros = |it: Duration| u32::try_from(it.as_micros()).unwrap_or(u32::MAX);
     let results = peers.iter().zip(plain).zip(encrypted);
-    let checks = results.map(|(((id, _), (plain, has_full_size)), (encrypted, _))| PeerCheck {
-        node: id.0,
-        watch: watch(diagnostics, *id).into(),
-        tunnel_micros: plain.map(micros),
-        has_full_size,
-        encrypted_micros: encrypted.map(micros),
-        ..PeerCheck::default()
-    });
+    let checks = results.map(
+        |(((id, _), (plain, has_full_size)), (encrypted, _))| PeerCheck {
+            node: id.0,
+            watch: watch(diagnostics, *id).into(),
+            tunnel_micros: plain.map(micros),
+            has_full_size,
+            encrypted_micros: encrypted.map(micros),
+            ..PeerCheck::default()
+        },
+    );
     checks.collect()
 }
 
 /// The round-trip time to each peer, and whether it also answers packets of full size. `None` for
 /// all if this node has no such tunnel.
 async fn ping_peers(tunnel: Tunnel, peers: &[(NodeId, &Peer)]) -> Vec<(Option<Duration>, bool)> {
-    let Some(full) = tunnel_mtu(tunnel) else { return vec![(None, false); peers.len()] };
+    let Some(full) = tunnel_mtu(tunnel) else {
+        return vec![(None, false); peers.len()];
+    };
     let to = |(_, peer): &(NodeId, &Peer)| match (tunnel, peer.inner) {
         (Tunnel::Plain, IpAddr::V4(inner)) => inner,
         (Tunnel::Encrypted, _) => encrypted_tunnel_address(peer.number),
@@ -74,9 +100,15 @@ async fn ping_peers(tunnel: Tunnel, peers: &[(NodeId, &Peer)]) -> Vec<(Option<Du
     };
     let probes = |bytes| peers.iter().map(move |it| Ping { to: to(it), bytes });
     let probes: Vec<Ping> = probes(SMALL_BYTES).chain(probes(full)).collect();
-    let echoes = ping::all(&probes).await.unwrap_or_else(|_| vec![None; probes.len()]);
+    let echoes = ping::all(&probes)
+        .await
+        .unwrap_or_else(|_| vec![None; probes.len()]);
     let (small, full) = echoes.split_at(peers.len());
-    small.iter().zip(full).map(|(small, full)| (*small, full.is_some())).collect()
+    small
+        .iter()
+        .zip(full)
+        .map(|(small, full)| (*small, full.is_some()))
+        .collect()
 }
 
 /// The largest packets that fit into the tunnel. `None`: this node has no such tunnel.

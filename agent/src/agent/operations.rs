@@ -83,9 +83,20 @@ impl<C: ContainerEngine> Operations<C> {
     ) -> Operations<C> {
         let (sender, progress) = mpsc::channel(PROGRESS_MAX);
         let (images, access) = extras.unzip();
-        let executor =
-            Executor { containers, images, access, networks, owner, progress: sender, engine };
-        let queue = |running_max| Queue { waiting: VecDeque::new(), running: 0, running_max };
+        let executor = Executor {
+            containers,
+            images,
+            access,
+            networks,
+            owner,
+            progress: sender,
+            engine,
+        };
+        let queue = |running_max| Queue {
+            waiting: VecDeque::new(),
+            running: 0,
+            running_max,
+        };
         Operations {
             executor: Arc::new(executor),
             progress,
@@ -105,10 +116,17 @@ impl<C: ContainerEngine> Operations<C> {
             }
         }
         let waits_for_client = job.is_one_off && matches!(job.operation, Operation::Start(_));
-        let lane = if waits_for_client { Lane::OneOff } else { lane(&job.operation) };
+        let lane = if waits_for_client {
+            Lane::OneOff
+        } else {
+            lane(&job.operation)
+        };
         let waiting = &mut self.queues[lane as usize].waiting;
         // Start a created container before creating the next one. A quick stop is urgent.
-        if matches!(job.operation, Operation::Start(_) | Operation::StopQuickly(_)) {
+        if matches!(
+            job.operation,
+            Operation::Start(_) | Operation::StopQuickly(_)
+        ) {
             waiting.push_front(job);
         } else {
             waiting.push_back(job);
@@ -126,7 +144,12 @@ impl<C: ContainerEngine> Operations<C> {
     fn progress(&self, PullProgress { image, message }: &PullProgress) -> Vec<Input> {
         let of_image = self.pulling.iter().filter(|((full, ..), _)| full == image);
         let tasks = of_image.flat_map(|(_, tasks)| tasks);
-        tasks.map(|task| Input::Progress { task: *task, message: message.clone() }).collect()
+        tasks
+            .map(|task| Input::Progress {
+                task: *task,
+                message: message.clone(),
+            })
+            .collect()
     }
 
     fn finished(&mut self, (lane, task, operation, outcome): Finished) -> Vec<Input> {
@@ -137,7 +160,10 @@ impl<C: ContainerEngine> Operations<C> {
         } else {
             vec![task]
         };
-        let finished = |task| Input::Finished { task, outcome: outcome.clone() };
+        let finished = |task| Input::Finished {
+            task,
+            outcome: outcome.clone(),
+        };
         tasks.into_iter().map(finished).collect()
     }
 
@@ -160,7 +186,11 @@ impl<C: ContainerEngine> Operations<C> {
 }
 
 fn key(request: &ImageRequest) -> ImageKey {
-    (request.image.full().to_owned(), request.platform.clone(), request.share)
+    (
+        request.image.full().to_owned(),
+        request.platform.clone(),
+        request.share,
+    )
 }
 
 fn lane(operation: &Operation) -> Lane {
@@ -184,7 +214,11 @@ struct Executor<C> {
 
 impl<C: ContainerEngine> Executor<C> {
     async fn execute(&self, job: &Job) -> Outcome {
-        let Executor { containers, networks, .. } = self;
+        let Executor {
+            containers,
+            networks,
+            ..
+        } = self;
         match &job.operation {
             Operation::Pull(request) => {
                 let progress = self.progress.clone();
@@ -210,22 +244,34 @@ impl<C: ContainerEngine> Executor<C> {
     async fn create(&self, assignment: &Assignment, job: &Job) -> OperationResult<ContainerId> {
         let attachments = self.networks.attachments_for(&job.addresses).await?;
         let expanded = assignment.expand_placeholders(&job.placeholder_context);
-        let mut assignment =
-            expanded.map_err(|it| OperationFailure::Refused { detail: it.to_string() })?;
+        let mut assignment = expanded.map_err(|it| OperationFailure::Refused {
+            detail: it.to_string(),
+        })?;
         if let Some(config_mounts) = &job.config_mounts {
             assignment = config_mounts.write_files(&assignment)?;
         }
         if let Some(images) = &self.images {
             Box::pin(images.add_digest_tag(&assignment.spec.container.image)).await;
         }
-        self.containers.create(self.owner, &assignment, &attachments).await
+        self.containers
+            .create(self.owner, &assignment, &attachments)
+            .await
     }
 
     async fn start(&self, id: &ContainerId, job: &Job) -> OperationResult<Health> {
-        let (Executor { containers, networks, .. }, Job { addresses, .. }) = (self, job);
+        let (
+            Executor {
+                containers,
+                networks,
+                ..
+            },
+            Job { addresses, .. },
+        ) = (self, job);
         // The container was created with its first network only.
         if addresses.len() > 1 {
-            containers.connect_networks(id, &networks.attachments_for(addresses).await?).await?;
+            containers
+                .connect_networks(id, &networks.attachments_for(addresses).await?)
+                .await?;
         }
         if let Some(access) = self.access.as_ref().filter(|_| job.is_one_off) {
             access
@@ -244,13 +290,20 @@ impl<C: ContainerEngine> Executor<C> {
     }
 
     async fn stop(&self, id: &ContainerId, grace: Option<Duration>, job: &Job) -> OperationResult {
-        let limit = grace.or(job.stop_grace).unwrap_or_default().saturating_add(STOP_LIMIT);
-        tokio::time::timeout(limit, self.containers.stop(id, grace)).await.unwrap_or_else(|_| {
-            let detail =
-                format!("the container {id:.12} has not stopped within {} s", limit.as_secs());
-            tracing::warn!("{detail}");
-            Err(OperationFailure::Refused { detail })
-        })
+        let limit = grace
+            .or(job.stop_grace)
+            .unwrap_or_default()
+            .saturating_add(STOP_LIMIT);
+        tokio::time::timeout(limit, self.containers.stop(id, grace))
+            .await
+            .unwrap_or_else(|_| {
+                let detail = format!(
+                    "the container {id:.12} has not stopped within {} s",
+                    limit.as_secs()
+                );
+                tracing::warn!("{detail}");
+                Err(OperationFailure::Refused { detail })
+            })
     }
 
     /// Creates or starts a container. Reports a hanging engine, and its recovery when the response
@@ -268,7 +321,10 @@ impl<C: ContainerEngine> Executor<C> {
         };
         let detail = format!("{what}: no response for {} s", HANG_LIMIT.as_secs());
         // If the queue is full, other operations have reported the same.
-        let is_reported = self.engine.try_send(EngineRequest::Hangs(detail.clone())).is_ok();
+        let is_reported = self
+            .engine
+            .try_send(EngineRequest::Hangs(detail.clone()))
+            .is_ok();
         let outcome = done.await;
         if is_reported {
             // This fails only if the agent has stopped.
@@ -288,8 +344,17 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn hanging_stops_do_not_block_other_operations_for_ever() {
-        let (engine, owner) = (FakeEngine::new(), Owner { node: NodeId(1), cluster: ClusterId(1) });
-        engine.set_delays(Delays { stop: 1_000 * STOP_LIMIT, ..Delays::default() });
+        let (engine, owner) = (
+            FakeEngine::new(),
+            Owner {
+                node: NodeId(1),
+                cluster: ClusterId(1),
+            },
+        );
+        engine.set_delays(Delays {
+            stop: 1_000 * STOP_LIMIT,
+            ..Delays::default()
+        });
         let networks = crate::network::start(
             &Scope::root("test"),
             None,
@@ -301,8 +366,9 @@ mod tests {
             Operations::new(Arc::new(engine), None, networks, owner, mpsc::channel(1).0);
         let (id, started) = (ContainerId("c".to_owned()), tokio::time::Instant::now());
         let stops = vec![Operation::Stop(id.clone()); RUNNING_MAX[Lane::Stop as usize]];
-        for (task, operation) in
-            (0..).map(TaskId).zip(stops.into_iter().chain([Operation::Remove(id)]))
+        for (task, operation) in (0..)
+            .map(TaskId)
+            .zip(stops.into_iter().chain([Operation::Remove(id)]))
         {
             let (node_name, platform) = Default::default();
             operations.begin(Job {
@@ -310,14 +376,24 @@ mod tests {
                 operation,
                 config_mounts: None,
                 guard: None,
-                placeholder_context: PlaceholderContext { node_name, platform },
+                placeholder_context: PlaceholderContext {
+                    node_name,
+                    platform,
+                },
                 is_one_off: false,
                 stop_grace: None,
                 addresses: BTreeMap::new(),
             });
         }
-        let is_removal =
-            |it: &Input| matches!(it, Input::Finished { outcome: Outcome::Removed(_), .. });
+        let is_removal = |it: &Input| {
+            matches!(
+                it,
+                Input::Finished {
+                    outcome: Outcome::Removed(_),
+                    ..
+                }
+            )
+        };
         while !operations.next().await.iter().any(is_removal) {}
         assert_eq!(started.elapsed().as_secs(), STOP_LIMIT.as_secs());
     }

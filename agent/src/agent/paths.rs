@@ -62,7 +62,9 @@ impl Inspections {
         self.hanging.retain(|_, it| !it.is_finished());
 
         let start = |path: String| (path.clone(), spawn_blocking(move || inspect(path.as_ref())));
-        let responsive = paths.into_iter().filter(|it| !self.hanging.contains_key(it));
+        let responsive = paths
+            .into_iter()
+            .filter(|it| !self.hanging.contains_key(it));
         let started: Vec<_> = responsive.map(start).collect();
 
         let deadline = Instant::now() + INSPECT_TIMEOUT;
@@ -92,7 +94,11 @@ fn inspect(path: &Path) -> PathState {
     // A new file system is not quite empty.
     let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
     let mut names = entries.map(|it| it.file_name());
-    if names.any(|it| it != "lost+found") { PathState::Content } else { PathState::Empty }
+    if names.any(|it| it != "lost+found") {
+        PathState::Content
+    } else {
+        PathState::Empty
+    }
 }
 
 #[cfg(test)]

@@ -114,7 +114,10 @@ pub(crate) fn start(
     config: &AgentConfig,
     credentials: &Credentials,
     engine: &EngineWatchHandle,
-    (unresponsive_peers, loads): (watch::Receiver<BTreeSet<NodeId>>, watch::Receiver<v1::Loads>),
+    (unresponsive_peers, loads): (
+        watch::Receiver<BTreeSet<NodeId>>,
+        watch::Receiver<v1::Loads>,
+    ),
     disconnects: mpsc::Receiver<Disconnect>,
 ) -> SessionHandle {
     let (events, received_events) = mpsc::channel(EVENTS_MAX);
@@ -149,7 +152,10 @@ pub(crate) fn start(
         rng: IdGen::from_seed(runtime::clock::seed()),
     };
     scope.spawn_until_cancelled("session", OnFailure::StopScope, session.run(disconnects));
-    SessionHandle { events: received_events, reports }
+    SessionHandle {
+        events: received_events,
+        reports,
+    }
 }
 
 impl Session {
@@ -186,7 +192,10 @@ impl Session {
             if let Some(delay) = self.manager_selector.retry_delay(self.rng.next_u64()) {
                 tokio::time::sleep(delay).await;
             }
-            let manager = self.manager_selector.address().filter(|it| !self.is_skipped(it));
+            let manager = self
+                .manager_selector
+                .address()
+                .filter(|it| !self.is_skipped(it));
             let Some(manager) = manager.map(str::to_owned) else {
                 self.manager_selector.failed();
                 continue;
@@ -224,7 +233,8 @@ impl Session {
         if identity.role == Role::Manager && address::is_gone(self.address) {
             found.insert(address::own_manager(self.address.port()));
         }
-        self.manager_selector.discovered(found.iter().map(ToString::to_string).collect());
+        self.manager_selector
+            .discovered(found.iter().map(ToString::to_string).collect());
     }
 
     /// Whether the machine has its original address again, or any address after it had none.
@@ -232,7 +242,9 @@ impl Session {
         if self.membership.address != self.address {
             return !address::is_gone(self.address);
         }
-        manager.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback())
+        manager
+            .parse::<SocketAddr>()
+            .is_ok_and(|it| it.ip().is_loopback())
             && address::is_gone(self.address)
             && !address::own_manager(self.address.port()).ip().is_loopback()
     }
@@ -242,7 +254,9 @@ impl Session {
         let limit = self.manager_selector.connect_limit();
         let connect =
             runtime::net::connect(manager, Expect::Manager, Some(&self.credentials), limit);
-        let channel = connect.await.map_err(|error| SessionEnd::Failed(error.to_string()))?;
+        let channel = connect
+            .await
+            .map_err(|error| SessionEnd::Failed(error.to_string()))?;
         let new_address = address::changed_address(self.address, manager).await;
         if let Some(address) = new_address.filter(|it| *it != self.membership.address) {
             tracing::info!(previous = %self.address, %address, "this machine has a new address");
@@ -256,7 +270,8 @@ impl Session {
     }
 
     fn hello(&mut self, address: SocketAddr) -> v1::Hello {
-        self.reported.clone_from(&self.node_report.borrow_and_update());
+        self.reported
+            .clone_from(&self.node_report.borrow_and_update());
         let node_report = self.reported.as_ref();
         v1::Hello {
             description: node_report.map(|it| v1::NodeDescription::from(&it.description)),

@@ -33,7 +33,10 @@ pub(crate) struct StreamRequest {
 
 pub(crate) enum Answer<C> {
     Logs(Logs<C>),
-    NetworkCheck { networks: Networks, managers: Vec<String> },
+    NetworkCheck {
+        networks: Networks,
+        managers: Vec<String>,
+    },
     Images(Box<Images>, Box<open_stream::Request>),
     Access(Access, Box<(v1::TaskRequest, Option<TaskContainer>)>),
     Usage(Usage, v1::UsageRequest),
@@ -52,7 +55,11 @@ pub(crate) struct Streams {
 
 impl Streams {
     pub(crate) fn new(scope: Scope, credentials: Credentials) -> Streams {
-        Streams { scope, credentials, postponed: Vec::new() }
+        Streams {
+            scope,
+            credentials,
+            postponed: Vec::new(),
+        }
     }
 
     pub(crate) fn open<C: ContainerEngine>(&self, manager: String, id: u64, answer: Answer<C>) {
@@ -93,7 +100,10 @@ async fn attach<C: ContainerEngine>(
     let (to_manager, queue) = mpsc::channel(FRAMES_MAX);
     let mut request = Request::new(ReceiverStream::new(queue));
     request.metadata_mut().insert(STREAM, id.into());
-    let attached = client.attach(request).await.map_err(|status| status.message().to_owned())?;
+    let attached = client
+        .attach(request)
+        .await
+        .map_err(|status| status.message().to_owned())?;
     let mut from_manager = attached.into_inner();
     tokio::select! {
         () = run(answer, &mut from_manager, &to_manager) => {}

@@ -54,7 +54,11 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         task: TaskId,
         operation: Operation,
     ) {
-        let platform = self.node_report.borrow().as_ref().map(|it| it.description.platform.clone());
+        let platform = self
+            .node_report
+            .borrow()
+            .as_ref()
+            .map(|it| it.description.platform.clone());
         let assignment = worker.assignment(task);
         let job = Job {
             task,
@@ -67,22 +71,38 @@ impl<C: ContainerEngine> TaskExecutor<C> {
             },
             is_one_off: assignment.is_some_and(|it| it.is_one_off()),
             stop_grace: assignment.map(|it| it.spec.container.stop_grace),
-            addresses: assignment.map(|it| it.addresses.clone()).unwrap_or_default(),
+            addresses: assignment
+                .map(|it| it.addresses.clone())
+                .unwrap_or_default(),
         };
         self.operations.begin(job);
     }
 
     /// At-most-one tasks need a guard to start, and to stop before the lease expires.
     fn guard(&mut self, worker: &Worker, task: TaskId, of: &Operation) -> Option<LeaseGuard> {
-        let (Operation::Start(id) | Operation::StopQuickly(id)) = of else { return None };
+        let (Operation::Start(id) | Operation::StopQuickly(id)) = of else {
+            return None;
+        };
         worker.is_at_most_one(task).then(|| self.watchdog.guard(id))
     }
 
-    pub(super) fn probe(&mut self, Probe { task, id, number, after }: Probe) {
+    pub(super) fn probe(
+        &mut self,
+        Probe {
+            task,
+            id,
+            number,
+            after,
+        }: Probe,
+    ) {
         let containers = Arc::clone(&self.containers);
         self.probes.push(async move {
             tokio::time::sleep(after).await;
-            Input::Probed { task, number, found: containers.probe(&id).await }
+            Input::Probed {
+                task,
+                number,
+                found: containers.probe(&id).await,
+            }
         });
     }
 
@@ -95,7 +115,12 @@ impl<C: ContainerEngine> TaskExecutor<C> {
     ) {
         let docker = self.containers.docker().cloned();
         let remark = async move { docker?.wait_for_port(&id, &published, of_other_tasks).await };
-        self.probes.push(async move { Input::PortChecked { task, remark: remark.await } });
+        self.probes.push(async move {
+            Input::PortChecked {
+                task,
+                remark: remark.await,
+            }
+        });
     }
 
     pub(super) fn watch_ports(
@@ -104,17 +129,24 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         id: ContainerId,
         known: Option<ListeningPorts>,
     ) {
-        let Some(docker) = self.containers.docker().cloned() else { return };
+        let Some(docker) = self.containers.docker().cloned() else {
+            return;
+        };
         self.probes.push(async move {
             let changed = docker.wait_for_other_ports(&id, known.as_ref()).await;
-            Input::PortsWatched { task, ports: changed.or(known) }
+            Input::PortsWatched {
+                task,
+                ports: changed.or(known),
+            }
         });
     }
 
     /// Waits for the next results. Returns none when the lease allows less than before.
     pub(super) async fn next(&mut self, worker: &Worker) -> Vec<Input> {
         let by_lease = worker.has_at_most_one();
-        let status_change = by_lease.then(|| self.watchdog.next_status_change_in()).flatten();
+        let status_change = by_lease
+            .then(|| self.watchdog.next_status_change_in())
+            .flatten();
         tokio::select! {
             results = self.operations.next() => results,
             probed = self.probes.next() => vec![probed],
@@ -128,7 +160,10 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         let state_of = |id: &ContainerId| self.watchdog.state_of(id);
         match input {
             Input::Container(event) => {
-                vec![Input::Container(leased_state::correct_event(state_of(&event.id), event))]
+                vec![Input::Container(leased_state::correct_event(
+                    state_of(&event.id),
+                    event,
+                ))]
             }
             Input::Listed(listed) => {
                 let listed = listed.into_iter();
@@ -140,8 +175,14 @@ impl<C: ContainerEngine> TaskExecutor<C> {
                 let prevented =
                     container.filter(|id| leased_state::was_start_prevented(state_of(id), outcome));
                 let kind = ContainerEventKind::KilledByWatchdog;
-                let killed = prevented.cloned().map(|id| ContainerEvent { task, id, kind });
-                killed.map(Input::Container).into_iter().chain([input]).collect()
+                let killed = prevented
+                    .cloned()
+                    .map(|id| ContainerEvent { task, id, kind });
+                killed
+                    .map(Input::Container)
+                    .into_iter()
+                    .chain([input])
+                    .collect()
             }
             Input::Assignments(_)
             | Input::Lease(_)
@@ -156,7 +197,8 @@ impl<C: ContainerEngine> TaskExecutor<C> {
 
     /// Releases what belongs to containers that cannot run any more.
     pub(super) fn retain(&mut self, worker: &Worker) {
-        self.watchdog.retain(|container| worker.may_run_in(container));
+        self.watchdog
+            .retain(|container| worker.may_run_in(container));
         self.configs.retain(|task| worker.may_run(task));
     }
 }

@@ -188,7 +188,10 @@ impl FakeEngine {
         self.power.send_replace(Power::Off);
         self.change(|state| {
             for container in state.containers.values_mut() {
-                container.exit(Exit { code: 137, out_of_memory: false });
+                container.exit(Exit {
+                    code: 137,
+                    out_of_memory: false,
+                });
             }
         });
     }
@@ -229,7 +232,12 @@ impl FakeEngine {
     }
 
     pub fn running(&self) -> Vec<FakeContainer> {
-        self.state().containers.values().filter(|it| it.is_running()).cloned().collect()
+        self.state()
+            .containers
+            .values()
+            .filter(|it| it.is_running())
+            .cloned()
+            .collect()
     }
 
     /// All calls so far, with the name of the container or the image.
@@ -240,7 +248,10 @@ impl FakeEngine {
     pub async fn wait_for(&self, mut condition: impl FnMut(&[FakeContainer]) -> bool) {
         let mut changes = self.changes.subscribe();
         while !condition(&self.containers()) {
-            changes.changed().await.expect("the sender is held by the engine itself");
+            changes
+                .changed()
+                .await
+                .expect("the sender is held by the engine itself");
         }
     }
 
@@ -272,8 +283,15 @@ impl FakeEngine {
         change: impl FnOnce(&mut FakeContainer) -> Option<ContainerEventKind>,
     ) {
         let event = self.change(|state| {
-            let (id, container) = state.containers.iter_mut().find(|(_, it)| it.task == task)?;
-            Some(ContainerEvent { task, id: id.clone(), kind: change(container)? })
+            let (id, container) = state
+                .containers
+                .iter_mut()
+                .find(|(_, it)| it.task == task)?;
+            Some(ContainerEvent {
+                task,
+                id: id.clone(),
+                kind: change(container)?,
+            })
         });
         if let Some(event) = event {
             self.send(EngineEvent::Container(event));

@@ -37,7 +37,11 @@ impl HealthTracker {
     }
 
     pub(crate) fn listed<T, E>(&mut self, result: &Result<T, E>) {
-        self.failed_listings = if result.is_ok() { 0 } else { self.failed_listings + 1 };
+        self.failed_listings = if result.is_ok() {
+            0
+        } else {
+            self.failed_listings + 1
+        };
     }
 
     pub(crate) fn hangs(&mut self, detail: String) {
@@ -58,8 +62,12 @@ impl HealthTracker {
     fn update_from_hanging(&mut self) {
         let listing =
             (self.failed_listings >= FAILED_LISTINGS_MAX).then_some("cannot list containers");
-        self.failure =
-            self.hanging.last().cloned().or(listing.map(str::to_owned)).unwrap_or_default();
+        self.failure = self
+            .hanging
+            .last()
+            .cloned()
+            .or(listing.map(str::to_owned))
+            .unwrap_or_default();
     }
 
     pub(crate) fn failure(&self) -> &str {

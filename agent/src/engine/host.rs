@@ -46,7 +46,11 @@ pub(crate) fn total_memory_bytes() -> Option<u64> {
 /// The time that all CPUs have worked since the boot, and the total time, in ticks.
 pub(crate) fn cpu_ticks() -> Option<(u64, u64)> {
     let text = std::fs::read_to_string("/proc/stat").ok()?;
-    let numbers = text.lines().next()?.split_whitespace().filter_map(|it| it.parse().ok());
+    let numbers = text
+        .lines()
+        .next()?
+        .split_whitespace()
+        .filter_map(|it| it.parse().ok());
     let ticks: [u64; 8] = numbers.take(8).collect::<Vec<_>>().try_into().ok()?;
     let ([_, _, _, idle, io_wait, ..], total) = (ticks, ticks.iter().sum());
     Some((total - idle - io_wait, total))
@@ -59,8 +63,11 @@ fn memory_bytes(name: &str) -> Option<u64> {
 }
 
 pub(crate) fn hostname() -> String {
-    let name = nix::unistd::gethostname().ok().and_then(|it| it.into_string().ok());
-    name.filter(|it| !it.is_empty()).unwrap_or_else(|| "node".to_owned())
+    let name = nix::unistd::gethostname()
+        .ok()
+        .and_then(|it| it.into_string().ok());
+    name.filter(|it| !it.is_empty())
+        .unwrap_or_else(|| "node".to_owned())
 }
 
 /// The IPv4 addresses at which other machines may reach this one, without loopback and without the
@@ -69,7 +76,10 @@ pub(crate) fn addresses() -> nix::Result<BTreeSet<IpAddr>> {
     let interfaces =
         nix::ifaddrs::getifaddrs()?.filter(|it| !is_virtual_interface(&it.interface_name));
     let addresses = interfaces.filter_map(|it| Some(it.address?.as_sockaddr_in()?.ip()));
-    Ok(addresses.filter(|it| !it.is_loopback()).map(IpAddr::V4).collect())
+    Ok(addresses
+        .filter(|it| !it.is_loopback())
+        .map(IpAddr::V4)
+        .collect())
 }
 
 /// The interface name of routes that reject packets.
@@ -79,7 +89,13 @@ const NO_INTERFACE: &str = "*";
 /// cluster's networks must not overlap with them.
 pub(crate) fn subnets() -> Vec<Subnet> {
     let table = std::fs::read_to_string(ROUTES).unwrap_or_default();
-    table.lines().skip(1).filter_map(route).collect::<BTreeSet<_>>().into_iter().collect()
+    table
+        .lines()
+        .skip(1)
+        .filter_map(route)
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect()
 }
 
 /// Parses `eth0 0001A8C0 00000000 0001 0 0 100 00FFFFFF …`: the interface, the destination and, in
@@ -132,13 +148,25 @@ mod tests {
     #[test]
     fn subnets_are_read_from_routes() {
         for (line, expected) in [
-            ("eth0 0001A8C0 00000000 0001 0 0 100 00FFFFFF 0 0 0", Some("192.168.1.0/24")),
+            (
+                "eth0 0001A8C0 00000000 0001 0 0 100 00FFFFFF 0 0 0",
+                Some("192.168.1.0/24"),
+            ),
             ("eth0 00000000 0101A8C0 0003 0 0 100 00000000 0 0 0", None),
-            ("br-5f0e3c1a9b7d 000012AC 00000000 0001 0 0 0 0000FFFF 0 0 0", Some("172.18.0.0/16")),
-            ("sk0123456789abc 0000C00A 00000000 0001 0 0 0 00F0FFFF 0 0 0", None),
+            (
+                "br-5f0e3c1a9b7d 000012AC 00000000 0001 0 0 0 0000FFFF 0 0 0",
+                Some("172.18.0.0/16"),
+            ),
+            (
+                "sk0123456789abc 0000C00A 00000000 0001 0 0 0 00F0FFFF 0 0 0",
+                None,
+            ),
             ("* 0000C00A 00000000 0201 0 0 -1 00F0FFFF 0 0 0", None),
             ("vxskep 0010C00A 02F0FF0A 0003 0 0 0 00C0FFFF 0 0 0", None),
-            ("vxlan.calico 0000F40A 00000000 0003 0 0 0 0000FFFF 0 0 0", Some("10.244.0.0/16")),
+            (
+                "vxlan.calico 0000F40A 00000000 0003 0 0 0 0000FFFF 0 0 0",
+                Some("10.244.0.0/16"),
+            ),
         ] {
             let found = route(line).map(|it| it.to_string());
             assert_eq!(found.as_deref(), expected, "{line}");

@@ -33,7 +33,10 @@ pub(crate) struct OwnImages {
 
 impl OwnImages {
     pub(crate) fn at(data_dir: &Path) -> OwnImages {
-        OwnImages { path: data_dir.join("images"), changed: Arc::default() }
+        OwnImages {
+            path: data_dir.join("images"),
+            changed: Arc::default(),
+        }
     }
 
     pub(crate) fn contains(&self, version: &str) -> bool {
@@ -65,7 +68,10 @@ impl OwnImages {
     /// Records that skep has tagged an image.
     pub(crate) fn add_tag(&self, mut before: NodeImage, after: &NodeImage) {
         self.annotate(std::slice::from_mut(&mut before));
-        let times = TagTimes { before: before.tagged, by_skep: after.tagged };
+        let times = TagTimes {
+            before: before.tagged,
+            by_skep: after.tagged,
+        };
         self.edit(|it| it.tagged.extend([(before.version, times)]));
     }
 
@@ -73,9 +79,13 @@ impl OwnImages {
     pub(crate) fn annotate(&self, images: &mut [NodeImage]) {
         let Records { own, tagged } = self.read();
         for image in images {
-            let times = tagged.get(&image.version).filter(|it| it.by_skep == image.tagged);
+            let times = tagged
+                .get(&image.version)
+                .filter(|it| it.by_skep == image.tagged);
             image.tagged = times.map_or(image.tagged, |it| it.before);
-            image.is_copy = own.get(&image.version).is_some_and(|it| Some(image.tagged) <= *it);
+            image.is_copy = own
+                .get(&image.version)
+                .is_some_and(|it| Some(image.tagged) <= *it);
         }
     }
 
@@ -124,7 +134,13 @@ mod tests {
         own.add_tag(before, &images[0]);
         own.annotate(&mut images);
         assert_eq!(images[0].tagged, WallTime(0));
-        assert_eq!(images.each_ref().map(|it| it.is_copy), [true, false, false, false, false]);
-        assert_eq!(images.map(|it| own.contains(&it.version)), [true, true, false, true, false]);
+        assert_eq!(
+            images.each_ref().map(|it| it.is_copy),
+            [true, false, false, false, false]
+        );
+        assert_eq!(
+            images.map(|it| own.contains(&it.version)),
+            [true, true, false, true, false]
+        );
     }
 }

@@ -150,7 +150,16 @@ enum Done {
 fn first_queries(now: Instant) -> Schedule<EngineQuery> {
     use EngineQuery::{Describe, Images, List, Ping, Volumes};
     let ping = now + PING_EVERY;
-    Schedule([(List, now), (Describe, now), (Images, now), (Volumes, now), (Ping, ping)].into())
+    Schedule(
+        [
+            (List, now),
+            (Describe, now),
+            (Images, now),
+            (Volumes, now),
+            (Ping, ping),
+        ]
+        .into(),
+    )
 }
 
 impl<C: ContainerEngine> EngineWatch<C> {
@@ -265,7 +274,8 @@ impl<C: ContainerEngine> EngineWatch<C> {
             EngineEvent::Images => EngineQuery::Images,
             EngineEvent::Volumes => EngineQuery::Volumes,
         };
-        self.schedule.request(changed, Instant::now() + IMAGES_DEBOUNCE);
+        self.schedule
+            .request(changed, Instant::now() + IMAGES_DEBOUNCE);
         Ok(())
     }
 
@@ -316,7 +326,9 @@ impl<C: ContainerEngine> EngineWatch<C> {
             }
         }
         // Each response is as good as a ping.
-        self.schedule.0.insert(EngineQuery::Ping, nearest_timer_tick(now + PING_EVERY));
+        self.schedule
+            .0
+            .insert(EngineQuery::Ping, nearest_timer_tick(now + PING_EVERY));
         self.update_health(HealthTracker::answered);
         Ok(())
     }
@@ -407,9 +419,12 @@ mod tests {
     fn requests_during_a_query_are_handled_after_it() {
         let begin = Instant::now();
         let mut schedule = first_queries(begin);
-        for query in
-            [EngineQuery::List, EngineQuery::Describe, EngineQuery::Images, EngineQuery::Volumes]
-        {
+        for query in [
+            EngineQuery::List,
+            EngineQuery::Describe,
+            EngineQuery::Images,
+            EngineQuery::Volumes,
+        ] {
             assert_eq!(schedule.next(), Some(begin));
             assert_eq!(schedule.take_due(begin), Some(query));
         }

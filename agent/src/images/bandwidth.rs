@@ -16,7 +16,10 @@ pub(super) struct Bandwidth {
 impl Bandwidth {
     pub(super) fn new(bytes_per_second: Option<u64>) -> Bandwidth {
         let bytes_per_second = bytes_per_second.filter(|it| *it > 0);
-        Bandwidth { bytes_per_second, free_at: Arc::new(Mutex::new(Instant::now())) }
+        Bandwidth {
+            bytes_per_second,
+            free_at: Arc::new(Mutex::new(Instant::now())),
+        }
     }
 
     /// Waits until the node may send so many bytes.
@@ -49,7 +52,15 @@ mod tests {
         assert_eq!(limited.reserve(2_000, start), None);
         assert_eq!(limited.clone().reserve(1_000, start), Some(after(2)));
         assert_eq!(limited.reserve(1_000, after(1)), Some(after(3)));
-        assert_eq!(limited.reserve(1_000, after(9)), None, "unused time does not count");
-        assert_eq!(Bandwidth::new(Some(0)).reserve(usize::MAX, start), None, "0 is no limit");
+        assert_eq!(
+            limited.reserve(1_000, after(9)),
+            None,
+            "unused time does not count"
+        );
+        assert_eq!(
+            Bandwidth::new(Some(0)).reserve(usize::MAX, start),
+            None,
+            "0 is no limit"
+        );
     }
 }

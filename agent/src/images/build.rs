@@ -33,13 +33,18 @@ impl Images {
         let (output, mut texts) = mpsc::channel(OUTPUT_MAX);
         let forward = async {
             while let Some(text) = texts.recv().await {
-                let frame = v1::Frame { of: Some(frame::Of::BuildOutput(text)) };
+                let frame = v1::Frame {
+                    of: Some(frame::Of::BuildOutput(text)),
+                };
                 // This fails only if the stream is closed, which cancels the build.
                 drop(to_manager.send(frame).await);
             }
         };
         let build = async {
-            let bases = options.base_images.iter().filter_map(|it| it.reference.parse().ok());
+            let bases = options
+                .base_images
+                .iter()
+                .filter_map(|it| it.reference.parse().ok());
             let _kept = self.keep(bases.collect()).await;
             Box::pin(self.make_room(0)).await?;
             Box::pin(self.get_base_images(&mut options, &output)).await?;
@@ -53,7 +58,9 @@ impl Images {
             self.record_builds(&options.tags).await;
             Ok(image)
         };
-        tokio::join!(build, forward).0.map_or_else(frame::Of::Failure, frame::Of::BuiltImage)
+        tokio::join!(build, forward)
+            .0
+            .map_or_else(frame::Of::Failure, frame::Of::BuiltImage)
     }
 
     /// The builder could neither copy them from other nodes nor use the cluster's logins.
@@ -62,12 +69,22 @@ impl Images {
         options: &mut v1::BuildOptions,
         output: &mpsc::Sender<String>,
     ) -> Result<(), String> {
-        let platform = options.platform.clone().and_then(|it| Platform::try_from(it).ok());
+        let platform = options
+            .platform
+            .clone()
+            .and_then(|it| Platform::try_from(it).ok());
         let (is_update, share) = (std::mem::take(&mut options.pull), ImageShare::Prefer);
         for base in std::mem::take(&mut options.base_images) {
             let v1::BaseImage { reference, login } = base;
-            let Ok(image) = reference.parse() else { continue };
-            let request = ImageRequest { image, platform: platform.clone(), is_update, share };
+            let Ok(image) = reference.parse() else {
+                continue;
+            };
+            let request = ImageRequest {
+                image,
+                platform: platform.clone(),
+                is_update,
+                share,
+            };
             let (progress, mut reports) = mpsc::channel(1);
             let forward = async {
                 while let Some(PullProgress { message, .. }) = reports.recv().await {
@@ -94,7 +111,12 @@ impl Images {
         login: Option<v1::SealedLogin>,
         progress: mpsc::Sender<PullProgress>,
     ) -> OperationResult {
-        let ImageRequest { image, platform, is_update, .. } = request;
+        let ImageRequest {
+            image,
+            platform,
+            is_update,
+            ..
+        } = request;
         let find = async |name| Some(self.docker.find_image(name).await.ok()??.1);
         if *is_update || !self.has(image, platform.as_ref()).await {
             Box::pin(self.get(request, login, progress)).await?;

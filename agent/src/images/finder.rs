@@ -17,11 +17,13 @@ impl Images {
         &self,
         request: &v1::FindImageRequest,
     ) -> Option<Streaming<v1::ImageLocation>> {
-        self.ask(|mut leader| async move { leader.find_image(request.clone()).await }).await
+        self.ask(|mut leader| async move { leader.find_image(request.clone()).await })
+            .await
     }
 
     pub(super) async fn unused(&self) -> Option<v1::UnusedImages> {
-        self.ask(|mut leader| async move { leader.list_unused_images(v1::Empty {}).await }).await
+        self.ask(|mut leader| async move { leader.list_unused_images(v1::Empty {}).await })
+            .await
     }
 
     /// Returns `None` if no manager answers.
@@ -29,7 +31,10 @@ impl Images {
     where
         Call: Future<Output = Result<Response<T>, Status>>,
     {
-        let (managers, own) = (self.membership.borrow().managers.clone(), Some(&self.credentials));
+        let (managers, own) = (
+            self.membership.borrow().managers.clone(),
+            Some(&self.credentials),
+        );
         for manager in &managers {
             let channel = runtime::net::connect(manager, Expect::Manager, own, CONNECT_LIMIT);
             let answer = match channel.await {

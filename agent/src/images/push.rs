@@ -20,8 +20,10 @@ impl Images {
             return frame::Of::Failure(error);
         }
         let (pieces, archive) = mpsc::channel(PIECES_MAX);
-        let (loaded, received) =
-            tokio::join!(self.docker.load_archive(archive), receive(from_manager, pieces));
+        let (loaded, received) = tokio::join!(
+            self.docker.load_archive(archive),
+            receive(from_manager, pieces)
+        );
         // The engine's error is only a consequence if the archive is incomplete.
         match received.and(loaded) {
             Ok(images) => {
@@ -40,13 +42,17 @@ pub(super) async fn receive(
 ) -> Result<(), String> {
     loop {
         match from_manager.message().await {
-            Ok(Some(v1::Frame { of: Some(frame::Of::Content(piece)) })) => {
+            Ok(Some(v1::Frame {
+                of: Some(frame::Of::Content(piece)),
+            })) => {
                 if pieces.send(Ok(piece.into())).await.is_err() {
                     // The engine has refused the content.
                     return Ok(());
                 }
             }
-            Ok(Some(v1::Frame { of: Some(frame::Of::Complete(v1::Empty {})) })) => return Ok(()),
+            Ok(Some(v1::Frame {
+                of: Some(frame::Of::Complete(v1::Empty {})),
+            })) => return Ok(()),
             Ok(_) | Err(_) => {
                 let reason = "the connection was interrupted";
                 // Without an error, the engine could use a part of the content.

@@ -131,7 +131,9 @@ impl Images {
         let expect = Expect::Node(NodeId(peer.node));
         let credentials = Some(&self.credentials);
         let channel = runtime::net::connect(&peer.address, expect, credentials, CONNECT_LIMIT);
-        Ok(ImageSourceClient::new(channel.await.map_err(|error| error.to_string())?))
+        Ok(ImageSourceClient::new(
+            channel.await.map_err(|error| error.to_string())?,
+        ))
     }
 
     async fn describe(
@@ -139,9 +141,13 @@ impl Images {
         peer: &v1::ImagePeer,
         image: &ImageRef,
     ) -> Result<v1::StoredImage, String> {
-        let name = v1::ImageName { reference: image.full().to_owned() };
+        let name = v1::ImageName {
+            reference: image.full().to_owned(),
+        };
         let described = self.connect(peer).await?.describe(name).await;
-        described.map(Response::into_inner).map_err(|status| status.message().to_owned())
+        described
+            .map(Response::into_inner)
+            .map_err(|status| status.message().to_owned())
     }
 
     /// Loads the image into the engine while it arrives. Sources after the first one continue the
@@ -152,11 +158,19 @@ impl Images {
         known_layers: usize,
         reports: &mpsc::Sender<PullProgress>,
     ) -> Result<(), ReceiveError> {
-        let Source { peer, image: stored } = &sources[0];
+        let Source {
+            peer,
+            image: stored,
+        } = &sources[0];
         let missing_bytes = space::missing_bytes(stored, known_layers);
-        Box::pin(self.make_room(missing_bytes)).await.map_err(ReceiveError::NoSpace)?;
+        Box::pin(self.make_room(missing_bytes))
+            .await
+            .map_err(ReceiveError::NoSpace)?;
         let skipped_layers = u32::try_from(known_layers).unwrap_or_default();
-        let key = TransferKey { image: stored.id.clone(), skipped_layers };
+        let key = TransferKey {
+            image: stored.id.clone(),
+            skipped_layers,
+        };
         // Other nodes can join from now on.
         let transfer = self.transfers.begin(key.clone());
         let (to_engine, archive) = mpsc::channel(PIECES_MAX);
@@ -192,7 +206,9 @@ impl Images {
         };
         match Box::pin(self.docker.name_image(&id, image, &peer.version)).await {
             Ok(true) => Ok(()),
-            Ok(false) => Err(ReceiveError::Damaged("it has sent another image".to_owned())),
+            Ok(false) => Err(ReceiveError::Damaged(
+                "it has sent another image".to_owned(),
+            )),
             Err(error) => Err(ReceiveError::Refused(error.to_string())),
         }
     }
@@ -213,7 +229,11 @@ impl Images {
             }
             let (source, error) = (&source.peer.name, &last_error);
             tracing::info!(%source, %error, "the copy of an image was interrupted");
-            retries = if arrival.bytes > before { 0 } else { retries + 1 };
+            retries = if arrival.bytes > before {
+                0
+            } else {
+                retries + 1
+            };
             if arrival.to_engine.is_closed() {
                 return Err(refused());
             }
@@ -243,15 +263,23 @@ impl Images {
                 }
                 Err(error) => return Err(ReceiveError::Connection(error)),
             };
-            let limit = if peer == *source { SILENCE_LIMIT } else { RELAY_SILENCE_LIMIT };
+            let limit = if peer == *source {
+                SILENCE_LIMIT
+            } else {
+                RELAY_SILENCE_LIMIT
+            };
             let referral = loop {
                 let part = tokio::time::timeout(limit, parts.message()).await;
                 let part = part.map_err(|_| ReceiveError::Connection("it sends nothing".into()))?;
                 match part.map_err(|it| ReceiveError::of(&it))? {
-                    Some(v1::ExportPart { of: Some(export_part::Of::Content(piece)) }) => {
+                    Some(v1::ExportPart {
+                        of: Some(export_part::Of::Content(piece)),
+                    }) => {
                         arrival.take(piece.into()).await?;
                     }
-                    Some(v1::ExportPart { of: Some(export_part::Of::Referral(peer)) }) => {
+                    Some(v1::ExportPart {
+                        of: Some(export_part::Of::Referral(peer)),
+                    }) => {
                         break peer;
                     }
                     Some(v1::ExportPart { of: None }) => {}
@@ -260,7 +288,9 @@ impl Images {
             };
             peer = referral;
         }
-        Err(ReceiveError::Connection("too many nodes copy the image at once".to_owned()))
+        Err(ReceiveError::Connection(
+            "too many nodes copy the image at once".to_owned(),
+        ))
     }
 
     async fn export(
@@ -277,7 +307,9 @@ impl Images {
             direct,
         };
         let exported = self.connect(peer).await?.export(request).await;
-        exported.map(Response::into_inner).map_err(|status| status.message().to_owned())
+        exported
+            .map(Response::into_inner)
+            .map_err(|status| status.message().to_owned())
     }
 }
 
@@ -307,11 +339,14 @@ fn refused() -> ReceiveError {
 
 impl Arrival<'_> {
     async fn take(&mut self, piece: Bytes) -> Result<(), ReceiveError> {
-        self.verifier.check(&piece).map_err(|error| ReceiveError::Damaged(error.to_string()))?;
+        self.verifier
+            .check(&piece)
+            .map_err(|error| ReceiveError::Damaged(error.to_string()))?;
         self.bytes += piece.len() as u64;
         let to_engine = tokio::time::timeout(ENGINE_LIMIT, self.to_engine.send(piece.clone()));
         let (sent, _) = tokio::join!(to_engine, self.transfer.send(&piece));
-        sent.map_err(|_| ReceiveError::Refused(HANGS.to_owned()))?.map_err(|_| refused())?;
+        sent.map_err(|_| ReceiveError::Refused(HANGS.to_owned()))?
+            .map_err(|_| refused())?;
         self.progress.report(self.bytes);
         Ok(())
     }
@@ -331,7 +366,10 @@ impl Progress<'_> {
             total => format!(" of {}", megabytes(total.max(bytes))),
         };
         let message = format!("image from {}: {}{total} MB", self.source, megabytes(bytes));
-        let report = PullProgress { image: self.image.full().to_owned(), message };
+        let report = PullProgress {
+            image: self.image.full().to_owned(),
+            message,
+        };
         // If the queue is full, the next report follows soon.
         drop(self.reports.try_send(report));
     }

@@ -25,11 +25,14 @@ impl Images {
             None => self.login(image).await,
             given => given,
         };
-        let login = login.map(|it| unseal(image, it)).transpose().unwrap_or_else(|error| {
-            // The registry may provide the image without a login.
-            tracing::warn!(%error, %image, "cannot decrypt the login to the registry");
-            None
-        });
+        let login = login
+            .map(|it| unseal(image, it))
+            .transpose()
+            .unwrap_or_else(|error| {
+                // The registry may provide the image without a login.
+                tracing::warn!(%error, %image, "cannot decrypt the login to the registry");
+                None
+            });
         tokio::select! {
             pulled = self.docker.pull_with_login(request, login, progress) => pulled,
             detail = self.until_full() => Err(OperationFailure::RegistryUnreachable { detail }),
@@ -39,18 +42,29 @@ impl Images {
     /// `None`: the cluster has no login to the image's registry, or no manager responds.
     async fn login(&self, image: &ImageRef) -> Option<v1::SealedLogin> {
         let reference = image.full().to_owned();
-        let wanted = v1::FindImageRequest { reference, login_only: true, ..Default::default() };
+        let wanted = v1::FindImageRequest {
+            reference,
+            login_only: true,
+            ..Default::default()
+        };
         self.find(&wanted).await?.message().await.ok()??.login
     }
 
     /// Asks the registry which version of an image a tag means. Returns the answer for the manager.
     pub(crate) async fn find_digest(&self, request: v1::DigestRequest) -> frame::Of {
         let asked = async {
-            let image = request.image.parse::<ImageRef>().map_err(|error| error.to_string())?;
+            let image = request
+                .image
+                .parse::<ImageRef>()
+                .map_err(|error| error.to_string())?;
             let login = request.login.map(|it| unseal(&image, it)).transpose();
-            self.docker.registry_digest(&image, login.map_err(|error| error.to_string())?).await
+            self.docker
+                .registry_digest(&image, login.map_err(|error| error.to_string())?)
+                .await
         };
-        asked.await.map_or_else(frame::Of::Failure, frame::Of::ImageDigest)
+        asked
+            .await
+            .map_or_else(frame::Of::Failure, frame::Of::ImageDigest)
     }
 }
 

@@ -17,7 +17,9 @@ impl Images {
 }
 
 async fn remove_all(
-    Images { docker, own_images, .. }: &Images,
+    Images {
+        docker, own_images, ..
+    }: &Images,
     removal: &v1::ImageRemoval,
     result: &mut v1::RemovedImages,
 ) -> EngineResult {
@@ -58,14 +60,24 @@ async fn free_bytes(docker: &Docker) -> u64 {
 /// The tags for digests are removed with the last other tag. Some of them may not exist.
 fn names_to_remove(id: &str, image: &NodeImage, requested: &[String]) -> Vec<String> {
     let is_whole = requested.contains(&image.version);
-    let tags: Vec<String> =
-        image.tags().filter(|it| is_whole || requested.contains(it)).cloned().collect();
+    let tags: Vec<String> = image
+        .tags()
+        .filter(|it| is_whole || requested.contains(it))
+        .cloned()
+        .collect();
     let is_last = is_whole || !tags.is_empty() && tags.len() == image.tags().count();
-    let digests = image.references.iter().filter(|_| is_last).filter_map(|it| {
-        let tag = it.parse::<ImageRef>().ok()?.digest_tag()?;
-        Some(tag.full().to_owned())
-    });
-    digests.chain(tags).chain(is_whole.then(|| id.to_owned())).collect()
+    let digests = image
+        .references
+        .iter()
+        .filter(|_| is_last)
+        .filter_map(|it| {
+            let tag = it.parse::<ImageRef>().ok()?.digest_tag()?;
+            Some(tag.full().to_owned())
+        });
+    digests
+        .chain(tags)
+        .chain(is_whole.then(|| id.to_owned()))
+        .collect()
 }
 
 #[cfg(test)]
@@ -74,7 +86,10 @@ mod tests {
 
     #[test]
     fn an_image_keeps_its_other_names() {
-        let mut image = NodeImage { version: "sha256:01".to_owned(), ..NodeImage::default() };
+        let mut image = NodeImage {
+            version: "sha256:01".to_owned(),
+            ..NodeImage::default()
+        };
         image.add_name(&"a.io/app:1".parse().unwrap());
         image.add_name(&"a.io/app:2".parse().unwrap());
         let (one, two, version) = ("a.io/app:1", "a.io/app:2", "a.io/app:sha256-01");

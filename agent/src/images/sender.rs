@@ -54,13 +54,23 @@ pub(super) fn start(
     let (exports, parent) = (Arc::new(Semaphore::new(EXPORTS_MAX)), scope.clone());
     let nodes = networks.clone();
     let is_node = move |address| nodes.is_member_address(address);
-    let source = Source { docker, transfers, bandwidth, networks, exports, scope: scope.clone() };
+    let source = Source {
+        docker,
+        transfers,
+        bandwidth,
+        networks,
+        exports,
+        scope: scope.clone(),
+    };
     let server = ImageSourceServer::new(source).max_decoding_message_size(REQUEST_BYTES_MAX);
     scope.spawn_until_cancelled("image source", OnFailure::Log, async move {
         let listener = bind(address).await;
         let incoming = runtime::net::tls_incoming(&parent, listener, credentials, is_node);
         let mut limited = runtime::net::server().max_concurrent_streams(STREAMS_MAX);
-        let served = limited.add_service(server).serve_with_incoming(incoming).await;
+        let served = limited
+            .add_service(server)
+            .serve_with_incoming(incoming)
+            .await;
         if let Err(error) = served {
             tracing::warn!(%error, "this node no longer sends images to others");
         }
@@ -103,9 +113,17 @@ impl ImageSource for Source {
 
     async fn export(&self, request: Request<v1::ExportRequest>) -> Result<Response<Parts>, Status> {
         check_caller(&request, &self.networks)?;
-        let v1::ExportRequest { id, skipped_layers, offset, receiver, direct } =
-            request.into_inner();
-        let key = TransferKey { image: id, skipped_layers };
+        let v1::ExportRequest {
+            id,
+            skipped_layers,
+            offset,
+            receiver,
+            direct,
+        } = request.into_inner();
+        let key = TransferKey {
+            image: id,
+            skipped_layers,
+        };
         let joined = match self.transfers.find(&key).filter(|_| offset == 0) {
             Some(transfer) => transfer.join(receiver.clone(), direct),
             None => Joined::TooLate,
@@ -113,7 +131,9 @@ impl ImageSource for Source {
         let mut pieces = match joined {
             Joined::Pieces(pieces) => pieces,
             Joined::Referral(peer) => {
-                let part = v1::ExportPart { of: Some(export_part::Of::Referral(peer)) };
+                let part = v1::ExportPart {
+                    of: Some(export_part::Of::Referral(peer)),
+                };
                 let (parts, stream) = mpsc::channel(1);
                 drop(parts.try_send(Ok(part)));
                 return Ok(Response::new(ReceiverStream::new(stream)));
@@ -122,22 +142,25 @@ impl ImageSource for Source {
         };
         let (parts, stream) = mpsc::channel(PARTS_MAX);
         let bandwidth = self.bandwidth.clone();
-        self.scope.spawn_until_cancelled("image stream", OnFailure::Log, async move {
-            let part = |it: Bytes| v1::ExportPart { of: Some(export_part::Of::Content(it.into())) };
-            let forward = async {
-                while let Some(piece) = pieces.recv().await {
-                    bandwidth.wait(piece.as_ref().map_or(0, Bytes::len)).await;
-                    if parts.send(piece.map(part)).await.is_err() {
-                        return;
+        self.scope
+            .spawn_until_cancelled("image stream", OnFailure::Log, async move {
+                let part = |it: Bytes| v1::ExportPart {
+                    of: Some(export_part::Of::Content(it.into())),
+                };
+                let forward = async {
+                    while let Some(piece) = pieces.recv().await {
+                        bandwidth.wait(piece.as_ref().map_or(0, Bytes::len)).await;
+                        if parts.send(piece.map(part)).await.is_err() {
+                            return;
+                        }
                     }
+                };
+                // While the engine prepares the export, only this shows that a receiver has left.
+                tokio::select! {
+                    () = forward => {}
+                    () = parts.closed() => {}
                 }
-            };
-            // While the engine prepares the export, only this shows that a receiver has left.
-            tokio::select! {
-                () = forward => {}
-                () = parts.closed() => {}
-            }
-        });
+            });
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 }
@@ -188,9 +211,9 @@ fn check_caller<T>(request: &Request<T>, networks: &Networks) -> Result<(), Stat
         | Caller::Local
         | Caller::Unknown
         | Caller::Expired(_)
-        | Caller::Operator(_) => {
-            Err(Status::unauthenticated("only nodes of the cluster can copy images"))
-        }
+        | Caller::Operator(_) => Err(Status::unauthenticated(
+            "only nodes of the cluster can copy images",
+        )),
     }
 }
 
@@ -215,7 +238,10 @@ async fn export(
         space::check_free(&free, image.bytes).map_err(Status::failed_precondition)?;
     }
     let mut export = Export::new(layers, skipped_layers);
-    let mut sender = Sender { transfer, discarded: offset };
+    let mut sender = Sender {
+        transfer,
+        discarded: offset,
+    };
     let mut pieces = pin!(exported(docker, image));
     while let Some(piece) = pieces.next().await {
         export.push(piece?, &mut converted).map_err(useless)?;
@@ -230,7 +256,9 @@ async fn export(
 /// Whether this node can send the image to others. With the containerd image store, an engine can
 /// run an image without having its files. Then it exports no layers.
 pub(super) async fn has_files(docker: &Docker, image: &ImageRef) -> bool {
-    let Ok(Some(stored)) = docker.stored_image(image.full()).await else { return true };
+    let Ok(Some(stored)) = docker.stored_image(image.full()).await else {
+        return true;
+    };
     if !stored.has_containerd_store {
         return true;
     }
@@ -250,7 +278,11 @@ fn exported(docker: &Docker, image: &v1::StoredImage) -> impl Stream<Item = Piec
     let (sender, pieces) = mpsc::channel(PIECES_MAX);
     let exporting = async move { docker.export_image(&id, sender).await };
     let failure = stream::once(exporting).filter_map(|exported| {
-        std::future::ready(exported.err().map(|error| Err(Status::unavailable(error.to_string()))))
+        std::future::ready(
+            exported
+                .err()
+                .map(|error| Err(Status::unavailable(error.to_string()))),
+        )
     });
     stream::select(ReceiverStream::new(pieces).map(Ok), failure)
 }
@@ -266,7 +298,9 @@ impl Sender<'_> {
     async fn send(&mut self, pieces: Vec<Bytes>) -> bool {
         let mut has_receivers = true;
         for mut piece in pieces {
-            let known = piece.len().min(usize::try_from(self.discarded).unwrap_or(usize::MAX));
+            let known = piece
+                .len()
+                .min(usize::try_from(self.discarded).unwrap_or(usize::MAX));
             self.discarded -= known as u64;
             piece.advance(known);
             if !piece.is_empty() {

@@ -38,7 +38,10 @@ impl Images {
         let bytes = missing_bytes.saturating_mul(COPIES);
         Box::pin(self.remove_unused(bytes)).await;
         // If the free space is unknown, the engine reports a full disk.
-        self.docker.free_space().await.map_or(Ok(()), |free| check_free(&free, bytes))
+        self.docker
+            .free_space()
+            .await
+            .map_or(Ok(()), |free| check_free(&free, bytes))
     }
 
     /// Resolves when only the reserve is free, so that a pull can be cancelled.
@@ -65,20 +68,34 @@ impl Images {
     /// Removes skep's own images, the oldest first, until `bytes` more than the minimum are free.
     async fn remove_unused(&self, bytes: u64) {
         let wanted = self.free_bytes_min.saturating_add(bytes);
-        let is_low = async || self.docker.free_space().await.is_ok_and(|it| it.bytes < wanted);
+        let is_low = async || {
+            self.docker
+                .free_space()
+                .await
+                .is_ok_and(|it| it.bytes < wanted)
+        };
         if self.free_bytes_min == 0 || !is_low().await {
             return;
         }
         let mut unused = self.unused().await.unwrap_or_default().versions;
-        let kept: Vec<_> = self.kept.lock().await.iter().filter_map(Weak::upgrade).collect();
+        let kept: Vec<_> = self
+            .kept
+            .lock()
+            .await
+            .iter()
+            .filter_map(Weak::upgrade)
+            .collect();
         for image in &kept.concat() {
             if let Ok(Some((_, image))) = self.docker.find_image(image).await {
                 unused.retain(|it| *it != image.version);
             }
         }
         for version in unused.into_iter().filter(|it| self.own_images.contains(it)) {
-            let removal =
-                v1::ImageRemoval { images: vec![version], only_unused: true, ..Default::default() };
+            let removal = v1::ImageRemoval {
+                images: vec![version],
+                only_unused: true,
+                ..Default::default()
+            };
             for image in Box::pin(self.remove(&removal)).await.removed {
                 tracing::info!(%image, "removed an unused image, because the disk is almost full");
             }
@@ -109,16 +126,29 @@ mod tests {
 
     #[test]
     fn known_layers_need_no_space() {
-        let image =
-            v1::StoredImage { bytes: 60, layer_bytes: vec![30, 20, 10], ..Default::default() };
-        assert_eq!([0, 1, 2, 4].map(|it| missing_bytes(&image, it)), [60, 30, 10, 0]);
+        let image = v1::StoredImage {
+            bytes: 60,
+            layer_bytes: vec![30, 20, 10],
+            ..Default::default()
+        };
+        assert_eq!(
+            [0, 1, 2, 4].map(|it| missing_bytes(&image, it)),
+            [60, 30, 10, 0]
+        );
     }
 
     #[test]
     fn a_reserve_stays_free() {
-        let free = FreeSpace { bytes: 264 << 20, total_bytes: 0, folder: "/var/lib/docker".into() };
+        let free = FreeSpace {
+            bytes: 264 << 20,
+            total_bytes: 0,
+            folder: "/var/lib/docker".into(),
+        };
         assert_eq!(check_free(&free, 200 << 20), Ok(()));
         let refused = check_free(&free, 202 << 20).unwrap_err();
-        assert!(refused.contains("/var/lib/docker on this node: 266MiB needed"), "{refused}");
+        assert!(
+            refused.contains("/var/lib/docker on this node: 266MiB needed"),
+            "{refused}"
+        );
     }
 }

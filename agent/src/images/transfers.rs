@@ -111,7 +111,10 @@ impl Transfer {
     }
 
     pub(super) fn has_receivers(&self) -> bool {
-        lock(&self.0).receivers.iter().any(|it| !it.pieces.is_closed())
+        lock(&self.0)
+            .receivers
+            .iter()
+            .any(|it| !it.pieces.is_closed())
     }
 
     /// Returns how many receivers have accepted the piece.
@@ -121,7 +124,9 @@ impl Transfer {
             match tokio::time::timeout(SEND_LIMIT, receiver.send(piece.clone())).await {
                 Ok(Ok(())) => accepted += 1,
                 Ok(Err(_)) | Err(_) => {
-                    lock(&self.0).receivers.retain(|it| !it.pieces.same_channel(&receiver));
+                    lock(&self.0)
+                        .receivers
+                        .retain(|it| !it.pieces.same_channel(&receiver));
                 }
             }
         }
@@ -154,17 +159,26 @@ mod tests {
     use super::*;
 
     fn peer(node: u64) -> Option<ImagePeer> {
-        Some(ImagePeer { node, ..ImagePeer::default() })
+        Some(ImagePeer {
+            node,
+            ..ImagePeer::default()
+        })
     }
 
     #[tokio::test]
     async fn receivers_form_a_chain() {
         let transfer = Transfer::default();
         assert_eq!(transfer.send(&Bytes::from_static(b"a")).await, 0);
-        let Joined::Pieces(mut first) = transfer.join(peer(1), false) else { panic!() };
-        let Joined::Referral(next) = transfer.join(peer(2), false) else { panic!() };
+        let Joined::Pieces(mut first) = transfer.join(peer(1), false) else {
+            panic!()
+        };
+        let Joined::Referral(next) = transfer.join(peer(2), false) else {
+            panic!()
+        };
         assert_eq!(next.node, 1);
-        let Joined::Pieces(mut second) = transfer.join(peer(2), true) else { panic!() };
+        let Joined::Pieces(mut second) = transfer.join(peer(2), true) else {
+            panic!()
+        };
         assert_eq!(transfer.send(&Bytes::from_static(b"b")).await, 2);
         for receiver in [&mut first, &mut second] {
             assert_eq!(receiver.recv().await.unwrap().unwrap(), "a");

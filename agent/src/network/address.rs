@@ -54,7 +54,10 @@ pub(crate) fn parse(given: &str) -> Result<Option<SocketAddr>, AddressError> {
     if let Ok(ip) = bare.parse::<IpAddr>() {
         return Ok(Some(SocketAddr::new(ip, PORT)));
     }
-    given.parse().map(Some).map_err(|_| AddressError::NotAnAddress(given.to_owned()))
+    given
+        .parse()
+        .map(Some)
+        .map_err(|_| AddressError::NotAnAddress(given.to_owned()))
 }
 
 /// Adds the default port to `HOST`. Leaves `HOST:PORT` as it is.
@@ -63,8 +66,14 @@ pub(crate) fn with_port(given: &str) -> String {
     if bare_v6 {
         return format!("[{given}]:{PORT}");
     }
-    let has_port = given.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-    if has_port { given.to_owned() } else { format!("{given}:{PORT}") }
+    let has_port = given
+        .rsplit_once(':')
+        .is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    if has_port {
+        given.to_owned()
+    } else {
+        format!("{given}:{PORT}")
+    }
 }
 
 pub(crate) fn advertised(given: &str) -> Result<SocketAddr, AddressError> {
@@ -114,7 +123,10 @@ pub(crate) async fn changed_address(previous: SocketAddr, manager: &str) -> Opti
 pub(crate) fn own_manager(port: u16) -> SocketAddr {
     // A machine assigns such an address to itself if it finds no DHCP server.
     let is_link_local = |it: &IpAddr| matches!(it, IpAddr::V4(it) if it.is_link_local());
-    let own = host::addresses().unwrap_or_default().into_iter().find(|it| !is_link_local(it));
+    let own = host::addresses()
+        .unwrap_or_default()
+        .into_iter()
+        .find(|it| !is_link_local(it));
     SocketAddr::new(own.unwrap_or([127, 0, 0, 1].into()), port)
 }
 
@@ -176,7 +188,10 @@ mod tests {
 
         for result in [of_init, of_join, towards_manager] {
             let error = result.unwrap_err().to_string();
-            assert!(error.contains("the tunnels between nodes need IPv4"), "{error}");
+            assert!(
+                error.contains("the tunnels between nodes need IPv4"),
+                "{error}"
+            );
         }
     }
 

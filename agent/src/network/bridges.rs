@@ -102,7 +102,10 @@ impl Bridges {
         if !self.is_listed || !self.removing.is_empty() {
             return;
         }
-        let awaited = self.waiting.iter().flat_map(|it| it.addresses.keys().copied());
+        let awaited = self
+            .waiting
+            .iter()
+            .flat_map(|it| it.addresses.keys().copied());
         let desired: BTreeSet<NetworkId> = awaited.chain(view.attachable_networks()).collect();
         for network in desired {
             let is_settled = self.existing.contains_key(&network)
@@ -115,7 +118,10 @@ impl Bridges {
             let (docker, owner) = (self.docker.clone(), self.owner);
             let segment = Arc::clone(segment);
             self.running.push(async move {
-                Done::Created(network, docker.create_network(owner, network, &segment).await)
+                Done::Created(
+                    network,
+                    docker.create_network(owner, network, &segment).await,
+                )
             });
         }
     }
@@ -174,7 +180,12 @@ impl Bridges {
             let is_used = needed.contains(&it.network) || awaited(&it.network);
             (!is_used || it.is_outdated) && !self.busy.contains(&it.network)
         };
-        let unneeded: Vec<_> = self.existing.values().filter(is_unneeded).cloned().collect();
+        let unneeded: Vec<_> = self
+            .existing
+            .values()
+            .filter(is_unneeded)
+            .cloned()
+            .collect();
         for ExistingNetwork { network, name, .. } in unneeded {
             self.busy.insert(network);
             self.removing.insert(network);
@@ -208,7 +219,11 @@ impl Bridges {
             if waiting.reply.is_closed() {
                 continue;
             }
-            let failure = waiting.addresses.keys().find_map(|it| self.failed.get(it)).cloned();
+            let failure = waiting
+                .addresses
+                .keys()
+                .find_map(|it| self.failed.get(it))
+                .cloned();
             let attachments = || self.attachments(view, &waiting.addresses).map(Ok);
             match failure.map(Err).or_else(attachments) {
                 // The receiver may have timed out.
@@ -228,15 +243,26 @@ impl Bridges {
             return None;
         }
         let attachment = |(id, address): (&NetworkId, &IpAddr)| {
-            Some(NetworkAttachment { name: self.existing.get(id)?.name.clone(), address: *address })
+            Some(NetworkAttachment {
+                name: self.existing.get(id)?.name.clone(),
+                address: *address,
+            })
         };
         let segments = &view.map.segments;
         // The engine sets the default route through the first network that is not internal.
         let mut networks: Vec<_> = addresses.iter().collect();
         networks.sort_by_key(|(id, _)| segments.get(id).is_none_or(|it| it.internal));
-        let gateway = networks.first().and_then(|(id, _)| Some(segments.get(id)?.gateway));
-        let networks = networks.into_iter().map(attachment).collect::<Option<_>>()?;
-        Some(NetworkAttachments { networks, name_server: gateway })
+        let gateway = networks
+            .first()
+            .and_then(|(id, _)| Some(segments.get(id)?.gateway));
+        let networks = networks
+            .into_iter()
+            .map(attachment)
+            .collect::<Option<_>>()?;
+        Some(NetworkAttachments {
+            networks,
+            name_server: gateway,
+        })
     }
 
     /// Removes all networks of the cluster, as far as the engine allows it.

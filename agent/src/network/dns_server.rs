@@ -13,7 +13,11 @@ pub(super) struct DnsServer {
 
 impl DnsServer {
     pub(super) fn new(scope: Scope, view: &LocalView) -> DnsServer {
-        DnsServer { scope, view: watch::Sender::new(Arc::new(view.clone())), is_running: false }
+        DnsServer {
+            scope,
+            view: watch::Sender::new(Arc::new(view.clone())),
+            is_running: false,
+        }
     }
 
     /// Starts the server unless it is running. Returns false if another program uses its port.

@@ -63,15 +63,28 @@ pub(crate) struct Networks {
 impl Networks {
     /// Whether the certificate belongs to a node of the cluster, and was not replaced.
     pub(crate) fn is_member(&self, member: &runtime::tls::Member) -> bool {
-        self.map.borrow().peers.get(&member.node).is_some_and(|it| member.serial >= it.serial_min)
+        self.map
+            .borrow()
+            .peers
+            .get(&member.node)
+            .is_some_and(|it| member.serial >= it.serial_min)
     }
 
     pub(crate) fn is_member_address(&self, address: IpAddr) -> bool {
-        self.map.borrow().peers.values().any(|it| it.address == address)
+        self.map
+            .borrow()
+            .peers
+            .values()
+            .any(|it| it.address == address)
     }
 
     pub(crate) fn listening_ports(&self, service: ServiceId) -> Option<ListeningPorts> {
-        self.map.borrow().services.get(&service)?.listening_ports.clone()
+        self.map
+            .borrow()
+            .services
+            .get(&service)?
+            .listening_ports
+            .clone()
     }
 
     /// The controller handles the requests. Without one, drop the receiver.
@@ -107,7 +120,11 @@ impl Networks {
             edit(ended);
             if !ended.is_empty() {
                 let map = self.map.borrow();
-                let mapped = map.services.values().flat_map(|it| &it.tasks).map(|it| it.id);
+                let mapped = map
+                    .services
+                    .values()
+                    .flat_map(|it| &it.tasks)
+                    .map(|it| it.id);
                 let mapped: BTreeSet<TaskId> = mapped.collect();
                 ended.retain(|it| mapped.contains(it));
             }
@@ -126,7 +143,10 @@ impl Networks {
         }
         let mut withdrawn = self.withdrawn.subscribe();
         let is_withdrawn = withdrawn.wait_for(|withdrawn| withdrawn.contains(&task));
-        if tokio::time::timeout(LOAD_BALANCING_LIMIT, is_withdrawn).await.is_err() {
+        if tokio::time::timeout(LOAD_BALANCING_LIMIT, is_withdrawn)
+            .await
+            .is_err()
+        {
             tracing::debug!(%task, "stopping a task that may still get new connections");
         }
     }
@@ -139,7 +159,10 @@ impl Networks {
             return Ok(NetworkAttachments::default());
         }
         let (reply, answer) = oneshot::channel();
-        let request = Request::Attachments { addresses: addresses.clone(), reply };
+        let request = Request::Attachments {
+            addresses: addresses.clone(),
+            reply,
+        };
         let ask = async {
             self.requests.send(request).await.ok()?;
             answer.await.ok()
@@ -150,7 +173,9 @@ impl Networks {
             Ok(None) => Err(refused("this node is leaving the cluster".to_owned())),
             Err(_) => {
                 let seconds = ATTACHMENTS_LIMIT.as_secs();
-                Err(refused(format!("its networks are not ready after {seconds} s")))
+                Err(refused(format!(
+                    "its networks are not ready after {seconds} s"
+                )))
             }
         }
     }
@@ -159,7 +184,10 @@ impl Networks {
     pub(crate) async fn diagnose(&self) -> Option<NetworkDiagnostics> {
         let (reply, answer) = oneshot::channel();
         self.requests.try_send(Request::Diagnose { reply }).ok()?;
-        tokio::time::timeout(DIAGNOSE_LIMIT, answer).await.ok()?.ok()
+        tokio::time::timeout(DIAGNOSE_LIMIT, answer)
+            .await
+            .ok()?
+            .ok()
     }
 
     pub(crate) fn tasks_started(&self, tasks: Vec<(TaskId, ContainerId)>) {

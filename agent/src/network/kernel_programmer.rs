@@ -78,8 +78,13 @@ impl KernelProgrammer {
     }
 
     pub(super) async fn describe(&mut self) -> Vec<String> {
-        let Some(kernel) = &mut self.kernel else { return Vec::new() };
-        kernel.describe().await.unwrap_or_else(|error| vec![error.to_string()])
+        let Some(kernel) = &mut self.kernel else {
+            return Vec::new();
+        };
+        kernel
+            .describe()
+            .await
+            .unwrap_or_else(|error| vec![error.to_string()])
     }
 
     /// Also useful if this agent has not used the kernel: a previous one may have left something.

@@ -12,7 +12,9 @@ pub(super) struct NetworkMapCache {
 
 impl NetworkMapCache {
     pub(super) fn at(run_dir: &Path) -> NetworkMapCache {
-        NetworkMapCache { path: run_dir.join("network.json") }
+        NetworkMapCache {
+            path: run_dir.join("network.json"),
+        }
     }
 
     /// Returns an empty map if none is cached, or if another version has written it.

@@ -52,7 +52,11 @@ pub(crate) fn start(
     let observations = watch::Sender::new(Arc::new(PeerObservations::default()));
     let applied_version = watch::Sender::new(0);
     let (ended_tasks, from_agent) = mpsc::channel(ENDED_TASKS_MAX);
-    let peers = Peers { observations: observations.subscribe(), applied_version, ended_tasks };
+    let peers = Peers {
+        observations: observations.subscribe(),
+        applied_version,
+        ended_tasks,
+    };
     let mut monitor = PeerMonitor {
         own,
         machine: StateMachine::new(own, runtime::clock::seed()),
@@ -90,7 +94,10 @@ impl Peers {
     /// Resolves when this node and all responsive ones have removed these tasks from load
     /// balancing, and after one second at the latest.
     pub(crate) async fn remove_from_load_balancing(&self, tasks: Vec<TaskId>) {
-        let ended = |withdrawn| EndedTasks { tasks, _withdrawn: withdrawn };
+        let ended = |withdrawn| EndedTasks {
+            tasks,
+            _withdrawn: withdrawn,
+        };
         let withdraw = send_and_wait(&self.ended_tasks, ended);
         drop(tokio::time::timeout(WITHDRAW_LIMIT, withdraw).await);
     }
@@ -147,18 +154,24 @@ impl PeerMonitor {
     }
 
     fn probe_ended(&mut self, answered: Option<NodeId>) {
-        answered.into_iter().for_each(|it| self.machine.probe_answered(it));
+        answered
+            .into_iter()
+            .for_each(|it| self.machine.probe_answered(it));
     }
 
     fn read(&mut self) {
         while let Some(Some(answered)) = self.probes.next().now_or_never() {
             self.probe_ended(answered);
         }
-        let (Some(key), machine) = (&self.key, &mut self.machine) else { return };
+        let (Some(key), machine) = (&self.key, &mut self.machine) else {
+            return;
+        };
         let peers = &self.map.borrow().peers;
         self.socket.read(|bytes, sender| {
             if let Some(datagram) = key.verify(bytes)
-                && peers.get(&datagram.from).is_some_and(|it| it.address == sender)
+                && peers
+                    .get(&datagram.from)
+                    .is_some_and(|it| it.address == sender)
             {
                 machine.receive(&datagram, host::boot_time());
             }
@@ -172,7 +185,8 @@ impl PeerMonitor {
             let Some(address) = self.map.borrow().peers.get(&node).map(|it| it.address) else {
                 continue;
             };
-            self.probes.push(probe(address).map(move |it| it.then_some(node)).boxed());
+            self.probes
+                .push(probe(address).map(move |it| it.then_some(node)).boxed());
         }
         let (datagrams, wake_at) = self.machine.poll(now);
         self.send(&datagrams);
@@ -185,9 +199,14 @@ impl PeerMonitor {
             is_new
         });
         let machine = &self.machine;
-        self.waiting.retain(|it| !it.tasks.iter().all(|task| machine.is_withdrawn(*task)));
+        self.waiting
+            .retain(|it| !it.tasks.iter().all(|task| machine.is_withdrawn(*task)));
         let wake_at = Instant::now() + now.until(wake_at?);
-        Some(if machine.is_probing() { wake_at } else { next_timer_tick(wake_at) })
+        Some(if machine.is_probing() {
+            wake_at
+        } else {
+            next_timer_tick(wake_at)
+        })
     }
 
     fn send(&self, datagrams: &[Datagram]) {

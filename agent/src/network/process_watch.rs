@@ -17,14 +17,20 @@ pub(super) struct ProcessWatches {
 
 impl ProcessWatches {
     pub(super) fn new(docker: Docker) -> ProcessWatches {
-        ProcessWatches { docker, running: Running::default(), watched: BTreeSet::new() }
+        ProcessWatches {
+            docker,
+            running: Running::default(),
+            watched: BTreeSet::new(),
+        }
     }
 
     /// Watches the processes of tasks that have addresses on networks.
     pub(super) fn watch(&mut self, map: &NetworkMap, started: Vec<(TaskId, ContainerId)>) {
         let tasks = map.services.values().flat_map(|it| &it.tasks);
-        let mapped: BTreeSet<TaskId> =
-            tasks.filter(|it| !it.addresses.is_empty()).map(|it| it.id).collect();
+        let mapped: BTreeSet<TaskId> = tasks
+            .filter(|it| !it.addresses.is_empty())
+            .map(|it| it.id)
+            .collect();
         for (task, container) in started {
             if mapped.contains(&task) && self.watched.insert(task) {
                 let exit = wait_for_exit(self.docker.clone(), container);
@@ -65,7 +71,9 @@ async fn wait_for_pid(pid: i32, container: &ContainerId) -> io::Result<()> {
     // The engine may be in another PID namespace, or the PID may have been reused.
     let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup"))?;
     if !groups.contains(&container.0) {
-        return Err(io::Error::other("the process does not belong to the container"));
+        return Err(io::Error::other(
+            "the process does not belong to the container",
+        ));
     }
     #[expect(deprecated, reason = "its replacement is an unsafe function")]
     let handle = AsyncFd::new(handle)?;

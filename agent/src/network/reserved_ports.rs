@@ -117,7 +117,10 @@ mod tests {
             name_servers: Vec::new(),
             tasks: Vec::new(),
         };
-        NetworkMap { services: [(ServiceId(1), Arc::new(service))].into(), ..NetworkMap::default() }
+        NetworkMap {
+            services: [(ServiceId(1), Arc::new(service))].into(),
+            ..NetworkMap::default()
+        }
     }
 
     #[test]
@@ -128,14 +131,26 @@ mod tests {
             let other = TcpListener::bind((other, 0)).unwrap();
             let port = other.local_addr().unwrap().port();
             ports.update(&map(&[port]), own);
-            assert_eq!((ports.foreign.len(), ports.loopback.len()), (foreign, loopback));
+            assert_eq!(
+                (ports.foreign.len(), ports.loopback.len()),
+                (foreign, loopback)
+            );
             drop(other);
             ports.update(&map(&[port]), own);
             assert_eq!((ports.foreign.len(), ports.loopback.len()), (0, 0));
-            assert!(TcpListener::bind((inner, port)).is_err(), "other programs cannot bind it");
-            assert!(TcpStream::connect((own, port)).is_err(), "connections are refused");
+            assert!(
+                TcpListener::bind((inner, port)).is_err(),
+                "other programs cannot bind it"
+            );
+            assert!(
+                TcpStream::connect((own, port)).is_err(),
+                "connections are refused"
+            );
             ports.update(&map(&[]), own);
-            assert!(TcpListener::bind((own, port)).is_ok(), "the port is released");
+            assert!(
+                TcpListener::bind((own, port)).is_ok(),
+                "the port is released"
+            );
         }
     }
 }

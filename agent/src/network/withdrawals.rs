@@ -79,7 +79,9 @@ impl Withdrawals {
 
 fn addresses(view: &LocalView, tasks: &[TaskId]) -> Vec<Ipv4Addr> {
     let mapped = view.map.services.values().flat_map(|it| &it.tasks);
-    let addresses = mapped.filter(|it| tasks.contains(&it.id)).flat_map(|it| it.addresses.values());
+    let addresses = mapped
+        .filter(|it| tasks.contains(&it.id))
+        .flat_map(|it| it.addresses.values());
     addresses.copied().filter_map(ipv4).collect()
 }
 
@@ -101,7 +103,13 @@ mod tests {
     fn view() -> LocalView {
         let task = |id, serves| {
             let (slot, node, addresses) = (Slot::Replica(1), NodeId(1), BTreeMap::new());
-            MappedTask { id, slot, node, serves, addresses }
+            MappedTask {
+                id,
+                slot,
+                node,
+                serves,
+                addresses,
+            }
         };
         let service = MappedService {
             name: "web".parse().unwrap(),
@@ -113,8 +121,15 @@ mod tests {
             tasks: vec![task(BALANCED, true), task(OTHER, false)],
         };
         let services = [(common::ServiceId(1), Arc::new(service))].into();
-        let map = NetworkMap { services, ..NetworkMap::default() };
-        LocalView { own: NodeId(1), map, ..LocalView::default() }
+        let map = NetworkMap {
+            services,
+            ..NetworkMap::default()
+        };
+        LocalView {
+            own: NodeId(1),
+            map,
+            ..LocalView::default()
+        }
     }
 
     #[tokio::test]
@@ -127,7 +142,11 @@ mod tests {
         let ended = BTreeSet::from([BALANCED, OTHER]);
         for _ in 0..2 {
             withdrawals.withdraw_ended(&ended, &view);
-            assert_eq!(*withdrawn.borrow(), [OTHER].into(), "the others still route to the task");
+            assert_eq!(
+                *withdrawn.borrow(),
+                [OTHER].into(),
+                "the others still route to the task"
+            );
         }
         withdrawals.next().await;
         assert_eq!(*withdrawn.borrow(), ended);

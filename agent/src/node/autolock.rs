@@ -13,7 +13,11 @@ where
     C: ContainerEngine,
 {
     pub(super) fn check_unlocked(&self) -> Result<(), NodeError> {
-        if self.options.keys.is_locked() { Err(NodeError::Locked) } else { Ok(()) }
+        if self.options.keys.is_locked() {
+            Err(NodeError::Locked)
+        } else {
+            Ok(())
+        }
     }
 
     pub(super) async fn unlock(

@@ -50,13 +50,14 @@ where
 
     fn check_login(&self, request: v1::CheckLoginRequest, reply: Reply<v1::Empty>) {
         let docker = (self.engine)().docker().cloned();
-        self.scope.spawn_until_cancelled("login check", OnFailure::Log, async move {
-            let checked = match docker {
-                Some(docker) => docker.check_login(request).await,
-                None => Ok(()),
-            };
-            drop(reply.send(checked.map(|()| v1::Empty {}).map_err(NodeError::Refused)));
-        });
+        self.scope
+            .spawn_until_cancelled("login check", OnFailure::Log, async move {
+                let checked = match docker {
+                    Some(docker) => docker.check_login(request).await,
+                    None => Ok(()),
+                };
+                drop(reply.send(checked.map(|()| v1::Empty {}).map_err(NodeError::Refused)));
+            });
     }
 
     async fn init(&mut self, request: v1::InitRequest) -> Result<v1::InitResponse, NodeError> {
@@ -75,17 +76,27 @@ where
         started: Result<InitResult, String>,
     ) -> Result<v1::InitResponse, NodeError> {
         let save = |it: InitResult| {
-            self.save_membership(&it.credentials.current(), &it.record).map(|()| it)
+            self.save_membership(&it.credentials.current(), &it.record)
+                .map(|()| it)
         };
         let saved = started.map_err(NodeError::Failed).and_then(save);
         if saved.is_err() {
             self.managers.stop(RaftLog::Keep).await;
         }
-        let InitResult { credentials, record, worker_token } = saved?;
+        let InitResult {
+            credentials,
+            record,
+            worker_token,
+        } = saved?;
         let (node, name) = (credentials.current().node.0, record.name.clone());
         let address = record.address.to_string();
         self.start_agent(record, credentials);
-        Ok(v1::InitResponse { node, name, worker_token, address })
+        Ok(v1::InitResponse {
+            node,
+            name,
+            worker_token,
+            address,
+        })
     }
 
     pub(super) async fn join(
@@ -113,7 +124,10 @@ where
             ..v1::JoinRequest::default()
         };
         if self.managers.kind() == NodeKind::Full {
-            self.managers.check(listen).await.map_err(NodeError::Refused)?;
+            self.managers
+                .check(listen)
+                .await
+                .map_err(NodeError::Refused)?;
         }
         self.identities.check_writable()?;
         let joined = join::join(&token, manager, details).await?;
@@ -127,14 +141,21 @@ where
         self.managers.stop(RaftLog::Replace).await;
         self.forget_network_keys();
         // The keys of a manager must not reach the disk unencrypted.
-        let locked = joined.unlock_key.as_ref().map_or(Ok(()), |it| self.set_unlock_key(Some(it)));
+        let locked = joined
+            .unlock_key
+            .as_ref()
+            .map_or(Ok(()), |it| self.set_unlock_key(Some(it)));
         let locked =
             locked.map_err(|it| NodeError::Failed(format!("cannot turn autolock on: {it}")));
         locked
             .and_then(|()| self.save_membership(&joined.identity, &record))
             .map_err(|error| joined_but_failed(&joined.name, &error))?;
         self.resume().await?;
-        Ok(v1::LocalJoinResponse { node, name: joined.name, role: v1::Role::from(role).into() })
+        Ok(v1::LocalJoinResponse {
+            node,
+            name: joined.name,
+            role: v1::Role::from(role).into(),
+        })
     }
 
     /// Saves both, or neither.
@@ -153,7 +174,9 @@ where
             return self.erase_membership().await.map(|()| v1::Empty {});
         }
         self.check_unlocked()?;
-        let Some(member) = &self.member else { return Err(NodeError::NotAMember) };
+        let Some(member) = &self.member else {
+            return Err(NodeError::NotAMember);
+        };
         let stopped = member.start_manager_at.map(|_| STOPPED_MANAGER.to_owned());
         if let (Some(why), false) = (self.managers.is_needed().or(stopped), request.force) {
             return Err(NodeError::Refused(why));
@@ -162,14 +185,19 @@ where
             tracing::warn!(%reason, "cannot remove this manager from the Raft group; leaving anyway");
             self.managers.hand_over().await;
         }
-        member.agent.disconnect(DisconnectReason::Leave, DISCONNECT_LIMIT).await;
+        member
+            .agent
+            .disconnect(DisconnectReason::Leave, DISCONNECT_LIMIT)
+            .await;
         self.wipe().await?;
         Ok(v1::Empty {})
     }
 
     /// Stops all tasks, and erases the identity, the Raft log and the known managers.
     pub(super) async fn wipe(&mut self) -> Result<(), NodeError> {
-        let Some(member) = self.member.take() else { return Ok(()) };
+        let Some(member) = self.member.take() else {
+            return Ok(());
+        };
         member.agent.stop_all(LEAVE_LIMIT).await;
         stop(&member.scope).await;
         self.forget_network_keys();
@@ -186,7 +214,11 @@ where
         let program_version = env!("CARGO_PKG_VERSION").to_owned();
         let Some(member) = &self.member else {
             let locked = self.options.keys.is_locked();
-            return v1::StatusResponse { program_version, locked, ..v1::StatusResponse::default() };
+            return v1::StatusResponse {
+                program_version,
+                locked,
+                ..v1::StatusResponse::default()
+            };
         };
         let identity = member.credentials.current();
         v1::StatusResponse {
@@ -224,7 +256,12 @@ pub(super) fn init_parameters(request: &v1::InitRequest) -> Result<InitParameter
     let advertise = address::advertised(&request.advertise_addr)?;
     let listen = listen_address(&request.listen_addr, advertise)?;
     let availability = proto::convert::availability(request.availability());
-    Ok(InitParameters { advertise, listen, name: node_name(&request.name)?, availability })
+    Ok(InitParameters {
+        advertise,
+        listen,
+        name: node_name(&request.name)?,
+        availability,
+    })
 }
 
 pub(super) fn listen_address(given: &str, advertise: SocketAddr) -> Result<SocketAddr, NodeError> {

@@ -73,5 +73,10 @@ where
 
 /// Serves the socket of a worker, without the API for users: only managers have that.
 pub fn worker_socket(scope: &Scope, socket: &Path, routes: Routes) -> anyhow::Result<()> {
-    Ok(local::serve(scope, socket, routes, tower::layer::util::Identity::new())?)
+    Ok(local::serve(
+        scope,
+        socket,
+        routes,
+        tower::layer::util::Identity::new(),
+    )?)
 }

@@ -51,7 +51,11 @@ pub async fn join(
     let channel = runtime::net::connect(&manager, expect, None, CONNECT_LIMIT).await?;
     let certificate = runtime::identity::request_certificate()?;
     let (secret, csr_der) = (token.secret.to_vec(), certificate.csr_der);
-    let request = v1::JoinRequest { secret, csr_der, ..request };
+    let request = v1::JoinRequest {
+        secret,
+        csr_der,
+        ..request
+    };
     let answer = call(CaClient::new(channel).join(request)).await?;
     let identity = Identity {
         node: NodeId(answer.node),
@@ -81,7 +85,12 @@ async fn with_any_manager<T, F: Future<Output = Result<T, JoinError>>>(
 ) -> Result<T, JoinError> {
     let discovered = discovery::search(credentials.current().cluster, known).await;
     let mut managers = known.to_vec();
-    managers.extend(discovered.iter().map(ToString::to_string).filter(|it| !known.contains(it)));
+    managers.extend(
+        discovered
+            .iter()
+            .map(ToString::to_string)
+            .filter(|it| !known.contains(it)),
+    );
     let (mut refusal, mut unreachable) = (None, "no address is known".to_owned());
     for manager in managers {
         match runtime::net::connect(&manager, Expect::Manager, Some(credentials), CONNECT_LIMIT)
@@ -102,7 +111,9 @@ pub async fn leave_raft(credentials: &Credentials, managers: &[String]) -> Resul
     let request = |channel| async {
         call(RaftClient::new(channel).remove_member(v1::RemoveMemberRequest {})).await
     };
-    with_any_manager(credentials, managers, request).await.map(drop)
+    with_any_manager(credentials, managers, request)
+        .await
+        .map(drop)
 }
 
 /// A certificate below `first_serial` comes from a replaced leader, and is not accepted.
@@ -122,7 +133,9 @@ pub async fn renew(
 
 async fn renew_at(channel: Channel, credentials: &Credentials) -> Result<Identity, JoinError> {
     let certificate = runtime::identity::request_certificate()?;
-    let request = v1::RenewRequest { csr_der: certificate.csr_der };
+    let request = v1::RenewRequest {
+        csr_der: certificate.csr_der,
+    };
     let answer = call(CaClient::new(channel).renew(request)).await?;
     let current = credentials.current();
     // Older managers send no authority.

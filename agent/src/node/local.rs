@@ -21,9 +21,14 @@ impl LocalService {
     async fn send<T>(&self, command: impl FnOnce(Reply<T>) -> Command) -> Answer<T> {
         let stopping = |_| Status::unavailable("the daemon is stopping");
         let (reply, answer) = oneshot::channel();
-        self.node.send(command(reply)).await.map_err(|_| stopping(()))?;
+        self.node
+            .send(command(reply))
+            .await
+            .map_err(|_| stopping(()))?;
         let answer = answer.await.map_err(|_| stopping(()))?;
-        answer.map(Response::new).map_err(|error| Status::new(code(&error), error.to_string()))
+        answer
+            .map(Response::new)
+            .map_err(|error| Status::new(code(&error), error.to_string()))
     }
 }
 
@@ -53,30 +58,36 @@ fn code(error: &NodeError) -> Code {
 #[tonic::async_trait]
 impl Local for LocalService {
     async fn init(&self, request: Request<v1::InitRequest>) -> Answer<v1::InitResponse> {
-        self.send(|reply| Command::Init(request.into_inner(), reply)).await
+        self.send(|reply| Command::Init(request.into_inner(), reply))
+            .await
     }
 
     async fn join(&self, request: Request<v1::LocalJoinRequest>) -> Answer<v1::LocalJoinResponse> {
-        self.send(|reply| Command::Join(request.into_inner(), reply)).await
+        self.send(|reply| Command::Join(request.into_inner(), reply))
+            .await
     }
 
     async fn recover(&self, request: Request<v1::RecoverRequest>) -> Answer<v1::RecoverResponse> {
-        self.send(|reply| Command::Recover(request.into_inner(), reply)).await
+        self.send(|reply| Command::Recover(request.into_inner(), reply))
+            .await
     }
 
     async fn rejoin(
         &self,
         request: Request<v1::LocalJoinRequest>,
     ) -> Answer<v1::LocalJoinResponse> {
-        self.send(|reply| Command::Rejoin(request.into_inner(), reply)).await
+        self.send(|reply| Command::Rejoin(request.into_inner(), reply))
+            .await
     }
 
     async fn leave(&self, request: Request<v1::LeaveRequest>) -> Answer<v1::Empty> {
-        self.send(|reply| Command::Leave(request.into_inner(), reply)).await
+        self.send(|reply| Command::Leave(request.into_inner(), reply))
+            .await
     }
 
     async fn unlock(&self, request: Request<v1::UnlockRequest>) -> Answer<v1::Empty> {
-        self.send(|reply| Command::Unlock(request.into_inner(), reply)).await
+        self.send(|reply| Command::Unlock(request.into_inner(), reply))
+            .await
     }
 
     async fn status(&self, _request: Request<v1::Empty>) -> Answer<v1::StatusResponse> {
@@ -84,7 +95,8 @@ impl Local for LocalService {
     }
 
     async fn check_login(&self, request: Request<v1::CheckLoginRequest>) -> Answer<v1::Empty> {
-        self.send(|reply| Command::CheckLogin(request.into_inner(), reply)).await
+        self.send(|reply| Command::CheckLogin(request.into_inner(), reply))
+            .await
     }
 }
 
@@ -125,7 +137,9 @@ const GROUP: &str = "skep";
 
 fn share_with_group(socket: &Path) -> std::io::Result<()> {
     use std::os::unix::fs::{PermissionsExt as _, chown};
-    let Some(group) = nix::unistd::Group::from_name(GROUP)? else { return Ok(()) };
+    let Some(group) = nix::unistd::Group::from_name(GROUP)? else {
+        return Ok(());
+    };
     chown(socket, None, Some(group.gid.as_raw()))?;
     std::fs::set_permissions(socket, std::fs::Permissions::from_mode(0o660))
 }

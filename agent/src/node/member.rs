@@ -18,11 +18,20 @@ pub struct MemberRecord {
 #[derive(Debug, thiserror::Error)]
 pub enum MemberError {
     #[error("cannot read {path}: {source}")]
-    Unreadable { path: PathBuf, source: std::io::Error },
+    Unreadable {
+        path: PathBuf,
+        source: std::io::Error,
+    },
     #[error("cannot write {path}: {source}; is the disk full?")]
-    Unwritable { path: PathBuf, source: std::io::Error },
+    Unwritable {
+        path: PathBuf,
+        source: std::io::Error,
+    },
     #[error("{path} is damaged ({source}): delete it, start skep and run `skep rejoin`")]
-    Damaged { path: PathBuf, source: serde_json::Error },
+    Damaged {
+        path: PathBuf,
+        source: serde_json::Error,
+    },
 }
 
 #[derive(Debug)]
@@ -37,22 +46,36 @@ impl MemberFile {
 
     pub fn load(&self) -> Result<Option<MemberRecord>, MemberError> {
         let path = || self.path.clone();
-        let bytes = files::if_exists(std::fs::read(&self.path))
-            .map_err(|source| MemberError::Unreadable { path: path(), source })?;
+        let bytes = files::if_exists(std::fs::read(&self.path)).map_err(|source| {
+            MemberError::Unreadable {
+                path: path(),
+                source,
+            }
+        })?;
         let record = bytes.map(|it| serde_json::from_slice(&it)).transpose();
-        record.map_err(|source| MemberError::Damaged { path: path(), source })
+        record.map_err(|source| MemberError::Damaged {
+            path: path(),
+            source,
+        })
     }
 
     pub fn save(&self, record: &MemberRecord) -> Result<(), MemberError> {
         let path = || self.path.clone();
-        let bytes = serde_json::to_vec_pretty(record)
-            .map_err(|source| MemberError::Damaged { path: path(), source })?;
-        files::write_atomic(&self.path, &bytes)
-            .map_err(|source| MemberError::Unwritable { path: path(), source })
+        let bytes = serde_json::to_vec_pretty(record).map_err(|source| MemberError::Damaged {
+            path: path(),
+            source,
+        })?;
+        files::write_atomic(&self.path, &bytes).map_err(|source| MemberError::Unwritable {
+            path: path(),
+            source,
+        })
     }
 
     pub fn erase(&self) -> Result<(), MemberError> {
         let erased = files::erase(&self.path);
-        erased.map_err(|source| MemberError::Unwritable { path: self.path.clone(), source })
+        erased.map_err(|source| MemberError::Unwritable {
+            path: self.path.clone(),
+            source,
+        })
     }
 }

@@ -34,8 +34,11 @@ where
             before_entry: request.before_entry.map(Version),
             node: self.member.as_ref().map(|it| it.credentials.current().node),
         };
-        let mut summary =
-            self.managers.plan_recovery(&recovery).await.map_err(NodeError::Refused)?;
+        let mut summary = self
+            .managers
+            .plan_recovery(&recovery)
+            .await
+            .map_err(NodeError::Refused)?;
         if recovery.backup.is_some() && recovery.node.is_some() {
             summary.push(
                 "This machine is in a cluster now: all that is not in the backup is lost."
@@ -43,7 +46,9 @@ where
             );
         }
         if let Some(entry) = recovery.before_entry {
-            summary.push(format!("The changes in log entry {entry} and all later ones are lost."));
+            summary.push(format!(
+                "The changes in log entry {entry} and all later ones are lost."
+            ));
         }
         if !request.dry_run {
             self.identities.check_writable()?;
@@ -93,7 +98,10 @@ where
         &mut self,
         request: v1::LocalJoinRequest,
     ) -> Result<v1::LocalJoinResponse, NodeError> {
-        let member = self.member.as_ref().ok_or_else(|| NodeError::Refused(TOKEN_NEEDED.into()))?;
+        let member = self
+            .member
+            .as_ref()
+            .ok_or_else(|| NodeError::Refused(TOKEN_NEEDED.into()))?;
         let (mut record, credentials) = (member.record.clone(), member.credentials.clone());
         if !request.advertise_addr.is_empty() {
             record.address = address::advertised(&request.advertise_addr)?;
@@ -122,6 +130,10 @@ where
         self.resume().await?;
         let identity = credentials.current();
         let role = v1::Role::from(identity.role).into();
-        Ok(v1::LocalJoinResponse { node: identity.node.0, name: record.name, role })
+        Ok(v1::LocalJoinResponse {
+            node: identity.node.0,
+            name: record.name,
+            role,
+        })
     }
 }

@@ -8,14 +8,16 @@ use tokio::signal::unix::{SignalKind, signal};
 const SHUTDOWN_FILE: &str = "machine-stops";
 
 pub async fn wait(run_dir: std::path::PathBuf) -> ShutdownReason {
-    let (mut term, mut interrupt) =
-        match (signal(SignalKind::terminate()), signal(SignalKind::interrupt())) {
-            (Ok(term), Ok(interrupt)) => (term, interrupt),
-            (Err(error), _) | (_, Err(error)) => {
-                tracing::error!(%error, "cannot receive signals");
-                return std::future::pending().await;
-            }
-        };
+    let (mut term, mut interrupt) = match (
+        signal(SignalKind::terminate()),
+        signal(SignalKind::interrupt()),
+    ) {
+        (Ok(term), Ok(interrupt)) => (term, interrupt),
+        (Err(error), _) | (_, Err(error)) => {
+            tracing::error!(%error, "cannot receive signals");
+            return std::future::pending().await;
+        }
+    };
     tokio::select! {
         _ = term.recv() => {}
         _ = interrupt.recv() => {}
@@ -35,6 +37,9 @@ async fn is_machine_shutting_down(run_dir: &Path) -> bool {
         return false;
     }
     // It prints `stopping` as soon as a shutdown or reboot has begun.
-    let state = tokio::process::Command::new("systemctl").arg("is-system-running").output().await;
+    let state = tokio::process::Command::new("systemctl")
+        .arg("is-system-running")
+        .output()
+        .await;
     state.is_ok_and(|it| it.stdout.starts_with(b"stopping"))
 }

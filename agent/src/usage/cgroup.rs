@@ -22,8 +22,16 @@ pub(super) struct Cgroup {
 
 impl Cgroup {
     pub(super) fn new(root: &str, pid: i32, groups: String) -> Cgroup {
-        let cgroup = Cgroup { root: root.to_owned(), pid, groups, cpu: None };
-        Cgroup { cpu: cgroup.open("cpuacct", ["cpuacct.usage", "cpu.stat"]), ..cgroup }
+        let cgroup = Cgroup {
+            root: root.to_owned(),
+            pid,
+            groups,
+            cpu: None,
+        };
+        Cgroup {
+            cpu: cgroup.open("cpuacct", ["cpuacct.usage", "cpu.stat"]),
+            ..cgroup
+        }
     }
 
     pub(super) fn sample(&self, which: ScalingMetrics) -> Sample {
@@ -43,14 +51,20 @@ impl Cgroup {
 
     /// `None` on a Raspberry Pi without `cgroup_enable=memory`.
     pub(super) fn memory_bytes(&self) -> Option<u64> {
-        self.read("memory", ["memory.usage_in_bytes", "memory.current"])?.trim().parse().ok()
+        self.read("memory", ["memory.usage_in_bytes", "memory.current"])?
+            .trim()
+            .parse()
+            .ok()
     }
 
     /// Without the page cache that the kernel can free, as in `docker stats`.
     pub(super) fn working_set_bytes(&self) -> Option<u64> {
         let stat = self.read("memory", ["memory.stat"; 2])?;
         let cache = ["total_inactive_file", "inactive_file"].map(|it| usage::field(&stat, it));
-        Some(self.memory_bytes()?.saturating_sub(cache[0].or(cache[1]).unwrap_or(0)))
+        Some(
+            self.memory_bytes()?
+                .saturating_sub(cache[0].or(cache[1]).unwrap_or(0)),
+        )
     }
 
     pub(super) fn processes(&self) -> Option<u64> {
@@ -107,7 +121,10 @@ mod tests {
         write("cpu.stat", "usage_usec 1500\nuser_usec 1000\n");
         let cgroup = Cgroup::new(root.path().to_str().unwrap(), 0, "0::/\n".to_owned());
         let sample = cgroup.sample(ScalingMetrics::ALL);
-        assert_eq!((sample.cpu, sample.memory_bytes), (Some(Duration::from_micros(1500)), None));
+        assert_eq!(
+            (sample.cpu, sample.memory_bytes),
+            (Some(Duration::from_micros(1500)), None)
+        );
         write("memory.current", "5000\n");
         write("memory.stat", "anon 3000\ninactive_file 1000\n");
         assert_eq!(cgroup.working_set_bytes(), Some(4000));

@@ -16,20 +16,33 @@ pub(super) fn cpu_percent(before: Option<(u64, u64)>, after: Option<(u64, u64)>)
 /// Used and total.
 pub(super) fn memory_bytes() -> (u64, u64) {
     let total = host::total_memory_bytes().unwrap_or(0);
-    (total.saturating_sub(host::available_memory_bytes().unwrap_or(0)), total)
+    (
+        total.saturating_sub(host::available_memory_bytes().unwrap_or(0)),
+        total,
+    )
 }
 
 /// Of the hottest thermal zone.
 pub(super) fn temperature_celsius(classes: &Path) -> Option<u32> {
     let zones = std::fs::read_dir(classes.join("thermal")).ok()?.flatten();
-    zones.filter_map(|it| number(&it.path().join("temp"))).map(|millis| millis / 1000).max()
+    zones
+        .filter_map(|it| number(&it.path().join("temp")))
+        .map(|millis| millis / 1000)
+        .max()
 }
 
 /// The file in which a Raspberry Pi reports under-voltage. It is 1 for only two seconds.
 pub(super) fn voltage_alarm(classes: &Path) -> Option<PathBuf> {
-    let mut monitors = std::fs::read_dir(classes.join("hwmon")).ok()?.flatten().map(|it| it.path());
+    let mut monitors = std::fs::read_dir(classes.join("hwmon"))
+        .ok()?
+        .flatten()
+        .map(|it| it.path());
     let name = |it: &Path| std::fs::read_to_string(it.join("name")).unwrap_or_default();
-    Some(monitors.find(|it| name(it).trim() == "rpi_volt")?.join("in0_lcrit_alarm"))
+    Some(
+        monitors
+            .find(|it| name(it).trim() == "rpi_volt")?
+            .join("in0_lcrit_alarm"),
+    )
 }
 
 pub(super) fn number(file: &Path) -> Option<u32> {
@@ -44,7 +57,10 @@ mod tests {
     fn the_sensors_of_a_raspberry_pi_are_found() {
         let classes = tempfile::tempdir().unwrap();
         let classes = classes.path();
-        assert_eq!((temperature_celsius(classes), voltage_alarm(classes)), (None, None));
+        assert_eq!(
+            (temperature_celsius(classes), voltage_alarm(classes)),
+            (None, None)
+        );
         for (file, text) in [
             ("thermal/thermal_zone0/temp", "81234\n"),
             ("hwmon/hwmon0/name", "cpu_thermal\n"),

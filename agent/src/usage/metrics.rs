@@ -25,31 +25,49 @@ const OF_TASKS: [(&str, &str, Reader); 11] = [
     ("container_cpu_usage_seconds_total", "CPU time.", |it| {
         Some(it.cgroup.cpu_time()?.as_secs_f64())
     }),
-    ("container_memory_usage_bytes", "Memory, with the page cache.", |it| {
-        Some(it.cgroup.memory_bytes()? as f64)
+    (
+        "container_memory_usage_bytes",
+        "Memory, with the page cache.",
+        |it| Some(it.cgroup.memory_bytes()? as f64),
+    ),
+    (
+        "container_memory_working_set_bytes",
+        "Memory in use.",
+        |it| Some(it.cgroup.working_set_bytes()? as f64),
+    ),
+    (
+        "container_spec_memory_limit_bytes",
+        "The limit, or 0.",
+        |it| Some(it.assignment.spec.limits.memory_bytes as f64),
+    ),
+    (
+        "container_network_receive_bytes_total",
+        "Received data.",
+        |it| Some(it.cgroup.network_bytes()[0] as f64),
+    ),
+    (
+        "container_network_transmit_bytes_total",
+        "Sent data.",
+        |it| Some(it.cgroup.network_bytes()[1] as f64),
+    ),
+    (
+        "container_network_accepted_connections_total",
+        "Incoming TCP connections.",
+        |it| Some(it.cgroup.connections()? as f64),
+    ),
+    (
+        "container_fs_reads_bytes_total",
+        "Data read from disks.",
+        |it| Some(it.cgroup.disk_bytes()[0] as f64),
+    ),
+    (
+        "container_fs_writes_bytes_total",
+        "Data written to disks.",
+        |it| Some(it.cgroup.disk_bytes()[1] as f64),
+    ),
+    ("container_threads", "Processes and threads.", |it| {
+        Some(it.cgroup.processes()? as f64)
     }),
-    ("container_memory_working_set_bytes", "Memory in use.", |it| {
-        Some(it.cgroup.working_set_bytes()? as f64)
-    }),
-    ("container_spec_memory_limit_bytes", "The limit, or 0.", |it| {
-        Some(it.assignment.spec.limits.memory_bytes as f64)
-    }),
-    ("container_network_receive_bytes_total", "Received data.", |it| {
-        Some(it.cgroup.network_bytes()[0] as f64)
-    }),
-    ("container_network_transmit_bytes_total", "Sent data.", |it| {
-        Some(it.cgroup.network_bytes()[1] as f64)
-    }),
-    ("container_network_accepted_connections_total", "Incoming TCP connections.", |it| {
-        Some(it.cgroup.connections()? as f64)
-    }),
-    ("container_fs_reads_bytes_total", "Data read from disks.", |it| {
-        Some(it.cgroup.disk_bytes()[0] as f64)
-    }),
-    ("container_fs_writes_bytes_total", "Data written to disks.", |it| {
-        Some(it.cgroup.disk_bytes()[1] as f64)
-    }),
-    ("container_threads", "Processes and threads.", |it| Some(it.cgroup.processes()? as f64)),
     ("container_last_seen", "The time of this scrape.", |_| {
         Some((runtime::clock::wall().0 / 1000) as f64)
     }),
@@ -62,14 +80,20 @@ pub fn serve(
     usage: Usage,
     of_manager: impl Fn(&mut Metrics) + Send + Sync + 'static,
 ) -> anyhow::Result<()> {
-    let Some(address) = address else { return Ok(()) };
+    let Some(address) = address else {
+        return Ok(());
+    };
     let scrapes = Quota::new(1).acquire(()).expect("the quota is new");
     let shared = Arc::new((scrapes, usage, of_manager));
     let handler: Handler = Arc::new(move |request| {
         let shared = Arc::clone(&shared);
         Box::pin(async move {
             if request.uri().path() != "/metrics" {
-                return response(StatusCode::NOT_FOUND, CONTENT_TYPE, "see /metrics\n".to_owned());
+                return response(
+                    StatusCode::NOT_FOUND,
+                    CONTENT_TYPE,
+                    "see /metrics\n".to_owned(),
+                );
             }
             let ((scrapes, usage, of_manager), mut metrics) = (&*shared, Metrics::default());
             scrapes.throttle(SCRAPE_COST).await;
@@ -82,19 +106,34 @@ pub fn serve(
         })
     });
     let served = runtime::net::http::serve(scope, address, None, handler);
-    served.map(drop).map_err(|it| anyhow::anyhow!("cannot serve metrics on {address}: {it}"))
+    served
+        .map(drop)
+        .map_err(|it| anyhow::anyhow!("cannot serve metrics on {address}: {it}"))
 }
 
 fn of_machine(metrics: &mut Metrics, usage: &Usage) {
     let (node, (used, total)) = (usage.0.borrow().node, machine::memory_bytes());
-    let build = labels(&[("version", env!("CARGO_PKG_VERSION")), ("hostname", &host::hostname())]);
+    let build = labels(&[
+        ("version", env!("CARGO_PKG_VERSION")),
+        ("hostname", &host::hostname()),
+    ]);
     metrics.add("skep_build_info", "The version of skep.", [(build, 1.0)]);
     let busy = host::cpu_ticks().map(|(busy, _)| busy as f64 / TICKS_PER_SECOND);
-    metrics.add_one("skep_node_cpu_busy_seconds_total", "CPU time of all cores.", busy);
-    let cores = std::thread::available_parallelism().ok().map(|it| it.get() as f64);
+    metrics.add_one(
+        "skep_node_cpu_busy_seconds_total",
+        "CPU time of all cores.",
+        busy,
+    );
+    let cores = std::thread::available_parallelism()
+        .ok()
+        .map(|it| it.get() as f64);
     metrics.add_one("machine_cpu_cores", "The number of cores.", cores);
     metrics.add_one("machine_memory_bytes", "All memory.", total as f64);
-    metrics.add_one("skep_node_memory_used_bytes", "Memory that is not available.", used as f64);
+    metrics.add_one(
+        "skep_node_memory_used_bytes",
+        "Memory that is not available.",
+        used as f64,
+    );
     let pressure = ["cpu", "memory", "io"].into_iter().filter_map(|it| {
         let waited = usage::pressure(&read(&format!("/proc/pressure/{it}")))?;
         Some((labels(&[("resource", it)]), waited.as_secs_f64()))
@@ -105,14 +144,34 @@ fn of_machine(metrics: &mut Metrics, usage: &Usage) {
     if node.memory_total_bytes == 0 {
         return;
     }
-    metrics.add_one("skep_node_disk_size_bytes", "Docker's disk.", node.disk_bytes as f64);
-    metrics.add_one("skep_node_disk_free_bytes", "Free space there.", node.disk_free_bytes as f64);
+    metrics.add_one(
+        "skep_node_disk_size_bytes",
+        "Docker's disk.",
+        node.disk_bytes as f64,
+    );
+    metrics.add_one(
+        "skep_node_disk_free_bytes",
+        "Free space there.",
+        node.disk_free_bytes as f64,
+    );
     let temperature = node.temperature_celsius.map(f64::from);
-    metrics.add_one("skep_node_temperature_celsius", "The hottest thermal zone.", temperature);
+    metrics.add_one(
+        "skep_node_temperature_celsius",
+        "The hottest thermal zone.",
+        temperature,
+    );
     let is_low = f64::from(node.is_under_voltage);
-    metrics.add_one("skep_node_under_voltage", "1 if the power supply is too weak.", is_low);
+    metrics.add_one(
+        "skep_node_under_voltage",
+        "1 if the power supply is too weak.",
+        is_low,
+    );
     let left = node.certificate_seconds_left as f64;
-    metrics.add_one("skep_node_certificate_expiry_seconds", "Time until it expires.", left);
+    metrics.add_one(
+        "skep_node_certificate_expiry_seconds",
+        "Time until it expires.",
+        left,
+    );
 }
 
 fn of_network(metrics: &mut Metrics) {
@@ -126,29 +185,71 @@ fn of_network(metrics: &mut Metrics) {
     let number = |name| machine::number(&Path::new("/proc/sys/net/netfilter").join(name));
     let [count, max] =
         ["nf_conntrack_count", "nf_conntrack_max"].map(|it| number(it).map(f64::from));
-    metrics.add_one("skep_node_conntrack_entries", "Connections that the kernel tracks.", count);
-    metrics.add_one("skep_node_conntrack_entries_limit", "How many it can track.", max);
+    metrics.add_one(
+        "skep_node_conntrack_entries",
+        "Connections that the kernel tracks.",
+        count,
+    );
+    metrics.add_one(
+        "skep_node_conntrack_entries_limit",
+        "How many it can track.",
+        max,
+    );
 }
 
 fn of_tasks(metrics: &mut Metrics, usage: &Usage) {
-    let tasks: Vec<_> = usage.tasks().into_iter().map(|it| (labels_of(&it), it)).collect();
+    let tasks: Vec<_> = usage
+        .tasks()
+        .into_iter()
+        .map(|it| (labels_of(&it), it))
+        .collect();
     for (name, help, read) in OF_TASKS {
-        metrics.add(name, help, tasks.iter().filter_map(|(labels, it)| Some((labels, read(it)?))));
+        metrics.add(
+            name,
+            help,
+            tasks
+                .iter()
+                .filter_map(|(labels, it)| Some((labels, read(it)?))),
+        );
     }
 }
 
-fn labels_of(RunningTask { assignment: task, container, .. }: &RunningTask) -> String {
+fn labels_of(
+    RunningTask {
+        assignment: task,
+        container,
+        ..
+    }: &RunningTask,
+) -> String {
     let stack = task.service_labels.get("com.docker.stack.namespace");
     labels(&[
         ("id", &format!("/docker/{container}")),
         ("name", &task.container_name()),
         ("image", task.spec.container.image.as_given()),
-        ("container_label_com_docker_stack_namespace", stack.map_or("", String::as_str)),
-        ("container_label_com_docker_swarm_node_id", &task.node.to_string()),
-        ("container_label_com_docker_swarm_service_id", &task.service.to_string()),
-        ("container_label_com_docker_swarm_service_name", &task.service_name),
-        ("container_label_com_docker_swarm_task_id", &task.task.to_string()),
-        ("container_label_com_docker_swarm_task_name", &task.container_name()),
+        (
+            "container_label_com_docker_stack_namespace",
+            stack.map_or("", String::as_str),
+        ),
+        (
+            "container_label_com_docker_swarm_node_id",
+            &task.node.to_string(),
+        ),
+        (
+            "container_label_com_docker_swarm_service_id",
+            &task.service.to_string(),
+        ),
+        (
+            "container_label_com_docker_swarm_service_name",
+            &task.service_name,
+        ),
+        (
+            "container_label_com_docker_swarm_task_id",
+            &task.task.to_string(),
+        ),
+        (
+            "container_label_com_docker_swarm_task_name",
+            &task.container_name(),
+        ),
     ])
 }
 

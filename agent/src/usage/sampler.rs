@@ -68,7 +68,9 @@ impl Sampler {
         loop {
             let has_scaled = {
                 let Targets { running, scaled } = &*targets.borrow();
-                running.iter().any(|(it, _)| scaled.contains_key(&it.service))
+                running
+                    .iter()
+                    .any(|(it, _)| scaled.contains_key(&it.service))
             };
             tokio::select! {
                 changed = targets.changed() => {
@@ -104,8 +106,16 @@ impl Sampler {
             if let Some(task) = known {
                 tasks.insert(id, task);
             } else if let Some(cgroup) = find_cgroup(&self.docker, &container).await {
-                self.for_history.insert(id, cgroup.sample(ScalingMetrics::ALL));
-                tasks.insert(id, Arc::new(RunningTask { assignment, container, cgroup }));
+                self.for_history
+                    .insert(id, cgroup.sample(ScalingMetrics::ALL));
+                tasks.insert(
+                    id,
+                    Arc::new(RunningTask {
+                        assignment,
+                        container,
+                        cgroup,
+                    }),
+                );
             }
         }
         self.for_history.retain(|id, _| tasks.contains_key(id));
@@ -128,11 +138,18 @@ impl Sampler {
         let node = self.sample_machine().await;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let millicores = 10 * node.cpu_percent * u32::try_from(cores).unwrap_or(1);
-        let machine = Load { millicores, memory_bytes: Some(node.memory_bytes), requests: 0 };
+        let machine = Load {
+            millicores,
+            memory_bytes: Some(node.memory_bytes),
+            requests: 0,
+        };
         let mut loads = BTreeMap::from([(MACHINE, machine)]);
         for task in self.usage.tasks() {
             let sample = task.cgroup.sample(ScalingMetrics::ALL);
-            let earlier = self.for_history.insert(task.assignment.task, sample).unwrap_or(sample);
+            let earlier = self
+                .for_history
+                .insert(task.assignment.task, sample)
+                .unwrap_or(sample);
             let sum = loads.entry(task.assignment.service).or_default();
             *sum = *sum + sample.load_since(&earlier);
         }
@@ -140,7 +157,10 @@ impl Sampler {
             it.history.push(&loads);
             it.node = node;
         });
-        self.loads.send_replace(v1::Loads { node: Some((&node).into()), tasks: BTreeMap::new() });
+        self.loads.send_replace(v1::Loads {
+            node: Some((&node).into()),
+            tasks: BTreeMap::new(),
+        });
     }
 
     async fn sample_machine(&mut self) -> NodeLoad {
@@ -150,7 +170,10 @@ impl Sampler {
         let disk = self.docker.free_space_in_known_folder().await;
         let (disk_bytes, disk_free_bytes) = disk.map_or((0, 0), |it| (it.total_bytes, it.bytes));
         let validity = runtime::identity::validity(&self.credentials.current().certificate_pem);
-        let (end, now) = (validity.map_or(0, |(_, end)| end.0), runtime::clock::wall().0);
+        let (end, now) = (
+            validity.map_or(0, |(_, end)| end.0),
+            runtime::clock::wall().0,
+        );
         let classes = Path::new(machine::DEVICE_CLASSES);
         NodeLoad {
             cpu_percent: cpu.round() as u32,

@@ -20,9 +20,13 @@ pub(super) fn kill_all(containers: &[ContainerId]) -> Vec<Killed> {
         return vec![Killed::Forbidden; containers.len()];
     };
     for entry in processes.flatten() {
-        let Some(pid) = entry.file_name().to_str().and_then(|it| it.parse().ok()) else { continue };
+        let Some(pid) = entry.file_name().to_str().and_then(|it| it.parse().ok()) else {
+            continue;
+        };
         // The process may have exited.
-        let Ok(groups) = std::fs::read_to_string(entry.path().join("cgroup")) else { continue };
+        let Ok(groups) = std::fs::read_to_string(entry.path().join("cgroup")) else {
+            continue;
+        };
         for (container, killed) in containers.iter().zip(&mut killed) {
             if groups.contains(&container.0) {
                 let result = match kill(Pid::from_raw(pid), Signal::SIGKILL) {

@@ -56,7 +56,11 @@ mod tests {
                 let mut request = [0; 1_024];
                 let length = stream.read(&mut request).unwrap();
                 write!(stream, "HTTP/1.1 {answer}\r\n\r\n").unwrap();
-                String::from_utf8_lossy(&request[..length]).lines().next().unwrap().to_owned()
+                String::from_utf8_lossy(&request[..length])
+                    .lines()
+                    .next()
+                    .unwrap()
+                    .to_owned()
             });
             requests.to_vec()
         });

@@ -30,7 +30,10 @@ pub fn run_if_requested() -> Option<ExitCode> {
     if arguments.next()? != SUBCOMMAND {
         return None;
     }
-    let (folder, socket) = (PathBuf::from(arguments.next()?), PathBuf::from(arguments.next()?));
+    let (folder, socket) = (
+        PathBuf::from(arguments.next()?),
+        PathBuf::from(arguments.next()?),
+    );
     let watched = Watchdog::begin(Register::at(folder), socket).and_then(Watchdog::run);
     Some(match watched {
         Ok(()) => ExitCode::SUCCESS,
@@ -60,7 +63,9 @@ impl Watchdog {
         // process is already a session leader.
         nix::unistd::setsid().ok();
         let mut mask = SigSet::empty();
-        [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP].iter().for_each(|it| mask.add(*it));
+        [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP]
+            .iter()
+            .for_each(|it| mask.add(*it));
         mask.thread_block()?;
         let signals = SignalFd::new(&mask)?;
         let timer = TimerFd::new(ClockId::CLOCK_BOOTTIME, TimerFlags::TFD_CLOEXEC)?;
@@ -106,7 +111,10 @@ impl Watchdog {
     /// Sleeps until the given time, the exit of the agent, or a signal to terminate.
     fn sleep_until(&mut self, at: BootTime) -> io::Result<()> {
         let at = TimeSpec::from_duration(Duration::from_nanos(at.0.max(1)));
-        self.timer.set(Expiration::OneShot(at), TimerSetTimeFlags::TFD_TIMER_ABSTIME)?;
+        self.timer.set(
+            Expiration::OneShot(at),
+            TimerSetTimeFlags::TFD_TIMER_ABSTIME,
+        )?;
         let stdin = io::stdin();
         let mut files = [
             PollFd::new(self.timer.as_fd(), PollFlags::POLLIN),
@@ -114,7 +122,11 @@ impl Watchdog {
             PollFd::new(stdin.as_fd(), PollFlags::empty()),
         ];
         // The pipe of an agent that has exited would always wake up the watchdog.
-        let watched = if self.has_agent { &mut files[..] } else { &mut files[..2] };
+        let watched = if self.has_agent {
+            &mut files[..]
+        } else {
+            &mut files[..2]
+        };
         match poll(watched, PollTimeout::NONE) {
             Ok(_) | Err(nix::errno::Errno::EINTR) => {}
             Err(error) => return Err(error.into()),

@@ -49,7 +49,10 @@ impl Register {
     }
 
     fn make_folder(&self) -> io::Result<()> {
-        DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.folder)
     }
 
     /// Zero if no deadline was ever written.
@@ -72,7 +75,10 @@ impl Register {
 
     fn read<const BYTES: usize>(&self, name: &str) -> Option<[u8; BYTES]> {
         let mut number = [0; BYTES];
-        File::open(self.folder.join(name)).ok()?.read_exact(&mut number).ok()?;
+        File::open(self.folder.join(name))
+            .ok()?
+            .read_exact(&mut number)
+            .ok()?;
         Some(number)
     }
 
@@ -80,12 +86,18 @@ impl Register {
     fn write(&self, name: &str, number: &[u8]) -> io::Result<()> {
         self.make_folder()?;
         let path = self.folder.join(name);
-        let file = OpenOptions::new().create(true).truncate(false).write(true).open(path)?;
+        let file = OpenOptions::new()
+            .create(true)
+            .truncate(false)
+            .write(true)
+            .open(path)?;
         file.write_all_at(number, 0)
     }
 
     pub(super) fn entries(&self) -> BTreeMap<ContainerId, LeasedState> {
-        let Ok(entries) = std::fs::read_dir(&self.folder) else { return BTreeMap::new() };
+        let Ok(entries) = std::fs::read_dir(&self.folder) else {
+            return BTreeMap::new();
+        };
         let names = entries.filter_map(|it| it.ok()?.file_name().into_string().ok());
         let read = |name: String| {
             let (id, suffix_found) = name.rsplit_once('.')?;
@@ -112,7 +124,9 @@ impl Register {
 
     /// States never go back, so this order finds the state even during a transition.
     pub(super) fn state_of(&self, container: &ContainerId) -> Option<LeasedState> {
-        STATES.into_iter().find(|it| self.file(container, *it).exists())
+        STATES
+            .into_iter()
+            .find(|it| self.file(container, *it).exists())
     }
 
     pub(super) fn remove(&self, container: &ContainerId) {
@@ -133,14 +147,20 @@ mod tests {
     fn containers_and_deadline_round_trip() {
         let folder = tempfile::tempdir().unwrap();
         let register = Register::at(folder.path().join("fence/1"));
-        assert_eq!((register.deadline(), register.entries()), (BootTime(0), BTreeMap::new()));
+        assert_eq!(
+            (register.deadline(), register.entries()),
+            (BootTime(0), BTreeMap::new())
+        );
         register.set_deadline(BootTime(1 << 40)).unwrap();
         register.set_deadline(BootTime(7)).unwrap();
         assert_eq!(register.deadline(), BootTime(7));
         let id = ContainerId("c1".to_owned());
         register.insert(&id).unwrap();
         assert!(register.transition(&id, LeasedState::Starting, LeasedState::Running));
-        assert_eq!(register.entries(), BTreeMap::from([(id.clone(), LeasedState::Running)]));
+        assert_eq!(
+            register.entries(),
+            BTreeMap::from([(id.clone(), LeasedState::Running)])
+        );
         // The first transition wins.
         assert!(register.transition(&id, LeasedState::Running, LeasedState::KilledByWatchdog));
         assert!(!register.transition(&id, LeasedState::Starting, LeasedState::Running));
@@ -149,6 +169,9 @@ mod tests {
         register.claim(8).unwrap();
         assert_eq!(register.claimed_by(), Some(8));
         register.remove(&id);
-        assert_eq!((register.state_of(&id), register.entries()), (None, BTreeMap::new()));
+        assert_eq!(
+            (register.state_of(&id), register.entries()),
+            (None, BTreeMap::new())
+        );
     }
 }

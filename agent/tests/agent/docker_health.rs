@@ -23,7 +23,10 @@ const SECOND: Duration = Duration::from_secs(1);
 const LONG: Duration = Duration::from_secs(300);
 
 fn command(line: &str) -> Probe {
-    Probe { test: Some(ProbeCommand::Shell(line.to_owned())), ..Probe::default() }
+    Probe {
+        test: Some(ProbeCommand::Shell(line.to_owned())),
+        ..Probe::default()
+    }
 }
 
 /// A folder that the test and the container share, so that the test controls the health check.
@@ -41,17 +44,30 @@ impl Shared {
     fn mounted_in(&self, spec: ContainerSpec) -> ContainerSpec {
         let source = MountSource::Bind(BindMount::of_path(self.0.path().to_str().unwrap()));
         let target = "/host".to_owned();
-        ContainerSpec { mounts: vec![Mount { target, access: Access::ReadOnly, source }], ..spec }
+        ContainerSpec {
+            mounts: vec![Mount {
+                target,
+                access: Access::ReadOnly,
+                source,
+            }],
+            ..spec
+        }
     }
 }
 
 fn checked(spec: ContainerSpec, probe: Probe) -> ContainerSpec {
-    ContainerSpec { health: Some(HealthCheck::Enabled(probe)), ..spec }
+    ContainerSpec {
+        health: Some(HealthCheck::Enabled(probe)),
+        ..spec
+    }
 }
 
 /// A container that runs longer than any of these tests, and that can be stopped at once.
 fn long(engine: &TestEngine) -> ContainerSpec {
-    ContainerSpec { stop_signal: Some("SIGKILL".to_owned()), ..engine.script("sleep 60") }
+    ContainerSpec {
+        stop_signal: Some("SIGKILL".to_owned()),
+        ..engine.script("sleep 60")
+    }
 }
 
 fn startup(health: Health) -> StartupHealth {
@@ -86,11 +102,15 @@ async fn events_and_lists_contain_check_results() {
             retries: Some(2),
             ..command("[ ! -e /host/sick ] || { echo trying; echo connection refused; exit 1; }")
         };
-        let id = engine.create(shared.mounted_in(checked(long(&engine), probe))).await;
+        let id = engine
+            .create(shared.mounted_in(checked(long(&engine), probe)))
+            .await;
         let first = startup(engine.docker.start(&id).await.unwrap());
         assert_eq!((first.failures, first.failures_max), (0, 2));
         let mut kinds = Vec::new();
-        let unhealthy = Health::Unhealthy { detail: "connection refused".to_owned() };
+        let unhealthy = Health::Unhealthy {
+            detail: "connection refused".to_owned(),
+        };
         while kinds.last() != Some(&ContainerEventKind::Checked(unhealthy.clone())) {
             if let Some(EngineEvent::Container(event)) = events.recv().await {
                 if event.kind == ContainerEventKind::Checked(Health::Healthy) {
@@ -115,7 +135,10 @@ async fn events_and_lists_contain_check_results() {
 #[tokio::test]
 async fn paused_containers_keep_their_health() {
     let engine = TestEngine::open().await;
-    let short = Probe { interval: Some(SECOND / 5), ..command("true") };
+    let short = Probe {
+        interval: Some(SECOND / 5),
+        ..command("true")
+    };
     let id = engine.create(checked(long(&engine), short)).await;
     engine.docker.start(&id).await.unwrap();
     let until_healthy = async { while health_in_list(&engine, &id).await != Health::Healthy {} };
@@ -126,7 +149,10 @@ async fn paused_containers_keep_their_health() {
     assert_eq!(health_in_list(&engine, &id).await, Health::Healthy);
     end(&engine, &id).await;
     // Before the first success, and where there is no check.
-    let long_interval = Probe { interval: Some(LONG), ..command("true") };
+    let long_interval = Probe {
+        interval: Some(LONG),
+        ..command("true")
+    };
     let id = engine.create(checked(long(&engine), long_interval)).await;
     engine.docker.start(&id).await.unwrap();
     engine.post_to_container(&id, "pause").await;
@@ -145,13 +171,24 @@ async fn paused_containers_keep_their_health() {
 #[tokio::test]
 async fn probes_run_the_health_check() {
     let (engine, shared) = (TestEngine::open().await, Shared::new());
-    let probe = Probe { interval: Some(LONG), ..command("cat /host/healthy") };
-    let id = engine.create(shared.mounted_in(checked(long(&engine), probe))).await;
+    let probe = Probe {
+        interval: Some(LONG),
+        ..command("cat /host/healthy")
+    };
+    let id = engine
+        .create(shared.mounted_in(checked(long(&engine), probe)))
+        .await;
     let first = startup(engine.docker.start(&id).await.unwrap());
-    assert_eq!(first.startup_probes, StartupProbes::Agent { interval: LONG });
+    assert_eq!(
+        first.startup_probes,
+        StartupProbes::Agent { interval: LONG }
+    );
     assert_eq!(health_in_list(&engine, &id).await, Health::Starting(first));
     let second = startup(engine.docker.probe(&id).await.unwrap());
-    assert_eq!(second.output, "cat: can't open '/host/healthy': No such file or directory");
+    assert_eq!(
+        second.output,
+        "cat: can't open '/host/healthy': No such file or directory"
+    );
     shared.touch("healthy");
     assert_eq!(engine.docker.probe(&id).await, Ok(Health::Healthy));
     engine.docker.stop(&id, None).await.unwrap();
@@ -167,13 +204,21 @@ async fn failed_probes_have_a_reason() {
     let exec = |words: &[&str]| {
         let words = words.iter().map(|it| (*it).to_owned()).collect();
         let (test, interval) = (Some(ProbeCommand::Exec(words)), Some(LONG));
-        Probe { test, interval, timeout: Some(SECOND), ..Probe::default() }
+        Probe {
+            test,
+            interval,
+            timeout: Some(SECOND),
+            ..Probe::default()
+        }
     };
     let cases = [
         (exec(&["/nothing"]), "/nothing"),
         (exec(&["sleep", "2"]), "no answer within 1 s"),
         (exec(&["sh", "-c", "exit 7"]), "exit code 7"),
-        (exec(&["sh", "-c", "exec >&- 2>&-; sleep 0.5; exit 7"]), "exit code 7"),
+        (
+            exec(&["sh", "-c", "exec >&- 2>&-; sleep 0.5; exit 7"]),
+            "exit code 7",
+        ),
     ];
     for (probe, expected) in cases {
         let id = engine.create(checked(long(&engine), probe)).await;
@@ -187,20 +232,38 @@ async fn failed_probes_have_a_reason() {
 #[tokio::test]
 async fn the_check_of_the_image_applies_unless_disabled() {
     let engine = TestEngine::open().await;
-    let image = ContainerSpec { image: UNHEALTHY_IMAGE.parse().unwrap(), ..long(&engine) };
-    let off = ContainerSpec { health: Some(HealthCheck::Disabled), ..image.clone() };
+    let image = ContainerSpec {
+        image: UNHEALTHY_IMAGE.parse().unwrap(),
+        ..long(&engine)
+    };
+    let off = ContainerSpec {
+        health: Some(HealthCheck::Disabled),
+        ..image.clone()
+    };
     let id = engine.create(off).await;
     assert_eq!(engine.docker.start(&id).await, Ok(Health::Unchecked));
     assert_eq!(health_in_list(&engine, &id).await, Health::Unchecked);
     end(&engine, &id).await;
-    let every = |seconds| StartupProbes::Agent { interval: Duration::from_secs(seconds) };
-    let long_interval = Probe { interval: Some(LONG), ..Probe::default() };
-    for (spec, startup_probes) in
-        [(image.clone(), every(30)), (checked(image, long_interval), every(300))]
-    {
+    let every = |seconds| StartupProbes::Agent {
+        interval: Duration::from_secs(seconds),
+    };
+    let long_interval = Probe {
+        interval: Some(LONG),
+        ..Probe::default()
+    };
+    for (spec, startup_probes) in [
+        (image.clone(), every(30)),
+        (checked(image, long_interval), every(300)),
+    ] {
         let id = engine.create(spec).await;
-        assert_eq!(startup(engine.docker.start(&id).await.unwrap()).startup_probes, startup_probes);
-        assert_eq!(startup(engine.docker.probe(&id).await.unwrap()).output, "sick");
+        assert_eq!(
+            startup(engine.docker.start(&id).await.unwrap()).startup_probes,
+            startup_probes
+        );
+        assert_eq!(
+            startup(engine.docker.probe(&id).await.unwrap()).output,
+            "sick"
+        );
         end(&engine, &id).await;
     }
 }
@@ -208,7 +271,11 @@ async fn the_check_of_the_image_applies_unless_disabled() {
 fn only(task: TaskId, spec: ContainerSpec) -> AssignmentSet {
     let spec = Arc::new(TaskSpec::of_container(spec));
     let assignment = assignment(1, UNHEALTHY_IMAGE, DesiredState::Running);
-    AssignmentSet::Complete(vec![Assignment { task, spec, ..assignment }])
+    AssignmentSet::Complete(vec![Assignment {
+        task,
+        spec,
+        ..assignment
+    }])
 }
 
 /// The agent has the same owner in every test, so there must be only one such test.
@@ -230,19 +297,36 @@ async fn the_agent_waits_until_a_task_is_healthy() {
         ..command("echo connection refused; exit 1")
     };
     manager.receive_hello().await;
-    manager.assign(only(slow, shared.mounted_in(checked(long(&engine), rarely_by_engine)))).await;
+    manager
+        .assign(only(
+            slow,
+            shared.mounted_in(checked(long(&engine), rarely_by_engine)),
+        ))
+        .await;
     let mut message = String::new();
     while message != "health check: no success yet: not yet" {
-        message = manager.wait_for_state(slow, TaskState::Starting).await.message;
+        message = manager
+            .wait_for_state(slow, TaskState::Starting)
+            .await
+            .message;
     }
     shared.touch("healthy");
     manager.wait_for_state(slow, TaskState::Running).await;
-    manager.assign(only(sick, checked(long(&engine), failing))).await;
+    manager
+        .assign(only(sick, checked(long(&engine), failing)))
+        .await;
     let failed = manager.wait_for_state(sick, TaskState::Failed).await;
     let detail = "connection refused".to_owned();
     assert_eq!(failed.failure, Some(Failure::Unhealthy { detail }));
-    let (image, health) = (UNHEALTHY_IMAGE.parse().unwrap(), Some(HealthCheck::Disabled));
-    let disabled = ContainerSpec { image, health, ..long(&engine) };
+    let (image, health) = (
+        UNHEALTHY_IMAGE.parse().unwrap(),
+        Some(HealthCheck::Disabled),
+    );
+    let disabled = ContainerSpec {
+        image,
+        health,
+        ..long(&engine)
+    };
     manager.assign(only(off, disabled)).await;
     manager.wait_for_state(off, TaskState::Running).await;
     agent.handle.stop_all(LIMIT).await;

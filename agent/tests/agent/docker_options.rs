@@ -23,12 +23,22 @@ async fn output_of(engine: &TestEngine, spec: ContainerSpec) -> Vec<String> {
     engine.wait_for_exit(&id).await;
     let lines = engine.log(&id, LogQuery::default()).await;
     engine.docker.remove(&id).await.unwrap();
-    lines.into_iter().map(|it| String::from_utf8(it.line).unwrap()).collect()
+    lines
+        .into_iter()
+        .map(|it| String::from_utf8(it.line).unwrap())
+        .collect()
 }
 
 fn bind(target: &str, path: &str, missing: MissingPath) -> Mount {
-    let source = MountSource::Bind(BindMount { missing, ..BindMount::of_path(path) });
-    Mount { target: target.to_owned(), access: Access::ReadWrite, source }
+    let source = MountSource::Bind(BindMount {
+        missing,
+        ..BindMount::of_path(path)
+    });
+    Mount {
+        target: target.to_owned(),
+        access: Access::ReadWrite,
+        source,
+    }
 }
 
 #[tokio::test]
@@ -40,29 +50,52 @@ async fn missing_folders_are_created_on_request() {
         bind("/host", &path("new/plain"), MissingPath::Create),
         bind("/kept", &path("a:ro"), MissingPath::Create),
     ];
-    let spec = ContainerSpec { mounts, ..engine.script("touch /host/x /kept/y && echo made") };
+    let spec = ContainerSpec {
+        mounts,
+        ..engine.script("touch /host/x /kept/y && echo made")
+    };
     assert_eq!(output_of(&engine, spec).await, ["made"]);
     assert!(folder.path().join("new/plain/x").exists());
     assert!(folder.path().join("a:ro/y").exists());
     let mounts = vec![bind("/host", &path("other"), MissingPath::Reject)];
-    let spec = ContainerSpec { mounts, ..engine.script("true") };
+    let spec = ContainerSpec {
+        mounts,
+        ..engine.script("true")
+    };
     let created = engine
         .docker
-        .create(engine.owner, &engine.assignment(spec), &NetworkAttachments::default())
+        .create(
+            engine.owner,
+            &engine.assignment(spec),
+            &NetworkAttachments::default(),
+        )
         .await;
-    assert_eq!(created, Err(OperationFailure::BindSourceMissing { path: path("other") }));
+    assert_eq!(
+        created,
+        Err(OperationFailure::BindSourceMissing {
+            path: path("other")
+        })
+    );
 }
 
 #[tokio::test]
 async fn mounts_with_options() {
     let engine = TestEngine::open().await;
-    let mount = |target: &str, access, source| Mount { target: target.to_owned(), access, source };
+    let mount = |target: &str, access, source| Mount {
+        target: target.to_owned(),
+        access,
+        source,
+    };
     let volume = VolumeMount {
         labels: [("skep.test".to_owned(), "yes".to_owned())].into(),
         nocopy: true,
         ..VolumeMount::default()
     };
-    let tmpfs = TmpfsMount { mode: Some(0o700), options: words("exec"), ..TmpfsMount::default() };
+    let tmpfs = TmpfsMount {
+        mode: Some(0o700),
+        options: words("exec"),
+        ..TmpfsMount::default()
+    };
     let spec = ContainerSpec {
         mounts: vec![
             // Without `nocopy`, a new volume gets a copy of the image's files.
@@ -75,10 +108,19 @@ async fn mounts_with_options() {
         )
     };
     let lines = output_of(&engine, spec).await;
-    let options = lines.iter().find(|it| it.contains("mode=700")).expect("a tmpfs");
-    assert!(options.starts_with("ro,") && !options.contains("noexec"), "{options}");
+    let options = lines
+        .iter()
+        .find(|it| it.contains("mode=700"))
+        .expect("a tmpfs");
+    assert!(
+        options.starts_with("ro,") && !options.contains("noexec"),
+        "{options}"
+    );
     assert!(lines.contains(&"read-only".to_owned()), "{lines:?}");
-    assert!(lines.contains(&"/kept/*".to_owned()), "nothing is copied: {lines:?}");
+    assert!(
+        lines.contains(&"/kept/*".to_owned()),
+        "nothing is copied: {lines:?}"
+    );
 }
 
 #[tokio::test]
@@ -101,7 +143,10 @@ async fn names_and_addresses() {
     let lines = output_of(&engine, spec).await;
     let has = |expected: &str| {
         let squeezed = |it: &String| words(it).join(" ");
-        assert!(lines.iter().map(squeezed).any(|it| it == expected), "{expected}: {lines:?}");
+        assert!(
+            lines.iter().map(squeezed).any(|it| it == expected),
+            "{expected}: {lines:?}"
+        );
     };
     has("10.0.0.9 db");
     has("nameserver 10.9.8.7");
@@ -120,7 +165,10 @@ async fn host_network_and_processes() {
     };
     let spec = ContainerSpec {
         network: ContainerNetwork::Host,
-        kernel: Kernel { pid: Some(PidNamespace::Host), ..Kernel::default() },
+        kernel: Kernel {
+            pid: Some(PidNamespace::Host),
+            ..Kernel::default()
+        },
         ..engine.script("cd /proc/self/ns; readlink net; readlink pid")
     };
     assert_eq!(output_of(&engine, spec).await, namespaces("self"));
@@ -136,13 +184,27 @@ async fn kernel_options() {
         capabilities_dropped: words("ALL"),
         capabilities_added: words("NET_ADMIN"),
         security_options: words("no-new-privileges"),
-        ulimits: [("nofile".to_owned(), Ulimit { soft: 100, hard: 200 })].into(),
-        sysctls: [("net.ipv4.ip_unprivileged_port_start".to_owned(), "7".to_owned())].into(),
+        ulimits: [(
+            "nofile".to_owned(),
+            Ulimit {
+                soft: 100,
+                hard: 200,
+            },
+        )]
+        .into(),
+        sysctls: [(
+            "net.ipv4.ip_unprivileged_port_start".to_owned(),
+            "7".to_owned(),
+        )]
+        .into(),
         oom_score_adjustment: Some(500),
         shm_bytes: Some(1 << 20),
         ..Kernel::default()
     };
-    let spec = ContainerSpec { kernel, ..engine.script(script) };
+    let spec = ContainerSpec {
+        kernel,
+        ..engine.script(script)
+    };
     let expected = ["100", "200", "7", "500", "0000000000001000", "nnp 1"];
     assert_eq!(output_of(&engine, spec).await, expected);
 }
@@ -152,7 +214,10 @@ async fn the_number_of_processes_is_limited() {
     let engine = TestEngine::open().await;
     let spec = engine.script("for i in 1 2 3 4 5 6 7 8; do sleep 60 & done; echo all");
     let mut assignment = engine.assignment(spec.clone());
-    assignment.spec = Arc::new(TaskSpec { pids_max: Some(4), ..TaskSpec::of_container(spec) });
+    assignment.spec = Arc::new(TaskSpec {
+        pids_max: Some(4),
+        ..TaskSpec::of_container(spec)
+    });
     let id = engine
         .docker
         .create(engine.owner, &assignment, &NetworkAttachments::default())
@@ -163,8 +228,14 @@ async fn the_number_of_processes_is_limited() {
     engine.docker.start(&id).await.unwrap();
     engine.wait_for_exit(&id).await;
     let lines = engine.log(&id, LogQuery::default()).await;
-    let lines: Vec<_> = lines.iter().map(|it| String::from_utf8_lossy(&it.line)).collect();
-    assert!(lines.iter().any(|it| it.contains("can't fork")), "{lines:?}");
+    let lines: Vec<_> = lines
+        .iter()
+        .map(|it| String::from_utf8_lossy(&it.line))
+        .collect();
+    assert!(
+        lines.iter().any(|it| it.contains("can't fork")),
+        "{lines:?}"
+    );
     engine.docker.remove(&id).await.unwrap();
 }
 
@@ -177,7 +248,10 @@ async fn health_checks_are_passed_to_the_engine() {
         retries: Some(7),
         ..Probe::default()
     };
-    let spec = ContainerSpec { health: Some(HealthCheck::Enabled(probe)), ..engine.script("true") };
+    let spec = ContainerSpec {
+        health: Some(HealthCheck::Enabled(probe)),
+        ..engine.script("true")
+    };
     let id = engine.create(spec).await;
     let seen = engine.inspect(&id).await["Config"]["Healthcheck"].to_string();
     let expected = r#"{"Interval":1000000000,"Retries":7,"Test":["CMD-SHELL","true"]}"#;
@@ -201,17 +275,36 @@ async fn entry_points_and_arguments_replace_those_of_the_image() {
     ];
     for (entrypoint, args, expected) in cases {
         let case = format!("{entrypoint:?} {args:?}");
-        let lines = output_of(&engine, ContainerSpec { entrypoint, args, ..image() }).await;
+        let lines = output_of(
+            &engine,
+            ContainerSpec {
+                entrypoint,
+                args,
+                ..image()
+            },
+        )
+        .await;
         assert_eq!(lines, [expected], "{case}");
     }
-    let nothing = ContainerSpec { entrypoint: none(), args: none(), ..image() };
+    let nothing = ContainerSpec {
+        entrypoint: none(),
+        args: none(),
+        ..image()
+    };
     match engine
         .docker
-        .create(engine.owner, &engine.assignment(nothing), &NetworkAttachments::default())
+        .create(
+            engine.owner,
+            &engine.assignment(nothing),
+            &NetworkAttachments::default(),
+        )
         .await
     {
         Err(OperationFailure::Refused { detail }) => {
-            assert!(detail.to_lowercase().contains("no command specified"), "{detail}");
+            assert!(
+                detail.to_lowercase().contains("no command specified"),
+                "{detail}"
+            );
         }
         other => panic!("{other:?}"),
     }
@@ -220,11 +313,18 @@ async fn entry_points_and_arguments_replace_those_of_the_image() {
 #[tokio::test]
 async fn images_of_another_platform_are_ignored() {
     let engine = TestEngine::open().await;
-    let spec = ContainerSpec { platform: "linux/s390x".parse().ok(), ..engine.script("true") };
+    let spec = ContainerSpec {
+        platform: "linux/s390x".parse().ok(),
+        ..engine.script("true")
+    };
     assert_eq!(spec.image.as_given(), IMAGE);
     let created = engine
         .docker
-        .create(engine.owner, &engine.assignment(spec), &NetworkAttachments::default())
+        .create(
+            engine.owner,
+            &engine.assignment(spec),
+            &NetworkAttachments::default(),
+        )
         .await;
     assert_eq!(created, Err(OperationFailure::ImageMissing));
 }

@@ -44,7 +44,10 @@ impl TestEngine {
         let mut ids = IdGen::from_seed(runtime::clock::seed());
         let engine = TestEngine {
             docker: Docker::new(&address),
-            owner: Owner { node: ids.node(), cluster: ids.cluster() },
+            owner: Owner {
+                node: ids.node(),
+                cluster: ids.cluster(),
+            },
             socket: address.trim_start_matches("unix://").to_owned(),
             address,
         };
@@ -62,16 +65,27 @@ impl TestEngine {
         }
         std::fs::copy("/bin/busybox", bin.join("busybox"))
             .expect("package busybox-static is needed");
-        for tool in ["sh", "sleep", "cat", "touch", "hostname", "seq", "tr", "true", "readlink"] {
+        for tool in [
+            "sh", "sleep", "cat", "touch", "hostname", "seq", "tr", "true", "readlink",
+        ] {
             std::os::unix::fs::symlink("busybox", bin.join(tool)).unwrap();
         }
         let path: &Path = folder.path();
-        let tar = Command::new("tar").arg("-C").arg(path).args(["-c", "."]).output().unwrap();
+        let tar = Command::new("tar")
+            .arg("-C")
+            .arg(path)
+            .args(["-c", "."])
+            .output()
+            .unwrap();
         assert!(tar.status.success(), "{tar:?}");
         let sick = "&changes=HEALTHCHECK%20CMD%20echo%20sick%3B%20exit%201";
         let entry = "&changes=ENTRYPOINT%20%5B%22/bin/sh%22,%22-c%22,%22echo%20entry%20%240%22%5D\
                      &changes=CMD%20%5B%22default%22%5D";
-        for (image, changes) in [(IMAGE, ""), (UNHEALTHY_IMAGE, sick), (IMAGE_WITH_ENTRY, entry)] {
+        for (image, changes) in [
+            (IMAGE, ""),
+            (UNHEALTHY_IMAGE, sick),
+            (IMAGE_WITH_ENTRY, entry),
+        ] {
             let (name, tag) = image.split_once(':').unwrap();
             let path = format!("/images/create?fromSrc=-&repo={name}&tag={tag}{changes}");
             let (status, body) = self.send("POST", &path, &tar.stdout).await;
@@ -81,7 +95,9 @@ impl TestEngine {
 
     /// Sends a request without a client library. Returns the status and the body.
     async fn send(&self, method: &str, path: &str, body: &[u8]) -> (u16, String) {
-        let mut stream = UnixStream::connect(&self.socket).await.expect("the engine responds");
+        let mut stream = UnixStream::connect(&self.socket)
+            .await
+            .expect("the engine responds");
         let length = body.len();
         let head = format!(
             "{method} {path} HTTP/1.0\r\nHost: docker\r\nContent-Type: application/x-tar\r\n\
@@ -99,7 +115,10 @@ impl TestEngine {
 
     pub(crate) fn script(&self, script: &str) -> ContainerSpec {
         let command = ["/bin/sh", "-c", script].map(str::to_owned).to_vec();
-        ContainerSpec { args: Some(command), ..ContainerSpec::of_image(IMAGE.parse().unwrap()) }
+        ContainerSpec {
+            args: Some(command),
+            ..ContainerSpec::of_image(IMAGE.parse().unwrap())
+        }
     }
 
     pub(crate) fn assignment(&self, spec: ContainerSpec) -> Assignment {
@@ -121,21 +140,29 @@ impl TestEngine {
 
     pub(crate) async fn create(&self, spec: ContainerSpec) -> ContainerId {
         self.docker
-            .create(self.owner, &self.assignment(spec), &NetworkAttachments::default())
+            .create(
+                self.owner,
+                &self.assignment(spec),
+                &NetworkAttachments::default(),
+            )
             .await
             .unwrap()
     }
 
     /// Sends a command such as `pause`.
     pub(crate) async fn post_to_container(&self, id: &ContainerId, verb: &str) {
-        let (status, body) = self.send("POST", &format!("/containers/{id}/{verb}"), &[]).await;
+        let (status, body) = self
+            .send("POST", &format!("/containers/{id}/{verb}"), &[])
+            .await;
         assert_eq!(status, 204, "{body}");
     }
 
     pub(crate) async fn wait_for_exit(&self, id: &ContainerId) -> Exit {
         let wait = async {
             loop {
-                let (_, _) = self.send("POST", &format!("/containers/{id}/wait"), &[]).await;
+                let (_, _) = self
+                    .send("POST", &format!("/containers/{id}/wait"), &[])
+                    .await;
                 let seen = self.docker.list(self.owner).await.unwrap();
                 let seen = seen.into_iter().find(|it| it.id == *id).unwrap();
                 if let Phase::Exited(exit) = seen.phase {
@@ -143,7 +170,9 @@ impl TestEngine {
                 }
             }
         };
-        tokio::time::timeout(LIMIT, wait).await.expect("the container exits")
+        tokio::time::timeout(LIMIT, wait)
+            .await
+            .expect("the container exits")
     }
 
     pub(crate) async fn log(&self, id: &ContainerId, query: LogQuery) -> Vec<LogLine> {
@@ -156,13 +185,17 @@ impl TestEngine {
             collected
         };
         let read = async { tokio::join!(self.docker.logs(id, query, sender), collect) };
-        let (read, collected) = tokio::time::timeout(LIMIT, read).await.expect("the log ends");
+        let (read, collected) = tokio::time::timeout(LIMIT, read)
+            .await
+            .expect("the log ends");
         read.unwrap();
         collected
     }
 
     pub(crate) async fn inspect(&self, id: &ContainerId) -> serde_json::Value {
-        let (_, body) = self.send("GET", &format!("/containers/{id}/json"), &[]).await;
+        let (_, body) = self
+            .send("GET", &format!("/containers/{id}/json"), &[])
+            .await;
         serde_json::from_str(&body).unwrap()
     }
 
@@ -170,12 +203,16 @@ impl TestEngine {
         let body = self.inspect(id).await;
         let mounts = body["Mounts"].as_array().unwrap().iter();
         let volumes = mounts.filter(|it| it["Type"] == "volume");
-        volumes.map(|it| it["Name"].as_str().unwrap().to_owned()).collect()
+        volumes
+            .map(|it| it["Name"].as_str().unwrap().to_owned())
+            .collect()
     }
 
     /// Like `docker rm --volumes`.
     pub(crate) async fn remove_by_hand(&self, id: &ContainerId) {
-        let (status, _) = self.send("DELETE", &format!("/containers/{}?v=1", id.0), &[]).await;
+        let (status, _) = self
+            .send("DELETE", &format!("/containers/{}?v=1", id.0), &[])
+            .await;
         assert_eq!(status, 204);
     }
 

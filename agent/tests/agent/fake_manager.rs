@@ -44,17 +44,28 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub(crate) fn new() -> Cluster {
         let authority = ca::make_authority(CLUSTER, runtime::clock::wall()).unwrap();
-        Cluster { authority, run_dir: tempfile::tempdir().unwrap() }
+        Cluster {
+            authority,
+            run_dir: tempfile::tempdir().unwrap(),
+        }
     }
 
     /// With the run directory on a tmpfs, like on a real machine.
     pub(crate) fn in_memory() -> Cluster {
-        Cluster { run_dir: tempfile::tempdir_in("/dev/shm").unwrap(), ..Cluster::new() }
+        Cluster {
+            run_dir: tempfile::tempdir_in("/dev/shm").unwrap(),
+            ..Cluster::new()
+        }
     }
 
     fn credentials(&self, node: NodeId, role: Role) -> Credentials {
         let request = request_certificate().unwrap();
-        let subject = Subject { node, cluster: CLUSTER, role, serial: 0 };
+        let subject = Subject {
+            node,
+            cluster: CLUSTER,
+            role,
+            serial: 0,
+        };
         let now = runtime::clock::wall();
         Credentials::new(Identity {
             node,
@@ -165,7 +176,13 @@ impl FakeManager {
                 .serve_with_incoming_shutdown(incoming, token.cancelled())
                 .await
         });
-        FakeManager { address, behaviour, sessions, received, scope }
+        FakeManager {
+            address,
+            behaviour,
+            sessions,
+            received,
+            scope,
+        }
     }
 
     pub(crate) fn behave(&self, behaviour: ManagerBehaviour) {
@@ -178,12 +195,23 @@ impl FakeManager {
     }
 
     pub(crate) async fn send(&self, of: manager_message::Of) {
-        let session = self.sessions.lock().unwrap().clone().expect("an agent is connected");
-        session.send(Ok(v1::ManagerMessage { of: Some(of) })).await.unwrap();
+        let session = self
+            .sessions
+            .lock()
+            .unwrap()
+            .clone()
+            .expect("an agent is connected");
+        session
+            .send(Ok(v1::ManagerMessage { of: Some(of) }))
+            .await
+            .unwrap();
     }
 
     pub(crate) async fn assign(&self, set: AssignmentSet) {
-        self.send(manager_message::Of::Assignments(v1::Assignments::from(&set))).await;
+        self.send(manager_message::Of::Assignments(v1::Assignments::from(
+            &set,
+        )))
+        .await;
     }
 
     /// Waits for the next message for which `pick` returns a value.
@@ -201,7 +229,9 @@ impl FakeManager {
                 }
             }
         };
-        tokio::time::timeout(LIMIT, wait).await.unwrap_or_else(|_| panic!("not received: {what}"))
+        tokio::time::timeout(LIMIT, wait)
+            .await
+            .unwrap_or_else(|_| panic!("not received: {what}"))
     }
 
     pub(crate) async fn receive_hello(&mut self) -> v1::Hello {
@@ -218,7 +248,11 @@ impl FakeManager {
         id: u64,
         request: Option<open_stream::Request>,
     ) -> AgentStream {
-        self.send(manager_message::Of::OpenStream(v1::OpenStream { id, request })).await;
+        self.send(manager_message::Of::OpenStream(v1::OpenStream {
+            id,
+            request,
+        }))
+        .await;
         self.receive("a stream", |it| match it {
             Received::Stream(stream) if stream.id == id => Some(stream),
             _ => None,
@@ -261,7 +295,9 @@ impl Dispatcher for Service {
     ) -> Result<Response<Self::SessionStream>, Status> {
         if let Some(leader) = &self.behaviour.borrow().leader {
             let mut status = Status::unavailable("this manager is not the leader");
-            status.metadata_mut().insert(LEADER, leader.parse().unwrap());
+            status
+                .metadata_mut()
+                .insert(LEADER, leader.parse().unwrap());
             return Err(status);
         }
         let (to_agent, messages) = mpsc::channel(64);
@@ -271,7 +307,10 @@ impl Dispatcher for Service {
             ..Default::default()
         };
         let welcome = manager_message::Of::Welcome(welcome);
-        to_agent.send(Ok(v1::ManagerMessage { of: Some(welcome) })).await.unwrap();
+        to_agent
+            .send(Ok(v1::ManagerMessage { of: Some(welcome) }))
+            .await
+            .unwrap();
         self.sessions.lock().unwrap().replace(to_agent.clone());
         let (mut incoming, sender) = (request.into_inner(), self.sender.clone());
         let (behaviour, answers) = (self.behaviour.clone(), to_agent.downgrade());
@@ -282,8 +321,11 @@ impl Dispatcher for Service {
                 let behaviour = behaviour.borrow().clone();
                 let is_commit =
                     matches!(answer, Some(manager_message::Of::TaskReportsCommitted(_)));
-                let is_suppressed =
-                    if is_commit { behaviour.never_acknowledges } else { behaviour.never_answers };
+                let is_suppressed = if is_commit {
+                    behaviour.never_acknowledges
+                } else {
+                    behaviour.never_answers
+                };
                 sender.send(received).await.unwrap();
                 if let (Some(of), Some(answers), false) = (answer, answers.upgrade(), is_suppressed)
                 {
@@ -300,7 +342,9 @@ impl Dispatcher for Service {
         &self,
         _request: Request<v1::Empty>,
     ) -> Result<Response<v1::UnusedImages>, Status> {
-        Err(Status::unimplemented("only agents with Docker Engine remove images"))
+        Err(Status::unimplemented(
+            "only agents with Docker Engine remove images",
+        ))
     }
 
     type FindImageStream = ReceiverStream<Result<v1::ImageLocation, Status>>;
@@ -309,7 +353,9 @@ impl Dispatcher for Service {
         &self,
         _request: Request<v1::FindImageRequest>,
     ) -> Result<Response<Self::FindImageStream>, Status> {
-        Err(Status::unimplemented("only agents with Docker Engine look for images"))
+        Err(Status::unimplemented(
+            "only agents with Docker Engine look for images",
+        ))
     }
 
     type AttachStream = ReceiverStream<Result<v1::Frame, Status>>;
@@ -318,9 +364,20 @@ impl Dispatcher for Service {
         &self,
         request: Request<Streaming<v1::Frame>>,
     ) -> Result<Response<Self::AttachStream>, Status> {
-        let id = request.metadata().get(STREAM).unwrap().to_str().unwrap().parse().unwrap();
+        let id = request
+            .metadata()
+            .get(STREAM)
+            .unwrap()
+            .to_str()
+            .unwrap()
+            .parse()
+            .unwrap();
         let (to_agent, frames) = mpsc::channel(1);
-        let stream = AgentStream { id, frames: request.into_inner(), _to_agent: to_agent };
+        let stream = AgentStream {
+            id,
+            frames: request.into_inner(),
+            _to_agent: to_agent,
+        };
         self.sender.send(Received::Stream(stream)).await.unwrap();
         Ok(Response::new(ReceiverStream::new(frames)))
     }
@@ -337,7 +394,9 @@ impl AgentStream {
     /// `None` at the end of the stream.
     pub(crate) async fn next(&mut self) -> Option<frame::Of> {
         let next = tokio::time::timeout(LIMIT, self.frames.message()).await;
-        let frame = next.expect("the agent sends a frame or ends the stream").unwrap();
+        let frame = next
+            .expect("the agent sends a frame or ends the stream")
+            .unwrap();
         frame.map(|it| it.of.unwrap())
     }
 }
@@ -346,14 +405,22 @@ fn read(of: agent_message::Of) -> (Received, Option<manager_message::Of>) {
     match of {
         agent_message::Of::Hello(hello) => (Received::Hello(hello), None),
         agent_message::Of::Heartbeat(heartbeat) => {
-            let answer = v1::HeartbeatResponse { number: heartbeat.number, lease: true };
-            (Received::Heartbeat(heartbeat), Some(manager_message::Of::Heartbeat(answer)))
+            let answer = v1::HeartbeatResponse {
+                number: heartbeat.number,
+                lease: true,
+            };
+            (
+                Received::Heartbeat(heartbeat),
+                Some(manager_message::Of::Heartbeat(answer)),
+            )
         }
         agent_message::Of::TaskReports(batch) => {
-            let reports = batch
-                .reports
-                .into_iter()
-                .map(|it| (TaskId(it.task), Observation::try_from(it.observed.unwrap()).unwrap()));
+            let reports = batch.reports.into_iter().map(|it| {
+                (
+                    TaskId(it.task),
+                    Observation::try_from(it.observed.unwrap()).unwrap(),
+                )
+            });
             let committed = manager_message::Of::TaskReportsCommitted(batch.number);
             (Received::Reports(reports.collect()), Some(committed))
         }
@@ -384,17 +451,24 @@ pub(crate) fn assignment(task: u64, image: &str, desired: DesiredState) -> Assig
         was_running: false,
         keeps_anonymous_volumes: false,
         addresses: [].into(),
-        spec: Arc::new(TaskSpec::of_container(ContainerSpec::of_image(image.parse().unwrap()))),
+        spec: Arc::new(TaskSpec::of_container(ContainerSpec::of_image(
+            image.parse().unwrap(),
+        ))),
     }
 }
 
 pub(crate) fn all_run(tasks: impl IntoIterator<Item = u64>, image: &str) -> AssignmentSet {
-    let tasks = tasks.into_iter().map(|it| assignment(it, image, DesiredState::Running));
+    let tasks = tasks
+        .into_iter()
+        .map(|it| assignment(it, image, DesiredState::Running));
     AssignmentSet::Complete(tasks.collect())
 }
 
 pub(crate) fn put(assignments: Vec<Assignment>) -> AssignmentSet {
-    AssignmentSet::Changes { put: assignments, remove: Vec::new() }
+    AssignmentSet::Changes {
+        put: assignments,
+        remove: Vec::new(),
+    }
 }
 
 pub(crate) fn complete(assignments: Vec<Assignment>) -> AssignmentSet {
@@ -404,16 +478,39 @@ pub(crate) fn complete(assignments: Vec<Assignment>) -> AssignmentSet {
 /// A secret as a manager sends it, and a reference to it.
 pub(crate) fn sent_secret(clear: &[u8]) -> (ConfigSet, ConfigRef) {
     let (secret, name) = (new_secrets_key(), "password".parse::<Name>().unwrap());
-    let content =
-        SecretsKey::new(&secret).unwrap().content(ConfigKind::Secret, &name, clear).unwrap();
-    let put = vec![DeliveredConfig { file: ConfigId(1), name: name.clone(), content }];
+    let content = SecretsKey::new(&secret)
+        .unwrap()
+        .content(ConfigKind::Secret, &name, clear)
+        .unwrap();
+    let put = vec![DeliveredConfig {
+        file: ConfigId(1),
+        name: name.clone(),
+        content,
+    }];
     // Only root may set another owner.
-    let (uid, gid) = (nix::unistd::geteuid().as_raw(), nix::unistd::getegid().as_raw());
-    let config_ref = ConfigRef { uid, gid, ..ConfigRef::of(ConfigId(1), ConfigKind::Secret, name) };
-    (ConfigSet { extent: Extent::Complete, key: Some(secret), put }, config_ref)
+    let (uid, gid) = (
+        nix::unistd::geteuid().as_raw(),
+        nix::unistd::getegid().as_raw(),
+    );
+    let config_ref = ConfigRef {
+        uid,
+        gid,
+        ..ConfigRef::of(ConfigId(1), ConfigKind::Secret, name)
+    };
+    (
+        ConfigSet {
+            extent: Extent::Complete,
+            key: Some(secret),
+            put,
+        },
+        config_ref,
+    )
 }
 
 pub(crate) fn with_config(mut assignment: Assignment, config_ref: &ConfigRef) -> Assignment {
-    Arc::make_mut(&mut assignment.spec).container.config_refs.push(config_ref.clone());
+    Arc::make_mut(&mut assignment.spec)
+        .container
+        .config_refs
+        .push(config_ref.clone());
     assignment
 }

@@ -1,6 +1,9 @@
 //! Tests of the whole agent, and of its Docker client.
 
-#![expect(clippy::unwrap_used, reason = "the line of the panic shows what failed")]
+#![expect(
+    clippy::unwrap_used,
+    reason = "the line of the panic shows what failed"
+)]
 
 mod docker;
 mod docker_health;

@@ -73,7 +73,10 @@ async fn prepared_tasks_start_on_request() {
     manager.receive_hello().await;
     manager.assign(all_ready()).await;
     manager.wait_for_state(ONE, TaskState::Ready).await;
-    assert_eq!((count(&engine, Call::Create), count(&engine, Call::Start)), (1, 0));
+    assert_eq!(
+        (count(&engine, Call::Create), count(&engine, Call::Start)),
+        (1, 0)
+    );
     manager.assign(all_run([1], IMAGE)).await;
     manager.wait_for_state(ONE, TaskState::Starting).await;
     manager.wait_for_state(ONE, TaskState::Running).await;
@@ -90,14 +93,22 @@ async fn prepared_tasks_that_a_user_starts_are_stopped() {
     let failed = manager.wait_for_state(ONE, TaskState::Failed).await;
     let detail = "another program started the container before the task was due to run".to_owned();
     assert_eq!(failed.failure, Some(Failure::EngineRefused { detail }));
-    engine.wait_for(|it| it.iter().all(|it| !it.is_running())).await;
+    engine
+        .wait_for(|it| it.iter().all(|it| !it.is_running()))
+        .await;
     agent.stop().await;
 }
 
 #[tokio::test]
 async fn a_task_is_running_once_the_engine_reports_it_healthy() {
     let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&[IMAGE]));
-    engine.set_check(IMAGE, Check { interval: SOON, result: Ok(()) });
+    engine.set_check(
+        IMAGE,
+        Check {
+            interval: SOON,
+            result: Ok(()),
+        },
+    );
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
@@ -105,19 +116,36 @@ async fn a_task_is_running_once_the_engine_reports_it_healthy() {
     let starting = manager.wait_for_state(ONE, TaskState::Starting).await;
     assert_eq!(starting.failure, None);
     manager.wait_for_state(ONE, TaskState::Running).await;
-    engine.set_check(IMAGE, Check { interval: SOON, result: refused() });
+    engine.set_check(
+        IMAGE,
+        Check {
+            interval: SOON,
+            result: refused(),
+        },
+    );
     let failed = manager.wait_for_state(ONE, TaskState::Failed).await;
     let detail = "connection refused".to_owned();
     assert_eq!(failed.failure, Some(Failure::Unhealthy { detail }));
-    engine.wait_for(|it| it.iter().all(|it| !it.is_running())).await;
-    assert_eq!((count(&engine, Call::Stop), count(&engine, Call::Probe)), (1, 0));
+    engine
+        .wait_for(|it| it.iter().all(|it| !it.is_running()))
+        .await;
+    assert_eq!(
+        (count(&engine, Call::Stop), count(&engine, Call::Probe)),
+        (1, 0)
+    );
     agent.stop().await;
 }
 
 #[tokio::test]
 async fn the_agent_probes_when_the_engine_does_not() {
     let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&[IMAGE]));
-    engine.set_check(IMAGE, Check { interval: LONG, result: refused() });
+    engine.set_check(
+        IMAGE,
+        Check {
+            interval: LONG,
+            result: refused(),
+        },
+    );
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
@@ -131,11 +159,19 @@ async fn the_agent_probes_when_the_engine_does_not() {
     manager.receive_hello().await;
     manager.assign(set()).await;
     wait_for_message(&mut manager, message).await;
-    engine.set_check(IMAGE, Check { interval: LONG, result: Ok(()) });
+    engine.set_check(
+        IMAGE,
+        Check {
+            interval: LONG,
+            result: Ok(()),
+        },
+    );
     manager.wait_for_state(ONE, TaskState::Running).await;
     let probes = count(&engine, Call::Probe);
     // There must not be another probe of the first task while a second one starts.
-    manager.assign(put(vec![with_check(2, probed_by_agent())])).await;
+    manager
+        .assign(put(vec![with_check(2, probed_by_agent())]))
+        .await;
     manager.wait_for_state(TaskId(2), TaskState::Running).await;
     assert_eq!(count(&engine, Call::Probe), probes + 1);
     agent.stop().await;
@@ -143,7 +179,12 @@ async fn the_agent_probes_when_the_engine_does_not() {
 
 async fn wait_for_message(manager: &mut FakeManager, message: &str) {
     loop {
-        if manager.wait_for_state(ONE, TaskState::Starting).await.message == message {
+        if manager
+            .wait_for_state(ONE, TaskState::Starting)
+            .await
+            .message
+            == message
+        {
             return;
         }
     }
@@ -152,12 +193,20 @@ async fn wait_for_message(manager: &mut FakeManager, message: &str) {
 #[tokio::test]
 async fn an_image_s_health_check_can_be_disabled() {
     let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&[IMAGE]));
-    engine.set_check(IMAGE, Check { interval: LONG, result: refused() });
+    engine.set_check(
+        IMAGE,
+        Check {
+            interval: LONG,
+            result: refused(),
+        },
+    );
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
     manager.assign(all_run([], IMAGE)).await;
-    manager.assign(put(vec![with_check(1, HealthCheck::Disabled)])).await;
+    manager
+        .assign(put(vec![with_check(1, HealthCheck::Disabled)]))
+        .await;
     manager.wait_for_state(ONE, TaskState::Running).await;
     agent.stop().await;
 }

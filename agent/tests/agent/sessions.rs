@@ -43,8 +43,16 @@ async fn a_task_is_created_stopped_and_removed() {
         manager.wait_for_state(ONE, state).await;
     }
     assert_eq!(engine.running().len(), 1);
-    manager.assign(put(vec![assignment(1, "redis:7", DesiredState::Shutdown)])).await;
-    assert_eq!(manager.wait_for_state(ONE, TaskState::Shutdown).await.failure, None);
+    manager
+        .assign(put(vec![assignment(1, "redis:7", DesiredState::Shutdown)]))
+        .await;
+    assert_eq!(
+        manager
+            .wait_for_state(ONE, TaskState::Shutdown)
+            .await
+            .failure,
+        None
+    );
     assert_eq!((engine.running().len(), engine.containers().len()), (0, 1));
     manager.assign(all_run([], "redis:7")).await;
     engine.wait_for(<[_]>::is_empty).await;
@@ -55,17 +63,37 @@ async fn a_task_is_created_stopped_and_removed() {
 async fn exited_tasks_are_reported_and_not_restarted() {
     let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&["job:1", "web:1"]));
     let after = Duration::from_millis(50);
-    engine.set_behaviour("job:1", Behaviour::Ends { after, exit_code: 0 });
+    engine.set_behaviour(
+        "job:1",
+        Behaviour::Ends {
+            after,
+            exit_code: 0,
+        },
+    );
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
     manager.assign(all_run([1], "job:1")).await;
     manager.wait_for_state(ONE, TaskState::Complete).await;
-    manager.assign(put(vec![assignment(2, "web:1", DesiredState::Running)])).await;
+    manager
+        .assign(put(vec![assignment(2, "web:1", DesiredState::Running)]))
+        .await;
     manager.wait_for_state(TWO, TaskState::Running).await;
-    engine.crash(TWO, Exit { code: 3, out_of_memory: false });
+    engine.crash(
+        TWO,
+        Exit {
+            code: 3,
+            out_of_memory: false,
+        },
+    );
     let failed = manager.wait_for_state(TWO, TaskState::Failed).await;
-    assert_eq!(failed.failure, Some(Failure::Exited { code: 3, out_of_memory: false }));
+    assert_eq!(
+        failed.failure,
+        Some(Failure::Exited {
+            code: 3,
+            out_of_memory: false
+        })
+    );
     assert_eq!(count(&engine, Call::Create), 2);
     agent.stop().await;
 }
@@ -76,7 +104,12 @@ async fn a_hanging_registry_delays_no_other_tasks() {
     for image in ["far:1", "far:2", "far:3", "far:4"] {
         engine.set_registry(image, Registry::Unresponsive { timeout: LONG });
     }
-    engine.set_registry("near:1", Registry::Available { after: Duration::from_millis(20) });
+    engine.set_registry(
+        "near:1",
+        Registry::Available {
+            after: Duration::from_millis(20),
+        },
+    );
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
@@ -86,10 +119,14 @@ async fn a_hanging_registry_delays_no_other_tasks() {
     let far = (1..=4).map(|it| assignment(it, &format!("far:{it}"), DesiredState::Running));
     manager.assign(put(far.collect())).await;
     manager.wait_for_state(ONE, TaskState::Preparing).await;
-    manager.assign(put(vec![assignment(5, "web:1", DesiredState::Running)])).await;
+    manager
+        .assign(put(vec![assignment(5, "web:1", DesiredState::Running)]))
+        .await;
     manager.wait_for_state(TaskId(5), TaskState::Running).await;
     // A task that is shut down does not wait for the registry either.
-    manager.assign(put(vec![assignment(1, "far:1", DesiredState::Shutdown)])).await;
+    manager
+        .assign(put(vec![assignment(1, "far:1", DesiredState::Shutdown)]))
+        .await;
     manager.wait_for_state(ONE, TaskState::Shutdown).await;
     agent.stop().await;
 }
@@ -122,13 +159,25 @@ async fn placeholders_are_expanded_on_the_node() {
     manager.receive_hello().await;
     let with_volume = |task, name: &str| {
         let mut assignment = assignment(task, "web:1", DesiredState::Running);
-        let volume = VolumeMount { name: Some(name.to_owned()), ..VolumeMount::default() };
+        let volume = VolumeMount {
+            name: Some(name.to_owned()),
+            ..VolumeMount::default()
+        };
         let source = MountSource::Volume(volume);
-        let mount = Mount { target: "/data".to_owned(), access: Access::ReadWrite, source };
-        std::sync::Arc::make_mut(&mut assignment.spec).container.mounts = vec![mount];
+        let mount = Mount {
+            target: "/data".to_owned(),
+            access: Access::ReadWrite,
+            source,
+        };
+        std::sync::Arc::make_mut(&mut assignment.spec)
+            .container
+            .mounts = vec![mount];
         assignment
     };
-    let good = with_volume(1, "{{.Node.Hostname}}-{{.Node.Platform.Architecture}}-{{.Task.Slot}}");
+    let good = with_volume(
+        1,
+        "{{.Node.Hostname}}-{{.Node.Platform.Architecture}}-{{.Task.Slot}}",
+    );
     // Managers of this version reject it, but others may send it.
     let bad = with_volume(2, "{{.Node.Mood}}");
     manager.assign(complete(vec![good, bad])).await;
@@ -154,9 +203,13 @@ async fn stops_do_not_wait_for_starts() {
     manager.receive_hello().await;
     manager.assign(all_run([1], "web:1")).await;
     manager.wait_for_state(ONE, TaskState::Running).await;
-    engine.set_delays(Delays { create: LONG, ..Delays::default() });
-    let mut set: Vec<_> =
-        (10..30).map(|it| assignment(it, "web:1", DesiredState::Running)).collect();
+    engine.set_delays(Delays {
+        create: LONG,
+        ..Delays::default()
+    });
+    let mut set: Vec<_> = (10..30)
+        .map(|it| assignment(it, "web:1", DesiredState::Running))
+        .collect();
     set.push(assignment(1, "web:1", DesiredState::Shutdown));
     manager.assign(put(set)).await;
     manager.wait_for_state(ONE, TaskState::Shutdown).await;
@@ -168,7 +221,10 @@ async fn the_agent_follows_redirects_and_finds_a_new_leader() {
     let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&["web:1"]));
     let (mut first, mut second) = (cluster.manager(1).await, cluster.manager(3).await);
     let leader = Some(second.address.to_string());
-    first.behave(ManagerBehaviour { leader, ..ManagerBehaviour::default() });
+    first.behave(ManagerBehaviour {
+        leader,
+        ..ManagerBehaviour::default()
+    });
     // The agent has only the address of the follower.
     let agent = cluster.agent(&engine, &[&first]);
     second.receive_hello().await;
@@ -182,17 +238,26 @@ async fn the_agent_follows_redirects_and_finds_a_new_leader() {
         }))
         .await;
     let mut membership = agent.handle.membership.clone();
-    membership.wait_for(|it| it.managers == managers).await.unwrap();
+    membership
+        .wait_for(|it| it.managers == managers)
+        .await
+        .unwrap();
     assert_eq!(membership.borrow().node_name, "rasp");
     second.assign(all_run([1], "web:1")).await;
     second.wait_for_state(ONE, TaskState::Running).await;
     // The leader stops responding. The new one has no reports of this node yet.
     first.behave(ManagerBehaviour::default());
-    second.behave(ManagerBehaviour { never_answers: true, ..ManagerBehaviour::default() });
+    second.behave(ManagerBehaviour {
+        never_answers: true,
+        ..ManagerBehaviour::default()
+    });
     first.receive_hello().await;
     first.wait_for_state(ONE, TaskState::Running).await;
     first.assign(all_run([1], "web:1")).await;
-    assert_eq!((count(&engine, Call::Create), count(&engine, Call::Stop)), (1, 0));
+    assert_eq!(
+        (count(&engine, Call::Create), count(&engine, Call::Stop)),
+        (1, 0)
+    );
     agent.stop().await;
     second.stop().await;
 }
@@ -201,12 +266,21 @@ async fn the_agent_follows_redirects_and_finds_a_new_leader() {
 async fn unacknowledged_reports_are_sent_again() {
     let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&["web:1"]));
     let mut manager = cluster.manager(1).await;
-    manager.behave(ManagerBehaviour { never_acknowledges: true, ..ManagerBehaviour::default() });
+    manager.behave(ManagerBehaviour {
+        never_acknowledges: true,
+        ..ManagerBehaviour::default()
+    });
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
     manager.assign(all_run([1], "web:1")).await;
     manager.wait_for_state(ONE, TaskState::Running).await;
-    engine.crash(ONE, Exit { code: 1, out_of_memory: false });
+    engine.crash(
+        ONE,
+        Exit {
+            code: 1,
+            out_of_memory: false,
+        },
+    );
     manager.wait_for_state(ONE, TaskState::Failed).await;
     manager.close_session();
     manager.receive_hello().await;
@@ -221,9 +295,14 @@ async fn a_restarted_agent_adopts_its_containers() {
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
     manager.assign(all_run([1, 2, 3], "web:1")).await;
-    engine.wait_for(|it| it.iter().filter(|it| it.is_running()).count() == 3).await;
+    engine
+        .wait_for(|it| it.iter().filter(|it| it.is_running()).count() == 3)
+        .await;
     manager.wait_for_state(TaskId(3), TaskState::Running).await;
-    agent.handle.disconnect(DisconnectReason::Restart, LONG).await;
+    agent
+        .handle
+        .disconnect(DisconnectReason::Restart, LONG)
+        .await;
     let reason = manager.receive("the disconnect", |it| match it {
         Received::Disconnect(reason) => Some(reason),
         _ => None,
@@ -231,15 +310,36 @@ async fn a_restarted_agent_adopts_its_containers() {
     assert_eq!(reason.await, v1::disconnect::Reason::Restart);
     agent.stop().await;
     assert_eq!(engine.running().len(), 3);
-    engine.crash(TWO, Exit { code: 9, out_of_memory: false });
+    engine.crash(
+        TWO,
+        Exit {
+            code: 9,
+            out_of_memory: false,
+        },
+    );
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
     // In the meantime, task 3 was removed and task 2 has exited.
     manager.assign(all_run([1, 2], "web:1")).await;
     let failed = manager.wait_for_state(TWO, TaskState::Failed).await;
-    assert_eq!(failed.failure, Some(Failure::Exited { code: 9, out_of_memory: false }));
-    engine.wait_for(|it| it.iter().all(|it| it.task != TaskId(3))).await;
-    assert_eq!(engine.running().iter().map(|it| it.task).collect::<Vec<_>>(), [ONE]);
+    assert_eq!(
+        failed.failure,
+        Some(Failure::Exited {
+            code: 9,
+            out_of_memory: false
+        })
+    );
+    engine
+        .wait_for(|it| it.iter().all(|it| it.task != TaskId(3)))
+        .await;
+    assert_eq!(
+        engine
+            .running()
+            .iter()
+            .map(|it| it.task)
+            .collect::<Vec<_>>(),
+        [ONE]
+    );
     assert_eq!(count(&engine, Call::Create), 3);
     agent.stop().await;
 }
@@ -257,7 +357,9 @@ async fn restarts_of_engine_and_machine_are_reported() {
     engine.set_power(Power::On);
     let failed = manager.wait_for_state(ONE, TaskState::Failed).await;
     assert_eq!(failed.failure, Some(Failure::MachineRestarted));
-    manager.assign(put(vec![assignment(2, "web:1", DesiredState::Running)])).await;
+    manager
+        .assign(put(vec![assignment(2, "web:1", DesiredState::Running)]))
+        .await;
     manager.wait_for_state(TWO, TaskState::Running).await;
     // A restart of the machine also ends the agent and empties /run.
     agent.stop().await;
@@ -295,7 +397,13 @@ async fn an_engine_that_starts_later() {
     });
     assert_eq!(description.await.engine.unwrap().version, "20.10.24");
     manager.wait_for_state(ONE, TaskState::Running).await;
-    agent.handle.engine.clone().wait_for(|it| it.to_string().is_empty()).await.unwrap();
+    agent
+        .handle
+        .engine
+        .clone()
+        .wait_for(|it| it.to_string().is_empty())
+        .await
+        .unwrap();
     agent.stop().await;
 }
 
@@ -310,11 +418,19 @@ async fn a_hanging_engine_is_unhealthy_until_it_responds() {
     engine.set_power(Power::Hanging);
     let mut health = agent.handle.engine.clone();
     let unhealthy = health.wait_for(|it| !it.to_string().is_empty());
-    tokio::time::timeout(Duration::from_secs(10), unhealthy).await.unwrap().unwrap();
-    manager.assign(put(vec![assignment(2, "web:1", DesiredState::Running)])).await;
+    tokio::time::timeout(Duration::from_secs(10), unhealthy)
+        .await
+        .unwrap()
+        .unwrap();
+    manager
+        .assign(put(vec![assignment(2, "web:1", DesiredState::Running)]))
+        .await;
     engine.set_power(Power::On);
     manager.wait_for_state(TWO, TaskState::Running).await;
-    health.wait_for(|it| it.to_string().is_empty()).await.unwrap();
+    health
+        .wait_for(|it| it.to_string().is_empty())
+        .await
+        .unwrap();
     agent.stop().await;
 }
 
@@ -325,9 +441,17 @@ async fn a_removed_node_removes_its_containers() {
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
     manager.assign(all_run([1, 2], "web:1")).await;
-    engine.wait_for(|it| it.iter().filter(|it| it.is_running()).count() == 2).await;
+    engine
+        .wait_for(|it| it.iter().filter(|it| it.is_running()).count() == 2)
+        .await;
     manager.send(Of::Removed(v1::Empty {})).await;
-    agent.handle.is_removed.clone().wait_for(|it| *it).await.unwrap();
+    agent
+        .handle
+        .is_removed
+        .clone()
+        .wait_for(|it| *it)
+        .await
+        .unwrap();
     agent.handle.stop_all(LONG).await;
     assert_eq!(engine.containers(), []);
     agent.stop().await;
@@ -336,7 +460,9 @@ async fn a_removed_node_removes_its_containers() {
 #[tokio::test]
 async fn errors_of_the_engine_are_reported() {
     let (cluster, engine) = (Cluster::new(), FakeEngine::with_images(&["web:1"]));
-    let refused = OperationFailure::Refused { detail: "no space left on device".to_owned() };
+    let refused = OperationFailure::Refused {
+        detail: "no space left on device".to_owned(),
+    };
     engine.set_refusal(Call::Start, Some(refused));
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
@@ -358,13 +484,22 @@ async fn logs_are_streamed_to_the_manager() {
     manager.wait_for_state(ONE, TaskState::Running).await;
     engine.write_log(ONE, "hello");
     let request = |tasks| {
-        Some(Request::Logs(v1::LogRequest { tasks, follow: true, ..v1::LogRequest::default() }))
+        Some(Request::Logs(v1::LogRequest {
+            tasks,
+            follow: true,
+            ..v1::LogRequest::default()
+        }))
     };
     let mut stream = manager.open_stream(5, request(vec![1])).await;
     for expected in ["hello", "again"] {
-        let Some(frame::Of::LogLines(lines)) = stream.next().await else { panic!("no lines") };
+        let Some(frame::Of::LogLines(lines)) = stream.next().await else {
+            panic!("no lines")
+        };
         let chunk = &lines.chunks[0];
-        assert_eq!((chunk.task, chunk.line.as_slice()), (1, expected.as_bytes()));
+        assert_eq!(
+            (chunk.task, chunk.line.as_slice()),
+            (1, expected.as_bytes())
+        );
         engine.write_log(ONE, "again");
     }
     // The agent must notice this although the container writes nothing.
@@ -373,9 +508,15 @@ async fn logs_are_streamed_to_the_manager() {
     ended.await.expect("the agent stops reading the log");
     let mut stream = manager.open_stream(6, request(vec![99])).await;
     let complete = Some(frame::Of::Complete(v1::Empty {}));
-    assert_eq!(stream.next().await, complete, "a log without containers ends at once");
+    assert_eq!(
+        stream.next().await,
+        complete,
+        "a log without containers ends at once"
+    );
     let mut stream = manager.open_stream(7, None).await;
-    let Some(frame::Of::Failure(reason)) = stream.next().await else { panic!("no reason") };
+    let Some(frame::Of::Failure(reason)) = stream.next().await else {
+        panic!("no reason")
+    };
     assert!(reason.contains("upgrade"), "{reason}");
     agent.stop().await;
 }
@@ -386,11 +527,20 @@ async fn a_network_check_reports_reachable_managers() {
     let mut manager = cluster.manager(1).await;
     let agent = cluster.agent(&engine, &[&manager]);
     manager.receive_hello().await;
-    let mut stream = manager.open_stream(7, Some(Request::NetworkCheck(v1::Empty {}))).await;
-    let Some(frame::Of::NetworkReport(report)) = stream.next().await else { panic!("no report") };
+    let mut stream = manager
+        .open_stream(7, Some(Request::NetworkCheck(v1::Empty {})))
+        .await;
+    let Some(frame::Of::NetworkReport(report)) = stream.next().await else {
+        panic!("no report")
+    };
     assert_eq!(stream.next().await, None);
     let address = manager.address.to_string();
-    assert!(report.managers.iter().any(|it| it.address == address && it.trouble.is_empty()));
+    assert!(
+        report
+            .managers
+            .iter()
+            .any(|it| it.address == address && it.trouble.is_empty())
+    );
     agent.stop().await;
 }
 
@@ -409,17 +559,35 @@ async fn a_secret_is_mounted_and_removed_with_its_task() {
     let assignment = with_config(assignment(1, "web:1", DesiredState::Running), &config_ref);
     manager.assign(complete(vec![assignment])).await;
     manager.wait_for_state(ONE, TaskState::Running).await;
-    let [container] = &engine.running()[..] else { panic!("one runs") };
-    let [mount] = &container.mounts[..] else { panic!("one is mounted: {container:?}") };
-    let MountSource::Bind(BindMount { path, .. }) = &mount.source else { panic!("{mount:?}") };
-    assert_eq!((mount.target.as_str(), mount.access), ("/run/secrets/password", Access::ReadOnly));
+    let [container] = &engine.running()[..] else {
+        panic!("one runs")
+    };
+    let [mount] = &container.mounts[..] else {
+        panic!("one is mounted: {container:?}")
+    };
+    let MountSource::Bind(BindMount { path, .. }) = &mount.source else {
+        panic!("{mount:?}")
+    };
+    assert_eq!(
+        (mount.target.as_str(), mount.access),
+        ("/run/secrets/password", Access::ReadOnly)
+    );
     assert_eq!(std::fs::read(path).unwrap(), clear);
     assert!(!left.exists(), "folders of unknown tasks are removed");
 
     // The task is never restarted after its exit, so its secret is no longer needed.
-    engine.crash(ONE, Exit { code: 3, out_of_memory: false });
+    engine.crash(
+        ONE,
+        Exit {
+            code: 3,
+            out_of_memory: false,
+        },
+    );
     manager.wait_for_state(ONE, TaskState::Failed).await;
-    assert!(!std::fs::exists(path).unwrap(), "its files are removed before the exit is reported");
+    assert!(
+        !std::fs::exists(path).unwrap(),
+        "its files are removed before the exit is reported"
+    );
     agent.stop().await;
 }
 
@@ -434,7 +602,10 @@ async fn a_task_whose_secret_was_not_sent_is_rejected_with_the_reason() {
     manager.assign(complete(vec![assignment])).await;
     let rejected = manager.wait_for_state(ONE, TaskState::Rejected).await;
     let message = rejected.failure.unwrap().to_string();
-    assert!(message.contains("secret password: no manager has sent it"), "{message}");
+    assert!(
+        message.contains("secret password: no manager has sent it"),
+        "{message}"
+    );
     assert_eq!(count(&engine, Call::Create), 0);
     agent.stop().await;
 }

@@ -15,7 +15,10 @@ use std::{fs, io};
 const LOCK_FILE: &str = "autolock";
 const KEY_FILES: [&str; 2] = ["store.key", "identity/node.pem"];
 const HEADER: &[u8] = b"skep autolock 1\n";
-const CONTEXT: SealContext<'static> = SealContext { tree: "autolock", key: HEADER };
+const CONTEXT: SealContext<'static> = SealContext {
+    tree: "autolock",
+    key: HEADER,
+};
 
 pub const LOCKED: &str = "this manager is locked: run `skep unlock` and enter the unlock key";
 
@@ -52,14 +55,23 @@ enum Lock {
 }
 
 pub fn new_unlock_key() -> Secret {
-    let digits: String = clock::random_bytes::<20>().map(|it| format!("{it:02x}")).concat();
+    let digits: String = clock::random_bytes::<20>()
+        .map(|it| format!("{it:02x}"))
+        .concat();
     Secret::new(format!("SKEPKEY-1-{digits}").into_bytes())
 }
 
 impl KeyFiles {
     pub fn open(data_dir: &Path) -> KeyFiles {
-        let lock = if data_dir.join(LOCK_FILE).exists() { Lock::Locked } else { Lock::Off };
-        KeyFiles { data_dir: data_dir.to_owned(), lock: Arc::new(Mutex::new(lock)) }
+        let lock = if data_dir.join(LOCK_FILE).exists() {
+            Lock::Locked
+        } else {
+            Lock::Off
+        };
+        KeyFiles {
+            data_dir: data_dir.to_owned(),
+            lock: Arc::new(Mutex::new(lock)),
+        }
     }
 
     pub fn is_locked(&self) -> bool {
@@ -79,7 +91,10 @@ impl KeyFiles {
         }
         let file_key = decrypt(&unlock_key, &fs::read(self.data_dir.join(LOCK_FILE))?);
         let file_key = Secret::new(file_key.ok_or(UnlockError::WrongKey)?);
-        *self.lock() = Lock::Unlocked { file_key, unlock_key };
+        *self.lock() = Lock::Unlocked {
+            file_key,
+            unlock_key,
+        };
         Ok(())
     }
 
@@ -88,14 +103,21 @@ impl KeyFiles {
     pub fn set_unlock_key(&self, new: Option<&Secret>) -> io::Result<()> {
         let Some(unlock_key) = new else {
             self.convert_files(None)?;
-            return if self.unlock_key().is_some() { self.remove_lock() } else { Ok(()) };
+            return if self.unlock_key().is_some() {
+                self.remove_lock()
+            } else {
+                Ok(())
+            };
         };
         let file_key = self.file_key()?.unwrap_or_else(new_unlock_key);
         if self.unlock_key().as_ref() != new {
             let content = encrypt(unlock_key, file_key.reveal())?;
             files::write_and_shred(&self.data_dir.join(LOCK_FILE), &content)?;
             let (file_key, unlock_key) = (file_key.clone(), unlock_key.clone());
-            *self.lock() = Lock::Unlocked { file_key, unlock_key };
+            *self.lock() = Lock::Unlocked {
+                file_key,
+                unlock_key,
+            };
         }
         self.convert_files(Some(&file_key))
     }
@@ -125,7 +147,9 @@ impl KeyFiles {
 
     fn convert_files(&self, file_key: Option<&Secret>) -> io::Result<()> {
         for path in KEY_FILES.map(|it| self.data_dir.join(it)) {
-            let Some(stored) = files::if_exists(fs::read(&path))? else { continue };
+            let Some(stored) = files::if_exists(fs::read(&path))? else {
+                continue;
+            };
             match (stored.starts_with(HEADER), file_key) {
                 (false, Some(key)) => files::write_and_shred(&path, &encrypt(key, &stored)?)?,
                 (true, None) => files::write_atomic(&path, &self.read(&path)?)?,
@@ -152,16 +176,24 @@ impl KeyFiles {
 /// Both kinds of keys are random, so a fast hash is enough.
 fn cipher(key: &Secret) -> SealKey {
     let hash = digest(&SHA256, key.reveal());
-    SealKey::from_bytes(hash.as_ref().try_into().expect("SHA-256 digests have 32 bytes"))
+    SealKey::from_bytes(
+        hash.as_ref()
+            .try_into()
+            .expect("SHA-256 digests have 32 bytes"),
+    )
 }
 
 fn encrypt(key: &Secret, content: &[u8]) -> io::Result<Vec<u8>> {
-    let encrypted = cipher(key).encode_bytes(CONTEXT, content).map_err(io::Error::other)?;
+    let encrypted = cipher(key)
+        .encode_bytes(CONTEXT, content)
+        .map_err(io::Error::other)?;
     Ok([HEADER, &encrypted].concat())
 }
 
 fn decrypt(key: &Secret, file: &[u8]) -> Option<Vec<u8>> {
-    cipher(key).decode_bytes(CONTEXT, file.strip_prefix(HEADER)?).ok()
+    cipher(key)
+        .decode_bytes(CONTEXT, file.strip_prefix(HEADER)?)
+        .ok()
 }
 
 #[cfg(test)]
@@ -171,7 +203,9 @@ mod tests {
     #[test]
     fn only_the_current_unlock_key_opens_the_files() {
         let folder = tempfile::tempdir().unwrap();
-        let (path, restart) = (folder.path().join("store.key"), || KeyFiles::open(folder.path()));
+        let (path, restart) = (folder.path().join("store.key"), || {
+            KeyFiles::open(folder.path())
+        });
         let (first, second, keys) = (new_unlock_key(), new_unlock_key(), restart());
         keys.write(&path, b"clear").unwrap();
         keys.set_unlock_key(Some(&first)).unwrap();
@@ -193,7 +227,9 @@ mod tests {
     fn an_interrupted_encryption_is_completed() {
         let folder = tempfile::tempdir().unwrap();
         let (path, key) = (folder.path().join("store.key"), new_unlock_key());
-        KeyFiles::open(folder.path()).set_unlock_key(Some(&key)).unwrap();
+        KeyFiles::open(folder.path())
+            .set_unlock_key(Some(&key))
+            .unwrap();
         fs::write(&path, b"clear").unwrap();
         let keys = KeyFiles::open(folder.path());
         keys.unlock(key.clone()).unwrap();

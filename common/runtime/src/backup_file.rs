@@ -11,7 +11,10 @@ const PLAIN: &[u8] = b"skep backup 1\n";
 const ENCRYPTED: &[u8] = b"skep backup 1, encrypted\n";
 /// As OWASP recommends. A Raspberry Pi needs a few seconds.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).expect("it is not zero");
-const CONTEXT: SealContext<'static> = SealContext { tree: "backup", key: ENCRYPTED };
+const CONTEXT: SealContext<'static> = SealContext {
+    tree: "backup",
+    key: ENCRYPTED,
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BackupError {
@@ -38,11 +41,17 @@ pub fn is_encrypted(file: &[u8]) -> bool {
 
 pub fn unpack(file: &[u8], passphrase: Option<&Secret>) -> Result<Vec<u8>, BackupError> {
     if let Some(content) = file.strip_prefix(PLAIN) {
-        let (checksum, state) = content.split_first_chunk::<32>().ok_or(BackupError::Damaged)?;
+        let (checksum, state) = content
+            .split_first_chunk::<32>()
+            .ok_or(BackupError::Damaged)?;
         let is_intact = digest(&SHA256, state).as_ref() == checksum;
-        return is_intact.then(|| state.to_vec()).ok_or(BackupError::Damaged);
+        return is_intact
+            .then(|| state.to_vec())
+            .ok_or(BackupError::Damaged);
     }
-    let content = file.strip_prefix(ENCRYPTED).ok_or(BackupError::UnknownFormat)?;
+    let content = file
+        .strip_prefix(ENCRYPTED)
+        .ok_or(BackupError::UnknownFormat)?;
     let (salt, sealed) = content.split_first_chunk().ok_or(BackupError::Damaged)?;
     let state = passphrase.and_then(|it| key(it, salt).decode_bytes(CONTEXT, sealed).ok());
     state.ok_or(BackupError::WrongPassphrase)
@@ -50,7 +59,13 @@ pub fn unpack(file: &[u8], passphrase: Option<&Secret>) -> Result<Vec<u8>, Backu
 
 fn key(passphrase: &Secret, salt: &[u8; 16]) -> SealKey {
     let mut key = zeroize::Zeroizing::new([0; 32]);
-    pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ITERATIONS, salt, passphrase.reveal(), &mut *key);
+    pbkdf2::derive(
+        pbkdf2::PBKDF2_HMAC_SHA256,
+        ITERATIONS,
+        salt,
+        passphrase.reveal(),
+        &mut *key,
+    );
     SealKey::from_bytes(&key)
 }
 
@@ -61,14 +76,18 @@ mod tests {
     #[test]
     fn damage_is_detected() {
         let passphrase = Secret::new(crate::clock::random_bytes::<8>().to_vec());
-        for (passphrase, error) in
-            [(None, BackupError::Damaged), (Some(&passphrase), BackupError::WrongPassphrase)]
-        {
+        for (passphrase, error) in [
+            (None, BackupError::Damaged),
+            (Some(&passphrase), BackupError::WrongPassphrase),
+        ] {
             let file = pack(b"state", passphrase).unwrap();
             assert_eq!(file.ends_with(b"state"), passphrase.is_none());
             assert_eq!(unpack(&file, passphrase).unwrap(), b"state");
             assert_eq!(unpack(&file[..file.len() - 1], passphrase), Err(error));
-            assert_eq!(unpack(&file[1..], passphrase), Err(BackupError::UnknownFormat));
+            assert_eq!(
+                unpack(&file[1..], passphrase),
+                Err(BackupError::UnknownFormat)
+            );
         }
     }
 }

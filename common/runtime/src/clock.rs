@@ -5,7 +5,10 @@ use ring::rand::{SecureRandom, SystemRandom};
 use std::time::Duration;
 
 pub fn wall() -> WallTime {
-    #[expect(clippy::disallowed_methods, reason = "the one place that reads the wall clock")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the one place that reads the wall clock"
+    )]
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     // A clock before 1970 counts as 1970.
     WallTime(since.map_or(0, common::time::millis))
@@ -14,12 +17,15 @@ pub fn wall() -> WallTime {
 /// The time since the machine booted, including time in suspend.
 pub fn since_boot() -> Duration {
     let now = nix::time::clock_gettime(nix::time::ClockId::CLOCK_BOOTTIME);
-    now.expect("every kernel that runs containers has this clock").into()
+    now.expect("every kernel that runs containers has this clock")
+        .into()
 }
 
 pub fn random_bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).expect("the kernel has random numbers once it has booted");
+    SystemRandom::new()
+        .fill(&mut bytes)
+        .expect("the kernel has random numbers once it has booted");
     bytes
 }
 

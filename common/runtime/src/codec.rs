@@ -55,7 +55,10 @@ pub enum CodecError {
         "the key file {path} cannot be used ({cause}): free some disk space, or correct its \
          owner and permissions"
     )]
-    KeyFile { path: PathBuf, cause: Arc<io::Error> },
+    KeyFile {
+        path: PathBuf,
+        cause: Arc<io::Error>,
+    },
     #[error("the key file {path} has {found_bytes} bytes instead of {KEY_BYTES}: {REMEDY}")]
     KeyLength { path: PathBuf, found_bytes: usize },
 }
@@ -76,7 +79,9 @@ pub fn compress(encoded: &[u8]) -> Option<Vec<u8>> {
 }
 
 pub fn decompress(stored: Vec<u8>) -> Result<Vec<u8>, CodecError> {
-    let Some(compressed) = stored.strip_prefix(&[COMPRESSED]) else { return Ok(stored) };
+    let Some(compressed) = stored.strip_prefix(&[COMPRESSED]) else {
+        return Ok(stored);
+    };
     lz4_flex::decompress_size_prepended(compressed).map_err(|it| damaged(&it.to_string()))
 }
 
@@ -105,12 +110,18 @@ impl SealKey {
 
     /// Reads the key file, or creates one that only its owner can read.
     pub fn load_or_create(path: &Path, keys: &KeyFiles) -> Result<SealKey, CodecError> {
-        let fails = |cause| CodecError::KeyFile { path: path.to_owned(), cause: Arc::new(cause) };
+        let fails = |cause| CodecError::KeyFile {
+            path: path.to_owned(),
+            cause: Arc::new(cause),
+        };
         let key: [u8; KEY_BYTES] = match files::if_exists(keys.read(path)).map_err(fails)? {
-            Some(bytes) => bytes.as_slice().try_into().map_err(|_| CodecError::KeyLength {
-                path: path.to_owned(),
-                found_bytes: bytes.len(),
-            })?,
+            Some(bytes) => bytes
+                .as_slice()
+                .try_into()
+                .map_err(|_| CodecError::KeyLength {
+                    path: path.to_owned(),
+                    found_bytes: bytes.len(),
+                })?,
             None => {
                 let key = clock::random_bytes();
                 keys.write(path, &key).map_err(fails)?;
@@ -125,7 +136,11 @@ impl SealKey {
         context: SealContext<'_>,
         value: &T,
     ) -> Result<Vec<u8>, CodecError> {
-        self.seal(context, clock::random_bytes(), append_payload(Vec::new(), value)?)
+        self.seal(
+            context,
+            clock::random_bytes(),
+            append_payload(Vec::new(), value)?,
+        )
     }
 
     /// [`SealKey::decode`] reads this too, but not in older versions of skep.
@@ -135,7 +150,11 @@ impl SealKey {
         value: &T,
     ) -> Result<Vec<u8>, CodecError> {
         let payload = append_payload(Vec::new(), value)?;
-        self.seal(context, clock::random_bytes(), compress(&payload).unwrap_or(payload))
+        self.seal(
+            context,
+            clock::random_bytes(),
+            compress(&payload).unwrap_or(payload),
+        )
     }
 
     pub fn decode<T: DeserializeOwned>(
@@ -165,7 +184,9 @@ impl SealKey {
         let unique = Nonce::assume_unique_for_key(nonce);
         self.0
             .seal_in_place_append_tag(unique, Aad::from(associated_data(context)), &mut payload)
-            .map_err(|_| CodecError::Unwritable { detail: "it is too large to encrypt".into() })?;
+            .map_err(|_| CodecError::Unwritable {
+                detail: "it is too large to encrypt".into(),
+            })?;
         let mut bytes = vec![FORMAT_VERSION, SEAL_CHACHA20_POLY1305];
         bytes.extend_from_slice(&nonce);
         bytes.append(&mut payload);
@@ -222,8 +243,9 @@ fn open(bytes: &[u8], expected: u8) -> Result<&[u8], CodecError> {
 }
 
 fn append_payload<T: Serialize>(mut bytes: Vec<u8>, value: &T) -> Result<Vec<u8>, CodecError> {
-    rmp_serde::encode::write_named(&mut bytes, value)
-        .map_err(|error| CodecError::Unwritable { detail: error.to_string() })?;
+    rmp_serde::encode::write_named(&mut bytes, value).map_err(|error| CodecError::Unwritable {
+        detail: error.to_string(),
+    })?;
     Ok(bytes)
 }
 
@@ -232,11 +254,17 @@ fn read_payload<T: DeserializeOwned>(mut payload: &[u8]) -> Result<T, String> {
     reader.set_max_depth(NESTING_MAX);
 
     let value = T::deserialize(&mut reader).map_err(|error| error.to_string())?;
-    if payload.is_empty() { Ok(value) } else { Err("unexpected bytes after the value".to_owned()) }
+    if payload.is_empty() {
+        Ok(value)
+    } else {
+        Err("unexpected bytes after the value".to_owned())
+    }
 }
 
 fn damaged(detail: &str) -> CodecError {
-    CodecError::Damaged { detail: detail.to_owned() }
+    CodecError::Damaged {
+        detail: detail.to_owned(),
+    }
 }
 
 #[cfg(test)]

@@ -10,8 +10,16 @@ use std::process::ExitCode;
 
 /// Commands that are never suggested for a misspelled one: `skep leaf` must not propose `leave`.
 /// All are destructive, except the internal `dial-stdio`.
-const NEVER_SUGGESTED: [&str; 8] =
-    ["demote", "dial-stdio", "down", "leave", "prune", "remove", "restore", "rm"];
+const NEVER_SUGGESTED: [&str; 8] = [
+    "demote",
+    "dial-stdio",
+    "down",
+    "leave",
+    "prune",
+    "remove",
+    "restore",
+    "rm",
+];
 
 // Options of `skep daemon` and `skep-agent run`.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
@@ -26,7 +34,11 @@ pub struct DaemonOptions {
     #[arg(long, value_name = "SOCKET")]
     pub socket: Option<PathBuf>,
     /// Docker Engine to connect to
-    #[arg(long, default_value = "unix:///var/run/docker.sock", value_name = "SOCKET")]
+    #[arg(
+        long,
+        default_value = "unix:///var/run/docker.sock",
+        value_name = "SOCKET"
+    )]
     pub docker: String,
     #[command(flatten)]
     pub images: ImageOptions,
@@ -46,7 +58,12 @@ pub struct ImageOptions {
     #[arg(long, value_name = "BYTES", env = "SKEP_IMAGE_BANDWIDTH", value_parser = parse_bytes)]
     pub image_bandwidth: Option<u64>,
     /// Remove unused images when free disk space falls below this size; 0 disables this
-    #[arg(long, value_name = "BYTES", env = "SKEP_MIN_FREE_SPACE", default_value = "1G")]
+    #[arg(
+        long,
+        value_name = "BYTES",
+        env = "SKEP_MIN_FREE_SPACE",
+        default_value = "1G"
+    )]
     #[arg(value_parser = parse_bytes)]
     pub min_free_space: u64,
 }
@@ -63,19 +80,35 @@ pub struct RejoinOptions {
     #[arg(long, conflicts_with = "token")]
     pub replace_state: bool,
     /// Name of the existing node to rejoin as [default: the host name]
-    #[arg(long, requires = "token", default_value = "", hide_default_value = true)]
+    #[arg(
+        long,
+        requires = "token",
+        default_value = "",
+        hide_default_value = true
+    )]
     pub name: String,
     /// Address at which other nodes reach this one, as IP or IP:PORT [default: detected]
-    #[arg(long, value_name = "ADDRESS", default_value = "", hide_default_value = true)]
+    #[arg(
+        long,
+        value_name = "ADDRESS",
+        default_value = "",
+        hide_default_value = true
+    )]
     pub advertise_addr: String,
     /// Address of any manager of the cluster; the default port is 7373
-    #[arg(value_name = "HOST:PORT", default_value = "", hide_default_value = true)]
+    #[arg(
+        value_name = "HOST:PORT",
+        default_value = "",
+        hide_default_value = true
+    )]
     pub manager: String,
 }
 
 impl DaemonOptions {
     pub fn socket(&self) -> PathBuf {
-        self.socket.clone().unwrap_or_else(|| self.run_dir.join("skep.sock"))
+        self.socket
+            .clone()
+            .unwrap_or_else(|| self.run_dir.join("skep.sock"))
     }
 }
 
@@ -89,7 +122,9 @@ pub fn parse<Arguments: Parser>() -> Result<Arguments, ExitCode> {
 pub fn parse_command<Arguments: FromArgMatches>(
     command: clap::Command,
 ) -> Result<Arguments, ExitCode> {
-    let parsed = command.try_get_matches().and_then(|it| Arguments::from_arg_matches(&it));
+    let parsed = command
+        .try_get_matches()
+        .and_then(|it| Arguments::from_arg_matches(&it));
     parsed.map_err(|mut error| {
         // If standard error is closed, there is nowhere to report the error.
         match in_one_line(&mut error) {
@@ -151,7 +186,9 @@ mod tests {
 
     #[test]
     fn typos_never_suggest_destructive_commands() {
-        let names = ["leave", "rm", "remove", "prune", "down", "promote", "demote", "ls"];
+        let names = [
+            "leave", "rm", "remove", "prune", "down", "promote", "demote", "ls",
+        ];
         for (typo, suggestion) in [
             ("leav", ""),
             ("remov", ""),
@@ -161,7 +198,9 @@ mod tests {
             ("promot", " (a similar subcommand exists: 'promote')"),
         ] {
             let command = clap::Command::new("skep").subcommands(names.map(clap::Command::new));
-            let mut error = command.try_get_matches_from(["skep", typo]).expect_err(typo);
+            let mut error = command
+                .try_get_matches_from(["skep", typo])
+                .expect_err(typo);
             let line = in_one_line(&mut error).expect("a usage error");
             let expected = format!("error: unrecognized subcommand '{typo}'{suggestion} ");
             assert!(line.starts_with(&expected), "{line}");

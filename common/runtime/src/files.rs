@@ -26,7 +26,9 @@ pub fn write_atomic(path: &Path, bytes: &[u8]) -> io::Result<()> {
 pub fn write_and_shred(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let previous = if_exists(OpenOptions::new().write(true).open(path))?;
     write_atomic(path, bytes)?;
-    let Some(mut previous) = previous else { return Ok(()) };
+    let Some(mut previous) = previous else {
+        return Ok(());
+    };
     run_blocking(|| {
         let metadata = previous.metadata()?;
         // A hard link is a user's copy.
@@ -49,7 +51,11 @@ pub fn check_writable(path: &Path, length: usize) -> io::Result<()> {
 }
 
 fn write_new(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)?;
     file.write_all(bytes)?;
     file.sync_all()
 }
@@ -112,7 +118,10 @@ mod tests {
         write_atomic(&path, b"one").expect("a first write");
         write_atomic(&path, b"two").expect("a second write");
         assert_eq!(std::fs::read(&path).expect("the file exists"), b"two");
-        let mode = std::fs::metadata(&path).expect("the file exists").permissions().mode();
+        let mode = std::fs::metadata(&path)
+            .expect("the file exists")
+            .permissions()
+            .mode();
         assert_eq!((mode & 0o777, left.exists()), (0o600, false));
         check_writable(&path, 10).expect("the disk has space");
         assert_eq!(std::fs::read(&path).expect("the file exists"), b"two");

@@ -50,7 +50,11 @@ pub enum IdentityError {
         "{path} cannot be {verb} ({cause}): check its owner and permissions, and that the disk is \
          neither full nor read-only"
     )]
-    Io { path: PathBuf, verb: &'static str, cause: io::Error },
+    Io {
+        path: PathBuf,
+        verb: &'static str,
+        cause: io::Error,
+    },
     #[error("this node's identity in {path} is damaged ({detail}): {REMEDY}")]
     Damaged { path: PathBuf, detail: String },
     #[error("no key can be made ({0}). This is a bug of skep: please report it")]
@@ -74,27 +78,42 @@ impl IdentityFolder {
     /// `None`: this node is not a member of a cluster.
     pub fn load(&self) -> Result<Option<Identity>, IdentityError> {
         let path = self.file();
-        let text = self.keys.read(&path).and_then(|it| io::read_to_string(&it[..]));
+        let text = self
+            .keys
+            .read(&path)
+            .and_then(|it| io::read_to_string(&it[..]));
         match files::if_exists(text) {
             Ok(text) => text
                 .map(|it| read(&it))
                 .transpose()
                 .map_err(|detail| IdentityError::Damaged { path, detail }),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                Err(IdentityError::Damaged { path, detail: "it is not text".to_owned() })
+                Err(IdentityError::Damaged {
+                    path,
+                    detail: "it is not text".to_owned(),
+                })
             }
-            Err(cause) => Err(IdentityError::Io { path, verb: "read", cause }),
+            Err(cause) => Err(IdentityError::Io {
+                path,
+                verb: "read",
+                cause,
+            }),
         }
     }
 
     pub fn save(&self, identity: &Identity) -> Result<(), IdentityError> {
         let mut text = Vec::new();
-        let certificates = [identity.certificate_pem.as_bytes(), identity.authority_pem.as_bytes()];
+        let certificates = [
+            identity.certificate_pem.as_bytes(),
+            identity.authority_pem.as_bytes(),
+        ];
         for block in [identity.key_pem.reveal()].into_iter().chain(certificates) {
             text.extend_from_slice(block.trim_ascii());
             text.push(b'\n');
         }
-        let written = self.make_folder().and_then(|()| self.keys.write(&self.file(), &text));
+        let written = self
+            .make_folder()
+            .and_then(|()| self.keys.write(&self.file(), &text));
         written.map_err(|cause| self.io("written", cause))
     }
 
@@ -106,7 +125,10 @@ impl IdentityFolder {
     }
 
     fn make_folder(&self) -> io::Result<()> {
-        DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.folder)
     }
 
     /// Deletes the identity, after this node has left the cluster.
@@ -119,7 +141,11 @@ impl IdentityFolder {
     }
 
     fn io(&self, verb: &'static str, cause: io::Error) -> IdentityError {
-        IdentityError::Io { path: self.file(), verb, cause }
+        IdentityError::Io {
+            path: self.file(),
+            verb,
+            cause,
+        }
     }
 }
 
@@ -152,9 +178,17 @@ fn read(text: &str) -> Result<Identity, String> {
 }
 
 fn blocks(text: &str, label: &str) -> Vec<String> {
-    let (begin, end) = (format!("-----BEGIN {label}-----"), format!("-----END {label}-----"));
-    let bodies = text.split(&begin).skip(1).filter_map(|it| it.split_once(&end));
-    bodies.map(|(body, _)| format!("{begin}{body}{end}\n")).collect()
+    let (begin, end) = (
+        format!("-----BEGIN {label}-----"),
+        format!("-----END {label}-----"),
+    );
+    let bodies = text
+        .split(&begin)
+        .skip(1)
+        .filter_map(|it| it.split_once(&end));
+    bodies
+        .map(|(body, _)| format!("{begin}{body}{end}\n"))
+        .collect()
 }
 
 /// A new private key and its certificate signing request (CSR). The CA uses only the public key of

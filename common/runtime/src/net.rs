@@ -55,17 +55,31 @@ pub async fn connect(
     timeout: Duration,
 ) -> Result<Channel, ConnectError> {
     let open = async {
-        connect_over(connect_tcp(address, timeout).await?, address, expect, credentials).await
+        connect_over(
+            connect_tcp(address, timeout).await?,
+            address,
+            expect,
+            credentials,
+        )
+        .await
     };
     // One timeout for all steps: DNS, TCP, TLS and HTTP/2 can each be slow.
     match tokio::time::timeout(timeout, open).await {
         Ok(opened) => opened,
-        Err(_) => Err(ConnectError::TimedOut { address: address.to_owned(), limit: timeout }),
+        Err(_) => Err(ConnectError::TimedOut {
+            address: address.to_owned(),
+            limit: timeout,
+        }),
     }
 }
 
 pub async fn connect_local(socket: &Path) -> Result<Channel, ConnectError> {
-    channel("the daemon", connect_socket(socket).await?, CONNECTION_WINDOW_BYTES).await
+    channel(
+        "the daemon",
+        connect_socket(socket).await?,
+        CONNECTION_WINDOW_BYTES,
+    )
+    .await
 }
 
 /// A channel over another program's connection, such as SSH. All calls of a command share it.
@@ -77,10 +91,12 @@ where
 }
 
 pub async fn connect_socket(socket: &Path) -> Result<UnixStream, ConnectError> {
-    UnixStream::connect(socket).await.map_err(|error| match error.kind() {
-        io::ErrorKind::PermissionDenied => ConnectError::Forbidden(socket.to_owned()),
-        _ => ConnectError::NoDaemon(socket.to_owned()),
-    })
+    UnixStream::connect(socket)
+        .await
+        .map_err(|error| match error.kind() {
+            io::ErrorKind::PermissionDenied => ConnectError::Forbidden(socket.to_owned()),
+            _ => ConnectError::NoDaemon(socket.to_owned()),
+        })
 }
 
 /// A gRPC server with limits for small machines and many idle connections. Keepalive pings detect
@@ -119,21 +135,31 @@ pub async fn connect_over(
 /// Tries all IP addresses of a host name. Each gets a share of the timeout, so that one address
 /// that drops packets does not use up all the time.
 async fn connect_tcp(address: &str, timeout: Duration) -> Result<TcpStream, ConnectError> {
-    let unresolved = |source| ConnectError::Unresolved { address: address.to_owned(), source };
+    let unresolved = |source| ConnectError::Unresolved {
+        address: address.to_owned(),
+        source,
+    };
     let started = Instant::now();
-    let found = tokio::net::lookup_host(address).await.map_err(|source| match source.kind() {
-        io::ErrorKind::InvalidInput => ConnectError::NoAddress(address.to_owned()),
-        _ => unresolved(source),
-    })?;
+    let found = tokio::net::lookup_host(address)
+        .await
+        .map_err(|source| match source.kind() {
+            io::ErrorKind::InvalidInput => ConnectError::NoAddress(address.to_owned()),
+            _ => unresolved(source),
+        })?;
     let addresses: Vec<SocketAddr> = found.collect();
     let mut last_error = unresolved(io::ErrorKind::NotFound.into());
     for (tried, target) in (0_u32..).zip(&addresses) {
-        let left = u32::try_from(addresses.len()).unwrap_or(u32::MAX).saturating_sub(tried);
+        let left = u32::try_from(addresses.len())
+            .unwrap_or(u32::MAX)
+            .saturating_sub(tried);
         let share = timeout.saturating_sub(started.elapsed()) / left.max(1);
         last_error = match connect_with_second_attempt(*target, share).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => tcp_error(address, error, timeout),
-            Err(_) => ConnectError::TimedOut { address: address.to_owned(), limit: timeout },
+            Err(_) => ConnectError::TimedOut {
+                address: address.to_owned(),
+                limit: timeout,
+            },
         };
     }
     Err(last_error)
@@ -208,8 +234,14 @@ fn set_socket_options(stream: &TcpStream) {
     let socket = socket2::SockRef::from(stream);
     let settings = [
         ("TCP_NODELAY", socket.set_tcp_nodelay(true)),
-        ("TCP_USER_TIMEOUT", socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_LIMIT))),
-        ("TCP_THIN_LINEAR_TIMEOUTS", socket.set_tcp_thin_linear_timeouts(true)),
+        (
+            "TCP_USER_TIMEOUT",
+            socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_LIMIT)),
+        ),
+        (
+            "TCP_THIN_LINEAR_TIMEOUTS",
+            socket.set_tcp_thin_linear_timeouts(true),
+        ),
     ];
     for (option, set) in settings {
         if let Err(error) = set {

@@ -90,7 +90,9 @@ impl SecretsKey {
 
     pub fn unseal(&self, name: &Name, sealed: &Blob) -> Result<Zeroizing<Vec<u8>>, SealingError> {
         let opened = self.sealing.decode_bytes(context(name), sealed.bytes());
-        opened.map(Zeroizing::new).map_err(|_| SealingError::NotOpened)
+        opened
+            .map(Zeroizing::new)
+            .map_err(|_| SealingError::NotOpened)
     }
 
     /// Binds the encrypted credentials to their registry.
@@ -114,11 +116,17 @@ impl SecretsKey {
 }
 
 fn context(name: &Name) -> SealContext<'_> {
-    SealContext { tree: TREE, key: name.as_str().as_bytes() }
+    SealContext {
+        tree: TREE,
+        key: name.as_str().as_bytes(),
+    }
 }
 
 fn login_context(registry: &Registry) -> SealContext<'_> {
-    SealContext { tree: REGISTRY_TREE, key: registry.as_str().as_bytes() }
+    SealContext {
+        tree: REGISTRY_TREE,
+        key: registry.as_str().as_bytes(),
+    }
 }
 
 #[cfg(test)]
@@ -131,12 +139,19 @@ mod tests {
         let name: Name = "db-password".parse().expect("a name");
         let key = SecretsKey::new(&new_secrets_key()).expect("a valid key");
         let clear = clock::random_bytes::<100>();
-        let sealed = key.content(ConfigKind::Secret, &name, &clear).expect("a small secret");
-        assert_eq!((sealed.blob().bytes().len(), sealed.length()), (100 + SEAL_BYTES, 100));
+        let sealed = key
+            .content(ConfigKind::Secret, &name, &clear)
+            .expect("a small secret");
+        assert_eq!(
+            (sealed.blob().bytes().len(), sealed.length()),
+            (100 + SEAL_BYTES, 100)
+        );
         assert!(!sealed.blob().bytes().windows(8).any(|it| it == &clear[..8]));
         let opened = key.unseal(&name, sealed.blob()).expect("same key and name");
         assert_eq!(opened.as_slice(), clear);
-        let again = key.content(ConfigKind::Secret, &name, &clear).expect("a small secret");
+        let again = key
+            .content(ConfigKind::Secret, &name, &clear)
+            .expect("a small secret");
         assert_ne!(again, sealed, "equal secrets must not look equal");
 
         let other_name = "other".parse().expect("a name");
@@ -157,10 +172,16 @@ mod tests {
         let [registry, other]: [Registry; 2] =
             ["ghcr.io", "docker.io"].map(|it| it.parse().expect("a registry"));
         let password = Secret::new(b"raspberry".to_vec());
-        let login = RegistryCredentials { user: "pi".to_owned(), password };
+        let login = RegistryCredentials {
+            user: "pi".to_owned(),
+            password,
+        };
         let sealed = key.seal_login(&registry, &login).expect("it is small");
         assert_eq!(key.unseal_login(&registry, &sealed), Ok(login));
-        assert_eq!(key.unseal_login(&other, &sealed), Err(SealingError::NotOpened));
+        assert_eq!(
+            key.unseal_login(&other, &sealed),
+            Err(SealingError::NotOpened)
+        );
     }
 
     #[test]

@@ -66,7 +66,10 @@ pub struct KeyRange {
 
 impl KeyRange {
     pub fn all() -> KeyRange {
-        KeyRange { from: Vec::new(), to: None }
+        KeyRange {
+            from: Vec::new(),
+            to: None,
+        }
     }
 
     fn is_empty(&self) -> bool {
@@ -76,9 +79,19 @@ impl KeyRange {
 
 #[derive(Clone, PartialEq, Eq)]
 pub enum Write {
-    Put { tree: Tree, key: Vec<u8>, value: Vec<u8> },
-    Delete { tree: Tree, key: Vec<u8> },
-    DeleteRange { tree: Tree, keys: KeyRange },
+    Put {
+        tree: Tree,
+        key: Vec<u8>,
+        value: Vec<u8>,
+    },
+    Delete {
+        tree: Tree,
+        key: Vec<u8>,
+    },
+    DeleteRange {
+        tree: Tree,
+        keys: KeyRange,
+    },
 }
 
 impl Write {
@@ -138,14 +151,25 @@ pub enum StoreError {
         "the disk that holds {folder} fails ({cause}): check the kernel's log, repair or replace \
          the disk"
     )]
-    Io { folder: PathBuf, cause: Arc<io::Error> },
+    Io {
+        folder: PathBuf,
+        cause: Arc<io::Error>,
+    },
     #[error(
         "the database in {folder} has grown to {bytes} bytes, and the limit on 32-bit systems is \
          {bytes_max}: {REMEDY}"
     )]
-    TooLarge { folder: PathBuf, bytes: u64, bytes_max: u64 },
+    TooLarge {
+        folder: PathBuf,
+        bytes: u64,
+        bytes_max: u64,
+    },
     #[error("stored value {tree}/{key:02x?} is {cause}")]
-    Value { tree: &'static str, key: Vec<u8>, cause: CodecError },
+    Value {
+        tree: &'static str,
+        key: Vec<u8>,
+        cause: CodecError,
+    },
     #[error(transparent)]
     Codec(#[from] CodecError),
     #[error("cannot write to the database: skep is stopping")]
@@ -178,7 +202,15 @@ impl Store {
         key: SealKey,
     ) -> Result<(Store, WriterThread), StoreError> {
         let (writer, thread) = Writer::start(Arc::clone(&disk))?;
-        Ok((Store { disk, writer, key, may_compress: Arc::default() }, thread))
+        Ok((
+            Store {
+                disk,
+                writer,
+                key,
+                may_compress: Arc::default(),
+            },
+            thread,
+        ))
     }
 
     pub fn disk(&self) -> &dyn Disk {
@@ -205,7 +237,13 @@ impl Store {
         key: Vec<u8>,
         value: &T,
     ) -> Result<Write, StoreError> {
-        let value = self.key.encode(SealContext { tree: tree.name(), key: &key }, value)?;
+        let value = self.key.encode(
+            SealContext {
+                tree: tree.name(),
+                key: &key,
+            },
+            value,
+        )?;
         Ok(Write::Put { tree, key, value })
     }
 
@@ -215,7 +253,9 @@ impl Store {
         key: &[u8],
     ) -> Result<Option<T>, StoreError> {
         let stored = self.disk.get(tree, key)?;
-        stored.map(|value| self.decode(tree, key, &value)).transpose()
+        stored
+            .map(|value| self.decode(tree, key, &value))
+            .transpose()
     }
 
     pub fn decode<T: DeserializeOwned>(
@@ -224,8 +264,18 @@ impl Store {
         key: &[u8],
         value: &[u8],
     ) -> Result<T, StoreError> {
-        let decoded = self.key.decode(SealContext { tree: tree.name(), key }, value);
-        decoded.map_err(|cause| StoreError::Value { tree: tree.name(), key: key.to_vec(), cause })
+        let decoded = self.key.decode(
+            SealContext {
+                tree: tree.name(),
+                key,
+            },
+            value,
+        );
+        decoded.map_err(|cause| StoreError::Value {
+            tree: tree.name(),
+            key: key.to_vec(),
+            cause,
+        })
     }
 
     /// Returns when the writes are durable.

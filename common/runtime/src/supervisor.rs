@@ -65,12 +65,20 @@ pub enum FailureCause {
 
 impl Scope {
     pub fn root(name: &'static str) -> Scope {
-        Scope::new(name, None, CancellationToken::new(), CancellationToken::new())
+        Scope::new(
+            name,
+            None,
+            CancellationToken::new(),
+            CancellationToken::new(),
+        )
     }
 
     /// A scope that is cancelled with its parent, but can also be stopped alone.
     pub fn child(&self, name: &'static str) -> Scope {
-        let (cancel, abort) = (self.inner.cancel.child_token(), self.inner.abort.child_token());
+        let (cancel, abort) = (
+            self.inner.cancel.child_token(),
+            self.inner.abort.child_token(),
+        );
         Scope::new(name, Some(self.clone()), cancel, abort)
     }
 
@@ -84,7 +92,16 @@ impl Scope {
         // `wait` returns only for closed trackers. A closed tracker still accepts new tasks.
         tasks.close();
         let failure = watch::Sender::new(None);
-        Scope { inner: Arc::new(Inner { name, parent, cancel, abort, tasks, failure }) }
+        Scope {
+            inner: Arc::new(Inner {
+                name,
+                parent,
+                cancel,
+                abort,
+                tasks,
+                failure,
+            }),
+        }
     }
 
     pub fn token(&self) -> CancellationToken {
@@ -98,7 +115,11 @@ impl Scope {
         E: Display,
     {
         if self.inner.abort.is_cancelled() {
-            tracing::debug!(task = name, scope = self.inner.name, "not started: the scope stopped");
+            tracing::debug!(
+                task = name,
+                scope = self.inner.name,
+                "not started: the scope stopped"
+            );
             return;
         }
         let scope = self.clone();
@@ -117,7 +138,11 @@ impl Scope {
             if let Some(how) = how {
                 scope.on_failure(
                     on_failure,
-                    TaskFailed { scope: scope.inner.name, task: name, how },
+                    TaskFailed {
+                        scope: scope.inner.name,
+                        task: name,
+                        how,
+                    },
                 );
             }
             drop(ancestor_tokens);
@@ -142,13 +167,28 @@ impl Scope {
     ///
     /// Returns the first failure that stopped the scope, or else the first failure during the stop.
     pub async fn stop(&self, grace: Duration) -> Result<(), TaskFailed> {
-        let Inner { name, cancel, abort, tasks, failure, .. } = &*self.inner;
+        let Inner {
+            name,
+            cancel,
+            abort,
+            tasks,
+            failure,
+            ..
+        } = &*self.inner;
         cancel.cancel();
         let in_time = tokio::time::timeout(grace, tasks.wait()).await.is_ok();
         abort.cancel();
-        if !in_time && tokio::time::timeout(ABORT_LIMIT, tasks.wait()).await.is_err() {
+        if !in_time
+            && tokio::time::timeout(ABORT_LIMIT, tasks.wait())
+                .await
+                .is_err()
+        {
             let how = FailureCause::Stuck(tasks.len());
-            return Err(TaskFailed { scope: name, task: "its tasks", how });
+            return Err(TaskFailed {
+                scope: name,
+                task: "its tasks",
+                how,
+            });
         }
         failure.borrow().clone().map_or(Ok(()), Err)
     }
@@ -175,7 +215,9 @@ impl Scope {
         self.record(&failed);
         self.inner.cancel.cancel();
         // A failure during a stop matters only to scopes that are stopping too.
-        let scopes = self.ancestors().filter(|it| !was_stopping || it.inner.cancel.is_cancelled());
+        let scopes = self
+            .ancestors()
+            .filter(|it| !was_stopping || it.inner.cancel.is_cancelled());
         scopes.for_each(|it| it.record(&failed));
     }
 

@@ -17,7 +17,10 @@ static WHEEL_START: OnceLock<Instant> = OnceLock::new();
 /// thread would wake up together with the first.
 pub fn runtime() -> std::io::Result<Runtime> {
     WHEEL_START.get_or_init(Instant::now);
-    Builder::new_multi_thread().worker_threads(1).enable_all().build()
+    Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
 }
 
 /// Runs blocking work. Other async tasks continue on another thread.
@@ -48,7 +51,9 @@ where
         };
         let thread = std::thread::Builder::new().name(name.to_owned()).spawn(run);
         thread.map_err(|error| error.to_string())?;
-        result.await.unwrap_or_else(|_| Err("its thread panicked".to_owned()))
+        result
+            .await
+            .unwrap_or_else(|_| Err("its thread panicked".to_owned()))
     });
 }
 
@@ -80,7 +85,10 @@ mod tests {
     #[test]
     fn times_are_rounded_to_ticks() {
         let tick = |millis| round_to_tick(Duration::from_millis(millis)).as_millis();
-        assert_eq!([0, 31, 32, 64, 95, 96, 500].map(tick), [0, 0, 64, 64, 64, 128, 512]);
+        assert_eq!(
+            [0, 31, 32, 64, 95, 96, 500].map(tick),
+            [0, 0, 64, 64, 64, 128, 512]
+        );
     }
 
     #[test]
@@ -100,7 +108,10 @@ mod tests {
                 token.cancelled().await;
                 Err("stopped")
             });
-            let failed = scope.stop(Duration::from_secs(10)).await.expect_err("it fails");
+            let failed = scope
+                .stop(Duration::from_secs(10))
+                .await
+                .expect_err("it fails");
             assert_eq!(failed.to_string(), "test: waits failed: stopped");
         });
     }

@@ -73,7 +73,10 @@ pub enum TlsError {
 }
 
 fn unusable<T>(what: &'static str, read: Result<T, impl ToString>) -> Result<T, TlsError> {
-    read.map_err(|error| TlsError::Unusable { what, detail: error.to_string() })
+    read.map_err(|error| TlsError::Unusable {
+        what,
+        detail: error.to_string(),
+    })
 }
 
 /// The node's current identity and the TLS configuration for it. Clones share both.
@@ -106,7 +109,14 @@ impl Credentials {
         authority_pem: String,
     ) -> Result<Self, TlsError> {
         let (node, cluster, role) = (NodeId::default(), Default::default(), Role::Worker);
-        Self::new(Identity { node, cluster, role, certificate_pem, key_pem, authority_pem })
+        Self::new(Identity {
+            node,
+            cluster,
+            role,
+            certificate_pem,
+            key_pem,
+            authority_pem,
+        })
     }
 
     /// Replaces the identity for all new connections. On an error, the old identity stays in use.
@@ -137,7 +147,9 @@ impl Credentials {
 
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Credentials").field(&self.current().node).finish()
+        f.debug_tuple("Credentials")
+            .field(&self.current().node)
+            .finish()
     }
 }
 
@@ -155,7 +167,9 @@ impl ServerIdentity {
             return false;
         }
         let verifier = &self.0.borrow_and_update().verifier;
-        verifier.verify_client_cert(client, &[], UnixTime::now()).is_err()
+        verifier
+            .verify_client_cert(client, &[], UnixTime::now())
+            .is_err()
     }
 }
 
@@ -169,10 +183,14 @@ impl TlsIdentity {
     fn new(identity: &Identity) -> Result<TlsIdentity, TlsError> {
         let own = unusable("the certificate", der(&identity.certificate_pem))?;
         let authorities = CertificateDer::pem_slice_iter(identity.authority_pem.as_bytes());
-        let authorities: Vec<_> =
-            unusable("the cluster's certificate", authorities.collect::<Result<_, _>>())?;
+        let authorities: Vec<_> = unusable(
+            "the cluster's certificate",
+            authorities.collect::<Result<_, _>>(),
+        )?;
         let key = PrivateKeyDer::from_pem_slice(identity.key_pem.reveal());
-        let key = provider().key_provider.load_private_key(unusable("the key", key)?);
+        let key = provider()
+            .key_provider
+            .load_private_key(unusable("the key", key)?);
         let key = unusable("the key", key)?;
         // Includes the CA certificate, because joining nodes know only its digest.
         let key = CertifiedKey::new([vec![own], authorities.clone()].concat(), key);
@@ -186,7 +204,12 @@ impl TlsIdentity {
         server.alpn_protocols = vec![APPLICATION_PROTOCOL.to_vec()];
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
-        Ok(TlsIdentity { key, authorities, verifier, server: Arc::new(server) })
+        Ok(TlsIdentity {
+            key,
+            authorities,
+            verifier,
+            server: Arc::new(server),
+        })
     }
 }
 
@@ -199,13 +222,18 @@ pub(crate) fn client_config(
         Expect::Node(node) => (node_name(node), None),
         Expect::AuthorityDigest(digest) => (role_name(Role::Manager), Some(digest)),
     };
-    let identity = credentials.filter(|_| digest.is_none()).map(Credentials::tls);
+    let identity = credentials
+        .filter(|_| digest.is_none())
+        .map(Credentials::tls);
     let trust = match (digest, &identity) {
         (Some(digest), _) => Trust::Digest(digest),
         (None, Some(own)) => Trust::Authorities(own.authorities.clone()),
         (None, None) => return Err(TlsError::NotAMember),
     };
-    let verifier = Arc::new(ServerVerifier { trust, provider: provider() });
+    let verifier = Arc::new(ServerVerifier {
+        trust,
+        provider: provider(),
+    });
     let builder = tls13(ClientConfig::builder_with_provider(provider()))
         .dangerous()
         .with_custom_certificate_verifier(verifier);
@@ -230,5 +258,7 @@ fn provider() -> Arc<CryptoProvider> {
 fn tls13<Side: rustls::ConfigSide>(
     builder: ConfigBuilder<Side, rustls::WantsVersions>,
 ) -> ConfigBuilder<Side, WantsVerifier> {
-    builder.with_protocol_versions(&[&TLS13]).expect("ring supports TLS 1.3")
+    builder
+        .with_protocol_versions(&[&TLS13])
+        .expect("ring supports TLS 1.3")
 }

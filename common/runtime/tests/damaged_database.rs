@@ -40,13 +40,21 @@ enum Damage {
 }
 
 fn damage(folder: &Path, damage: &Damage, random: &mut IdGen) {
-    let name = if matches!(damage, Damage::Config) { "conf" } else { "db" };
+    let name = if matches!(damage, Damage::Config) {
+        "conf"
+    } else {
+        "db"
+    };
     let path = folder.join(name);
     let mut bytes = fs::read(&path).expect("the file was copied");
     let at = usize::try_from(random.below(bytes.len() as u64)).expect("a file that fits memory");
     match damage {
         Damage::Byte | Damage::Config => bytes[at] ^= 0x55,
-        Damage::Block => bytes.iter_mut().skip(at).take(4_096).for_each(|byte| *byte = 0),
+        Damage::Block => bytes
+            .iter_mut()
+            .skip(at)
+            .take(4_096)
+            .for_each(|byte| *byte = 0),
         Damage::Cut => bytes.truncate(at),
     }
     fs::write(&path, bytes).expect("temporary file");

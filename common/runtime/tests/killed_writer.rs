@@ -39,11 +39,19 @@ async fn write_until_killed(folder: &Path) {
 
 /// Counts the stored pairs. Panics if one is incomplete.
 fn count(store: &Store) -> u64 {
-    let records = store.disk().scan(Tree::RaftSnapshot, &KeyRange::all(), usize::MAX).unwrap();
+    let records = store
+        .disk()
+        .scan(Tree::RaftSnapshot, &KeyRange::all(), usize::MAX)
+        .unwrap();
     let written = (0..).flat_map(pair).zip(&records);
     for (expected, found) in written {
-        let Write::Put { key, value, .. } = expected else { unreachable!("pairs are puts") };
-        assert!(key == found.key && value == found.value, "wrong value for {key:02x?}");
+        let Write::Put { key, value, .. } = expected else {
+            unreachable!("pairs are puts")
+        };
+        assert!(
+            key == found.key && value == found.value,
+            "wrong value for {key:02x?}"
+        );
     }
     assert_eq!(records.len() % 2, 0, "an incomplete pair");
     records.len() as u64 / 2
@@ -64,16 +72,23 @@ async fn a_killed_process_loses_no_acknowledged_data() {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let lines = BufReader::new(writer.stdout.take().unwrap()).lines().map(Result::unwrap);
+        let lines = BufReader::new(writer.stdout.take().unwrap())
+            .lines()
+            .map(Result::unwrap);
         let numbers = lines.filter_map(|it| it.split_once("acknowledged ")?.1.parse::<u64>().ok());
         let count_before_kill = 1 + random.below(ACKNOWLEDGED_MAX);
-        let last = numbers.take(usize::try_from(count_before_kill).unwrap()).last();
+        let last = numbers
+            .take(usize::try_from(count_before_kill).unwrap())
+            .last();
         writer.kill().unwrap();
         writer.wait().unwrap();
         acknowledged = acknowledged.max(last.expect("the process writes until it is killed") + 1);
         let (store, thread) = Store::open(folder.path(), &KeyFiles::default()).unwrap();
         let found = count(&store);
-        assert!(found >= acknowledged, "round {round}: {found} of {acknowledged}");
+        assert!(
+            found >= acknowledged,
+            "round {round}: {found} of {acknowledged}"
+        );
         thread.stop().await.unwrap();
     }
 }

@@ -43,7 +43,10 @@ pub struct BindMount {
 
 impl BindMount {
     pub fn of_path(path: impl Into<String>) -> BindMount {
-        BindMount { path: path.into(), ..BindMount::default() }
+        BindMount {
+            path: path.into(),
+            ..BindMount::default()
+        }
     }
 }
 
@@ -96,7 +99,10 @@ pub struct VolumeMount {
 /// Docker's rule: letters, digits, `_`, `.` and `-`; at least two characters.
 pub fn is_volume_name(text: &str) -> bool {
     let is_inner = |it: u8| it.is_ascii_alphanumeric() || b"_.-".contains(&it);
-    let is_start_valid = text.bytes().next().is_some_and(|it| it.is_ascii_alphanumeric());
+    let is_start_valid = text
+        .bytes()
+        .next()
+        .is_some_and(|it| it.is_ascii_alphanumeric());
     text.len() >= 2 && is_start_valid && text.bytes().all(is_inner)
 }
 

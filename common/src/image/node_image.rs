@@ -60,7 +60,8 @@ impl NodeImage {
             self.references.insert(name.full().to_owned());
             return;
         };
-        self.references.insert(format!("{repository}@{}", self.version));
+        self.references
+            .insert(format!("{repository}@{}", self.version));
         let digits = tag.strip_prefix("sha256-").filter(|it| it.len() == DIGITS);
         self.references.insert(match digits {
             Some(digits) => format!("{repository}@sha256:{digits}"),
@@ -82,7 +83,9 @@ impl NodeImage {
     /// The digests of this image in a repository: the version, and those of a registry.
     pub fn digests<'a>(&'a self, repository: &'a str) -> impl Iterator<Item = &'a str> {
         let names = self.references.iter().filter_map(|it| it.split_once('@'));
-        let digests = names.filter(move |(it, _)| *it == repository).map(|(_, digest)| digest);
+        let digests = names
+            .filter(move |(it, _)| *it == repository)
+            .map(|(_, digest)| digest);
         digests.filter(|it| self.is_confirmed(it))
     }
 
@@ -101,9 +104,9 @@ impl NodeImage {
     pub fn can_be_pulled_as(&self, image: &ImageRef) -> bool {
         match image.repository_and_tag() {
             Some((repository, _)) => self.is_in_repository(repository),
-            None => {
-                image.digest().is_some_and(|it| self.is_confirmed(it) && self.is_from_registry(it))
-            }
+            None => image
+                .digest()
+                .is_some_and(|it| self.is_confirmed(it) && self.is_from_registry(it)),
         }
     }
 
@@ -122,7 +125,10 @@ mod tests {
 
     #[test]
     fn a_version_can_replace_the_tag() {
-        let mut image = NodeImage { version: "sha256:01".to_owned(), ..NodeImage::default() };
+        let mut image = NodeImage {
+            version: "sha256:01".to_owned(),
+            ..NodeImage::default()
+        };
         image.add_name(&"app:1".parse().unwrap());
         let expected = ["docker.io/library/app:1", "docker.io/library/app@sha256:01"];
         assert_eq!(image.references.iter().collect::<Vec<_>>(), expected);
@@ -140,10 +146,17 @@ mod tests {
 
     #[test]
     fn a_tag_for_a_digest_is_no_tag() {
-        let mut image = NodeImage { version: "sha256:01".to_owned(), ..NodeImage::default() };
+        let mut image = NodeImage {
+            version: "sha256:01".to_owned(),
+            ..NodeImage::default()
+        };
         let digits = "5e".repeat(32);
         image.add_name(&format!("app:sha256-{digits}").parse().unwrap());
         assert_eq!(image.tags().count(), 0);
-        assert!(image.references.contains(&format!("docker.io/library/app@sha256:{digits}")));
+        assert!(
+            image
+                .references
+                .contains(&format!("docker.io/library/app@sha256:{digits}"))
+        );
     }
 }

@@ -13,5 +13,8 @@ pub fn is_virtual_interface(interface: &str) -> bool {
 
 pub fn is_own_interface(interface: &str) -> bool {
     let is_bridge = interface.starts_with(BRIDGE_PREFIX) && interface.len() == OWN_BRIDGE_LENGTH;
-    is_bridge || ["skep", "vxskep", "wgskep"].iter().any(|prefix| interface.starts_with(prefix))
+    is_bridge
+        || ["skep", "vxskep", "wgskep"]
+            .iter()
+            .any(|prefix| interface.starts_with(prefix))
 }

@@ -62,7 +62,8 @@ pub struct Segment {
 impl Segment {
     /// The addresses that a node's engine can assign to containers started by `docker run`.
     pub fn external_range(&self, node: NodeId) -> Option<Subnet> {
-        self.reserved_external_range(node).filter(|_| self.attachable)
+        self.reserved_external_range(node)
+            .filter(|_| self.attachable)
     }
 
     /// The same range, even if the network is not attachable. Tasks can then have addresses in it.
@@ -145,7 +146,10 @@ pub struct Edits<K, V> {
 
 impl<K, V> Default for Edits<K, V> {
     fn default() -> Self {
-        Edits { put: BTreeMap::new(), remove: Vec::new() }
+        Edits {
+            put: BTreeMap::new(),
+            remove: Vec::new(),
+        }
     }
 }
 
@@ -155,7 +159,11 @@ impl NetworkMap {
         MapUpdate {
             is_complete: true,
             key: self.key.clone(),
-            peers: if keeps_peers { Edits::default() } else { Edits::all(&self.peers) },
+            peers: if keeps_peers {
+                Edits::default()
+            } else {
+                Edits::all(&self.peers)
+            },
             segments: Edits::all(&self.segments),
             services: Edits::all(&self.services),
             peers_digest: None,
@@ -179,7 +187,10 @@ impl NetworkMap {
         self.keep_listening_ports(&mut update);
         if update.is_complete {
             let peers = update.keeps_peers.then(|| std::mem::take(&mut self.peers));
-            *self = NetworkMap { peers: peers.unwrap_or_default(), ..NetworkMap::default() };
+            *self = NetworkMap {
+                peers: peers.unwrap_or_default(),
+                ..NetworkMap::default()
+            };
         }
         if update.key.is_some() {
             self.key = update.key;
@@ -193,7 +204,10 @@ impl NetworkMap {
     /// tasks before that.
     fn keep_listening_ports(&self, update: &mut MapUpdate) {
         for (id, service) in &mut update.services.put {
-            let known = self.services.get(id).and_then(|it| it.listening_ports.as_ref());
+            let known = self
+                .services
+                .get(id)
+                .and_then(|it| it.listening_ports.as_ref());
             if known.is_some() && service.listening_ports.is_none() {
                 Arc::make_mut(service).listening_ports = known.cloned();
             }
@@ -203,7 +217,10 @@ impl NetworkMap {
 
 impl<K: Ord + Copy, V: Eq> Edits<K, V> {
     fn all(entries: &BTreeMap<K, Arc<V>>) -> Edits<K, V> {
-        Edits { put: entries.clone(), remove: Vec::new() }
+        Edits {
+            put: entries.clone(),
+            remove: Vec::new(),
+        }
     }
 
     fn between(old: &BTreeMap<K, Arc<V>>, new: &BTreeMap<K, Arc<V>>) -> Edits<K, V> {
@@ -211,7 +228,11 @@ impl<K: Ord + Copy, V: Eq> Edits<K, V> {
         let put = new.iter().filter(|(key, it)| old.get(*key) != Some(*it));
         Edits {
             put: put.map(|(key, it)| (*key, Arc::clone(it))).collect(),
-            remove: old.keys().filter(|it| !new.contains_key(it)).copied().collect(),
+            remove: old
+                .keys()
+                .filter(|it| !new.contains_key(it))
+                .copied()
+                .collect(),
         }
     }
 
@@ -240,8 +261,14 @@ mod tests {
     }
 
     fn map(peers: &[(u64, u16)]) -> NetworkMap {
-        let peers = peers.iter().map(|(id, number)| (NodeId(*id), peer(*number))).collect();
-        NetworkMap { peers, ..NetworkMap::default() }
+        let peers = peers
+            .iter()
+            .map(|(id, number)| (NodeId(*id), peer(*number)))
+            .collect();
+        NetworkMap {
+            peers,
+            ..NetworkMap::default()
+        }
     }
 
     #[test]
@@ -255,7 +282,9 @@ mod tests {
         ];
         for (old, new, expected) in cases {
             let update = new.since(&old);
-            let size = update.as_ref().map(|it| (it.peers.put.len(), it.peers.remove.len()));
+            let size = update
+                .as_ref()
+                .map(|it| (it.peers.put.len(), it.peers.remove.len()));
             assert_eq!(size, expected, "{old:?} {new:?}");
             let mut updated = old;
             updated.update(update.unwrap_or_default());

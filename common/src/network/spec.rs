@@ -64,22 +64,36 @@ impl NetworkSpec {
     /// `attachable` can change without new tasks.
     pub fn is_same_for_tasks(&self, other: &NetworkSpec) -> bool {
         let (labels, attachable) = (other.labels.clone(), other.attachable);
-        NetworkSpec { labels, attachable, ..self.clone() } == *other
+        NetworkSpec {
+            labels,
+            attachable,
+            ..self.clone()
+        } == *other
     }
 
     /// Warnings about settings that are stored but have no effect yet.
     pub fn unsupported_options(&self) -> Vec<String> {
         let ipv6 = "IPv6 is not supported yet: the setting is stored, and tasks get IPv4 addresses";
         let ipv6 = self.ipv6.then(|| ipv6.to_owned()).into_iter();
-        let options = self.driver_options.keys().filter(|it| !MTU.contains(&it.as_str()));
+        let options = self
+            .driver_options
+            .keys()
+            .filter(|it| !MTU.contains(&it.as_str()));
         let options = options.map(|it| {
-            format!("the option `{it}` of network {} is stored, but has no effect", self.name)
+            format!(
+                "the option `{it}` of network {} is stored, but has no effect",
+                self.name
+            )
         });
         ipv6.chain(options).collect()
     }
 
     pub fn mtu(&self) -> Option<u16> {
-        MTU.iter().find_map(|it| self.driver_options.get(*it))?.parse().ok().filter(|it| *it > 0)
+        MTU.iter()
+            .find_map(|it| self.driver_options.get(*it))?
+            .parse()
+            .ok()
+            .filter(|it| *it > 0)
     }
 
     pub fn subnets(&self) -> impl Iterator<Item = Subnet> {
@@ -123,20 +137,31 @@ mod tests {
     }
 
     fn options(value: &str) -> BTreeMap<String, String> {
-        [(ENCRYPTED.to_owned(), value.to_owned()), ("mtu".to_owned(), "1400".to_owned())].into()
+        [
+            (ENCRYPTED.to_owned(), value.to_owned()),
+            ("mtu".to_owned(), "1400".to_owned()),
+        ]
+        .into()
     }
 
     #[test]
     fn the_option_encrypted_is_parsed() {
-        for (value, expected) in
-            [("", Some(true)), ("true", Some(true)), ("False", Some(false)), ("maybe", None)]
-        {
+        for (value, expected) in [
+            ("", Some(true)),
+            ("true", Some(true)),
+            ("False", Some(false)),
+            ("maybe", None),
+        ] {
             let mut spec = plain();
             let is_valid = spec.set_options(options(value)).is_ok();
             assert_eq!(is_valid.then_some(spec.encrypted), expected, "{value}");
             if is_valid {
                 assert_eq!(spec.driver_options.len(), 1, "{value}");
-                assert_eq!(spec.options().contains_key(ENCRYPTED), spec.encrypted, "{value}");
+                assert_eq!(
+                    spec.options().contains_key(ENCRYPTED),
+                    spec.encrypted,
+                    "{value}"
+                );
             }
         }
     }
@@ -155,7 +180,11 @@ mod tests {
         for (number, (edit, expected)) in cases.into_iter().enumerate() {
             let mut edited = plain();
             edit(&mut edited);
-            assert_eq!(plain().is_same_for_tasks(&edited), expected, "case {number}");
+            assert_eq!(
+                plain().is_same_for_tasks(&edited),
+                expected,
+                "case {number}"
+            );
         }
     }
 }

@@ -25,7 +25,9 @@ impl Subnet {
                 IpAddr::V4(Ipv4Addr::from(u32::from(it) & mask))
             }
             IpAddr::V6(it) => {
-                let mask = u128::MAX.checked_shl(128_u32.checked_sub(bits)?).unwrap_or(0);
+                let mask = u128::MAX
+                    .checked_shl(128_u32.checked_sub(bits)?)
+                    .unwrap_or(0);
                 IpAddr::V6(Ipv6Addr::from(u128::from(it) & mask))
             }
         };
@@ -39,7 +41,10 @@ impl Subnet {
 
     /// The subnet that has only this address.
     pub fn single(address: IpAddr) -> Subnet {
-        Subnet { first: address, prefix_bits: if address.is_ipv4() { 32 } else { 128 } }
+        Subnet {
+            first: address,
+            prefix_bits: if address.is_ipv4() { 32 } else { 128 },
+        }
     }
 
     pub fn first(self) -> IpAddr {
@@ -141,7 +146,11 @@ mod tests {
             ("::/0", "0.0.0.0/0", false, false),
             ("fd00::/8", "fd00:1::/64", true, true),
         ] {
-            assert_eq!(subnet(one).overlaps(subnet(other)), overlaps, "{one} {other}");
+            assert_eq!(
+                subnet(one).overlaps(subnet(other)),
+                overlaps,
+                "{one} {other}"
+            );
             assert_eq!(subnet(one).covers(subnet(other)), covers, "{one} {other}");
         }
         assert!(subnet("10.1.0.0/16").contains([10, 1, 255, 255].into()));

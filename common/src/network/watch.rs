@@ -9,7 +9,11 @@ const FULL_MESH_NODES_MAX: usize = 10;
 const NEIGHBORS_PER_SIDE: usize = 4;
 
 pub fn watchers(nodes: usize) -> usize {
-    if is_ring(nodes) { 2 * NEIGHBORS_PER_SIDE } else { nodes.saturating_sub(1) }
+    if is_ring(nodes) {
+        2 * NEIGHBORS_PER_SIDE
+    } else {
+        nodes.saturating_sub(1)
+    }
 }
 
 fn is_ring(nodes: usize) -> bool {

@@ -13,7 +13,9 @@ fn assignment() -> Assignment {
         task: TaskId(1),
         service: ServiceId(4),
         service_name: "shop_web".to_owned(),
-        service_labels: labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+        service_labels: labels
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .into(),
         slot: Slot::Replica(2),
         node: NodeId(3),
         desired: DesiredState::Running,
@@ -27,7 +29,10 @@ fn assignment() -> Assignment {
 
 fn context(machine: &str) -> PlaceholderContext {
     let platform = Platform::from_machine("linux", machine);
-    PlaceholderContext { node_name: "rasp11".to_owned(), platform }
+    PlaceholderContext {
+        node_name: "rasp11".to_owned(),
+        platform,
+    }
 }
 
 #[test]
@@ -39,11 +44,17 @@ fn placeholders_are_expanded() {
         ("{{.Service.Name}}", "shop_web"),
         ("{{.Service.Labels.zone}}", "west"),
         ("{{index .Service.Labels \"zone\"}}", "west"),
-        ("{{ index  .Service.Labels `com.docker.stack.namespace` }}", "shop"),
+        (
+            "{{ index  .Service.Labels `com.docker.stack.namespace` }}",
+            "shop",
+        ),
         ("<{{index .Service.Labels \"nothing\"}}>", "<>"),
         ("{{.Node.ID}}", "0000000000003"),
         ("{{.Node.Hostname}}", "rasp11"),
-        ("{{.Node.Platform.Architecture}}/{{.Node.Platform.OS}}", "aarch64/linux"),
+        (
+            "{{.Node.Platform.Architecture}}/{{.Node.Platform.OS}}",
+            "aarch64/linux",
+        ),
         ("{{.Task.ID}}", "0000000000001"),
         ("{{.Task.Name}}", "shop_web.2.0000000000001"),
         ("a-{{ .Task.Slot\t}}{{.Task.Slot}}-b", "a-22-b"),
@@ -58,7 +69,10 @@ fn placeholders_are_expanded() {
 
 #[test]
 fn the_slot_of_a_global_task_is_its_node() {
-    let global = Assignment { slot: Slot::Node(NodeId(3)), ..assignment() };
+    let global = Assignment {
+        slot: Slot::Node(NodeId(3)),
+        ..assignment()
+    };
     let expanded = global.expand("{{.Task.Slot}}", &context("x86_64"));
     assert_eq!(expanded.as_deref(), Ok("0000000000003"));
 }
@@ -78,13 +92,21 @@ fn invalid_placeholders_are_rejected() {
         ("{{- .Task.Slot -}}", unknown),
         ("{{env \"HOME\"}}", unknown),
         ("{{\"\\n\"}}", unknown),
-        ("a{{.Task.Slot", "the braces in `{{.Task.Slot` are not closed"),
+        (
+            "a{{.Task.Slot",
+            "the braces in `{{.Task.Slot` are not closed",
+        ),
         ("{{\"a}}", "are not closed"),
         ("{{.Task.Slot}}{{", "the braces in `{{` are"),
-        ("{{.Service.Labels.rack}}", "has no label `rack`: add it (--label rack=VALUE"),
+        (
+            "{{.Service.Labels.rack}}",
+            "has no label `rack`: add it (--label rack=VALUE",
+        ),
     ];
     for (given, reason) in cases {
-        let result = assignment().expand(given, &context("aarch64")).map_err(|it| it.to_string());
+        let result = assignment()
+            .expand(given, &context("aarch64"))
+            .map_err(|it| it.to_string());
         let is_expected = result.as_ref().is_err_and(|it| it.contains(reason));
         assert!(is_expected, "{given}: {result:?} instead of `{reason}`");
     }
@@ -92,11 +114,17 @@ fn invalid_placeholders_are_rejected() {
 
 #[test]
 fn the_error_lists_all_placeholders() {
-    let message = BadPlaceholder::Unknown { given: "{{.A}}".to_owned() }.to_string();
+    let message = BadPlaceholder::Unknown {
+        given: "{{.A}}".to_owned(),
+    }
+    .to_string();
     let begin = "{{.A}} is not a supported placeholder: use {{.Service.ID}}, ";
     let end = "{{.Task.Slot}}, {{.Service.Labels.KEY}} or {{index .Service.Labels \"KEY\"}}, \
                without functions or conditions; for two literal braces write {{\"{{\"}}";
-    assert!(message.starts_with(begin) && message.ends_with(end), "{message}");
+    assert!(
+        message.starts_with(begin) && message.ends_with(end),
+        "{message}"
+    );
 }
 
 fn with(edit: impl FnOnce(&mut ContainerSpec)) -> Assignment {
@@ -106,14 +134,23 @@ fn with(edit: impl FnOnce(&mut ContainerSpec)) -> Assignment {
 }
 
 fn mount(target: &str, source: MountSource) -> Mount {
-    Mount { target: target.to_owned(), access: Access::ReadWrite, source }
+    Mount {
+        target: target.to_owned(),
+        access: Access::ReadWrite,
+        source,
+    }
 }
 
 /// A volume with the same text in all fields that support placeholders.
 fn volume(text: &str) -> MountSource {
     let map = || [("key".to_owned(), text.to_owned())].into();
     let name = Some(text.to_owned());
-    MountSource::Volume(VolumeMount { name, labels: map(), options: map(), ..Default::default() })
+    MountSource::Volume(VolumeMount {
+        name,
+        labels: map(),
+        options: map(),
+        ..Default::default()
+    })
 }
 
 #[test]
@@ -123,7 +160,10 @@ fn only_supported_fields_are_expanded() {
         it.hostname = Some(format!("web-{slot}"));
         it.env = vec![format!("A={slot}={slot}"), "B".to_owned(), "C=".to_owned()];
         let bind = MountSource::Bind(BindMount::of_path(format!("/srv/{slot}")));
-        it.mounts = vec![mount(&format!("/at/{slot}"), bind), mount("/v", volume(slot))];
+        it.mounts = vec![
+            mount(&format!("/at/{slot}"), bind),
+            mount("/v", volume(slot)),
+        ];
         // As in Swarm, arguments are not expanded.
         it.args = Some(vec![slot.to_owned()]);
     });
@@ -142,13 +182,27 @@ fn errors_name_the_field() {
     type Edit = fn(&mut ContainerSpec);
     let cases: [(Edit, &str); 5] = [
         (|it| it.hostname = Some("{{.A}}".to_owned()), "host name"),
-        (|it| it.env = vec!["A=1".to_owned(), "B={{.A}}".to_owned()], "environment variable B"),
         (
-            |it| it.mounts = vec![mount("/b", MountSource::Bind(BindMount::of_path("/{{.A}}")))],
+            |it| it.env = vec!["A=1".to_owned(), "B={{.A}}".to_owned()],
+            "environment variable B",
+        ),
+        (
+            |it| {
+                it.mounts = vec![mount(
+                    "/b",
+                    MountSource::Bind(BindMount::of_path("/{{.A}}")),
+                )]
+            },
             "source of mount /b",
         ),
-        (|it| it.mounts = vec![mount("/v", volume("{{.A}}"))], "source of mount /v"),
-        (|it| it.mounts = vec![mount("/{{.A}}", volume("v"))], "mount target /{{.A}}"),
+        (
+            |it| it.mounts = vec![mount("/v", volume("{{.A}}"))],
+            "source of mount /v",
+        ),
+        (
+            |it| it.mounts = vec![mount("/{{.A}}", volume("v"))],
+            "mount target /{{.A}}",
+        ),
     ];
     for (edit, field) in cases {
         let result = with(edit).expand_placeholders(&context("x86_64"));

@@ -52,8 +52,13 @@ mod tests {
 
     #[test]
     fn only_parts_of_the_operating_system_are_system_paths() {
-        for path in ["/", "/etc/localtime", "/var/run/docker.sock", "/lib/modules", "/dev/net/tun"]
-        {
+        for path in [
+            "/",
+            "/etc/localtime",
+            "/var/run/docker.sock",
+            "/lib/modules",
+            "/dev/net/tun",
+        ] {
             assert!(is_system_path(path), "{path}");
         }
         for path in [

@@ -97,7 +97,10 @@ impl Input {
                 return;
             }
         }
-        drop(self.frames.blocking_send(Of::EndOfData(v1::Empty {}).into()));
+        drop(
+            self.frames
+                .blocking_send(Of::EndOfData(v1::Empty {}).into()),
+        );
     }
 }
 
@@ -115,13 +118,35 @@ impl TaskStream {
         operation: Operation,
     ) -> Result<TaskStream, CliError> {
         let (input, frames) = mpsc::channel(FRAMES_MAX);
-        let request = v1::TaskRequest { target: Some(to), operation: Some(operation) };
-        input.try_send(Of::Request(request).into()).expect("the queue is empty");
-        let opened = target.control().await?.access_task(ReceiverStream::new(frames)).await?;
+        let request = v1::TaskRequest {
+            target: Some(to),
+            operation: Some(operation),
+        };
+        input
+            .try_send(Of::Request(request).into())
+            .expect("the queue is empty");
+        let opened = target
+            .control()
+            .await?
+            .access_task(ReceiverStream::new(frames))
+            .await?;
         let (sender, unconsumed) = mpsc::channel(TASK_FRAMES_AHEAD_MAX);
-        let (input, output) = (Input { frames: input, unconsumed: sender }, opened.into_inner());
-        let mut stream = TaskStream { input, unconsumed, output, started: Started::default() };
-        let Of::Started(started) = stream.next().await? else { return Err(interrupted()) };
+        let (input, output) = (
+            Input {
+                frames: input,
+                unconsumed: sender,
+            },
+            opened.into_inner(),
+        );
+        let mut stream = TaskStream {
+            input,
+            unconsumed,
+            output,
+            started: Started::default(),
+        };
+        let Of::Started(started) = stream.next().await? else {
+            return Err(interrupted());
+        };
         Ok(TaskStream { started, ..stream })
     }
 
@@ -148,7 +173,13 @@ impl TaskStream {
 
     async fn next(&mut self) -> Result<Of, CliError> {
         loop {
-            match self.output.message().await?.and_then(|it| it.of).ok_or_else(interrupted)? {
+            match self
+                .output
+                .message()
+                .await?
+                .and_then(|it| it.of)
+                .ok_or_else(interrupted)?
+            {
                 Of::Consumed(_) => self.unconsumed.try_recv().unwrap_or_default(),
                 frame => return Ok(frame),
             }
@@ -167,8 +198,16 @@ fn is_not_found<T>(result: &Result<T, CliError>) -> bool {
 /// Of one service, or of all. The newest task of each slot comes first.
 async fn list_tasks(target: &Target, service: Option<&str>) -> Result<Vec<TaskView>, CliError> {
     let services = service.map(str::to_owned).into_iter().collect();
-    let request = v1::ListTasksRequest { services, ..Default::default() };
-    let answer = target.control().await?.list_tasks(request).await?.into_inner();
+    let request = v1::ListTasksRequest {
+        services,
+        ..Default::default()
+    };
+    let answer = target
+        .control()
+        .await?
+        .list_tasks(request)
+        .await?
+        .into_inner();
     Ok(sort_tasks(convert_all(answer.tasks)?))
 }
 
@@ -183,12 +222,20 @@ async fn find_tasks(target: &Target, given: &str) -> Result<Vec<TaskView>, CliEr
         }
     }
     let mut found = found?;
-    let service = found.first().map_or(given, |it| &it.service_name).to_owned();
+    let service = found
+        .first()
+        .map_or(given, |it| &it.service_name)
+        .to_owned();
     // A task that is not healthy yet has a container, and is often the one to look into.
     found.retain(|it| {
         matches!(it.state, TaskState::Starting | TaskState::Running) && !it.node_is_down
     });
-    found.sort_by_key(|it| (it.desired != DesiredState::Running, it.state != TaskState::Running));
+    found.sort_by_key(|it| {
+        (
+            it.desired != DesiredState::Running,
+            it.state != TaskState::Running,
+        )
+    });
     if found.is_empty() {
         let text = format!("{given} is not running: `skep why {service}` explains it");
         return Err(CliError::Failed(text));

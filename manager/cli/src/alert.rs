@@ -50,23 +50,45 @@ pub(super) async fn run(target: &Target, command: AlertCommand) -> Result<(), Cl
     let mut control = target.control().await?;
     match command {
         AlertCommand::Add { name, kind, url } => {
-            let url = if url == "-" { std::io::read_to_string(std::io::stdin()) } else { Ok(url) };
-            let url = url.map_err(|it| CliError::unreadable("-".as_ref(), &it))?.trim().to_owned();
+            let url = if url == "-" {
+                std::io::read_to_string(std::io::stdin())
+            } else {
+                Ok(url)
+            };
+            let url = url
+                .map_err(|it| CliError::unreadable("-".as_ref(), &it))?
+                .trim()
+                .to_owned();
             let name = name.map_or(kind.to_string(), |it| it.to_string());
             let kind = v1::ReceiverKind::from(kind).into();
-            control.add_receiver(v1::AddReceiverRequest { name: name.clone(), kind, url }).await?;
-            out::line(&format!("Added {name}. To send a message now: skep alert test {name}"))
+            control
+                .add_receiver(v1::AddReceiverRequest {
+                    name: name.clone(),
+                    kind,
+                    url,
+                })
+                .await?;
+            out::line(&format!(
+                "Added {name}. To send a message now: skep alert test {name}"
+            ))
         }
         AlertCommand::Ls { format } => {
             let receivers = warn_if_stale(control.list_receivers(v1::Empty {}).await?).receivers;
             out::write(automation::receivers(&receivers).render(&format)?)
         }
         AlertCommand::Rm { names } => {
-            control.remove_receivers(v1::ReceiverNames { names: names.clone() }).await?;
+            control
+                .remove_receivers(v1::ReceiverNames {
+                    names: names.clone(),
+                })
+                .await?;
             out::lines(names.iter())
         }
         AlertCommand::Test { names } => {
-            let tested = control.test_receivers(v1::ReceiverNames { names }).await?.into_inner();
+            let tested = control
+                .test_receivers(v1::ReceiverNames { names })
+                .await?
+                .into_inner();
             report(&tested.receivers)
         }
     }
@@ -79,7 +101,17 @@ fn report(tested: &[v1::ReceiverView]) -> Result<(), CliError> {
         ));
     }
     let (good, bad): (Vec<_>, Vec<_>) = tested.iter().partition(|it| it.failure.is_empty());
-    out::lines(good.iter().map(|it| format!("{}: delivered to {}", it.name, it.host)))?;
-    let failures: Vec<_> = bad.iter().map(|it| format!("{}: {}", it.name, it.failure)).collect();
-    if bad.is_empty() { Ok(()) } else { Err(CliError::Failed(failures.join("; "))) }
+    out::lines(
+        good.iter()
+            .map(|it| format!("{}: delivered to {}", it.name, it.host)),
+    )?;
+    let failures: Vec<_> = bad
+        .iter()
+        .map(|it| format!("{}: {}", it.name, it.failure))
+        .collect();
+    if bad.is_empty() {
+        Ok(())
+    } else {
+        Err(CliError::Failed(failures.join("; ")))
+    }
 }

@@ -43,7 +43,11 @@ pub(super) async fn run(target: &Target, command: AutolockCommand) -> Result<(),
         AutolockCommand::Autolock { setting } => set(target, setting).await,
         AutolockCommand::Unlock => unlock(target).await,
         AutolockCommand::UnlockKey { quiet, rotate } => {
-            let action = if rotate { Action::Rotate } else { Action::Unspecified };
+            let action = if rotate {
+                Action::Rotate
+            } else {
+                Action::Unspecified
+            };
             let off = || CliError::Failed("autolock is off: run `skep autolock on`".to_owned());
             let key = request(target, action).await?.ok_or_else(off)?;
             out::line(&if quiet { key } else { instructions(&key) })
@@ -60,7 +64,9 @@ pub(super) async fn set(target: &Target, action: Action) -> Result<(), CliError>
 
 /// Returns the unlock key after the action.
 async fn request(target: &Target, action: Action) -> Result<Option<String>, CliError> {
-    let request = v1::AutolockRequest { action: action.into() };
+    let request = v1::AutolockRequest {
+        action: action.into(),
+    };
     let answer = warn_if_stale(target.control().await?.autolock(request).await?);
     if action != Action::Unspecified && !answer.managers_down.is_empty() {
         out::warning(&format!(
@@ -69,7 +75,9 @@ async fn request(target: &Target, action: Action) -> Result<Option<String>, CliE
             answer.managers_down.join(", ")
         ));
     }
-    Ok(answer.unlock_key.map(|it| String::from_utf8_lossy(&it).into_owned()))
+    Ok(answer
+        .unlock_key
+        .map(|it| String::from_utf8_lossy(&it).into_owned()))
 }
 
 fn instructions(key: &str) -> String {
@@ -86,10 +94,18 @@ async fn unlock(target: &Target) -> Result<(), CliError> {
         return out::line("This node is not locked.");
     }
     let key = if io::stdin().is_terminal() {
-        out::ask("Unlock key: ", Term::read_secure_line, "pass the key on standard input")?
+        out::ask(
+            "Unlock key: ",
+            Term::read_secure_line,
+            "pass the key on standard input",
+        )?
     } else {
         io::read_to_string(io::stdin()).map_err(|it| CliError::unreadable("-".as_ref(), &it))?
     };
-    local.unlock(v1::UnlockRequest { unlock_key: key.trim().into() }).await?;
+    local
+        .unlock(v1::UnlockRequest {
+            unlock_key: key.trim().into(),
+        })
+        .await?;
     out::line("This manager is unlocked.")
 }

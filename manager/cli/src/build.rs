@@ -83,7 +83,11 @@ pub(super) async fn run(target: &Target, given: Build) -> Result<(), CliError> {
         path => Dockerfile::File(path.clone()),
     };
     let context = Context::open(&given.context, dockerfile)?;
-    let log = if given.quiet { BuildLog::ImageIds } else { BuildLog::Complete };
+    let log = if given.quiet {
+        BuildLog::ImageIds
+    } else {
+        BuildLog::Complete
+    };
     send(target, start(given), &context, log).await
 }
 
@@ -120,14 +124,28 @@ pub(super) async fn send(
     let options = start.options.get_or_insert_default();
     options.dockerfile.clone_from(&context.dockerfile);
     let used = context.base_images(&options.arguments, &options.target);
-    let base_image = |it: &ImageRef| v1::BaseImage { reference: it.to_string(), login: None };
+    let base_image = |it: &ImageRef| v1::BaseImage {
+        reference: it.to_string(),
+        login: None,
+    };
     options.base_images = used.iter().map(base_image).collect();
     let tags = options.tags.join(", ");
     let (pieces, requests) = mpsc::channel(PIECES_MAX);
-    let start = v1::BuildImageRequest { of: Some(build_image_request::Of::Start(start)) };
+    let start = v1::BuildImageRequest {
+        of: Some(build_image_request::Of::Start(start)),
+    };
     pieces.try_send(start).expect("the queue is new");
-    let output = target.control().await?.build_image(ReceiverStream::new(requests)).await?;
-    let printed = Progress { log, tags, nodes: Vec::new() }.print(output.into_inner());
+    let output = target
+        .control()
+        .await?
+        .build_image(ReceiverStream::new(requests))
+        .await?;
+    let printed = Progress {
+        log,
+        tags,
+        nodes: Vec::new(),
+    }
+    .print(output.into_inner());
     tokio::pin!(printed);
     tokio::select! {
         printed = &mut printed => printed,
@@ -158,7 +176,11 @@ impl Progress {
                 Some(Of::Begun(platform)) => {
                     let platform = Platform::try_from(platform)?.to_string();
                     if self.log == BuildLog::Complete {
-                        let name = if self.tags.is_empty() { "an image" } else { &self.tags };
+                        let name = if self.tags.is_empty() {
+                            "an image"
+                        } else {
+                            &self.tags
+                        };
                         out::line(&format!("Building {name} for {platform} on {node_name}"))?;
                     }
                     self.nodes.push((node_name, platform));
@@ -175,7 +197,9 @@ impl Progress {
         }
         if !failures.is_empty() {
             let failures = failures.join("; ");
-            return Err(CliError::Failed(format!("cannot build the image on {failures}")));
+            return Err(CliError::Failed(format!(
+                "cannot build the image on {failures}"
+            )));
         }
         if built < self.nodes.len() {
             return Err(CliError::Failed("the build was interrupted".to_owned()));
@@ -197,8 +221,16 @@ impl Progress {
             BuildLog::ImageIds => return out::line(image),
             BuildLog::Hidden => return Ok(()),
         }
-        let name = if self.tags.is_empty() { image } else { self.tags.as_str() };
-        let platform = self.nodes.iter().find(|it| it.0 == node).map_or("", |it| it.1.as_str());
+        let name = if self.tags.is_empty() {
+            image
+        } else {
+            self.tags.as_str()
+        };
+        let platform = self
+            .nodes
+            .iter()
+            .find(|it| it.0 == node)
+            .map_or("", |it| it.1.as_str());
         out::line(&format!("Built {name} for {platform} on {node}"))
     }
 }

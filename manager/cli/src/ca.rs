@@ -35,7 +35,11 @@ pub(super) async fn run(target: &Target, command: CaCommand) -> Result<(), CliEr
         return out::write(status.certificate_pem);
     };
     if status.step() == Step::Unspecified {
-        target.control().await?.rotate_ca(v1::RotateCaRequest { dry_run: true }).await?;
+        target
+            .control()
+            .await?
+            .rotate_ca(v1::RotateCaRequest { dry_run: true })
+            .await?;
         out::line("All nodes get new certificates. The current join tokens become invalid.")?;
         out::line("A stolen key of the old CA gives full access until the rotation is complete.")?;
         if !status.down.is_empty() {
@@ -45,7 +49,11 @@ pub(super) async fn run(target: &Target, command: CaCommand) -> Result<(), CliEr
             ))?;
         }
         out::confirm(yes)?;
-        target.control().await?.rotate_ca(v1::RotateCaRequest { dry_run: false }).await?;
+        target
+            .control()
+            .await?
+            .rotate_ca(v1::RotateCaRequest { dry_run: false })
+            .await?;
     }
     if detach {
         return out::line("The rotation continues in the background.");
@@ -58,7 +66,9 @@ pub(super) async fn run(target: &Target, command: CaCommand) -> Result<(), CliEr
 }
 
 async fn status(target: &Target) -> Result<v1::CaStatus, CliError> {
-    Ok(warn_if_stale(target.control().await?.get_ca(v1::Empty {}).await?))
+    Ok(warn_if_stale(
+        target.control().await?.get_ca(v1::Empty {}).await?,
+    ))
 }
 
 /// Prints each step, and the nodes that it waits for if it takes long.
@@ -66,7 +76,9 @@ async fn wait(target: &Target) -> Result<(), CliError> {
     let (mut shown, mut polls) = ((Step::Unspecified, Vec::new()), 0);
     loop {
         let status = status(target).await?;
-        let Some(description) = describe(status.step()) else { return Ok(()) };
+        let Some(description) = describe(status.step()) else {
+            return Ok(());
+        };
         if status.step() != shown.0 {
             out::note(description);
             (shown, polls) = ((status.step(), Vec::new()), 0);

@@ -75,11 +75,21 @@ Examples:
 #[derive(Debug, Args)]
 pub(super) struct Membership {
     /// Address at which other nodes reach this one, as IP or IP:PORT [default: detected]
-    #[arg(long, value_name = "ADDRESS", default_value = "", hide_default_value = true)]
+    #[arg(
+        long,
+        value_name = "ADDRESS",
+        default_value = "",
+        hide_default_value = true
+    )]
     advertise_addr: String,
     /// Address that this node listens on (managers only) [default: all interfaces, on the same port
     /// as --advertise-addr]
-    #[arg(long, value_name = "ADDRESS", default_value = "", hide_default_value = true)]
+    #[arg(
+        long,
+        value_name = "ADDRESS",
+        default_value = "",
+        hide_default_value = true
+    )]
     listen_addr: String,
     /// Availability of the node: active, pause (no new tasks) or drain (no tasks)
     #[arg(long, default_value = "active", value_parser = choice(AVAILABILITIES))]
@@ -93,10 +103,21 @@ pub(super) struct Membership {
 
 impl Membership {
     pub(super) fn init_request(self) -> v1::InitRequest {
-        let Membership { advertise_addr, listen_addr, availability, name, .. } = self;
+        let Membership {
+            advertise_addr,
+            listen_addr,
+            availability,
+            name,
+            ..
+        } = self;
         let name = name.map(|it| it.to_string()).unwrap_or_default();
         let availability = v1::Availability::from(availability).into();
-        v1::InitRequest { advertise_addr, listen_addr, name, availability }
+        v1::InitRequest {
+            advertise_addr,
+            listen_addr,
+            name,
+            availability,
+        }
     }
 }
 
@@ -107,23 +128,45 @@ pub(super) async fn run(target: &Target, command: ClusterCommand) -> Result<(), 
         out::note(&format!("This command acts on {destination}."));
     }
     match command {
-        ClusterCommand::Init { membership, force_new_cluster: true, before_entry, yes, .. } => {
+        ClusterCommand::Init {
+            membership,
+            force_new_cluster: true,
+            before_entry,
+            yes,
+            ..
+        } => {
             let init = Some(membership.init_request());
-            let request = v1::RecoverRequest { init, before_entry, ..Default::default() };
+            let request = v1::RecoverRequest {
+                init,
+                before_entry,
+                ..Default::default()
+            };
             super::recovery::recover(target, request, yes).await
         }
-        ClusterCommand::Init { membership, autolock, .. } => {
+        ClusterCommand::Init {
+            membership,
+            autolock,
+            ..
+        } => {
             let request = membership.init_request();
             let answer = warn_if_stale(target.local().await?.init(request).await?);
             let node = NodeId(answer.node).to_string();
-            out::write(render::initialized(&node, &answer.worker_token, &answer.address))?;
+            out::write(render::initialized(
+                &node,
+                &answer.worker_token,
+                &answer.address,
+            ))?;
             if autolock {
                 out::line("")?;
                 super::autolock::set(target, v1::autolock_request::Action::Enable).await?;
             }
             Ok(())
         }
-        ClusterCommand::Join { token, membership, manager } => {
+        ClusterCommand::Join {
+            token,
+            membership,
+            manager,
+        } => {
             let request = v1::LocalJoinRequest {
                 replace_state: false,
                 token,
@@ -138,11 +181,24 @@ pub(super) async fn run(target: &Target, command: ClusterCommand) -> Result<(), 
             out::write(render::joined(role, &answer.name))
         }
         ClusterCommand::Leave { force } => {
-            warn_if_stale(target.local().await?.leave(v1::LeaveRequest { force }).await?);
+            warn_if_stale(
+                target
+                    .local()
+                    .await?
+                    .leave(v1::LeaveRequest { force })
+                    .await?,
+            );
             out::line("Node left the cluster.")
         }
-        ClusterCommand::JoinToken { quiet, rotate, role } => {
-            let request = v1::GetJoinTokenRequest { role: v1::Role::from(role).into(), rotate };
+        ClusterCommand::JoinToken {
+            quiet,
+            rotate,
+            role,
+        } => {
+            let request = v1::GetJoinTokenRequest {
+                role: v1::Role::from(role).into(),
+                rotate,
+            };
             let answer = warn_if_stale(target.control().await?.get_join_token(request).await?);
             if quiet {
                 return out::line(&answer.token);
@@ -150,7 +206,11 @@ pub(super) async fn run(target: &Target, command: ClusterCommand) -> Result<(), 
             if rotate {
                 out::write(render::rotated(role))?;
             }
-            out::write(render::join_instructions(role, &answer.token, &answer.address))
+            out::write(render::join_instructions(
+                role,
+                &answer.token,
+                &answer.address,
+            ))
         }
     }
 }
@@ -170,7 +230,9 @@ pub(super) async fn netcheck(target: &Target, added: bool, format: Format) -> Re
         return Ok(());
     }
     problems.iter().for_each(|it| out::warning(it));
-    Err(CliError::Failed("some connections between nodes are blocked".to_owned()))
+    Err(CliError::Failed(
+        "some connections between nodes are blocked".to_owned(),
+    ))
 }
 
 pub(super) async fn status(target: &Target, format: Format) -> Result<(), CliError> {
@@ -187,5 +249,9 @@ pub(super) async fn version(target: &Target, format: Format) -> Result<(), CliEr
     };
     let daemon = daemon.inspect_err(|it| out::warning(&it.to_string())).ok();
     let daemon = daemon.map(|it| warn_if_stale(it).program_version);
-    out::write(render::versions(env!("CARGO_PKG_VERSION"), daemon.as_deref(), format))
+    out::write(render::versions(
+        env!("CARGO_PKG_VERSION"),
+        daemon.as_deref(),
+        format,
+    ))
 }

@@ -46,13 +46,15 @@ Examples:
 
 pub(super) fn describe_secrets(command: clap::Command) -> clap::Command {
     match command.get_name() {
-        "create" => command.about("Create a secret from a file or standard input").after_help(
-            "\
+        "create" => command
+            .about("Create a secret from a file or standard input")
+            .after_help(
+                "\
 Examples:
   skep secret create db-password ./password.txt
   openssl rand -hex 32 | skep secret create api-key -
   skep service create --secret db-password redis      # mounts /run/secrets/db-password",
-        ),
+            ),
         "ls" => command.about("List secrets"),
         "inspect" => {
             command.about("Show detailed information about secrets, without their content")
@@ -68,7 +70,9 @@ pub(super) async fn run(
     command: ConfigCommand,
 ) -> Result<(), CliError> {
     match command {
-        ConfigCommand::Create { labels, name, file, .. } => {
+        ConfigCommand::Create {
+            labels, name, file, ..
+        } => {
             let plaintext = read(kind, &file)?;
             let key = sealing_key(target).await?;
             let labels = labels.into_iter().collect();
@@ -88,7 +92,11 @@ pub(super) async fn run(
         }
         ConfigCommand::Inspect(given) => {
             let configs = given.json.names;
-            let request = v1::ListConfigsRequest { configs, with_content: true, ..of_kind(kind) };
+            let request = v1::ListConfigsRequest {
+                configs,
+                with_content: true,
+                ..of_kind(kind)
+            };
             let (found, _) = find(target, request).await?;
             if !given.pretty {
                 return out::write(configs::inspect(&found).render(&given.json.format)?);
@@ -98,7 +106,10 @@ pub(super) async fn run(
         }
         ConfigCommand::Rm(Names { names }) => {
             let kind = v1::ConfigKind::from(kind).into();
-            let request = v1::RemoveConfigsRequest { kind, configs: names.clone() };
+            let request = v1::RemoveConfigsRequest {
+                kind,
+                configs: names.clone(),
+            };
             warn_if_stale(target.control().await?.remove_configs(request).await?);
             out::lines(names.iter())
         }
@@ -107,7 +118,13 @@ pub(super) async fn run(
 
 /// The key that encrypts secrets before they are sent. Managers store it, but never decrypt them.
 pub(super) async fn sealing_key(target: &Target) -> Result<SecretsKey, CliError> {
-    let answer = warn_if_stale(target.control().await?.get_sealing_key(v1::Empty {}).await?);
+    let answer = warn_if_stale(
+        target
+            .control()
+            .await?
+            .get_sealing_key(v1::Empty {})
+            .await?,
+    );
     SecretsKey::new(&read_secrets_key(answer.key)?).map_err(|it| CliError::Failed(it.to_string()))
 }
 
@@ -120,7 +137,13 @@ pub(super) fn new_config(
 ) -> Result<NewConfig, CliError> {
     let content = key.content(kind, &name, plaintext);
     let content = content.map_err(|it| CliError::Failed(format!("{kind} {name}: {it}")))?;
-    Ok(NewConfig { name, labels, stack: None, digest: key.digest(plaintext), content })
+    Ok(NewConfig {
+        name,
+        labels,
+        stack: None,
+        digest: key.digest(plaintext),
+        content,
+    })
 }
 
 /// Reads into a buffer of the maximum size, which is wiped later. A growing buffer would leave
@@ -151,11 +174,17 @@ async fn find(
     request: v1::ListConfigsRequest,
 ) -> Result<(Vec<ConfigView>, Stamp), CliError> {
     let answer = warn_if_stale(target.control().await?.list_configs(request).await?);
-    Ok((convert_all(answer.configs)?, answer.now.map(Stamp::from).unwrap_or_default()))
+    Ok((
+        convert_all(answer.configs)?,
+        answer.now.map(Stamp::from).unwrap_or_default(),
+    ))
 }
 
 fn of_kind(kind: ConfigKind) -> v1::ListConfigsRequest {
-    v1::ListConfigsRequest { kind: v1::ConfigKind::from(kind).into(), ..Default::default() }
+    v1::ListConfigsRequest {
+        kind: v1::ConfigKind::from(kind).into(),
+        ..Default::default()
+    }
 }
 
 /// All configs or all secrets.

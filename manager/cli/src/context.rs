@@ -59,13 +59,21 @@ struct Contexts {
 }
 
 fn file() -> Option<PathBuf> {
-    let given = env::var_os("XDG_CONFIG_HOME").filter(|it| !it.is_empty()).map(PathBuf::from);
-    Some(given.or_else(|| Some(env::home_dir()?.join(".config")))?.join("skep/contexts.json"))
+    let given = env::var_os("XDG_CONFIG_HOME")
+        .filter(|it| !it.is_empty())
+        .map(PathBuf::from);
+    Some(
+        given
+            .or_else(|| Some(env::home_dir()?.join(".config")))?
+            .join("skep/contexts.json"),
+    )
 }
 
 impl Contexts {
     fn load() -> Result<Contexts, CliError> {
-        let Some(file) = file().filter(|it| it.exists()) else { return Ok(Contexts::default()) };
+        let Some(file) = file().filter(|it| it.exists()) else {
+            return Ok(Contexts::default());
+        };
         let read = fs::read(&file).and_then(|it| Ok(serde_json::from_slice(&it)?));
         read.map_err(|it| CliError::unreadable(&file, &it))
     }
@@ -80,7 +88,9 @@ impl Contexts {
 
     fn address(&self, name: &str) -> Result<Address, CliError> {
         match self.hosts.get(name) {
-            Some(host) => host.parse().map_err(|it| CliError::Failed(format!("{name}: {it}"))),
+            Some(host) => host
+                .parse()
+                .map_err(|it| CliError::Failed(format!("{name}: {it}"))),
             None if name == DEFAULT => Ok(Address::default()),
             None => Err(CliError::Failed(format!(
                 "no such context: {name} (`skep context ls` lists them)"
@@ -91,7 +101,10 @@ impl Contexts {
     /// `given`: by `--context`.
     fn selected(&self, given: Option<String>) -> String {
         let variable = || env::var("SKEP_CONTEXT").ok().filter(|it| !it.is_empty());
-        given.or_else(variable).or(self.current.clone()).unwrap_or_else(|| DEFAULT.to_owned())
+        given
+            .or_else(variable)
+            .or(self.current.clone())
+            .unwrap_or_else(|| DEFAULT.to_owned())
     }
 }
 
@@ -125,14 +138,21 @@ pub(super) fn run(
     let mut contexts = Contexts::load()?;
     // As in Docker, a host takes the place of the default context.
     let host = host.filter(|_| given.is_none());
-    let selected = if host.is_some() { DEFAULT.to_owned() } else { contexts.selected(given) };
+    let selected = if host.is_some() {
+        DEFAULT.to_owned()
+    } else {
+        contexts.selected(given)
+    };
     let changed = match command {
         ContextCommand::Show => return out::line(&selected),
         ContextCommand::Ls { quiet, format } => {
             let default = (DEFAULT.to_owned(), host.unwrap_or_default().to_string());
             let all = std::iter::once(default).chain(contexts.hosts);
-            let all =
-                all.map(|(name, host)| ContextView { is_current: name == selected, name, host });
+            let all = all.map(|(name, host)| ContextView {
+                is_current: name == selected,
+                name,
+                host,
+            });
             return match quiet {
                 true => out::lines(all.map(|it| it.name)),
                 false => out::write(contexts::list(&all.collect::<Vec<_>>()).render(&format)?),
@@ -140,7 +160,9 @@ pub(super) fn run(
         }
         ContextCommand::Create { name, host } => {
             if contexts.address(name.as_str()).is_ok() {
-                return Err(CliError::Failed(format!("the context {name} already exists")));
+                return Err(CliError::Failed(format!(
+                    "the context {name} already exists"
+                )));
             }
             contexts.hosts.insert(name.to_string(), host.to_string());
             vec![name.to_string()]
@@ -149,14 +171,18 @@ pub(super) fn run(
             contexts.address(&name)?;
             for variable in ["SKEP_HOST", "SKEP_CONTEXT"] {
                 if env::var_os(variable).is_some() {
-                    out::warning(&format!("{variable} is set, and overrides the current context"));
+                    out::warning(&format!(
+                        "{variable} is set, and overrides the current context"
+                    ));
                 }
             }
             contexts.current = Some(name.clone());
             vec![name]
         }
         ContextCommand::Rm { force, names } => {
-            names.iter().try_for_each(|it| remove(&mut contexts, it, force))?;
+            names
+                .iter()
+                .try_for_each(|it| remove(&mut contexts, it, force))?;
             names
         }
     };
@@ -167,10 +193,14 @@ pub(super) fn run(
 fn remove(contexts: &mut Contexts, name: &str, force: bool) -> Result<(), CliError> {
     if contexts.hosts.remove(name).is_none() {
         contexts.address(name)?;
-        return Err(CliError::Failed("the default context cannot be removed".to_owned()));
+        return Err(CliError::Failed(
+            "the default context cannot be removed".to_owned(),
+        ));
     }
     if contexts.current.take_if(|it| it == name).is_some() && !force {
-        return Err(CliError::Failed(format!("{name} is the current context: add --force")));
+        return Err(CliError::Failed(format!(
+            "{name} is the current context: add --force"
+        )));
     }
     Ok(())
 }

@@ -72,14 +72,18 @@ pub(super) async fn run(target: &Target, command: CronCommand) -> Result<(), Cli
         CronCommand::Run { detach, job } => {
             let number = automate(target, &job, Action::Run).await?;
             out::line(&format!("{job}: run {number}"))?;
-            if detach { Ok(()) } else { wait(target, &job, number).await }
+            if detach {
+                Ok(())
+            } else {
+                wait(target, &job, number).await
+            }
         }
-        CronCommand::Pause { job } => {
-            automate(target, &job, Action::PauseSchedule).await.and_then(|_| out::line(&job))
-        }
-        CronCommand::Resume { job } => {
-            automate(target, &job, Action::ResumeSchedule).await.and_then(|_| out::line(&job))
-        }
+        CronCommand::Pause { job } => automate(target, &job, Action::PauseSchedule)
+            .await
+            .and_then(|_| out::line(&job)),
+        CronCommand::Resume { job } => automate(target, &job, Action::ResumeSchedule)
+            .await
+            .and_then(|_| out::line(&job)),
         CronCommand::Logs { run, flags, job } => {
             service_logs::print(target, tasks_of_run(target, job, run).await?, &flags).await
         }
@@ -93,7 +97,12 @@ fn failed(text: String) -> CliError {
 async fn wait(target: &Target, job: &str, number: u32) -> Result<(), CliError> {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let runs = find_one(target, job.to_owned()).await?.0.service.automation.runs;
+        let runs = find_one(target, job.to_owned())
+            .await?
+            .0
+            .service
+            .automation
+            .runs;
         let run = runs.iter().find(|it| it.number == number);
         let run = run.ok_or_else(|| failed(format!("run {number} is no longer listed")))?;
         match run.state {
@@ -116,7 +125,10 @@ async fn tasks_of_run(
     number: Option<u32>,
 ) -> Result<Vec<String>, CliError> {
     let automation = find_one(target, job.clone()).await?.0.service.automation;
-    let request = v1::ListTasksRequest { services: vec![job.clone()], ..Default::default() };
+    let request = v1::ListTasksRequest {
+        services: vec![job.clone()],
+        ..Default::default()
+    };
     let tasks = warn_if_stale(target.control().await?.list_tasks(request).await?).tasks;
     let number = number.or(automation.current_run().map(|it| it.number));
     let mut tasks: Vec<TaskView> = convert_all(tasks)?;

@@ -29,9 +29,14 @@ pub(super) async fn run(target: &Target, given: Dashboard) -> Result<(), CliErro
         return out::line("The dashboard is off.");
     }
     let listen = given.listen.map(|it| it.to_string()).unwrap_or_default();
-    let request = v1::OpenDashboardRequest { is_read_only: given.read_only, listen };
-    let v1::OpenDashboardResponse { login_url, fingerprint } =
-        control.open_dashboard(request).await?.into_inner();
+    let request = v1::OpenDashboardRequest {
+        is_read_only: given.read_only,
+        listen,
+    };
+    let v1::OpenDashboardResponse {
+        login_url,
+        fingerprint,
+    } = control.open_dashboard(request).await?.into_inner();
     if given.format == Format::Json {
         let json = serde_json::json!({"URL": login_url, "Fingerprint": fingerprint});
         return out::line(&json.to_string());

@@ -51,7 +51,10 @@ impl CliError {
     }
 
     pub(super) fn of_job(reason: String, exit_code: Option<i64>) -> CliError {
-        match exit_code.and_then(|it| u8::try_from(it).ok()).filter(|it| *it != 0) {
+        match exit_code
+            .and_then(|it| u8::try_from(it).ok())
+            .filter(|it| *it != 0)
+        {
             Some(code) => CliError::Job { reason, code },
             None => CliError::Failed(reason),
         }
@@ -101,7 +104,10 @@ fn innermost(error: &(dyn Error + 'static)) -> String {
 /// The server's message if there is one: it has the cause and the remedy.
 fn describe(status: &Status) -> String {
     if let Some(source) = status.source() {
-        return format!("lost the connection to the skep daemon: {}", innermost(source));
+        return format!(
+            "lost the connection to the skep daemon: {}",
+            innermost(source)
+        );
     }
     match (status.code(), status.message()) {
         (Code::Unimplemented, "") => "the local daemon does not support this command: run it on a \
@@ -120,7 +126,10 @@ mod tests {
     fn usage_errors_exit_with_2() {
         let usage = CliError::Refused(Status::invalid_argument("x"));
         assert_eq!(usage.exit_code(), ExitCode::from(2));
-        assert_eq!(CliError::Refused(Status::not_found("x")).exit_code(), ExitCode::from(1));
+        assert_eq!(
+            CliError::Refused(Status::not_found("x")).exit_code(),
+            ExitCode::from(1)
+        );
         assert_eq!(CliError::Refused(Status::not_found("x")).to_string(), "x");
         assert_eq!(CliError::OutputClosed.exit_code(), ExitCode::SUCCESS);
     }

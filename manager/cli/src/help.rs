@@ -4,14 +4,31 @@ use crate::{CliError, out};
 use std::path::Path;
 
 const COMMAND_GROUPS: [(&str, &[&str]); 9] = [
-    ("Applications", &["stack", "service", "build", "cron", "rebalance", "outdated"]),
+    (
+        "Applications",
+        &["stack", "service", "build", "cron", "rebalance", "outdated"],
+    ),
     ("Tasks", &["logs", "exec", "run", "cp", "forward"]),
-    ("Cluster", &["init", "join", "leave", "join-token", "node", "context"]),
+    (
+        "Cluster",
+        &["init", "join", "leave", "join-token", "node", "context"],
+    ),
     ("Installation", &["add", "upgrade", "daemon", "completion"]),
-    ("Resources", &["image", "network", "volume", "config", "secret", "login", "logout"]),
-    ("Security", &["operator", "autolock", "unlock", "unlock-key", "ca"]),
+    (
+        "Resources",
+        &[
+            "image", "network", "volume", "config", "secret", "login", "logout",
+        ],
+    ),
+    (
+        "Security",
+        &["operator", "autolock", "unlock", "unlock-key", "ca"],
+    ),
     ("Recovery", &["backup", "restore", "rejoin"]),
-    ("Monitoring", &["status", "dashboard", "alert", "events", "top", "stats"]),
+    (
+        "Monitoring",
+        &["status", "dashboard", "alert", "events", "top", "stats"],
+    ),
     ("Diagnostics", &["why", "netcheck", "version"]),
 ];
 
@@ -25,7 +42,9 @@ pub(super) fn group_commands(skep: clap::Command) -> clap::Command {
     for (heading, names) in COMMAND_GROUPS {
         template += &format!("\n{header}{heading}:{header:#}\n");
         for name in names {
-            let about = skep.find_subcommand(name).and_then(clap::Command::get_about);
+            let about = skep
+                .find_subcommand(name)
+                .and_then(clap::Command::get_about);
             let about = about.map(ToString::to_string).unwrap_or_default();
             template += &format!("  {literal}{name:width$}{literal:#}  {about}\n");
         }
@@ -61,8 +80,10 @@ mod tests {
         let skep = crate::command();
         let visible = skep.get_subcommands().filter(|it| !it.is_hide_set());
         let visible: BTreeSet<&str> = visible.map(clap::Command::get_name).collect();
-        let listed: Vec<&str> =
-            COMMAND_GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        let listed: Vec<&str> = COMMAND_GROUPS
+            .iter()
+            .flat_map(|(_, names)| names.iter().copied())
+            .collect();
         assert_eq!(listed.iter().copied().collect::<BTreeSet<_>>(), visible);
         assert_eq!(listed.len(), visible.len(), "a command is listed twice");
     }
@@ -81,7 +102,9 @@ mod tests {
         let mut built = crate::command();
         built.build();
         for command in crate::command().get_subcommands() {
-            let after = built.find_subcommand(command.get_name()).expect("it is still there");
+            let after = built
+                .find_subcommand(command.get_name())
+                .expect("it is still there");
             assert_eq!(command.get_about(), after.get_about());
         }
     }
@@ -94,7 +117,10 @@ mod tests {
             for argument in command.get_arguments().filter(|it| !it.is_hide_set()) {
                 assert!(argument.get_help().is_some(), "{name}: {argument}");
             }
-            command.get_subcommands().filter(|it| !it.is_hide_set()).for_each(check);
+            command
+                .get_subcommands()
+                .filter(|it| !it.is_hide_set())
+                .for_each(check);
         }
         let mut skep = crate::command();
         skep.build();

@@ -76,13 +76,20 @@ pub(super) async fn run(target: &Target, command: ImageCommand) -> Result<(), Cl
             out::write(images::inspect(&find(target, given.names).await?.0).render(&given.format)?)
         }
         ImageCommand::Rm { force, names } => {
-            let request = v1::RemoveImagesRequest { images: names, force };
+            let request = v1::RemoveImagesRequest {
+                images: names,
+                force,
+            };
             let answer = warn_if_stale(target.control().await?.remove_images(request).await?);
             out::lines(images::removed(&answer.nodes).into_iter())?;
             check_failures(&answer)
         }
         ImageCommand::Prune { all, force } => {
-            let which = if all { "all images" } else { "all images from skep" };
+            let which = if all {
+                "all images"
+            } else {
+                "all images from skep"
+            };
             let warning = format!("This removes {which} that no container or service uses");
             if !force && !out::confirm_prune(&warning)? {
                 return Ok(());
@@ -95,16 +102,31 @@ pub(super) async fn run(target: &Target, command: ImageCommand) -> Result<(), Cl
         ImageCommand::Push { platform, source } => {
             let v1::PushImageResponse { node_name, images } =
                 Box::pin(push::push(target, &source, platform)).await?;
-            out::lines(images.iter().map(|it| format!("Loaded image on {node_name}: {it}")))
+            out::lines(
+                images
+                    .iter()
+                    .map(|it| format!("Loaded image on {node_name}: {it}")),
+            )
         }
     }
 }
 
 pub(super) async fn list(target: &Target, given: ListImages) -> Result<(), CliError> {
-    let ListImages { list: Ls { quiet, filters, format }, no_trunc } = given;
+    let ListImages {
+        list: Ls {
+            quiet,
+            filters,
+            format,
+        },
+        no_trunc,
+    } = given;
     let (mut found, now) = find(target, Vec::new()).await?;
     found.retain(|it| images::matches(it, &filters));
-    let width = if no_trunc { images::Width::Full } else { images::Width::Truncated };
+    let width = if no_trunc {
+        images::Width::Full
+    } else {
+        images::Width::Truncated
+    };
     if quiet {
         return out::lines(found.iter().map(|it| images::version(it, width)));
     }
@@ -113,14 +135,22 @@ pub(super) async fn list(target: &Target, given: ListImages) -> Result<(), CliEr
 
 /// Also returns the time of the response.
 async fn find(target: &Target, images: Vec<String>) -> Result<(Vec<ImageView>, Stamp), CliError> {
-    let request = v1::ListImagesRequest { images, only_available: false };
+    let request = v1::ListImagesRequest {
+        images,
+        only_available: false,
+    };
     let answer = warn_if_stale(target.control().await?.list_images(request).await?);
-    Ok((convert_all(answer.images)?, answer.now.map(Stamp::from).unwrap_or_default()))
+    Ok((
+        convert_all(answer.images)?,
+        answer.now.map(Stamp::from).unwrap_or_default(),
+    ))
 }
 
 fn check_failures(answer: &v1::RemoveImagesResponse) -> Result<(), CliError> {
     let failures = answer.nodes.iter().flat_map(|node| {
-        node.failures.iter().map(move |failure| format!("{}: {failure}", node.node_name))
+        node.failures
+            .iter()
+            .map(move |failure| format!("{}: {failure}", node.node_name))
     });
     let failures: Vec<String> = failures.collect();
     match failures.is_empty() {

@@ -13,8 +13,14 @@ use std::path::{Path, PathBuf};
 const PROBE: &str = include_str!("install/probe.sh");
 const INSTALLER: [(&str, &[u8]); 3] = [
     ("install", include_bytes!("../../../deploy/install")),
-    ("systemd/skep.service", include_bytes!("../../../deploy/systemd/skep.service")),
-    ("systemd/skep.env", include_bytes!("../../../deploy/systemd/skep.env")),
+    (
+        "systemd/skep.service",
+        include_bytes!("../../../deploy/systemd/skep.service"),
+    ),
+    (
+        "systemd/skep.env",
+        include_bytes!("../../../deploy/systemd/skep.env"),
+    ),
 ];
 /// `/tmp` may be in memory, or not allow programs.
 const UNPACK_AND_RUN: &str = r#"set -e; folder=$(mktemp -d -p /var/tmp); trap 'rm -rf "$folder"' EXIT
@@ -53,7 +59,11 @@ struct Package {
 }
 
 fn parse_package(path: &str) -> Result<Package, &'static str> {
-    let name = path.rsplit('/').next().and_then(|it| it.strip_suffix(".deb")).unwrap_or_default();
+    let name = path
+        .rsplit('/')
+        .next()
+        .and_then(|it| it.strip_suffix(".deb"))
+        .unwrap_or_default();
     let (program, version, architecture) = match name.split('_').collect::<Vec<_>>()[..] {
         ["skep", version, architecture] => ("skep", version, architecture),
         ["skep-agent", version, architecture] => ("skep-agent", version, architecture),
@@ -86,11 +96,16 @@ fn choose_package<'a>(
             [] => {}
             [only] => return Ok(only),
             _ => {
-                return Err(format!("several packages are {program} for {architecture}: name one"));
+                return Err(format!(
+                    "several packages are {program} for {architecture}: name one"
+                ));
             }
         }
     }
-    Err(format!("it needs the package {}_VERSION_{architecture}.deb", programs[0]))
+    Err(format!(
+        "it needs the package {}_VERSION_{architecture}.deb",
+        programs[0]
+    ))
 }
 
 /// This program, if the machine can run it.
@@ -105,25 +120,35 @@ fn own_program(machine: &Machine) -> Result<PathBuf, String> {
 }
 
 async fn probe(destination: &Destination) -> Result<Machine, CliError> {
-    Ok(Machine::read(&destination.run(PROBE, &[]).await?, runtime::clock::wall()))
+    Ok(Machine::read(
+        &destination.run(PROBE, &[]).await?,
+        runtime::clock::wall(),
+    ))
 }
 
 /// `source` is a package or a program. `then` runs as root, and appears in no command line.
 async fn install(destination: &Destination, source: &Path, then: &str) -> Result<(), CliError> {
     let content = std::fs::read(source).map_err(|it| CliError::unreadable(source, &it))?;
     let is_package = source.extension().is_some_and(|it| it == "deb");
-    let (name, argument) = if is_package { ("skep.deb", "skep.deb") } else { ("skep", ".") };
+    let (name, argument) = if is_package {
+        ("skep.deb", "skep.deb")
+    } else {
+        ("skep", ".")
+    };
     let steps = format!("PATH=/usr/local/bin:/usr/bin:$PATH; sh ./install ./{argument}\n{then}\n");
     let mut archive = tar::Builder::new(Vec::new());
-    for (name, content) in
-        INSTALLER.into_iter().chain([(name, &content[..]), ("steps", steps.as_bytes())])
+    for (name, content) in INSTALLER
+        .into_iter()
+        .chain([(name, &content[..]), ("steps", steps.as_bytes())])
     {
         let mut header = tar::Header::new_gnu();
         header.set_size(content.len() as u64);
         header.set_mode(0o700);
         header.set_uid(0);
         header.set_gid(0);
-        archive.append_data(&mut header, name, content).expect("it is written to memory");
+        archive
+            .append_data(&mut header, name, content)
+            .expect("it is written to memory");
     }
     let archive = archive.into_inner().expect("it is written to memory");
     destination.run(UNPACK_AND_RUN, &archive).await.map(drop)
@@ -133,6 +158,9 @@ async fn install(destination: &Destination, source: &Path, then: &str) -> Result
 fn check(obstacles: &[String]) -> Result<(), CliError> {
     match obstacles {
         [] => Ok(()),
-        _ => Err(CliError::Failed(format!("nothing was changed: {}", obstacles.join("; ")))),
+        _ => Err(CliError::Failed(format!(
+            "nothing was changed: {}",
+            obstacles.join("; ")
+        ))),
     }
 }

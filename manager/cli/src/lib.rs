@@ -253,7 +253,11 @@ where
         Ok(arguments) => arguments,
         Err(code) => return code,
     };
-    let Arguments { host, context, command } = arguments;
+    let Arguments {
+        host,
+        context,
+        command,
+    } = arguments;
     let result = match command {
         Command::Daemon(given) => daemon(given).await.map_err(CliError::Daemon),
         Command::Context(given) => context::run(context, host, given),

@@ -81,13 +81,24 @@ async fn offer(
     registry: &Registry,
     new: &RegistryCredentials,
 ) -> Result<(), CliError> {
-    let logins = target.control().await?.list_logins(v1::Empty {}).await?.into_inner().logins;
+    let logins = target
+        .control()
+        .await?
+        .list_logins(v1::Empty {})
+        .await?
+        .into_inner()
+        .logins;
     let problem = match logins.iter().find(|it| it.registry == registry.to_string()) {
         None => None,
         Some(old) if old.user != new.user => Some(format!("it is that of {}", old.user)),
-        Some(_) => verify(target, registry, new).await.err().map(|it| it.to_string()),
+        Some(_) => verify(target, registry, new)
+            .await
+            .err()
+            .map(|it| it.to_string()),
     };
-    let Some(problem) = problem else { return store(target, registry, new).await };
+    let Some(problem) = problem else {
+        return store(target, registry, new).await;
+    };
     out::warning(&format!(
         "the cluster keeps its login to {registry} ({problem}); `skep login {registry}` replaces it"
     ));
@@ -119,7 +130,11 @@ pub(super) async fn login(target: &Target, given: Login) -> Result<(), CliError>
         return out::write(logins::list(&answer.logins, now).render(&given.format)?);
     }
     let credentials = credentials(&given)?;
-    let Login { registry, no_verify, .. } = given;
+    let Login {
+        registry,
+        no_verify,
+        ..
+    } = given;
     if !no_verify {
         verify(target, &registry, &credentials).await?;
     }
@@ -128,7 +143,9 @@ pub(super) async fn login(target: &Target, given: Login) -> Result<(), CliError>
 }
 
 pub(super) async fn logout(target: &Target, registry: &Registry) -> Result<(), CliError> {
-    let request = v1::LogoutRequest { registry: registry.to_string() };
+    let request = v1::LogoutRequest {
+        registry: registry.to_string(),
+    };
     warn_if_stale(target.control().await?.logout(request).await?);
     out::line(&format!("Removed the login to {registry}"))
 }

@@ -85,9 +85,13 @@ pub(super) async fn run(target: &Target, command: NetworkCommand) -> Result<(), 
     match command {
         NetworkCommand::Create(given) => {
             let spec = given.spec()?;
-            let request = v1::CreateNetworkRequest { spec: Some(v1::NetworkSpec::from(&spec)) };
+            let request = v1::CreateNetworkRequest {
+                spec: Some(v1::NetworkSpec::from(&spec)),
+            };
             let answer = warn_if_stale(target.control().await?.create_network(request).await?);
-            spec.unsupported_options().iter().for_each(|it| out::warning(it));
+            spec.unsupported_options()
+                .iter()
+                .for_each(|it| out::warning(it));
             out::line(&NetworkId(answer.id).to_string())
         }
         NetworkCommand::Ls(ListNetworks { list: given, .. }) => {
@@ -101,7 +105,10 @@ pub(super) async fn run(target: &Target, command: NetworkCommand) -> Result<(), 
         NetworkCommand::Inspect(given) => {
             out::write(networks::inspect(&find(target, given.names).await?).render(&given.format)?)
         }
-        NetworkCommand::Rm { force, networks: Names { mut names } } => {
+        NetworkCommand::Rm {
+            force,
+            networks: Names { mut names },
+        } => {
             if force {
                 let all = find(target, Vec::new()).await?;
                 names.retain(|name| all.iter().any(|it| is_named(&it.network, name)));
@@ -114,8 +121,17 @@ pub(super) async fn run(target: &Target, command: NetworkCommand) -> Result<(), 
             }
             prune(target, &filters).await
         }
-        NetworkCommand::Connect { aliases, ip, connection, .. } => {
-            let attachment = Attachment { aliases, ipv4_address: ip, ..Attachment::default() };
+        NetworkCommand::Connect {
+            aliases,
+            ip,
+            connection,
+            ..
+        } => {
+            let attachment = Attachment {
+                aliases,
+                ipv4_address: ip,
+                ..Attachment::default()
+            };
             reconnect(target, connection, |networks, name| {
                 networks
                     .insert(name.to_owned(), attachment)
@@ -127,7 +143,9 @@ pub(super) async fn run(target: &Target, command: NetworkCommand) -> Result<(), 
         }
         NetworkCommand::Disconnect { force, connection } => {
             reconnect(target, connection, |networks, name| {
-                (networks.remove(name).is_some() || force).then_some(()).ok_or("not")
+                (networks.remove(name).is_some() || force)
+                    .then_some(())
+                    .ok_or("not")
             })
             .await
         }
@@ -139,7 +157,9 @@ fn is_named(network: &Network, given: &str) -> bool {
 }
 
 async fn remove(target: &Target, names: Vec<String>) -> Result<(), CliError> {
-    let request = v1::RemoveNetworksRequest { networks: names.clone() };
+    let request = v1::RemoveNetworksRequest {
+        networks: names.clone(),
+    };
     warn_if_stale(target.control().await?.remove_networks(request).await?);
     out::lines(names.iter())
 }
@@ -158,12 +178,18 @@ async fn prune(target: &Target, filters: &[NetworkFilter]) -> Result<(), CliErro
 /// The error of `change` completes "the service is … connected".
 async fn reconnect(
     target: &Target,
-    Connection { waiting, network, service: name }: Connection,
+    Connection {
+        waiting,
+        network,
+        service: name,
+    }: Connection,
     change: impl FnOnce(&mut BTreeMap<String, Attachment>, &str) -> Result<(), &'static str>,
 ) -> Result<(), CliError> {
     let service = service::find_one(target, name.clone()).await?.0.service;
     let found = find(target, vec![network.clone()]).await?;
-    let network = found.first().map_or(&*network, |it| it.network.spec.name.as_str());
+    let network = found
+        .first()
+        .map_or(&*network, |it| it.network.spec.name.as_str());
     let mut spec = service.spec.clone();
     change(&mut Arc::make_mut(&mut spec.task).networks, network)
         .map_err(|it| CliError::Failed(format!("{name} is {it} connected to {network}")))?;

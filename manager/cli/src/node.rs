@@ -87,7 +87,11 @@ pub(super) struct TaskListFlags {
 
 impl TaskListFlags {
     pub(super) fn width(&self) -> tasks::Width {
-        if self.no_trunc { tasks::Width::Full } else { tasks::Width::Truncated }
+        if self.no_trunc {
+            tasks::Width::Full
+        } else {
+            tasks::Width::Truncated
+        }
     }
 }
 
@@ -140,20 +144,40 @@ pub(super) async fn run(target: &Target, command: NodeCommand) -> Result<(), Cli
             out::write(pages.join("\n"))
         }
         NodeCommand::Ps { style, nodes } => {
-            list_tasks(target, v1::ListTasksRequest { nodes, ..Default::default() }, &style).await
+            list_tasks(
+                target,
+                v1::ListTasksRequest {
+                    nodes,
+                    ..Default::default()
+                },
+                &style,
+            )
+            .await
         }
-        NodeCommand::Update(Update { advertise_addr: Some(advertise_addr), node, .. }) => {
+        NodeCommand::Update(Update {
+            advertise_addr: Some(advertise_addr),
+            node,
+            ..
+        }) => {
             if node != "self" {
                 let command = format!("skep node update --advertise-addr {advertise_addr} self");
                 return Err(CliError::Usage(format!("run `{command}` on {node}")));
             }
-            super::recovery::rejoin(target, RejoinOptions { advertise_addr, ..Default::default() })
-                .await
+            super::recovery::rejoin(
+                target,
+                RejoinOptions {
+                    advertise_addr,
+                    ..Default::default()
+                },
+            )
+            .await
         }
         NodeCommand::Update(given) => {
             let request = v1::UpdateNodeRequest {
                 node: given.node.clone(),
-                availability: given.availability.map(|it| v1::Availability::from(it).into()),
+                availability: given
+                    .availability
+                    .map(|it| v1::Availability::from(it).into()),
                 role: given.role.map(|it| v1::Role::from(it).into()),
                 labels_put: given.labels_put.into_iter().collect(),
                 labels_remove: given.labels_remove,
@@ -170,11 +194,21 @@ pub(super) async fn run(target: &Target, command: NodeCommand) -> Result<(), Cli
         }
         NodeCommand::Promote(given) => set_role(target, given, Role::Manager).await,
         NodeCommand::Demote(given) => set_role(target, given, Role::Worker).await,
-        NodeCommand::Rm { force, confirm, nodes } => {
+        NodeCommand::Rm {
+            force,
+            confirm,
+            nodes,
+        } => {
             for_each(nodes, async |node| {
                 let send = async |is_confirmed| {
-                    let request = v1::RemoveNodeRequest { node: node.clone(), force, is_confirmed };
-                    Ok(warn_if_stale(target.control().await?.remove_node(request).await?))
+                    let request = v1::RemoveNodeRequest {
+                        node: node.clone(),
+                        force,
+                        is_confirmed,
+                    };
+                    Ok(warn_if_stale(
+                        target.control().await?.remove_node(request).await?,
+                    ))
                 };
                 confirm.send(send).await?;
                 out::line(&node)
@@ -190,7 +224,10 @@ pub(super) async fn find(
 ) -> Result<(Vec<NodeView>, Stamp), CliError> {
     let request = v1::ListNodesRequest { nodes };
     let answer = warn_if_stale(target.control().await?.list_nodes(request).await?);
-    Ok((convert_all(answer.nodes)?, answer.now.map(Stamp::from).unwrap_or_default()))
+    Ok((
+        convert_all(answer.nodes)?,
+        answer.now.map(Stamp::from).unwrap_or_default(),
+    ))
 }
 
 async fn update(
@@ -199,8 +236,13 @@ async fn update(
     confirm: ConfirmFlag,
 ) -> Result<v1::UpdateNodeResponse, CliError> {
     let send = async |is_confirmed| {
-        let request = v1::UpdateNodeRequest { is_confirmed, ..request.clone() };
-        Ok(warn_if_stale(target.control().await?.update_node(request).await?))
+        let request = v1::UpdateNodeRequest {
+            is_confirmed,
+            ..request.clone()
+        };
+        Ok(warn_if_stale(
+            target.control().await?.update_node(request).await?,
+        ))
     };
     let answer = confirm.send(send).await?;
     answer.warnings.iter().for_each(|it| out::warning(it));
@@ -214,7 +256,10 @@ async fn wait_for_drain(
     drained: &v1::UpdateNodeResponse,
     waiting: &WaitFlags,
 ) -> Result<(), CliError> {
-    let services = drained.moving_services.iter().map(|it| ServiceId(*it).to_string());
+    let services = drained
+        .moving_services
+        .iter()
+        .map(|it| ServiceId(*it).to_string());
     let watched = WaitTarget {
         what: format!("Drain of {node}"),
         command: format!("skep node ps {node}"),

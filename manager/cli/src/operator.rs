@@ -59,7 +59,11 @@ struct OperatorFile {
 
 pub(super) async fn run(target: &Target, command: OperatorCommand) -> Result<(), CliError> {
     match command {
-        OperatorCommand::Add { read_only, output, name } => {
+        OperatorCommand::Add {
+            read_only,
+            output,
+            name,
+        } => {
             let file = output.unwrap_or_else(|| format!("{name}.operator.json").into());
             let request = v1::AddOperatorRequest {
                 name: name.to_string(),
@@ -78,7 +82,9 @@ pub(super) async fn run(target: &Target, command: OperatorCommand) -> Result<(),
             out::write(operators::list(&answer.operators).render(&format)?)
         }
         OperatorCommand::Rm { names } => {
-            let request = v1::RemoveOperatorsRequest { names: names.clone() };
+            let request = v1::RemoveOperatorsRequest {
+                names: names.clone(),
+            };
             warn_if_stale(target.control().await?.remove_operators(request).await?);
             out::lines(names.iter())
         }
@@ -98,7 +104,10 @@ async fn add(
     check_writable(file, FILE_BYTES).map_err(unwritable)?;
     let keys = runtime::identity::request_certificate();
     let keys = keys.map_err(|it| CliError::Failed(it.to_string()))?;
-    let request = v1::AddOperatorRequest { csr_der: keys.csr_der, ..request };
+    let request = v1::AddOperatorRequest {
+        csr_der: keys.csr_der,
+        ..request
+    };
     let answer = warn_if_stale(target.control().await?.add_operator(request).await?);
     let content = OperatorFile {
         managers: answer.managers,
@@ -113,8 +122,12 @@ async fn add(
 /// Connects to the manager that answers first.
 pub(super) async fn connect(file: &Path) -> Result<Channel, CliError> {
     let read = std::fs::read(file).and_then(|it| Ok(serde_json::from_slice(&it)?));
-    let OperatorFile { managers, authority, certificate, key } =
-        read.map_err(|it| CliError::unreadable(file, &it))?;
+    let OperatorFile {
+        managers,
+        authority,
+        certificate,
+        key,
+    } = read.map_err(|it| CliError::unreadable(file, &it))?;
     let invalid = |reason| CliError::Failed(format!("{}: {reason}", file.display()));
     let credentials =
         Credentials::of_operator(certificate, Secret::new(key.into_bytes()), authority);
@@ -123,7 +136,12 @@ pub(super) async fn connect(file: &Path) -> Result<Channel, CliError> {
         return Err(invalid("it names no manager".to_owned()));
     }
     let connect = |it| {
-        Box::pin(runtime::net::connect(it, Expect::Manager, Some(&credentials), CONNECT_LIMIT))
+        Box::pin(runtime::net::connect(
+            it,
+            Expect::Manager,
+            Some(&credentials),
+            CONNECT_LIMIT,
+        ))
     };
     let connected = select_ok(managers.iter().map(String::as_str).map(connect)).await;
     connected.map(|(channel, _)| channel).map_err(|error| {

@@ -7,7 +7,9 @@ use std::io::{self, Write};
 /// Writes and flushes. A closed pipe is `CliError::OutputClosed`.
 pub(super) fn write(text: impl AsRef<[u8]>) -> Result<(), CliError> {
     let mut stdout = io::stdout().lock();
-    let written = stdout.write_all(text.as_ref()).and_then(|()| stdout.flush());
+    let written = stdout
+        .write_all(text.as_ref())
+        .and_then(|()| stdout.flush());
     written.map_err(|error| match error.kind() {
         io::ErrorKind::BrokenPipe => CliError::OutputClosed,
         _ => CliError::Failed(format!("cannot write the output: {error}")),
@@ -26,7 +28,10 @@ pub(super) fn lines(values: impl Iterator<Item = impl ToString>) -> Result<(), C
 /// The width of the terminal. `None`: the output is a file or a pipe.
 pub(super) fn columns() -> Option<usize> {
     let terminal = Term::stdout();
-    terminal.size_checked().filter(|_| terminal.is_term()).map(|(_, columns)| columns.into())
+    terminal
+        .size_checked()
+        .filter(|_| terminal.is_term())
+        .map(|(_, columns)| columns.into())
 }
 
 pub(super) fn warning(text: &str) {
@@ -62,7 +67,11 @@ pub(super) fn confirm_prune(warning: &str) -> Result<bool, CliError> {
 
 fn ask_to_continue(warning: &str, flag: &str) -> Result<bool, CliError> {
     let question = format!("{warning}Continue? [y/N] ");
-    let answer = ask(&question, Term::read_line, &format!("add {flag} to continue"))?;
+    let answer = ask(
+        &question,
+        Term::read_line,
+        &format!("add {flag} to continue"),
+    )?;
     Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
 }
 
@@ -74,8 +83,12 @@ pub(super) fn ask(
 ) -> Result<String, CliError> {
     let terminal = Term::stderr();
     if !terminal.is_term() {
-        return Err(CliError::Usage(format!("there is no terminal for input: {alternative}")));
+        return Err(CliError::Usage(format!(
+            "there is no terminal for input: {alternative}"
+        )));
     }
-    let answer = terminal.write_str(question).and_then(|()| answer(&terminal));
+    let answer = terminal
+        .write_str(question)
+        .and_then(|()| answer(&terminal));
     answer.map_err(|error| CliError::Failed(format!("cannot read from the terminal: {error}")))
 }

@@ -37,7 +37,11 @@ pub(super) struct WaitFlags {
     /// Do not wait until the change is complete
     #[arg(long, short, value_name = "BOOL", action = ArgAction::Set, value_parser = parse_switch)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    #[arg(default_value = "false", hide_default_value = true, overrides_with = "detach")]
+    #[arg(
+        default_value = "false",
+        hide_default_value = true,
+        overrides_with = "detach"
+    )]
     pub(super) detach: bool,
     /// Do not show progress
     #[arg(long, short)]
@@ -49,7 +53,11 @@ pub(super) struct WaitFlags {
 
 impl WaitFlags {
     pub(super) fn verbosity(&self) -> Verbosity {
-        if self.quiet { Verbosity::Quiet } else { Verbosity::Progress }
+        if self.quiet {
+            Verbosity::Quiet
+        } else {
+            Verbosity::Progress
+        }
     }
 
     /// Waits for a service, unless `--detach` is given. `reached`: the service after the command.
@@ -67,9 +75,10 @@ impl WaitFlags {
             what: format!("Service {service}"),
             command: format!("skep service ps {service}"),
             request: match reached {
-                Some(reached) => {
-                    v1::WatchRequest { revisions: vec![reached], ..Default::default() }
-                }
+                Some(reached) => v1::WatchRequest {
+                    revisions: vec![reached],
+                    ..Default::default()
+                },
                 None => v1::WatchRequest {
                     services: vec![service.to_string()],
                     only_replicas: true,
@@ -126,7 +135,10 @@ pub(super) async fn wait_for_jobs(
     let watched = WaitTarget {
         what: jobs.join(", "),
         command: "skep why".to_owned(),
-        request: v1::WatchRequest { services: jobs.to_vec(), ..Default::default() },
+        request: v1::WatchRequest {
+            services: jobs.to_vec(),
+            ..Default::default()
+        },
     };
     let (mut screen, mut pending) = (Screen::open(flags.verbosity()), String::new());
     let followed = follow(target, &watched, &mut screen, &mut pending);
@@ -148,7 +160,11 @@ async fn follow(
             Ok(()) => return Ok(()),
             Err(CliError::Refused(status)) if status.code() == Code::NotFound => {
                 let is_stack = watched.request.revisions.len() > 1;
-                let part = if is_stack { ", or one of its services," } else { "" };
+                let part = if is_stack {
+                    ", or one of its services,"
+                } else {
+                    ""
+                };
                 let text = format!("{}{part} was removed by another command", watched.what);
                 return Err(CliError::Failed(format!("{text}: {}", status.message())));
             }
@@ -187,7 +203,9 @@ async fn read(
             }
         }
     }
-    Err(CliError::from(Status::unavailable("the manager has stopped")))
+    Err(CliError::from(Status::unavailable(
+        "the manager has stopped",
+    )))
 }
 
 enum Screen {
@@ -207,7 +225,10 @@ impl Screen {
             Verbosity::Quiet => Screen::Quiet,
             Verbosity::Progress if std::io::stdout().is_terminal() => {
                 let drawing = MultiProgress::with_draw_target(ProgressDrawTarget::stdout());
-                Screen::Terminal { drawing, bars: Vec::new() }
+                Screen::Terminal {
+                    drawing,
+                    bars: Vec::new(),
+                }
             }
             Verbosity::Progress => Screen::Lines(PrintedLines::default()),
         }
@@ -228,7 +249,9 @@ impl Screen {
                     let style = style.expect("the template is valid");
                     drawing.add(ProgressBar::no_length().with_style(style))
                 });
-                bars.iter().zip(lines).for_each(|(bar, line)| bar.set_message(line.to_string()));
+                bars.iter()
+                    .zip(lines)
+                    .for_each(|(bar, line)| bar.set_message(line.to_string()));
                 Ok(())
             }
         }

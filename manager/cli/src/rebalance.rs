@@ -32,13 +32,22 @@ pub(super) async fn run(target: &Target, given: Rebalance) -> Result<(), CliErro
         out::write(rebalancing::moves(&services).render(&ListFormat::Plain(given.format))?)?;
     }
     for skipped in services.iter().filter(|it| !it.obstacle.is_empty()) {
-        out::note(&format!("{} is not rebalanced: {}", skipped.service, skipped.obstacle));
+        out::note(&format!(
+            "{} is not rebalanced: {}",
+            skipped.service, skipped.obstacle
+        ));
     }
 
-    let uneven = services.iter().filter(|it| !it.moves.is_empty() || it.current.is_some());
+    let uneven = services
+        .iter()
+        .filter(|it| !it.moves.is_empty() || it.current.is_some());
     let uneven: Vec<String> = uneven.map(|it| it.service.clone()).collect();
     if uneven.is_empty() {
-        return if is_table { out::line("No task has to move.") } else { Ok(()) };
+        return if is_table {
+            out::line("No task has to move.")
+        } else {
+            Ok(())
+        };
     }
     if given.dry_run {
         return Ok(());
@@ -54,12 +63,16 @@ pub(super) async fn run(target: &Target, given: Rebalance) -> Result<(), CliErro
     let limit = given.waiting.limit().unwrap_or(Duration::MAX);
     let finished = tokio::time::timeout(limit, wait(target, &uneven, given.waiting.verbosity()));
     finished.await.unwrap_or_else(|_| {
-        Err(CliError::Failed("timed out; the rebalancing continues in the background".to_owned()))
+        Err(CliError::Failed(
+            "timed out; the rebalancing continues in the background".to_owned(),
+        ))
     })
 }
 
 async fn list(target: &Target, services: &[String]) -> Result<Vec<v1::Rebalancing>, CliError> {
-    let request = v1::ListRebalancingRequest { services: services.to_vec() };
+    let request = v1::ListRebalancingRequest {
+        services: services.to_vec(),
+    };
     let answer = target.control().await?.list_rebalancing(request).await?;
     Ok(answer.into_inner().services)
 }
@@ -84,7 +97,10 @@ async fn wait(target: &Target, names: &[String], verbosity: Verbosity) -> Result
         if let Some(next) = current.as_ref().filter(|_| current != shown)
             && verbosity == Verbosity::Progress
         {
-            out::note(&format!("Moving {} from {} to {}", next.task, next.from, next.to));
+            out::note(&format!(
+                "Moving {} from {} to {}",
+                next.task, next.from, next.to
+            ));
         }
         shown = current;
 

@@ -63,12 +63,24 @@ pub(super) struct Passphrase {
 
 pub(super) async fn run(target: &Target, command: RecoveryCommand) -> Result<(), CliError> {
     match command {
-        RecoveryCommand::Backup { passphrase, no_passphrase, file } => {
+        RecoveryCommand::Backup {
+            passphrase,
+            no_passphrase,
+            file,
+        } => {
             let backup = warn_if_stale(target.control().await?.get_backup(v1::Empty {}).await?);
             let passphrase = (!no_passphrase).then(|| passphrase.choose()).transpose()?;
-            write(&file, &backup_file::pack(&backup.state, passphrase.as_ref()).map_err(failed)?)
+            write(
+                &file,
+                &backup_file::pack(&backup.state, passphrase.as_ref()).map_err(failed)?,
+            )
         }
-        RecoveryCommand::Restore { passphrase, membership, yes, file } => {
+        RecoveryCommand::Restore {
+            passphrase,
+            membership,
+            yes,
+            file,
+        } => {
             let file = read(&file)?;
             let passphrase =
                 backup_file::is_encrypted(&file).then(|| passphrase.read("Passphrase: "));
@@ -90,7 +102,10 @@ pub(super) async fn recover(
     request: v1::RecoverRequest,
     is_confirmed: bool,
 ) -> Result<(), CliError> {
-    let dry_run = v1::RecoverRequest { dry_run: true, ..request.clone() };
+    let dry_run = v1::RecoverRequest {
+        dry_run: true,
+        ..request.clone()
+    };
     let planned = target.local().await?.recover(dry_run).await?;
     out::lines(planned.into_inner().summary.into_iter())?;
     out::confirm(is_confirmed)?;
@@ -104,7 +119,13 @@ pub(super) async fn recover(
 }
 
 pub(super) async fn rejoin(target: &Target, options: RejoinOptions) -> Result<(), CliError> {
-    let RejoinOptions { token, replace_state, name, advertise_addr, manager } = options;
+    let RejoinOptions {
+        token,
+        replace_state,
+        name,
+        advertise_addr,
+        manager,
+    } = options;
     let request = v1::LocalJoinRequest {
         token,
         manager,
@@ -113,8 +134,16 @@ pub(super) async fn rejoin(target: &Target, options: RejoinOptions) -> Result<()
         replace_state,
         ..Default::default()
     };
-    let name = target.local().await?.rejoin(request).await?.into_inner().name;
-    out::line(&format!("This node is reconnecting as {name}. `skep node ls` shows its status."))
+    let name = target
+        .local()
+        .await?
+        .rejoin(request)
+        .await?
+        .into_inner()
+        .name;
+    out::line(&format!(
+        "This node is reconnecting as {name}. `skep node ls` shows its status."
+    ))
 }
 
 impl Passphrase {
@@ -141,7 +170,11 @@ impl Passphrase {
 }
 
 fn read(file: &Path) -> Result<Vec<u8>, CliError> {
-    let path = if file == "-" { Path::new("/dev/stdin") } else { file };
+    let path = if file == "-" {
+        Path::new("/dev/stdin")
+    } else {
+        file
+    };
     std::fs::read(path).map_err(|error| CliError::unreadable(path, &error))
 }
 
@@ -151,7 +184,9 @@ fn write(file: &Path, backup: &[u8]) -> Result<(), CliError> {
     }
     let name = file.display();
     if file == "-" || file.symlink_metadata().is_ok_and(|it| !it.is_file()) {
-        return Err(CliError::Usage(format!("{name} is not a regular file: choose another name")));
+        return Err(CliError::Usage(format!(
+            "{name} is not a regular file: choose another name"
+        )));
     }
     let written = runtime::files::write_atomic(file, backup);
     written.map_err(|error| failed(format!("cannot write {name}: {error}")))?;

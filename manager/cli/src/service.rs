@@ -154,12 +154,18 @@ pub(super) async fn run(target: &Target, command: ServiceCommand) -> Result<(), 
         ServiceCommand::Create(given) => Box::pin(create(target, *given)).await,
         ServiceCommand::Ls(given) => print(find(target, Default::default()).await?.0, &given),
         ServiceCommand::Ps { style, services } => {
-            let request = v1::ListTasksRequest { services, ..Default::default() };
+            let request = v1::ListTasksRequest {
+                services,
+                ..Default::default()
+            };
             list_tasks(target, request, &style).await
         }
         ServiceCommand::Inspect(given) => {
             let services = given.json.names;
-            let request = v1::ListServicesRequest { services, with_history: true };
+            let request = v1::ListServicesRequest {
+                services,
+                with_history: true,
+            };
             let (found, _) = find(target, request).await?;
             if !given.pretty {
                 return out::write(service_json::inspect(&found).render(&given.json.format)?);
@@ -168,18 +174,25 @@ pub(super) async fn run(target: &Target, command: ServiceCommand) -> Result<(), 
             out::write(pages.join("\n"))
         }
         ServiceCommand::Update(given) => Box::pin(update(target, *given)).await,
-        ServiceCommand::Rollback { to, confirm, waiting, service } => {
-            rollback(target, service, to, confirm, &waiting).await
-        }
+        ServiceCommand::Rollback {
+            to,
+            confirm,
+            waiting,
+            service,
+        } => rollback(target, service, to, confirm, &waiting).await,
         ServiceCommand::History { format, service } => {
             let (found, now) = find_one(target, service).await?;
             out::write(history::list(&found.service, now).render(&format)?)
         }
-        ServiceCommand::Scale { confirm, waiting, scales } => {
-            scale(target, &scales, confirm, &waiting).await
-        }
+        ServiceCommand::Scale {
+            confirm,
+            waiting,
+            scales,
+        } => scale(target, &scales, confirm, &waiting).await,
         ServiceCommand::Rm(Names { names }) => {
-            let request = v1::RemoveServicesRequest { services: names.clone() };
+            let request = v1::RemoveServicesRequest {
+                services: names.clone(),
+            };
             warn_if_stale(target.control().await?.remove_services(request).await?);
             out::lines(names.iter())
         }
@@ -200,18 +213,31 @@ async fn create(target: &Target, given: Create) -> Result<(), CliError> {
         variable: &|name| std::env::var(name).ok(),
         random: runtime::clock::seed(),
     })?;
-    given.registry_auth.apply(target, [&spec.task.container.image].into_iter()).await?;
+    given
+        .registry_auth
+        .apply(target, [&spec.task.container.image].into_iter())
+        .await?;
     let resolve_image = v1::ResolveImage::from(given.flags.resolve_image()).into();
     let send = async |is_confirmed| {
         let spec = Some(v1::ServiceSpec::from(&spec));
-        let request = v1::CreateServiceRequest { spec, resolve_image, is_confirmed };
-        Ok(warn_if_stale(target.control().await?.create_service(request).await?))
+        let request = v1::CreateServiceRequest {
+            spec,
+            resolve_image,
+            is_confirmed,
+        };
+        Ok(warn_if_stale(
+            target.control().await?.create_service(request).await?,
+        ))
     };
     let answer = given.confirm.send(send).await?;
     answer.warnings.iter().for_each(|it| out::warning(it));
     let id = ServiceId(answer.id);
     out::line(&id.to_string())?;
-    let created = v1::ServiceRevision { service: id.0, number: 1, is_under_way: false };
+    let created = v1::ServiceRevision {
+        service: id.0,
+        number: 1,
+        is_under_way: false,
+    };
     given.waiting.wait(target, id, Some(created)).await
 }
 
@@ -221,14 +247,20 @@ pub(super) async fn find(
     request: v1::ListServicesRequest,
 ) -> Result<(Vec<ServiceView>, Stamp), CliError> {
     let answer = warn_if_stale(target.control().await?.list_services(request).await?);
-    Ok((convert_all(answer.services)?, answer.now.map(Stamp::from).unwrap_or_default()))
+    Ok((
+        convert_all(answer.services)?,
+        answer.now.map(Stamp::from).unwrap_or_default(),
+    ))
 }
 
 pub(super) async fn find_one(
     target: &Target,
     service: String,
 ) -> Result<(ServiceView, Stamp), CliError> {
-    let request = v1::ListServicesRequest { services: vec![service], with_history: true };
+    let request = v1::ListServicesRequest {
+        services: vec![service],
+        with_history: true,
+    };
     let (found, now) = find(target, request).await?;
     let missing = || CliError::Failed("the response contains no service".to_owned());
     Ok((found.into_iter().next().ok_or_else(missing)?, now))
@@ -270,15 +302,30 @@ pub(super) async fn list_tasks(
 }
 
 async fn update(target: &Target, given: Update) -> Result<(), CliError> {
-    let Update { service: name, registry_auth, confirm, flags, waiting } = given;
+    let Update {
+        service: name,
+        registry_auth,
+        confirm,
+        flags,
+        waiting,
+    } = given;
     if flags.rollback {
         return rollback(target, name, None, confirm, &waiting).await;
     }
     let (found, _) = find_one(target, name.clone()).await?;
     let service = &found.service;
     let spec = flags.spec(&service.spec, &|name| std::env::var(name).ok())?;
-    registry_auth.apply(target, [&spec.task.container.image].into_iter()).await?;
-    send_update(target, (&name, service), (spec, flags.resolve_image()), confirm, &waiting).await
+    registry_auth
+        .apply(target, [&spec.task.container.image].into_iter())
+        .await?;
+    send_update(
+        target,
+        (&name, service),
+        (spec, flags.resolve_image()),
+        confirm,
+        &waiting,
+    )
+    .await
 }
 
 pub(super) async fn send_update(
@@ -297,13 +344,18 @@ pub(super) async fn send_update(
             resolve_image: v1::ResolveImage::from(resolve_image).into(),
             is_confirmed,
         };
-        Ok(warn_if_stale(Box::pin(target.control().await?.update_service(request)).await?))
+        Ok(warn_if_stale(
+            Box::pin(target.control().await?.update_service(request)).await?,
+        ))
     };
     let answer = confirm.send(send).await?;
     answer.warnings.iter().for_each(|it| out::warning(it));
     out::line(name)?;
     // If only the replica count changes, the command does not fail with an earlier update.
-    let same_mode = ServiceSpec { mode: service.spec.mode, ..spec.clone() };
+    let same_mode = ServiceSpec {
+        mode: service.spec.mode,
+        ..spec.clone()
+    };
     let is_scaled_only = spec != service.spec && same_mode == service.spec;
     let reached = answer.reached.filter(|_| !is_scaled_only);
     waiting.wait(target, service.id, reached).await
@@ -317,12 +369,20 @@ async fn rollback(
     waiting: &WaitFlags,
 ) -> Result<(), CliError> {
     let send = async |is_confirmed| {
-        let request = v1::RollBackServiceRequest { service: service.clone(), to, is_confirmed };
-        Ok(warn_if_stale(target.control().await?.roll_back_service(request).await?))
+        let request = v1::RollBackServiceRequest {
+            service: service.clone(),
+            to,
+            is_confirmed,
+        };
+        Ok(warn_if_stale(
+            target.control().await?.roll_back_service(request).await?,
+        ))
     };
     let answer = confirm.send(send).await?;
     out::line(&format!("{service} rolls back to version {}", answer.to))?;
-    waiting.wait(target, ServiceId(answer.id), answer.reached).await
+    waiting
+        .wait(target, ServiceId(answer.id), answer.reached)
+        .await
 }
 
 async fn scale(
@@ -341,11 +401,20 @@ async fn scale(
         }
     }
     let send = async |is_confirmed| {
-        let request = v1::ScaleServicesRequest { scales: fixed.clone(), is_confirmed };
-        Ok(warn_if_stale(target.control().await?.scale_services(request).await?))
+        let request = v1::ScaleServicesRequest {
+            scales: fixed.clone(),
+            is_confirmed,
+        };
+        Ok(warn_if_stale(
+            target.control().await?.scale_services(request).await?,
+        ))
     };
     let answer = confirm.send(send).await?;
-    out::lines(fixed.iter().map(|it| format!("{} scaled to {}", it.service, it.replicas)))?;
+    out::lines(
+        fixed
+            .iter()
+            .map(|it| format!("{} scaled to {}", it.service, it.replicas)),
+    )?;
     for id in answer.ids {
         waiting.wait(target, ServiceId(id), None).await?;
     }
@@ -354,11 +423,20 @@ async fn scale(
 
 /// Returns the number of the newest scheduled run.
 pub(super) async fn automate(target: &Target, name: &str, action: Action) -> Result<u32, CliError> {
-    let request = v1::AutomateServiceRequest { service: name.to_owned(), action: action.into() };
+    let request = v1::AutomateServiceRequest {
+        service: name.to_owned(),
+        action: action.into(),
+    };
     Ok(warn_if_stale(target.control().await?.automate_service(request).await?).run)
 }
 
 pub(super) async fn outdated(target: &Target, format: &ListFormat) -> Result<(), CliError> {
-    let answer = warn_if_stale(target.control().await?.list_newer_images(v1::Empty {}).await?);
+    let answer = warn_if_stale(
+        target
+            .control()
+            .await?
+            .list_newer_images(v1::Empty {})
+            .await?,
+    );
     out::write(super::render::automation::newer_images(&answer.images).render(format)?)
 }

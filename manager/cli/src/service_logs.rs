@@ -120,8 +120,10 @@ pub(super) async fn print(
         stream.warn_once(&error);
         tokio::time::sleep(RESUME_RETRY).await;
         let positions = stream.positions.iter();
-        let positions =
-            positions.map(|(task, it)| v1::LogPosition { task: *task, timestamp: it.clone() });
+        let positions = positions.map(|(task, it)| v1::LogPosition {
+            task: *task,
+            timestamp: it.clone(),
+        });
         request.resume_after = positions.collect();
     }
 }
@@ -150,7 +152,9 @@ impl LogStream {
         loop {
             let next = match self.merger.due_at() {
                 Some(at) if at <= Instant::now() => Err(()),
-                Some(at) => tokio::time::timeout_at(at, chunks.message()).await.map_err(drop),
+                Some(at) => tokio::time::timeout_at(at, chunks.message())
+                    .await
+                    .map_err(drop),
                 None => Ok(chunks.message().await),
             };
             let Ok(next) = next else {
@@ -167,7 +171,10 @@ impl LogStream {
     }
 
     fn flush(&mut self) -> Result<(), CliError> {
-        self.merger.take().into_iter().try_for_each(|it| self.show(&it))
+        self.merger
+            .take()
+            .into_iter()
+            .try_for_each(|it| self.show(&it))
     }
 
     fn save_position(&mut self, task: u64, timestamp: String) {
@@ -201,6 +208,8 @@ impl LogStream {
     /// time.
     fn may_resume(&self, error: &CliError) -> bool {
         error.is_lost_connection()
-            && self.last_response.is_some_and(|it| it.elapsed() < RESUME_LIMIT)
+            && self
+                .last_response
+                .is_some_and(|it| it.elapsed() < RESUME_LIMIT)
     }
 }

@@ -137,20 +137,28 @@ pub(super) async fn run(target: &Target, command: StackCommand) -> Result<(), Cl
         StackCommand::Ps { style, stack } => {
             let found = services_of(target, &stack).await?;
             let services = found.iter().map(|it| it.service.id.to_string()).collect();
-            let request = v1::ListTasksRequest { services, ..Default::default() };
+            let request = v1::ListTasksRequest {
+                services,
+                ..Default::default()
+            };
             list_tasks(target, request, &style).await
         }
         StackCommand::Services { list, stack } => {
             service::print(services_of(target, &stack).await?, &list)
         }
         StackCommand::History { format, stack } => {
-            let request = v1::ListStackVersionsRequest { stack: stack.to_string() };
+            let request = v1::ListStackVersionsRequest {
+                stack: stack.to_string(),
+            };
             let answer = warn_if_stale(target.control().await?.list_stack_versions(request).await?);
             out::write(history::of_stack(&answer).render(&format)?)
         }
-        StackCommand::Rollback { to, confirm, waiting, stack } => {
-            deploy::roll_back(target, &stack, to, confirm, &waiting).await
-        }
+        StackCommand::Rollback {
+            to,
+            confirm,
+            waiting,
+            stack,
+        } => deploy::roll_back(target, &stack, to, confirm, &waiting).await,
         StackCommand::Logs { flags, stack } => {
             let found = services_of(target, &stack).await?;
             let services = found.iter().map(|it| it.service.id.to_string()).collect();
@@ -167,7 +175,13 @@ pub(super) async fn run(target: &Target, command: StackCommand) -> Result<(), Cl
 }
 
 fn config(given: Config) -> Result<String, CliError> {
-    let Config { project, format, skip_interpolation, stack, services } = given;
+    let Config {
+        project,
+        format,
+        skip_interpolation,
+        stack,
+        services,
+    } = given;
     let load = || compose_files::load(&project, stack.as_ref(), &services);
     let merge = || compose_files::merge(&project, stack.as_ref());
     Ok(match (format, skip_interpolation) {
@@ -195,7 +209,11 @@ async fn rm(target: &Target, stacks: Vec<Name>) -> Result<Vec<ServiceView>, CliE
     let (mut removed, mut descriptions) = (Vec::new(), Vec::new());
     for stack in &stacks {
         let services = services_of(target, stack).await?;
-        descriptions.extend(services.iter().map(|it| format!("service {}", it.service.spec.name)));
+        descriptions.extend(
+            services
+                .iter()
+                .map(|it| format!("service {}", it.service.spec.name)),
+        );
         descriptions.extend(deploy::config_names(target, stack).await?);
         removed.extend(services);
     }

@@ -30,7 +30,10 @@ pub(super) async fn run(target: &Target, given: Stats) -> Result<(), CliError> {
     let lacks_memory = |it: &v1::TaskUsage| it.usage.is_some_and(|it| it.is_memory_unknown);
     for node in nodes.iter().filter(|it| it.tasks.iter().any(lacks_memory)) {
         let remedy = UnsupportedLimit::MemoryLimit;
-        out::warning(&format!("{} does not count the memory of tasks, and {remedy}", node.name));
+        out::warning(&format!(
+            "{} does not count the memory of tasks, and {remedy}",
+            node.name
+        ));
     }
     let mut rows = usage::rows(&nodes, given.by);
     rows.retain(|row| {
@@ -43,5 +46,11 @@ pub(super) async fn read(
     target: &Target,
     request: v1::ReadUsageRequest,
 ) -> Result<Vec<v1::NodeUsage>, CliError> {
-    Ok(target.control().await?.read_usage(request).await?.into_inner().nodes)
+    Ok(target
+        .control()
+        .await?
+        .read_usage(request)
+        .await?
+        .into_inner()
+        .nodes)
 }

@@ -40,10 +40,24 @@ pub(super) async fn run(target: &Target, command: SwarmCommand) -> Result<(), Cl
         SwarmCommand::Cluster(given) => cluster::run(target, given).await,
         SwarmCommand::Autolock(given) => autolock::run(target, given).await,
         SwarmCommand::Update { autolock, .. } => {
-            autolock::set(target, if autolock { Action::Enable } else { Action::Disable }).await
+            autolock::set(
+                target,
+                if autolock {
+                    Action::Enable
+                } else {
+                    Action::Disable
+                },
+            )
+            .await
         }
-        SwarmCommand::Ca { rotate, options, .. } => {
-            let given = if rotate { ca::CaCommand::Rotate(options) } else { ca::CaCommand::Show };
+        SwarmCommand::Ca {
+            rotate, options, ..
+        } => {
+            let given = if rotate {
+                ca::CaCommand::Rotate(options)
+            } else {
+                ca::CaCommand::Show
+            };
             ca::run(target, given).await
         }
     }

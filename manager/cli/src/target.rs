@@ -39,13 +39,19 @@ impl FromStr for Address {
         let path = match text.split_once("://") {
             Some(("ssh", rest)) => return rest.parse().map(Address::Ssh),
             Some(("operator", file)) => {
-                return std::path::absolute(file).map(Address::Operator).map_err(|_| BadAddress);
+                return std::path::absolute(file)
+                    .map(Address::Operator)
+                    .map_err(|_| BadAddress);
             }
             Some(("unix", path)) => path,
             None if text.contains('/') || !text.contains([':', '@']) => text,
             Some(_) | None => "",
         };
-        if path.is_empty() { Err(BadAddress) } else { Ok(Address::Socket(path.into())) }
+        if path.is_empty() {
+            Err(BadAddress)
+        } else {
+            Ok(Address::Socket(path.into()))
+        }
     }
 }
 
@@ -67,7 +73,10 @@ pub(super) struct Target {
 
 impl Target {
     pub(super) fn new(address: Address) -> Target {
-        Target { address, tunnel: Mutex::default() }
+        Target {
+            address,
+            tunnel: Mutex::default(),
+        }
     }
 
     pub(super) fn address(&self) -> &Address {
@@ -93,13 +102,20 @@ impl Target {
         if let Some(channel) = tunnel.as_mut().and_then(ssh::Tunnel::channel_if_open) {
             return Ok(channel);
         }
-        Ok(tunnel.insert(Box::pin(ssh::Tunnel::open(destination)).await?).channel.clone())
+        Ok(tunnel
+            .insert(Box::pin(ssh::Tunnel::open(destination)).await?)
+            .channel
+            .clone())
     }
 }
 
 /// The message of a response. Prints a warning if the response may be out of date.
 pub(super) fn warn_if_stale<T>(response: Response<T>) -> T {
-    if let Some(reason) = response.metadata().get(STALE).and_then(|it| it.to_str().ok()) {
+    if let Some(reason) = response
+        .metadata()
+        .get(STALE)
+        .and_then(|it| it.to_str().ok())
+    {
         out::warning(reason);
     }
     response.into_inner()

@@ -20,7 +20,10 @@ impl Template {
     }
 
     pub(crate) fn render(&self, value: &Value) -> Outcome<String> {
-        let mut renderer = Renderer { variables: vec![("$", value.clone())], text: String::new() };
+        let mut renderer = Renderer {
+            variables: vec![("$", value.clone())],
+            text: String::new(),
+        };
         renderer.elements(&self.0, value).map(|()| renderer.text)
     }
 }
@@ -45,7 +48,11 @@ impl<'a> Renderer<'a> {
                 }
                 Element::If(block) | Element::With(block) => {
                     let value = self.declare(&block.pipeline, dot)?;
-                    let inner = if matches!(element, Element::With(_)) { &value } else { dot };
+                    let inner = if matches!(element, Element::With(_)) {
+                        &value
+                    } else {
+                        dot
+                    };
                     match value.is_true() {
                         true => self.elements(&block.body, inner)?,
                         false => self.elements(&block.otherwise, dot)?,
@@ -73,7 +80,12 @@ impl<'a> Renderer<'a> {
     /// Conditions and loops may read from an empty object, which is left out. To print from one is
     /// an error, which catches misspelled names.
     fn check_parent(&self, pipeline: &Pipeline, dot: &Value) -> Outcome<()> {
-        if let [Command { head: Operand::Field(of, name), .. }] = &pipeline.commands[..]
+        if let [
+            Command {
+                head: Operand::Field(of, name),
+                ..
+            },
+        ] = &pipeline.commands[..]
             && self.operand(of, dot)? == Value::Missing
         {
             return Err(format!("cannot read .{name} of a value that is not set"));
@@ -83,7 +95,12 @@ impl<'a> Renderer<'a> {
 
     fn declare(&mut self, pipeline: &'a Pipeline, dot: &Value) -> Outcome<Value> {
         let value = self.evaluate(pipeline, dot)?;
-        self.variables.extend(pipeline.variables.iter().map(|it| (it.as_str(), value.clone())));
+        self.variables.extend(
+            pipeline
+                .variables
+                .iter()
+                .map(|it| (it.as_str(), value.clone())),
+        );
         Ok(value)
     }
 
@@ -110,7 +127,10 @@ impl<'a> Renderer<'a> {
             }
             return Ok(last);
         }
-        match (&command.head, operands.by_ref().collect::<Outcome<Vec<_>>>()?.as_slice()) {
+        match (
+            &command.head,
+            operands.by_ref().collect::<Outcome<Vec<_>>>()?.as_slice(),
+        ) {
             (Operand::Function(name), arguments) => functions::call(name, arguments),
             (head, []) => self.operand(head, dot),
             (Operand::Field(_, method), [Value::Text(key)]) if method == "Label" => dot.label(key),
@@ -124,7 +144,9 @@ impl<'a> Renderer<'a> {
             Operand::Literal(value) => Ok(value.clone()),
             Operand::Variable(name) => {
                 let found = self.variables.iter().rfind(|(it, _)| it == name);
-                found.map(|(_, it)| it.clone()).ok_or_else(|| format!("{name} is not defined"))
+                found
+                    .map(|(_, it)| it.clone())
+                    .ok_or_else(|| format!("{name} is not defined"))
             }
             Operand::Function(name) => functions::call(name, &[]),
             Operand::Nested(pipeline) => self.evaluate(pipeline, dot),
@@ -147,22 +169,49 @@ mod tests {
     fn templates_give_what_go_gives() {
         for (template, expected) in [
             ("{{.Name}}:{{ .Size }}", "web app:30000000000"),
-            ("{{.Labels}} {{.Args}} {{.Labels.c}}", "map[a:1 b:<2>] [x y] <no value>"),
+            (
+                "{{.Labels}} {{.Args}} {{.Labels.c}}",
+                "map[a:1 b:<2>] [x y] <no value>",
+            ),
             ("{{json .Ports}}", r#"[{"To":80,"From":8080},{"To":53}]"#),
             (
                 "{{.Name | title}} {{upper .Name | lower}} {{truncate .Name 2}}",
                 "Web App web app we",
             ),
-            (r#"{{join (split .Name " ") "}}"}} {{len .Args}}"#, "web}}app 2"),
-            (r#"{{(index .Ports 0).To}} {{index .Labels "b"}}{{index .Labels `c`}}"#, "80 <2>"),
-            ("{{range $k, $v := .Labels}}{{$k}}={{$v}},{{end}}", "a=1,b=<2>,"),
-            ("{{range $it := .Ports}}{{println $it.To $.Name}}{{end}}", "80 web app\n53 web app\n"),
-            ("{{range .None.Ports}}x{{else}}none{{end}} {{len .None}}", "none 0"),
-            (r#"{{if eq .Name "a" "b"}}1{{else if gt .Size 5}}2{{else}}3{{end}}"#, "2"),
-            ("{{if and .None .None.State}}1{{end}}{{or .None 7}} {{not .Args}}", "7 false"),
+            (
+                r#"{{join (split .Name " ") "}}"}} {{len .Args}}"#,
+                "web}}app 2",
+            ),
+            (
+                r#"{{(index .Ports 0).To}} {{index .Labels "b"}}{{index .Labels `c`}}"#,
+                "80 <2>",
+            ),
+            (
+                "{{range $k, $v := .Labels}}{{$k}}={{$v}},{{end}}",
+                "a=1,b=<2>,",
+            ),
+            (
+                "{{range $it := .Ports}}{{println $it.To $.Name}}{{end}}",
+                "80 web app\n53 web app\n",
+            ),
+            (
+                "{{range .None.Ports}}x{{else}}none{{end}} {{len .None}}",
+                "none 0",
+            ),
+            (
+                r#"{{if eq .Name "a" "b"}}1{{else if gt .Size 5}}2{{else}}3{{end}}"#,
+                "2",
+            ),
+            (
+                "{{if and .None .None.State}}1{{end}}{{or .None 7}} {{not .Args}}",
+                "7 false",
+            ),
             ("{{with .Labels}}{{.a}}{{end}} {{$x := 1}}{{$x}}", "1 1"),
             ("a \n {{- /* b */ -}} c {{-1}}", "ac -1"),
-            (r#"{{printf "%-4s|%3d|%.3s|%q%%\n" "a" 1 .Name "b"}}"#, "a   |  1|web|\"b\"%\n"),
+            (
+                r#"{{printf "%-4s|%3d|%.3s|%q%%\n" "a" 1 .Name "b"}}"#,
+                "a   |  1|web|\"b\"%\n",
+            ),
             (r#"{{print 1 2 "a" 3}}{{pad "x" 1 2}}"#, "1 2a3 x  "),
         ] {
             assert_eq!(render(template).as_deref(), Ok(expected), "{template}");

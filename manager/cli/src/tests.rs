@@ -26,9 +26,18 @@ fn networks() {
 #[test]
 fn swarm_scripts_are_accepted() {
     for (line, is_good) in [
-        ("stack deploy -c a.yml --with-registry-auth --resolve-image never shop", true),
-        ("stack deploy -c a.yml --with-registry-auth=false --detach=true shop", true),
-        ("stack deploy -c a.yml --resolve-image=always -d=0 --timeout 5m shop", true),
+        (
+            "stack deploy -c a.yml --with-registry-auth --resolve-image never shop",
+            true,
+        ),
+        (
+            "stack deploy -c a.yml --with-registry-auth=false --detach=true shop",
+            true,
+        ),
+        (
+            "stack deploy -c a.yml --resolve-image=always -d=0 --timeout 5m shop",
+            true,
+        ),
         ("stack deploy -c a.yml --resolve-image later shop", false),
         ("service create --detach=false -dq nginx", true),
         ("service update --detach=false web", true),
@@ -175,7 +184,9 @@ fn the_socket_is_in_the_run_dir() {
         ("skep daemon --run-dir /r --socket /s", "/s"),
     ] {
         let arguments = Arguments::try_parse_from(line.split(' ')).expect(line);
-        let Command::Daemon(daemon) = arguments.command else { panic!("{line}") };
+        let Command::Daemon(daemon) = arguments.command else {
+            panic!("{line}")
+        };
         assert_eq!(daemon.socket().to_str(), Some(socket), "{line}");
     }
 }
@@ -198,12 +209,18 @@ fn usage_errors_are_one_line() {
             "error: unexpected argument '--nam' found (a similar argument exists: '--name') \
                  (see `skep service create --help`)",
         ),
-        ("leav", "error: unrecognized subcommand 'leav' (see `skep --help`)"),
+        (
+            "leav",
+            "error: unrecognized subcommand 'leav' (see `skep --help`)",
+        ),
     ];
     for (line, expected) in cases {
         let words = ["skep"].into_iter().chain(line.split_whitespace());
         let mut error = command().try_get_matches_from(words).expect_err(line);
-        assert_eq!(runtime::command_line::in_one_line(&mut error).expect(line), expected);
+        assert_eq!(
+            runtime::command_line::in_one_line(&mut error).expect(line),
+            expected
+        );
     }
     let help = command().try_get_matches_from(["skep", "--help"]);
     let mut help = help.expect_err("clap returns the help text as an error");

@@ -24,7 +24,9 @@ struct FullScreen {
 impl FullScreen {
     fn enter() -> Result<FullScreen, CliError> {
         out::write("\x1b[?1049h\x1b[?25l")?;
-        Ok(FullScreen { _raw_mode: RawMode::enter() })
+        Ok(FullScreen {
+            _raw_mode: RawMode::enter(),
+        })
     }
 }
 
@@ -37,7 +39,9 @@ impl Drop for FullScreen {
 
 pub(super) async fn run(target: &Target) -> Result<(), CliError> {
     if !io::stdin().is_terminal() || !io::stdout().is_terminal() {
-        return Err(CliError::Usage("skep top needs a terminal: use `skep stats`".to_owned()));
+        return Err(CliError::Usage(
+            "skep top needs a terminal: use `skep stats`".to_owned(),
+        ));
     }
     // Errors and the questions of ssh belong on the normal screen.
     let nodes = stats::read(target, v1::ReadUsageRequest::default()).await?;
@@ -53,7 +57,9 @@ pub(super) async fn run(target: &Target) -> Result<(), CliError> {
             action = show(target, &mut screen, &mut updated_at) => action?,
             _ = terminate.recv() => Action::Quit,
         };
-        let Action::Run(arguments) = action else { return Ok(()) };
+        let Action::Run(arguments) = action else {
+            return Ok(());
+        };
         run_command(target, &arguments).await?;
     }
 }
@@ -99,7 +105,11 @@ async fn show(
 /// A closed terminal counts as Ctrl-C.
 fn pressed_keys() -> Vec<Key> {
     let (input, mut buffer) = (io::stdin(), [0; 256]);
-    if poll(&mut [PollFd::new(input.as_fd(), PollFlags::POLLIN)], PollTimeout::ZERO) != Ok(1) {
+    if poll(
+        &mut [PollFd::new(input.as_fd(), PollFlags::POLLIN)],
+        PollTimeout::ZERO,
+    ) != Ok(1)
+    {
         return Vec::new();
     }
     let Ok(count @ 1..) = nix::unistd::read(&input, &mut buffer) else {
@@ -123,7 +133,9 @@ async fn run_command(target: &Target, arguments: &[String]) -> Result<(), CliErr
     let failed = |error| CliError::Failed(format!("cannot run skep: {error}"));
     out::line(&format!("$ skep {}", arguments.join(" ")))?;
     let mut command = tokio::process::Command::new(std::env::current_exe().map_err(failed)?);
-    command.args(["--host", &target.address().to_string()]).args(arguments);
+    command
+        .args(["--host", &target.address().to_string()])
+        .args(arguments);
     command.status().await.map_err(failed)?;
     out::line("Press a key to return to skep top.")?;
     let _raw_mode = RawMode::enter();

@@ -85,7 +85,10 @@ pub(super) struct NodeView {
 }
 
 fn missing(field: &'static str) -> Malformed {
-    Malformed { field, reason: "it is missing".to_owned() }
+    Malformed {
+        field,
+        reason: "it is missing".to_owned(),
+    }
 }
 
 impl TryFrom<v1::ServiceView> for ServiceView {
@@ -100,8 +103,15 @@ impl TryFrom<v1::ServiceView> for ServiceView {
 impl TryFrom<v1::WatchedService> for WatchedService {
     type Error = Malformed;
     fn try_from(watched: v1::WatchedService) -> Result<WatchedService, Malformed> {
-        let status = watched.status.ok_or_else(|| missing("status"))?.try_into()?;
-        Ok(WatchedService { name: watched.name, status, tasks: convert_all(watched.tasks)? })
+        let status = watched
+            .status
+            .ok_or_else(|| missing("status"))?
+            .try_into()?;
+        Ok(WatchedService {
+            name: watched.name,
+            status,
+            tasks: convert_all(watched.tasks)?,
+        })
     }
 }
 
@@ -117,16 +127,31 @@ impl TryFrom<v1::NetworkView> for NetworkView {
             (_, _) => None,
         };
         let (services, attached_tasks) = (view.services, view.attached_tasks);
-        Ok(NetworkView { network, services, allocated, attached_tasks })
+        Ok(NetworkView {
+            network,
+            services,
+            allocated,
+            attached_tasks,
+        })
     }
 }
 
 impl TryFrom<v1::ImageView> for ImageView {
     type Error = Malformed;
     fn try_from(view: v1::ImageView) -> Result<ImageView, Malformed> {
-        let v1::ImageView { image, nodes, services, rollbacks } = view;
+        let v1::ImageView {
+            image,
+            nodes,
+            services,
+            rollbacks,
+        } = view;
         let image = image.ok_or_else(|| missing("image"))?.try_into()?;
-        Ok(ImageView { image, nodes, services, rollbacks })
+        Ok(ImageView {
+            image,
+            nodes,
+            services,
+            rollbacks,
+        })
     }
 }
 
@@ -145,7 +170,10 @@ impl TryFrom<v1::NodeView> for NodeView {
             name: node.name,
             address: node.address,
             spec: node.spec.ok_or_else(|| missing("node.spec"))?.try_into()?,
-            description: node.description.ok_or_else(|| missing("node.description"))?.try_into()?,
+            description: node
+                .description
+                .ok_or_else(|| missing("node.description"))?
+                .try_into()?,
             state: status.state(),
             reason: status.reason,
             since: stamp(status.since),

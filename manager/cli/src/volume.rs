@@ -96,10 +96,22 @@ pub(super) struct Create {
 
 pub(super) async fn run(target: &Target, command: VolumeCommand) -> Result<(), CliError> {
     match command {
-        VolumeCommand::Create(Create { node, driver, options, labels, name, .. }) => {
+        VolumeCommand::Create(Create {
+            node,
+            driver,
+            options,
+            labels,
+            name,
+            ..
+        }) => {
             let (options, labels) = (options.into_iter().collect(), labels.into_iter().collect());
-            let request =
-                v1::CreateVolumeRequest { name: name.to_string(), node, driver, options, labels };
+            let request = v1::CreateVolumeRequest {
+                name: name.to_string(),
+                node,
+                driver,
+                options,
+                labels,
+            };
             warn_if_stale(target.control().await?.create_volume(request).await?);
             out::line(name.as_str())
         }
@@ -119,31 +131,53 @@ pub(super) async fn run(target: &Target, command: VolumeCommand) -> Result<(), C
         VolumeCommand::Inspect(given) => {
             out::write(volumes::inspect(&find(target, given.names).await?).render(&given.format)?)
         }
-        VolumeCommand::Update { home, confirm, name } => {
+        VolumeCommand::Update {
+            home,
+            confirm,
+            name,
+        } => {
             let send = async |is_confirmed| {
                 let request = v1::UpdateVolumeRequest {
                     volume: name.clone(),
                     home: home.clone(),
                     is_confirmed,
                 };
-                Ok(warn_if_stale(target.control().await?.update_volume(request).await?))
+                Ok(warn_if_stale(
+                    target.control().await?.update_volume(request).await?,
+                ))
             };
             confirm.send(send).await?;
             out::line(&name)
         }
-        VolumeCommand::Rm { nodes, detach, force, forget, mut names } => {
+        VolumeCommand::Rm {
+            nodes,
+            detach,
+            force,
+            forget,
+            mut names,
+        } => {
             if force {
                 let existing = find(target, Vec::new()).await?;
                 names.retain(|name| existing.iter().any(|it| it.name == *name));
             }
-            let request = v1::RemoveVolumesRequest { volumes: names.clone(), nodes, forget };
+            let request = v1::RemoveVolumesRequest {
+                volumes: names.clone(),
+                nodes,
+                forget,
+            };
             warn_if_stale(target.control().await?.remove_volumes(request).await?);
             if !detach && !forget {
                 wait(target, &names).await?;
             }
-            for name in names.iter().map(VolumeName::new).filter(|it| it.kind() == VolumeKind::Bind)
+            for name in names
+                .iter()
+                .map(VolumeName::new)
+                .filter(|it| it.kind() == VolumeKind::Bind)
             {
-                out::note(&format!("The files in {} stay: skep only forgets them.", name.source()));
+                out::note(&format!(
+                    "The files in {} stay: skep only forgets them.",
+                    name.source()
+                ));
             }
             out::lines(names.iter())
         }
@@ -163,7 +197,10 @@ async fn prune(target: &Target, filters: &[VolumeFilter], force: bool) -> Result
     {
         return Ok(());
     }
-    let request = v1::RemoveVolumesRequest { volumes: names.clone(), ..Default::default() };
+    let request = v1::RemoveVolumesRequest {
+        volumes: names.clone(),
+        ..Default::default()
+    };
     warn_if_stale(target.control().await?.remove_volumes(request).await?);
     wait(target, &names).await?;
     out::lines(names.iter())
@@ -196,7 +233,8 @@ async fn wait(target: &Target, names: &[String]) -> Result<(), CliError> {
         }
         let all_are_down = left.iter().all(|(_, it)| it.node_down);
         if all_are_down || Instant::now() >= deadline {
-            left.iter().for_each(|(volume, it)| out::note(&volumes::pending_removal(volume, it)));
+            left.iter()
+                .for_each(|(volume, it)| out::note(&volumes::pending_removal(volume, it)));
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -25,7 +25,9 @@ pub(super) struct Why {
 }
 
 pub(super) async fn run(target: &Target, given: Why) -> Result<(), CliError> {
-    let request = v1::DiagnoseRequest { target: given.target.clone().unwrap_or_default() };
+    let request = v1::DiagnoseRequest {
+        target: given.target.clone().unwrap_or_default(),
+    };
     let answer = warn_if_stale(target.control().await?.diagnose(request).await?);
     let mut services: Vec<Diagnosis> = convert_all(answer.services)?;
     services.retain(|it| given.target.is_some() || !it.findings.is_empty());
@@ -50,12 +52,23 @@ async fn read_logs(
         return Ok(());
     }
     let targets = tasks.iter().map(|it| it.id.to_string()).collect();
-    let request = v1::ServiceLogsRequest { targets, tail: Some(LOG_LINES), ..Default::default() };
-    let mut chunks = target.control().await?.service_logs(request).await?.into_inner();
+    let request = v1::ServiceLogsRequest {
+        targets,
+        tail: Some(LOG_LINES),
+        ..Default::default()
+    };
+    let mut chunks = target
+        .control()
+        .await?
+        .service_logs(request)
+        .await?
+        .into_inner();
     while let Some(chunk) = chunks.message().await? {
         if chunk.stream() != Stream::Notice {
             let line = String::from_utf8_lossy(&chunk.line).into_owned();
-            logs.entry(common::TaskId(chunk.task)).or_default().push(line);
+            logs.entry(common::TaskId(chunk.task))
+                .or_default()
+                .push(line);
         }
     }
     Ok(())

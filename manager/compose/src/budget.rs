@@ -42,9 +42,10 @@ pub(crate) fn cost_of(node: &YamlNode) -> usize {
         Value::Null => 0,
         Value::Text(text) => cost_of_text(&text.text),
         Value::List(list) => list.iter().map(cost_of).sum(),
-        Value::Map(map) => {
-            map.iter().map(|(key, entry)| cost_of_text(key) + cost_of(&entry.node)).sum()
-        }
+        Value::Map(map) => map
+            .iter()
+            .map(|(key, entry)| cost_of_text(key) + cost_of(&entry.node))
+            .sum(),
     };
     inner + 1
 }

@@ -15,10 +15,14 @@ pub fn base_images(
     let mut stages = BTreeSet::from(["scratch".to_owned()]);
     let mut variables = arguments.clone();
     for line in instructions(dockerfile) {
-        let Ok(line) = expand(&line, &|name| variables.get(name).cloned()) else { continue };
+        let Ok(line) = expand(&line, &|name| variables.get(name).cloned()) else {
+            continue;
+        };
         let line = line.text.replace(['"', '\''], "");
         let words: Vec<&str> = line.split_whitespace().collect();
-        let Some((command, words)) = words.split_first() else { continue };
+        let Some((command, words)) = words.split_first() else {
+            continue;
+        };
         let (flags, words) =
             words.split_at(words.iter().take_while(|it| it.starts_with("--")).count());
         let is_image =
@@ -26,7 +30,9 @@ pub fn base_images(
         match (command.to_uppercase().as_str(), words) {
             ("ARG", _) => {
                 for (name, value) in words.iter().filter_map(|it| it.split_once('=')) {
-                    variables.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+                    variables
+                        .entry(name.to_owned())
+                        .or_insert_with(|| value.to_owned());
                 }
             }
             // Python in a here-document.
@@ -49,14 +55,25 @@ pub fn base_images(
 
 /// The image that reads the Dockerfile.
 fn syntax(dockerfile: &str) -> Option<String> {
-    let mut directives = dockerfile.lines().map_while(|it| it.strip_prefix('#')?.split_once('='));
-    directives.find(|(name, _)| name.trim() == "syntax").map(|(_, image)| image.trim().to_owned())
+    let mut directives = dockerfile
+        .lines()
+        .map_while(|it| it.strip_prefix('#')?.split_once('='));
+    directives
+        .find(|(name, _)| name.trim() == "syntax")
+        .map(|(_, image)| image.trim().to_owned())
 }
 
 fn instructions(dockerfile: &str) -> Vec<String> {
-    let lines = dockerfile.lines().filter(|it| !it.trim_start().starts_with('#'));
+    let lines = dockerfile
+        .lines()
+        .filter(|it| !it.trim_start().starts_with('#'));
     let lines: Vec<&str> = lines.map(str::trim_end).collect();
-    lines.join("\n").replace("\\\n", "").lines().map(str::to_owned).collect()
+    lines
+        .join("\n")
+        .replace("\\\n", "")
+        .lines()
+        .map(str::to_owned)
+        .collect()
 }
 
 #[cfg(test)]
@@ -67,11 +84,26 @@ mod tests {
     fn images_are_found_but_not_stages() {
         for (dockerfile, expected) in [
             ("FROM scratch", ""),
-            ("# syntax=docker/dockerfile:1\n# FROM a\nfrom b:1\r\n", "b:1 docker/dockerfile:1"),
-            ("FROM --platform=$BUILDPLATFORM \\\n a AS Build\nFROM build\nCOPY --from=0 / /", "a"),
-            ("FROM node AS node\nCOPY --from=node / /\nCOPY --from=b / /", "b node"),
-            ("FROM a\nRUN --mount=type=bind,from=b,target=/b sync --from=c", "a b"),
-            ("ARG NAME=\"a\" TAG=1\nFROM ${NAME}:$TAG${SLIM:--slim}", "a:2-slim"),
+            (
+                "# syntax=docker/dockerfile:1\n# FROM a\nfrom b:1\r\n",
+                "b:1 docker/dockerfile:1",
+            ),
+            (
+                "FROM --platform=$BUILDPLATFORM \\\n a AS Build\nFROM build\nCOPY --from=0 / /",
+                "a",
+            ),
+            (
+                "FROM node AS node\nCOPY --from=node / /\nCOPY --from=b / /",
+                "b node",
+            ),
+            (
+                "FROM a\nRUN --mount=type=bind,from=b,target=/b sync --from=c",
+                "a b",
+            ),
+            (
+                "ARG NAME=\"a\" TAG=1\nFROM ${NAME}:$TAG${SLIM:--slim}",
+                "a:2-slim",
+            ),
             ("FROM a\nRUN python <<END\nfrom os import path\nEND", "a"),
             ("FROM a AS last\nCOPY --from=b / /\nFROM c", "a b"),
         ] {

@@ -37,7 +37,12 @@ enum Part {
 impl IgnoreRules {
     pub fn parse(text: &str) -> IgnoreRules {
         let lines = text.trim_start_matches('\u{feff}').lines();
-        IgnoreRules(lines.filter(|it| !it.starts_with('#')).filter_map(Rule::parse).collect())
+        IgnoreRules(
+            lines
+                .filter(|it| !it.starts_with('#'))
+                .filter_map(Rule::parse)
+                .collect(),
+        )
     }
 
     /// `path`: relative to the context, with `/` between its names.
@@ -52,7 +57,9 @@ impl IgnoreRules {
     /// Whether an exception can include files of an ignored directory.
     pub fn has_exception_in(&self, directory: &str) -> bool {
         let directory = format!("{directory}/");
-        self.0.iter().any(|it| it.is_exception && it.pattern.starts_with(&directory))
+        self.0
+            .iter()
+            .any(|it| it.is_exception && it.pattern.starts_with(&directory))
     }
 }
 
@@ -74,7 +81,11 @@ impl Rule {
             }
         }
         let pattern = names.join("/");
-        (!pattern.is_empty()).then(|| Rule { parts: parts(&pattern), pattern, is_exception })
+        (!pattern.is_empty()).then(|| Rule {
+            parts: parts(&pattern),
+            pattern,
+            is_exception,
+        })
     }
 
     /// Computes which positions in the path each part of the pattern can reach. So the time is
@@ -97,7 +108,11 @@ fn parts(pattern: &str) -> Vec<Part> {
         parts.push(match character {
             '*' if rest.next_if_eq(&'*').is_some() => {
                 rest.next_if_eq(&'/');
-                if rest.peek().is_some() { Part::AnyDirectories } else { Part::AnyPath }
+                if rest.peek().is_some() {
+                    Part::AnyDirectories
+                } else {
+                    Part::AnyPath
+                }
             }
             '*' => Part::AnyName,
             '?' => Part::AnyCharacter,
@@ -123,14 +138,19 @@ impl Part {
     /// The positions behind this part, from the positions before it.
     fn advance(&self, reached: &[bool], path: &[char]) -> Vec<bool> {
         let single = |is_match: &dyn Fn(char) -> bool| -> Vec<bool> {
-            let next = path.iter().zip(reached).map(|(it, reached)| *reached && is_match(*it));
+            let next = path
+                .iter()
+                .zip(reached)
+                .map(|(it, reached)| *reached && is_match(*it));
             std::iter::once(false).chain(next).collect()
         };
         match self {
             Part::Character(character) => single(&|it| it == *character),
             Part::AnyCharacter => single(&|it| it != '/'),
             Part::OneOf { ranges, is_negated } => single(&|it| {
-                let is_in = ranges.iter().any(|(first, last)| (*first..=*last).contains(&it));
+                let is_in = ranges
+                    .iter()
+                    .any(|(first, last)| (*first..=*last).contains(&it));
                 it != '/' && is_in != *is_negated
             }),
             Part::AnyName => {
@@ -145,7 +165,11 @@ impl Part {
             Part::AnyDirectories => {
                 let first = reached.iter().position(|it| *it).unwrap_or(reached.len());
                 let is_behind_directory = |at: usize| at > first && path[at - 1] == '/';
-                reached.iter().enumerate().map(|(at, it)| *it || is_behind_directory(at)).collect()
+                reached
+                    .iter()
+                    .enumerate()
+                    .map(|(at, it)| *it || is_behind_directory(at))
+                    .collect()
             }
             Part::AnyPath => {
                 let first = reached.iter().position(|it| *it).unwrap_or(reached.len());
@@ -168,7 +192,11 @@ mod tests {
             ("*.pyc", "a.pyc .pyc", "a/b.pyc a.py"),
             ("*/*.pyc", "a/b.pyc", "b.pyc a/b/c.pyc"),
             ("**/*.pyc", "a.pyc a/b/c.pyc", "a.py"),
-            ("**/node_modules", "node_modules a/node_modules/b", "a/my_node_modules"),
+            (
+                "**/node_modules",
+                "node_modules a/node_modules/b",
+                "a/my_node_modules",
+            ),
             ("a/**", "a/b a/b/c", "b a"),
             ("a/**/b", "a/b a/x/y/b", "a/xb ab"),
             ("a?[0-9][^x]", "ab1c", "ab1x abcd a/1c"),
@@ -192,7 +220,14 @@ mod tests {
         let rules =
             IgnoreRules::parse("\u{feff}# all but the program\n*\n\n !app/run \r\napp/run/x");
         let is_ignored = |it: &&str| rules.is_ignored(it);
-        let paths = ["README", "app", "app/a", "app/run", "app/run/y", "app/run/x"];
+        let paths = [
+            "README",
+            "app",
+            "app/a",
+            "app/run",
+            "app/run/y",
+            "app/run/x",
+        ];
         let ignored: Vec<&str> = paths.into_iter().filter(is_ignored).collect();
         assert_eq!(ignored, ["README", "app", "app/a", "app/run/x"]);
         assert!(rules.has_exception_in("app") && !rules.has_exception_in("other"));

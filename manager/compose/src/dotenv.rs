@@ -35,7 +35,16 @@ pub(crate) fn parse(
         .map_err(|_| Fault::new(file.start(), "the file is not UTF-8"))?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let (assignments, variables) = (Vec::new(), BTreeMap::new());
-    Reader { file, format, environment, report, assignments, variables, size_bytes: 0 }.run(text)
+    Reader {
+        file,
+        format,
+        environment,
+        report,
+        assignments,
+        variables,
+        size_bytes: 0,
+    }
+    .run(text)
 }
 
 struct Reader<'a> {
@@ -53,7 +62,11 @@ impl Reader<'_> {
         let mut rest = text;
         let mut line = 1;
         while !rest.is_empty() {
-            let at = Position { file: self.file, line, column: 1 };
+            let at = Position {
+                file: self.file,
+                line,
+                column: 1,
+            };
             let length = self.read_assignment(rest, at)?;
             line += rest[..length].matches('\n').count() as u32;
             rest = &rest[length..];
@@ -75,8 +88,10 @@ impl Reader<'_> {
         };
         let is_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
         if name.is_empty() || !name.chars().all(is_name) {
-            return Err(Fault::new(at, format!("{} is not a valid variable name", quote(name)))
-                .hint("write NAME=value, or start a comment with #"));
+            return Err(
+                Fault::new(at, format!("{} is not a valid variable name", quote(name)))
+                    .hint("write NAME=value, or start a comment with #"),
+            );
         }
         if !is_set {
             self.assignments.push((name.to_owned(), None));
@@ -84,7 +99,10 @@ impl Reader<'_> {
         }
         let begin = text.find('=').map_or(end, |equals| equals + 1);
         let (value, length) = match self.format {
-            Format::Raw => (text[begin..end].trim_end_matches(['\n', '\r']).to_owned(), end),
+            Format::Raw => (
+                text[begin..end].trim_end_matches(['\n', '\r']).to_owned(),
+                end,
+            ),
             Format::Compose => self.value(text, begin, at)?,
         };
         self.size_bytes += name.len() + value.len();
@@ -100,20 +118,31 @@ impl Reader<'_> {
     fn value(&self, text: &str, begin: usize, at: Position) -> Result<(String, usize), Fault> {
         let blanks = text[begin..].find(|c| c != ' ' && c != '\t').unwrap_or(0);
         let begin = begin + blanks;
-        let quoted = text[begin..].chars().next().filter(|first| matches!(first, '"' | '\''));
+        let quoted = text[begin..]
+            .chars()
+            .next()
+            .filter(|first| matches!(first, '"' | '\''));
         let Some(quote_mark) = quoted else {
-            let end = text[begin..].find('\n').map_or(text.len(), |end| begin + end + 1);
+            let end = text[begin..]
+                .find('\n')
+                .map_or(text.len(), |end| begin + end + 1);
             let plain = text[begin..end].trim_end();
             let comment = [" #", "\t#"].iter().filter_map(|it| plain.find(it)).min();
             let plain = comment.map_or(plain, |comment| plain[..comment].trim_end());
-            let plain = if plain.starts_with('#') && blanks > 0 { "" } else { plain };
+            let plain = if plain.starts_with('#') && blanks > 0 {
+                ""
+            } else {
+                plain
+            };
             return Ok((self.interpolated(plain, at)?, end));
         };
         let length = closing_quote(&text[begin + 1..], quote_mark)
             .ok_or_else(|| Fault::new(at, "missing closing quote"))?;
         let inner = &text[begin + 1..begin + 1 + length];
         let after = begin + length + 2;
-        let end = text[after..].find('\n').map_or(text.len(), |end| after + end + 1);
+        let end = text[after..]
+            .find('\n')
+            .map_or(text.len(), |end| after + end + 1);
         let tail = text[after..end].trim();
         if !tail.is_empty() && !tail.starts_with('#') {
             let text = format!("unexpected {} after the closing quote", quote(tail));
@@ -177,7 +206,13 @@ mod tests {
             environment: Default::default(),
         });
         let environment = |name: &str| (name == "OUT").then(|| "out".to_owned());
-        match parse(file, text.as_bytes(), format, &environment, &Report::default()) {
+        match parse(
+            file,
+            text.as_bytes(),
+            format,
+            &environment,
+            &Report::default(),
+        ) {
             Ok(found) => found
                 .into_iter()
                 .map(|(name, value)| match value {

@@ -21,7 +21,10 @@ impl fmt::Debug for Environment {
 
 impl Environment {
     pub(crate) fn new(variables: BTreeMap<String, String>) -> Environment {
-        Environment { overrides: None, variables }
+        Environment {
+            overrides: None,
+            variables,
+        }
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
@@ -44,7 +47,10 @@ impl Environment {
     ) -> Environment {
         let set = |(name, value): dotenv::Assignment| Some((name, value?));
         let variables = assignments.into_iter().filter_map(set).collect();
-        Environment { overrides: Some(overrides), variables }
+        Environment {
+            overrides: Some(overrides),
+            variables,
+        }
     }
 
     fn flatten(&self) -> BTreeMap<String, String> {

@@ -20,12 +20,18 @@ pub(crate) fn extend_all(
     path: &Path,
     context: &FileContext,
 ) -> Result<(), Fault> {
-    let extending = file.map_at("services").filter(|(_, it)| it.node.get("extends").is_some());
+    let extending = file
+        .map_at("services")
+        .filter(|(_, it)| it.node.get("extends").is_some());
     let names: Vec<String> = extending.map(|(name, _)| name.clone()).collect();
     if names.is_empty() {
         return Ok(());
     }
-    let mut extender = Extender { loader, files: BTreeMap::new(), chain: Vec::new() };
+    let mut extender = Extender {
+        loader,
+        files: BTreeMap::new(),
+        chain: Vec::new(),
+    };
     extender.files.insert(path.to_owned(), file.clone());
     for name in names {
         let at = file.get("services").map_or(file.at, |it| it.at);
@@ -55,7 +61,10 @@ impl Extender<'_, '_> {
         if self.chain.contains(key) {
             let names: Vec<&str> = self.chain.iter().map(|(_, name)| name.as_str()).collect();
             let cycle = quote(&format!("{} → {}", names.join(" → "), key.1));
-            return Err(Fault::new(at, format!("circular reference in `extends`: {cycle}")));
+            return Err(Fault::new(
+                at,
+                format!("circular reference in `extends`: {cycle}"),
+            ));
         }
         if self.chain.len() == CHAIN_MAX {
             let text = format!("the `extends` chain is longer than {CHAIN_MAX} services");
@@ -70,8 +79,10 @@ impl Extender<'_, '_> {
             return Ok(own);
         }
         let Some(name) = extends.node.text_at("service") else {
-            return Err(Fault::new(extends.node.at, "`extends` needs a service name")
-                .hint("write `extends: {service: NAME}`; add `file: FILE` for another file"));
+            return Err(
+                Fault::new(extends.node.at, "`extends` needs a service name")
+                    .hint("write `extends: {service: NAME}`; add `file: FILE` for another file"),
+            );
         };
         let mut keys = extends.node.as_map().into_iter().flatten();
         if let Some((unknown, entry)) = keys.find(|(key, _)| *key != "service" && *key != "file") {
@@ -97,7 +108,10 @@ impl Extender<'_, '_> {
         };
         let path = self.loader.sources.resolve(extends.at, file);
         // Relative paths start at that file, because several projects can share it.
-        let context = FileContext { directory: parent(&path), ..context.clone() };
+        let context = FileContext {
+            directory: parent(&path),
+            ..context.clone()
+        };
         if !self.files.contains_key(&path) {
             let read = self.loader.file(&path, &context, Some(extends.at))?;
             self.files.insert(path.clone(), read);
@@ -111,7 +125,10 @@ impl Extender<'_, '_> {
         let found = services.and_then(|services| services.get(name));
         found.map(|entry| entry.node.clone()).ok_or_else(|| {
             let text = format!("cannot extend service {}: no such service", quote(name));
-            let known = services.into_iter().flatten().map(|(name, _)| name.as_str());
+            let known = services
+                .into_iter()
+                .flatten()
+                .map(|(name, _)| name.as_str());
             Fault::new(at, text).suggest(name, known)
         })
     }

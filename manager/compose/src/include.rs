@@ -49,7 +49,12 @@ fn load(
     let sources = &loader.sources;
     let resolve = |key: &str| -> Option<Vec<PathBuf>> {
         let node = entry.get(key)?;
-        Some(texts(node).into_iter().map(|text| sources.resolve(node.at, text)).collect())
+        Some(
+            texts(node)
+                .into_iter()
+                .map(|text| sources.resolve(node.at, text))
+                .collect(),
+        )
     };
     let paths = resolve("path").unwrap_or_default();
     let (directories, env_files) = (resolve("project_directory"), resolve("env_file"));
@@ -57,7 +62,11 @@ fn load(
         return Err(Fault::new(entry.at, "an `include` entry needs a `path`"));
     };
     if let Some(again) = paths.iter().find(|path| chain.contains(path)) {
-        let name = again.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let name = again
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned();
         let text = format!("circular `include`: {} includes itself", quote(&name));
         return Err(Fault::new(entry.at, text));
     }
@@ -65,7 +74,10 @@ fn load(
         let text = format!("`include` is nested more than {DEPTH_MAX} levels deep");
         return Err(Fault::new(entry.at, text));
     }
-    let directory = directories.unwrap_or_default().pop().unwrap_or_else(|| parent(first));
+    let directory = directories
+        .unwrap_or_default()
+        .pop()
+        .unwrap_or_else(|| parent(first));
     // The variables of the including project override those in the env files of the included one.
     let context = loader.context(&context.environment, directory, env_files, Some(entry.at))?;
     let mut tree = loader.merged(&paths, &context, Some(entry.at))?;
@@ -91,16 +103,25 @@ fn move_resources(
     included: &mut YamlNode,
     kind: &str,
 ) {
-    let Some(source) = included.as_map_mut().and_then(|map| map.remove(kind)) else { return };
+    let Some(source) = included.as_map_mut().and_then(|map| map.remove(kind)) else {
+        return;
+    };
     let at = source.at;
-    let Value::Map(source) = source.node.value else { return };
+    let Value::Map(source) = source.node.value else {
+        return;
+    };
     let Some(map) = tree.as_map_mut() else { return };
-    let empty = || Entry { at, node: YamlNode::new(at, Value::Map(Map::new())) };
+    let empty = || Entry {
+        at,
+        node: YamlNode::new(at, Value::Map(Map::new())),
+    };
     let target = map.entry(kind.to_owned()).or_insert_with(empty);
     if target.node.is_null() {
         target.node.value = Value::Map(Map::new());
     }
-    let Some(target) = target.node.as_map_mut() else { return };
+    let Some(target) = target.node.as_map_mut() else {
+        return;
+    };
     for (name, entry) in source {
         match target.get(&name) {
             // The same file can be included more than once.
@@ -108,7 +129,9 @@ fn move_resources(
             Some(_) => {
                 let kind = kind.trim_end_matches('s');
                 let text = format!("{kind} {} is also defined in another file", quote(&name));
-                loader.report.error(Fault::new(entry.at, text).hint("rename one of them"));
+                loader
+                    .report
+                    .error(Fault::new(entry.at, text).hint("rename one of them"));
             }
             None => {
                 target.insert(name, entry);

@@ -84,7 +84,9 @@ fn expand_into(
     depth: usize,
 ) -> Result<(), String> {
     if depth > DEPTH_MAX {
-        return Err(format!("variable defaults are nested more than {DEPTH_MAX} levels deep"));
+        return Err(format!(
+            "variable defaults are nested more than {DEPTH_MAX} levels deep"
+        ));
     }
     let mut rest = text;
     while let Some(dollar) = rest.find('$') {
@@ -194,7 +196,11 @@ fn expand_braced(
         (Some('?'), None) => {
             let mut message = Expanded::default();
             expand_into(&operation[1..], lookup, &mut message, depth + 1)?;
-            let state = if colon { "is not set or is empty" } else { "is not set" };
+            let state = if colon {
+                "is not set or is empty"
+            } else {
+                "is not set"
+            };
             let missing = format!("required variable {} {state}", quote(name));
             match message.text.as_str() {
                 "" => Err(missing),
@@ -240,17 +246,28 @@ mod tests {
             ("${C:-$$}", "$"),
             ("${C:-a:b-c?d}", "a:b-c?d"),
             ("${EMPTY?e}${A?e}", "a"),
-            ("${C:?set $A}", "error: required variable `C` is not set or is empty: set a"),
+            (
+                "${C:?set $A}",
+                "error: required variable `C` is not set or is empty: set a",
+            ),
             ("${C?}", "error: required variable `C` is not set"),
             ("${A", "error: missing closing brace in `${A`"),
         ];
         for (text, expected) in cases {
             assert_eq!(shown(text), expected, "{text}");
         }
-        for text in ["${}", "${A/b/c}", "${1}", "${A!}", "${A:b}", "${A:}", "${ A}", "${é}"] {
-            assert!(shown(text).contains("invalid interpolation format"), "{text}");
+        for text in [
+            "${}", "${A/b/c}", "${1}", "${A!}", "${A:b}", "${A:}", "${ A}", "${é}",
+        ] {
+            assert!(
+                shown(text).contains("invalid interpolation format"),
+                "{text}"
+            );
         }
         let deep = format!("{}x{}", "${C:-".repeat(40), "}".repeat(40));
-        assert_eq!(shown(&deep), "error: variable defaults are nested more than 16 levels deep");
+        assert_eq!(
+            shown(&deep),
+            "error: variable defaults are nested more than 16 levels deep"
+        );
     }
 }

@@ -108,12 +108,20 @@ impl Loaded {
 pub fn load(request: &Request, files: &dyn FileReader) -> Result<Loaded, Problems> {
     let mut loader = Loader::new(request, files);
     let outcome = project(&mut loader, request);
-    let Loader { sources, report, .. } = loader;
+    let Loader {
+        sources, report, ..
+    } = loader;
     let outcome = report.ok(outcome);
     let warnings = report.finish(&sources, request.strictness)?;
     // A failed load adds an error to the report, and `finish` returns errors.
     let (project, resolved) = outcome.expect("a load without errors returns a project");
-    Ok(Loaded { project, warnings, resolved, sources, strictness: request.strictness })
+    Ok(Loaded {
+        project,
+        warnings,
+        resolved,
+        sources,
+        strictness: request.strictness,
+    })
 }
 
 /// Compose files that are merged, but still have their variables and the short syntax.
@@ -139,10 +147,15 @@ fn unescape(text: &str) -> String {
 pub fn merge_only(request: &Request, files: &dyn FileReader) -> Result<Merged, Problems> {
     let mut loader = Loader::new(request, files);
     let tree = file_context(&mut loader, request).and_then(|context| {
-        let files =
-            request.files.iter().map(|it| loader.parsed(&loader.absolute(it), &context, None));
+        let files = request
+            .files
+            .iter()
+            .map(|it| loader.parsed(&loader.absolute(it), &context, None));
         let files: Vec<YamlNode> = files.collect::<Result<_, _>>()?;
-        Ok(files.into_iter().reduce(merge::merge_files).expect("`file_context` requires a file"))
+        Ok(files
+            .into_iter()
+            .reduce(merge::merge_files)
+            .expect("`file_context` requires a file"))
     });
     let tree = loader.report.ok(tree);
     loader.report.finish(&loader.sources, request.strictness)?;
@@ -182,7 +195,10 @@ fn file_context(loader: &mut Loader<'_>, request: &Request) -> Result<FileContex
         None => tidy(&first_directory),
     };
     let shell = Rc::new(Environment::new(request.environment.clone()));
-    let env_files = request.env_files.iter().map(|it| request.current_directory.join(it));
+    let env_files = request
+        .env_files
+        .iter()
+        .map(|it| request.current_directory.join(it));
     let env_files = (!request.env_files.is_empty()).then(|| env_files.collect());
     loader.context(&shell, directory, env_files, None)
 }
@@ -197,11 +213,22 @@ fn name(
         Some(stack) => Some((stack.clone(), None)),
         None => name_in_files(loader, request, &context)?,
     };
-    let from_variable =
-        || context.environment.get("COMPOSE_PROJECT_NAME").map(|it| (it.to_owned(), None));
+    let from_variable = || {
+        context
+            .environment
+            .get("COMPOSE_PROJECT_NAME")
+            .map(|it| (it.to_owned(), None))
+    };
     let from_directory = || {
-        let name = context.directory.file_name()?.to_string_lossy().to_lowercase();
-        let name = name.replace(|it: char| !it.is_ascii_alphanumeric() && !"-_".contains(it), "");
+        let name = context
+            .directory
+            .file_name()?
+            .to_string_lossy()
+            .to_lowercase();
+        let name = name.replace(
+            |it: char| !it.is_ascii_alphanumeric() && !"-_".contains(it),
+            "",
+        );
         let name = name.trim_matches(['-', '_']);
         (!name.is_empty()).then(|| (name.to_owned(), None))
     };
@@ -214,7 +241,10 @@ fn name(
         return Err(Fault::named_at(at, text));
     }
     let environment = Rc::new(context.environment.with("COMPOSE_PROJECT_NAME", &name));
-    let context = FileContext { environment, directory: context.directory };
+    let context = FileContext {
+        environment,
+        directory: context.directory,
+    };
     Ok((context, name))
 }
 
@@ -226,14 +256,19 @@ fn name_in_files(
     let mut found = None;
     for path in &request.files {
         let file = loader.parsed(&loader.absolute(path), context, None)?;
-        let Some(mut name) = file.get("name").cloned() else { continue };
+        let Some(mut name) = file.get("name").cloned() else {
+            continue;
+        };
         // Loading the file reports the warnings. An error here prevents that, so report it now.
         let report = Report::default();
         interpolate::interpolate(&mut name, &context.environment, &mut loader.budget, &report)?;
         if report.has_errors() {
             loader.report.append(report);
         }
-        found = name.as_text().map(|text| (text.to_owned(), Some(name.at))).or(found);
+        found = name
+            .as_text()
+            .map(|text| (text.to_owned(), Some(name.at)))
+            .or(found);
     }
     Ok(found)
 }
@@ -243,5 +278,10 @@ fn profiles(request: &Request, environment: &Environment) -> Vec<String> {
         return request.profiles.clone();
     }
     let given = environment.get("COMPOSE_PROFILES").unwrap_or_default();
-    given.split(',').map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned).collect()
+    given
+        .split(',')
+        .map(str::trim)
+        .filter(|it| !it.is_empty())
+        .map(str::to_owned)
+        .collect()
 }

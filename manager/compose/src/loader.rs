@@ -119,12 +119,20 @@ impl<'a> Loader<'a> {
         let near = path.strip_prefix(&self.current_directory).unwrap_or(path);
         let shown = match near.to_str() {
             Some(STANDARD_INPUT) => "(standard input)".to_owned(),
-            Some(_) | None => {
-                near.display().to_string().replace(|c: char| c.is_control(), "\u{fffd}")
-            }
+            Some(_) | None => near
+                .display()
+                .to_string()
+                .replace(|c: char| c.is_control(), "\u{fffd}"),
         };
-        let FileContext { directory, environment } = context.clone();
-        Ok(self.sources.add(SourceFile { shown, directory, environment }))
+        let FileContext {
+            directory,
+            environment,
+        } = context.clone();
+        Ok(self.sources.add(SourceFile {
+            shown,
+            directory,
+            environment,
+        }))
     }
 
     /// The error is reported where the file is named, because that is the place to correct.
@@ -160,7 +168,11 @@ impl<'a> Loader<'a> {
         env_files: Option<Vec<PathBuf>>,
         referenced_by: ReferencedBy,
     ) -> Result<FileContext, Fault> {
-        let need = if env_files.is_some() { Need::Required } else { Need::Optional };
+        let need = if env_files.is_some() {
+            Need::Required
+        } else {
+            Need::Optional
+        };
         let lookup = |name: &str| outer.get(name).map(str::to_owned);
         let mut assignments = Vec::new();
         for path in &env_files.unwrap_or_else(|| vec![directory.join(".env")]) {
@@ -168,7 +180,10 @@ impl<'a> Loader<'a> {
             assignments.extend(self.read_env_file(path, format, need, &lookup, referenced_by)?);
         }
         let environment = Rc::new(Environment::with_env_files(outer.clone(), assignments));
-        Ok(FileContext { directory, environment })
+        Ok(FileContext {
+            directory,
+            environment,
+        })
     }
 
     /// Returns no assignments if an optional file does not exist.
@@ -180,14 +195,18 @@ impl<'a> Loader<'a> {
         lookup: Lookup<'_>,
         referenced_by: ReferencedBy,
     ) -> Result<Vec<Assignment>, Fault> {
-        let context = FileContext { directory: parent(path), environment: Rc::default() };
+        let context = FileContext {
+            directory: parent(path),
+            environment: Rc::default(),
+        };
         let id = self.source(path, &context, referenced_by)?;
         match (self.files.read(path, dotenv::FILE_BYTES_MAX + 1), need) {
             (Ok(bytes), _) => {
                 let found = dotenv::parse(id, &bytes, format, lookup, &self.report)?;
                 let cost = |(_, value): &Assignment| 1 + value.as_deref().map_or(0, cost_of_text);
                 let values: usize = found.iter().map(cost).sum();
-                self.budget.spend(id.start(), cost_of_bytes(&bytes) + values)?;
+                self.budget
+                    .spend(id.start(), cost_of_bytes(&bytes) + values)?;
                 Ok(found)
             }
             (Err(FileError::Missing), Need::Optional) => Ok(Vec::new()),

@@ -24,12 +24,27 @@ const SERVICE_LISTS: &[(&str, ListMergeRule)] = &[
     ("ports", Key(port_key)),
     ("volumes devices", Key(|node| text_at(node, "target"))),
     ("env_file", Key(|node| text_at(node, "path"))),
-    ("secrets", Key(|node| text_at(node, "target").or(text_at(node, "source")))),
+    (
+        "secrets",
+        Key(|node| text_at(node, "target").or(text_at(node, "source"))),
+    ),
     ("configs", Key(config_key)),
-    ("expose links dns dns_search dns_opt cap_add cap_drop security_opt group_add", UNION),
-    ("profiles tmpfs label_file extra_hosts.* networks.*.aliases", UNION),
-    ("deploy.placement.constraints build.platforms build.tags", UNION),
-    ("deploy.placement.preferences", Key(|node| text_at(node, "spread"))),
+    (
+        "expose links dns dns_search dns_opt cap_add cap_drop security_opt group_add",
+        UNION,
+    ),
+    (
+        "profiles tmpfs label_file extra_hosts.* networks.*.aliases",
+        UNION,
+    ),
+    (
+        "deploy.placement.constraints build.platforms build.tags",
+        UNION,
+    ),
+    (
+        "deploy.placement.preferences",
+        Key(|node| text_at(node, "spread")),
+    ),
 ];
 
 const NETWORK_LISTS: &[(&str, ListMergeRule)] =
@@ -56,7 +71,8 @@ pub(crate) fn apply_removals(node: &mut YamlNode) {
         }
         Value::Map(map) => {
             map.retain(|_, entry| entry.node.merge_mode != MergeMode::Remove);
-            map.values_mut().for_each(|entry| apply_removals(&mut entry.node));
+            map.values_mut()
+                .for_each(|entry| apply_removals(&mut entry.node));
         }
     }
 }
@@ -65,19 +81,33 @@ fn merge(base: YamlNode, over: YamlNode, path: &mut Vec<String>) -> YamlNode {
     if over.merge_mode != MergeMode::Merge || base.merge_mode == MergeMode::Remove {
         return over;
     }
-    let YamlNode { at, merge_mode, value } = base;
+    let YamlNode {
+        at,
+        merge_mode,
+        value,
+    } = base;
     match (value, over.value) {
         // A key without a value keeps the earlier list or mapping.
-        (value, Value::Null) if !matches!(value, Value::Text(_)) => {
-            YamlNode { at, merge_mode, value }
-        }
-        (Value::Map(base), Value::Map(map)) => {
-            YamlNode { at: over.at, merge_mode, value: Value::Map(merge_maps(base, map, path)) }
-        }
-        (Value::List(base), Value::List(list)) => {
-            YamlNode { at: over.at, merge_mode, value: Value::List(merge_lists(base, list, path)) }
-        }
-        (_, value) => YamlNode { at: over.at, merge_mode, value },
+        (value, Value::Null) if !matches!(value, Value::Text(_)) => YamlNode {
+            at,
+            merge_mode,
+            value,
+        },
+        (Value::Map(base), Value::Map(map)) => YamlNode {
+            at: over.at,
+            merge_mode,
+            value: Value::Map(merge_maps(base, map, path)),
+        },
+        (Value::List(base), Value::List(list)) => YamlNode {
+            at: over.at,
+            merge_mode,
+            value: Value::List(merge_lists(base, list, path)),
+        },
+        (_, value) => YamlNode {
+            at: over.at,
+            merge_mode,
+            value,
+        },
     }
 }
 
@@ -155,9 +185,16 @@ fn rule_for(path: &[String]) -> Option<ListMergeRule> {
     };
     let is_here = |path: &str| {
         let keys: Vec<&str> = path.split('.').collect();
-        keys.len() == rest.len() && keys.iter().zip(rest).all(|(key, it)| *key == "*" || key == it)
+        keys.len() == rest.len()
+            && keys
+                .iter()
+                .zip(rest)
+                .all(|(key, it)| *key == "*" || key == it)
     };
-    table.iter().find(|(paths, _)| paths.split(' ').any(is_here)).map(|(_, rule)| *rule)
+    table
+        .iter()
+        .find(|(paths, _)| paths.split(' ').any(is_here))
+        .map(|(_, rule)| *rule)
 }
 
 fn is_service_key(path: &[String], keys: &[&str]) -> bool {
@@ -172,7 +209,11 @@ fn port_key(node: &YamlNode) -> Option<String> {
     let part = |key| text_at(node, key).unwrap_or_default();
     let protocol = text_at(node, "protocol").unwrap_or_else(|| "tcp".to_owned());
     let target = text_at(node, "target")?;
-    Some(format!("{} {target} {} {protocol}", part("host_ip"), part("published")))
+    Some(format!(
+        "{} {target} {} {protocol}",
+        part("host_ip"),
+        part("published")
+    ))
 }
 
 fn config_key(node: &YamlNode) -> Option<String> {

@@ -14,15 +14,30 @@ const DEPTH_MAX: usize = 64;
 /// Clearer texts for the most common parser errors. Other errors keep the parser's text.
 const ERROR_TEXTS: [(&str, &str); 8] = [
     ("recursion limit", TOO_DEEP),
-    ("unknown anchor", "unknown anchor; define it above with &NAME"),
-    ("quoted scalar, found unexpected end", "missing closing quote"),
-    ("did not find expected node content", "missing value or closing bracket"),
-    ("did not find expected key", "wrong indentation; align this line with the lines around it"),
+    (
+        "unknown anchor",
+        "unknown anchor; define it above with &NAME",
+    ),
+    (
+        "quoted scalar, found unexpected end",
+        "missing closing quote",
+    ),
+    (
+        "did not find expected node content",
+        "missing value or closing bracket",
+    ),
+    (
+        "did not find expected key",
+        "wrong indentation; align this line with the lines around it",
+    ),
     (
         "mapping values are not allowed",
         "mapping values are not allowed here; quote a value that contains a colon",
     ),
-    ("unprintable character", "control characters are not allowed"),
+    (
+        "unprintable character",
+        "control characters are not allowed",
+    ),
     ("tabs disallowed", "tabs are not allowed here; use spaces"),
 ];
 const TOO_DEEP: &str = "nested more than 64 levels deep";
@@ -32,8 +47,14 @@ pub(crate) fn parse(file: SourceId, bytes: &[u8], budget: &mut Budget) -> Result
         return Err(Fault::new(file.start(), "the file is larger than 4 MiB"));
     }
     let text = decode(file, bytes)?;
-    let builder =
-        Builder { file, text, budget, open: Vec::new(), anchors: BTreeMap::new(), done: None };
+    let builder = Builder {
+        file,
+        text,
+        budget,
+        open: Vec::new(),
+        anchors: BTreeMap::new(),
+        done: None,
+    };
     builder.run()
 }
 
@@ -42,7 +63,11 @@ fn decode(file: SourceId, bytes: &[u8]) -> Result<&str, Fault> {
         let before = String::from_utf8_lossy(&bytes[..bad.valid_up_to()]).into_owned();
         let line = before.matches('\n').count() as u32 + 1;
         let last = before.rsplit('\n').next().unwrap_or(&before);
-        let at = Position { file, line, column: last.chars().count() as u32 + 1 };
+        let at = Position {
+            file,
+            line,
+            column: last.chars().count() as u32 + 1,
+        };
         Fault::new(at, "the file is not UTF-8").hint("save it as UTF-8")
     })?;
     Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
@@ -85,27 +110,41 @@ impl Builder<'_> {
             if matches!(event, Event::DocumentStart(_)) {
                 documents += 1;
                 if documents > 1 {
-                    return Err(Fault::new(at, "the file contains more than one YAML document")
-                        .hint("put each document in its own file"));
+                    return Err(
+                        Fault::new(at, "the file contains more than one YAML document")
+                            .hint("put each document in its own file"),
+                    );
                 }
             }
             self.handle(event, at)?;
         }
-        Ok(self.done.unwrap_or_else(|| YamlNode::null(self.file.start())))
+        Ok(self
+            .done
+            .unwrap_or_else(|| YamlNode::null(self.file.start())))
     }
 
     fn position(&self, marker: &Marker) -> Position {
-        Position { file: self.file, line: marker.line() as u32, column: marker.col() as u32 + 1 }
+        Position {
+            file: self.file,
+            line: marker.line() as u32,
+            column: marker.col() as u32 + 1,
+        }
     }
 
     fn explain(&self, error: &ScanError) -> Fault {
         let at = self.position(error.marker());
-        let line = self.text.lines().nth(error.marker().line().saturating_sub(1)).unwrap_or("");
+        let line = self
+            .text
+            .lines()
+            .nth(error.marker().line().saturating_sub(1))
+            .unwrap_or("");
         let blank = &line[..line.len() - line.trim_start().len()];
         if blank.contains('\t') {
             return Fault::new(at, "this line is indented with a tab").hint("use spaces");
         }
-        let known = ERROR_TEXTS.iter().find(|(original, _)| error.info().contains(original));
+        let known = ERROR_TEXTS
+            .iter()
+            .find(|(original, _)| error.info().contains(original));
         match known {
             Some((_, text)) => Fault::new(at, *text),
             None => Fault::new(at, format!("invalid YAML: {}", error.info())),
@@ -132,13 +171,27 @@ impl Builder<'_> {
                 let merge_mode = merge_mode_of(tag.as_deref(), at)?;
                 let is_text = tag.as_deref().is_some_and(|tag| tag.suffix == "str");
                 let value = scalar(text.into_owned(), style, is_text);
-                self.finish(YamlNode { at, merge_mode, value }, anchor)
+                self.finish(
+                    YamlNode {
+                        at,
+                        merge_mode,
+                        value,
+                    },
+                    anchor,
+                )
             }
-            Event::SequenceStart(anchor, tag) => {
-                self.enter(at, anchor, merge_mode_of(tag.as_deref(), at)?, Part::List(Vec::new()))
-            }
+            Event::SequenceStart(anchor, tag) => self.enter(
+                at,
+                anchor,
+                merge_mode_of(tag.as_deref(), at)?,
+                Part::List(Vec::new()),
+            ),
             Event::MappingStart(anchor, tag) => {
-                let part = Part::Map { map: Map::new(), key: None, merged: None };
+                let part = Part::Map {
+                    map: Map::new(),
+                    key: None,
+                    merged: None,
+                };
                 self.enter(at, anchor, merge_mode_of(tag.as_deref(), at)?, part)
             }
             Event::SequenceEnd | Event::MappingEnd => self.leave(),
@@ -156,22 +209,38 @@ impl Builder<'_> {
         if self.open.len() == DEPTH_MAX {
             return Err(Fault::new(at, TOO_DEEP));
         }
-        self.open.push(Open { at, anchor, merge_mode, part });
+        self.open.push(Open {
+            at,
+            anchor,
+            merge_mode,
+            part,
+        });
         Ok(())
     }
 
     fn leave(&mut self) -> Result<(), Fault> {
-        let Some(open) = self.open.pop() else { return Ok(()) };
+        let Some(open) = self.open.pop() else {
+            return Ok(());
+        };
         let value = match open.part {
             Part::List(list) => Value::List(list),
-            Part::Map { mut map, merged, .. } => {
+            Part::Map {
+                mut map, merged, ..
+            } => {
                 if let Some((at, node)) = merged {
                     merge_in(&mut map, node, at)?;
                 }
                 Value::Map(map)
             }
         };
-        self.finish(YamlNode { at: open.at, merge_mode: open.merge_mode, value }, open.anchor)
+        self.finish(
+            YamlNode {
+                at: open.at,
+                merge_mode: open.merge_mode,
+                value,
+            },
+            open.anchor,
+        )
     }
 
     fn finish(&mut self, node: YamlNode, anchor: usize) -> Result<(), Fault> {
@@ -228,9 +297,10 @@ fn key_of(node: &YamlNode, at: Position) -> Result<String, Fault> {
     match &node.value {
         Value::Text(text) => Ok(text.text.clone()),
         Value::Null => Err(Fault::new(at, "missing key before the colon")),
-        Value::List(_) | Value::Map(_) => {
-            Err(Fault::new(at, format!("a key must be a single value, not {}", node.kind())))
-        }
+        Value::List(_) | Value::Map(_) => Err(Fault::new(
+            at,
+            format!("a key must be a single value, not {}", node.kind()),
+        )),
     }
 }
 
@@ -249,8 +319,10 @@ fn merge_in(map: &mut Map, node: YamlNode, at: Position) -> Result<(), Fault> {
             }
         }
         Value::List(_) | Value::Text(_) => {
-            return Err(Fault::new(at, "`<<` must be a mapping or a list of mappings")
-                .hint("for example `<<: *name`"));
+            return Err(
+                Fault::new(at, "`<<` must be a mapping or a list of mappings")
+                    .hint("for example `<<: *name`"),
+            );
         }
     }
     Ok(())
@@ -266,7 +338,9 @@ fn depth_of(node: &YamlNode) -> usize {
 
 /// Supports `!reset` and `!override`. The tags of YAML itself have no effect on merging.
 fn merge_mode_of(tag: Option<&Tag>, at: Position) -> Result<MergeMode, Fault> {
-    let Some(tag) = tag else { return Ok(MergeMode::Merge) };
+    let Some(tag) = tag else {
+        return Ok(MergeMode::Merge);
+    };
     match (tag.handle.as_str(), tag.suffix.as_str()) {
         ("!", "reset") => Ok(MergeMode::Remove),
         ("!", "override") => Ok(MergeMode::Replace),
@@ -282,5 +356,8 @@ fn scalar(text: String, style: ScalarStyle, is_text: bool) -> Value {
     if plain && matches!(text.as_str(), "" | "~" | "null" | "Null" | "NULL") {
         return Value::Null;
     }
-    Value::Text(Text { text, style: if plain { Style::Plain } else { Style::Quoted } })
+    Value::Text(Text {
+        text,
+        style: if plain { Style::Plain } else { Style::Quoted },
+    })
 }

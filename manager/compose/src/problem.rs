@@ -72,7 +72,11 @@ impl Fault {
 
     /// A problem with the request has no position in a file.
     pub(crate) fn named_at(at: Option<Position>, text: impl Into<String>) -> Fault {
-        Fault { at, text: text.into(), hint: None }
+        Fault {
+            at,
+            text: text.into(),
+            hint: None,
+        }
     }
 
     pub(crate) fn hint(mut self, hint: impl Into<String>) -> Fault {
@@ -125,7 +129,9 @@ impl Report {
 
     pub(crate) fn append(&self, other: Report) {
         self.errors.borrow_mut().extend(other.errors.into_inner());
-        self.warnings.borrow_mut().extend(other.warnings.into_inner());
+        self.warnings
+            .borrow_mut()
+            .extend(other.warnings.into_inner());
     }
 
     /// Whether further errors would be dropped. Skips the search for hints, which is expensive.
@@ -144,7 +150,10 @@ impl Report {
         strictness: Strictness,
     ) -> Result<Vec<Problem>, Problems> {
         let located = |faults: Vec<Fault>| -> Vec<Problem> {
-            faults.into_iter().map(|it| it.into_problem(sources)).collect()
+            faults
+                .into_iter()
+                .map(|it| it.into_problem(sources))
+                .collect()
         };
         let (mut errors, mut warnings) = (self.errors.into_inner(), self.warnings.into_inner());
         if strictness == Strictness::Strict {
@@ -163,7 +172,11 @@ impl Report {
         let left_out = errors.len().saturating_sub(PROBLEMS_MAX);
         errors.truncate(PROBLEMS_MAX);
         warnings.truncate(PROBLEMS_MAX);
-        Err(Problems { found: located(errors), left_out, warnings: located(warnings) })
+        Err(Problems {
+            found: located(errors),
+            left_out,
+            warnings: located(warnings),
+        })
     }
 }
 

@@ -6,7 +6,10 @@ use crate::yaml_node::{Position, YamlNode};
 pub(crate) fn check(tree: &YamlNode, report: &Report) {
     for (_, entry) in tree.map_at("services") {
         let service = &entry.node;
-        for (name, it) in service.map_at("networks").filter(|(name, _)| *name != "default") {
+        for (name, it) in service
+            .map_at("networks")
+            .filter(|(name, _)| *name != "default")
+        {
             check_defined(tree, "networks", (name, it.at), report);
         }
         for kind in ["volumes", "configs", "secrets"] {

@@ -4,20 +4,31 @@ use crate::schema::is_empty_or_false;
 use crate::yaml_node::{Entry, Style, Text, Value, YamlNode};
 
 /// The top-level keys in output order.
-const TOP: [&str; 7] =
-    ["name", "x-context", "services", "networks", "volumes", "configs", "secrets"];
+const TOP: [&str; 7] = [
+    "name",
+    "x-context",
+    "services",
+    "networks",
+    "volumes",
+    "configs",
+    "secrets",
+];
 
 /// YAML limits simple keys to 1024 characters. Longer keys need the `? ` prefix.
 const SIMPLE_KEY_BYTES_MAX: usize = 1000;
 
 /// The top-level keys that are not empty.
 fn top(tree: &YamlNode) -> impl Iterator<Item = (&str, &YamlNode)> {
-    let entries = TOP.iter().filter_map(move |key| Some((*key, tree.get(key)?)));
+    let entries = TOP
+        .iter()
+        .filter_map(move |key| Some((*key, tree.get(key)?)));
     entries.filter(|(_, node)| node.as_text().is_some() || !is_empty_or_false(node))
 }
 
 pub(crate) fn yaml(tree: &YamlNode) -> String {
-    top(tree).map(|(key, node)| format!("{key}:{}", value(node, 1))).collect()
+    top(tree)
+        .map(|(key, node)| format!("{key}:{}", value(node, 1)))
+        .collect()
 }
 
 /// Plain booleans and numbers stay booleans and numbers.
@@ -47,7 +58,10 @@ fn json_lines([open, close]: [char; 2], items: Vec<String>, depth: usize) -> Str
         return format!("{open}{close}");
     }
     let (outer, inner) = (indent(depth), indent(depth + 1));
-    format!("{open}\n{inner}{}\n{outer}{close}", items.join(&format!(",\n{inner}")))
+    format!(
+        "{open}\n{inner}{}\n{outer}{close}",
+        items.join(&format!(",\n{inner}"))
+    )
 }
 
 /// Prints a number only if JSON and YAML agree on it: `0440` is a number in YAML only.
@@ -92,7 +106,11 @@ fn value(node: &YamlNode, depth: usize) -> String {
         }
         Value::Map(map) => {
             let entry = |(key, it): (&String, &Entry)| {
-                let key = if is_plain(key) { key.clone() } else { quoted(key) };
+                let key = if is_plain(key) {
+                    key.clone()
+                } else {
+                    quoted(key)
+                };
                 let key = match key.len() > SIMPLE_KEY_BYTES_MAX {
                     true => format!("? {key}\n{}", indent(depth)),
                     false => key,
@@ -149,7 +167,10 @@ fn quoted(text: &str) -> String {
             '\t' => line.push_str("\\t"),
             '\r' => line.push_str("\\r"),
             c if c.is_control()
-                || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}') =>
+                || matches!(
+                    c,
+                    '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}'
+                ) =>
             {
                 line.push_str(&format!("\\u{:04x}", c as u32));
             }

@@ -47,7 +47,9 @@ impl Object {
     }
 
     pub(crate) fn key(&self, name: &str) -> Option<Key> {
-        self.keys().find(|(known, _)| *known == name).map(|(_, key)| key)
+        self.keys()
+            .find(|(known, _)| *known == name)
+            .map(|(_, key)| key)
     }
 }
 
@@ -131,7 +133,10 @@ fn report_unknown(name: &str, entry: &Entry, object: &'static Object, report: &R
         }
         return;
     }
-    let mut fault = Fault::new(entry.at, format!("unknown key {} in {}", quote(name), object.name));
+    let mut fault = Fault::new(
+        entry.at,
+        format!("unknown key {} in {}", quote(name), object.name),
+    );
     // The key may have the wrong indentation.
     let parents = [&TOP, &keys::SERVICE, &keys::DEPLOY];
     if let Some(parent) = parents.into_iter().find(|it| it.key(name).is_some()) {
@@ -139,7 +144,11 @@ fn report_unknown(name: &str, entry: &Entry, object: &'static Object, report: &R
     }
     fault = fault.suggest(name, names);
     // In version 1 files, services were top-level keys.
-    let is_service = entry.node.get("image").or(entry.node.get("build")).is_some();
+    let is_service = entry
+        .node
+        .get("image")
+        .or(entry.node.get("build"))
+        .is_some();
     if object.name == TOP.name && is_service {
         fault = fault.hint("to define a service, put it under `services:`");
     }

@@ -14,10 +14,16 @@ pub(crate) fn select(
     profiles: &[String],
     report: &Report,
 ) {
-    let Some(services) = tree.get("services").and_then(YamlNode::as_map) else { return };
+    let Some(services) = tree.get("services").and_then(YamlNode::as_map) else {
+        return;
+    };
     let selected = selected_services(services, selection, profiles, report);
-    let Some(entry) = tree.get_mut("services") else { return };
-    let Some(services) = entry.node.as_map_mut() else { return };
+    let Some(entry) = tree.get_mut("services") else {
+        return;
+    };
+    let Some(services) = entry.node.as_map_mut() else {
+        return;
+    };
     services.retain(|name, _| selected.contains(name));
     for entry in services.values_mut() {
         drop_absent_dependencies(&mut entry.node, &selected);
@@ -63,8 +69,10 @@ fn selected_services(
             continue;
         };
         if let Some(at) = named_at.filter(|_| !enabled(&entry.node)) {
-            let text =
-                format!("service {} is required, but its profile is not enabled", quote(&name));
+            let text = format!(
+                "service {} is required, but its profile is not enabled",
+                quote(&name)
+            );
             let hint = format!("enable one of: {}", profiles_of(&entry.node).join(", "));
             report.error(Fault::new(at, text).hint(hint));
             continue;
@@ -86,7 +94,11 @@ fn no_service(name: &str, at: Option<Position>, services: &Map) -> Fault {
 }
 
 fn profiles_of(service: &YamlNode) -> Vec<&str> {
-    service.list_at("profiles").iter().filter_map(YamlNode::as_text).collect()
+    service
+        .list_at("profiles")
+        .iter()
+        .filter_map(YamlNode::as_text)
+        .collect()
 }
 
 /// The name of a service, where it is named, and whether it is required.
@@ -94,7 +106,11 @@ type ServiceDependency<'a> = (&'a str, Position, bool);
 
 fn dependencies(service: &YamlNode) -> impl Iterator<Item = ServiceDependency<'_>> {
     service.map_at("depends_on").map(|(name, entry)| {
-        let required = entry.node.text_at("required").and_then(parse_bool).unwrap_or(true);
+        let required = entry
+            .node
+            .text_at("required")
+            .and_then(parse_bool)
+            .unwrap_or(true);
         (name.as_str(), entry.at, required)
     })
 }
@@ -105,7 +121,9 @@ fn links(service: &YamlNode) -> impl Iterator<Item = ServiceDependency<'_>> {
 }
 
 fn drop_absent_dependencies(service: &mut YamlNode, selected: &BTreeSet<String>) {
-    let Some(service) = service.as_map_mut() else { return };
+    let Some(service) = service.as_map_mut() else {
+        return;
+    };
     let dependencies = service.get_mut("depends_on");
     if let Some(map) = dependencies.and_then(|entry| entry.node.as_map_mut()) {
         map.retain(|name, _| selected.contains(name));
@@ -133,7 +151,10 @@ fn check_cycles(services: &Map, report: &Report) {
             if visited.insert(next) {
                 path.push((next, start_dependencies(services, next).into_iter()));
             } else if !finished.contains(next) {
-                let names = path.iter().map(|(name, _)| *name).skip_while(|it| *it != next);
+                let names = path
+                    .iter()
+                    .map(|(name, _)| *name)
+                    .skip_while(|it| *it != next);
                 let cycle = names.chain([next]).collect::<Vec<&str>>().join(" → ");
                 let text = format!("circular dependency between services: {}", quote(&cycle));
                 return report.error(Fault::new(at, text));
@@ -167,8 +188,13 @@ pub(crate) fn drop_unused(tree: &mut YamlNode) {
             networks.insert("default".to_owned());
         }
         for kind in ["volumes", "configs", "secrets"] {
-            let sources = service.list_at(kind).iter().filter_map(|it| it.text_at("source"));
-            used.entry(kind).or_default().extend(sources.map(str::to_owned));
+            let sources = service
+                .list_at(kind)
+                .iter()
+                .filter_map(|it| it.text_at("source"));
+            used.entry(kind)
+                .or_default()
+                .extend(sources.map(str::to_owned));
         }
     }
     for (kind, names) in used {

@@ -57,7 +57,10 @@ mod tests {
     #[test]
     fn splits_like_a_shell() {
         let cases: [(&str, &[&str]); 6] = [
-            ("/app  posts --port 4000", &["/app", "posts", "--port", "4000"]),
+            (
+                "/app  posts --port 4000",
+                &["/app", "posts", "--port", "4000"],
+            ),
             ("sh -c 'echo \"a b\"'", &["sh", "-c", "echo \"a b\""]),
             (r#"a"b c"d '' \  "\"\x""#, &["ab cd", "", " ", r#""\x"#]),
             ("a;b && c | d", &["a;b", "&&", "c", "|", "d"]),

@@ -35,11 +35,16 @@ const SERVICE: &[(&str, Rule)] = &[
     ("storage_opt", pairs),
     ("extra_hosts", extra_hosts),
     ("networks", |node, report| {
-        to_map(node, report, "a name", |name, at| (name, YamlNode::null(at)))
+        to_map(node, report, "a name", |name, at| {
+            (name, YamlNode::null(at))
+        })
     }),
     ("depends_on", |node, report| {
         to_map(node, report, "a name", |name, at| {
-            (name, under("condition", YamlNode::quoted(at, "service_started")))
+            (
+                name,
+                under("condition", YamlNode::quoted(at, "service_started")),
+            )
         });
     }),
     ("dns", |node, _| to_list(node)),
@@ -50,12 +55,18 @@ const SERVICE: &[(&str, Rule)] = &[
     ("secrets", sources),
     ("configs", sources),
     ("ports", ports::expand),
-    ("volumes", |node, report| items(node, report, mounts::volume)),
-    ("devices", |node, report| items(node, report, mounts::device)),
+    ("volumes", |node, report| {
+        items(node, report, mounts::volume)
+    }),
+    ("devices", |node, report| {
+        items(node, report, mounts::device)
+    }),
     ("extends", |node, _| text_under("service", node)),
     ("x-schedule", |node, _| text_under("cron", node)),
     ("x-update", |node, _| text_under("at", node)),
-    ("deploy", |node, report| apply(node, report, &[("labels", pairs)])),
+    ("deploy", |node, report| {
+        apply(node, report, &[("labels", pairs)])
+    }),
     ("ulimits", ulimits),
     ("gpus", gpus),
 ];
@@ -94,9 +105,14 @@ fn text_under(key: &str, node: &mut YamlNode) {
 /// Puts a node into a new one, which gets its merge mode.
 fn wrap(node: &mut YamlNode, long: impl FnOnce(YamlNode) -> YamlNode) {
     let YamlNode { at, merge_mode, .. } = *node;
-    let inner =
-        YamlNode { merge_mode: MergeMode::Merge, ..std::mem::replace(node, YamlNode::null(at)) };
-    *node = YamlNode { merge_mode, ..long(inner) };
+    let inner = YamlNode {
+        merge_mode: MergeMode::Merge,
+        ..std::mem::replace(node, YamlNode::null(at))
+    };
+    *node = YamlNode {
+        merge_mode,
+        ..long(inner)
+    };
 }
 
 /// Converts a single value to a list with one item.
@@ -113,7 +129,9 @@ fn to_map(
     expected: &str,
     read: impl Fn(String, Position) -> (String, YamlNode),
 ) {
-    let Value::List(list) = &node.value else { return };
+    let Value::List(list) = &node.value else {
+        return;
+    };
     let entry = |item: &YamlNode| {
         let Some(text) = item.as_text() else {
             let text = format!("expected {expected}, not {}", item.kind());
@@ -121,7 +139,10 @@ fn to_map(
             return None;
         };
         let (key, value) = read(text.to_owned(), item.at);
-        let node = YamlNode { merge_mode: item.merge_mode, ..value };
+        let node = YamlNode {
+            merge_mode: item.merge_mode,
+            ..value
+        };
         Some((key, Entry { at: item.at, node }))
     };
     // As in Docker, the last duplicate overrides the others. Real files rely on it.
@@ -130,24 +151,34 @@ fn to_map(
 
 /// Converts a list of `NAME=value` to a mapping. An item without `=` has no value.
 fn pairs(node: &mut YamlNode, report: &Report) {
-    to_map(node, report, "NAME=value", |text, at| match text.split_once('=') {
-        Some((key, value)) => (key.to_owned(), YamlNode::quoted(at, value)),
-        None => (text, YamlNode::null(at)),
+    to_map(node, report, "NAME=value", |text, at| {
+        match text.split_once('=') {
+            Some((key, value)) => (key.to_owned(), YamlNode::quoted(at, value)),
+            None => (text, YamlNode::null(at)),
+        }
     });
 }
 
 /// Converts the text items of a list. Invalid items are reported and left out.
 fn items(node: &mut YamlNode, report: &Report, read: impl Fn(YamlNode) -> Result<YamlNode, Fault>) {
-    let Value::List(list) = &mut node.value else { return };
+    let Value::List(list) = &mut node.value else {
+        return;
+    };
     let convert = |item: YamlNode| {
         if item.as_text().is_none() {
             return Some(item);
         }
         let merge_mode = item.merge_mode;
-        let long = report.ok(read(YamlNode { merge_mode: MergeMode::Merge, ..item }))?;
+        let long = report.ok(read(YamlNode {
+            merge_mode: MergeMode::Merge,
+            ..item
+        }))?;
         Some(YamlNode { merge_mode, ..long })
     };
-    *list = std::mem::take(list).into_iter().filter_map(convert).collect();
+    *list = std::mem::take(list)
+        .into_iter()
+        .filter_map(convert)
+        .collect();
 }
 
 fn paths(node: &mut YamlNode, report: &Report) {
@@ -164,7 +195,9 @@ fn extra_hosts(node: &mut YamlNode, report: &Report) {
     if let Some(map) = node.as_map_mut() {
         map.values_mut().for_each(|entry| to_list(&mut entry.node));
     }
-    let Value::List(list) = &node.value else { return };
+    let Value::List(list) = &node.value else {
+        return;
+    };
     let mut map = Map::new();
     for item in list {
         let text = item.as_text().unwrap_or_default();
@@ -176,7 +209,10 @@ fn extra_hosts(node: &mut YamlNode, report: &Report) {
             report.error(Fault::new(item.at, text).hint(hint));
             continue;
         };
-        let empty = || Entry { at: item.at, node: YamlNode::new(item.at, Value::List(Vec::new())) };
+        let empty = || Entry {
+            at: item.at,
+            node: YamlNode::new(item.at, Value::List(Vec::new())),
+        };
         let entry = map.entry(host.to_owned()).or_insert_with(empty);
         if let Value::List(addresses) = &mut entry.node.value {
             addresses.push(YamlNode::quoted(item.at, address.trim_matches(['[', ']'])));
@@ -189,7 +225,9 @@ fn extra_hosts(node: &mut YamlNode, report: &Report) {
 fn ulimits(node: &mut YamlNode, report: &Report) {
     let Some(map) = node.as_map_mut() else { return };
     map.retain(|name, entry| {
-        let Some(text) = entry.node.as_text() else { return true };
+        let Some(text) = entry.node.as_text() else {
+            return true;
+        };
         let is_number = text.parse::<i64>().is_ok();
         if is_number {
             wrap(&mut entry.node, |it| {
@@ -209,7 +247,10 @@ fn invalid_ulimit(name: &str, text: &str, at: Position) -> Fault {
         quote(text)
     );
     let numbers = |(soft, hard): (&str, &str)| Some((soft.parse().ok()?, hard.parse().ok()?));
-    let (soft, hard): (i64, i64) = text.split_once(':').and_then(numbers).unwrap_or((1024, 2048));
+    let (soft, hard): (i64, i64) = text
+        .split_once(':')
+        .and_then(numbers)
+        .unwrap_or((1024, 2048));
     Fault::new(at, error).hint(format!("write {{soft: {soft}, hard: {hard}}}"))
 }
 

@@ -43,15 +43,28 @@ pub struct Specs {
 pub fn services(loaded: &Loaded, node: Option<NodeId>) -> Result<Specs, Problems> {
     let report = Report::default();
     let convert = |(key, service): (&String, &Service)| {
-        ServiceConverter { loaded, node, key, service, report: &report }.spec()
+        ServiceConverter {
+            loaded,
+            node,
+            key,
+            service,
+            report: &report,
+        }
+        .spec()
     };
     let services: Vec<ServiceSpec> = loaded.project.services.iter().filter_map(convert).collect();
     let networks = networks::networks(loaded, &report);
     let unsupported_options = networks.iter().flat_map(|it| it.unsupported_options());
     let unsupported_options: BTreeSet<String> = unsupported_options.collect();
-    unsupported_options.into_iter().for_each(|it| report.warn(Fault::named_at(None, it)));
+    unsupported_options
+        .into_iter()
+        .for_each(|it| report.warn(Fault::named_at(None, it)));
     let warnings = loaded.finish(report)?;
-    Ok(Specs { services, networks, warnings })
+    Ok(Specs {
+        services,
+        networks,
+        warnings,
+    })
 }
 
 /// Converts one service.
@@ -66,11 +79,20 @@ struct ServiceConverter<'a> {
 impl ServiceConverter<'_> {
     fn spec(&self) -> Option<ServiceSpec> {
         let name = format!("{}_{}", self.loaded.project.name, self.key);
-        let name = parse_name(self.loaded, self.report, &["services", self.key], "service", &name);
+        let name = parse_name(
+            self.loaded,
+            self.report,
+            &["services", self.key],
+            "service",
+            &name,
+        );
         let task = self.task();
         let read = self.service;
         let mut labels = stack_labels(self.loaded, &read.labels);
-        labels.insert(STACK_IMAGE_LABEL.to_owned(), task.container.image.to_string());
+        labels.insert(
+            STACK_IMAGE_LABEL.to_owned(),
+            task.container.image.to_string(),
+        );
         let mut spec = ServiceSpec {
             labels,
             stack: Some(stack(self.loaded)),
@@ -108,7 +130,11 @@ impl ServiceConverter<'_> {
         all.extend(explicit.map(|(key, it)| (key.clone(), (it.condition, it.required))));
         // An invalid name is reported by the service that has it.
         let dependency = |(key, (condition, required)): (String, _)| {
-            Some(Dependency { service: self.full_name(&key).ok()?, condition, required })
+            Some(Dependency {
+                service: self.full_name(&key).ok()?,
+                condition,
+                required,
+            })
         };
         all.into_iter().filter_map(dependency).collect()
     }
@@ -119,7 +145,11 @@ impl ServiceConverter<'_> {
     }
 
     fn fault(&self, path: &[&str], text: impl Into<String>) -> Fault {
-        fault(self.loaded, &[&["services", self.key][..], path].concat(), text)
+        fault(
+            self.loaded,
+            &[&["services", self.key][..], path].concat(),
+            text,
+        )
     }
 }
 
@@ -136,12 +166,20 @@ fn parse_name(
     name: &str,
 ) -> Option<Name> {
     report.ok(name.parse::<Name>().map_err(|BadName { given, reason }| {
-        fault(loaded, path, format!("{} is not a valid {kind} name: {reason}", quote(&given)))
+        fault(
+            loaded,
+            path,
+            format!("{} is not a valid {kind} name: {reason}", quote(&given)),
+        )
     }))
 }
 
 fn stack(loaded: &Loaded) -> Name {
-    loaded.project.name.parse().expect("`load` checks the stack name")
+    loaded
+        .project
+        .name
+        .parse()
+        .expect("`load` checks the stack name")
 }
 
 /// Adds the stack label, which every resource of a stack has.

@@ -67,7 +67,11 @@ pub(crate) struct Entry {
 
 impl YamlNode {
     pub(crate) fn new(at: Position, value: Value) -> YamlNode {
-        YamlNode { at, merge_mode: MergeMode::Merge, value }
+        YamlNode {
+            at,
+            merge_mode: MergeMode::Merge,
+            value,
+        }
     }
 
     pub(crate) fn null(at: Position) -> YamlNode {
@@ -75,11 +79,23 @@ impl YamlNode {
     }
 
     pub(crate) fn quoted(at: Position, text: impl Into<String>) -> YamlNode {
-        YamlNode::new(at, Value::Text(Text { text: text.into(), style: Style::Quoted }))
+        YamlNode::new(
+            at,
+            Value::Text(Text {
+                text: text.into(),
+                style: Style::Quoted,
+            }),
+        )
     }
 
     pub(crate) fn plain(at: Position, text: impl Into<String>) -> YamlNode {
-        YamlNode::new(at, Value::Text(Text { text: text.into(), style: Style::Plain }))
+        YamlNode::new(
+            at,
+            Value::Text(Text {
+                text: text.into(),
+                style: Style::Plain,
+            }),
+        )
     }
 
     /// Builds a mapping in which all keys have the position of the short syntax.
@@ -89,19 +105,35 @@ impl YamlNode {
     }
 
     pub(crate) fn as_text(&self) -> Option<&str> {
-        if let Value::Text(it) = &self.value { Some(&it.text) } else { None }
+        if let Value::Text(it) = &self.value {
+            Some(&it.text)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn as_map(&self) -> Option<&Map> {
-        if let Value::Map(it) = &self.value { Some(it) } else { None }
+        if let Value::Map(it) = &self.value {
+            Some(it)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn as_map_mut(&mut self) -> Option<&mut Map> {
-        if let Value::Map(it) = &mut self.value { Some(it) } else { None }
+        if let Value::Map(it) = &mut self.value {
+            Some(it)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn as_list(&self) -> Option<&[YamlNode]> {
-        if let Value::List(it) = &self.value { Some(it) } else { None }
+        if let Value::List(it) = &self.value {
+            Some(it)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn is_null(&self) -> bool {
@@ -122,18 +154,25 @@ impl YamlNode {
 
     /// The items of the list under a key. Empty if there is no list.
     pub(crate) fn list_at(&self, key: &str) -> &[YamlNode] {
-        self.get(key).and_then(YamlNode::as_list).unwrap_or_default()
+        self.get(key)
+            .and_then(YamlNode::as_list)
+            .unwrap_or_default()
     }
 
     /// The entries of the mapping under a key. Empty if there is no mapping.
     pub(crate) fn map_at(&self, key: &str) -> impl Iterator<Item = (&String, &Entry)> {
-        self.get(key).and_then(YamlNode::as_map).into_iter().flatten()
+        self.get(key)
+            .and_then(YamlNode::as_map)
+            .into_iter()
+            .flatten()
     }
 
     /// The values of the mapping under a key. Empty if there is no mapping.
     pub(crate) fn values_at_mut(&mut self, key: &str) -> impl Iterator<Item = &mut YamlNode> {
         let map = self.get_mut(key).and_then(|it| it.node.as_map_mut());
-        map.into_iter().flat_map(Map::values_mut).map(|it| &mut it.node)
+        map.into_iter()
+            .flat_map(Map::values_mut)
+            .map(|it| &mut it.node)
     }
 
     /// The type of the value, for error messages.
@@ -190,13 +229,19 @@ impl Sources {
     /// `FILE:LINE:COLUMN`, as printed in messages.
     pub(crate) fn location(&self, at: Position) -> String {
         let file = &self.of(at).shown;
-        if at.line > 0 { format!("{file}:{}:{}", at.line, at.column) } else { file.clone() }
+        if at.line > 0 {
+            format!("{file}:{}:{}", at.line, at.column)
+        } else {
+            file.clone()
+        }
     }
 
     /// Converts a path from a file to an absolute path without `.` and `..`.
     pub(crate) fn resolve(&self, at: Position, path: &str) -> PathBuf {
         let source = self.of(at);
-        let home = path.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with('/'));
+        let home = path
+            .strip_prefix('~')
+            .filter(|rest| rest.is_empty() || rest.starts_with('/'));
         match (home, source.environment.get("HOME")) {
             (Some(rest), Some(home)) => tidy(&Path::new(home).join(rest.trim_start_matches('/'))),
             (Some(_), None) | (None, _) => tidy(&source.directory.join(path)),
@@ -206,7 +251,11 @@ impl Sources {
 
 impl SourceId {
     pub(crate) fn start(self) -> Position {
-        Position { file: self, line: 0, column: 0 }
+        Position {
+            file: self,
+            line: 0,
+            column: 0,
+        }
     }
 }
 

@@ -38,7 +38,10 @@ fn run(tasks: u32, nodes: u64, services: u32) -> u64 {
     for number in 0..services {
         changes.push(service(number, tasks / services, &mut ids));
     }
-    let stamp = Stamp { at: Timestamp(1_000), wall: WallTime(1_000) };
+    let stamp = Stamp {
+        at: Timestamp(1_000),
+        wall: WallTime(1_000),
+    };
     let mut state = State::default();
     let batch = Batch::new(stamp, Atomicity::BestEffort, changes);
     let applied = state.apply(Version(1), &batch);
@@ -63,9 +66,16 @@ fn run(tasks: u32, nodes: u64, services: u32) -> u64 {
 fn node(id: u64) -> Change {
     let name = format!("node{id}").parse().expect("a valid name");
     let address_and_kind = (([10, 0, 0, 1], 7373).into(), NodeKind::Full);
-    let mut node =
-        Node::joining(NodeId(id), name, NodeSpec::of_role(Role::Worker), address_and_kind);
-    node.description.resources = Resources { cpu_nanos: 4_000_000_000, memory_bytes: 16 << 30 };
+    let mut node = Node::joining(
+        NodeId(id),
+        name,
+        NodeSpec::of_role(Role::Worker),
+        address_and_kind,
+    );
+    node.description.resources = Resources {
+        cpu_nanos: 4_000_000_000,
+        memory_bytes: 16 << 30,
+    };
     node.status.state = NodeState::Ready;
     Change::AddNode(Box::new(node))
 }
@@ -76,7 +86,10 @@ fn service(number: u32, replicas: u32, ids: &mut IdGen) -> Change {
     task.reservations.memory_bytes = 1 << 20;
     let name = format!("service{number}").parse().expect("a valid name");
     let spec = ServiceSpec::new(name, Mode::Replicated { replicas }, task);
-    Change::CreateService { id: ids.service(), spec: Box::new(spec) }
+    Change::CreateService {
+        id: ids.service(),
+        spec: Box::new(spec),
+    }
 }
 
 /// The peak resident memory of this process, or 0 if `/proc` is not available.

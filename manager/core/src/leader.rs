@@ -81,30 +81,75 @@ pub struct Leader {
 
 #[derive(Debug)]
 pub enum Input {
-    StateChanged { state: Arc<State>, events: Vec<Event> },
+    StateChanged {
+        state: Arc<State>,
+        events: Vec<Event>,
+    },
     // `is_whole` is false if the state refused some changes of the plan.
-    Committed { version: Version, is_whole: bool },
+    Committed {
+        version: Version,
+        is_whole: bool,
+    },
     ProposalFailed,
-    SessionOpened { session: SessionId, node: NodeId, hello: Box<Hello> },
-    SessionClosed { session: SessionId },
-    Heartbeat { session: SessionId, heartbeat: Heartbeat },
-    TaskReports { session: SessionId, number: u64, reports: Vec<(TaskId, Observation)> },
-    Images { session: SessionId, images: Vec<NodeImage> },
-    Volumes { session: SessionId, names: BTreeSet<String> },
-    Paths { session: SessionId, paths: BTreeMap<String, PathState> },
-    Loads { session: SessionId, node: Option<NodeLoad>, tasks: Vec<(TaskId, Load)> },
-    Described { session: SessionId, description: Box<NodeDescription> },
-    Disconnect { session: SessionId, disconnect: Disconnect },
+    SessionOpened {
+        session: SessionId,
+        node: NodeId,
+        hello: Box<Hello>,
+    },
+    SessionClosed {
+        session: SessionId,
+    },
+    Heartbeat {
+        session: SessionId,
+        heartbeat: Heartbeat,
+    },
+    TaskReports {
+        session: SessionId,
+        number: u64,
+        reports: Vec<(TaskId, Observation)>,
+    },
+    Images {
+        session: SessionId,
+        images: Vec<NodeImage>,
+    },
+    Volumes {
+        session: SessionId,
+        names: BTreeSet<String>,
+    },
+    Paths {
+        session: SessionId,
+        paths: BTreeMap<String, PathState>,
+    },
+    Loads {
+        session: SessionId,
+        node: Option<NodeLoad>,
+        tasks: Vec<(TaskId, Load)>,
+    },
+    Described {
+        session: SessionId,
+        description: Box<NodeDescription>,
+    },
+    Disconnect {
+        session: SessionId,
+        disconnect: Disconnect,
+    },
     // A majority of the managers has replied to the heartbeats that were sent at this time.
-    QuorumConfirmed { at: Timestamp },
+    QuorumConfirmed {
+        at: Timestamp,
+    },
     UplinkChecked(Uplink),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
     Propose(Batch),
-    Send { session: SessionId, message: AgentCommand },
-    Close { session: SessionId },
+    Send {
+        session: SessionId,
+        message: AgentCommand,
+    },
+    Close {
+        session: SessionId,
+    },
     // The result is an `Input::UplinkChecked`.
     CheckUplink,
 }
@@ -200,7 +245,11 @@ impl Leader {
                 }
             }
             Input::ProposalFailed => self.proposal_failed(now),
-            Input::SessionOpened { session, node, hello } => {
+            Input::SessionOpened {
+                session,
+                node,
+                hello,
+            } => {
                 self.session_opened(session, node, *hello, now);
             }
             Input::SessionClosed { session } => {
@@ -211,7 +260,11 @@ impl Leader {
                 self.sessions.ended(session);
             }
             Input::Heartbeat { session, heartbeat } => self.heartbeat(session, &heartbeat, now),
-            Input::TaskReports { session, number, reports } => {
+            Input::TaskReports {
+                session,
+                number,
+                reports,
+            } => {
                 self.task_reports(session, number, reports, now);
             }
             Input::Images { session, images } => {
@@ -232,17 +285,27 @@ impl Leader {
                     self.plan_due = true;
                 }
             }
-            Input::Loads { session, node: load, tasks } => {
+            Input::Loads {
+                session,
+                node: load,
+                tasks,
+            } => {
                 if let Some(node) = self.sessions.node(session) {
                     self.loads_reported(node, load, tasks, now);
                 }
             }
-            Input::Described { session, description } => {
+            Input::Described {
+                session,
+                description,
+            } => {
                 if let Some(node) = self.sessions.node(session) {
                     self.node_described(node, *description, None);
                 }
             }
-            Input::Disconnect { session, disconnect } => self.disconnect(session, disconnect),
+            Input::Disconnect {
+                session,
+                disconnect,
+            } => self.disconnect(session, disconnect),
             Input::QuorumConfirmed { at } => self.network.quorum_confirmed(at),
             Input::UplinkChecked(uplink) => self.network.uplink_checked(uplink),
         }
@@ -262,9 +325,14 @@ impl Leader {
         tasks: Vec<(TaskId, Load)>,
         now: Stamp,
     ) {
-        load.into_iter().for_each(|it| self.reported.set_node_load(node, it));
+        load.into_iter()
+            .for_each(|it| self.reported.set_node_load(node, it));
         for (id, load) in tasks {
-            if let Some(task) = self.state.task(id).filter(|it| it.placement.node() == Some(node)) {
+            if let Some(task) = self
+                .state
+                .task(id)
+                .filter(|it| it.placement.node() == Some(node))
+            {
                 self.reported.add_task_load(id, load, now.at);
                 self.planner.on_load_reported(task.service);
                 self.plan_due = true;
@@ -273,11 +341,14 @@ impl Leader {
     }
 
     fn disconnect(&mut self, session: SessionId, disconnect: Disconnect) {
-        let Some(node) = self.sessions.begin_disconnect(session) else { return };
+        let Some(node) = self.sessions.begin_disconnect(session) else {
+            return;
+        };
         match disconnect {
             Disconnect::Restart => self.liveness.expect_restart(node),
             Disconnect::Down(reason) => {
-                self.pending_reports.node(node, ReportedNodeState::Down(reason));
+                self.pending_reports
+                    .node(node, ReportedNodeState::Down(reason));
                 self.plan_due = true;
             }
         }
@@ -297,7 +368,11 @@ impl Leader {
                 },
                 Event::NodeChanged(node) => self.node_changed(node, now),
                 Event::Resync => {
-                    let nodes = self.state.nodes().map(|it| it.id).chain(self.liveness.nodes());
+                    let nodes = self
+                        .state
+                        .nodes()
+                        .map(|it| it.id)
+                        .chain(self.liveness.nodes());
                     let nodes: BTreeSet<NodeId> = nodes.collect();
                     nodes.into_iter().for_each(|it| self.node_changed(it, now));
                 }
@@ -346,7 +421,8 @@ impl Leader {
         }
         self.liveness.connected(id, now.at);
         let period = self.liveness.heartbeat_period(id);
-        self.sessions.open(session, &state, node, period, hello.digests);
+        self.sessions
+            .open(session, &state, node, period, hello.digests);
         self.node_is_up(id, UpSignal::Connected);
         self.node_described(id, hello.description, Some((hello.kind, hello.address)));
         self.plan_due = true;
@@ -359,7 +435,9 @@ impl Leader {
         mut description: NodeDescription,
         kind_and_address: Option<(NodeKind, SocketAddr)>,
     ) {
-        let Some(node) = self.state.node(id) else { return };
+        let Some(node) = self.state.node(id) else {
+            return;
+        };
         // WireGuard has one peer for each key, so a copied key would disconnect its owner.
         let mut others = self.state.nodes().filter(|it| it.id != id);
         description
@@ -367,24 +445,32 @@ impl Leader {
             .take_if(|key| others.any(|it| it.description.public_key == Some(*key)));
         let (kind, address) = kind_and_address.unwrap_or((node.kind, node.address));
         if (&node.description, node.kind, node.address) != (&description, kind, address) {
-            self.pending_reports.descriptions.insert(id, (description, kind, address));
+            self.pending_reports
+                .descriptions
+                .insert(id, (description, kind, address));
             self.plan_due = true;
         }
     }
 
     fn heartbeat(&mut self, session: SessionId, heartbeat: &Heartbeat, now: Stamp) {
-        let Some(node) = self.sessions.node(session) else { return };
+        let Some(node) = self.sessions.node(session) else {
+            return;
+        };
         let lease = self.may_grant_lease(node, heartbeat.quorum_at, now.at);
         if lease {
             self.reported.grant_lease(node, now.at);
         }
         let number = heartbeat.number;
-        self.sessions.send(session, AgentCommand::HeartbeatAck { number, lease });
+        self.sessions
+            .send(session, AgentCommand::HeartbeatAck { number, lease });
         let period = self.liveness.heartbeat_period(node);
-        self.sessions.set_heartbeat_period(session, &self.state, period);
+        self.sessions
+            .set_heartbeat_period(session, &self.state, period);
         self.reported.set_up_to_date(node, true);
-        self.liveness.on_heartbeat(node, &heartbeat.engine_failure, now.at);
-        self.liveness.set_silent_peers(node, &heartbeat.silent_peers);
+        self.liveness
+            .on_heartbeat(node, &heartbeat.engine_failure, now.at);
+        self.liveness
+            .set_silent_peers(node, &heartbeat.silent_peers);
         if !self.liveness.is_own(node) {
             self.check_gateway(now.at);
         }
@@ -397,7 +483,8 @@ impl Leader {
             }
         }
         let offset = i128::from(heartbeat.wall.0) - i128::from(now.wall.0);
-        self.reported.set_clock_offset(node, i64::try_from(offset).unwrap_or(i64::MAX));
+        self.reported
+            .set_clock_offset(node, i64::try_from(offset).unwrap_or(i64::MAX));
         if heartbeat.engine_failure.is_empty() && !self.sessions.is_disconnecting(session) {
             self.node_is_up(node, UpSignal::HealthyEngine);
         }
@@ -407,14 +494,19 @@ impl Leader {
     /// replaced: by this leader if the node is going down, or by a new leader if this one has not
     /// had contact with a quorum recently.
     fn may_grant_lease(&self, node: NodeId, quorum_at: Timestamp, now: Timestamp) -> bool {
-        let is_ready = self.state.node(node).is_some_and(|it| it.status.state == NodeState::Ready);
+        let is_ready = self
+            .state
+            .node(node)
+            .is_some_and(|it| it.status.state == NodeState::Ready);
         let is_going_down =
             self.pending_reports.reports_down(node) || self.proposal.reports_down(node);
         is_ready && !is_going_down && now.since(quorum_at) <= QUORUM_ACK_AGE_MAX
     }
 
     fn node_is_up(&mut self, id: NodeId, signal: UpSignal) {
-        let Some(node) = self.state.node(id) else { return };
+        let Some(node) = self.state.node(id) else {
+            return;
+        };
         let is_change = match &node.status.state {
             NodeState::Ready => {
                 self.pending_reports.reports_silent(id) || self.proposal.reports_silent(id)
@@ -439,8 +531,13 @@ impl Leader {
         if matches!(self.proposal, ProposalState::Idle) && self.pending_reports.is_empty() {
             self.sessions.acknowledge_received();
         }
-        let round_at = self.sessions.send_changes(&self.state, self.has_backlog, now.at);
-        let next_at = [check_at, self.next_plan_at(now.at), round_at].into_iter().flatten().min();
+        let round_at = self
+            .sessions
+            .send_changes(&self.state, self.has_backlog, now.at);
+        let next_at = [check_at, self.next_plan_at(now.at), round_at]
+            .into_iter()
+            .flatten()
+            .min();
         (std::mem::take(&mut self.sessions.out), next_at)
     }
 
@@ -472,7 +569,9 @@ impl Leader {
         }
         let overdue = self.liveness.overdue(now.at);
         for (id, reason) in self.judge(overdue, now.at) {
-            self.plan_due |= self.pending_reports.node(id, ReportedNodeState::Down(reason));
+            self.plan_due |= self
+                .pending_reports
+                .node(id, ReportedNodeState::Down(reason));
         }
         self.liveness.next_check_at(|id| self.state.is_up(id))
     }
@@ -502,7 +601,9 @@ impl Leader {
         if !plan.changes.is_empty() {
             self.sessions.proposal_started();
             let (atomicity, changes) = (Atomicity::BestEffort, plan.changes);
-            self.sessions.out.push(Output::Propose(Batch::new(stamp, atomicity, changes)));
+            self.sessions
+                .out
+                .push(Output::Propose(Batch::new(stamp, atomicity, changes)));
             self.proposal = ProposalState::Proposed(pending_reports);
         }
     }

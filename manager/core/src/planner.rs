@@ -90,7 +90,10 @@ impl Plan {
 
 impl Planner {
     pub fn new(created_max: usize) -> Planner {
-        Planner { created_max, ..Planner::default() }
+        Planner {
+            created_max,
+            ..Planner::default()
+        }
     }
 
     pub fn on_event(&mut self, state: &State, event: Event) {
@@ -103,10 +106,15 @@ impl Planner {
                 // The new spec may give a volume an owner or a home.
                 self.homes_changed |= state.service(service).is_some_and(|it| has_volumes(it));
             }
-            Event::TaskChanged { service, task, node } => {
+            Event::TaskChanged {
+                service,
+                task,
+                node,
+            } => {
                 self.mark_changed(state, service);
-                let mounts =
-                    state.task_of(service, task).is_some_and(|it| mounts_volumes(state, it));
+                let mounts = state
+                    .task_of(service, task)
+                    .is_some_and(|it| mounts_volumes(state, it));
                 self.volumes_due.extend(node.filter(|_| mounts));
             }
             // A changed node affects the services that run on it, and every global service.
@@ -135,7 +143,10 @@ impl Planner {
         match event {
             Event::NodeChanged(node) => {
                 self.outage.mark_due();
-                if state.node(node).is_some_and(|it| it.status.state == NodeState::Ready) {
+                if state
+                    .node(node)
+                    .is_some_and(|it| it.status.state == NodeState::Ready)
+                {
                     self.rebalancer.mark_all_due();
                 }
             }
@@ -161,7 +172,8 @@ impl Planner {
             let delay = Duration::from_secs((tasks / CHECKED_PER_PLAN_MAX) as u64);
             tasks += state.task_count_of(*service);
             if !delay.is_zero() {
-                self.timers.insert(*service, now + delay.min(CHECK_DELAY_MAX));
+                self.timers
+                    .insert(*service, now + delay.min(CHECK_DELAY_MAX));
             }
             delay.is_zero()
         });
@@ -171,7 +183,8 @@ impl Planner {
 
     fn mark_services_on_down_nodes(&mut self, state: &State) {
         let down = state.nodes().filter(|it| it.status.state.is_down());
-        self.dirty.extend(down.flat_map(|it| state.services_on(it.id)));
+        self.dirty
+            .extend(down.flat_map(|it| state.services_on(it.id)));
     }
 
     /// Services on which a removed service depended may be removed next.
@@ -179,11 +192,14 @@ impl Planner {
         self.dirty.insert(service);
         match state.service(service) {
             Some(service) if service.phase == ServicePhase::Removing => {
-                self.dirty.extend(dependencies::removing_dependencies(state, service));
+                self.dirty
+                    .extend(dependencies::removing_dependencies(state, service));
             }
             Some(_) => {}
             None => {
-                let removing = state.services().filter(|it| it.phase == ServicePhase::Removing);
+                let removing = state
+                    .services()
+                    .filter(|it| it.phase == ServicePhase::Removing);
                 self.dirty.extend(removing.map(|it| it.id));
             }
         }
@@ -211,7 +227,8 @@ impl Planner {
             self.dirty.extend(with_volumes.map(|it| it.id));
         }
         let replacements = self.outage.evict(&mut draft);
-        self.dirty.extend(replacements.keys().map(|(service, _)| *service));
+        self.dirty
+            .extend(replacements.keys().map(|(service, _)| *service));
         let unfinished = self.plan_services(&mut draft);
         self.autoscaler.plan(&mut draft);
         if std::mem::take(&mut self.unused_due) {
@@ -231,7 +248,12 @@ impl Planner {
         let inspected = draft.take_inspected();
         let prepared = draft.take_waiting();
         // They may wait for a task of another service, so every plan checks them.
-        self.dirty.extend(prepared.keys().filter_map(|it| draft.task(*it)).map(|it| it.service));
+        self.dirty.extend(
+            prepared
+                .keys()
+                .filter_map(|it| draft.task(*it))
+                .map(|it| it.service),
+        );
         waiting.extend(prepared);
         rolling_update::fail_updates_without_image(&mut draft, &waiting);
         // Only services that this plan has reconciled may be rebalanced.
@@ -241,7 +263,14 @@ impl Planner {
         self.timers.values().for_each(|at| draft.wake_at(*at));
         let has_backlog = unfinished && draft.created() > 0;
         let (changes, wake_at) = draft.finish();
-        Plan { changes, wake_at, waiting, inspected, unfinished, has_backlog }
+        Plan {
+            changes,
+            wake_at,
+            waiting,
+            inspected,
+            unfinished,
+            has_backlog,
+        }
     }
 
     /// Returns whether services are left for the next plan.
@@ -256,7 +285,9 @@ impl Planner {
             }
             self.dirty.remove(&id);
             self.timers.remove(&id);
-            let Some(service) = draft.service(id) else { continue };
+            let Some(service) = draft.service(id) else {
+                continue;
+            };
             let evicts_at = eviction::evict(draft, service);
             let moves_at = rebalance::continue_move(draft, service);
             self.rebalancer.mark_due(id);
@@ -276,14 +307,20 @@ impl Planner {
             }
             checked += draft.state.task_count_of(id);
             // For new tasks, the scheduler checks all nodes.
-            checked += if draft.created() > created { draft.state.node_count() / 2 } else { 0 };
+            checked += if draft.created() > created {
+                draft.state.node_count() / 2
+            } else {
+                0
+            };
         }
         false
     }
 }
 
 fn mounts_volumes(state: &State, task: &Task) -> bool {
-    state.task_spec(task).is_some_and(|it| homes::has_sources(it))
+    state
+        .task_spec(task)
+        .is_some_and(|it| homes::has_sources(it))
 }
 
 /// Tasks of previous specs may still have volumes.

@@ -74,7 +74,9 @@ fn name_taken<T>(kind: &str, name: &Name, owner: Option<&Name>) -> Answer<T> {
 }
 
 fn describe_owner(stack: Option<&Name>) -> String {
-    stack.map_or("belongs to no stack".to_owned(), |it| format!("belongs to the stack {it}"))
+    stack.map_or("belongs to no stack".to_owned(), |it| {
+        format!("belongs to the stack {it}")
+    })
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -99,14 +101,24 @@ pub fn create_service(
     let warnings = warnings(state, &spec);
     let spec = networks::resolve_networks(state, None, spec)?;
     let id = ids.service();
-    let changes = vec![Change::CreateService { id, spec: Box::new(spec) }];
-    Ok(CreatedService { id, changes, warnings })
+    let changes = vec![Change::CreateService {
+        id,
+        spec: Box::new(spec),
+    }];
+    Ok(CreatedService {
+        id,
+        changes,
+        warnings,
+    })
 }
 
 /// Settings that have no effect, or not on every node.
 fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let limits = [
-        (spec.task.limits.memory_bytes > 0, UnsupportedLimit::MemoryLimit),
+        (
+            spec.task.limits.memory_bytes > 0,
+            UnsupportedLimit::MemoryLimit,
+        ),
         (spec.task.limits.cpu_nanos > 0, UnsupportedLimit::CpuLimit),
         (spec.task.pids_max.is_some(), UnsupportedLimit::PidsLimit),
     ];
@@ -120,11 +132,19 @@ fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
         );
     }
     for (_, unsupported) in limits.iter().filter(|(is_set, _)| *is_set) {
-        let ignores_it = |it: &Node| it.description.engine.unsupported_limits.contains(unsupported);
+        let ignores_it = |it: &Node| {
+            it.description
+                .engine
+                .unsupported_limits
+                .contains(unsupported)
+        };
         let nodes = state.node_names(ignores_it);
         warnings.extend(nodes.map(|it| format!("on {it}: {unsupported}")));
     }
-    let ports = spec.ports.iter().filter(|it| !ignores_ports && it.mode == PortMode::Ingress);
+    let ports = spec
+        .ports
+        .iter()
+        .filter(|it| !ignores_ports && it.mode == PortMode::Ingress);
     let ports = ports.filter_map(|it| Some((it.protocol, it.published?)));
     warnings.extend(obstacles::of_ports(state, ports));
     warnings
@@ -157,7 +177,15 @@ pub fn scale(state: &State, scales: &[(String, u32)]) -> Answer<Vec<Change>> {
         check_spec(&spec)?;
         let hold = automation::hold_scaling(service);
         let (service, base, spec) = (service.id, service.version, Box::new(spec));
-        changes.extend([Change::SetServiceSpec { service, base, spec }].into_iter().chain(hold));
+        changes.extend(
+            [Change::SetServiceSpec {
+                service,
+                base,
+                spec,
+            }]
+            .into_iter()
+            .chain(hold),
+        );
     }
     Ok(changes)
 }
@@ -183,7 +211,11 @@ pub fn update_service(
     }
     let warnings = warnings(state, &spec);
     let spec = networks::resolve_networks(state, Some(&service.spec), spec)?;
-    let change = Change::SetServiceSpec { service: id, base, spec: Box::new(spec) };
+    let change = Change::SetServiceSpec {
+        service: id,
+        base,
+        spec: Box::new(spec),
+    };
     Ok((vec![change], warnings))
 }
 
@@ -196,34 +228,66 @@ pub fn roll_back(state: &State, given: &str, to: Option<u32>) -> Answer<(Service
             return conflict(format!("{name} is at version {number} already"));
         }
         Some(number) => service.history.iter().find(|it| it.number == number),
-        None => service.history.iter().rev().find(|it| !is_excluded(service, it)),
+        None => service
+            .history
+            .iter()
+            .rev()
+            .find(|it| !is_excluded(service, it)),
     };
     let Some(previous) = previous else {
-        let kept: Vec<String> = service.history.iter().map(|it| it.number.to_string()).collect();
-        let kept = if kept.is_empty() { "none".to_owned() } else { kept.join(", ") };
+        let kept: Vec<String> = service
+            .history
+            .iter()
+            .map(|it| it.number.to_string())
+            .collect();
+        let kept = if kept.is_empty() {
+            "none".to_owned()
+        } else {
+            kept.join(", ")
+        };
         let problem = match to {
             None if !service.history.is_empty() => {
                 "no working version to roll back to; choose one with `--to`"
             }
             Some(_) | None => "no such previous version; available",
         };
-        return conflict(format!("{name} has {problem}: {kept} (skep service history {name})"));
+        return conflict(format!(
+            "{name} has {problem}: {kept} (skep service history {name})"
+        ));
     };
     check_previous_version(state, name, previous)?;
     let (from, to, trouble) = (service.number, previous.number, None);
-    Ok((service.id, to, Change::RollBackService { service: service.id, from, to, trouble }))
+    Ok((
+        service.id,
+        to,
+        Change::RollBackService {
+            service: service.id,
+            from,
+            to,
+            trouble,
+        },
+    ))
 }
 
 /// Checks that a rollback finds the configs, secrets and networks of that version. The ingress
 /// network is created again if necessary.
 fn check_previous_version(state: &State, name: &Name, previous: &PreviousVersion) -> Answer<()> {
     let (number, task) = (previous.number, &previous.spec.task);
-    let config = task.container.config_refs.iter().find(|it| state.config(it.file).is_none());
+    let config = task
+        .container
+        .config_refs
+        .iter()
+        .find(|it| state.config(it.file).is_none());
     let config = config.map(|it| format!("a version of {} {} that", it.kind, it.name));
     let is_removed = |it: &Attachment| it.network.is_some_and(|it| state.network(it).is_none());
-    let network = task.networks.iter().find(|(name, it)| *name != INGRESS && is_removed(it));
+    let network = task
+        .networks
+        .iter()
+        .find(|(name, it)| *name != INGRESS && is_removed(it));
     let network = network.map(|(name, _)| format!("the network {name}, which"));
-    let Some(removed) = config.or(network) else { return Ok(()) };
+    let Some(removed) = config.or(network) else {
+        return Ok(());
+    };
     conflict(format!(
         "version {number} of {name} used {removed} was removed: roll back to another version \
          (`skep service history {name}` lists them, `skep service rollback --to` selects one), or \
@@ -233,8 +297,10 @@ fn check_previous_version(state: &State, name: &Name, previous: &PreviousVersion
 
 /// The default of a rollback is no version that has failed, and none that equals the current one.
 fn is_excluded(service: &Service, previous: &PreviousVersion) -> bool {
-    let is_same =
-        ServiceSpec { mode: service.spec.mode, ..(*previous.spec).clone() } == service.spec;
+    let is_same = ServiceSpec {
+        mode: service.spec.mode,
+        ..(*previous.spec).clone()
+    } == service.spec;
     // Earlier versions of skep did not record failures in the history.
     let is_rolled_back = service.update.as_ref().is_some_and(|it| {
         it.state.is_rollback() && it.trouble.is_some() && previous.number + 1 == service.number
@@ -248,7 +314,10 @@ pub fn remove_services(state: &State, given: &[String]) -> Answer<Vec<Change>> {
     for given in given {
         let service = lookup::service(state, given)?;
         if seen.insert(service.id) {
-            changes.push(Change::RemoveService { service: service.id, base: service.version });
+            changes.push(Change::RemoveService {
+                service: service.id,
+                base: service.version,
+            });
         }
     }
     Ok(changes)
@@ -299,14 +368,24 @@ pub fn update_node(
     spec.labels.extend(update.labels_put);
     if let Some(down_after) = update.down_after {
         spec.down_after = Some(down_after).filter(|it| !it.is_zero());
-        if spec.down_after.is_some_and(|it| it < Duration::from_secs(1)) {
+        if spec
+            .down_after
+            .is_some_and(|it| it < Duration::from_secs(1))
+        {
             return invalid("a node cannot count as down after less than 1s");
         }
     }
     if spec == node.spec {
         return Ok((Vec::new(), warnings));
     }
-    Ok((vec![Change::SetNodeSpec { node: node.id, base: node.version, spec }], warnings))
+    Ok((
+        vec![Change::SetNodeSpec {
+            node: node.id,
+            base: node.version,
+            spec,
+        }],
+        warnings,
+    ))
 }
 
 fn check_role(
@@ -323,17 +402,20 @@ fn check_role(
             node.name
         )),
         // After a disaster recovery, it may still have the log of the old managers.
-        Role::Manager if node.spec.role == Role::Worker && is_offline() => {
-            conflict(format!("node {} is down: start it, then promote it", node.name))
-        }
+        Role::Manager if node.spec.role == Role::Worker && is_offline() => conflict(format!(
+            "node {} is down: start it, then promote it",
+            node.name
+        )),
         Role::Worker if node.spec.role == Role::Manager => check_demotion(state, node, answers),
         Role::Manager | Role::Worker => Ok(()),
     }
 }
 
 fn check_demotion(state: &State, node: &Node, answers: impl Fn(NodeId) -> bool) -> Answer<()> {
-    let others: Vec<_> =
-        state.nodes().filter(|it| it.id != node.id && it.spec.role == Role::Manager).collect();
+    let others: Vec<_> = state
+        .nodes()
+        .filter(|it| it.id != node.id && it.spec.role == Role::Manager)
+        .collect();
     let is_up = |it: &&&Arc<Node>| !it.status.state.is_down() && answers(it.id);
     let (up, count) = (others.iter().filter(is_up).count(), others.len());
     let name = &node.name;
@@ -353,8 +435,10 @@ fn check_demotion(state: &State, node: &Node, answers: impl Fn(NodeId) -> bool) 
 }
 
 fn even_managers(state: &State, node: &Node, role: Role) -> Option<String> {
-    let others =
-        state.nodes().filter(|it| it.id != node.id && it.spec.role == Role::Manager).count();
+    let others = state
+        .nodes()
+        .filter(|it| it.id != node.id && it.spec.role == Role::Manager)
+        .count();
     let managers = others + usize::from(role == Role::Manager);
     (managers % 2 == 0).then(|| {
         format!(
@@ -368,10 +452,17 @@ pub fn remove_node(state: &State, given: &str, force: bool) -> Answer<Vec<Change
     let node = lookup::node(state, given)?;
     let name = &node.name;
     if node.spec.role == Role::Manager {
-        return conflict(format!("{name} is a manager: demote it first (skep node demote {name})"));
+        return conflict(format!(
+            "{name} is a manager: demote it first (skep node demote {name})"
+        ));
     }
     if !node.status.state.is_down() && !force {
-        return conflict(format!("{name} is not down: run `skep leave` on it, or use --force"));
+        return conflict(format!(
+            "{name} is not down: run `skep leave` on it, or use --force"
+        ));
     }
-    Ok(vec![Change::RemoveNode { node: node.id, base: node.version }])
+    Ok(vec![Change::RemoveNode {
+        node: node.id,
+        base: node.version,
+    }])
 }

@@ -153,7 +153,11 @@ impl State {
     }
 
     pub fn certificate_serial_min(&self, node: NodeId) -> u64 {
-        self.tables.certificate_serials.get(&node).copied().unwrap_or_default()
+        self.tables
+            .certificate_serials
+            .get(&node)
+            .copied()
+            .unwrap_or_default()
     }
 
     pub fn unlock_key(&self) -> Option<&Secret> {
@@ -174,7 +178,8 @@ impl State {
     }
 
     pub fn active_services(&self) -> impl Iterator<Item = &Arc<Service>> {
-        self.services().filter(|it| it.phase == ServicePhase::Active)
+        self.services()
+            .filter(|it| it.phase == ServicePhase::Active)
     }
 
     /// Finds an active service. Services being removed are not found by name.
@@ -184,9 +189,15 @@ impl State {
 
     /// The specs of all services, and the previous ones to which they can roll back.
     pub(crate) fn specs_with_history(&self) -> impl Iterator<Item = &ServiceSpec> {
-        let of_stacks = self.tables.stacks.values().flatten().flat_map(|it| &it.services);
-        let of_services =
-            self.services().flat_map(|it| it.history.iter().map(|it| &*it.spec).chain([&it.spec]));
+        let of_stacks = self
+            .tables
+            .stacks
+            .values()
+            .flatten()
+            .flat_map(|it| &it.services);
+        let of_services = self
+            .services()
+            .flat_map(|it| it.history.iter().map(|it| &*it.spec).chain([&it.spec]));
         of_services.chain(of_stacks)
     }
 
@@ -234,7 +245,10 @@ impl State {
 
     /// Of all nodes, ordered by ID.
     pub(crate) fn loads(&self) -> impl Iterator<Item = (NodeId, Load)> {
-        self.tables.nodes.iter().map(|(id, _)| (*id, self.load(*id)))
+        self.tables
+            .nodes
+            .iter()
+            .map(|(id, _)| (*id, self.load(*id)))
     }
 
     /// The node with the fewest tasks of those that are up and can run images for the platform.
@@ -251,7 +265,12 @@ impl State {
         let best = nodes.min_by_key(|it| {
             let is_other_processor = it.description.platform.arch != platform.arch;
             let is_inactive = it.spec.availability != Availability::Active;
-            (is_other_processor, is_inactive, self.load(it.id).tasks, it.id)
+            (
+                is_other_processor,
+                is_inactive,
+                self.load(it.id).tasks,
+                it.id,
+            )
         });
         best.map(|it| it.id)
     }
@@ -269,12 +288,14 @@ impl State {
 
     /// The spec from which the task was created.
     pub fn task_spec(&self, task: &Task) -> Option<&Arc<TaskSpec>> {
-        self.service(task.service).map(|it| it.task_spec(task.template))
+        self.service(task.service)
+            .map(|it| it.task_spec(task.template))
     }
 
     /// Resources that the task reserves on its node while it is live.
     pub(crate) fn reservation(&self, task: &Task) -> Resources {
-        self.task_spec(task).map_or(Resources::NONE, |it| it.reservations)
+        self.task_spec(task)
+            .map_or(Resources::NONE, |it| it.reservations)
     }
 
     // --- Mutations: only `apply` calls these methods
@@ -294,7 +315,9 @@ impl State {
 
     fn index_task(&mut self, task: &Arc<Task>) {
         if !task.status.state.is_terminal() {
-            self.indexes.allocated.insert(&task.addresses, AddressHolder::Task(task.id));
+            self.indexes
+                .allocated
+                .insert(&task.addresses, AddressHolder::Task(task.id));
         }
         if !task.is_live() {
             return;
@@ -311,8 +334,12 @@ impl State {
 
     fn unindex_task(&mut self, task: &Task) {
         self.indexes.unplaced.remove(&task.id);
-        self.indexes.allocated.remove(&task.addresses, AddressHolder::Task(task.id));
-        let Some(node) = task.placement.node() else { return };
+        self.indexes
+            .allocated
+            .remove(&task.addresses, AddressHolder::Task(task.id));
+        let Some(node) = task.placement.node() else {
+            return;
+        };
         if task.is_live() {
             let reserved = self.reservation(task);
             let load = self.indexes.load.get_or_default(node);
@@ -342,15 +369,20 @@ impl State {
     pub(crate) fn replace_service(&mut self, service: Service) {
         let is_affected =
             |it: &&Arc<Task>| self.reservation(it) != service.task_spec(it.template).reservations;
-        let tasks: Vec<Arc<Task>> =
-            self.tasks_of(service.id).filter(is_affected).cloned().collect();
+        let tasks: Vec<Arc<Task>> = self
+            .tasks_of(service.id)
+            .filter(is_affected)
+            .cloned()
+            .collect();
         tasks.iter().for_each(|it| self.unindex_task(it));
         self.put_service(Arc::new(service));
         tasks.iter().for_each(|it| self.index_task(it));
     }
 
     pub(crate) fn put_node(&mut self, node: Arc<Node>) {
-        self.indexes.node_by_name.insert(node.name.as_str().to_owned(), node.id);
+        self.indexes
+            .node_by_name
+            .insert(node.name.as_str().to_owned(), node.id);
         self.tables.nodes.insert(node.id, node);
     }
 
@@ -368,9 +400,19 @@ impl State {
 impl From<Tables> for State {
     /// Rebuilds the indexes. They are never stored, so they always match the tables.
     fn from(tables: Tables) -> State {
-        let Tables { services, nodes, tasks, .. } = tables.clone();
-        let mut state = State { tables, indexes: Indexes::default() };
-        services.values().for_each(|it| state.put_service(Arc::clone(it)));
+        let Tables {
+            services,
+            nodes,
+            tasks,
+            ..
+        } = tables.clone();
+        let mut state = State {
+            tables,
+            indexes: Indexes::default(),
+        };
+        services
+            .values()
+            .for_each(|it| state.put_service(Arc::clone(it)));
         nodes.values().for_each(|it| state.put_node(Arc::clone(it)));
         tasks.all().for_each(|it| state.index_task(it));
         state

@@ -15,9 +15,14 @@ pub(crate) async fn run(api: &Api, view: &View, form: &Form) -> Reply<()> {
     let mut control = api.control();
     match (view, form.get("action").map_or("", String::as_str)) {
         (View::Service(name), "scale") => {
-            let scale =
-                v1::scale_services_request::Scale { service: name.to_string(), replicas: value? };
-            let request = v1::ScaleServicesRequest { scales: vec![scale], is_confirmed: false };
+            let scale = v1::scale_services_request::Scale {
+                service: name.to_string(),
+                replicas: value?,
+            };
+            let request = v1::ScaleServicesRequest {
+                scales: vec![scale],
+                is_confirmed: false,
+            };
             control.scale_services(request).await.map(drop)
         }
         (View::Service(name), "rollback") => {
@@ -30,8 +35,16 @@ pub(crate) async fn run(api: &Api, view: &View, form: &Form) -> Reply<()> {
         }
         (View::Service(name), "restart") => Box::pin(restart(api, name.as_str())).await,
         (View::Service(name), action @ ("autoscale" | "run")) => {
-            let action = if action == "run" { Action::Run } else { Action::ResumeScaling }.into();
-            let request = v1::AutomateServiceRequest { service: name.to_string(), action };
+            let action = if action == "run" {
+                Action::Run
+            } else {
+                Action::ResumeScaling
+            }
+            .into();
+            let request = v1::AutomateServiceRequest {
+                service: name.to_string(),
+                action,
+            };
             control.automate_service(request).await.map(drop)
         }
         (View::Node(name), action @ ("drain" | "activate")) => {
@@ -70,5 +83,7 @@ async fn restart(api: &Api, name: &str) -> Reply<()> {
         resolve_image: v1::ResolveImage::Never.into(),
         is_confirmed: false,
     };
-    Box::pin(api.control().update_service(request)).await.map(drop)
+    Box::pin(api.control().update_service(request))
+        .await
+        .map(drop)
 }

@@ -28,13 +28,20 @@ impl Api {
     }
 
     pub(crate) async fn problems(&self) -> Reply<v1::ListProblemsResponse> {
-        Ok(self.control().list_problems(v1::Empty {}).await?.into_inner())
+        Ok(self
+            .control()
+            .list_problems(v1::Empty {})
+            .await?
+            .into_inner())
     }
 
     /// All services, or the one with this name and its history. Also returns the time.
     pub(crate) async fn services(&self, name: Option<&str>) -> Reply<(Services, Stamp)> {
         let services = name.map(str::to_owned).into_iter().collect();
-        let request = v1::ListServicesRequest { services, with_history: name.is_some() };
+        let request = v1::ListServicesRequest {
+            services,
+            with_history: name.is_some(),
+        };
         let answer = self.control().list_services(request).await?.into_inner();
         let read = |it: v1::ServiceView| {
             Ok((
@@ -42,13 +49,19 @@ impl Api {
                 it.status.unwrap_or_default().try_into()?,
             ))
         };
-        let services = answer.services.into_iter().map(read).collect::<Reply<_>>()?;
+        let services = answer
+            .services
+            .into_iter()
+            .map(read)
+            .collect::<Reply<_>>()?;
         Ok((services, answer.now.map(Stamp::from).unwrap_or_default()))
     }
 
     pub(crate) async fn service(&self, name: &str) -> Reply<(Service, ServiceStatus, Stamp)> {
         let (mut found, now) = self.services(Some(name)).await?;
-        let (service, status) = found.pop().ok_or_else(|| Status::not_found("no such service"))?;
+        let (service, status) = found
+            .pop()
+            .ok_or_else(|| Status::not_found("no such service"))?;
         Ok((service, status, now))
     }
 
@@ -59,12 +72,22 @@ impl Api {
     /// All nodes, or the one with this name. Also returns the time.
     pub(crate) async fn nodes(&self, name: Option<&str>) -> Reply<(Vec<v1::NodeView>, Stamp)> {
         let nodes = name.map(str::to_owned).into_iter().collect();
-        let answer = self.control().list_nodes(v1::ListNodesRequest { nodes }).await?.into_inner();
-        Ok((answer.nodes, answer.now.map(Stamp::from).unwrap_or_default()))
+        let answer = self
+            .control()
+            .list_nodes(v1::ListNodesRequest { nodes })
+            .await?
+            .into_inner();
+        Ok((
+            answer.nodes,
+            answer.now.map(Stamp::from).unwrap_or_default(),
+        ))
     }
 
     pub(crate) async fn events(&self) -> Reply<Vec<ClusterEvent>> {
-        let answer = self.control().list_events(v1::ListEventsRequest::default()).await?;
+        let answer = self
+            .control()
+            .list_events(v1::ListEventsRequest::default())
+            .await?;
         convert(answer.into_inner().events)
     }
 
@@ -72,10 +95,15 @@ impl Api {
     pub(crate) async fn history(&self, of: Of) -> Vec<Load> {
         let request = v1::ReadLoadHistoryRequest { of: Some(of) };
         let answer = self.control().read_load_history(request).await;
-        answer.and_then(|it| convert(it.into_inner().loads)).unwrap_or_default()
+        answer
+            .and_then(|it| convert(it.into_inner().loads))
+            .unwrap_or_default()
     }
 }
 
 fn convert<W, T: TryFrom<W, Error = Malformed>>(wire: Vec<W>) -> Reply<Vec<T>> {
-    Ok(wire.into_iter().map(T::try_from).collect::<Result<_, _>>()?)
+    Ok(wire
+        .into_iter()
+        .map(T::try_from)
+        .collect::<Result<_, _>>()?)
 }

@@ -65,7 +65,10 @@ struct Running {
 
 impl Dashboard {
     pub fn new(scope: Scope) -> Dashboard {
-        Dashboard { scope, running: Arc::default() }
+        Dashboard {
+            scope,
+            running: Arc::default(),
+        }
     }
 
     /// Starts the server if necessary. `own` is the address of the manager.
@@ -85,25 +88,41 @@ impl Dashboard {
         if address.ip().is_unspecified() {
             address.set_ip(own);
         }
-        let scheme = if running.fingerprint.is_some() { "https" } else { "http" };
+        let scheme = if running.fingerprint.is_some() {
+            "https"
+        } else {
+            "http"
+        };
         let login_url = format!("{scheme}://{address}/login/{token}");
         let fingerprint = running.fingerprint.clone().unwrap_or_default();
-        Ok(v1::OpenDashboardResponse { login_url, fingerprint })
+        Ok(v1::OpenDashboardResponse {
+            login_url,
+            fingerprint,
+        })
     }
 
     pub async fn stop(&self) {
-        let Some(running) = self.running.lock().await.take() else { return };
+        let Some(running) = self.running.lock().await.take() else {
+            return;
+        };
         // Its tasks have nothing to clean up.
         drop(running.scope.stop(STOP_GRACE).await);
     }
 
     fn start(&self, own: IpAddr, address: SocketAddr) -> Result<Running, DashboardError> {
-        let (tls, fingerprint) = (!address.ip().is_loopback()).then(|| self_signed(own)).unzip();
+        let (tls, fingerprint) = (!address.ip().is_loopback())
+            .then(|| self_signed(own))
+            .unzip();
         let (scope, sessions) = (self.scope.child("dashboard"), Sessions::default());
         let handler = server::handler(sessions.clone(), tls.is_some());
         let served = runtime::net::http::serve(&scope, address, tls, handler);
         let address = served.map_err(|error| DashboardError::Listen(address, error))?;
-        Ok(Running { scope, address, fingerprint, sessions })
+        Ok(Running {
+            scope,
+            address,
+            fingerprint,
+            sessions,
+        })
     }
 }
 
@@ -116,8 +135,12 @@ fn self_signed(own: IpAddr) -> (TlsAcceptor, String) {
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .and_then(|it| {
-            it.with_no_client_auth().with_single_cert(vec![made.cert.der().clone()], key.into())
+            it.with_no_client_auth()
+                .with_single_cert(vec![made.cert.der().clone()], key.into())
         })
         .expect("ring supports the versions and the key");
-    (Arc::new(config).into(), sessions::hex(&runtime::tls::digest_of(made.cert.der())))
+    (
+        Arc::new(config).into(),
+        sessions::hex(&runtime::tls::digest_of(made.cert.der())),
+    )
 }

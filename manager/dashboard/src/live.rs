@@ -34,21 +34,34 @@ struct Live {
 pub(crate) fn stream(sessions: Sessions, cookie: String, view: View) -> Response<Body> {
     let ticks = tokio::time::interval(PERIOD);
     let (charts, sent) = (Charts::default(), BTreeSet::new());
-    let live = Live { sessions, cookie, view, ticks, charts, sent, logs: None, log_lines: 0 };
+    let live = Live {
+        sessions,
+        cookie,
+        view,
+        ticks,
+        charts,
+        sent,
+        logs: None,
+        log_lines: 0,
+    };
     let events = stream::unfold(Box::new(live), |mut live| {
         Box::pin(async move { Some((live.next().await?, live)) })
     });
     let frames = events.map(|it| Reply::Ok(Frame::data(Bytes::from(it))));
     let mut response = Response::new(Body::new(StreamBody::new(frames)));
-    response
-        .headers_mut()
-        .insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
+    response.headers_mut().insert(
+        header::CONTENT_TYPE,
+        HeaderValue::from_static("text/event-stream"),
+    );
     response
 }
 
 impl Live {
     async fn next(&mut self) -> Option<String> {
-        let logs = self.logs.as_mut().filter(|_| self.log_lines < LOG_LINES_AT_ONCE_MAX);
+        let logs = self
+            .logs
+            .as_mut()
+            .filter(|_| self.log_lines < LOG_LINES_AT_ONCE_MAX);
         tokio::select! {
             biased;
             _ = self.ticks.tick() => {
@@ -74,18 +87,32 @@ impl Live {
         let sections = match pages::sections(&session, &self.view, &mut self.charts).await {
             Ok(sections) => sections,
             Err(error) => {
-                return Some(event("state", &format!("Not up to date: {}", error.message())));
+                return Some(event(
+                    "state",
+                    &format!("Not up to date: {}", error.message()),
+                ));
             }
         };
         let sections = sections.into_iter().map(Markup::into_string).collect();
         let before = std::mem::replace(&mut self.sent, sections);
-        let mut events: String =
-            self.sent.difference(&before).map(|it| event("section", it)).collect();
+        let mut events: String = self
+            .sent
+            .difference(&before)
+            .map(|it| event("section", it))
+            .collect();
         self.log_lines = 0;
         if let (View::Service(name), None) = (&self.view, &self.logs) {
-            let request = v1::ServiceLogsRequest { follow: true, ..pages::log_request(name) };
-            self.logs =
-                session.api.control().service_logs(request).await.ok().map(|it| it.into_inner());
+            let request = v1::ServiceLogsRequest {
+                follow: true,
+                ..pages::log_request(name)
+            };
+            self.logs = session
+                .api
+                .control()
+                .service_logs(request)
+                .await
+                .ok()
+                .map(|it| it.into_inner());
             events += &event("clear-log", "");
         }
         Some(events + &event("state", ""))
@@ -93,5 +120,8 @@ impl Live {
 }
 
 fn event(name: &str, data: &str) -> String {
-    format!("event: {name}\ndata: {}\n\n", data.replace(['\n', '\r'], " "))
+    format!(
+        "event: {name}\ndata: {}\n\n",
+        data.replace(['\n', '\r'], " ")
+    )
 }

@@ -97,7 +97,12 @@ pub(crate) async fn document(base: &str, session: &Session, view: &View) -> Repl
 }
 
 pub(crate) fn message(base: &str, title: &str, text: &str) -> Markup {
-    layout(base, title, &html! {}, &html! { main { section { h1 { (title) } p { (text) } } } })
+    layout(
+        base,
+        title,
+        &html! {},
+        &html! { main { section { h1 { (title) } p { (text) } } } },
+    )
 }
 
 fn layout(base: &str, title: &str, navigation: &Markup, main: &Markup) -> Markup {

@@ -24,9 +24,21 @@ const HEADERS: [(header::HeaderName, &str); 4] = [
     (header::CACHE_CONTROL, "no-store"),
 ];
 const FILES: [(&str, &str, &str); 3] = [
-    ("/style.css", "text/css", include_str!("../static/style.css")),
-    ("/live.js", "text/javascript", include_str!("../static/live.js")),
-    ("/icon.svg", "image/svg+xml", include_str!("../static/icon.svg")),
+    (
+        "/style.css",
+        "text/css",
+        include_str!("../static/style.css"),
+    ),
+    (
+        "/live.js",
+        "text/javascript",
+        include_str!("../static/live.js"),
+    ),
+    (
+        "/icon.svg",
+        "image/svg+xml",
+        include_str!("../static/icon.svg"),
+    ),
 ];
 const LOG_IN: &str = "Run `skep dashboard` on a manager. It prints an address that works once.";
 
@@ -39,13 +51,20 @@ struct Server {
 }
 
 pub(crate) fn handler(sessions: Sessions, has_tls: bool) -> Handler {
-    let server = Arc::new(Server { sessions, has_tls, base: format!("/{:.12}", new_token()) });
+    let server = Arc::new(Server {
+        sessions,
+        has_tls,
+        base: format!("/{:.12}", new_token()),
+    });
     Arc::new(move |request| {
         let server = Arc::clone(&server);
         Box::pin(async move {
             let mut response = Box::pin(server.route(request)).await;
             for (name, value) in HEADERS {
-                response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+                response
+                    .headers_mut()
+                    .entry(name)
+                    .or_insert(HeaderValue::from_static(value));
             }
             response
         })
@@ -55,8 +74,14 @@ pub(crate) fn handler(sessions: Sessions, has_tls: bool) -> Handler {
 impl Server {
     async fn route(&self, request: Request<Incoming>) -> Response<Body> {
         let (Server { sessions, base, .. }, (head, body)) = (self, request.into_parts());
-        let Some(path) = head.uri.path().strip_prefix(base) else { return self.public(&head) };
-        let cookies = head.headers.get_all(header::COOKIE).iter().flat_map(|it| it.to_str());
+        let Some(path) = head.uri.path().strip_prefix(base) else {
+            return self.public(&head);
+        };
+        let cookies = head
+            .headers
+            .get_all(header::COOKIE)
+            .iter()
+            .flat_map(|it| it.to_str());
         let cookies = cookies.flat_map(|it| it.split("; "));
         let mut cookies = cookies.filter_map(|it| it.strip_prefix(COOKIE));
         let Some((cookie, session)) = cookies.find_map(|it| Some((it, sessions.find(it)?))) else {
@@ -81,11 +106,15 @@ impl Server {
         let (path, base) = (head.uri.path(), &self.base);
         if let Some((_, kind, text)) = FILES.iter().find(|(it, ..)| *it == path) {
             let mut file = response(StatusCode::OK, kind, (*text).to_owned());
-            file.headers_mut()
-                .insert(header::CACHE_CONTROL, HeaderValue::from_static("max-age=300"));
+            file.headers_mut().insert(
+                header::CACHE_CONTROL,
+                HeaderValue::from_static("max-age=300"),
+            );
             return file;
         }
-        let token = path.strip_prefix("/login/").filter(|_| head.method == Method::GET);
+        let token = path
+            .strip_prefix("/login/")
+            .filter(|_| head.method == Method::GET);
         let Some(cookie) = token.and_then(|it| self.sessions.log_in(it)) else {
             return not_logged_in();
         };
@@ -94,13 +123,18 @@ impl Server {
             "{COOKIE}{cookie}; Path={base}/; Max-Age=604800; HttpOnly; SameSite=Lax{secure}"
         );
         let mut response = redirect(&format!("{base}/"));
-        response.headers_mut().insert(header::SET_COOKIE, cookie.parse().expect("it is ASCII"));
+        response
+            .headers_mut()
+            .insert(header::SET_COOKIE, cookie.parse().expect("it is ASCII"));
         response
     }
 }
 
 fn not_logged_in() -> Response<Body> {
-    html(StatusCode::UNAUTHORIZED, pages::message("", "Not logged in", LOG_IN))
+    html(
+        StatusCode::UNAUTHORIZED,
+        pages::message("", "Not logged in", LOG_IN),
+    )
 }
 
 fn view(path: &str) -> Result<View, Status> {
@@ -108,7 +142,10 @@ fn view(path: &str) -> Result<View, Status> {
 }
 
 async fn page(base: &str, session: &Session, path: &str) -> Result<Response<Body>, Status> {
-    Ok(html(StatusCode::OK, pages::document(base, session, &view(path)?).await?))
+    Ok(html(
+        StatusCode::OK,
+        pages::document(base, session, &view(path)?).await?,
+    ))
 }
 
 async fn act(
@@ -127,9 +164,15 @@ async fn act(
 
 async fn read_form(session: &Session, body: Incoming) -> Result<actions::Form, Status> {
     let read = tokio::time::timeout(FORM_LIMIT, Limited::new(body, FORM_BYTES_MAX).collect()).await;
-    let bytes = read.ok().and_then(Result::ok).map(|it| it.to_bytes()).unwrap_or_default();
+    let bytes = read
+        .ok()
+        .and_then(Result::ok)
+        .map(|it| it.to_bytes())
+        .unwrap_or_default();
     let form: actions::Form = url::form_urlencoded::parse(&bytes).into_owned().collect();
-    let is_own = form.get("token").is_some_and(|it| session.form_token.matches(it.as_bytes()));
+    let is_own = form
+        .get("token")
+        .is_some_and(|it| session.form_token.matches(it.as_bytes()));
     is_own
         .then_some(form)
         .ok_or_else(|| Status::permission_denied("reload the page, and try again"))
@@ -139,7 +182,10 @@ fn refusal(base: &str, error: &Status) -> Response<Body> {
     if error.code() == proto::NEEDS_CONFIRMATION {
         let risks = error.message().replace('\n', ". ");
         let text = format!("{risks}. To do it anyway, use the command line.");
-        return html(StatusCode::CONFLICT, pages::message(base, "Not changed", &text));
+        return html(
+            StatusCode::CONFLICT,
+            pages::message(base, "Not changed", &text),
+        );
     }
 
     let (status, title) = match error.code() {
@@ -157,6 +203,8 @@ fn html(status: StatusCode, page: Markup) -> Response<Body> {
 
 fn redirect(path: &str) -> Response<Body> {
     let mut response = response(StatusCode::SEE_OTHER, "text/plain", String::new());
-    response.headers_mut().insert(header::LOCATION, path.parse().expect("names are ASCII"));
+    response
+        .headers_mut()
+        .insert(header::LOCATION, path.parse().expect("names are ASCII"));
     response
 }

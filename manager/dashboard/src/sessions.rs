@@ -33,7 +33,11 @@ pub(crate) struct Session {
 impl Sessions {
     pub(crate) fn invite(&self, Login { role, calls }: Login) -> String {
         let form_token = Secret::new(new_token().into());
-        let session = Session { role, api: Api::new(calls), form_token };
+        let session = Session {
+            role,
+            api: Api::new(calls),
+            form_token,
+        };
         self.add(session, true, INVITATION_VALIDITY)
     }
 
@@ -45,18 +49,27 @@ impl Sessions {
     }
 
     pub(crate) fn log_out(&self, cookie: &str) {
-        self.entries().retain(|it| !it.token.matches(cookie.as_bytes()));
+        self.entries()
+            .retain(|it| !it.token.matches(cookie.as_bytes()));
     }
 
     pub(crate) fn find(&self, cookie: &str) -> Option<Session> {
         let is_it = |it: &&Entry| !it.is_invitation && it.token.matches(cookie.as_bytes());
-        self.entries().iter().find(is_it).map(|it| it.session.clone())
+        self.entries()
+            .iter()
+            .find(is_it)
+            .map(|it| it.session.clone())
     }
 
     fn add(&self, session: Session, is_invitation: bool, validity: Duration) -> String {
         let (text, mut entries) = (new_token(), self.entries());
         let (token, expires) = (Secret::new(text.clone().into()), Instant::now() + validity);
-        entries.push(Entry { token, is_invitation, expires, session });
+        entries.push(Entry {
+            token,
+            is_invitation,
+            expires,
+            session,
+        });
         let surplus = entries.len().saturating_sub(LOGINS_MAX);
         entries.drain(..surplus);
         text

@@ -21,7 +21,11 @@ const NODES_FOR_ONE_THREAD_MAX: usize = 200;
 const LISTEN_BACKLOG: u32 = 1_024;
 
 pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    let socket = if address.is_ipv4() {
+        TcpSocket::new_v4()
+    } else {
+        TcpSocket::new_v6()
+    }?;
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(LISTEN_BACKLOG)
@@ -40,17 +44,27 @@ struct SecondRuntime(Option<Runtime>);
 
 impl Drop for SecondRuntime {
     fn drop(&mut self) {
-        self.0.take().into_iter().for_each(Runtime::shutdown_background);
+        self.0
+            .take()
+            .into_iter()
+            .for_each(Runtime::shutdown_background);
     }
 }
 
 impl ClusterPort {
     pub(crate) fn start(self, listener: TcpListener) -> io::Result<()> {
         let listener = listener.into_std()?;
-        self.serve(TcpListener::from_std(listener.try_clone()?)?, self.clone().becomes_large());
+        self.serve(
+            TcpListener::from_std(listener.try_clone()?)?,
+            self.clone().becomes_large(),
+        );
         let (scope, token) = (self.scope.clone(), self.scope.token());
         scope.spawn("second thread", OnFailure::StopScope, async move {
-            if token.run_until_cancelled(self.clone().becomes_large()).await.is_some() {
+            if token
+                .run_until_cancelled(self.clone().becomes_large())
+                .await
+                .is_some()
+            {
                 let runtime = SecondRuntime(Some(runtime::threads::runtime()?));
                 {
                     let _entered = runtime.0.as_ref().map(Runtime::enter);
@@ -66,7 +80,11 @@ impl ClusterPort {
     async fn becomes_large(self) {
         let mut states = self.feed.states();
         // An error means that the manager has stopped.
-        drop(states.wait_for(|it| it.node_count() > NODES_FOR_ONE_THREAD_MAX).await);
+        drop(
+            states
+                .wait_for(|it| it.node_count() > NODES_FOR_ONE_THREAD_MAX)
+                .await,
+        );
     }
 
     /// Accepts connections until `end`, and serves them until the manager stops.
@@ -79,8 +97,11 @@ impl ClusterPort {
             .layer(grpc::middleware(self.local_role.clone()))
             .add_routes(grpc::cluster_routes(self.local_role.clone()));
         let token = self.scope.token();
-        self.scope.spawn("cluster port", OnFailure::StopScope, async move {
-            server.serve_with_incoming_shutdown(incoming, token.cancelled()).await
-        });
+        self.scope
+            .spawn("cluster port", OnFailure::StopScope, async move {
+                server
+                    .serve_with_incoming_shutdown(incoming, token.cancelled())
+                    .await
+            });
     }
 }

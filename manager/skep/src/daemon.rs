@@ -35,10 +35,22 @@ where
     let (keys, unresponsive_peers) = (data.keys.clone(), agent::node::UnresponsivePeers::default());
     let full_node = FullNode::new(data, local_role, unresponsive_peers.clone());
     let socket = options.socket();
-    let DaemonOptions { data_dir, run_dir, images, metrics_addr, .. } = options;
+    let DaemonOptions {
+        data_dir,
+        run_dir,
+        images,
+        metrics_addr,
+        ..
+    } = options;
     let usage = agent::usage::Usage::default();
-    let node =
-        NodeOptions { data_dir, run_dir, images, keys, usage: usage.clone(), unresponsive_peers };
+    let node = NodeOptions {
+        data_dir,
+        run_dir,
+        images,
+        keys,
+        usage: usage.clone(),
+        unresponsive_peers,
+    };
     let serve_socket = move |scope: &Scope, socket: &Path, routes| {
         let routes = grpc::user_routes(routes, roles.clone());
         agent::node::local::serve(scope, socket, routes, grpc::middleware(roles.clone()))?;
@@ -46,5 +58,12 @@ where
             manager::metrics::add(metrics, &roles.borrow());
         })
     };
-    Box::pin(agent::node::daemon::run(node, environment, &socket, full_node, serve_socket)).await
+    Box::pin(agent::node::daemon::run(
+        node,
+        environment,
+        &socket,
+        full_node,
+        serve_socket,
+    ))
+    .await
 }

@@ -23,7 +23,11 @@ impl DataDir {
         fs::create_dir_all(path)?;
         let (lock, path) = (File::open(path)?, path.to_owned());
         match lock.try_lock() {
-            Ok(()) => Ok(DataDir { keys: KeyFiles::open(&path), path, _lock: lock }),
+            Ok(()) => Ok(DataDir {
+                keys: KeyFiles::open(&path),
+                path,
+                _lock: lock,
+            }),
             Err(TryLockError::WouldBlock) => Err(StoreError::InUse { folder: path }.into()),
             Err(TryLockError::Error(error)) => Err(error.into()),
         }
@@ -44,9 +48,11 @@ impl DataDir {
         let free_bytes = i128::from(disk.blocks_free()) * i128::from(disk.fragment_size());
         match free_bytes / i128::from(RESERVE_BYTES) {
             ..2 => if_exists(fs::remove_file(file)).map(drop),
-            4.. if !file.exists() => {
-                Ok(nix::fcntl::posix_fallocate(File::create(file)?, 0, RESERVE_BYTES.into())?)
-            }
+            4.. if !file.exists() => Ok(nix::fcntl::posix_fallocate(
+                File::create(file)?,
+                0,
+                RESERVE_BYTES.into(),
+            )?),
             _ => Ok(()),
         }
     }

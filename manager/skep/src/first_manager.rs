@@ -23,7 +23,15 @@ pub(crate) fn new_cluster(parameters: &InitParameters) -> Result<(Identity, Vec<
     let (cluster, node) = (ids.cluster(), ids.node());
     let now = runtime::clock::wall();
     let authority = ca::make_authority(cluster, now).map_err(text)?;
-    let identity = identity(&authority, Subject { node, cluster, role: Role::Manager, serial: 0 })?;
+    let identity = identity(
+        &authority,
+        Subject {
+            node,
+            cluster,
+            role: Role::Manager,
+            serial: 0,
+        },
+    )?;
     let cluster = Cluster {
         id: cluster,
         version: Version::default(),
@@ -36,7 +44,10 @@ pub(crate) fn new_cluster(parameters: &InitParameters) -> Result<(Identity, Vec<
         peer_key: Some(new_peer_key()),
     };
     let first = new_node(node, parameters)?;
-    let changes = vec![Change::InitCluster(Box::new(cluster)), Change::AddNode(Box::new(first))];
+    let changes = vec![
+        Change::InitCluster(Box::new(cluster)),
+        Change::AddNode(Box::new(first)),
+    ];
     Ok((identity, changes))
 }
 
@@ -52,16 +63,36 @@ pub(crate) fn recovered_cluster(
     let id = id.unwrap_or_else(|| IdGen::from_seed(runtime::clock::seed()).node());
     let recovered = recovery::recover(state, new_node(id, &recovery.parameters)?).map_err(text)?;
     let (node, serial) = (recovered.node, next_serial(state, recovered.node));
-    let subject = Subject { node, cluster: cluster.id, role: Role::Manager, serial };
+    let subject = Subject {
+        node,
+        cluster: cluster.id,
+        role: Role::Manager,
+        serial,
+    };
     let authority_pem = state.trusted_authorities();
-    Ok((Identity { authority_pem, ..identity(&cluster.authority, subject)? }, recovered))
+    Ok((
+        Identity {
+            authority_pem,
+            ..identity(&cluster.authority, subject)?
+        },
+        recovered,
+    ))
 }
 
 fn new_node(id: NodeId, parameters: &InitParameters) -> Result<Node, String> {
-    let name = free_name(&parameters.name, |_| false).parse::<Name>().map_err(text)?;
-    let spec =
-        NodeSpec { availability: parameters.availability, ..NodeSpec::of_role(Role::Manager) };
-    Ok(Node::joining(id, name, spec, (parameters.advertise, NodeKind::Full)))
+    let name = free_name(&parameters.name, |_| false)
+        .parse::<Name>()
+        .map_err(text)?;
+    let spec = NodeSpec {
+        availability: parameters.availability,
+        ..NodeSpec::of_role(Role::Manager)
+    };
+    Ok(Node::joining(
+        id,
+        name,
+        spec,
+        (parameters.advertise, NodeKind::Full),
+    ))
 }
 
 fn identity(authority: &CertificateAuthority, subject: Subject) -> Result<Identity, String> {

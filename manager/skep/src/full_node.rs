@@ -52,13 +52,22 @@ impl FullNode {
         local_role: watch::Sender<LocalRole>,
         unresponsive_peers: UnresponsivePeers,
     ) -> FullNode {
-        FullNode { data_dir, local_role, unresponsive_peers, store: None, running: None }
+        FullNode {
+            data_dir,
+            local_role,
+            unresponsive_peers,
+            store: None,
+            running: None,
+        }
     }
 
     /// The database stays open until the manager is stopped.
     fn store(&mut self) -> Result<Store, String> {
-        let open =
-            self.store.take().map_or_else(|| self.data_dir.open_store(), Ok).map_err(text)?;
+        let open = self
+            .store
+            .take()
+            .map_or_else(|| self.data_dir.open_store(), Ok)
+            .map_err(text)?;
         Ok(self.store.insert(open).0.clone())
     }
 
@@ -75,8 +84,10 @@ impl FullNode {
             stop(&scope).await;
         }
         let manager = started?;
-        if has_expired(&credentials.current().certificate_pem, runtime::clock::wall())
-            && let Err(error) = renew_own(&manager, credentials).await
+        if has_expired(
+            &credentials.current().certificate_pem,
+            runtime::clock::wall(),
+        ) && let Err(error) = renew_own(&manager, credentials).await
         {
             tracing::error!(%error, "cannot renew the expired certificate: restart skep");
         }
@@ -106,7 +117,8 @@ impl FullNode {
             self.data_dir.keys.clone(),
         );
         scope.spawn_until_cancelled("daily backups", OnFailure::Log, backups);
-        self.local_role.send_replace(LocalRole::Manager(Box::new(manager.clone())));
+        self.local_role
+            .send_replace(LocalRole::Manager(Box::new(manager.clone())));
         self.running = Some((scope, manager.clone()));
         Ok(manager)
     }
@@ -127,7 +139,9 @@ impl FullNode {
             random: IdGen::from_seed(runtime::clock::seed()),
             unresponsive_peers: self.unresponsive_peers.subscribe(),
         };
-        Manager::start(scope, parts, start, record.managers.clone()).await.map_err(text)
+        Manager::start(scope, parts, start, record.managers.clone())
+            .await
+            .map_err(text)
     }
 
     async fn erase_store(&mut self) -> Result<(), String> {
@@ -153,15 +167,25 @@ impl FullNode {
         commit_initial_state(&manager, changes).await?;
         record.name = lookup::node_name(&manager.state(), identity.node);
         let token = manager.join_token(Role::Worker);
-        let worker_token = token.map_err(|status| status.message().to_owned())?.to_string();
-        Ok(InitResult { credentials, record, worker_token })
+        let worker_token = token
+            .map_err(|status| status.message().to_owned())?
+            .to_string();
+        Ok(InitResult {
+            credentials,
+            record,
+            worker_token,
+        })
     }
 
     /// A manager that has lost only its identity still has the cluster's state.
     async fn check_store_is_dispensable(&mut self) -> Result<(), String> {
         let folder = self.data_dir.store_folder();
-        let Some(Ok(store)) = folder.exists().then(|| self.store()) else { return Ok(()) };
-        let state = raft::recovery::read_state(store, None).await.unwrap_or_default();
+        let Some(Ok(store)) = folder.exists().then(|| self.store()) else {
+            return Ok(());
+        };
+        let state = raft::recovery::read_state(store, None)
+            .await
+            .unwrap_or_default();
         if state.active_services().next().is_none() {
             return Ok(());
         }
@@ -204,7 +228,8 @@ impl ManagerLifecycle for FullNode {
         self.check_store_is_dispensable().await?;
         let (identity, changes) = first_manager::new_cluster(&parameters)?;
         self.erase_store().await?;
-        self.run_first_manager(&parameters, identity, Start::NewCluster, changes).await
+        self.run_first_manager(&parameters, identity, Start::NewCluster, changes)
+            .await
     }
 
     async fn plan_recovery(&mut self, recovery: &Recovery) -> Result<Vec<String>, String> {
@@ -229,12 +254,17 @@ impl ManagerLifecycle for FullNode {
             self.erase_store().await?;
         }
         let voter = (identity.node, parameters.advertise);
-        raft::recovery::write_state(self.store()?, &recovered.state, voter).await.map_err(text)?;
-        self.run_first_manager(parameters, identity, Start::Resume, Vec::new()).await
+        raft::recovery::write_state(self.store()?, &recovered.state, voter)
+            .await
+            .map_err(text)?;
+        self.run_first_manager(parameters, identity, Start::Resume, Vec::new())
+            .await
     }
 
     async fn failed(&self) -> String {
-        let Some((scope, _)) = &self.running else { return std::future::pending().await };
+        let Some((scope, _)) = &self.running else {
+            return std::future::pending().await;
+        };
         scope.failed().await.to_string()
     }
 
@@ -247,7 +277,9 @@ impl ManagerLifecycle for FullNode {
         member: &MemberRecord,
         credentials: &Credentials,
     ) -> Result<(), String> {
-        self.run_manager(member, credentials, Start::Resume).await.map(drop)
+        self.run_manager(member, credentials, Start::Resume)
+            .await
+            .map(drop)
     }
 
     async fn stop(&mut self, log: RaftLog) {
@@ -350,25 +382,37 @@ async fn renew_own(manager: &Manager, credentials: &Credentials) -> Result<(), S
     let is_trusted = |it: &CertificateAuthority| before.authority_pem.contains(&it.certificate_pem);
     let has_cluster =
         states.wait_for(|it| it.cluster().is_some_and(|it| is_trusted(&it.authority)));
-    if tokio::time::timeout(OWN_STATE_LIMIT, has_cluster).await.is_err() {
+    if tokio::time::timeout(OWN_STATE_LIMIT, has_cluster)
+        .await
+        .is_err()
+    {
         return Err("this manager's state has no certificate authority yet".to_owned());
     }
     let request = request_certificate().map_err(text)?;
     let subject = runtime::identity::member_of(&before.certificate_pem).map_err(text)?;
     let certificate_pem =
         certificates::issue(&manager.state(), &request.csr_der, subject).map_err(text)?;
-    let renewed =
-        Identity { certificate_pem, key_pem: request.key_pem, ..Identity::clone(&before) };
+    let renewed = Identity {
+        certificate_pem,
+        key_pem: request.key_pem,
+        ..Identity::clone(&before)
+    };
     credentials.replace(renewed).map_err(text)?;
     tracing::info!("the certificate of this manager had expired: it has issued itself a new one");
     Ok(())
 }
 
 async fn commit_initial_state(manager: &Manager, changes: Vec<Change>) -> Result<(), String> {
-    let elected =
-        tokio::time::timeout(FIRST_ELECTION_LIMIT, manager.raft_node().wait_for_leadership()).await;
+    let elected = tokio::time::timeout(
+        FIRST_ELECTION_LIMIT,
+        manager.raft_node().wait_for_leadership(),
+    )
+    .await;
     if !matches!(elected, Ok(Some(_))) {
         return Err("the first manager did not become the leader; see its log".to_owned());
     }
-    manager.commit(changes).await.map_err(|status| status.message().to_owned())
+    manager
+        .commit(changes)
+        .await
+        .map_err(|status| status.message().to_owned())
 }

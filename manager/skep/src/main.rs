@@ -10,7 +10,10 @@ fn main() -> ExitCode {
         Ok(runtime) => runtime.block_on(cli::run(skep::daemon::run)),
         Err(error) => {
             use std::io::Write;
-            drop(writeln!(std::io::stderr(), "error: cannot start the async runtime: {error}"));
+            drop(writeln!(
+                std::io::stderr(),
+                "error: cannot start the async runtime: {error}"
+            ));
             ExitCode::FAILURE
         }
     }

@@ -15,11 +15,18 @@ struct Server(BufReader<Box<dyn Stream>>);
 /// The sender and the recipients, from the query `to=a@example.com,b@example.com&from=…`.
 pub(super) fn addresses(url: &Url) -> Option<(String, Vec<String>)> {
     // In a query, `+` stands for a space.
-    let value = |key| url.query_pairs().find(|it| it.0 == key).map(|it| it.1.replace(' ', "+"));
+    let value = |key| {
+        url.query_pairs()
+            .find(|it| it.0 == key)
+            .map(|it| it.1.replace(' ', "+"))
+    };
     let is_address = |it: &String| it.contains('@') && it.chars().all(|it| it.is_ascii_graphic());
     let to: Vec<String> = value("to")?.split(',').map(str::to_owned).collect();
     let user = login(url).map(|[user, _]| user).filter(is_address);
-    let from = value("from").or(user).or(to.first().cloned()).filter(is_address)?;
+    let from = value("from")
+        .or(user)
+        .or(to.first().cloned())
+        .filter(is_address)?;
     to.iter().all(is_address).then_some((from, to))
 }
 
@@ -32,10 +39,15 @@ pub(super) async fn send(url: &Url, id: &str, notification: &Notification) -> Re
     }
     server.command("DATA").await?;
     let body = notification.body().replace('\n', "\r\n");
-    let lines = body.as_bytes().chunks(BASE64_LINE_BYTES).map(|it| BASE64_STANDARD.encode(it));
+    let lines = body
+        .as_bytes()
+        .chunks(BASE64_LINE_BYTES)
+        .map(|it| BASE64_STANDARD.encode(it));
     let seconds = (notification.stamp.wall.0 / 1000).cast_signed();
     let date = time::UtcDateTime::from_unix_timestamp(seconds).map_err(text)?;
-    let date = date.format(&time::format_description::well_known::Rfc2822).map_err(text)?;
+    let date = date
+        .format(&time::format_description::well_known::Rfc2822)
+        .map_err(text)?;
     let mail = format!(
         "From: skep <{from}>\r\nTo: {}\r\nSubject: {}\r\nDate: {date}\r\n\
          Message-ID: <{id}@skep.invalid>\r\nMIME-Version: 1.0\r\n\
@@ -53,8 +65,11 @@ pub(super) async fn send(url: &Url, id: &str, notification: &Notification) -> Re
 async fn open(url: &Url) -> Result<Server, String> {
     let mut has_tls = url.scheme() == "smtps";
     let stream = connect(url, url.port().unwrap_or(if has_tls { 465 } else { 587 })).await?;
-    let mut server =
-        Server(BufReader::new(if has_tls { start_tls(url, stream).await? } else { stream }));
+    let mut server = Server(BufReader::new(if has_tls {
+        start_tls(url, stream).await?
+    } else {
+        stream
+    }));
     server.reply().await?;
     let mut features = server.command("EHLO skep.invalid").await?;
     if !has_tls && features.contains("STARTTLS") {
@@ -62,13 +77,18 @@ async fn open(url: &Url) -> Result<Server, String> {
         server = Server(BufReader::new(start_tls(url, server.0.into_inner()).await?));
         (features, has_tls) = (server.command("EHLO skep.invalid").await?, true);
     }
-    let Some([user, password]) = login(url) else { return Ok(server) };
+    let Some([user, password]) = login(url) else {
+        return Ok(server);
+    };
     if !has_tls {
         return Err("the mail server offers no TLS, so skep does not send the password".to_owned());
     }
     let encode = |text: &str| BASE64_STANDARD.encode(text);
     let commands = match features.contains("PLAIN") {
-        true => vec![format!("AUTH PLAIN {}", encode(&format!("\0{user}\0{password}")))],
+        true => vec![format!(
+            "AUTH PLAIN {}",
+            encode(&format!("\0{user}\0{password}"))
+        )],
         false => vec!["AUTH LOGIN".to_owned(), encode(&user), encode(&password)],
     };
     for command in commands {
@@ -79,7 +99,10 @@ async fn open(url: &Url) -> Result<Server, String> {
 
 impl Server {
     async fn command(&mut self, line: &str) -> Result<String, String> {
-        self.0.write_all(format!("{line}\r\n").as_bytes()).await.map_err(text)?;
+        self.0
+            .write_all(format!("{line}\r\n").as_bytes())
+            .await
+            .map_err(text)?;
         self.0.flush().await.map_err(text)?;
         self.reply().await
     }
@@ -94,7 +117,12 @@ impl Server {
                 [_, _, _, b'-', ..] => {}
                 [b'2' | b'3', ..] => return Ok(reply),
                 [] => return Err("the mail server has closed the connection".to_owned()),
-                _ => return Err(format!("the mail server has answered {:.200}", reply.trim())),
+                _ => {
+                    return Err(format!(
+                        "the mail server has answered {:.200}",
+                        reply.trim()
+                    ));
+                }
             }
         }
     }

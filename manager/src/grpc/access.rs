@@ -235,13 +235,17 @@ pub fn check(
         }
         (Access::Users, Caller::Operator(id)) if state.operator(*id).is_some() => return Ok(()),
         (Access::Socket, _) => {
-            return Err(denied("this command works only on the node itself, or with ssh://"));
+            return Err(denied(
+                "this command works only on the node itself, or with ssh://",
+            ));
         }
         (_, Caller::Local | Caller::Operator(_)) => {
             return Err(denied("this call is allowed only for nodes of the cluster"));
         }
         (_, Caller::Unknown) => {
-            return Err(Status::unauthenticated("a certificate of this cluster is required"));
+            return Err(Status::unauthenticated(
+                "a certificate of this cluster is required",
+            ));
         }
         (_, Caller::Member(member)) | (Access::ExpiredMembers, Caller::Expired(member)) => member,
         (Access::RemovedMembers, Caller::Expired(member)) if state.was_removed(member.node) => {
@@ -266,10 +270,13 @@ pub fn check(
         ));
     }
     // Managers forward the calls of users to the leader, whose state has all nodes.
-    let is_demoted =
-        state.node(member.node).map_or(access == Access::Users, |it| it.spec.role != Role::Manager);
+    let is_demoted = state
+        .node(member.node)
+        .map_or(access == Access::Users, |it| it.spec.role != Role::Manager);
     if matches!(access, Access::Users | Access::Managers) && (!is_manager || is_demoted) {
-        return Err(denied("only managers may do this; run the command on a manager"));
+        return Err(denied(
+            "only managers may do this; run the command on a manager",
+        ));
     }
     Ok(())
 }
@@ -300,36 +307,80 @@ mod tests {
     #[test]
     fn callers_have_access_by_the_table() {
         let member = |role| {
-            Caller::Member(Member { node: NodeId(1), cluster: ClusterId(1), role, serial: 0 })
+            Caller::Member(Member {
+                node: NodeId(1),
+                cluster: ClusterId(1),
+                role,
+                serial: 0,
+            })
         };
         let (worker, manager) = (member(Role::Worker), member(Role::Manager));
         let cluster = ClusterId(1);
-        let expired =
-            Caller::Expired(Member { node: NodeId(1), cluster, role: Role::Manager, serial: 0 });
+        let expired = Caller::Expired(Member {
+            node: NodeId(1),
+            cluster,
+            role: Role::Manager,
+            serial: 0,
+        });
         let unknown = check(Access::Users, &manager, &State::default(), |_| false);
         assert!(unknown.is_err(), "a manager that has never joined");
         let state = with_node(Role::Manager);
         let callers = [Caller::Local, Caller::Unknown, worker, manager, expired];
         let expected = [
-            ("/skep.v1.Control/CreateService", [true, false, false, true, false]),
-            ("/skep.v1.Control/ListNodes", [true, false, false, true, false]),
-            ("/skep.v1.Control/GetJoinToken", [true, false, false, true, false]),
-            ("/skep.v1.Control/CreateConfig", [true, false, false, true, false]),
-            ("/skep.v1.Control/ListConfigs", [true, false, false, true, false]),
-            ("/skep.v1.Control/GetSealingKey", [true, false, false, true, false]),
-            ("/skep.v1.Control/PruneNetworks", [true, false, false, true, false]),
-            ("/skep.v1.Control/ListNetworks", [true, false, false, true, false]),
+            (
+                "/skep.v1.Control/CreateService",
+                [true, false, false, true, false],
+            ),
+            (
+                "/skep.v1.Control/ListNodes",
+                [true, false, false, true, false],
+            ),
+            (
+                "/skep.v1.Control/GetJoinToken",
+                [true, false, false, true, false],
+            ),
+            (
+                "/skep.v1.Control/CreateConfig",
+                [true, false, false, true, false],
+            ),
+            (
+                "/skep.v1.Control/ListConfigs",
+                [true, false, false, true, false],
+            ),
+            (
+                "/skep.v1.Control/GetSealingKey",
+                [true, false, false, true, false],
+            ),
+            (
+                "/skep.v1.Control/PruneNetworks",
+                [true, false, false, true, false],
+            ),
+            (
+                "/skep.v1.Control/ListNetworks",
+                [true, false, false, true, false],
+            ),
             ("/skep.v1.Ca/Join", [true, true, true, true, true]),
             ("/skep.v1.Ca/Renew", [false, false, true, true, true]),
-            ("/skep.v1.Dispatcher/Session", [false, false, true, true, false]),
-            ("/skep.v1.Dispatcher/Attach", [false, false, true, true, false]),
+            (
+                "/skep.v1.Dispatcher/Session",
+                [false, false, true, true, false],
+            ),
+            (
+                "/skep.v1.Dispatcher/Attach",
+                [false, false, true, true, false],
+            ),
             ("/skep.v1.Raft/Append", [false, false, false, true, false]),
-            ("/skep.v1.Raft/AddLearner", [false, false, false, true, false]),
+            (
+                "/skep.v1.Raft/AddLearner",
+                [false, false, false, true, false],
+            ),
             ("/skep.v1.Local/Init", [true, false, false, false, false]),
         ];
         for (path, allowed) in expected {
             let (access, _) = rule(path).expect("the path is in the table");
-            let found = callers.clone().map(|it| check(access, &it, &state, |_| false).is_ok());
+            let found = callers
+                .clone()
+                .map(|it| check(access, &it, &state, |_| false).is_ok());
             assert_eq!(found, allowed, "{path}");
         }
     }
@@ -355,7 +406,12 @@ mod tests {
     fn a_demoted_manager_that_still_votes_may_call_raft_only() {
         let state = with_node(Role::Worker);
         let member = |role| {
-            Caller::Member(Member { node: NodeId(1), cluster: ClusterId(1), role, serial: 0 })
+            Caller::Member(Member {
+                node: NodeId(1),
+                cluster: ClusterId(1),
+                role,
+                serial: 0,
+            })
         };
         let cases = [
             (Access::Managers, Role::Manager, true, true),
@@ -365,7 +421,11 @@ mod tests {
         ];
         for (access, role, votes, expected) in cases {
             let checked = check(access, &member(role), &state, |_| votes);
-            assert_eq!(checked.is_ok(), expected, "{access:?} {role:?}, votes: {votes}");
+            assert_eq!(
+                checked.is_ok(),
+                expected,
+                "{access:?} {role:?}, votes: {votes}"
+            );
         }
     }
 
@@ -373,6 +433,8 @@ mod tests {
         let spec = NodeSpec::of_role(role);
         let address_and_kind = (([127, 0, 0, 1], 7373).into(), NodeKind::Full);
         let node = Node::joining(NodeId(1), "n1".parse().unwrap(), spec, address_and_kind);
-        State::default().dry_run(vec![Change::AddNode(Box::new(node))]).unwrap()
+        State::default()
+            .dry_run(vec![Change::AddNode(Box::new(node))])
+            .unwrap()
     }
 }

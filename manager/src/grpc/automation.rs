@@ -40,8 +40,13 @@ pub(super) async fn act(
     let change = automation::act(&manager.state(), &request.service, action).map_err(refused)?;
     manager.commit(vec![change]).await?;
     let state = manager.state();
-    let runs = &lookup::service(&state, &request.service).map_err(not_found)?.automation.runs;
-    Ok(v1::AutomateServiceResponse { run: runs.last().map_or(0, |it| it.number) })
+    let runs = &lookup::service(&state, &request.service)
+        .map_err(not_found)?
+        .automation
+        .runs;
+    Ok(v1::AutomateServiceResponse {
+        run: runs.last().map_or(0, |it| it.number),
+    })
 }
 
 pub(super) async fn newer_images(
@@ -50,12 +55,19 @@ pub(super) async fn newer_images(
 ) -> Reply<v1::ListNewerImagesResponse> {
     let (mut registries, mut images) = (Registries::new(manager), Vec::new());
     for service in select_services(&manager.state(), &[])? {
-        let Some(Newer { image: newest, remark }) = find_newer(&mut registries, &service).await
+        let Some(Newer {
+            image: newest,
+            remark,
+        }) = find_newer(&mut registries, &service).await
         else {
             continue;
         };
         let now = manager.now().wall;
-        let policy = service.spec.auto_update.as_ref().filter(|_| remark.is_empty());
+        let policy = service
+            .spec
+            .auto_update
+            .as_ref()
+            .filter(|_| remark.is_empty());
         let next = policy.and_then(|it| Some(it.zone.display(it.at.next(&it.zone, now)?, now)));
         images.push(v1::NewerImage {
             service: service.spec.name.to_string(),
@@ -91,9 +103,19 @@ async fn newer(
     match newest(registries, service, chooser).await {
         Ok(image) if !is_newer(service, &image) => None,
         Ok(image) => {
-            let remark = if was_rejected(service, &image) { "was rolled back before" } else { "" };
-            Some(Newer { image: image.to_string(), remark: remark.to_owned() })
+            let remark = if was_rejected(service, &image) {
+                "was rolled back before"
+            } else {
+                ""
+            };
+            Some(Newer {
+                image: image.to_string(),
+                remark: remark.to_owned(),
+            })
         }
-        Err(reason) => Some(Newer { image: String::new(), remark: reason }),
+        Err(reason) => Some(Newer {
+            image: String::new(),
+            remark: reason,
+        }),
     }
 }

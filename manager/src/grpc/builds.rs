@@ -38,7 +38,9 @@ pub(super) async fn build(
     contacted: Option<NodeId>,
 ) -> Reply<BuildStream> {
     let Some(Input::Start(start)) = input.message().await?.and_then(|it| it.of) else {
-        return Err(Status::invalid_argument("a build must begin with its options"));
+        return Err(Status::invalid_argument(
+            "a build must begin with its options",
+        ));
     };
     let mut options = start.options.unwrap_or_default();
     let images: Result<Vec<ImageRef>, _> = options.tags.iter().map(|it| it.parse()).collect();
@@ -59,23 +61,32 @@ pub(super) async fn build(
     if builders.len() > 1 {
         // With a common digest, a service can use the images for all platforms.
         let digest = build_digest(runtime::clock::seed());
-        let tags = images.iter().filter_map(|it| it.with_digest(&digest)?.digest_tag());
+        let tags = images
+            .iter()
+            .filter_map(|it| it.with_digest(&digest)?.digest_tag());
         options.tags.extend(tags.map(|it| it.full().to_owned()));
     }
     let (output, receiver) = mpsc::channel(OUTPUT_MAX);
-    let build = Build { manager: manager.clone(), leader, options, output };
-    manager.scope.spawn("image build", OnFailure::Log, async move {
-        let run = Box::pin(build.run(input, &builders, warnings));
-        tokio::select! {
-            () = run => {}
-            () = build.output.closed() => {}
-            () = build.manager.without_leadership() => {
-                // The queue is full only if the client does not read.
-                drop(build.output.try_send(Err(ProposeError::NotLeader.into())));
+    let build = Build {
+        manager: manager.clone(),
+        leader,
+        options,
+        output,
+    };
+    manager
+        .scope
+        .spawn("image build", OnFailure::Log, async move {
+            let run = Box::pin(build.run(input, &builders, warnings));
+            tokio::select! {
+                () = run => {}
+                () = build.output.closed() => {}
+                () = build.manager.without_leadership() => {
+                    // The queue is full only if the client does not read.
+                    drop(build.output.try_send(Err(ProposeError::NotLeader.into())));
+                }
             }
-        }
-        Ok::<(), Infallible>(())
-    });
+            Ok::<(), Infallible>(())
+        });
     Ok(ReceiverStream::new(receiver))
 }
 
@@ -101,7 +112,11 @@ impl Build {
             self.send(&builder.node_name, Output::Begun(platform)).await;
         }
         let streams = join_all(builders.iter().map(|it| self.open(it, builders.len()))).await;
-        let nodes = streams.iter().flatten().map(|it| it.to_node.clone()).collect();
+        let nodes = streams
+            .iter()
+            .flatten()
+            .map(|it| it.to_node.clone())
+            .collect();
         let builds = builders.iter().zip(streams);
         let builds = join_all(builds.map(|(builder, stream)| self.follow(builder, stream)));
         let successes = tokio::select! {
@@ -114,12 +129,16 @@ impl Build {
 
         let nodes = builders.iter().map(|it| it.node).collect();
         if let Err(status) = record_builds(&self.manager, &self.options.tags, nodes).await {
-            self.send("", Output::Warning(status.message().to_owned())).await;
+            self.send("", Output::Warning(status.message().to_owned()))
+                .await;
         }
     }
 
     async fn send(&self, node_name: &str, of: Output) {
-        let response = v1::BuildImageResponse { node_name: node_name.to_owned(), of: Some(of) };
+        let response = v1::BuildImageResponse {
+            node_name: node_name.to_owned(),
+            of: Some(of),
+        };
         // If the client has disconnected, the build is cancelled.
         drop(self.output.send(Ok(response)).await);
     }
@@ -127,10 +146,21 @@ impl Build {
     async fn open(&self, builder: &Builder, builders: usize) -> StreamResult<NodeStream> {
         let is_named = builder.is_emulated || builders > 1;
         let platform = is_named.then(|| v1::Platform::from(&builder.platform.normalized()));
-        let given = self.options.base_images.iter().filter_map(|it| it.reference.parse().ok());
+        let given = self
+            .options
+            .base_images
+            .iter()
+            .filter_map(|it| it.reference.parse().ok());
         let base_images = join_all(given.map(|it| self.base_image(it, builder))).await;
-        let options = v1::BuildOptions { platform, base_images, ..self.options.clone() };
-        self.manager.streams.open(builder.node, Request::BuildImage(options)).await
+        let options = v1::BuildOptions {
+            platform,
+            base_images,
+            ..self.options.clone()
+        };
+        self.manager
+            .streams
+            .open(builder.node, Request::BuildImage(options))
+            .await
     }
 
     async fn base_image(&self, given: ImageRef, builder: &Builder) -> v1::BaseImage {
@@ -143,15 +173,25 @@ impl Build {
         });
         let image = match newest.await {
             _ if self.options.pull || given.digest().is_some() => given,
-            Ok(Some(image)) => return v1::BaseImage { reference: image.to_string(), login: None },
+            Ok(Some(image)) => {
+                return v1::BaseImage {
+                    reference: image.to_string(),
+                    login: None,
+                };
+            }
             // With the registry's digest, copies of the image do not look like local builds.
             Ok(None) | Err(_) => {
-                let digest = ask_registry(&self.manager, &given).await.unwrap_or_default();
+                let digest = ask_registry(&self.manager, &given)
+                    .await
+                    .unwrap_or_default();
                 given.with_digest(&digest).unwrap_or(given)
             }
         };
         let login = registries::for_image(&self.manager, &image);
-        v1::BaseImage { reference: image.to_string(), login }
+        v1::BaseImage {
+            reference: image.to_string(),
+            login,
+        }
     }
 
     /// Forwards the output of a node and the result. Returns whether the node has built the image.
@@ -176,7 +216,9 @@ impl Build {
             if let frame::Of::BuiltImage(image) = frame {
                 return Ok(image);
             }
-            let frame::Of::BuildOutput(text) = frame else { break };
+            let frame::Of::BuildOutput(text) = frame else {
+                break;
+            };
             self.send(&builder.node_name, Output::Output(text)).await;
         }
         Err(NodeStreamError::Unexpected)

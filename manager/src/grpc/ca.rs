@@ -43,16 +43,32 @@ impl Ca for Services {
         let (joiner, serial) = if request.is_rejoin {
             let known = joining::node_to_rejoin(&state, role, chosen.as_ref(), &request.hostname);
             let known = known.map_err(refused)?;
-            (read_node(&request, known.id, known.spec.role)?, next_serial(&state, known.id))
+            (
+                read_node(&request, known.id, known.spec.role)?,
+                next_serial(&state, known.id),
+            )
         } else {
-            (read_node(&request, new_ids().node(), role)?, state.ca_rotation().first_serial)
+            (
+                read_node(&request, new_ids().node(), role)?,
+                state.ca_rotation().first_serial,
+            )
         };
         let (node, role) = (joiner.id, joiner.spec.role);
-        let subject = Subject { node, cluster: cluster.id, role, serial };
+        let subject = Subject {
+            node,
+            cluster: cluster.id,
+            role,
+            serial,
+        };
         let certificate_pem = issue(&state, &request.csr_der, subject)?;
         let name = match state.node(node) {
             Some(known) => {
-                manager.commit(vec![Change::RevokeCertificates { node, below: serial }]).await?;
+                manager
+                    .commit(vec![Change::RevokeCertificates {
+                        node,
+                        below: serial,
+                    }])
+                    .await?;
                 manager.remove_from_raft(node).await?;
                 known.name.clone()
             }
@@ -81,16 +97,23 @@ impl Ca for Services {
         let node = member(&request)?;
         let state = manager.state();
         let Some(record) = state.node(node) else {
-            return Err(Status::permission_denied("this node is not a member of this cluster"));
+            return Err(Status::permission_denied(
+                "this node is not a member of this cluster",
+            ));
         };
         // Earlier versions forward the call without the serial number.
-        let serial = request.metadata().get(SERIAL).and_then(|it| it.to_str().ok()?.parse().ok());
+        let serial = request
+            .metadata()
+            .get(SERIAL)
+            .and_then(|it| it.to_str().ok()?.parse().ok());
         serial.map_or(Ok(()), |it| access::check_serial(&state, node, it))?;
         // A demoted manager keeps its manager certificate until it is no longer a voter. Otherwise
         // two managers could not become one: that change of the voters needs both of them.
         let votes = manager.raft_node().voters().voters.contains(&node);
         if record.spec.role == Role::Worker && votes {
-            return Err(Status::unavailable("this node is still a Raft voter; try again soon"));
+            return Err(Status::unavailable(
+                "this node is still a Raft voter; try again soon",
+            ));
         }
         let cluster = manager.cluster()?;
         let subject = Subject {
@@ -102,7 +125,11 @@ impl Ca for Services {
         let certificate_pem = issue(&state, &request.get_ref().csr_der, subject)?;
         let role = v1::Role::from(record.spec.role).into();
         let authority_pem = state.trusted_authorities();
-        Ok(Response::new(v1::RenewResponse { certificate_pem, role, authority_pem }))
+        Ok(Response::new(v1::RenewResponse {
+            certificate_pem,
+            role,
+            authority_pem,
+        }))
     }
 }
 
@@ -118,23 +145,33 @@ pub(super) fn revoke_earlier_certificates(
     Subject { node, serial, .. }: Subject,
 ) {
     if serial > manager.state().certificate_serial_min(node) {
-        let (leader, change) =
-            (manager.clone(), Change::RevokeCertificates { node, below: serial });
-        manager.scope.spawn_until_cancelled("revocation", OnFailure::Log, async move {
-            // A rotation of the CA waits for this. Without a leader, the next session repeats it.
-            for _ in 0..REVOCATION_ATTEMPTS {
-                if leader.commit(vec![change.clone()]).await.is_ok() {
-                    return;
+        let (leader, change) = (
+            manager.clone(),
+            Change::RevokeCertificates {
+                node,
+                below: serial,
+            },
+        );
+        manager
+            .scope
+            .spawn_until_cancelled("revocation", OnFailure::Log, async move {
+                // A rotation of the CA waits for this. Without a leader, the next session repeats it.
+                for _ in 0..REVOCATION_ATTEMPTS {
+                    if leader.commit(vec![change.clone()]).await.is_ok() {
+                        return;
+                    }
+                    tokio::time::sleep(REVOCATION_RETRY).await;
                 }
-                tokio::time::sleep(REVOCATION_RETRY).await;
-            }
-        });
+            });
     }
 }
 
 /// The node that makes the call. A forwarded call names it in a header.
 pub(super) fn member<T>(request: &Request<T>) -> Reply<NodeId> {
-    let on_behalf = request.metadata().get(ON_BEHALF).and_then(|it| it.to_str().ok());
+    let on_behalf = request
+        .metadata()
+        .get(ON_BEHALF)
+        .and_then(|it| it.to_str().ok());
     if let Some(node) = on_behalf.and_then(|it| it.parse().ok()) {
         return Ok(node);
     }
@@ -156,11 +193,16 @@ fn read_node(request: &v1::JoinRequest, id: NodeId, role: Role) -> Reply<Node> {
         .parse()
         .map_err(|_| Status::invalid_argument(format!("`{given}` is not an address")))?;
     let availability = proto::convert::availability(request.availability());
-    let spec = NodeSpec { availability, ..NodeSpec::of_role(role) };
+    let spec = NodeSpec {
+        availability,
+        ..NodeSpec::of_role(role)
+    };
     let unnamed = "joining".parse().expect("the name is valid");
     let mut node = Node::joining(id, unnamed, spec, (address, kind));
     node.description.hostname.clone_from(&request.hostname);
-    node.description.program_version.clone_from(&request.program_version);
+    node.description
+        .program_version
+        .clone_from(&request.program_version);
     Ok(node)
 }
 

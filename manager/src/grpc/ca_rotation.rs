@@ -16,11 +16,16 @@ pub(super) async fn status(manager: &Manager, _: v1::Empty) -> Reply<v1::CaStatu
         Some(Step::Reissue { .. }) => ca_status::Step::Reissue,
         Some(Step::DistrustOld) => ca_status::Step::DistrustOld,
     };
-    let down = state.nodes().filter(|it| it.status.state != NodeState::Ready);
+    let down = state
+        .nodes()
+        .filter(|it| it.status.state != NodeState::Ready);
     Ok(v1::CaStatus {
         certificate_pem: cluster.authority.certificate_pem.clone(),
         step: step.into(),
-        waiting_for: state.nodes_to_renew().map(|it| it.name.to_string()).collect(),
+        waiting_for: state
+            .nodes_to_renew()
+            .map(|it| it.name.to_string())
+            .collect(),
         down: down.map(|it| it.name.to_string()).collect(),
     })
 }
@@ -32,10 +37,18 @@ pub(super) async fn start(manager: &Manager, request: v1::RotateCaRequest) -> Re
     let new = new.map_err(|error| Status::failed_precondition(error.to_string()))?;
     let mut changes = vec![
         Change::RotateCa { new },
-        Change::SetJoinSecret { role: Role::Worker, secret: new_join_secret() },
-        Change::SetJoinSecret { role: Role::Manager, secret: new_join_secret() },
+        Change::SetJoinSecret {
+            role: Role::Worker,
+            secret: new_join_secret(),
+        },
+        Change::SetJoinSecret {
+            role: Role::Manager,
+            secret: new_join_secret(),
+        },
     ];
-    changes.extend(cluster.peer_key.is_some().then(|| Change::SetPeerKey { key: new_peer_key() }));
+    changes.extend(cluster.peer_key.is_some().then(|| Change::SetPeerKey {
+        key: new_peer_key(),
+    }));
     if request.dry_run {
         manager.check_versions(&changes)?;
     } else {

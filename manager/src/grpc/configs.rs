@@ -38,12 +38,17 @@ pub(super) async fn list(
     }
     let mut seen = BTreeSet::new();
     configs.retain(|it| seen.insert(it.id));
-    let views = configs.into_iter().map(|config| match request.with_content {
-        true => ConfigView::with_content(config),
-        false => ConfigView::without_content(config),
-    });
+    let views = configs
+        .into_iter()
+        .map(|config| match request.with_content {
+            true => ConfigView::with_content(config),
+            false => ConfigView::without_content(config),
+        });
     let configs = views.map(|it| v1::ConfigView::from(&it)).collect();
-    Ok(v1::ListConfigsResponse { configs, now: Some(v1::Stamp::from(&manager.now())) })
+    Ok(v1::ListConfigsResponse {
+        configs,
+        now: Some(v1::Stamp::from(&manager.now())),
+    })
 }
 
 pub(super) async fn set_labels(
@@ -63,7 +68,9 @@ pub(super) async fn remove(
     let kind = ConfigKind::try_from(request.kind())?;
     let changes = configs::remove(&manager.state(), kind, &request.configs).map_err(refused)?;
     let removed = |change: &Change| {
-        let Change::Config(ConfigChange::Remove { config }) = change else { return None };
+        let Change::Config(ConfigChange::Remove { config }) = change else {
+            return None;
+        };
         Some(config.0)
     };
     let ids = changes.iter().filter_map(removed).collect();
@@ -77,11 +84,15 @@ pub(super) async fn sealing_key(
     _: v1::Empty,
 ) -> Reply<v1::GetSealingKeyResponse> {
     if manager.cluster()?.secrets_key.is_none() {
-        let change = ConfigChange::MakeKey { key: new_secrets_key() };
+        let change = ConfigChange::MakeKey {
+            key: new_secrets_key(),
+        };
         manager.commit(vec![Change::Config(change)]).await?;
     }
     let key = manager.cluster()?.secrets_key.clone();
     let key =
         key.ok_or_else(|| Status::unavailable("the cluster's key is not ready yet; try again"));
-    Ok(v1::GetSealingKeyResponse { key: key?.reveal().to_vec() })
+    Ok(v1::GetSealingKeyResponse {
+        key: key?.reveal().to_vec(),
+    })
 }

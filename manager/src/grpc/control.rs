@@ -193,11 +193,21 @@ pub(super) fn not_found(error: lookup::NotFound) -> Status {
 
 /// The node on which the user ran the command. It may have forwarded the call to the leader.
 fn contacted_node<T>(request: &Request<T>) -> Option<NodeId> {
-    request.metadata().get(CONTACTED_NODE)?.to_str().ok()?.parse().ok()
+    request
+        .metadata()
+        .get(CONTACTED_NODE)?
+        .to_str()
+        .ok()?
+        .parse()
+        .ok()
 }
 
 fn author<T>(request: &Request<T>) -> &str {
-    request.metadata().get(AUTHOR).and_then(|it| it.to_str().ok()).unwrap_or_default()
+    request
+        .metadata()
+        .get(AUTHOR)
+        .and_then(|it| it.to_str().ok())
+        .unwrap_or_default()
 }
 
 fn is_read_only<T>(request: &Request<T>) -> bool {
@@ -218,7 +228,8 @@ pub(super) fn read_spec<W, T: TryFrom<W, Error = Malformed>>(spec: Option<W>) ->
 }
 
 pub(super) fn read_name(name: &str) -> Reply<common::Name> {
-    name.parse().map_err(|it: common::name::BadName| Status::invalid_argument(it.to_string()))
+    name.parse()
+        .map_err(|it: common::name::BadName| Status::invalid_argument(it.to_string()))
 }
 
 /// Another change may come between the check of a request and its commit.
@@ -251,7 +262,10 @@ async fn create_service(
     risks::check(&state, &created.changes, request.is_confirmed)?;
     manager.commit(created.changes).await?;
     warnings.extend(created.warnings);
-    Ok(v1::CreateServiceResponse { id: created.id.0, warnings })
+    Ok(v1::CreateServiceResponse {
+        id: created.id.0,
+        warnings,
+    })
 }
 
 async fn update_service(
@@ -283,18 +297,27 @@ async fn roll_back_service(
     risks::check(&state, &changes, request.is_confirmed)?;
     let reached = dry_run::reached(&state, &changes, id);
     manager.commit(changes).await?;
-    Ok(v1::RollBackServiceResponse { id: id.0, to, reached })
+    Ok(v1::RollBackServiceResponse {
+        id: id.0,
+        to,
+        reached,
+    })
 }
 
 async fn scale_services(
     manager: &Manager,
     request: v1::ScaleServicesRequest,
 ) -> Reply<v1::ScaleServicesResponse> {
-    let scales = request.scales.into_iter().map(|it| (it.service, it.replicas));
+    let scales = request
+        .scales
+        .into_iter()
+        .map(|it| (it.service, it.replicas));
     let state = manager.state();
     let changes = requests::scale(&state, &scales.collect::<Vec<_>>()).map_err(refused)?;
     risks::check(&state, &changes, request.is_confirmed)?;
-    Ok(v1::ScaleServicesResponse { ids: commit_services(manager, changes).await? })
+    Ok(v1::ScaleServicesResponse {
+        ids: commit_services(manager, changes).await?,
+    })
 }
 
 async fn remove_services(
@@ -303,7 +326,9 @@ async fn remove_services(
 ) -> Reply<v1::RemoveServicesResponse> {
     let changes =
         requests::remove_services(&manager.state(), &request.services).map_err(refused)?;
-    Ok(v1::RemoveServicesResponse { ids: commit_services(manager, changes).await? })
+    Ok(v1::RemoveServicesResponse {
+        ids: commit_services(manager, changes).await?,
+    })
 }
 
 async fn remove_stacks(
@@ -311,7 +336,9 @@ async fn remove_stacks(
     request: v1::RemoveStacksRequest,
 ) -> Reply<v1::RemoveServicesResponse> {
     let changes = requests::stacks::remove(&manager.state(), &request.stacks).map_err(refused)?;
-    Ok(v1::RemoveServicesResponse { ids: commit_services(manager, changes).await? })
+    Ok(v1::RemoveServicesResponse {
+        ids: commit_services(manager, changes).await?,
+    })
 }
 
 /// Returns the IDs of the changed services.
@@ -335,7 +362,9 @@ async fn update_node(
     contacted: Option<NodeId>,
 ) -> Reply<v1::UpdateNodeResponse> {
     let given = resolve(&request.node, contacted);
-    let availability = request.availability.map(|_| Availability::try_from(request.availability()));
+    let availability = request
+        .availability
+        .map(|_| Availability::try_from(request.availability()));
     let role = request.role.map(|_| Role::try_from(request.role()));
     let update = NodeUpdate {
         availability: availability.transpose()?,
@@ -344,12 +373,16 @@ async fn update_node(
         labels_remove: request.labels_remove,
         down_after: request.down_after_millis.map(Duration::from_millis),
     };
-    let id = lookup::node(&manager.state(), &given).map_err(not_found)?.id;
+    let id = lookup::node(&manager.state(), &given)
+        .map_err(not_found)?
+        .id;
     if update.role == Some(Role::Manager) {
         manager.streams.wait_for_reconnect(id).await;
     }
     retry_on_conflict(|| async {
-        let (changes, warnings) = manager.update_node(&given, update.clone()).map_err(refused)?;
+        let (changes, warnings) = manager
+            .update_node(&given, update.clone())
+            .map_err(refused)?;
         let state = manager.state();
         risks::check(&state, &changes, request.is_confirmed)?;
 
@@ -360,7 +393,11 @@ async fn update_node(
             moving_services.extend(movable.iter().map(|it| it.0));
         }
         manager.commit(changes).await?;
-        Ok(v1::UpdateNodeResponse { id: id.0, warnings, moving_services })
+        Ok(v1::UpdateNodeResponse {
+            id: id.0,
+            warnings,
+            moving_services,
+        })
     })
     .await
 }
@@ -375,7 +412,9 @@ async fn remove_node(
     let (mut changes, state) = (changes.map_err(refused)?, manager.state());
     risks::check(&state, &changes, request.is_confirmed)?;
 
-    let new_key = Change::SetPeerKey { key: crate::manager::new_peer_key() };
+    let new_key = Change::SetPeerKey {
+        key: crate::manager::new_peer_key(),
+    };
     if manager.cluster()?.peer_key.is_some() && state.nodes_too_old_for(&new_key).is_none() {
         changes.push(new_key);
     }
@@ -386,7 +425,9 @@ async fn remove_node(
 async fn get_backup(manager: &Manager, _: v1::Empty) -> Reply<v1::Backup> {
     manager.cluster()?;
     let state = crate::backups::encode(&manager.state());
-    Ok(v1::Backup { state: state.map_err(|error| Status::internal(error.to_string()))? })
+    Ok(v1::Backup {
+        state: state.map_err(|error| Status::internal(error.to_string()))?,
+    })
 }
 
 async fn get_join_token(
@@ -396,8 +437,13 @@ async fn get_join_token(
     let role = Role::try_from(request.role())?;
     if request.rotate {
         let secret = crate::manager::new_join_secret();
-        manager.commit(vec![Change::SetJoinSecret { role, secret }]).await?;
+        manager
+            .commit(vec![Change::SetJoinSecret { role, secret }])
+            .await?;
     }
     let token = manager.join_token(role)?.to_string();
-    Ok(v1::GetJoinTokenResponse { token, address: manager.address().to_string() })
+    Ok(v1::GetJoinTokenResponse {
+        token,
+        address: manager.address().to_string(),
+    })
 }

@@ -22,7 +22,9 @@ pub(super) fn cut_off(
     // `None` after the error was sent.
     let mut end = Some(Box::pin(end));
     Body::new(StreamBody::new(poll_fn(move |context| {
-        let Some(waiting) = &mut end else { return Poll::Ready(None) };
+        let Some(waiting) = &mut end else {
+            return Poll::Ready(None);
+        };
         if waiting.as_mut().poll(context).is_pending() {
             return Pin::new(&mut body).poll_frame(context);
         }
@@ -47,9 +49,15 @@ impl Revocation {
     }
 
     pub(super) fn attach_to(&self, body: Body) -> Body {
-        let Some((operator, mut states)) = self.0.clone() else { return body };
+        let Some((operator, mut states)) = self.0.clone() else {
+            return body;
+        };
         let removed =
             async move { drop(states.wait_for(|it| it.operator(operator).is_none()).await) };
-        cut_off(body, removed, Status::permission_denied(super::access::OPERATOR_REMOVED))
+        cut_off(
+            body,
+            removed,
+            Status::permission_denied(super::access::OPERATOR_REMOVED),
+        )
     }
 }

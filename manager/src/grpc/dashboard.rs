@@ -15,8 +15,14 @@ pub(super) async fn open(
     services: &Services,
     request: tonic::Request<v1::OpenDashboardRequest>,
 ) -> Reply<v1::OpenDashboardResponse> {
-    let (manager, client) = (services.manager()?, Client::of(request.extensions()).clone());
-    let v1::OpenDashboardRequest { is_read_only, listen } = request.into_inner();
+    let (manager, client) = (
+        services.manager()?,
+        Client::of(request.extensions()).clone(),
+    );
+    let v1::OpenDashboardRequest {
+        is_read_only,
+        listen,
+    } = request.into_inner();
     let listen = (!listen.is_empty()).then(|| listen.parse()).transpose();
     let listen = listen.map_err(|_| Status::invalid_argument("expected an address as IP:PORT"))?;
     let routes = super::user_routes(Routes::default(), services.roles.clone());
@@ -25,9 +31,19 @@ pub(super) async fn open(
         request.extensions_mut().insert(client.clone());
         request
     });
-    let role = if is_read_only { Role::Viewer } else { Role::Admin };
-    let login = Login { role, calls: BoxCloneSyncService::new(calls) };
-    let opened = manager.dashboard.open(manager.address().ip(), listen, login).await;
+    let role = if is_read_only {
+        Role::Viewer
+    } else {
+        Role::Admin
+    };
+    let login = Login {
+        role,
+        calls: BoxCloneSyncService::new(calls),
+    };
+    let opened = manager
+        .dashboard
+        .open(manager.address().ip(), listen, login)
+        .await;
     opened.map_err(|error| Status::failed_precondition(error.to_string()))
 }
 

@@ -42,15 +42,25 @@ impl Dispatcher for Services {
         let manager = self.manager()?;
         let client = Client::of(request.extensions()).clone();
         let Some(member) = client.caller.member().copied() else {
-            return Err(Status::unauthenticated("only nodes of the cluster can open a session"));
+            return Err(Status::unauthenticated(
+                "only nodes of the cluster can open a session",
+            ));
         };
         let leader = leader(&manager)?;
-        let call = request.extensions().get::<Call>().cloned().unwrap_or_default();
+        let call = request
+            .extensions()
+            .get::<Call>()
+            .cloned()
+            .unwrap_or_default();
         let mut incoming = request.into_inner();
         let (cost, hello) = match incoming.next().await {
             Some(Ok(message)) => (cost(&message), read_hello(message)),
             Some(Err(status)) => return Err(status),
-            None => return Err(Status::invalid_argument("a session must begin with a hello")),
+            None => {
+                return Err(Status::invalid_argument(
+                    "a session must begin with a hello",
+                ));
+            }
         };
         call.throttle(cost).await;
         let session = SessionId(NEXT_SESSION.fetch_add(1, Ordering::Relaxed));
@@ -60,7 +70,11 @@ impl Dispatcher for Services {
             let checked = check_address(&manager.state(), node, hello.address.ip(), source);
             checked.map_err(|error| Status::permission_denied(error.to_string()))?;
         }
-        let opened = Input::SessionOpened { session, node, hello };
+        let opened = Input::SessionOpened {
+            session,
+            node,
+            hello,
+        };
         let commands = leader.open_session(session, opened).await?;
         super::ca::revoke_earlier_certificates(&manager, member);
         let requests = manager.streams.connect(node, session);
@@ -89,9 +103,14 @@ impl Dispatcher for Services {
     ) -> Reply<Response<Self::AttachStream>> {
         let manager = self.manager()?;
         let Caller::Member(member) = Client::of(request.extensions()).caller else {
-            return Err(Status::unauthenticated("only nodes of the cluster can open a stream"));
+            return Err(Status::unauthenticated(
+                "only nodes of the cluster can open a stream",
+            ));
         };
-        let id = request.metadata().get(STREAM).and_then(|it| it.to_str().ok()?.parse().ok());
+        let id = request
+            .metadata()
+            .get(STREAM)
+            .and_then(|it| it.to_str().ok()?.parse().ok());
         let id = id.ok_or_else(|| Status::invalid_argument("the stream has no ID"))?;
         let stream = (member.node, id);
         match manager.streams.attach(stream, request.into_inner()) {
@@ -105,7 +124,9 @@ impl Dispatcher for Services {
         request: Request<v1::Empty>,
     ) -> Reply<Response<v1::UnusedImages>> {
         let member = super::ca::member(&request)?;
-        super::images::unused(&self.manager()?, member).await.map(Response::new)
+        super::images::unused(&self.manager()?, member)
+            .await
+            .map(Response::new)
     }
 
     type FindImageStream = image_search::Locations;
@@ -136,20 +157,28 @@ fn leader(manager: &Manager) -> Reply<LeaderHandle> {
 
 fn read_hello(message: v1::AgentMessage) -> Reply<Hello> {
     let Some(agent_message::Of::Hello(hello)) = message.of else {
-        return Err(Status::invalid_argument("a session must begin with a hello"));
+        return Err(Status::invalid_argument(
+            "a session must begin with a hello",
+        ));
     };
     let kind = NodeKind::try_from(hello.kind())?;
-    let description =
-        hello.description.ok_or_else(|| Status::invalid_argument("no description"))?;
+    let description = hello
+        .description
+        .ok_or_else(|| Status::invalid_argument("no description"))?;
     let address = hello.address.parse();
     let images = hello.images.map(read_images).transpose()?;
     Ok(Hello {
         description: read_description(description)?,
         // The list is empty if the agent has just started and its engine has not responded yet.
         images: images.filter(|it| !it.is_empty()),
-        volumes: hello.volumes.map(|it| limits::list(it.names).into_iter().collect()),
+        volumes: hello
+            .volumes
+            .map(|it| limits::list(it.names).into_iter().collect()),
         kind,
-        digests: Digests { peers: hello.peers_digest, assignments: hello.assignments_digest },
+        digests: Digests {
+            peers: hello.peers_digest,
+            assignments: hello.assignments_digest,
+        },
         address: address.map_err(|_| Status::invalid_argument("no address in the hello"))?,
     })
 }
@@ -170,7 +199,10 @@ async fn listen(
             Ok(Some(input)) => input,
             Ok(None) => continue,
             Err(status) => {
-                tracing::warn!("an agent sent an invalid message: {:.200}", status.message());
+                tracing::warn!(
+                    "an agent sent an invalid message: {:.200}",
+                    status.message()
+                );
                 return;
             }
         };
@@ -187,7 +219,9 @@ fn read(
 ) -> Reply<Option<Input>> {
     use agent_message::Of;
     // A newer agent may send messages that this manager does not support.
-    let Some(of) = message.of else { return Ok(None) };
+    let Some(of) = message.of else {
+        return Ok(None);
+    };
     Ok(Some(match of {
         Of::Heartbeat(heartbeat) => {
             let heartbeat = Heartbeat {
@@ -203,22 +237,45 @@ fn read(
             Input::Heartbeat { session, heartbeat }
         }
         Of::TaskReports(v1::TaskReports { number, reports }) => {
-            let reports = reports.into_iter().map(read_report).collect::<Result<_, _>>()?;
-            Input::TaskReports { session, number, reports }
+            let reports = reports
+                .into_iter()
+                .map(read_report)
+                .collect::<Result<_, _>>()?;
+            Input::TaskReports {
+                session,
+                number,
+                reports,
+            }
         }
-        Of::Images(images) => Input::Images { session, images: read_images(images)? },
-        Of::Volumes(volumes) => {
-            Input::Volumes { session, names: limits::list(volumes.names).into_iter().collect() }
-        }
-        Of::Paths(paths) => Input::Paths { session, paths: paths.try_into()? },
+        Of::Images(images) => Input::Images {
+            session,
+            images: read_images(images)?,
+        },
+        Of::Volumes(volumes) => Input::Volumes {
+            session,
+            names: limits::list(volumes.names).into_iter().collect(),
+        },
+        Of::Paths(paths) => Input::Paths {
+            session,
+            paths: paths.try_into()?,
+        },
         Of::Loads(v1::Loads { node, tasks }) => {
-            let tasks = tasks.into_iter().map(|(id, it)| Ok((TaskId(id), it.try_into()?)));
+            let tasks = tasks
+                .into_iter()
+                .map(|(id, it)| Ok((TaskId(id), it.try_into()?)));
             let node = node.map(TryInto::try_into).transpose()?;
-            Input::Loads { session, node, tasks: tasks.collect::<Reply<_>>()? }
+            Input::Loads {
+                session,
+                node,
+                tasks: tasks.collect::<Reply<_>>()?,
+            }
         }
         Of::Description(description) => {
             let description = Box::new(read_description(description)?);
-            Input::Described { session, description }
+            Input::Described {
+                session,
+                description,
+            }
         }
         Of::Disconnect(disconnect) => {
             let disconnect = match disconnect.reason() {
@@ -229,17 +286,24 @@ fn read(
                     Disconnect::Restart
                 }
             };
-            Input::Disconnect { session, disconnect }
+            Input::Disconnect {
+                session,
+                disconnect,
+            }
         }
         Of::Hello(_) => {
-            return Err(Status::invalid_argument("a session can have only one hello"));
+            return Err(Status::invalid_argument(
+                "a session can have only one hello",
+            ));
         }
     }))
 }
 
 fn read_description(description: v1::NodeDescription) -> Reply<NodeDescription> {
     let too_large = || Status::invalid_argument("the node has too many engine labels or resources");
-    Ok(limits::description(description).ok_or_else(too_large)?.try_into()?)
+    Ok(limits::description(description)
+        .ok_or_else(too_large)?
+        .try_into()?)
 }
 
 fn read_images(images: v1::Images) -> Reply<Vec<NodeImage>> {
@@ -250,25 +314,41 @@ fn read_images(images: v1::Images) -> Reply<Vec<NodeImage>> {
 }
 
 fn read_report(report: v1::TaskReport) -> Reply<(TaskId, Observation)> {
-    let observed = report.observed.ok_or_else(|| Status::invalid_argument("an empty report"))?;
+    let observed = report
+        .observed
+        .ok_or_else(|| Status::invalid_argument("an empty report"))?;
     let mut observed = Observation::try_from(observed)?;
-    for text in
-        observed.failure.iter_mut().flat_map(Failure::texts_mut).chain([&mut observed.message])
+    for text in observed
+        .failure
+        .iter_mut()
+        .flat_map(Failure::texts_mut)
+        .chain([&mut observed.message])
     {
         *text = limits::text(std::mem::take(text));
     }
-    observed.listening_ports = observed.listening_ports.map(|it| ListeningPorts::new(it.tcp));
+    observed.listening_ports = observed
+        .listening_ports
+        .map(|it| ListeningPorts::new(it.tcp));
     Ok((TaskId(report.task), observed))
 }
 
 fn write(command: AgentCommand, leader: NodeId) -> v1::ManagerMessage {
     use manager_message::Of;
     let of = match command {
-        AgentCommand::Welcome { node_name, heartbeat_period, membership } => {
+        AgentCommand::Welcome {
+            node_name,
+            heartbeat_period,
+            membership,
+        } => {
             let membership = Some(write_membership(&membership));
             let heartbeat_period_millis = common::time::millis(heartbeat_period);
             let leader = Some(leader.0);
-            Of::Welcome(v1::Welcome { node_name, heartbeat_period_millis, membership, leader })
+            Of::Welcome(v1::Welcome {
+                node_name,
+                heartbeat_period_millis,
+                membership,
+                leader,
+            })
         }
         AgentCommand::HeartbeatAck { number, lease } => {
             Of::Heartbeat(v1::HeartbeatResponse { number, lease })
@@ -276,12 +356,12 @@ fn write(command: AgentCommand, leader: NodeId) -> v1::ManagerMessage {
         AgentCommand::Configs(set) => Of::Configs((&set).into()),
         AgentCommand::NetworkMap(update) => Of::Map((&update).into()),
         AgentCommand::Assignments(set) => Of::Assignments((&set).into()),
-        AgentCommand::RemoveVolumes(names) => {
-            Of::RemoveVolumes(v1::Volumes { names: names.into_iter().collect() })
-        }
-        AgentCommand::InspectPaths(paths) => {
-            Of::InspectPaths(v1::StringList { words: paths.into_iter().collect() })
-        }
+        AgentCommand::RemoveVolumes(names) => Of::RemoveVolumes(v1::Volumes {
+            names: names.into_iter().collect(),
+        }),
+        AgentCommand::InspectPaths(paths) => Of::InspectPaths(v1::StringList {
+            words: paths.into_iter().collect(),
+        }),
         AgentCommand::StatusesCommitted(number) => Of::TaskReportsCommitted(number),
         AgentCommand::Membership(membership) => Of::Membership(write_membership(&membership)),
         AgentCommand::ScaledServices(services) => Of::ScaledServices((&services).into()),
@@ -292,9 +372,16 @@ fn write(command: AgentCommand, leader: NodeId) -> v1::ManagerMessage {
 
 fn write_membership(membership: &manager_core::leader::Membership) -> v1::Membership {
     v1::Membership {
-        managers: membership.managers.iter().map(ToString::to_string).collect(),
+        managers: membership
+            .managers
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
         role: v1::Role::from(membership.role).into(),
         first_serial: membership.first_serial,
-        unlock_key: membership.unlock_key.as_ref().map(|it| it.reveal().to_vec()),
+        unlock_key: membership
+            .unlock_key
+            .as_ref()
+            .map(|it| it.reveal().to_vec()),
     }
 }

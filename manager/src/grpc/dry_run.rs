@@ -9,7 +9,9 @@ use proto::v1;
 
 /// The result equals that of the commit: each change is refused if its base version has changed.
 pub(super) fn apply_changes(state: &State, changes: &[Change]) -> State {
-    state.dry_run(changes.to_vec()).unwrap_or_else(|_| state.clone())
+    state
+        .dry_run(changes.to_vec())
+        .unwrap_or_else(|_| state.clone())
 }
 
 /// The revision of a service after the changes.
@@ -18,13 +20,18 @@ pub(super) fn reached(
     changes: &[Change],
     service: ServiceId,
 ) -> Option<v1::ServiceRevision> {
-    apply_changes(state, changes).service(service).map(|it| target_revision(it))
+    apply_changes(state, changes)
+        .service(service)
+        .map(|it| target_revision(it))
 }
 
 pub(super) fn target_revision(service: &Service) -> v1::ServiceRevision {
     v1::ServiceRevision {
         service: service.id.0,
         number: service.number,
-        is_under_way: service.update.as_ref().is_some_and(|it| it.state.is_under_way()),
+        is_under_way: service
+            .update
+            .as_ref()
+            .is_some_and(|it| it.state.is_under_way()),
     }
 }

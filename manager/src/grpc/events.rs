@@ -14,7 +14,13 @@ pub(super) async fn list(
 ) -> Reply<v1::ListEventsResponse> {
     let (after, mut states) = (Version(request.after), manager.feed().states());
     if request.wait {
-        let event = async { drop(states.wait_for(|it| !it.events_after(after).is_empty()).await) };
+        let event = async {
+            drop(
+                states
+                    .wait_for(|it| !it.events_after(after).is_empty())
+                    .await,
+            )
+        };
         tokio::select! {
             () = event => {}
             () = manager.without_leadership() => {}
@@ -22,6 +28,13 @@ pub(super) async fn list(
         }
     }
     let state = manager.state();
-    let events = state.events_after(after).into_iter().map(v1::ClusterEvent::from).collect();
-    Ok(v1::ListEventsResponse { events, version: state.version().max(after).0 })
+    let events = state
+        .events_after(after)
+        .into_iter()
+        .map(v1::ClusterEvent::from)
+        .collect();
+    Ok(v1::ListEventsResponse {
+        events,
+        version: state.version().max(after).0,
+    })
 }

@@ -20,7 +20,9 @@ const NODES_AT_ONCE: usize = 16;
 
 /// Waits until all responding nodes have reported the images that they have now.
 pub(super) async fn refresh(manager: &Manager) {
-    let Some(leader) = manager.leader() else { return };
+    let Some(leader) = manager.leader() else {
+        return;
+    };
     let nodes: Vec<NodeId> = manager.state().nodes().map(|it| it.id).collect();
     let all = stream::iter(nodes).map(|node| refresh_node(manager, &leader, node));
     if tokio::time::timeout(REPORT_LIMIT, all.buffer_unordered(NODES_AT_ONCE).count())
@@ -32,8 +34,14 @@ pub(super) async fn refresh(manager: &Manager) {
 }
 
 async fn refresh_node(manager: &Manager, leader: &LeaderHandle, node: NodeId) -> Option<()> {
-    let mut stream = manager.streams.open(node, Request::ListImages(v1::Empty {})).await.ok()?;
-    let frame::Of::Images(v1::Images { images }) = stream.next().await.ok()?? else { return None };
+    let mut stream = manager
+        .streams
+        .open(node, Request::ListImages(v1::Empty {}))
+        .await
+        .ok()?;
+    let frame::Of::Images(v1::Images { images }) = stream.next().await.ok()?? else {
+        return None;
+    };
     let images = proto::limits::list(images);
     let mut missing: Vec<NodeImage> = images.into_iter().flat_map(NodeImage::try_from).collect();
     let versions: Arc<BTreeSet<_>> =
@@ -41,14 +49,24 @@ async fn refresh_node(manager: &Manager, leader: &LeaderHandle, node: NodeId) ->
     loop {
         let versions = Arc::clone(&versions);
         let checked = leader.query(move |leader| {
-            let known = leader.reported().images(node).map(|it| ((&it.version, it.tagged), it));
+            let known = leader
+                .reported()
+                .images(node)
+                .map(|it| ((&it.version, it.tagged), it));
             let known: BTreeMap<_, _> = known.collect();
             missing.retain(|listed| {
                 // The report may be newer than the list.
-                let newer = known.range((&listed.version, listed.tagged)..).map(|(_, it)| it);
+                let newer = known
+                    .range((&listed.version, listed.tagged)..)
+                    .map(|(_, it)| it);
                 !newer.take(COPIES_MAX).any(|it| includes(it, listed))
             });
-            (missing, known.keys().any(|(version, _)| !versions.contains(*version)))
+            (
+                missing,
+                known
+                    .keys()
+                    .any(|(version, _)| !versions.contains(*version)),
+            )
         });
         let has_removed_image;
         (missing, has_removed_image) = checked.await.ok()?;

@@ -43,18 +43,35 @@ pub(super) fn find(
     let (locations, receiver) = mpsc::channel(1);
     if request.login_only {
         let login = registries::for_pull(manager, node, &image);
-        let location = v1::ImageLocation { login, ..Default::default() };
+        let location = v1::ImageLocation {
+            login,
+            ..Default::default()
+        };
         // The queue is empty.
         drop(locations.try_send(Ok(location)));
         return Ok(ReceiverStream::new(receiver));
     }
     let leader = manager.leader().ok_or(ProposeError::NotLeader)?;
     let never_pull = request.never_pull;
-    let own = manager.state().node(node).map(|it| it.description.platform.clone());
-    let pulled = (image.full().to_owned(), platform.clone().or(own).unwrap_or_default());
+    let own = manager
+        .state()
+        .node(node)
+        .map(|it| it.description.platform.clone());
+    let pulled = (
+        image.full().to_owned(),
+        platform.clone().or(own).unwrap_or_default(),
+    );
     let manager = manager.clone();
     let scope = manager.scope.clone();
-    let search = Search { manager, leader, node, image, platform, pulled, never_pull };
+    let search = Search {
+        manager,
+        leader,
+        node,
+        image,
+        platform,
+        pulled,
+        never_pull,
+    };
     if !request.refusal.is_empty() {
         search.pulls().refuse(node, &search.pulled, request.refusal);
         return Ok(ReceiverStream::new(receiver));
@@ -103,7 +120,12 @@ impl Search {
         let may_pull = needs_pull && refusal.is_none() && !self.never_pull;
         let turn = may_pull.then(|| Turn(self));
         let refusal = refusal.unwrap_or_default();
-        let location = v1::ImageLocation { pull: turn.is_some(), sources, login: None, refusal };
+        let location = v1::ImageLocation {
+            pull: turn.is_some(),
+            sources,
+            login: None,
+            refusal,
+        };
         // This fails only if the node no longer waits.
         drop(locations.send(Ok(location)).await);
         if turn.is_some() {
@@ -117,7 +139,10 @@ impl Search {
             return Ok(false);
         }
         let image = self.image.clone();
-        Ok(self.leader.query(move |leader| leader.expects_image_reports(&image)).await?)
+        Ok(self
+            .leader
+            .query(move |leader| leader.expects_image_reports(&image))
+            .await?)
     }
 
     /// Whether another node may have the image soon.
@@ -141,14 +166,23 @@ impl Search {
         let sources = self.leader.query(move |leader| {
             let found = leader.image_sources(node, &image, platform.as_ref());
             let needs_pull = found.is_empty() || may_pull && Leader::prefers_pull(&found, &wanted);
-            (found.into_iter().map(|(node, found)| peer(node, found, &image)).collect(), needs_pull)
+            (
+                found
+                    .into_iter()
+                    .map(|(node, found)| peer(node, found, &image))
+                    .collect(),
+                needs_pull,
+            )
         });
         Ok(sources.await?)
     }
 
     fn pulls(&self) -> MutexGuard<'_, ImagePulls> {
         // Each change is complete, so the value is valid even after a panic.
-        self.leader.image_pulls.lock().unwrap_or_else(PoisonError::into_inner)
+        self.leader
+            .image_pulls
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -157,7 +191,9 @@ struct Turn<'a>(&'a Search);
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        self.0.pulls().end(self.0.node, &self.0.pulled, self.0.manager.now().at);
+        self.0
+            .pulls()
+            .end(self.0.node, &self.0.pulled, self.0.manager.now().at);
     }
 }
 
@@ -169,6 +205,9 @@ fn peer(node: &Node, found: &NodeImage, image: &ImageRef) -> v1::ImagePeer {
         name: node.name.to_string(),
         address: address.to_string(),
         // A tag may move at any time.
-        version: image.digest().map(|_| found.version.clone()).unwrap_or_default(),
+        version: image
+            .digest()
+            .map(|_| found.version.clone())
+            .unwrap_or_default(),
     }
 }

@@ -27,14 +27,23 @@ pub(crate) struct Registries<'a> {
 
 impl<'a> Registries<'a> {
     pub(crate) fn new(manager: &'a Manager) -> Registries<'a> {
-        Registries { manager, answers: RegistryAnswers::new(), has_refreshed: false }
+        Registries {
+            manager,
+            answers: RegistryAnswers::new(),
+            has_refreshed: false,
+        }
     }
 
     pub(crate) async fn ask(&mut self, mut images: BTreeSet<&ImageRef>) -> &RegistryAnswers {
         images.retain(|it| !self.answers.contains_key(it));
         let manager = self.manager;
         let answers = images.into_iter().map(|image| async move {
-            (image.clone(), ask_registry(manager, image).await.map_err(|error| error.to_string()))
+            (
+                image.clone(),
+                ask_registry(manager, image)
+                    .await
+                    .map_err(|error| error.to_string()),
+            )
         });
         self.answers.extend(join_all(answers).await);
         &self.answers
@@ -47,8 +56,12 @@ impl<'a> Registries<'a> {
         tag: ImageRef,
     ) -> Reply<(ImageRef, Option<String>)> {
         let found = status::read(self.manager, move |cluster| {
-            let ClusterView { state, reported, .. } = cluster;
-            Ok(image_versions::find_for_automatic_update(state, reported, &service, &tag))
+            let ClusterView {
+                state, reported, ..
+            } = cluster;
+            Ok(image_versions::find_for_automatic_update(
+                state, reported, &service, &tag,
+            ))
         });
         let version = found.await?;
 
@@ -64,7 +77,10 @@ pub(super) async fn resolve(
     specs: &mut [ServiceSpec],
     resolve: ResolveImage,
 ) -> Reply<Vec<String>> {
-    specs.iter_mut().flat_map(ServiceSpec::time_zones_mut).try_for_each(time_zones::resolve)?;
+    specs
+        .iter_mut()
+        .flat_map(ServiceSpec::time_zones_mut)
+        .try_for_each(time_zones::resolve)?;
     resolve_with(&mut Registries::new(manager), specs, resolve).await
 }
 
@@ -85,7 +101,9 @@ pub(crate) async fn resolve_with(
         Ok(given.iter().map(find).collect::<Vec<_>>())
     });
     let found = found.await?;
-    let answers = registries.ask(found.iter().flat_map(ImageVersion::lookups).collect()).await;
+    let answers = registries
+        .ask(found.iter().flat_map(ImageVersion::lookups).collect())
+        .await;
     let mut warnings = BTreeSet::new();
     for (spec, version) in specs.iter_mut().zip(found) {
         let (image, warning) = version.choose(answers);
@@ -101,14 +119,23 @@ pub(super) async fn record_builds(
     names: &[String],
     nodes: Vec<NodeId>,
 ) -> Reply<()> {
-    if manager.state().active_services().all(|it| it.spec.auto_update.is_none()) {
+    if manager
+        .state()
+        .active_services()
+        .all(|it| it.spec.auto_update.is_none())
+    {
         return Ok(());
     }
 
     image_reports::refresh(manager).await;
     let tags: Vec<ImageRef> = names.iter().filter_map(|it| it.parse().ok()).collect();
     let changes = status::read(manager, move |cluster| {
-        Ok(image_versions::record_builds(cluster.state, cluster.reported, &tags, &nodes))
+        Ok(image_versions::record_builds(
+            cluster.state,
+            cluster.reported,
+            &tags,
+            &nodes,
+        ))
     });
 
     let recorded = async { manager.commit(changes.await?).await };
@@ -124,8 +151,14 @@ pub(super) async fn ask_registry(manager: &Manager, image: &ImageRef) -> StreamR
     let node = image_versions::registry_client(&manager.state());
     let node = node.ok_or(NodeStreamError::Unavailable)?;
     let login = registries::for_image(manager, image);
-    let request = v1::DigestRequest { image: image.full().to_owned(), login };
-    let mut stream = manager.streams.open(node, Request::ImageDigest(request)).await?;
+    let request = v1::DigestRequest {
+        image: image.full().to_owned(),
+        login,
+    };
+    let mut stream = manager
+        .streams
+        .open(node, Request::ImageDigest(request))
+        .await?;
     let Some(frame::Of::ImageDigest(digest)) = stream.next().await? else {
         return Err(NodeStreamError::Unexpected);
     };

@@ -36,12 +36,25 @@ pub(super) async fn list(
         }
         Ok(found)
     });
-    Ok(v1::ListImagesResponse { images: found.await?, now: Some(v1::Stamp::from(&manager.now())) })
+    Ok(v1::ListImagesResponse {
+        images: found.await?,
+        now: Some(v1::Stamp::from(&manager.now())),
+    })
 }
 
-fn view(state: &State, ClusterImage { image, nodes, users }: &ClusterImage) -> v1::ImageView {
+fn view(
+    state: &State,
+    ClusterImage {
+        image,
+        nodes,
+        users,
+    }: &ClusterImage,
+) -> v1::ImageView {
     let names = |names: &BTreeSet<Name>| names.iter().map(ToString::to_string).collect();
-    let mut nodes: Vec<String> = nodes.iter().map(|it| lookup::node_name(state, *it)).collect();
+    let mut nodes: Vec<String> = nodes
+        .iter()
+        .map(|it| lookup::node_name(state, *it))
+        .collect();
     nodes.sort();
     v1::ImageView {
         image: Some(image.into()),
@@ -55,12 +68,22 @@ pub(super) async fn remove(
     manager: &Manager,
     request: v1::RemoveImagesRequest,
 ) -> Reply<v1::RemoveImagesResponse> {
-    let v1::RemoveImagesRequest { images: given, force } = request;
-    let needed = if force { Needed::Remove } else { Needed::Refuse };
+    let v1::RemoveImagesRequest {
+        images: given,
+        force,
+    } = request;
+    let needed = if force {
+        Needed::Remove
+    } else {
+        Needed::Refuse
+    };
     let removal = status::read(manager, move |cluster| {
         images::remove(cluster.state, cluster.reported, &given, needed).map_err(refused)
     });
-    let options = v1::ImageRemoval { force, ..v1::ImageRemoval::default() };
+    let options = v1::ImageRemoval {
+        force,
+        ..v1::ImageRemoval::default()
+    };
     Ok(remove_from_nodes(manager, removal.await?, &options).await)
 }
 
@@ -68,10 +91,15 @@ pub(super) async fn prune(
     manager: &Manager,
     request: v1::PruneImagesRequest,
 ) -> Reply<v1::RemoveImagesResponse> {
-    let removal =
-        status::read(manager, |cluster| Ok(images::prune(cluster.state, cluster.reported)));
+    let removal = status::read(manager, |cluster| {
+        Ok(images::prune(cluster.state, cluster.reported))
+    });
     let only_own = !request.all;
-    let options = v1::ImageRemoval { only_own, only_unused: true, ..v1::ImageRemoval::default() };
+    let options = v1::ImageRemoval {
+        only_own,
+        only_unused: true,
+        ..v1::ImageRemoval::default()
+    };
     Ok(remove_from_nodes(manager, removal.await?, &options).await)
 }
 
@@ -79,7 +107,9 @@ pub(super) async fn unused(manager: &Manager, node: NodeId) -> Reply<v1::UnusedI
     let versions = status::read(manager, move |cluster| {
         Ok(images::unused(cluster.state, cluster.reported, node))
     });
-    Ok(v1::UnusedImages { versions: versions.await? })
+    Ok(v1::UnusedImages {
+        versions: versions.await?,
+    })
 }
 
 async fn remove_from_nodes(
@@ -89,7 +119,10 @@ async fn remove_from_nodes(
 ) -> v1::RemoveImagesResponse {
     let state = manager.state();
     let removals = removal.into_iter().map(|(node, images)| {
-        let removal = v1::ImageRemoval { images, ..options.clone() };
+        let removal = v1::ImageRemoval {
+            images,
+            ..options.clone()
+        };
         let (node_name, streams) = (lookup::node_name(&state, node), manager.streams.clone());
         async move {
             let removed = remove_from_node(&streams, node, removal).await;
@@ -97,7 +130,10 @@ async fn remove_from_nodes(
                 failures: vec![error.to_string()],
                 ..v1::RemovedImages::default()
             });
-            v1::RemovedImages { node_name, ..removed }
+            v1::RemovedImages {
+                node_name,
+                ..removed
+            }
         }
     });
     let mut nodes = join_all(removals).await;
@@ -132,15 +168,22 @@ pub(super) async fn push(
         Some(platform) => Platform::try_from(platform)?,
         None => {
             let contacted = contacted.and_then(|it| state.node(it));
-            contacted.map(|it| it.description.platform.clone()).unwrap_or_default()
+            contacted
+                .map(|it| it.description.platform.clone())
+                .unwrap_or_default()
         }
     };
     let node = images::push_target(&state, &platform).map_err(refused)?;
     let node_name = lookup::node_name(&state, node);
     let failed =
         |error: NodeStreamError| Status::failed_precondition(format!("{node_name}: {error}"));
-    let stream = manager.streams.open(node, Request::LoadImages(first.bytes)).await;
-    let images = load(stream.map_err(failed)?, first.content, archive).await?.map_err(failed)?;
+    let stream = manager
+        .streams
+        .open(node, Request::LoadImages(first.bytes))
+        .await;
+    let images = load(stream.map_err(failed)?, first.content, archive)
+        .await?
+        .map_err(failed)?;
 
     image_versions::record_builds(manager, &images, vec![node]).await?;
     Ok(v1::PushImageResponse { node_name, images })
@@ -183,5 +226,8 @@ async fn load(
 
 /// Returns false if the node no longer accepts frames. Then it has sent the reason.
 async fn send(to_node: &ToNode, frame: frame::Of) -> bool {
-    to_node.send(Ok(v1::Frame { of: Some(frame) })).await.is_ok()
+    to_node
+        .send(Ok(v1::Frame { of: Some(frame) }))
+        .await
+        .is_ok()
 }

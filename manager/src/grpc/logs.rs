@@ -44,7 +44,10 @@ pub(super) fn read(
         since_seconds: request.since_seconds,
         until_seconds: request.until_seconds,
     };
-    let seen = request.resume_after.into_iter().map(|it| (TaskId(it.task), it.timestamp));
+    let seen = request
+        .resume_after
+        .into_iter()
+        .map(|it| (TaskId(it.task), it.timestamp));
     let reader = LogReader::new(targets.collect::<Result<_, _>>()?, query, seen.collect());
     let (lines, receiver) = mpsc::channel(LINES_MAX);
     // Reserves a place for the last error: without it, the log would seem to have ended.
@@ -52,7 +55,12 @@ pub(super) fn read(
     let (reading, scope) = (manager.clone(), &manager.scope);
     scope.spawn("logs", OnFailure::Log, async move {
         let streams = FuturesUnordered::new();
-        let forwarder = LogForwarder { manager: &reading, reader, lines: lines.clone(), streams };
+        let forwarder = LogForwarder {
+            manager: &reading,
+            reader,
+            lines: lines.clone(),
+            streams,
+        };
         tokio::select! {
             () = forwarder.run() => {}
             () = lines.closed() => {}
@@ -88,11 +96,17 @@ impl LogForwarder<'_> {
             let state = Arc::clone(&states.borrow_and_update());
             let outputs = {
                 let agents = agents.borrow_and_update();
-                self.reader.update(&state, |node| agents.contains_key(&node))
+                self.reader
+                    .update(&state, |node| agents.contains_key(&node))
             };
             for output in outputs {
                 match output {
-                    Output::Subscribe { subscription, node, tasks, query } => {
+                    Output::Subscribe {
+                        subscription,
+                        node,
+                        tasks,
+                        query,
+                    } => {
                         let request = Request::Logs(log_request(&tasks, query));
                         let opened = open(self.manager.streams.clone(), node, request);
                         self.wait_for(subscription, opened);
@@ -149,8 +163,16 @@ impl LogForwarder<'_> {
     async fn forward(&mut self, subscription: SubscriptionId, lines: v1::LogLines) {
         let state = self.manager.state();
         for mut chunk in lines.chunks {
-            let source = self.reader.line(subscription, TaskId(chunk.task), &chunk.timestamp);
-            let Some(LineSource { task_name, node_name }) = source else { continue };
+            let source = self
+                .reader
+                .line(subscription, TaskId(chunk.task), &chunk.timestamp);
+            let Some(LineSource {
+                task_name,
+                node_name,
+            }) = source
+            else {
+                continue;
+            };
             chunk.task_name = task_name.to_owned();
             chunk.node_name = node_name.to_owned();
             let task = state.task(TaskId(chunk.task));
@@ -191,7 +213,9 @@ async fn open(streams: NodeStreams, node: NodeId, request: Request) -> NextLines
 
 async fn next_lines(mut stream: NodeStream) -> NextLines {
     let interrupted = |error| (SubscriptionEnd::Interrupted, error);
-    let Some(frame) = stream.next().await.map_err(interrupted)? else { return Ok(None) };
+    let Some(frame) = stream.next().await.map_err(interrupted)? else {
+        return Ok(None);
+    };
     let frame::Of::LogLines(lines) = frame else {
         return Err(interrupted(NodeStreamError::Unexpected));
     };

@@ -56,7 +56,10 @@ pub struct MiddlewareLayer {
 impl<S> Layer<S> for MiddlewareLayer {
     type Service = Middleware<S>;
     fn layer(&self, inner: S) -> Middleware<S> {
-        Middleware { layer: self.clone(), inner }
+        Middleware {
+            layer: self.clone(),
+            inner,
+        }
     }
 }
 
@@ -98,7 +101,9 @@ where
                     Ok(Admitted::Local { request, stale }) => {
                         let mut response = inner.oneshot(request).await?;
                         if let Some(reason) = stale {
-                            response.headers_mut().insert(STALE, HeaderValue::from_static(reason));
+                            response
+                                .headers_mut()
+                                .insert(STALE, HeaderValue::from_static(reason));
                         }
                         response
                     }
@@ -121,7 +126,10 @@ async fn local_role(mut roles: watch::Receiver<LocalRole>) -> LocalRole {
 
 /// Where an accepted call is handled.
 enum Admitted {
-    Local { request: Request<Body>, stale: Option<&'static str> },
+    Local {
+        request: Request<Body>,
+        stale: Option<&'static str>,
+    },
     Forwarded(Response<Body>),
 }
 
@@ -132,19 +140,27 @@ async fn admit(local_role: &LocalRole, mut request: Request<Body>) -> Result<Adm
         return Err(Status::unimplemented(text));
     };
     let Client { caller, user, .. } = Client::of(request.extensions()).clone();
-    let (call, only_reads) = (path.trim_start_matches("/skep.v1."), access::only_reads(&path));
+    let (call, only_reads) = (
+        path.trim_start_matches("/skep.v1."),
+        access::only_reads(&path),
+    );
     if let Some(user) = user.filter(|_| !only_reads) {
         tracing::info!(user, call, "audit");
     }
     let manager = match (access, local_role) {
         (Access::Socket, _) => {
             access::check(access, &caller, &State::default(), |_| false)?;
-            return Ok(Admitted::Local { request, stale: None });
+            return Ok(Admitted::Local {
+                request,
+                stale: None,
+            });
         }
         (_, LocalRole::Manager(manager)) => manager,
         (_, LocalRole::Starting) => return Err(Status::unavailable(STARTING)),
         (_, LocalRole::FailedManager { reason }) => {
-            return Err(Status::unavailable(format!("this manager has stopped: {reason}")));
+            return Err(Status::unavailable(format!(
+                "this manager has stopped: {reason}"
+            )));
         }
         (_, LocalRole::Locked) => return Err(Status::failed_precondition(autolock::LOCKED)),
         (_, LocalRole::None) => return Err(Status::failed_precondition(NOT_A_MEMBER)),
@@ -154,7 +170,12 @@ async fn admit(local_role: &LocalRole, mut request: Request<Body>) -> Result<Adm
     };
     let raft_node = manager.raft_node();
     let state = raft_node.feed.state();
-    let author = author(&state, manager.node, Client::of(request.extensions()), &path)?;
+    let author = author(
+        &state,
+        manager.node,
+        Client::of(request.extensions()),
+        &path,
+    )?;
     if matches!(caller, Caller::Operator(_)) && !only_reads {
         tracing::info!(operator = author, call, "audit");
         // Without a leader, this manager cannot know whether the operator was removed.
@@ -170,7 +191,9 @@ async fn admit(local_role: &LocalRole, mut request: Request<Body>) -> Result<Adm
     } else {
         set_headers(&mut request, manager.node, &caller, author);
         if is_read_only(&state, &caller) {
-            request.headers_mut().insert(READ_ONLY, HeaderValue::from_static("true"));
+            request
+                .headers_mut()
+                .insert(READ_ONLY, HeaderValue::from_static("true"));
         }
     }
     let leads = matches!(raft_node.leadership(), Leadership::Mine { .. });
@@ -185,7 +208,10 @@ async fn admit(local_role: &LocalRole, mut request: Request<Body>) -> Result<Adm
         return forward_to_leader(raft_node, request, route).await;
     }
     let is_stale = route == CallTarget::LeaderOrStale && !raft_node.is_confirmed_leader();
-    Ok(Admitted::Local { request, stale: is_stale.then_some(LEADER_WITHOUT_QUORUM) })
+    Ok(Admitted::Local {
+        request,
+        stale: is_stale.then_some(LEADER_WITHOUT_QUORUM),
+    })
 }
 
 /// The name of the user for the event log. Refuses operators that may not make the call.
@@ -203,8 +229,12 @@ fn author(
 }
 
 fn is_read_only(state: &State, caller: &Caller) -> bool {
-    let Caller::Operator(operator) = caller else { return false };
-    state.operator(*operator).is_some_and(|(_, it)| it.is_read_only)
+    let Caller::Operator(operator) = caller else {
+        return false;
+    };
+    state
+        .operator(*operator)
+        .is_some_and(|(_, it)| it.is_read_only)
 }
 
 const UNKNOWN_NODE: &str = "the cluster has no record of this node, as after a restore from an \
@@ -217,8 +247,11 @@ const LEADER_LOST: &str = "the connection to the leader was lost";
 const NO_LEADER_STALE: &str = "no leader responds: this data may be out of date";
 
 fn worker_error(managers: &[String]) -> String {
-    let hosts =
-        if managers.is_empty() { String::new() } else { format!(" ({})", managers.join(", ")) };
+    let hosts = if managers.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", managers.join(", "))
+    };
     format!("this node is a worker: run the command on a manager{hosts}")
 }
 
@@ -260,7 +293,10 @@ async fn forward_to_leader(
     loop {
         let error = match raft_node.leadership() {
             Leadership::Mine { .. } => {
-                return Ok(Admitted::Local { request: request.next_attempt(), stale: None });
+                return Ok(Admitted::Local {
+                    request: request.next_attempt(),
+                    stale: None,
+                });
             }
             // The sender has assumed that this manager is the leader.
             Leadership::Other { .. } if request.parts.headers.contains_key(FORWARDED) => {
@@ -288,7 +324,10 @@ async fn forward_to_leader(
                 return Err(no_leader(raft_node));
             }
             let request = request.next_attempt();
-            return Ok(Admitted::Local { request, stale: Some(NO_LEADER_STALE) });
+            return Ok(Admitted::Local {
+                request,
+                stale: Some(NO_LEADER_STALE),
+            });
         }
         tokio::time::sleep(LEADER_POLL_PERIOD).await;
     }
@@ -314,7 +353,11 @@ impl ForwardedRequest {
             CallTarget::LeaderStream => RequestBody::Stream(body),
             CallTarget::Local | CallTarget::LeaderOrStale | CallTarget::Leader => {
                 let is_of_node = parts.headers.contains_key(ON_BEHALF);
-                let bytes_max = if is_of_node { super::CA_BYTES_MAX } else { REQUEST_BYTES_MAX };
+                let bytes_max = if is_of_node {
+                    super::CA_BYTES_MAX
+                } else {
+                    REQUEST_BYTES_MAX
+                };
                 let body = Limited::new(body, bytes_max).collect().await;
                 let invalid = |error: BoxError| Status::invalid_argument(error.to_string());
                 RequestBody::Whole(body.map_err(invalid)?.to_bytes())
@@ -356,7 +399,9 @@ async fn forward(
         ForwardError::NotSent
     })?;
     let mut request = request.next_attempt();
-    request.headers_mut().insert(FORWARDED, HeaderValue::from_static("1"));
+    request
+        .headers_mut()
+        .insert(FORWARDED, HeaderValue::from_static("1"));
     let error = tokio::select! {
         answer = call(channel, request, is_stream) => match answer {
             Ok(response) if is_stream => {
@@ -387,7 +432,11 @@ async fn call(
     is_stream: bool,
 ) -> Result<Response<Body>, BoxError> {
     let (parts, body) = channel.oneshot(request).await?.into_parts();
-    let body = if is_stream { body } else { Body::new(body.collect().await?) };
+    let body = if is_stream {
+        body
+    } else {
+        Body::new(body.collect().await?)
+    };
     Ok(Response::from_parts(parts, body))
 }
 

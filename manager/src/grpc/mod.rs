@@ -52,7 +52,9 @@ type Reply<T> = Result<T, Status>;
 
 /// All services on the cluster port, which uses TLS.
 pub fn cluster_routes(roles: watch::Receiver<LocalRole>) -> Routes {
-    let services = Services { roles: roles.clone() };
+    let services = Services {
+        roles: roles.clone(),
+    };
     let raft = v1::raft_server::RaftServer::new(services.clone())
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
@@ -70,7 +72,10 @@ pub fn user_routes(routes: Routes, roles: watch::Receiver<LocalRole>) -> Routes 
 }
 
 pub fn middleware(roles: watch::Receiver<LocalRole>) -> MiddlewareLayer {
-    MiddlewareLayer { roles, limits: rate_limits::RateLimits::new() }
+    MiddlewareLayer {
+        roles,
+        limits: rate_limits::RateLimits::new(),
+    }
 }
 
 /// Implements all gRPC services.
@@ -88,9 +93,9 @@ impl Services {
             | LocalRole::None
             | LocalRole::Locked
             | LocalRole::Worker { .. }
-            | LocalRole::FailedManager { .. } => {
-                Err(Status::unavailable("this node is no longer a manager; try another manager"))
-            }
+            | LocalRole::FailedManager { .. } => Err(Status::unavailable(
+                "this node is no longer a manager; try another manager",
+            )),
         }
     }
 }

@@ -19,15 +19,24 @@ pub(super) async fn check(manager: &Manager, _: v1::Empty) -> Reply<v1::CheckNet
     let state = manager.state();
     let name = |id: u64| lookup::node_name(&state, NodeId(id));
     let nodes: Vec<NodeId> = state.nodes().map(|it| it.id).collect();
-    let checks = nodes.iter().map(|node| check_node(manager.streams.clone(), *node));
+    let checks = nodes
+        .iter()
+        .map(|node| check_node(manager.streams.clone(), *node));
     let mut response = v1::CheckNetworksResponse::default();
     for (node, checked) in nodes.iter().zip(join_all(checks).await) {
         let node_name = name(node.0);
         match checked {
             Ok(mut report) => {
-                report.peers.iter_mut().for_each(|it| it.node_name = name(it.node));
+                report
+                    .peers
+                    .iter_mut()
+                    .for_each(|it| it.node_name = name(it.node));
                 report.peers.sort_by(|a, b| a.node_name.cmp(&b.node_name));
-                response.reports.push(v1::NetworkReport { node: node.0, node_name, ..report });
+                response.reports.push(v1::NetworkReport {
+                    node: node.0,
+                    node_name,
+                    ..report
+                });
             }
             Err(error) => {
                 tracing::debug!(%node_name, %error, "no network report");
@@ -35,7 +44,9 @@ pub(super) async fn check(manager: &Manager, _: v1::Empty) -> Reply<v1::CheckNet
             }
         }
     }
-    response.reports.sort_by(|a, b| a.node_name.cmp(&b.node_name));
+    response
+        .reports
+        .sort_by(|a, b| a.node_name.cmp(&b.node_name));
     Ok(response)
 }
 

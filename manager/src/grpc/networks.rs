@@ -45,11 +45,13 @@ pub(super) async fn list(
 fn view(state: &State, network: &Network) -> v1::NetworkView {
     let allocation = state.allocation(network.id);
     let services = state.services_on_network(network.id);
-    let attached_tasks = state.tasks_on_network(network.id).map(|(task, address)| AttachedTask {
-        task: task.id.0,
-        name: lookup::slot_name(state, task),
-        address: address.to_string(),
-    });
+    let attached_tasks = state
+        .tasks_on_network(network.id)
+        .map(|(task, address)| AttachedTask {
+            task: task.id.0,
+            name: lookup::slot_name(state, task),
+            address: address.to_string(),
+        });
     v1::NetworkView {
         network: Some(v1::Network::from(network)),
         services: services.map(|it| it.spec.name.to_string()).collect(),
@@ -82,5 +84,7 @@ pub(super) async fn prune(
     let keep: Vec<_> = request.keep.into_iter().map(common::NetworkId).collect();
     let (names, changes) = networks::prune(&manager.state(), &keep);
     manager.commit(changes).await?;
-    Ok(v1::PruneNetworksResponse { networks: names.iter().map(ToString::to_string).collect() })
+    Ok(v1::PruneNetworksResponse {
+        networks: names.iter().map(ToString::to_string).collect(),
+    })
 }

@@ -12,12 +12,25 @@ pub(super) async fn add(
     manager: &Manager,
     request: v1::AddOperatorRequest,
 ) -> Reply<v1::AddOperatorResponse> {
-    let v1::AddOperatorRequest { name, is_read_only, csr_der } = request;
+    let v1::AddOperatorRequest {
+        name,
+        is_read_only,
+        csr_der,
+    } = request;
     let (id, created, cluster) = (new_ids().operator(), manager.now(), manager.cluster()?);
     let certificate = ca::sign_for_operator(&cluster, &csr_der, id, created.wall);
     let certificate_pem = certificate.map_err(|it| Status::invalid_argument(it.to_string()))?;
-    let operator = Some(Operator { id, is_read_only, created });
-    manager.commit(vec![Change::SetOperator { name: read_name(&name)?, operator }]).await?;
+    let operator = Some(Operator {
+        id,
+        is_read_only,
+        created,
+    });
+    manager
+        .commit(vec![Change::SetOperator {
+            name: read_name(&name)?,
+            operator,
+        }])
+        .await?;
     let authority_pem = cluster.authority.certificate_pem.clone();
     Ok(v1::AddOperatorResponse {
         certificate_pem,
@@ -33,15 +46,23 @@ pub(super) async fn list(manager: &Manager, _: v1::Empty) -> Reply<v1::ListOpera
         is_read_only: it.is_read_only,
         created: Some((&it.created).into()),
     });
-    Ok(v1::ListOperatorsResponse { operators: operators.collect() })
+    Ok(v1::ListOperatorsResponse {
+        operators: operators.collect(),
+    })
 }
 
 pub(super) async fn remove(
     manager: &Manager,
     request: v1::RemoveOperatorsRequest,
 ) -> Reply<v1::Empty> {
-    let removal =
-        |name: &String| Ok(Change::SetOperator { name: read_name(name)?, operator: None });
-    manager.commit(request.names.iter().map(removal).collect::<Reply<_>>()?).await?;
+    let removal = |name: &String| {
+        Ok(Change::SetOperator {
+            name: read_name(name)?,
+            operator: None,
+        })
+    };
+    manager
+        .commit(request.names.iter().map(removal).collect::<Reply<_>>()?)
+        .await?;
     Ok(v1::Empty {})
 }

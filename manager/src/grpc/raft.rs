@@ -25,15 +25,30 @@ fn answer(payload: Result<Vec<u8>, CodecError>) -> Answer<Message> {
 #[tonic::async_trait]
 impl Raft for Services {
     async fn append(&self, request: Request<Message>) -> Answer<Message> {
-        answer(self.manager()?.raft_node().on_append(&request.get_ref().payload).await)
+        answer(
+            self.manager()?
+                .raft_node()
+                .on_append(&request.get_ref().payload)
+                .await,
+        )
     }
 
     async fn vote(&self, request: Request<Message>) -> Answer<Message> {
-        answer(self.manager()?.raft_node().on_vote(&request.get_ref().payload).await)
+        answer(
+            self.manager()?
+                .raft_node()
+                .on_vote(&request.get_ref().payload)
+                .await,
+        )
     }
 
     async fn install_snapshot(&self, request: Request<Message>) -> Answer<Message> {
-        answer(self.manager()?.raft_node().on_snapshot(&request.get_ref().payload).await)
+        answer(
+            self.manager()?
+                .raft_node()
+                .on_snapshot(&request.get_ref().payload)
+                .await,
+        )
     }
 
     type HeartbeatsStream =
@@ -52,8 +67,13 @@ impl Raft for Services {
                 manager.is_raft_peer(it)
             })?;
             let heartbeat = heartbeat?;
-            if caller.member().is_none_or(|it| it.node.0 != heartbeat.leader) {
-                return Err(Status::permission_denied("the heartbeat names another manager"));
+            if caller
+                .member()
+                .is_none_or(|it| it.node.0 != heartbeat.leader)
+            {
+                return Err(Status::permission_denied(
+                    "the heartbeat names another manager",
+                ));
             }
             Ok(manager.raft_node().on_heartbeat(&heartbeat))
         });
@@ -61,7 +81,9 @@ impl Raft for Services {
     }
 
     async fn pre_vote(&self, request: Request<v1::PreVoteRequest>) -> Answer<v1::PreVoteResponse> {
-        Ok(Response::new(self.manager()?.raft_node().on_pre_vote(request.get_ref())))
+        Ok(Response::new(
+            self.manager()?.raft_node().on_pre_vote(request.get_ref()),
+        ))
     }
 
     async fn add_learner(
@@ -71,22 +93,35 @@ impl Raft for Services {
         let Caller::Member(member) = Client::of(request.extensions()).caller else {
             return Err(Status::unauthenticated("only managers can join Raft"));
         };
-        let (state, voters) =
-            self.manager().map(|it| (it.state(), it.raft_node().voters().voters))?;
+        let (state, voters) = self
+            .manager()
+            .map(|it| (it.state(), it.raft_node().voters().voters))?;
         // New features wait only for managers that have reported their version.
-        if state.node(member.node).is_some_and(|it| !it.has_connected()) {
-            return Err(Status::unavailable("the agent of this manager has not connected yet"));
+        if state
+            .node(member.node)
+            .is_some_and(|it| !it.has_connected())
+        {
+            return Err(Status::unavailable(
+                "the agent of this manager has not connected yet",
+            ));
         }
-        let levels =
-            voters.iter().filter_map(|it| Some(state.node(*it)?.description.feature_level));
+        let levels = voters
+            .iter()
+            .filter_map(|it| Some(state.node(*it)?.description.feature_level));
         if levels.min() > Some(request.get_ref().feature_level) {
-            return Err(Status::failed_precondition("the other managers are newer: upgrade skep"));
+            return Err(Status::failed_precondition(
+                "the other managers are newer: upgrade skep",
+            ));
         }
         let given = &request.get_ref().address;
         let address = given
             .parse()
             .map_err(|_| Status::invalid_argument(format!("`{given}` is not an address")))?;
-        let added = self.manager()?.raft_node().add_learner(member.node, address).await;
+        let added = self
+            .manager()?
+            .raft_node()
+            .add_learner(member.node, address)
+            .await;
         added.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(Response::new(v1::AddLearnerResponse {}))
     }
@@ -95,7 +130,9 @@ impl Raft for Services {
         &self,
         request: Request<v1::RemoveMemberRequest>,
     ) -> Answer<v1::RemoveMemberResponse> {
-        self.manager()?.remove_from_raft(super::ca::member(&request)?).await?;
+        self.manager()?
+            .remove_from_raft(super::ca::member(&request)?)
+            .await?;
         Ok(Response::new(v1::RemoveMemberResponse {}))
     }
 
@@ -106,7 +143,10 @@ impl Raft for Services {
             Leadership::Other { .. } => true,
             Leadership::Unknown => false,
         };
-        Ok(Response::new(v1::QuorumResponse { node: manager.node.0, has_quorum }))
+        Ok(Response::new(v1::QuorumResponse {
+            node: manager.node.0,
+            has_quorum,
+        }))
     }
 
     async fn transfer_leadership(

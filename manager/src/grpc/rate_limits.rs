@@ -38,7 +38,10 @@ pub(super) struct Call(Option<Arc<Permit>>);
 
 impl RateLimits {
     pub(super) fn new() -> RateLimits {
-        RateLimits { of_nodes: Quota::new(CALLS_MAX), of_operators: Quota::new(OPERATOR_CALLS_MAX) }
+        RateLimits {
+            of_nodes: Quota::new(CALLS_MAX),
+            of_operators: Quota::new(OPERATOR_CALLS_MAX),
+        }
     }
 
     pub(super) async fn admit(
@@ -47,9 +50,13 @@ impl RateLimits {
         local_role: &LocalRole,
     ) -> Result<Call, Status> {
         let is_manager = |caller| {
-            let LocalRole::Manager(manager) = local_role else { return false };
-            access::check(Access::Managers, caller, &manager.state(), |it| manager.is_raft_peer(it))
-                .is_ok()
+            let LocalRole::Manager(manager) = local_role else {
+                return false;
+            };
+            access::check(Access::Managers, caller, &manager.state(), |it| {
+                manager.is_raft_peer(it)
+            })
+            .is_ok()
         };
         let caller = &Client::of(request.extensions()).caller;
         let permit = match (caller, caller.member()) {
@@ -61,7 +68,9 @@ impl RateLimits {
             permit.ok_or_else(|| Status::resource_exhausted("too many calls; try again"))?;
         // This call makes the leader look at the images of all nodes.
         let is_expensive = request.uri().path().ends_with("/ListUnusedImages");
-        permit.throttle(if is_expensive { WRITE_COST } else { CALL_COST }).await;
+        permit
+            .throttle(if is_expensive { WRITE_COST } else { CALL_COST })
+            .await;
         let call = Call(Some(Arc::new(permit)));
         request.extensions_mut().insert(call.clone());
         *request.body_mut() = call.clone().attach_to(std::mem::take(request.body_mut()));
@@ -72,7 +81,9 @@ impl RateLimits {
 impl Call {
     /// A stream outlives its handler.
     pub(super) fn attach_to(self, body: Body) -> Body {
-        let Call(Some(permit)) = self else { return body };
+        let Call(Some(permit)) = self else {
+            return body;
+        };
         Body::new(body.map_err(move |error| {
             let _held = &permit;
             error

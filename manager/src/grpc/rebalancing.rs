@@ -23,7 +23,9 @@ pub(super) async fn list(
             false => Ok(of_services(view, &services)),
         }
     });
-    Ok(v1::ListRebalancingResponse { services: found.await? })
+    Ok(v1::ListRebalancingResponse {
+        services: found.await?,
+    })
 }
 
 /// Says why a service stays only if it has replicas to spread.
@@ -41,7 +43,11 @@ fn of_all_services(view: ClusterView<'_>, services: Vec<&Service>) -> Vec<v1::Re
     for service in turned_off.into_iter().filter(|it| has_replicas(it)) {
         let name = service.spec.name.to_string();
         let obstacle = format!("it has turned that off (`skep rebalance {name}` does it anyway)");
-        listed.push(v1::Rebalancing { service: name, obstacle, ..v1::Rebalancing::default() });
+        listed.push(v1::Rebalancing {
+            service: name,
+            obstacle,
+            ..v1::Rebalancing::default()
+        });
     }
     listed
 }
@@ -60,7 +66,10 @@ fn of_services(view: ClusterView<'_>, services: &[&Service]) -> Vec<v1::Rebalanc
             ..v1::Rebalancing::default()
         };
 
-        match planned.get(&service.id).filter(|_| automation.task_move.is_none()) {
+        match planned
+            .get(&service.id)
+            .filter(|_| automation.task_move.is_none())
+        {
             Some(Ok(moves)) => listed.moves = moves.iter().cloned().map(planned_move).collect(),
             Some(Err(obstacle)) => listed.obstacle = obstacle.to_string(),
             None => {}

@@ -11,16 +11,27 @@ const HIDDEN: &str = "(hidden)";
 pub(super) fn services(response: &mut v1::ListServicesResponse) {
     for service in response.services.iter_mut().flat_map(|it| &mut it.service) {
         let previous = service.history.iter_mut().flat_map(|it| &mut it.spec);
-        service.spec.iter_mut().chain(previous).for_each(redact_spec);
+        service
+            .spec
+            .iter_mut()
+            .chain(previous)
+            .for_each(redact_spec);
     }
 }
 
 pub(super) fn stack_versions(response: &mut v1::ListStackVersionsResponse) {
-    response.versions.iter_mut().flat_map(|it| &mut it.services).for_each(redact_spec);
+    response
+        .versions
+        .iter_mut()
+        .flat_map(|it| &mut it.services)
+        .for_each(redact_spec);
 }
 
 pub(super) fn volumes(response: &mut v1::ListVolumesResponse) {
-    response.volumes.iter_mut().for_each(|it| redact_options(&mut it.options));
+    response
+        .volumes
+        .iter_mut()
+        .for_each(|it| redact_options(&mut it.options));
 }
 
 fn redact_spec(spec: &mut v1::ServiceSpec) {
@@ -45,43 +56,101 @@ mod tests {
     use super::*;
 
     fn options() -> BTreeMap<String, String> {
-        let options = [("type", "cifs"), ("o", "user=ann,password=hunter2"), ("key", "hunter2")];
-        options.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
+        let options = [
+            ("type", "cifs"),
+            ("o", "user=ann,password=hunter2"),
+            ("key", "hunter2"),
+        ];
+        options
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into()
     }
 
     fn spec() -> v1::ServiceSpec {
-        let volume = v1::mount::Volume { options: options(), ..Default::default() };
+        let volume = v1::mount::Volume {
+            options: options(),
+            ..Default::default()
+        };
         let source = Some(v1::mount::Source::Volume(volume));
-        let mounts = vec![v1::Mount { source, ..Default::default() }];
-        let container = Some(v1::ContainerSpec { mounts, ..Default::default() });
-        let task = Some(v1::TaskSpec { container, ..Default::default() });
-        v1::ServiceSpec { task, ..Default::default() }
+        let mounts = vec![v1::Mount {
+            source,
+            ..Default::default()
+        }];
+        let container = Some(v1::ContainerSpec {
+            mounts,
+            ..Default::default()
+        });
+        let task = Some(v1::TaskSpec {
+            container,
+            ..Default::default()
+        });
+        v1::ServiceSpec {
+            task,
+            ..Default::default()
+        }
     }
 
     fn check<T: std::fmt::Debug>(mut response: T, redact: fn(&mut T)) {
         redact(&mut response);
 
         let shown = format!("{response:?}");
-        assert!(shown.contains("cifs") && !shown.contains("hunter2"), "{shown}");
+        assert!(
+            shown.contains("cifs") && !shown.contains("hunter2"),
+            "{shown}"
+        );
     }
 
     #[test]
     fn services_and_their_previous_versions_have_no_passwords() {
-        let history = vec![v1::PreviousVersion { spec: Some(spec()), ..Default::default() }];
-        let service = Some(v1::Service { spec: Some(spec()), history, ..Default::default() });
-        let views = vec![v1::ServiceView { service, ..Default::default() }];
-        check(v1::ListServicesResponse { services: views, ..Default::default() }, services);
+        let history = vec![v1::PreviousVersion {
+            spec: Some(spec()),
+            ..Default::default()
+        }];
+        let service = Some(v1::Service {
+            spec: Some(spec()),
+            history,
+            ..Default::default()
+        });
+        let views = vec![v1::ServiceView {
+            service,
+            ..Default::default()
+        }];
+        check(
+            v1::ListServicesResponse {
+                services: views,
+                ..Default::default()
+            },
+            services,
+        );
     }
 
     #[test]
     fn versions_of_stacks_have_no_passwords() {
-        let versions = vec![v1::StackVersion { services: vec![spec()], ..Default::default() }];
-        check(v1::ListStackVersionsResponse { versions, ..Default::default() }, stack_versions);
+        let versions = vec![v1::StackVersion {
+            services: vec![spec()],
+            ..Default::default()
+        }];
+        check(
+            v1::ListStackVersionsResponse {
+                versions,
+                ..Default::default()
+            },
+            stack_versions,
+        );
     }
 
     #[test]
     fn volumes_have_no_passwords() {
-        let views = vec![v1::VolumeView { options: options(), ..Default::default() }];
-        check(v1::ListVolumesResponse { volumes: views, ..Default::default() }, volumes);
+        let views = vec![v1::VolumeView {
+            options: options(),
+            ..Default::default()
+        }];
+        check(
+            v1::ListVolumesResponse {
+                volumes: views,
+                ..Default::default()
+            },
+            volumes,
+        );
     }
 }

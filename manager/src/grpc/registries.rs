@@ -12,8 +12,16 @@ use std::sync::Arc;
 use tonic::Status;
 
 pub(super) async fn login(manager: &Manager, request: v1::LoginRequest) -> Reply<v1::Empty> {
-    let v1::LoginRequest { registry, user, sealed } = request;
-    let login = RegistryLogin { user, since: manager.now(), sealed: sealed.into() };
+    let v1::LoginRequest {
+        registry,
+        user,
+        sealed,
+    } = request;
+    let login = RegistryLogin {
+        user,
+        since: manager.now(),
+        sealed: sealed.into(),
+    };
     set(manager, &registry, Some(login)).await
 }
 
@@ -24,7 +32,9 @@ pub(super) async fn logout(manager: &Manager, request: v1::LogoutRequest) -> Rep
 async fn set(manager: &Manager, registry: &str, login: Option<RegistryLogin>) -> Reply<v1::Empty> {
     let registry: Result<Registry, _> = registry.parse();
     let registry = registry.map_err(|error| Status::invalid_argument(error.to_string()))?;
-    manager.commit(vec![Change::SetLogin { registry, login }]).await?;
+    manager
+        .commit(vec![Change::SetLogin { registry, login }])
+        .await?;
     Ok(v1::Empty {})
 }
 
@@ -36,7 +46,10 @@ pub(super) async fn list(manager: &Manager, _: v1::Empty) -> Reply<v1::ListLogin
         since: Some(v1::Stamp::from(&login.since)),
     };
     let logins = state.logins().map(view).collect();
-    Ok(v1::ListLoginsResponse { logins, now: Some(v1::Stamp::from(&manager.now())) })
+    Ok(v1::ListLoginsResponse {
+        logins,
+        now: Some(v1::Stamp::from(&manager.now())),
+    })
 }
 
 /// The login with which a node may pull an image.
@@ -57,5 +70,8 @@ pub(super) fn for_image(manager: &Manager, image: &ImageRef) -> Option<v1::Seale
 
 fn with_key(state: &State, login: &RegistryLogin) -> Option<v1::SealedLogin> {
     let key = state.cluster()?.secrets_key.as_ref()?.reveal().to_vec();
-    Some(v1::SealedLogin { sealed: login.sealed.bytes().to_vec(), key })
+    Some(v1::SealedLogin {
+        sealed: login.sealed.bytes().to_vec(),
+        key,
+    })
 }

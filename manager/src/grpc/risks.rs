@@ -7,7 +7,10 @@ use manager_core::state::change::Change;
 use tonic::Status;
 
 pub(super) fn describe(state: &State, changes: &[Change]) -> Vec<String> {
-    risks::of_changes(state, changes).iter().map(ToString::to_string).collect()
+    risks::of_changes(state, changes)
+        .iter()
+        .map(ToString::to_string)
+        .collect()
 }
 
 /// The error has one line for each risk. The command line shows them and asks the user.

@@ -30,7 +30,10 @@ pub(super) async fn deploy(
 
         let risks = risks::describe(&state, &deployment.changes);
         let after = dry_run::apply_changes(&state, &deployment.changes);
-        Ok(v1::DeployStackResponse { risks, ..plan(manager, after, &deployment).await? })
+        Ok(v1::DeployStackResponse {
+            risks,
+            ..plan(manager, after, &deployment).await?
+        })
     })
     .await
 }
@@ -40,9 +43,19 @@ pub(super) async fn roll_back(
     request: v1::RollBackStackRequest,
 ) -> Reply<v1::DeployStackResponse> {
     let state = manager.state();
-    let deployment =
-        stacks::roll_back(&state, &read_name(&request.stack)?, request.to, &mut new_ids());
-    commit(manager, &state, deployment.map_err(refused)?, request.is_confirmed).await
+    let deployment = stacks::roll_back(
+        &state,
+        &read_name(&request.stack)?,
+        request.to,
+        &mut new_ids(),
+    );
+    commit(
+        manager,
+        &state,
+        deployment.map_err(refused)?,
+        request.is_confirmed,
+    )
+    .await
 }
 
 async fn commit(
@@ -57,7 +70,10 @@ async fn commit(
     let kept = deployment.services.iter().filter(|it| is_kept(it));
     let services = kept.filter_map(|it| after.service_named(it.name.as_str()));
     let reached = services.map(|it| dry_run::target_revision(it)).collect();
-    let response = v1::DeployStackResponse { reached, ..plan(manager, after, &deployment).await? };
+    let response = v1::DeployStackResponse {
+        reached,
+        ..plan(manager, after, &deployment).await?
+    };
     manager.commit(deployment.changes).await?;
     Ok(response)
 }
@@ -70,7 +86,10 @@ async fn plan(
 ) -> Reply<v1::DeployStackResponse> {
     let mut services = deployment.services.clone();
     let services = status::read(manager, move |view| {
-        let view = ClusterView { state: &after, ..view };
+        let view = ClusterView {
+            state: &after,
+            ..view
+        };
         for plan in services.iter_mut().filter(|it| is_kept(it)) {
             if let Some(service) = after.service_named(plan.name.as_str()) {
                 plan.volumes = volume_locations(view, service);
@@ -81,9 +100,17 @@ async fn plan(
 
     Ok(v1::DeployStackResponse {
         services: services.await?.iter().map(v1::ServicePlan::from).collect(),
-        new_configs: deployment.new_configs.iter().map(ToString::to_string).collect(),
+        new_configs: deployment
+            .new_configs
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
         warnings: deployment.warnings.clone(),
-        networks: deployment.networks.iter().map(v1::NetworkPlan::from).collect(),
+        networks: deployment
+            .networks
+            .iter()
+            .map(v1::NetworkPlan::from)
+            .collect(),
         ..Default::default()
     })
 }
@@ -102,7 +129,10 @@ pub(super) async fn history(
         services: it.services.iter().map(v1::ServiceSpec::from).collect(),
     });
     let now = Some((&manager.now()).into());
-    Ok(v1::ListStackVersionsResponse { versions: versions.collect(), now })
+    Ok(v1::ListStackVersionsResponse {
+        versions: versions.collect(),
+        now,
+    })
 }
 
 fn is_kept(plan: &ServicePlan) -> bool {
@@ -113,8 +143,14 @@ fn is_kept(plan: &ServicePlan) -> bool {
 }
 
 pub(super) async fn list(manager: &Manager, _: v1::Empty) -> Reply<v1::ListStacksResponse> {
-    let view = |(name, services): (&Name, u32)| v1::StackView { name: name.to_string(), services };
+    let view = |(name, services): (&Name, u32)| v1::StackView {
+        name: name.to_string(),
+        services,
+    };
     Ok(v1::ListStacksResponse {
-        stacks: stacks::list(&manager.state()).into_iter().map(view).collect(),
+        stacks: stacks::list(&manager.state())
+            .into_iter()
+            .map(view)
+            .collect(),
     })
 }

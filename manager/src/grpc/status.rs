@@ -26,11 +26,21 @@ pub(super) async fn read<T: Send + 'static>(
     let (state, now) = (manager.state(), manager.now());
     let Some(leader) = manager.leader() else {
         let (reported, waiting) = (ReportedState::default(), BTreeMap::new());
-        return read(ClusterView { state: &state, reported: &reported, waiting: &waiting, now });
+        return read(ClusterView {
+            state: &state,
+            reported: &reported,
+            waiting: &waiting,
+            now,
+        });
     };
     let query = leader.query(move |leader| {
         let (reported, waiting) = (leader.reported(), leader.waiting());
-        read(ClusterView { state: &state, reported, waiting, now })
+        read(ClusterView {
+            state: &state,
+            reported,
+            waiting,
+            now,
+        })
     });
     query.await?
 }
@@ -42,7 +52,9 @@ pub(super) fn select_services(state: &State, given: &[String]) -> Reply<Vec<Arc<
         services.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
         return Ok(services);
     }
-    let services = given.iter().map(|it| lookup::service(state, it).cloned().map_err(not_found));
+    let services = given
+        .iter()
+        .map(|it| lookup::service(state, it).cloned().map_err(not_found));
     let (mut services, mut seen) = (services.collect::<Reply<Vec<_>>>()?, BTreeSet::new());
     services.retain(|it| seen.insert(it.id));
     Ok(services)
@@ -52,7 +64,10 @@ pub(super) async fn list_services(
     manager: &Manager,
     request: v1::ListServicesRequest,
 ) -> Reply<v1::ListServicesResponse> {
-    let v1::ListServicesRequest { services: given, with_history } = request;
+    let v1::ListServicesRequest {
+        services: given,
+        with_history,
+    } = request;
     let found = read(manager, move |view| {
         let services = select_services(view.state, &given)?.into_iter();
         let with_status = services.map(|it| (status::service(view, &it, Goal::Spec), it));
@@ -63,10 +78,16 @@ pub(super) async fn list_services(
         if !with_history {
             service.history.clear();
         }
-        v1::ServiceView { service: Some(service), status: Some((&status).into()) }
+        v1::ServiceView {
+            service: Some(service),
+            status: Some((&status).into()),
+        }
     });
     let now = Some(v1::Stamp::from(&manager.now()));
-    Ok(v1::ListServicesResponse { services: services.collect(), now })
+    Ok(v1::ListServicesResponse {
+        services: services.collect(),
+        now,
+    })
 }
 
 pub(super) async fn list_tasks(
@@ -79,10 +100,16 @@ pub(super) async fn list_tasks(
     }
     let found = read(manager, move |view| {
         let tasks = select_tasks(view.state, &request, contacted)?;
-        Ok(tasks.into_values().map(|it| status::task(view, it)).collect::<Vec<_>>())
+        Ok(tasks
+            .into_values()
+            .map(|it| status::task(view, it))
+            .collect::<Vec<_>>())
     });
     let tasks = found.await?.iter().map(v1::TaskView::from).collect();
-    Ok(v1::ListTasksResponse { tasks, now: Some(v1::Stamp::from(&manager.now())) })
+    Ok(v1::ListTasksResponse {
+        tasks,
+        now: Some(v1::Stamp::from(&manager.now())),
+    })
 }
 
 pub(super) async fn diagnose(
@@ -92,16 +119,26 @@ pub(super) async fn diagnose(
     let found = read(manager, move |view| {
         if request.target.is_empty() {
             let all = select_services(view.state, &[])?;
-            return Ok(all.iter().map(|it| status::diagnose(view, it, None)).collect());
+            return Ok(all
+                .iter()
+                .map(|it| status::diagnose(view, it, None))
+                .collect());
         }
         let (service, slot) = lookup::slot(view.state, &request.target).map_err(not_found)?;
         Ok(vec![status::diagnose(view, service, slot)])
     });
     let services = found.await?.iter().map(v1::Diagnosis::from).collect();
-    Ok(v1::DiagnoseResponse { services, now: Some(v1::Stamp::from(&manager.now())) })
+    Ok(v1::DiagnoseResponse {
+        services,
+        now: Some(v1::Stamp::from(&manager.now())),
+    })
 }
 
-type DisplayOrder = (common::ServiceId, common::task::Slot, Reverse<(common::Timestamp, TaskId)>);
+type DisplayOrder = (
+    common::ServiceId,
+    common::task::Slot,
+    Reverse<(common::Timestamp, TaskId)>,
+);
 
 /// The requested tasks, or all of them, by service and slot, the newest first.
 fn select_tasks<'a>(
@@ -139,23 +176,35 @@ pub(super) async fn list_nodes(
             let given = resolve(given, contacted);
             nodes.push(lookup::node(view.state, &given).map_err(not_found)?);
         }
-        let with_status = nodes.into_iter().map(|it| (Arc::clone(it), status::node(view, it)));
+        let with_status = nodes
+            .into_iter()
+            .map(|it| (Arc::clone(it), status::node(view, it)));
         Ok(with_status.collect::<Vec<_>>())
     });
     let nodes = found.await?.into_iter().map(|(node, status)| {
-        let NodeView { images, clock_offset_millis, obstacles, load } = status;
+        let NodeView {
+            images,
+            clock_offset_millis,
+            obstacles,
+            load,
+        } = status;
         v1::NodeView {
             node: Some(v1::Node::from(&*node)),
             manager_status: manager_status(manager.raft_node(), manager.node, &node).into(),
             is_self: contacted == Some(node.id),
-            is_connected: manager.leader().map(|_| manager.streams.is_connected(node.id)),
+            is_connected: manager
+                .leader()
+                .map(|_| manager.streams.is_connected(node.id)),
             clock_offset_millis,
             images,
             obstacles,
             load: load.as_ref().map(v1::NodeLoad::from),
         }
     });
-    Ok(v1::ListNodesResponse { nodes: nodes.collect(), now: Some(v1::Stamp::from(&manager.now())) })
+    Ok(v1::ListNodesResponse {
+        nodes: nodes.collect(),
+        now: Some(v1::Stamp::from(&manager.now())),
+    })
 }
 
 fn manager_status(raft_node: &RaftNode, own: NodeId, node: &Node) -> ManagerStatus {

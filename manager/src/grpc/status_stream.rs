@@ -35,7 +35,12 @@ struct Watch {
 pub(super) fn watch(manager: Manager, request: v1::WatchRequest) -> StatusStream {
     let mut ticks = tokio::time::interval(PERIOD);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let watch = Watch { manager, request: Arc::new(request), ticks, sent: None };
+    let watch = Watch {
+        manager,
+        request: Arc::new(request),
+        ticks,
+        sent: None,
+    };
     Box::pin(stream::try_unfold(watch, Watch::next_change))
 }
 
@@ -65,11 +70,17 @@ impl Watch {
             // The tasks of many services would be a long list.
             let with_tasks = services.len() == 1;
             let found = services.iter().map(|it| {
-                let tasks = if with_tasks { status::slots(view, it) } else { Vec::new() };
+                let tasks = if with_tasks {
+                    status::slots(view, it)
+                } else {
+                    Vec::new()
+                };
                 let status = status::service(view, it, goal(&request, it));
                 (it.spec.name.to_string(), status, tasks)
             });
-            let drain = request.drained_node.map(|it| status::drain(view, NodeId(it), &services));
+            let drain = request
+                .drained_node
+                .map(|it| status::drain(view, NodeId(it), &services));
             Ok((found.collect::<Vec<_>>(), drain))
         });
 
@@ -83,13 +94,17 @@ impl Watch {
 }
 
 fn response(services: &[(String, ServiceStatus, Vec<TaskView>)]) -> v1::WatchResponse {
-    let progress: Vec<(&str, &Progress)> =
-        services.iter().map(|(name, status, _)| (name.as_str(), &status.progress)).collect();
-    let watched = services.iter().map(|(name, status, tasks)| v1::WatchedService {
-        name: name.clone(),
-        status: Some(status.into()),
-        tasks: tasks.iter().map(v1::TaskView::from).collect(),
-    });
+    let progress: Vec<(&str, &Progress)> = services
+        .iter()
+        .map(|(name, status, _)| (name.as_str(), &status.progress))
+        .collect();
+    let watched = services
+        .iter()
+        .map(|(name, status, tasks)| v1::WatchedService {
+            name: name.clone(),
+            status: Some(status.into()),
+            tasks: tasks.iter().map(v1::TaskView::from).collect(),
+        });
     v1::WatchResponse {
         services: watched.collect(),
         progress: Some((&status::combined(&progress)).into()),
@@ -98,7 +113,12 @@ fn response(services: &[(String, ServiceStatus, Vec<TaskView>)]) -> v1::WatchRes
 
 fn select(state: &State, request: &v1::WatchRequest) -> Result<Vec<Arc<Service>>, Status> {
     let mut given = request.services.clone();
-    given.extend(request.revisions.iter().map(|it| common::ServiceId(it.service).to_string()));
+    given.extend(
+        request
+            .revisions
+            .iter()
+            .map(|it| common::ServiceId(it.service).to_string()),
+    );
     if given.is_empty() && request.drained_node.is_some() {
         return Ok(Vec::new());
     }
@@ -114,8 +134,15 @@ fn select(state: &State, request: &v1::WatchRequest) -> Result<Vec<Arc<Service>>
 }
 
 fn goal(request: &v1::WatchRequest, service: &Service) -> Goal {
-    match request.revisions.iter().find(|it| it.service == service.id.0) {
-        Some(it) => Goal::Revision { number: it.number, is_under_way: it.is_under_way },
+    match request
+        .revisions
+        .iter()
+        .find(|it| it.service == service.id.0)
+    {
+        Some(it) => Goal::Revision {
+            number: it.number,
+            is_under_way: it.is_under_way,
+        },
         None if request.only_replicas => Goal::Replicas,
         None => Goal::Spec,
     }

@@ -25,12 +25,15 @@ pub(super) async fn open(
     mut from_client: Streaming<v1::TaskFrame>,
 ) -> Reply<TaskFrames> {
     let Some(Of::Request(request)) = from_client.message().await?.and_then(|it| it.of) else {
-        return Err(Status::invalid_argument("the stream must begin with a request"));
+        return Err(Status::invalid_argument(
+            "the stream must begin with a request",
+        ));
     };
     let node = match &request.target {
-        Some(Target::Task(id)) => {
-            manager.state().task(TaskId(*id)).and_then(|it| it.placement.node())
-        }
+        Some(Target::Task(id)) => manager
+            .state()
+            .task(TaskId(*id))
+            .and_then(|it| it.placement.node()),
         Some(Target::Volume(volume)) => Some(NodeId(volume.node)),
         None => None,
     };
@@ -40,22 +43,29 @@ pub(super) async fn open(
         NodeStreamError::Failed(reason) => Status::failed_precondition(reason),
         error => Status::unavailable(format!("{name}: {error}")),
     };
-    let stream = manager.streams.open(node, Request::AccessTask(request)).await.map_err(&failed)?;
+    let stream = manager
+        .streams
+        .open(node, Request::AccessTask(request))
+        .await
+        .map_err(&failed)?;
     let (to_client, frames) = mpsc::channel(FRAMES_MAX);
-    manager.scope.clone().spawn("task access", OnFailure::Log, async move {
-        let to_node = stream.to_node.clone();
-        let result = tokio::select! {
-            result = relay_output(stream, &to_client) => result.map_err(failed),
-            () = relay_input(from_client, to_node) => Ok(()),
-            () = to_client.closed() => Ok(()),
-            () = manager.without_leadership() => Err(ProposeError::NotLeader.into()),
-        };
-        if let Err(status) = result {
-            // This fails only if the client has disconnected.
-            drop(to_client.send(Err(status)).await);
-        }
-        Ok::<(), Infallible>(())
-    });
+    manager
+        .scope
+        .clone()
+        .spawn("task access", OnFailure::Log, async move {
+            let to_node = stream.to_node.clone();
+            let result = tokio::select! {
+                result = relay_output(stream, &to_client) => result.map_err(failed),
+                () = relay_input(from_client, to_node) => Ok(()),
+                () = to_client.closed() => Ok(()),
+                () = manager.without_leadership() => Err(ProposeError::NotLeader.into()),
+            };
+            if let Err(status) = result {
+                // This fails only if the client has disconnected.
+                drop(to_client.send(Err(status)).await);
+            }
+            Ok::<(), Infallible>(())
+        });
     Ok(ReceiverStream::new(frames))
 }
 

@@ -29,13 +29,19 @@ pub(super) async fn list(
         Ok(volumes)
     });
     let volumes = found.await?;
-    Ok(v1::ListVolumesResponse { volumes, now: Some(v1::Stamp::from(&manager.now())) })
+    Ok(v1::ListVolumesResponse {
+        volumes,
+        now: Some(v1::Stamp::from(&manager.now())),
+    })
 }
 
 fn view(cluster: ClusterView<'_>, volume: &Volume) -> v1::VolumeView {
     let services = cluster.state.services_with_volume(&volume.name);
-    let mut holders: Vec<v1::VolumeHolder> =
-        volume.holders.keys().map(|node| holder(cluster, volume, *node)).collect();
+    let mut holders: Vec<v1::VolumeHolder> = volume
+        .holders
+        .keys()
+        .map(|node| holder(cluster, volume, *node))
+        .collect();
     holders.sort_by_key(|it| (!it.is_home, it.node_name.clone()));
 
     v1::VolumeView {
@@ -46,7 +52,10 @@ fn view(cluster: ClusterView<'_>, volume: &Volume) -> v1::VolumeView {
         created: Some(v1::Stamp::from(&volume.created)),
         holders,
         services: services.map(|it| it.spec.name.to_string()).collect(),
-        home_reason: volume.home.map(|it| it.reason.to_string()).unwrap_or_default(),
+        home_reason: volume
+            .home
+            .map(|it| it.reason.to_string())
+            .unwrap_or_default(),
     }
 }
 
@@ -90,7 +99,13 @@ pub(super) async fn create(
     request: v1::CreateVolumeRequest,
     contacted: Option<NodeId>,
 ) -> Reply<v1::Empty> {
-    let v1::CreateVolumeRequest { name, node, driver, options, labels } = request.clone();
+    let v1::CreateVolumeRequest {
+        name,
+        node,
+        driver,
+        options,
+        labels,
+    } = request.clone();
     let mount = VolumeMount {
         name: Some(name),
         driver: Some(driver),
@@ -101,8 +116,14 @@ pub(super) async fn create(
     let created = volumes::create(&manager.state(), &resolve(&node, contacted), mount);
     let (node, changes) = created.map_err(refused)?;
     manager.check_versions(&changes)?;
-    let on_node =
-        async { manager.streams.open(node, Request::CreateVolume(request)).await?.next().await };
+    let on_node = async {
+        manager
+            .streams
+            .open(node, Request::CreateVolume(request))
+            .await?
+            .next()
+            .await
+    };
     let name = lookup::node_name(&manager.state(), node);
     on_node
         .await
@@ -115,8 +136,19 @@ pub(super) async fn remove(
     manager: &Manager,
     request: v1::RemoveVolumesRequest,
 ) -> Reply<v1::Empty> {
-    let v1::RemoveVolumesRequest { volumes, nodes, forget } = request;
-    let changes = volumes::remove(&manager.state(), &VolumeRemoval { volumes, nodes, forget });
+    let v1::RemoveVolumesRequest {
+        volumes,
+        nodes,
+        forget,
+    } = request;
+    let changes = volumes::remove(
+        &manager.state(),
+        &VolumeRemoval {
+            volumes,
+            nodes,
+            forget,
+        },
+    );
     manager.commit(changes.map_err(refused)?).await?;
     Ok(v1::Empty {})
 }

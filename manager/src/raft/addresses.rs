@@ -22,14 +22,21 @@ pub(super) struct Addresses {
 
 impl Addresses {
     pub(super) fn new(feed: Feed) -> Addresses {
-        Addresses { feed, found: watch::Sender::default(), unreachable: watch::Sender::default() }
+        Addresses {
+            feed,
+            found: watch::Sender::default(),
+            unreachable: watch::Sender::default(),
+        }
     }
 
     pub(super) fn of(&self, node: NodeId, at_join: SocketAddr) -> SocketAddr {
         let found = self.found.borrow().get(&node).copied();
         let in_state = self.in_state(node);
         let valid = found.filter(|(_, outdated)| *outdated == in_state);
-        valid.map(|(address, _)| address).or(in_state).unwrap_or(at_join)
+        valid
+            .map(|(address, _)| address)
+            .or(in_state)
+            .unwrap_or(at_join)
     }
 
     fn in_state(&self, node: NodeId) -> Option<SocketAddr> {
@@ -38,20 +45,29 @@ impl Addresses {
 
     pub(super) fn mark_unreachable(&self, node: NodeId, at_join: SocketAddr) {
         let address = self.of(node, at_join);
-        self.unreachable.send_modify(|it| it.extend([(node, address)]));
+        self.unreachable
+            .send_modify(|it| it.extend([(node, address)]));
     }
 
     pub(super) fn mark_reachable(&self, node: NodeId) {
-        self.unreachable.send_if_modified(|it| it.remove(&node).is_some());
+        self.unreachable
+            .send_if_modified(|it| it.remove(&node).is_some());
     }
 }
 
 impl ChannelPool {
     /// Searches for unreachable managers, on the local network and at the addresses in `hints`.
     pub(crate) async fn find_moved_managers(self, hints: Vec<String>) {
-        let Addresses { found, unreachable, .. } = &self.addresses;
+        let Addresses {
+            found, unreachable, ..
+        } = &self.addresses;
         let cluster = self.credentials.current().cluster;
-        while unreachable.subscribe().wait_for(|it| !it.is_empty()).await.is_ok() {
+        while unreachable
+            .subscribe()
+            .wait_for(|it| !it.is_empty())
+            .await
+            .is_ok()
+        {
             tokio::time::sleep(discovery::SEARCH_EVERY).await;
             let missing = unreachable.send_replace(BTreeMap::new());
             let known: Vec<String> = missing.values().map(ToString::to_string).collect();

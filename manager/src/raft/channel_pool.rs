@@ -49,7 +49,11 @@ pub struct ChannelPool {
 
 impl ChannelPool {
     pub fn new(credentials: Credentials, feed: Feed) -> ChannelPool {
-        ChannelPool { credentials, addresses: Addresses::new(feed), channels: Arc::default() }
+        ChannelPool {
+            credentials,
+            addresses: Addresses::new(feed),
+            channels: Arc::default(),
+        }
     }
 
     pub async fn raft(&self, node: NodeId, address: SocketAddr) -> Connected<RaftClient<Channel>> {
@@ -67,7 +71,8 @@ impl ChannelPool {
             return Ok(channel.clone());
         }
         let channel = self.dedicated_channel(node, address).await?;
-        self.channels().insert((node, kind), (settings, channel.clone()));
+        self.channels()
+            .insert((node, kind), (settings, channel.clone()));
         Ok(channel)
     }
 

@@ -91,9 +91,12 @@ impl RaftNode {
     async fn has_majority(&self, started: Instant) -> bool {
         let metrics = self.raft.metrics().borrow().clone();
         let request = self.pre_vote.request(&metrics);
-        let voters = peers(&metrics).into_iter().filter(|(node, _)| is_voter(&metrics, *node));
-        let mut requests: FuturesUnordered<_> =
-            voters.map(|peer| self.request_pre_vote(peer, request)).collect();
+        let voters = peers(&metrics)
+            .into_iter()
+            .filter(|(node, _)| is_voter(&metrics, *node));
+        let mut requests: FuturesUnordered<_> = voters
+            .map(|peer| self.request_pre_vote(peer, request))
+            .collect();
         let mut granted = BTreeSet::from([metrics.id]);
         let needs_newest_log =
             started.elapsed() < NEWEST_LOG_TIME && self.heartbeats.last_heartbeat().is_none();
@@ -122,7 +125,10 @@ impl RaftNode {
             let mut client = self.channels.raft(node, peer.address).await.ok()?;
             client.pre_vote(request).await.ok()
         };
-        let answer = tokio::time::timeout(PRE_VOTE_LIMIT, exchange).await.ok().flatten();
+        let answer = tokio::time::timeout(PRE_VOTE_LIMIT, exchange)
+            .await
+            .ok()
+            .flatten();
         if answer.is_none() {
             self.channels.drop_channel(node, ChannelKind::Raft);
         }

@@ -80,7 +80,11 @@ impl HeartbeatTracker {
     pub(super) fn recent_heartbeat(&self, limit: Duration) -> Option<LeaderHeartbeat> {
         let heartbeat = self.last_heartbeat()?;
         let is_unresponsive = self.unresponsive_peers.borrow().contains(&heartbeat.leader);
-        let limit = if is_unresponsive { UNRESPONSIVE_LEADER_TIMEOUT } else { limit };
+        let limit = if is_unresponsive {
+            UNRESPONSIVE_LEADER_TIMEOUT
+        } else {
+            limit
+        };
         (heartbeat.at.elapsed() < limit).then_some(heartbeat)
     }
 
@@ -88,7 +92,8 @@ impl HeartbeatTracker {
     pub(super) async fn wait_for_unresponsive_leader(&self, since: Instant) {
         let mut peers = self.unresponsive_peers.clone();
         let has_leader = |peers: &BTreeSet<NodeId>| {
-            self.last_heartbeat().is_some_and(|it| it.at >= since && peers.contains(&it.leader))
+            self.last_heartbeat()
+                .is_some_and(|it| it.at >= since && peers.contains(&it.leader))
         };
         if peers.wait_for(has_leader).await.is_ok() {
             return tokio::time::sleep_until(since + UNRESPONSIVE_LEADER_TIMEOUT).await;
@@ -111,7 +116,10 @@ impl HeartbeatTracker {
             }));
             self.clock.advance_to(Timestamp(heartbeat.cluster_millis));
         }
-        RaftHeartbeatResponse { term: own_term, cluster_millis: heartbeat.cluster_millis }
+        RaftHeartbeatResponse {
+            term: own_term,
+            cluster_millis: heartbeat.cluster_millis,
+        }
     }
 
     /// Announces a leadership transfer to all managers, until the result is dropped.
@@ -122,7 +130,10 @@ impl HeartbeatTracker {
 
     /// Valid only on the leader. A manager that has just joined counts as reachable.
     pub(super) fn is_reachable(&self, node: NodeId) -> bool {
-        self.responses.borrow().get(&node).is_none_or(|it| it.elapsed() < QUORUM_LOST_AFTER)
+        self.responses
+            .borrow()
+            .get(&node)
+            .is_none_or(|it| it.elapsed() < QUORUM_LOST_AFTER)
     }
 
     /// Whether a quorum still responds. Valid only on the leader.
@@ -140,10 +151,15 @@ impl HeartbeatTracker {
             Some((confirmed_term, at)) if *confirmed_term == term => Some(*at),
             Some(_) | None => None,
         };
-        let candidates =
-            metrics.membership_config.membership().voter_ids().filter_map(confirmed_at);
+        let candidates = metrics
+            .membership_config
+            .membership()
+            .voter_ids()
+            .filter_map(confirmed_at);
         let has_quorum = |at: &Timestamp| {
-            is_quorum(metrics, |it| confirmed_at(it).is_some_and(|confirmed| confirmed >= *at))
+            is_quorum(metrics, |it| {
+                confirmed_at(it).is_some_and(|confirmed| confirmed >= *at)
+            })
         };
         candidates.filter(has_quorum).max().unwrap_or_default()
     }
@@ -162,7 +178,8 @@ impl HeartbeatTracker {
     /// A new leader has no responses yet, so all peers count as reachable at first.
     fn start_term(&self, peers: &BTreeMap<NodeId, Peer>) {
         let now = Instant::now();
-        self.responses.send_replace(peers.keys().map(|node| (*node, now)).collect());
+        self.responses
+            .send_replace(peers.keys().map(|node| (*node, now)).collect());
     }
 }
 
@@ -186,7 +203,11 @@ struct HeartbeatStream {
 impl RaftNode {
     pub(super) async fn send_heartbeats_while_leading(self, tasks: Scope) {
         let mut metrics = self.raft.metrics();
-        while metrics.wait_for(|it| it.state == ServerState::Leader).await.is_ok() {
+        while metrics
+            .wait_for(|it| it.state == ServerState::Leader)
+            .await
+            .is_ok()
+        {
             let term = metrics.borrow().current_term;
             self.heartbeats.start_term(&peers(&metrics.borrow()));
             self.send_heartbeats(&tasks, term).await;
@@ -206,7 +227,12 @@ impl RaftNode {
             let peers = peers(&current);
             streams.retain(|node, it| !it.ended.is_cancelled() && peers.contains_key(node));
             let (leader, cluster_millis) = (current.id.0, self.clock.now().at.0);
-            let heartbeat = RaftHeartbeatRequest { leader, term, cluster_millis, is_stepping_down };
+            let heartbeat = RaftHeartbeatRequest {
+                leader,
+                term,
+                cluster_millis,
+                is_stepping_down,
+            };
             for (node, peer) in peers {
                 let stream = streams
                     .entry(node)
@@ -229,7 +255,10 @@ impl RaftNode {
         let (channels, tracker) = (self.channels.clone(), self.heartbeats.clone());
         tasks.spawn("heartbeats to a manager", OnFailure::Log, async move {
             let _end = end;
-            if exchange(&channels, &tracker, (node, peer, term), to_send).await.is_none() {
+            if exchange(&channels, &tracker, (node, peer, term), to_send)
+                .await
+                .is_none()
+            {
                 channels.drop_channel(node, ChannelKind::Raft);
             }
             Ok::<(), Infallible>(())
@@ -240,7 +269,10 @@ impl RaftNode {
 
 /// All other managers in the Raft membership.
 pub(super) fn peers(metrics: &Metrics) -> BTreeMap<NodeId, Peer> {
-    let others = metrics.membership_config.nodes().filter(|(node, _)| **node != metrics.id);
+    let others = metrics
+        .membership_config
+        .nodes()
+        .filter(|(node, _)| **node != metrics.id);
     others.map(|(node, peer)| (*node, peer.clone())).collect()
 }
 
@@ -253,11 +285,19 @@ async fn exchange(
 ) -> Option<()> {
     let call = async {
         let mut client = channels.raft(node, peer.address).await.ok()?;
-        client.heartbeats(ReceiverStream::new(heartbeats)).await.ok()
+        client
+            .heartbeats(ReceiverStream::new(heartbeats))
+            .await
+            .ok()
     };
-    let mut responses = tokio::time::timeout(HEARTBEAT_TIMEOUT, call).await.ok()??.into_inner();
-    while let Some(response) =
-        tokio::time::timeout(HEARTBEAT_TIMEOUT, responses.message()).await.ok()?.ok()?
+    let mut responses = tokio::time::timeout(HEARTBEAT_TIMEOUT, call)
+        .await
+        .ok()??
+        .into_inner();
+    while let Some(response) = tokio::time::timeout(HEARTBEAT_TIMEOUT, responses.message())
+        .await
+        .ok()?
+        .ok()?
     {
         tracker.on_response(node, term, &response);
     }

@@ -29,7 +29,10 @@ pub struct Located {
 impl LogCache {
     /// The cache of an empty log whose first entry will have the index `begin`.
     pub fn starting_at(begin: u64) -> LogCache {
-        LogCache { log: begin..begin, ..LogCache::default() }
+        LogCache {
+            log: begin..begin,
+            ..LogCache::default()
+        }
     }
 
     pub fn log(&self) -> Range<u64> {
@@ -87,12 +90,17 @@ impl LogCache {
             }
             cached.push(entry.clone());
         }
-        Located { on_disk: start..begin.min(end).max(start), cached }
+        Located {
+            on_disk: start..begin.min(end).max(start),
+            cached,
+        }
     }
 
     /// The first cached index, or the end of the log if the cache is empty.
     fn begin(&self) -> u64 {
-        self.entries.front().map_or(self.log.end, |(entry, _)| entry.log_id.index)
+        self.entries
+            .front()
+            .map_or(self.log.end, |(entry, _)| entry.log_id.index)
     }
 
     fn pop_front(&mut self) {
@@ -118,7 +126,10 @@ mod tests {
 
     fn located(cache: &LogCache, range: Range<u64>, bytes_max: usize) -> (Range<u64>, Vec<u64>) {
         let located = cache.locate(range, bytes_max);
-        (located.on_disk, located.cached.iter().map(|it| it.log_id.index).collect())
+        (
+            located.on_disk,
+            located.cached.iter().map(|it| it.log_id.index).collect(),
+        )
     }
 
     #[test]
@@ -153,7 +164,11 @@ mod tests {
             (4 * quarter, 15, 14),
         ];
         for (bytes_each, durable_end, begin) in cases {
-            assert_eq!(cache(bytes_each, durable_end).begin(), begin, "{bytes_each} {durable_end}");
+            assert_eq!(
+                cache(bytes_each, durable_end).begin(),
+                begin,
+                "{bytes_each} {durable_end}"
+            );
         }
     }
 
@@ -165,10 +180,25 @@ mod tests {
             ("end", |it| it.remove_from(13), 5..13, vec![11, 12]),
             ("end, on disk", |it| it.remove_from(8), 5..8, vec![]),
             ("end, all", |it| it.remove_from(2), 5..5, vec![]),
-            ("end, none", |it| it.remove_from(15), 5..15, vec![11, 12, 13, 14]),
+            (
+                "end, none",
+                |it| it.remove_from(15),
+                5..15,
+                vec![11, 12, 13, 14],
+            ),
             ("start", |it| it.remove_below(13), 13..15, vec![13, 14]),
-            ("start, on disk", |it| it.remove_below(8), 8..15, vec![11, 12, 13, 14]),
-            ("start, all and more", |it| it.remove_below(99), 99..99, vec![]),
+            (
+                "start, on disk",
+                |it| it.remove_below(8),
+                8..15,
+                vec![11, 12, 13, 14],
+            ),
+            (
+                "start, all and more",
+                |it| it.remove_below(99),
+                99..99,
+                vec![],
+            ),
         ];
         for (name, cut, log, cached) in cases {
             let mut cache = cache(quarter, 15);

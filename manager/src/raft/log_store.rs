@@ -89,10 +89,21 @@ impl LogStore {
 
     /// Starts each batch of writes with the current bounds, which then need no write of their own.
     fn batch(&self, entries_end_max: u64) -> Result<Vec<Write>, StoreError> {
-        let durable_end = self.durable_end.load(Ordering::Acquire).min(entries_end_max);
+        let durable_end = self
+            .durable_end
+            .load(Ordering::Acquire)
+            .min(entries_end_max);
         let (purged, committed) = (self.purged, self.committed);
-        let bounds = Bounds { purged, committed, durable_end };
-        Ok(vec![self.reader.store.put(Tree::RaftState, BOUNDS_KEY.to_vec(), &bounds)?])
+        let bounds = Bounds {
+            purged,
+            committed,
+            durable_end,
+        };
+        Ok(vec![self.reader.store.put(
+            Tree::RaftState,
+            BOUNDS_KEY.to_vec(),
+            &bounds,
+        )?])
     }
 
     /// The ID of the entry before `index`, which is in the log or was the last purged one.
@@ -124,10 +135,14 @@ impl LogStore {
     async fn delete(&self, indexes: Range<u64>, entries_end_max: u64) -> Result<(), StoreError> {
         let writes = self.batch(entries_end_max)?;
         self.reader.store.write(writes).await?;
-        self.durable_end.fetch_min(entries_end_max, Ordering::AcqRel);
+        self.durable_end
+            .fetch_min(entries_end_max, Ordering::AcqRel);
         // A crash may interrupt the deletion. The recovery expects that.
         let ignored: WriteCallback = Box::new(drop);
-        self.reader.store.submit(vec![records::delete(indexes)], ignored).await
+        self.reader
+            .store
+            .submit(vec![records::delete(indexes)], ignored)
+            .await
     }
 
     async fn append_all(
@@ -144,7 +159,10 @@ impl LogStore {
         let last = entries.last().map(|it| it.log_id).or(self.last());
         {
             let mut cache = self.reader.cache_mut();
-            entries.into_iter().zip(sizes).for_each(|(entry, bytes)| cache.push(entry, bytes));
+            entries
+                .into_iter()
+                .zip(sizes)
+                .for_each(|(entry, bytes)| cache.push(entry, bytes));
             cache.shrink(durable_end);
         }
         self.last.send_replace(last);
@@ -198,7 +216,11 @@ impl LogReader {
         }
         // Entries that were purged during the read are not damage: openraft then sends a snapshot.
         let is_purged = self.cache().log().start > read_end;
-        if is_purged { Ok(entries) } else { Err(LogError::at(read_end, gap)) }
+        if is_purged {
+            Ok(entries)
+        } else {
+            Err(LogError::at(read_end, gap))
+        }
     }
 
     fn cache(&self) -> RwLockReadGuard<'_, LogCache> {
@@ -257,7 +279,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = LogReader;
 
     async fn get_log_state(&mut self) -> StorageResult<LogState<TypeConfig>> {
-        Ok(LogState { last_purged_log_id: self.purged, last_log_id: self.last() })
+        Ok(LogState {
+            last_purged_log_id: self.purged,
+            last_log_id: self.last(),
+        })
     }
 
     async fn get_log_reader(&mut self) -> LogReader {
@@ -267,7 +292,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &Vote<NodeId>) -> StorageResult<()> {
         let failed = |error: StoreError| StorageIOError::<NodeId>::write_vote(&error);
         let mut writes = self.batch(u64::MAX).map_err(failed)?;
-        let put = self.reader.store.put(Tree::RaftState, VOTE_KEY.to_vec(), vote);
+        let put = self
+            .reader
+            .store
+            .put(Tree::RaftState, VOTE_KEY.to_vec(), vote);
         writes.push(put.map_err(failed)?);
         self.reader.store.write(writes).await.map_err(failed)?;
         self.vote = Some(*vote);
@@ -293,7 +321,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let entries: Entries = entries.into_iter().collect();
-        self.append_all(entries, callback).await.map_err(write_error)
+        self.append_all(entries, callback)
+            .await
+            .map_err(write_error)
     }
 
     async fn truncate(&mut self, log_id: LogId<NodeId>) -> StorageResult<()> {

@@ -31,7 +31,11 @@ impl RaftNetworkFactory<TypeConfig> for ChannelPool {
     type Network = Connection;
 
     async fn new_client(&mut self, target: NodeId, node: &Peer) -> Connection {
-        Connection { channels: self.clone(), target, peer: node.clone() }
+        Connection {
+            channels: self.clone(),
+            target,
+            peer: node.clone(),
+        }
     }
 }
 
@@ -69,10 +73,12 @@ impl Connection {
             answer.map_err(|status| CallError::Refused(status.message().to_owned()))
         };
         let answer = tokio::time::timeout(limit, exchange).await;
-        let answer = answer.unwrap_or(Err(CallError::NoAnswer)).map_err(|error| -> Failed<E> {
-            self.channels.drop_channel(self.target, ChannelKind::Raft);
-            RPCError::Unreachable(Unreachable::new(&error))
-        })?;
+        let answer = answer
+            .unwrap_or(Err(CallError::NoAnswer))
+            .map_err(|error| -> Failed<E> {
+                self.channels.drop_channel(self.target, ChannelKind::Raft);
+                RPCError::Unreachable(Unreachable::new(&error))
+            })?;
         let result: Result<A, RaftError<NodeId, E>> =
             runtime::codec::decode(&answer.get_ref().payload).map_err(|it| codec_error(&it))?;
         result.map_err(|error| RPCError::RemoteError(RemoteError::new(self.target, error)))
@@ -97,7 +103,8 @@ impl RaftNetwork<TypeConfig> for Connection {
         request: InstallSnapshotRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<InstallSnapshotResponse<NodeId>, Failed<InstallSnapshotError>> {
-        self.call(Call::InstallSnapshot, &request, SNAPSHOT_LIMIT).await
+        self.call(Call::InstallSnapshot, &request, SNAPSHOT_LIMIT)
+            .await
     }
 
     async fn vote(

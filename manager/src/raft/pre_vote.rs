@@ -41,7 +41,11 @@ impl PreVoteState {
 
 impl PreVote {
     pub(super) fn new(last_log_id: LastLogId, heartbeats: HeartbeatTracker) -> PreVote {
-        PreVote { last_log_id, heartbeats, state: watch::Sender::default() }
+        PreVote {
+            last_log_id,
+            heartbeats,
+            state: watch::Sender::default(),
+        }
     }
 
     /// Starts a pre-vote. Returns false if another candidate's election may be running.
@@ -55,7 +59,8 @@ impl PreVote {
     /// Another voter refused. From now on, this manager no longer refuses other candidates in its
     /// own favour, because the remaining responses may take long.
     pub(super) fn refused(&self) {
-        self.state.send_if_modified(|state| std::mem::take(&mut state.is_asking));
+        self.state
+            .send_if_modified(|state| std::mem::take(&mut state.is_asking));
     }
 
     /// Ends the pre-vote. Returns false if this manager yielded to another candidate meanwhile.
@@ -84,7 +89,11 @@ impl PreVote {
         let leads = metrics.state == ServerState::Leader && self.heartbeats.has_quorum(metrics);
         let granted = !has_leader && !leads && self.prefers(metrics.id, request);
         let has_newer_log = self.last() > (request.last_log_term, request.last_log_index);
-        PreVoteResponse { granted, term: metrics.current_term, has_newer_log }
+        PreVoteResponse {
+            granted,
+            term: metrics.current_term,
+            has_newer_log,
+        }
     }
 
     /// If two candidates ask each other, both select the same one.
@@ -104,7 +113,9 @@ impl PreVote {
     }
 
     fn last(&self) -> (u64, u64) {
-        self.last_log_id.borrow().map_or((0, 0), |it| (it.leader_id.term, it.index))
+        self.last_log_id
+            .borrow()
+            .map_or((0, 0), |it| (it.leader_id.term, it.index))
     }
 }
 
@@ -130,9 +141,15 @@ mod tests {
     const OWN: u64 = 5;
 
     fn pre_vote() -> PreVote {
-        let last = LogId { leader_id: openraft::LeaderId::new(2, NodeId(1)), index: 20 };
+        let last = LogId {
+            leader_id: openraft::LeaderId::new(2, NodeId(1)),
+            index: 20,
+        };
         let last_log_id = watch::Sender::new(Some(last)).subscribe();
-        let (clock, peers) = (ClusterClock::new(Timestamp::default()), watch::Sender::default());
+        let (clock, peers) = (
+            ClusterClock::new(Timestamp::default()),
+            watch::Sender::default(),
+        );
         PreVote::new(last_log_id, HeartbeatTracker::new(clock, peers.subscribe()))
     }
 
@@ -151,17 +168,37 @@ mod tests {
         let same = (2, 20);
         let cases: [&[Step]; 9] = [
             &[Begins(true), Ends(true), Begins(true)],
-            &[Asked(4, (2, 19), false), Asked(4, (1, 30), false), Asked(4, same, true)],
+            &[
+                Asked(4, (2, 19), false),
+                Asked(4, (1, 30), false),
+                Asked(4, same, true),
+            ],
             // It has granted its pre-vote to 4, so it refuses 6 and starts no election itself.
-            &[Asked(4, same, true), Asked(6, same, false), Asked(4, same, true), Begins(false)],
+            &[
+                Asked(4, same, true),
+                Asked(6, same, false),
+                Asked(4, same, true),
+                Begins(false),
+            ],
             // Two candidates ask each other.
             &[Begins(true), Asked(4, same, false), Ends(true)],
             &[Begins(true), Asked(6, same, true), Ends(false)],
             &[Begins(true), Asked(4, (2, 21), true), Ends(false)],
             // After a refusal it yields to the other candidate, which may win.
             &[Begins(true), Refused, Asked(4, same, true), Ends(false)],
-            &[Begins(true), Refused, Ends(true), Begins(true), Asked(4, same, false)],
-            &[Begins(true), Asked(6, (2, 19), false), Ends(true), Asked(6, same, true)],
+            &[
+                Begins(true),
+                Refused,
+                Ends(true),
+                Begins(true),
+                Asked(4, same, false),
+            ],
+            &[
+                Begins(true),
+                Asked(6, (2, 19), false),
+                Ends(true),
+                Asked(6, same, true),
+            ],
         ];
         let metrics = Metrics::new_initial(NodeId(OWN));
         for steps in cases {

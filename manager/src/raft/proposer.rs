@@ -86,7 +86,10 @@ impl Proposer {
     pub async fn propose(&self, batch: Batch) -> Result<Committed, ProposeError> {
         let (answer, answered) = oneshot::channel();
         let proposal = Proposal { batch, answer };
-        self.queue.send(proposal).await.map_err(|_| ProposeError::NotLeader)?;
+        self.queue
+            .send(proposal)
+            .await
+            .map_err(|_| ProposeError::NotLeader)?;
         answered.await.map_err(|_| ProposeError::NotLeader)?
     }
 }
@@ -112,8 +115,10 @@ fn fitting_count(proposals: &[Proposal]) -> usize {
 }
 
 async fn write_and_answer(raft: &Raft, proposals: Vec<Proposal>) {
-    let (batches, answers): (Vec<Batch>, Vec<_>) =
-        proposals.into_iter().map(|it| (it.batch, it.answer)).unzip();
+    let (batches, answers): (Vec<Batch>, Vec<_>) = proposals
+        .into_iter()
+        .map(|it| (it.batch, it.answer))
+        .unzip();
     let result = write_entry(raft, &batches).await;
     for (position, answer) in answers.into_iter().enumerate() {
         let result = result.as_ref().map(|(version, refused)| Committed {
@@ -131,7 +136,10 @@ async fn write_entry(
 ) -> Result<(Version, Vec<Refusals>), ProposeError> {
     let encoded = runtime::codec::encode(&batches);
     let encoded = encoded.map_err(|error| ProposeError::Storage(error.to_string()))?;
-    let written = raft.client_write(Command::from(encoded)).await.map_err(propose_error)?;
+    let written = raft
+        .client_write(Command::from(encoded))
+        .await
+        .map_err(propose_error)?;
     Ok((Version(written.log_id.index), written.data.refused))
 }
 
@@ -162,7 +170,10 @@ mod tests {
         let created = configs::create(&State::default(), new, &mut IdGen::from_seed(1));
         let (_, changes) = created.unwrap();
         let batch = Batch::new(Stamp::default(), Atomicity::AllOrNothing, changes);
-        Proposal { batch, answer: oneshot::channel().0 }
+        Proposal {
+            batch,
+            answer: oneshot::channel().0,
+        }
     }
 
     #[test]

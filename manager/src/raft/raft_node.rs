@@ -109,12 +109,25 @@ impl RaftNode {
         let raft = Raft::new(parts.node, config, channels.clone(), parts.log, machine).await;
         let raft = raft.map_err(|error| RaftNodeError::Stopped(error.to_string()))?;
         if let Start::NewCluster = start {
-            let first = BTreeMap::from([(parts.node, Peer { address: parts.address })]);
+            let first = BTreeMap::from([(
+                parts.node,
+                Peer {
+                    address: parts.address,
+                },
+            )]);
             raft.initialize(first).await.map_err(|it| storage(&it))?;
         }
         stop_scope_with_raft(scope, raft.clone());
         let proposer = Proposer::start(scope, raft.clone());
-        let node = RaftNode { raft, feed, heartbeats, channels, proposer, clock, pre_vote };
+        let node = RaftNode {
+            raft,
+            feed,
+            heartbeats,
+            channels,
+            proposer,
+            clock,
+            pre_vote,
+        };
         let heartbeats = node.clone().send_heartbeats_while_leading(scope.clone());
         scope.spawn_until_cancelled("heartbeats to managers", OnFailure::StopScope, heartbeats);
         let elections = node.clone().run_elections(parts.random);
@@ -129,14 +142,19 @@ impl RaftNode {
             // A new leader must not handle calls before it has applied all committed entries.
             let term = metrics.current_term;
             let is_whole = leads_with_full_state(&metrics);
-            return if is_whole { Leadership::Mine { term } } else { Leadership::Unknown };
+            return if is_whole {
+                Leadership::Mine { term }
+            } else {
+                Leadership::Unknown
+            };
         }
         let heartbeat = self.heartbeats.recent_heartbeat(LEADER_LOST_AFTER);
         let membership = metrics.membership_config.membership();
         match heartbeat.and_then(|it| Some((it.leader, membership.get_node(&it.leader)?))) {
-            Some((node, peer)) => {
-                Leadership::Other { node, address: self.channels.addresses.of(node, peer.address) }
-            }
+            Some((node, peer)) => Leadership::Other {
+                node,
+                address: self.channels.addresses.of(node, peer.address),
+            },
             None => Leadership::Unknown,
         }
     }
@@ -147,7 +165,8 @@ impl RaftNode {
 
     /// The latest time at which this manager was certainly the leader. Valid only on the leader.
     pub fn quorum_at(&self) -> Timestamp {
-        self.heartbeats.quorum_at(&self.raft.metrics().borrow(), self.clock.now().at)
+        self.heartbeats
+            .quorum_at(&self.raft.metrics().borrow(), self.clock.now().at)
     }
 
     /// The time since [`RaftNode::quorum_at`].
@@ -165,7 +184,11 @@ impl RaftNode {
     /// committed. Returns `None` if Raft has stopped.
     pub async fn wait_for_leadership(&self) -> Option<u64> {
         let mut metrics = self.raft.metrics();
-        let term = metrics.wait_for(leads_with_full_state).await.ok()?.current_term;
+        let term = metrics
+            .wait_for(leads_with_full_state)
+            .await
+            .ok()?
+            .current_term;
         // If Raft has panicked, the channel still contains its last metrics.
         metrics.has_changed().is_ok().then_some(term)
     }
@@ -195,7 +218,13 @@ impl RaftNode {
     }
 
     pub fn is_member(&self, node: NodeId) -> bool {
-        self.raft.metrics().borrow().membership_config.membership().get_node(&node).is_some()
+        self.raft
+            .metrics()
+            .borrow()
+            .membership_config
+            .membership()
+            .get_node(&node)
+            .is_some()
     }
 
     /// Whether the node is the leader of this manager's current term.
@@ -268,7 +297,9 @@ impl RaftNode {
         if let Ok(Ok(_)) = tokio::time::timeout(QUORUM_LOST_AFTER, majority).await {
             return Ok(());
         }
-        Err(not_changed(format!("without {node}, too few voters respond for a majority")))
+        Err(not_changed(format!(
+            "without {node}, too few voters respond for a majority"
+        )))
     }
 
     /// Asks the follower with the longest log to start an election, and waits until this manager is
@@ -283,12 +314,23 @@ impl RaftNode {
         let others = membership.voter_ids().filter(|it| *it != metrics.id);
         let best = others
             .filter(|it| self.heartbeats.is_reachable(*it))
-            .max_by_key(|it| metrics.replication.as_ref().and_then(|all| all.get(it).copied()));
+            .max_by_key(|it| {
+                metrics
+                    .replication
+                    .as_ref()
+                    .and_then(|all| all.get(it).copied())
+            });
         let Some((node, peer)) = best.and_then(|it| Some((it, membership.get_node(&it)?))) else {
             return Err(not_changed("no other manager responds"));
         };
-        let mut client = self.channels.raft(node, peer.address).await.map_err(not_changed)?;
-        let accepted = client.transfer_leadership(v1::TransferLeadershipRequest {}).await;
+        let mut client = self
+            .channels
+            .raft(node, peer.address)
+            .await
+            .map_err(not_changed)?;
+        let accepted = client
+            .transfer_leadership(v1::TransferLeadershipRequest {})
+            .await;
         accepted.map_err(|status| not_changed(status.message()))?;
         let lost = self.wait_for_leadership_loss(metrics.current_term);
         let lost = tokio::time::timeout(TRANSFER_LIMIT, lost).await;
@@ -296,7 +338,12 @@ impl RaftNode {
     }
 
     pub async fn on_append(&self, payload: &[u8]) -> Result<Vec<u8>, runtime::codec::CodecError> {
-        runtime::codec::encode(&self.raft.append_entries(runtime::codec::decode(payload)?).await)
+        runtime::codec::encode(
+            &self
+                .raft
+                .append_entries(runtime::codec::decode(payload)?)
+                .await,
+        )
     }
 
     pub async fn on_vote(&self, payload: &[u8]) -> Result<Vec<u8>, runtime::codec::CodecError> {
@@ -304,7 +351,12 @@ impl RaftNode {
     }
 
     pub async fn on_snapshot(&self, payload: &[u8]) -> Result<Vec<u8>, runtime::codec::CodecError> {
-        runtime::codec::encode(&self.raft.install_snapshot(runtime::codec::decode(payload)?).await)
+        runtime::codec::encode(
+            &self
+                .raft
+                .install_snapshot(runtime::codec::decode(payload)?)
+                .await,
+        )
     }
 
     pub fn on_heartbeat(&self, heartbeat: &v1::RaftHeartbeatRequest) -> v1::RaftHeartbeatResponse {

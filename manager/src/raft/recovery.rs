@@ -35,14 +35,21 @@ pub async fn find_quorum(
     addresses.extend(discovered.iter().map(ToString::to_string));
     let ask = |address: String| {
         tokio::time::timeout(2 * ANSWER_LIMIT, async move {
-            let channel =
-                connect(&address, Expect::Manager, Some(credentials), ANSWER_LIMIT).await.ok()?;
-            let status =
-                RaftClient::new(channel).get_quorum(v1::QuorumRequest {}).await.ok()?.into_inner();
+            let channel = connect(&address, Expect::Manager, Some(credentials), ANSWER_LIMIT)
+                .await
+                .ok()?;
+            let status = RaftClient::new(channel)
+                .get_quorum(v1::QuorumRequest {})
+                .await
+                .ok()?
+                .into_inner();
             (status.has_quorum && Some(NodeId(status.node)) != own).then_some(address)
         })
     };
-    join_all(addresses.into_iter().map(ask)).await.into_iter().find_map(|it| it.ok()?)
+    join_all(addresses.into_iter().map(ask))
+        .await
+        .into_iter()
+        .find_map(|it| it.ok()?)
 }
 
 /// The state after the whole log, because lost managers may have committed even its last entry. Or
@@ -51,7 +58,11 @@ pub async fn read_state(store: Store, before_entry: Option<Version>) -> StorageR
     let mut log = LogStore::open(store.clone()).map_err(unreadable)?;
     let mut machine = StateMachine::open(SnapshotStore::open(store).map_err(unreadable)?)?;
 
-    let first = machine.applied_state().await?.0.map_or(0, |it| it.index + 1);
+    let first = machine
+        .applied_state()
+        .await?
+        .0
+        .map_or(0, |it| it.index + 1);
     let mut entries = log.try_get_log_entries(first..).await?;
     entries.retain(|it| before_entry.is_none_or(|end| it.log_id.index < end.0));
 
@@ -71,7 +82,11 @@ pub async fn write_state(
     log.save_vote(&Vote::new(term, node)).await?;
 
     // The state may lack the last entries. They too must be before the snapshot, to be discarded.
-    let log_end = log.get_log_state().await?.last_log_id.map_or(0, |it| it.index + 1);
+    let log_end = log
+        .get_log_state()
+        .await?
+        .last_log_id
+        .map_or(0, |it| it.index + 1);
     let index = state.version().0.max(log_end);
     let mut state = state.clone();
     state.skip_to(Version(index));
@@ -79,8 +94,15 @@ pub async fn write_state(
     let last_log_id = Some(LogId::new(LeaderId::new(term, node), index));
     let voters = Membership::from(BTreeMap::from([(node, Peer { address })]));
     let last_membership = StoredMembership::new(last_log_id, voters);
-    let meta =
-        SnapshotMeta { last_log_id, last_membership, snapshot_id: format!("{term}-{index}") };
+    let meta = SnapshotMeta {
+        last_log_id,
+        last_membership,
+        snapshot_id: format!("{term}-{index}"),
+    };
     let data = runtime::codec::encode(state.tables()).map_err(unreadable)?;
-    SnapshotStore::open(store).map_err(unreadable)?.save(meta, &data).await.map_err(unreadable)
+    SnapshotStore::open(store)
+        .map_err(unreadable)?
+        .save(meta, &data)
+        .await
+        .map_err(unreadable)
 }

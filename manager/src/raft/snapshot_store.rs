@@ -67,25 +67,43 @@ impl SnapshotStore {
         let newest = read_pointer(&store)?;
         let generation = newest.as_ref().map_or(0, |it| it.generation);
         let others = [
-            KeyRange { from: Vec::new(), to: Some(piece_key(generation, 0)) },
-            KeyRange { from: piece_key(generation + 1, 0), to: None },
+            KeyRange {
+                from: Vec::new(),
+                to: Some(piece_key(generation, 0)),
+            },
+            KeyRange {
+                from: piece_key(generation + 1, 0),
+                to: None,
+            },
         ];
         for keys in others {
             if !store.disk().scan(Tree::RaftSnapshot, &keys, 1)?.is_empty() {
-                store.disk().write(&[Write::DeleteRange { tree: Tree::RaftSnapshot, keys }])?;
+                store.disk().write(&[Write::DeleteRange {
+                    tree: Tree::RaftSnapshot,
+                    keys,
+                }])?;
                 store.disk().sync()?;
             }
         }
-        Ok(SnapshotStore { store, newest: Arc::new(Mutex::new(newest)) })
+        Ok(SnapshotStore {
+            store,
+            newest: Arc::new(Mutex::new(newest)),
+        })
     }
 
     /// Returns once the snapshot is durable. Ignores a snapshot that is older than the stored one.
     pub async fn save(&self, meta: Meta, data: &[u8]) -> Result<(), SnapshotError> {
         let mut newest = self.newest.lock().await;
-        if newest.as_ref().is_some_and(|it| meta.last_log_id < it.last_log_id) {
+        if newest
+            .as_ref()
+            .is_some_and(|it| meta.last_log_id < it.last_log_id)
+        {
             return Ok(());
         }
-        let compressed = self.store.may_compress().then(|| run_blocking(|| codec::compress(data)));
+        let compressed = self
+            .store
+            .may_compress()
+            .then(|| run_blocking(|| codec::compress(data)));
         let (encoded_meta, compressed) = (codec::encode(&meta)?, compressed.flatten());
         let data = compressed.as_deref().unwrap_or(data);
         let pointer = Pointer {
@@ -95,12 +113,21 @@ impl SnapshotStore {
             data_pieces: count_pieces(data)?,
             is_compressed: compressed.is_some(),
         };
-        self.write_pieces(pointer.generation, &encoded_meta, data).await?;
-        let switch = self.store.put(Tree::RaftState, POINTER_KEY.to_vec(), &pointer)?;
+        self.write_pieces(pointer.generation, &encoded_meta, data)
+            .await?;
+        let switch = self
+            .store
+            .put(Tree::RaftState, POINTER_KEY.to_vec(), &pointer)?;
         self.store.write(vec![switch]).await?;
-        let before = KeyRange { from: Vec::new(), to: Some(piece_key(pointer.generation, 0)) };
+        let before = KeyRange {
+            from: Vec::new(),
+            to: Some(piece_key(pointer.generation, 0)),
+        };
         *newest = Some(pointer);
-        let deletion = Write::DeleteRange { tree: Tree::RaftSnapshot, keys: before };
+        let deletion = Write::DeleteRange {
+            tree: Tree::RaftSnapshot,
+            keys: before,
+        };
         // If a crash interrupts the deletion, the next start deletes the rest.
         let ignored: WriteCallback = Box::new(drop);
         Ok(self.store.submit(vec![deletion], ignored).await?)
@@ -113,10 +140,15 @@ impl SnapshotStore {
         data: &[u8],
     ) -> Result<(), SnapshotError> {
         let mut group = Vec::with_capacity(GROUP_PIECES);
-        let pieces = encoded_meta.chunks(PIECE_BYTES_MAX).chain(data.chunks(PIECE_BYTES_MAX));
+        let pieces = encoded_meta
+            .chunks(PIECE_BYTES_MAX)
+            .chain(data.chunks(PIECE_BYTES_MAX));
         for (piece, bytes) in (0..).zip(pieces) {
             let (tree, key) = (Tree::RaftSnapshot, piece_key(generation, piece));
-            let context = SealContext { tree: tree.name(), key: &key };
+            let context = SealContext {
+                tree: tree.name(),
+                key: &key,
+            };
             let value = self.store.key().encode_bytes(context, bytes)?;
             group.push(Write::Put { tree, key, value });
             if group.len() == GROUP_PIECES {
@@ -149,10 +181,18 @@ impl SnapshotStore {
         };
         for record in scan(&self.store, Tree::RaftSnapshot, keys, GROUP_PIECES) {
             let Record { key, value } = record?;
-            let context = SealContext { tree: Tree::RaftSnapshot.name(), key: &key };
+            let context = SealContext {
+                tree: Tree::RaftSnapshot.name(),
+                key: &key,
+            };
             let bytes = self.store.key().decode_bytes(context, &value)?;
             let is_meta = pieces.next().is_some_and(|it| it < pointer.meta_pieces);
-            if is_meta { &mut encoded_meta } else { &mut data }.extend(bytes);
+            if is_meta {
+                &mut encoded_meta
+            } else {
+                &mut data
+            }
+            .extend(bytes);
         }
         match pieces.len() {
             0 if pointer.is_compressed => {
@@ -176,8 +216,9 @@ fn piece_key(generation: u64, piece: u32) -> Vec<u8> {
 }
 
 fn count_pieces(bytes: &[u8]) -> Result<u32, CodecError> {
-    u32::try_from(bytes.len().div_ceil(PIECE_BYTES_MAX))
-        .map_err(|_| CodecError::Unwritable { detail: "the snapshot is too large".to_owned() })
+    u32::try_from(bytes.len().div_ceil(PIECE_BYTES_MAX)).map_err(|_| CodecError::Unwritable {
+        detail: "the snapshot is too large".to_owned(),
+    })
 }
 
 #[cfg(test)]

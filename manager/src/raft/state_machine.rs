@@ -1,6 +1,9 @@
 //! The Raft state machine: applies log entries to the cluster's state and publishes the changes.
 
-#![expect(clippy::result_large_err, reason = "openraft's own error has this size")]
+#![expect(
+    clippy::result_large_err,
+    reason = "openraft's own error has this size"
+)]
 
 use super::snapshot_store::SnapshotStore;
 use super::types::{ApplyResult, Peer, TypeConfig};
@@ -87,8 +90,17 @@ impl StateMachine {
             None => (State::default(), None, StoredMembership::default()),
         };
         let events = broadcast::Sender::new(EVENTS_MAX);
-        let feed = Feed { state: watch::Sender::new(Arc::new(state.clone())), events };
-        Ok(StateMachine { state, applied, membership, snapshots, feed })
+        let feed = Feed {
+            state: watch::Sender::new(Arc::new(state.clone())),
+            events,
+        };
+        Ok(StateMachine {
+            state,
+            applied,
+            membership,
+            snapshots,
+            feed,
+        })
     }
 
     fn apply_entry(
@@ -124,7 +136,10 @@ impl StateMachine {
 /// After a panic, the state may be changed in part. The error stops Raft, so it is never published.
 fn catch_panic<T>(version: Version, apply: impl FnOnce() -> T) -> Result<T, EntryPanicked> {
     let applied = catch_unwind(AssertUnwindSafe(apply));
-    applied.map_err(|panic| EntryPanicked { index: version.0, panic: panic_text(&*panic) })
+    applied.map_err(|panic| EntryPanicked {
+        index: version.0,
+        panic: panic_text(&*panic),
+    })
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
@@ -147,9 +162,15 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let is_large =
                 matches!(&entry.payload, EntryPayload::Normal(it) if it.bytes().len() > LARGE);
             let apply = || self.apply_entry(entry, &mut events);
-            answers.push(if is_large { run_blocking(apply) } else { apply() }?);
+            answers.push(if is_large {
+                run_blocking(apply)
+            } else {
+                apply()
+            }?);
         }
-        self.snapshots.store.allow_compression(self.state.allows_compression());
+        self.snapshots
+            .store
+            .allow_compression(self.state.allows_compression());
         self.feed.publish(&self.state, events);
         Ok(answers)
     }
@@ -169,7 +190,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> StorageResult<()> {
         let data = snapshot.into_inner();
         let tables: Tables = run_blocking(|| runtime::codec::decode(&data)).map_err(unreadable)?;
-        self.snapshots.save(meta.clone(), &data).await.map_err(unreadable)?;
+        self.snapshots
+            .save(meta.clone(), &data)
+            .await
+            .map_err(unreadable)?;
         self.state = run_blocking(|| State::from(tables));
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
@@ -179,7 +203,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn get_current_snapshot(&mut self) -> StorageResult<Option<Snapshot<TypeConfig>>> {
         let stored = run_blocking(|| self.snapshots.load()).map_err(unreadable)?;
-        Ok(stored.map(|(meta, data)| Snapshot { meta, snapshot: Box::new(Cursor::new(data)) }))
+        Ok(stored.map(|(meta, data)| Snapshot {
+            meta,
+            snapshot: Box::new(Cursor::new(data)),
+        }))
     }
 }
 
@@ -194,8 +221,14 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
             last_membership: self.membership.clone(),
             snapshot_id: format!("{term}-{index}"),
         };
-        self.snapshots.save(meta.clone(), &data).await.map_err(unreadable)?;
-        Ok(Snapshot { meta, snapshot: Box::new(Cursor::new(data)) })
+        self.snapshots
+            .save(meta.clone(), &data)
+            .await
+            .map_err(unreadable)?;
+        Ok(Snapshot {
+            meta,
+            snapshot: Box::new(Cursor::new(data)),
+        })
     }
 }
 
@@ -209,6 +242,9 @@ mod tests {
 
         let text = StorageIOError::<NodeId>::apply(LogId::default(), &error).to_string();
         assert!(text.contains("a planted bug"), "{text}");
-        assert!(text.contains("`skep init --force-new-cluster --before-entry 17`"), "{text}");
+        assert!(
+            text.contains("`skep init --force-new-cluster --before-entry 17`"),
+            "{text}"
+        );
     }
 }

@@ -29,7 +29,9 @@ pub struct Peer {
 impl Default for Peer {
     /// openraft uses the default for a member without an address.
     fn default() -> Peer {
-        Peer { address: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)) }
+        Peer {
+            address: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
+        }
     }
 }
 

@@ -40,21 +40,37 @@ enums! {
 }
 
 impl From<Problem> for v1::Problem {
-    fn from(Problem { kind, subject, text, command }: Problem) -> v1::Problem {
+    fn from(
+        Problem {
+            kind,
+            subject,
+            text,
+            command,
+        }: Problem,
+    ) -> v1::Problem {
         let is_of_service = kind.is_of_service();
-        v1::Problem { kind: kind.to_string(), subject, text, command, is_of_service }
+        v1::Problem {
+            kind: kind.to_string(),
+            subject,
+            text,
+            command,
+            is_of_service,
+        }
     }
 }
 
 impl fmt::Debug for v1::AddReceiverRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AddReceiverRequest").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("AddReceiverRequest")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
     }
 }
 
 impl fmt::Debug for v1::OpenDashboardResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("OpenDashboardResponse").finish_non_exhaustive()
+        f.debug_struct("OpenDashboardResponse")
+            .finish_non_exhaustive()
     }
 }
 
@@ -68,6 +84,8 @@ impl TryFrom<v1::ScaledServices> for BTreeMap<ServiceId, ScalingMetrics> {
 
 impl From<&BTreeMap<ServiceId, ScalingMetrics>> for v1::ScaledServices {
     fn from(services: &BTreeMap<ServiceId, ScalingMetrics>) -> v1::ScaledServices {
-        v1::ScaledServices { services: services.write() }
+        v1::ScaledServices {
+            services: services.write(),
+        }
     }
 }

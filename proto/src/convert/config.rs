@@ -91,9 +91,29 @@ pub struct ConfigView {
 impl ConfigView {
     pub fn without_content(config: &ConfigObject) -> ConfigView {
         let (kind, content) = (config.kind(), None);
-        let ConfigObject { id, version, created, updated, name, labels, stack, digest, .. } =
-            config.clone();
-        ConfigView { id, version, created, updated, kind, name, labels, stack, digest, content }
+        let ConfigObject {
+            id,
+            version,
+            created,
+            updated,
+            name,
+            labels,
+            stack,
+            digest,
+            ..
+        } = config.clone();
+        ConfigView {
+            id,
+            version,
+            created,
+            updated,
+            kind,
+            name,
+            labels,
+            stack,
+            digest,
+            content,
+        }
     }
 
     /// Includes the content of configs, but never of secrets, not even encrypted.
@@ -102,7 +122,10 @@ impl ConfigView {
             ConfigContent::Config(blob) => Some(blob.clone()),
             ConfigContent::Secret(_) => None,
         };
-        ConfigView { content, ..ConfigView::without_content(config) }
+        ConfigView {
+            content,
+            ..ConfigView::without_content(config)
+        }
     }
 }
 
@@ -141,6 +164,12 @@ pub fn read_secrets_key(bytes: Vec<u8>) -> Result<Secret, Malformed> {
     if bytes.len() == SECRETS_KEY_BYTES {
         return Ok(Secret::new(bytes));
     }
-    let reason = format!("{} bytes where {SECRETS_KEY_BYTES} are expected", bytes.len());
-    Err(Malformed { field: "configs.key", reason })
+    let reason = format!(
+        "{} bytes where {SECRETS_KEY_BYTES} are expected",
+        bytes.len()
+    );
+    Err(Malformed {
+        field: "configs.key",
+        reason,
+    })
 }

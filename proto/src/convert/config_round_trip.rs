@@ -10,7 +10,10 @@ use common::{ConfigId, Stamp, Timestamp, Version, WallTime};
 use prost::Message;
 use std::fmt::Debug;
 
-const STAMP: Stamp = Stamp { at: Timestamp(7), wall: WallTime(1_700_000_000_123) };
+const STAMP: Stamp = Stamp {
+    at: Timestamp(7),
+    wall: WallTime(1_700_000_000_123),
+};
 
 pub(super) fn config_refs() -> Vec<ConfigRef> {
     let name = |text: &str| text.parse().expect("a name");
@@ -48,13 +51,21 @@ fn new_config(content: ConfigContent) -> NewConfig {
 
 #[test]
 fn configs_and_secrets() {
-    let contents =
-        [ConfigContent::Config(vec![0, 255].into()), ConfigContent::Secret(vec![1; 40].into())];
+    let contents = [
+        ConfigContent::Config(vec![0, 255].into()),
+        ConfigContent::Secret(vec![1; 40].into()),
+    ];
     for content in contents.clone() {
         round_trips::<v1::CreateConfigRequest, _>(&new_config(content));
     }
     for content in [None, Some(Vec::new().into()), Some(vec![1, 2].into())] {
-        let NewConfig { name, labels, stack, digest, .. } = new_config(contents[0].clone());
+        let NewConfig {
+            name,
+            labels,
+            stack,
+            digest,
+            ..
+        } = new_config(contents[0].clone());
         let (id, version, kind) = (ConfigId(1), Version(2), ConfigKind::Config);
         let (created, updated) = (STAMP, STAMP);
         let view = ConfigView {
@@ -72,13 +83,26 @@ fn configs_and_secrets() {
         round_trips::<v1::ConfigView, _>(&view);
     }
     let name: common::Name = "app.conf".parse().expect("a name");
-    let deliver =
-        |content: ConfigContent| DeliveredConfig { file: ConfigId(1), name: name.clone(), content };
+    let deliver = |content: ConfigContent| DeliveredConfig {
+        file: ConfigId(1),
+        name: name.clone(),
+        content,
+    };
     let put: Vec<DeliveredConfig> = contents.map(deliver).into();
-    let changes = Extent::Changes { remove: vec![ConfigId(4)] };
+    let changes = Extent::Changes {
+        remove: vec![ConfigId(4)],
+    };
     for set in [
-        ConfigSet { extent: Extent::Complete, key: None, put: Vec::new() },
-        ConfigSet { extent: changes, key: Some(Secret::new(vec![1; 32])), put },
+        ConfigSet {
+            extent: Extent::Complete,
+            key: None,
+            put: Vec::new(),
+        },
+        ConfigSet {
+            extent: changes,
+            key: Some(Secret::new(vec![1; 32])),
+            put,
+        },
     ] {
         round_trips::<v1::Configs, _>(&set);
     }
@@ -106,7 +130,17 @@ fn invalid_messages_are_rejected() {
     assert_eq!(with(|it| it.name = "a/b".to_owned()), Err("config.name"));
     assert_eq!(with(|it| it.digest.truncate(31)), Err("config.digest"));
     let key = Some(vec![1; 31]);
-    assert!(ConfigSet::try_from(v1::Configs { key, ..Default::default() }).is_err());
-    let set = v1::Configs { complete: true, remove: vec![1], ..Default::default() };
+    assert!(
+        ConfigSet::try_from(v1::Configs {
+            key,
+            ..Default::default()
+        })
+        .is_err()
+    );
+    let set = v1::Configs {
+        complete: true,
+        remove: vec![1],
+        ..Default::default()
+    };
     assert!(ConfigSet::try_from(set).is_err());
 }

@@ -135,10 +135,14 @@ impl<W, T: Field<W> + Ord> Field<Vec<W>> for BTreeSet<T> {
 
 impl<A: Ord, B, K: Field<A> + Ord, V: Field<B>> Field<BTreeMap<A, B>> for BTreeMap<K, V> {
     fn read(wire: BTreeMap<A, B>, field: &'static str) -> Result<Self, Malformed> {
-        wire.into_iter().map(|(key, it)| Ok((K::read(key, field)?, V::read(it, field)?))).collect()
+        wire.into_iter()
+            .map(|(key, it)| Ok((K::read(key, field)?, V::read(it, field)?)))
+            .collect()
     }
     fn write(&self) -> BTreeMap<A, B> {
-        self.iter().map(|(key, it)| (key.write(), it.write())).collect()
+        self.iter()
+            .map(|(key, it)| (key.write(), it.write()))
+            .collect()
     }
 }
 

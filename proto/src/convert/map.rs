@@ -24,7 +24,10 @@ fn edits<A, B, K: Field<A>, V>(put: B, gone: Vec<A>) -> Result<Edits<K, V>, Malf
 where
     std::collections::BTreeMap<K, std::sync::Arc<V>>: Field<B>,
 {
-    Ok(Edits { put: Field::read(put, "map")?, remove: Field::read(gone, "map")? })
+    Ok(Edits {
+        put: Field::read(put, "map")?,
+        remove: Field::read(gone, "map")?,
+    })
 }
 
 impl TryFrom<v1::MapUpdate> for MapUpdate {

@@ -29,7 +29,11 @@ fn segment() -> Segment {
         attachable: true,
         encrypted: true,
         mtu: Some(1400),
-        blocks: [(subnet("10.1.0.0/26"), NodeId(1)), (subnet("10.1.9.9/32"), NodeId(2))].into(),
+        blocks: [
+            (subnet("10.1.0.0/26"), NodeId(1)),
+            (subnet("10.1.9.9/32"), NodeId(2)),
+        ]
+        .into(),
     }
 }
 
@@ -56,11 +60,18 @@ fn service() -> MappedService {
     };
     MappedService {
         name: "shop_db".parse().expect("a name"),
-        endpoints: [(NETWORK, endpoint), (NetworkId(0), MappedEndpoint::default())].into(),
+        endpoints: [
+            (NETWORK, endpoint),
+            (NetworkId(0), MappedEndpoint::default()),
+        ]
+        .into(),
         ports: vec![port],
         sticky: true,
         listening_ports: Some(common::network::ListeningPorts::new([4001].into())),
-        tasks: vec![task(1, Slot::Replica(1), true), task(2, Slot::Node(NodeId(7)), false)],
+        tasks: vec![
+            task(1, Slot::Replica(1), true),
+            task(2, Slot::Node(NodeId(7)), false),
+        ],
         name_servers: vec![[192, 168, 1, 1].into()],
     }
 }
@@ -79,7 +90,10 @@ fn full() -> MapUpdate {
         peers_digest: Some(5),
         keeps_peers: true,
         key: Some(Secret::new(vec![1, 2, 3])),
-        peers: Edits { put: [(NodeId(1), Arc::new(peer))].into(), remove: vec![NodeId(2)] },
+        peers: Edits {
+            put: [(NodeId(1), Arc::new(peer))].into(),
+            remove: vec![NodeId(2)],
+        },
         segments: Edits {
             put: [(NETWORK, Arc::new(segment()))].into(),
             remove: vec![NetworkId(3)],
@@ -116,10 +130,22 @@ fn invalid_messages_are_rejected() {
         (|_| {}, Ok(())),
         (|it| first(&mut it.peers).number = 0, Err("peer.number")),
         (|it| first(&mut it.peers).inner.clear(), Err("peer.inner")),
-        (|it| first(&mut it.segments).mtu = Some(1 << 20), Err("segment.mtu")),
-        (|it| first(&mut it.segments).subnet.clear(), Err("segment.subnet")),
-        (|it| first(&mut it.services).ports[0].protocol = 99, Err("published_port.protocol")),
-        (|it| first(&mut it.services).tasks[0].slot = None, Err("mapped_task.slot")),
+        (
+            |it| first(&mut it.segments).mtu = Some(1 << 20),
+            Err("segment.mtu"),
+        ),
+        (
+            |it| first(&mut it.segments).subnet.clear(),
+            Err("segment.subnet"),
+        ),
+        (
+            |it| first(&mut it.services).ports[0].protocol = 99,
+            Err("published_port.protocol"),
+        ),
+        (
+            |it| first(&mut it.services).tasks[0].slot = None,
+            Err("mapped_task.slot"),
+        ),
     ];
     for (number, (change, expected)) in cases.into_iter().enumerate() {
         assert_eq!(with(change), expected, "case {number}");

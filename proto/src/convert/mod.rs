@@ -45,7 +45,10 @@ pub struct Malformed {
 
 impl Malformed {
     fn because(field: &'static str, reason: impl Display) -> Malformed {
-        Malformed { field, reason: reason.to_string() }
+        Malformed {
+            field,
+            reason: reason.to_string(),
+        }
     }
 
     fn missing(field: &'static str) -> Malformed {
@@ -71,13 +74,19 @@ impl From<std::convert::Infallible> for Malformed {
 
 impl From<v1::Stamp> for Stamp {
     fn from(wire: v1::Stamp) -> Stamp {
-        Stamp { at: Timestamp(wire.at_millis), wall: WallTime(wire.wall_millis) }
+        Stamp {
+            at: Timestamp(wire.at_millis),
+            wall: WallTime(wire.wall_millis),
+        }
     }
 }
 
 impl From<&Stamp> for v1::Stamp {
     fn from(stamp: &Stamp) -> v1::Stamp {
-        v1::Stamp { at_millis: stamp.at.0, wall_millis: stamp.wall.0 }
+        v1::Stamp {
+            at_millis: stamp.at.0,
+            wall_millis: stamp.wall.0,
+        }
     }
 }
 

@@ -10,7 +10,10 @@ use prost::Message;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-const STAMP: Stamp = Stamp { at: Timestamp(7), wall: WallTime(1_700_000_000_123) };
+const STAMP: Stamp = Stamp {
+    at: Timestamp(7),
+    wall: WallTime(1_700_000_000_123),
+};
 
 fn round_trips<W, T>(value: &T)
 where
@@ -81,11 +84,17 @@ fn plans() {
     let (old, new) = (Box::new(plain()), Box::new(full()));
     for action in [
         PlannedNetwork::Create { spec: new.clone() },
-        PlannedNetwork::Update { old: old.clone(), new: new.clone() },
+        PlannedNetwork::Update {
+            old: old.clone(),
+            new: new.clone(),
+        },
         PlannedNetwork::Replace { old, new },
         PlannedNetwork::Keep,
     ] {
-        round_trips::<v1::NetworkPlan, _>(&NetworkPlan { name: name("back"), action });
+        round_trips::<v1::NetworkPlan, _>(&NetworkPlan {
+            name: name("back"),
+            action,
+        });
     }
 }
 
@@ -116,6 +125,12 @@ fn invalid_messages_are_rejected() {
     assert_eq!(with(|it| it.driver = 0), Err("network.driver"));
     assert_eq!(with(|it| it.driver = 99), Err("network.driver"));
     assert_eq!(with(|it| it.name.clear()), Err("network.name"));
-    assert_eq!(with(|it| it.pools[0].subnet = "10.1.0.0".to_owned()), Err("pool.subnet"));
-    assert_eq!(with(|it| it.pools[0].gateway = Some(String::new())), Err("pool.gateway"));
+    assert_eq!(
+        with(|it| it.pools[0].subnet = "10.1.0.0".to_owned()),
+        Err("pool.subnet")
+    );
+    assert_eq!(
+        with(|it| it.pools[0].gateway = Some(String::new())),
+        Err("pool.gateway")
+    );
 }

@@ -64,7 +64,11 @@ impl From<&NodeStatus> for v1::NodeStatus {
             NodeState::Ready => (State::Ready, String::new()),
             NodeState::Down(reason) => (State::Down, reason.to_string()),
         };
-        v1::NodeStatus { state: state.into(), reason, since: status.since.write() }
+        v1::NodeStatus {
+            state: state.into(),
+            reason,
+            since: status.since.write(),
+        }
     }
 }
 

@@ -44,24 +44,38 @@ where
 }
 
 fn labels(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-    pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    pairs
+        .iter()
+        .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
+        .collect()
 }
 
 fn words(text: &str) -> Vec<String> {
     text.split_whitespace().map(str::to_owned).collect()
 }
 
-const STAMP: Stamp = Stamp { at: Timestamp(7), wall: WallTime(1_700_000_000_123) };
+const STAMP: Stamp = Stamp {
+    at: Timestamp(7),
+    wall: WallTime(1_700_000_000_123),
+};
 
 fn plain_task_spec() -> TaskSpec {
-    TaskSpec::of_container(ContainerSpec::of_image("redis:7".parse().expect("an image")))
+    TaskSpec::of_container(ContainerSpec::of_image(
+        "redis:7".parse().expect("an image"),
+    ))
 }
 
 fn full_task_spec() -> TaskSpec {
     TaskSpec {
         container: full_container(),
-        limits: Resources { cpu_nanos: 1, memory_bytes: 2 },
-        reservations: Resources { cpu_nanos: 3, memory_bytes: 4 },
+        limits: Resources {
+            cpu_nanos: 1,
+            memory_bytes: 2,
+        },
+        reservations: Resources {
+            cpu_nanos: 3,
+            memory_bytes: 4,
+        },
         restart: RestartPolicy {
             condition: RestartCondition::OnFailure,
             delay: Duration::from_secs(1),
@@ -120,8 +134,16 @@ fn ports() -> Vec<Port> {
         host_ip: Some([127, 0, 0, 1].into()),
         allowed_sources: vec!["192.168.1.0/24".parse().expect("a subnet")],
     };
-    let any = Port { published: None, host_ip: None, ..port(Protocol::Sctp, PortMode::Ingress) };
-    vec![port(Protocol::Tcp, PortMode::Ingress), port(Protocol::Udp, PortMode::Host), any]
+    let any = Port {
+        published: None,
+        host_ip: None,
+        ..port(Protocol::Sctp, PortMode::Ingress)
+    };
+    vec![
+        port(Protocol::Tcp, PortMode::Ingress),
+        port(Protocol::Udp, PortMode::Host),
+        any,
+    ]
 }
 
 fn service_spec(mode: Mode, task: TaskSpec) -> ServiceSpec {
@@ -150,7 +172,11 @@ fn service_spec(mode: Mode, task: TaskSpec) -> ServiceSpec {
         endpoint: EndpointMode::DnsRoundRobin,
         sticky: true,
         no_rebalance: true,
-        autoscale: Some(Autoscale { max: 6, cpu_percent: Some(60), ..Autoscale::default() }),
+        autoscale: Some(Autoscale {
+            max: 6,
+            cpu_percent: Some(60),
+            ..Autoscale::default()
+        }),
         schedule: Some(Schedule::new("0 3 * * *".parse().expect("a schedule"))),
         auto_update: None,
     }
@@ -160,9 +186,18 @@ fn service_spec(mode: Mode, task: TaskSpec) -> ServiceSpec {
 fn update_failures() {
     let task_failure = Some(Failure::MachineRestarted);
     for failure in [
-        UpdateFailure::TasksFailed { slots: 1, of: 2, task: TaskId(3), failure: task_failure },
-        UpdateFailure::ImageUnavailable { image: "web:2".to_owned() },
-        UpdateFailure::NoProgress { for_at_least: Duration::from_millis(1) },
+        UpdateFailure::TasksFailed {
+            slots: 1,
+            of: 2,
+            task: TaskId(3),
+            failure: task_failure,
+        },
+        UpdateFailure::ImageUnavailable {
+            image: "web:2".to_owned(),
+        },
+        UpdateFailure::NoProgress {
+            for_at_least: Duration::from_millis(1),
+        },
     ] {
         round_trips::<v1::UpdateFailure, UpdateFailure>(&failure);
     }
@@ -174,7 +209,13 @@ fn services() {
         (Mode::Replicated { replicas: 0 }, plain_task_spec()),
         (Mode::Replicated { replicas: 3 }, full_task_spec()),
         (Mode::Global, full_task_spec()),
-        (Mode::ReplicatedJob { completions: 5, concurrent_max: 2 }, plain_task_spec()),
+        (
+            Mode::ReplicatedJob {
+                completions: 5,
+                concurrent_max: 2,
+            },
+            plain_task_spec(),
+        ),
         (Mode::GlobalJob, plain_task_spec()),
     ] {
         round_trips::<v1::Service, Service>(&Service {
@@ -187,7 +228,10 @@ fn services() {
             number: 2,
             renewed: STAMP,
             author: "alice".to_owned(),
-            automation: Automation { next_run: Some(STAMP.wall), ..Automation::default() },
+            automation: Automation {
+                next_run: Some(STAMP.wall),
+                ..Automation::default()
+            },
             history: vec![PreviousVersion {
                 author: "pi@rasp1".to_owned(),
                 number: 1,
@@ -222,7 +266,11 @@ fn nodes() {
     };
     for spec in [
         spec(Role::Worker, Availability::Active, None),
-        spec(Role::Manager, Availability::Pause, Some(Duration::from_secs(9))),
+        spec(
+            Role::Manager,
+            Availability::Pause,
+            Some(Duration::from_secs(9)),
+        ),
         spec(Role::Worker, Availability::Drain, Some(Duration::ZERO)),
     ] {
         round_trips::<v1::NodeSpec, NodeSpec>(&spec);
@@ -235,7 +283,10 @@ fn nodes() {
         subnets: vec!["10.0.0.0/24".parse().expect("a subnet")],
         foreign_ports: [(Protocol::Udp, 53)].into(),
         platform: Platform::from_machine("linux", "armv7l"),
-        resources: Resources { cpu_nanos: 4_000_000_000, memory_bytes: 1 << 30 },
+        resources: Resources {
+            cpu_nanos: 4_000_000_000,
+            memory_bytes: 1 << 30,
+        },
         generic: [("gpu".to_owned(), 2)].into(),
         engine: Engine {
             version: "20.10.24".to_owned(),
@@ -267,18 +318,37 @@ fn the_status_of_a_down_node_has_a_reason() {
 fn failures() -> Vec<Failure> {
     let text = || "x".to_owned();
     vec![
-        Failure::Exited { code: -1, out_of_memory: false },
-        Failure::Exited { code: 137, out_of_memory: true },
+        Failure::Exited {
+            code: -1,
+            out_of_memory: false,
+        },
+        Failure::Exited {
+            code: 137,
+            out_of_memory: true,
+        },
         Failure::MachineRestarted,
         Failure::ContainerGone,
-        Failure::NoSuchImage { image: text(), detail: String::new() },
-        Failure::RegistryUnreachable { image: text(), detail: text(), tries: 3 },
+        Failure::NoSuchImage {
+            image: text(),
+            detail: String::new(),
+        },
+        Failure::RegistryUnreachable {
+            image: text(),
+            detail: text(),
+            tries: 3,
+        },
         Failure::BindSourceMissing { path: text() },
         Failure::EngineRefused { detail: text() },
         Failure::NodeLost,
         Failure::CutOff,
-        Failure::Unhealthy { detail: "connection refused".to_owned() },
-        Failure::ImageCopyFailed { image: text(), detail: text(), tries: 1 },
+        Failure::Unhealthy {
+            detail: "connection refused".to_owned(),
+        },
+        Failure::ImageCopyFailed {
+            image: text(),
+            detail: text(),
+            tries: 1,
+        },
     ]
 }
 
@@ -329,7 +399,12 @@ fn tasks() {
         round_trips::<v1::TaskView, TaskView>(&task(slot, None, state, None));
         let message = "pulling".to_owned();
         let listening_ports = Some(common::network::ListeningPorts::new([4001].into()));
-        let observation = Observation { state, failure: None, message, listening_ports };
+        let observation = Observation {
+            state,
+            failure: None,
+            message,
+            listening_ports,
+        };
         round_trips::<v1::Observation, Observation>(&observation);
     }
 }
@@ -339,8 +414,13 @@ fn progress_of_services() {
     let reason = "web.1 failed".to_owned();
     for progress in [
         Progress::Converged,
-        Progress::Progressing { reason: reason.clone() },
-        Progress::Failed { reason, exit_code: Some(-3) },
+        Progress::Progressing {
+            reason: reason.clone(),
+        },
+        Progress::Failed {
+            reason,
+            exit_code: Some(-3),
+        },
     ] {
         round_trips::<v1::ServiceStatus, ServiceStatus>(&ServiceStatus {
             running: 1,
@@ -377,9 +457,15 @@ fn assignments() {
     for set in [
         AssignmentSet::Complete(Vec::new()),
         AssignmentSet::Complete(put.clone()),
-        AssignmentSet::Changes { put, remove: vec![TaskId(8)] },
+        AssignmentSet::Changes {
+            put,
+            remove: vec![TaskId(8)],
+        },
     ] {
-        assert_eq!(AssignmentSet::try_from(v1::Assignments::from(&set)), Ok(set));
+        assert_eq!(
+            AssignmentSet::try_from(v1::Assignments::from(&set)),
+            Ok(set)
+        );
     }
 }
 
@@ -395,16 +481,61 @@ fn invalid_messages_are_rejected() {
         wire
     };
     let cases = [
-        (v1::ServiceSpec { name: "a b".to_owned(), ..good() }, "service.name"),
-        (v1::ServiceSpec { mode: None, ..good() }, "service.mode"),
-        (v1::ServiceSpec { task: None, ..good() }, "service.task"),
-        (edit(&|_, container| container.image = "A".to_owned()), "container.image"),
-        (v1::ServiceSpec { ports: vec![v1::Port::default()], ..good() }, "port.target"),
-        (v1::ServiceSpec { endpoint: Some(9), ..good() }, "service.endpoint"),
-        (edit(&|_, container| container.mounts[0].source = None), "mount.source"),
-        (edit(&|task, _| task.constraints[0] = "zone".to_owned()), "task.constraints"),
-        (edit(&|task, _| task.restart.as_mut().expect("set").condition = 0), "restart.condition"),
-        (edit(&|task, _| task.restart.as_mut().expect("set").condition = 9), "restart.condition"),
+        (
+            v1::ServiceSpec {
+                name: "a b".to_owned(),
+                ..good()
+            },
+            "service.name",
+        ),
+        (
+            v1::ServiceSpec {
+                mode: None,
+                ..good()
+            },
+            "service.mode",
+        ),
+        (
+            v1::ServiceSpec {
+                task: None,
+                ..good()
+            },
+            "service.task",
+        ),
+        (
+            edit(&|_, container| container.image = "A".to_owned()),
+            "container.image",
+        ),
+        (
+            v1::ServiceSpec {
+                ports: vec![v1::Port::default()],
+                ..good()
+            },
+            "port.target",
+        ),
+        (
+            v1::ServiceSpec {
+                endpoint: Some(9),
+                ..good()
+            },
+            "service.endpoint",
+        ),
+        (
+            edit(&|_, container| container.mounts[0].source = None),
+            "mount.source",
+        ),
+        (
+            edit(&|task, _| task.constraints[0] = "zone".to_owned()),
+            "task.constraints",
+        ),
+        (
+            edit(&|task, _| task.restart.as_mut().expect("set").condition = 0),
+            "restart.condition",
+        ),
+        (
+            edit(&|task, _| task.restart.as_mut().expect("set").condition = 9),
+            "restart.condition",
+        ),
     ];
     for (wire, field) in cases {
         let result = ServiceSpec::try_from(wire).map_err(|it: Malformed| it.field);
@@ -418,6 +549,12 @@ fn invalid_messages_are_rejected() {
 
 #[test]
 fn unknown_limits_of_newer_agents_are_ignored() {
-    let wire = v1::Engine { unsupported_limits: vec![99, 1], ..v1::Engine::default() };
-    assert_eq!(Engine::from(wire).unsupported_limits, vec![UnsupportedLimit::MemoryLimit]);
+    let wire = v1::Engine {
+        unsupported_limits: vec![99, 1],
+        ..v1::Engine::default()
+    };
+    assert_eq!(
+        Engine::from(wire).unsupported_limits,
+        vec![UnsupportedLimit::MemoryLimit]
+    );
 }

@@ -71,6 +71,10 @@ impl From<&AssignmentSet> for v1::Assignments {
             AssignmentSet::Complete(put) => (true, put, Vec::new()),
             AssignmentSet::Changes { put, remove } => (false, put, remove.write()),
         };
-        v1::Assignments { complete, put: put.write(), remove }
+        v1::Assignments {
+            complete,
+            put: put.write(),
+            remove,
+        }
     }
 }

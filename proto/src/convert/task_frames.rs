@@ -10,6 +10,8 @@ impl From<Of> for v1::TaskFrame {
 
 impl From<v1::TaskFrame> for v1::Frame {
     fn from(frame: v1::TaskFrame) -> v1::Frame {
-        v1::Frame { of: Some(v1::frame::Of::Task(frame)) }
+        v1::Frame {
+            of: Some(v1::frame::Of::Task(frame)),
+        }
     }
 }

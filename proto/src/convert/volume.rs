@@ -19,6 +19,8 @@ impl TryFrom<v1::PathStates> for BTreeMap<String, PathState> {
 
 impl From<&BTreeMap<String, PathState>> for v1::PathStates {
     fn from(paths: &BTreeMap<String, PathState>) -> v1::PathStates {
-        v1::PathStates { paths: paths.write() }
+        v1::PathStates {
+            paths: paths.write(),
+        }
     }
 }

@@ -67,7 +67,14 @@ impl Cluster {
 
         let ids = IdGen::from_seed(state.version().0);
         let now = state.clock();
-        Cluster { state, reported, planner, waiting: BTreeMap::new(), ids, now }
+        Cluster {
+            state,
+            reported,
+            planner,
+            waiting: BTreeMap::new(),
+            ids,
+            now,
+        }
     }
 
     /// A manager and two workers.
@@ -84,8 +91,14 @@ impl Cluster {
             Change::AddNode(Box::new(node(2, Role::Worker))),
             Change::AddNode(Box::new(node(3, Role::Worker))),
         ];
-        let stamp = Stamp { wall: WallTime::PLAUSIBLE, ..Stamp::default() };
-        state.apply(Version(1), &Batch::new(stamp, Atomicity::AllOrNothing, changes));
+        let stamp = Stamp {
+            wall: WallTime::PLAUSIBLE,
+            ..Stamp::default()
+        };
+        state.apply(
+            Version(1),
+            &Batch::new(stamp, Atomicity::AllOrNothing, changes),
+        );
         Cluster::new(state)
     }
 
@@ -125,7 +138,11 @@ impl Cluster {
 
     /// The agents report that all tasks are in their desired state.
     pub(crate) fn run_tasks(&mut self) {
-        let changes = self.state.tasks().filter_map(|it| next_report(it)).collect();
+        let changes = self
+            .state
+            .tasks()
+            .filter_map(|it| next_report(it))
+            .collect();
         self.request(Atomicity::BestEffort, changes);
     }
 
@@ -151,8 +168,19 @@ impl Cluster {
 
     /// Derives what a leader sends to agents and shows to users.
     pub(crate) fn read_everything(&self) {
-        let Cluster { state, reported, waiting, now, .. } = self;
-        let view = ClusterView { state, reported, waiting, now: *now };
+        let Cluster {
+            state,
+            reported,
+            waiting,
+            now,
+            ..
+        } = self;
+        let view = ClusterView {
+            state,
+            reported,
+            waiting,
+            now: *now,
+        };
 
         self.network_map();
         status::problems(view, Quorum::default());
@@ -192,17 +220,27 @@ impl Cluster {
     fn commit(&mut self, atomicity: Atomicity, changes: Vec<Change>) -> Verdict {
         self.advance_clocks(Duration::from_millis(1));
         let version = Version(self.state.version().0.saturating_add(1));
-        let applied = self.state.apply(version, &Batch::new(self.now, atomicity, changes));
+        let applied = self
+            .state
+            .apply(version, &Batch::new(self.now, atomicity, changes));
 
         for event in applied.events {
             self.planner.on_event(&self.state, event);
         }
-        if applied.refused.is_empty() { Verdict::Accepted } else { Verdict::Refused }
+        if applied.refused.is_empty() {
+            Verdict::Accepted
+        } else {
+            Verdict::Refused
+        }
     }
 
     fn advance_clocks(&mut self, duration: Duration) {
         self.now.at = self.now.at + duration;
-        self.now.wall.0 = self.now.wall.0.saturating_add(common::time::millis(duration));
+        self.now.wall.0 = self
+            .now
+            .wall
+            .0
+            .saturating_add(common::time::millis(duration));
     }
 }
 
@@ -215,7 +253,10 @@ pub(crate) fn node(number: u8, role: Role) -> Node {
     node.status.state = NodeState::Ready;
     node.description.feature_level = FEATURE_LEVEL;
     node.description.platform = Platform::from_machine("linux", "aarch64");
-    node.description.resources = Resources { cpu_nanos: 4_000_000_000, memory_bytes: 4 << 30 };
+    node.description.resources = Resources {
+        cpu_nanos: 4_000_000_000,
+        memory_bytes: 4 << 30,
+    };
     node
 }
 
@@ -228,7 +269,11 @@ fn next_report(task: &Task) -> Option<Change> {
     };
 
     let is_new = task.status.state < state && !task.status.state.is_terminal();
-    is_new.then(|| Change::ObserveTask { task: task.id, node, observed: Observation::of(state) })
+    is_new.then(|| Change::ObserveTask {
+        task: task.id,
+        node,
+        observed: Observation::of(state),
+    })
 }
 
 #[cfg(test)]
@@ -238,7 +283,10 @@ mod tests {
     #[test]
     fn the_example_has_running_tasks_with_addresses() {
         let cluster = Cluster::example();
-        let running = cluster.state.tasks().filter(|it| it.status.state == TaskState::Running);
+        let running = cluster
+            .state
+            .tasks()
+            .filter(|it| it.status.state == TaskState::Running);
         assert!(running.filter(|it| !it.addresses.is_empty()).count() >= 3);
     }
 }

@@ -16,30 +16,93 @@ use std::any::type_name;
 /// not change the meaning of all later ones.
 const SET_FIELDS_MAX: usize = 6;
 const ELEMENTS_MAX: usize = 3;
-const LARGE_NUMBERS: [u64; 12] =
-    [80, 443, 1_000, 8_080, 30_000, 65_535, 1 << 20, 1 << 30, 1 << 32, 1 << 53, 1 << 63, u64::MAX];
+const LARGE_NUMBERS: [u64; 12] = [
+    80,
+    443,
+    1_000,
+    8_080,
+    30_000,
+    65_535,
+    1 << 20,
+    1 << 30,
+    1 << 32,
+    1 << 53,
+    1 << 63,
+    u64::MAX,
+];
 const MILLIS: [u64; 8] = [0, 1, 500, 5_000, 60_000, 3_600_000, 100_000_000, u64::MAX];
 
 /// Valid values of the types that are stored as text, by the name of the type.
 const TEXTS: &[(&str, &[&str])] = &[
     ("Name", &["new", "other", "ingress"]),
-    ("VolumeName", &["demo_data", "data", "/data", "demo_store:/data", "new:/dev/ttyUSB0"]),
+    (
+        "VolumeName",
+        &[
+            "demo_data",
+            "data",
+            "/data",
+            "demo_store:/data",
+            "new:/dev/ttyUSB0",
+        ],
+    ),
     ("ImageRef", &["web:1", "web:2", "ghcr.io/team/app"]),
     ("Registry", &["docker.io", "ghcr.io"]),
     ("Cron", &["* * * * *", "0 3 * * 1", "0 0 29 2 *"]),
-    ("Constraint", &["node.role==manager", "node.hostname!=node2", "node.labels.zone==west"]),
+    (
+        "Constraint",
+        &[
+            "node.role==manager",
+            "node.hostname!=node2",
+            "node.labels.zone==west",
+        ],
+    ),
     (
         "Subnet",
-        &["10.9.0.0/24", "10.9.0.0/30", "10.0.0.0/8", "10.9.0.7/32", "0.0.0.0/0", "fd00::/64"],
+        &[
+            "10.9.0.0/24",
+            "10.9.0.0/30",
+            "10.0.0.0/8",
+            "10.9.0.7/32",
+            "0.0.0.0/0",
+            "fd00::/64",
+        ],
     ),
-    ("IpAddr", &["10.9.0.5", "10.9.0.255", "127.0.0.1", "0.0.0.0", "255.255.255.255", "fd00::1"]),
+    (
+        "IpAddr",
+        &[
+            "10.9.0.5",
+            "10.9.0.255",
+            "127.0.0.1",
+            "0.0.0.0",
+            "255.255.255.255",
+            "fd00::1",
+        ],
+    ),
     ("Ipv4Addr", &["10.9.0.5", "127.0.0.1", "255.255.255.255"]),
     ("SocketAddr", &["192.168.0.9:7373", "[fd00::1]:7373"]),
-    ("String", &["", "data", "/data", "/", "zone", "west", "A=b", "data-{{.Task.Slot}}", "é"]),
+    (
+        "String",
+        &[
+            "",
+            "data",
+            "/data",
+            "/",
+            "zone",
+            "west",
+            "A=b",
+            "data-{{.Task.Slot}}",
+            "é",
+        ],
+    ),
 ];
 
 pub(crate) fn generate<T: DeserializeOwned>(input: &[u8], state: &State) -> T {
-    let mut generator = Generator { input, state, wanted: "", version: 0 };
+    let mut generator = Generator {
+        input,
+        state,
+        wanted: "",
+        version: 0,
+    };
     let value = generator.value(std::marker::PhantomData::<T>);
     value.expect("the generator supports the type: if it is stored as text, add it to TEXTS")
 }
@@ -112,11 +175,25 @@ impl Generator<'_> {
         let state = self.state;
         let object = |id, version| Object { id, version };
         match self.wanted {
-            "NodeId" => state.nodes().map(|it| object(it.id.0, it.version.0)).collect(),
-            "ServiceId" => state.services().map(|it| object(it.id.0, it.version.0)).collect(),
-            "TaskId" => state.tasks().map(|it| object(it.id.0, it.template.0)).collect(),
-            "NetworkId" => state.networks().map(|it| object(it.id.0, it.version.0)).collect(),
-            "ConfigId" => configs(state).map(|it| object(it.id.0, it.version.0)).collect(),
+            "NodeId" => state
+                .nodes()
+                .map(|it| object(it.id.0, it.version.0))
+                .collect(),
+            "ServiceId" => state
+                .services()
+                .map(|it| object(it.id.0, it.version.0))
+                .collect(),
+            "TaskId" => state
+                .tasks()
+                .map(|it| object(it.id.0, it.template.0))
+                .collect(),
+            "NetworkId" => state
+                .networks()
+                .map(|it| object(it.id.0, it.version.0))
+                .collect(),
+            "ConfigId" => configs(state)
+                .map(|it| object(it.id.0, it.version.0))
+                .collect(),
             _ => Vec::new(),
         }
     }
@@ -148,7 +225,10 @@ impl Generator<'_> {
 }
 
 fn configs(state: &State) -> impl Iterator<Item = &ConfigObject> {
-    state.configs(ConfigKind::Config).chain(state.configs(ConfigKind::Secret)).map(|it| &**it)
+    state
+        .configs(ConfigKind::Config)
+        .chain(state.configs(ConfigKind::Secret))
+        .map(|it| &**it)
 }
 
 /// Defines the methods for integers. A number that is too large becomes the type's maximum.
@@ -209,7 +289,11 @@ impl<'de> Deserializer<'de> for &mut Generator<'_> {
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         let is_some = self.one_of(&[false, true]);
-        if is_some { visitor.visit_some(self) } else { visitor.visit_none() }
+        if is_some {
+            visitor.visit_some(self)
+        } else {
+            visitor.visit_none()
+        }
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
@@ -269,7 +353,10 @@ impl<'de> Deserializer<'de> for &mut Generator<'_> {
         visitor: V,
     ) -> Result<V::Value, Error> {
         let name = self.one_of(variants);
-        visitor.visit_enum(Variant { generator: self, name })
+        visitor.visit_enum(Variant {
+            generator: self,
+            name,
+        })
     }
 }
 
@@ -282,7 +369,10 @@ struct Elements<'a, 'b> {
 
 impl<'a, 'b> Elements<'a, 'b> {
     fn all(generator: &'a mut Generator<'b>, length: usize) -> Self {
-        Elements { generator, are_set: vec![true; length].into_iter() }
+        Elements {
+            generator,
+            are_set: vec![true; length].into_iter(),
+        }
     }
 
     fn of_struct(generator: &'a mut Generator<'b>, fields: usize) -> Self {
@@ -294,7 +384,10 @@ impl<'a, 'b> Elements<'a, 'b> {
         for _ in 0..generator.below(SET_FIELDS_MAX + 1) {
             are_set[generator.below(fields)] = true;
         }
-        Elements { generator, are_set: are_set.into_iter() }
+        Elements {
+            generator,
+            are_set: are_set.into_iter(),
+        }
     }
 }
 
@@ -387,6 +480,10 @@ mod tests {
             variants.insert(std::mem::discriminant(&change));
         }
 
-        assert!(variants.len() > 25, "only {} kinds of changes", variants.len());
+        assert!(
+            variants.len() > 25,
+            "only {} kinds of changes",
+            variants.len()
+        );
     }
 }

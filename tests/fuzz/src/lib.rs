@@ -25,13 +25,41 @@ pub enum Verdict {
 }
 
 pub const TARGETS: [Target; 7] = [
-    Target { name: "apply", run: apply::run, seeds: apply::seeds },
-    Target { name: "protobuf", run: protobuf::run, seeds: protobuf::seeds },
-    Target { name: "compose", run: compose::run, seeds: compose::seeds },
-    Target { name: "backup", run: backup::run, seeds: backup::seeds },
-    Target { name: "archive", run: archive::run, seeds: archive::seeds },
-    Target { name: "dns", run: dns::run, seeds: dns::seeds },
-    Target { name: "datagram", run: datagram::run, seeds: datagram::seeds },
+    Target {
+        name: "apply",
+        run: apply::run,
+        seeds: apply::seeds,
+    },
+    Target {
+        name: "protobuf",
+        run: protobuf::run,
+        seeds: protobuf::seeds,
+    },
+    Target {
+        name: "compose",
+        run: compose::run,
+        seeds: compose::seeds,
+    },
+    Target {
+        name: "backup",
+        run: backup::run,
+        seeds: backup::seeds,
+    },
+    Target {
+        name: "archive",
+        run: archive::run,
+        seeds: archive::seeds,
+    },
+    Target {
+        name: "dns",
+        run: dns::run,
+        seeds: dns::seeds,
+    },
+    Target {
+        name: "datagram",
+        run: datagram::run,
+        seeds: datagram::seeds,
+    },
 ];
 
 #[cfg(test)]
@@ -47,7 +75,12 @@ mod tests {
 
             for (number, seed) in seeds.iter().enumerate() {
                 let verdict = (target.run)(seed);
-                assert_eq!(verdict, Verdict::Accepted, "seed {number} of {}", target.name);
+                assert_eq!(
+                    verdict,
+                    Verdict::Accepted,
+                    "seed {number} of {}",
+                    target.name
+                );
             }
         }
     }

@@ -30,7 +30,10 @@ struct Files<'a> {
 
 impl FileReader for Files<'_> {
     fn read(&self, path: &Path, _: usize) -> Result<Vec<u8>, FileError> {
-        let name = path.file_name().and_then(|it| it.to_str()).unwrap_or_default();
+        let name = path
+            .file_name()
+            .and_then(|it| it.to_str())
+            .unwrap_or_default();
         let content: &[u8] = match name {
             "compose.yml" => self.compose,
             "base.yml" => b"services: {base: {image: base, tty: true}, web: {image: other}}",
@@ -44,12 +47,18 @@ impl FileReader for Files<'_> {
 }
 
 pub(crate) fn load(compose: &[u8]) -> Result<Loaded, Problems> {
-    let variables = [("HOME", "/people/ann"), ("TAG", "7"), ("SHOP_DB_PASSWORD", "hush")];
+    let variables = [
+        ("HOME", "/people/ann"),
+        ("TAG", "7"),
+        ("SHOP_DB_PASSWORD", "hush"),
+    ];
     let request = Request {
         files: vec!["compose.yml".into()],
         current_directory: "/srv/demo".into(),
         project_directory: None,
-        environment: variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+        environment: variables
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into(),
         env_files: Vec::new(),
         profiles: Vec::new(),
         services: Vec::new(),
@@ -61,7 +70,11 @@ pub(crate) fn load(compose: &[u8]) -> Result<Loaded, Problems> {
 
 /// The message that the command line sends.
 pub(crate) fn message(loaded: &Loaded) -> Option<v1::StackSpec> {
-    let stack: Name = loaded.project.name.parse().expect("the loader has checked the name");
+    let stack: Name = loaded
+        .project
+        .name
+        .parse()
+        .expect("the loader has checked the name");
     let specs = compose::spec::services(loaded, Some(NODE)).ok()?;
     let configs = compose::spec::configs(loaded).ok()?;
 
@@ -69,7 +82,10 @@ pub(crate) fn message(loaded: &Loaded) -> Option<v1::StackSpec> {
         name: stack.to_string(),
         services: specs.services.iter().map(Into::into).collect(),
         networks: specs.networks.iter().map(Into::into).collect(),
-        configs: configs.into_iter().map(|it| (&new_config(it, &stack)).into()).collect(),
+        configs: configs
+            .into_iter()
+            .map(|it| (&new_config(it, &stack)).into())
+            .collect(),
         node: Some(NODE.0),
         ..Default::default()
     })
@@ -77,7 +93,9 @@ pub(crate) fn message(loaded: &Loaded) -> Option<v1::StackSpec> {
 
 /// Of all files that have one.
 pub(crate) fn messages() -> impl Iterator<Item = v1::StackSpec> {
-    FILES.iter().filter_map(|file| message(&load(file.as_bytes()).ok()?))
+    FILES
+        .iter()
+        .filter_map(|file| message(&load(file.as_bytes()).ok()?))
 }
 
 /// The stack of `deploy/quickstart`: it has a port, a volume, a config and a secret.
@@ -96,5 +114,11 @@ fn new_config(declared: DeclaredConfig, stack: &Name) -> NewConfig {
     };
 
     let DeclaredConfig { name, labels, .. } = declared;
-    NewConfig { name, labels, stack: Some(stack.clone()), digest: Digest([0; 32]), content }
+    NewConfig {
+        name,
+        labels,
+        stack: Some(stack.clone()),
+        digest: Digest([0; 32]),
+        content,
+    }
 }

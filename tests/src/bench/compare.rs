@@ -51,7 +51,10 @@ pub fn run(plan: &Plan) -> Results {
     for orchestrator in (0..plan.rounds).flat_map(|_| &plan.orchestrators) {
         let lab = boot(&format!("{orchestrator:?}").to_lowercase(), HOSTS);
         let results = results.get_or_insert_with(|| Results::new(&engine_version(&lab)));
-        let run = Run { cluster: Cluster::form(lab, *orchestrator, MANAGERS), pause: plan.pause };
+        let run = Run {
+            cluster: Cluster::form(lab, *orchestrator, MANAGERS),
+            pause: plan.pause,
+        };
         for (name, scenario) in SCENARIOS {
             if plan.scenarios.is_empty() || plan.scenarios.iter().any(|it| it == name) {
                 for (row, unit, value) in scenario(&run, name) {
@@ -82,14 +85,16 @@ impl Run {
 
     /// Deploys one task for each host. Repeats that if `host` is not yet trusted after a failure.
     fn spread(&self, service: &str, host: usize) {
-        self.cluster.lab.wait_for("the host gets a task", WAIT_LIMIT, || {
-            self.deploy(service, HOSTS, APPLICATION);
-            let has_task = !containers(self.cluster.lab.host(host), service).is_empty();
-            if !has_task {
-                self.cluster.remove(service);
-            }
-            has_task
-        });
+        self.cluster
+            .lab
+            .wait_for("the host gets a task", WAIT_LIMIT, || {
+                self.deploy(service, HOSTS, APPLICATION);
+                let has_task = !containers(self.cluster.lab.host(host), service).is_empty();
+                if !has_task {
+                    self.cluster.remove(service);
+                }
+                has_task
+            });
     }
 
     fn power_loss(&self, service: &str) -> Figures {
@@ -97,7 +102,11 @@ impl Run {
         self.spread(service, WORKER);
         let seconds = self.failover(service, WORKER, || lab.power_off(WORKER));
         lab.power_on(WORKER);
-        vec![("A worker loses power: its task runs again", Unit::Seconds, seconds)]
+        vec![(
+            "A worker loses power: its task runs again",
+            Unit::Seconds,
+            seconds,
+        )]
     }
 
     fn cut_cable(&self, service: &str) -> Figures {
@@ -105,7 +114,11 @@ impl Run {
         self.spread(service, WORKER);
         let seconds = self.failover(service, WORKER, || lab.cut(WORKER));
         lab.heal(WORKER);
-        vec![("Its cable is cut: its task runs again", Unit::Seconds, seconds)]
+        vec![(
+            "Its cable is cut: its task runs again",
+            Unit::Seconds,
+            seconds,
+        )]
     }
 
     fn leader_loss(&self, service: &str) -> Figures {
@@ -119,8 +132,16 @@ impl Run {
         });
         lab.power_on(leader);
         vec![
-            ("The leader loses power: a change is accepted", Unit::Seconds, accepted),
-            ("The leader loses power: its task runs again", Unit::Seconds, seconds),
+            (
+                "The leader loses power: a change is accepted",
+                Unit::Seconds,
+                accepted,
+            ),
+            (
+                "The leader loses power: its task runs again",
+                Unit::Seconds,
+                seconds,
+            ),
         ]
     }
 
@@ -149,7 +170,9 @@ impl Run {
         let created = self.cluster.wait_for_starts(service, REPLICAS, since);
         sleep(self.pause);
         let since = wall();
-        self.cluster.run(&format!("service scale -d {service}={}", 3 * REPLICAS)).ok();
+        self.cluster
+            .run(&format!("service scale -d {service}={}", 3 * REPLICAS))
+            .ok();
         let scaled = self.cluster.wait_for_starts(service, 2 * REPLICAS, since);
         vec![
             ("Create 12 replicas", Unit::Seconds, created),
@@ -160,18 +183,30 @@ impl Run {
     fn rolling_update(&self, service: &str) -> Figures {
         self.deploy(service, HOSTS, APPLICATION);
         let since = wall();
-        self.cluster.run(&format!("service update -d -q --force {service}")).ok();
+        self.cluster
+            .run(&format!("service update -d -q --force {service}"))
+            .ok();
         let seconds = self.cluster.wait_for_starts(service, HOSTS, since);
         vec![("Rolling update of 4 replicas", Unit::Seconds, seconds)]
     }
 
     fn crash(&self, service: &str) -> Figures {
-        self.deploy(service, 1, &format!("--constraint node.role==worker {APPLICATION}"));
+        self.deploy(
+            service,
+            1,
+            &format!("--constraint node.role==worker {APPLICATION}"),
+        );
         let host = self.cluster.lab.host(WORKER);
         let container = &containers(host, service)[0];
-        let process = host.docker(&["inspect", "--format", "{{.State.Pid}}", container]).ok();
+        let process = host
+            .docker(&["inspect", "--format", "{{.State.Pid}}", container])
+            .ok();
         let kill = || drop(host.shell(&format!("kill -KILL {process}")).ok());
-        vec![("A container crashes", Unit::Seconds, self.failover(service, WORKER, kill))]
+        vec![(
+            "A container crashes",
+            Unit::Seconds,
+            self.failover(service, WORKER, kill),
+        )]
     }
 
     fn power_cycle(&self, service: &str) -> Figures {
@@ -181,7 +216,11 @@ impl Run {
         let since = wall();
         lab.power_on_all();
         let seconds = self.cluster.wait_for_starts(service, REPLICAS, since);
-        vec![("Power returns to all: 12 replicas run", Unit::Seconds, seconds)]
+        vec![(
+            "Power returns to all: 12 replicas run",
+            Unit::Seconds,
+            seconds,
+        )]
     }
 
     /// Without a virtual IP, because Docker Swarm needs IPVS in the kernel for that.
@@ -197,12 +236,22 @@ impl Run {
         let (client, address) = (&containers(host, "client")[0], format!("{service}:80"));
         let measure = |what| {
             let millis = self.pause.as_millis().to_string();
-            let output = host.docker(&["exec", client, "/testbox", what, &address, &millis]).ok();
+            let output = host
+                .docker(&["exec", client, "/testbox", what, &address, &millis])
+                .ok();
             output.parse().expect("testbox prints a number")
         };
         let figures = vec![
-            ("Overlay network: TCP throughput", Unit::GigabitsPerSecond, measure("throughput")),
-            ("Overlay network: round trip", Unit::Microseconds, measure("round-trip")),
+            (
+                "Overlay network: TCP throughput",
+                Unit::GigabitsPerSecond,
+                measure("throughput"),
+            ),
+            (
+                "Overlay network: round trip",
+                Unit::Microseconds,
+                measure("round-trip"),
+            ),
         ];
         self.cluster.remove("client");
         figures

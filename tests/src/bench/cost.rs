@@ -42,7 +42,9 @@ impl Counters {
             let threads = std::fs::read_dir(format!("/proc/{process}/task"));
             for thread in threads.expect("the daemon runs").flatten() {
                 let text = std::fs::read_to_string(thread.path().join("schedstat"));
-                let runs = text.ok().and_then(|it| it.split_whitespace().nth(2)?.parse().ok());
+                let runs = text
+                    .ok()
+                    .and_then(|it| it.split_whitespace().nth(2)?.parse().ok());
                 sum.wake_ups += runs.unwrap_or(0);
             }
         }
@@ -53,11 +55,31 @@ impl Counters {
         // A thread that ends takes its wake-ups with it.
         let rate = |now: u64, before| now.saturating_sub(before) as f64 / length.as_secs_f64();
         [
-            ("resident memory", Unit::Mebibytes, self.resident_kib as f64 / 1024.0),
-            ("anonymous memory", Unit::Mebibytes, self.anonymous_kib as f64 / 1024.0),
-            ("CPU", Unit::Percent, 100.0 * (self.cpu - before.cpu).div_duration_f64(length)),
-            ("wake-ups", Unit::PerSecond, rate(self.wake_ups, before.wake_ups)),
-            ("written", Unit::Bytes, (self.written_bytes - before.written_bytes) as f64),
+            (
+                "resident memory",
+                Unit::Mebibytes,
+                self.resident_kib as f64 / 1024.0,
+            ),
+            (
+                "anonymous memory",
+                Unit::Mebibytes,
+                self.anonymous_kib as f64 / 1024.0,
+            ),
+            (
+                "CPU",
+                Unit::Percent,
+                100.0 * (self.cpu - before.cpu).div_duration_f64(length),
+            ),
+            (
+                "wake-ups",
+                Unit::PerSecond,
+                rate(self.wake_ups, before.wake_ups),
+            ),
+            (
+                "written",
+                Unit::Bytes,
+                (self.written_bytes - before.written_bytes) as f64,
+            ),
         ]
     }
 }
@@ -66,8 +88,11 @@ impl Counters {
 pub fn run(tasks: usize, settle: Duration, length: Duration, intervals: u32) -> Results {
     let bare = boot("cost-bare", HOSTS);
     let mut results = Results::new(&engine_version(&bare));
-    let clusters = [("cost-skep", Orchestrator::Skep), ("cost-swarm", Orchestrator::Swarm)]
-        .map(|(lab, it)| (it, Cluster::form(boot(lab, HOSTS), it, 1)));
+    let clusters = [
+        ("cost-skep", Orchestrator::Skep),
+        ("cost-swarm", Orchestrator::Swarm),
+    ]
+    .map(|(lab, it)| (it, Cluster::form(boot(lab, HOSTS), it, 1)));
     let labs = [&bare, &clusters[0].1.lab, &clusters[1].1.lab];
     let mut measure = |phase: &str| {
         sleep(settle);
@@ -90,9 +115,15 @@ pub fn run(tasks: usize, settle: Duration, length: Duration, intervals: u32) -> 
     };
     measure("Idle");
     for (_, cluster) in &clusters {
-        cluster.deploy("web", tasks, "--constraint node.hostname==rasp2 box:1 graceful");
+        cluster.deploy(
+            "web",
+            tasks,
+            "--constraint node.hostname==rasp2 box:1 graceful",
+        );
     }
-    bare.host(2).shell(&"docker run -d box:1 graceful;".repeat(tasks)).ok();
+    bare.host(2)
+        .shell(&"docker run -d box:1 graceful;".repeat(tasks))
+        .ok();
     measure(&format!("{tasks} tasks"));
     results
 }

@@ -30,7 +30,8 @@ pub fn run(length: Duration, busy_cores: usize) -> Outcome {
     let lab = &cluster.lab;
     cluster.deploy("web", 3 * HOSTS, "box:1 graceful");
     let spin = format!("{} spin &", binary("testbox").display()).repeat(busy_cores) + "sleep inf";
-    lab.host(1).start_program("spin", &["sh".to_owned(), "-c".to_owned(), spin]);
+    lab.host(1)
+        .start_program("spin", &["sh".to_owned(), "-c".to_owned(), spin]);
     lab.lose_packets(1);
     let (since, start, mut pauses) = (runtime::clock::wall(), Instant::now(), 0);
     let mut random = IdGen::from_seed(runtime::clock::seed());

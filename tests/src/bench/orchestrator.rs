@@ -47,26 +47,46 @@ pub(super) fn boot(name: &str, hosts: usize) -> Lab {
 }
 
 pub(super) fn engine_version(lab: &Lab) -> String {
-    format!("Docker {}", lab.host(1).docker(&["version", "--format", "{{.Server.Version}}"]).ok())
+    format!(
+        "Docker {}",
+        lab.host(1)
+            .docker(&["version", "--format", "{{.Server.Version}}"])
+            .ok()
+    )
 }
 
 impl Cluster {
     /// The first hosts become managers.
     pub(super) fn form(lab: Lab, orchestrator: Orchestrator, managers: usize) -> Cluster {
-        let cluster = Cluster { lab, orchestrator, managers };
+        let cluster = Cluster {
+            lab,
+            orchestrator,
+            managers,
+        };
         if orchestrator == Orchestrator::Skep {
             cluster::form_with(&cluster.lab, managers, Daemon::Worker);
             return cluster;
         }
         let first = cluster.lab.host(1).address();
-        let heartbeat = if orchestrator == Orchestrator::TunedSwarm { "1s" } else { "5s" };
+        let heartbeat = if orchestrator == Orchestrator::TunedSwarm {
+            "1s"
+        } else {
+            "5s"
+        };
         let init =
             format!("swarm init --advertise-addr {first} --dispatcher-heartbeat {heartbeat}");
         cluster.run(&init).ok();
         for host in cluster.lab.hosts().skip(1) {
-            let role = if host.index() <= managers { "manager" } else { "worker" };
+            let role = if host.index() <= managers {
+                "manager"
+            } else {
+                "worker"
+            };
             let token = cluster.run(&format!("swarm join-token -q {role}")).ok();
-            let join = format!("swarm join --advertise-addr {} --token {token}", host.address());
+            let join = format!(
+                "swarm join --advertise-addr {} --token {token}",
+                host.address()
+            );
             let joined = cluster.run_on(host.index(), &format!("{join} {first}:2377"));
             assert!(joined.is_ok(), "{}", joined.stderr);
         }
@@ -79,8 +99,14 @@ impl Cluster {
     }
 
     pub(super) fn run_on(&self, host: usize, command: &str) -> Output {
-        let program = if self.orchestrator == Orchestrator::Skep { "skep" } else { "docker" };
-        self.lab.host(host).shell(&format!("exec timeout 20 {program} {command}"))
+        let program = if self.orchestrator == Orchestrator::Skep {
+            "skep"
+        } else {
+            "docker"
+        };
+        self.lab
+            .host(host)
+            .shell(&format!("exec timeout 20 {program} {command}"))
     }
 
     /// Returns at once. `rest`: more flags, the image and its arguments.
@@ -88,25 +114,36 @@ impl Cluster {
         let is_tuned = self.orchestrator == Orchestrator::TunedSwarm;
         let delay = if is_tuned { "--restart-delay 0s" } else { "" };
         let name = format!("--name {service} --container-label bench={service}");
-        self.run(&format!("service create -d -q {name} --replicas {replicas} {delay} {rest}")).ok();
+        self.run(&format!(
+            "service create -d -q {name} --replicas {replicas} {delay} {rest}"
+        ))
+        .ok();
     }
 
     /// Returns when the managers list all replicas as running.
     pub(super) fn deploy(&self, service: &str, replicas: usize, rest: &str) {
         self.create(service, replicas, rest);
         self.lab.wait_for("all replicas run", WAIT_LIMIT, || {
-            let listed = self.run("service ls --format '{{.Name}} {{.Replicas}}'").stdout;
-            listed.lines().any(|it| it == format!("{service} {replicas}/{replicas}"))
+            let listed = self
+                .run("service ls --format '{{.Name}} {{.Replicas}}'")
+                .stdout;
+            listed
+                .lines()
+                .any(|it| it == format!("{service} {replicas}/{replicas}"))
         });
     }
 
     pub(super) fn remove(&self, service: &str) {
         // The managers may be in an election.
         let remove = || self.run(&format!("service rm {service}")).is_ok();
-        self.lab.wait_for("the service is removed", WAIT_LIMIT, remove);
-        self.lab.wait_for("its containers have stopped", WAIT_LIMIT, || {
-            self.lab.hosts().all(|it| containers(it, service).is_empty())
-        });
+        self.lab
+            .wait_for("the service is removed", WAIT_LIMIT, remove);
+        self.lab
+            .wait_for("its containers have stopped", WAIT_LIMIT, || {
+                self.lab
+                    .hosts()
+                    .all(|it| containers(it, service).is_empty())
+            });
     }
 
     pub(super) fn wait_until_healthy(&self) {
@@ -121,13 +158,20 @@ impl Cluster {
     pub(super) fn leader(&self) -> usize {
         let nodes = self.nodes();
         let is_leader = |host: &&Host| {
-            nodes.lines().any(|it| it.starts_with(host.name()) && it.ends_with("Leader"))
+            nodes
+                .lines()
+                .any(|it| it.starts_with(host.name()) && it.ends_with("Leader"))
         };
-        self.lab.hosts().find(is_leader).expect("there is a leader").index()
+        self.lab
+            .hosts()
+            .find(is_leader)
+            .expect("there is a leader")
+            .index()
     }
 
     fn nodes(&self) -> String {
-        self.run("node ls --format '{{.Hostname}} {{.Status}} {{.ManagerStatus}}'").stdout
+        self.run("node ls --format '{{.Hostname}} {{.Status}} {{.ManagerStatus}}'")
+            .stdout
     }
 
     /// The seconds from `since` to each start of a container of the service, in ascending order.
@@ -136,7 +180,11 @@ impl Cluster {
         let (from, until) = (seconds(since), seconds(runtime::clock::wall()));
         let filters = format!(r#"{{"event":["start"],"label":["bench={service}"]}}"#);
         let path = format!("/events?since={from}&until={until}&filters={filters}");
-        let answers: String = self.lab.hosts().flat_map(|it| engine_get(it, &path)).collect();
+        let answers: String = self
+            .lab
+            .hosts()
+            .flat_map(|it| engine_get(it, &path))
+            .collect();
         let start = |line| serde_json::from_str::<Value>(line).ok()?["timeNano"].as_u64();
         let after = |nanos: u64| (nanos / 1_000_000).saturating_sub(since.0) as f64 / 1e3;
         let mut starts: Vec<f64> = answers.lines().filter_map(start).map(after).collect();
@@ -148,17 +196,19 @@ impl Cluster {
     pub(super) fn wait_for_starts(&self, service: &str, count: usize, since: WallTime) -> f64 {
         assert!(count > 0, "no container of {service} is affected");
         let mut last = None;
-        self.lab.wait_for("the containers have started", WAIT_LIMIT, || {
-            last = self.starts(service, since).get(count - 1).copied();
-            last.is_some()
-        });
+        self.lab
+            .wait_for("the containers have started", WAIT_LIMIT, || {
+                last = self.starts(service, since).get(count - 1).copied();
+                last.is_some()
+            });
         last.expect("the wait has ended")
     }
 }
 
 /// The IDs of the service's running containers.
 pub(super) fn containers(host: &Host, service: &str) -> Vec<String> {
-    host.docker(&["ps", "-q", "--filter", &format!("label=bench={service}")]).lines()
+    host.docker(&["ps", "-q", "--filter", &format!("label=bench={service}")])
+        .lines()
 }
 
 /// Cheaper than `docker`, which would slow down what is measured. Fails if the host is off.

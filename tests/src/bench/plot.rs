@@ -32,7 +32,12 @@ font-family="sans-serif" font-size="12"><rect width="100%" height="100%" fill="#
 }
 
 fn panel(row: &Row) -> String {
-    let max = row.cells.iter().flat_map(|it| &it.samples).copied().fold(1e-9, f64::max);
+    let max = row
+        .cells
+        .iter()
+        .flat_map(|it| &it.samples)
+        .copied()
+        .fold(1e-9, f64::max);
     let length = |value: f64| (value.max(0.0) / max * BAR_WIDTH_MAX).round();
     let mut svg = format!(r#"<text font-weight="bold">{}</text>"#, row.name);
     for ((cell, color), y) in row.cells.iter().zip(COLORS).zip((8..).step_by(LINE_HEIGHT)) {

@@ -76,7 +76,11 @@ impl Cell {
 impl Row {
     /// Whether this column compares with skep, and has the better median.
     fn is_ahead_of_skep(&self, cell: &Cell) -> bool {
-        let sign = if self.unit == Unit::GigabitsPerSecond { -1.0 } else { 1.0 };
+        let sign = if self.unit == Unit::GigabitsPerSecond {
+            -1.0
+        } else {
+            1.0
+        };
         let skep = self.cells.iter().find(|it| it.column == "skep");
         skep.is_some_and(|it| sign * cell.median() < sign * it.median())
     }
@@ -88,7 +92,9 @@ impl Results {
         let read = |path| std::fs::read_to_string(path).unwrap_or_default();
         let (processors, kernel) = (read("/proc/cpuinfo"), read("/proc/sys/kernel/osrelease"));
         let model = processors.lines().find(|it| it.starts_with("model name"));
-        let model = model.and_then(|it| it.split_once(": ")).map_or("unknown", |(_, it)| it);
+        let model = model
+            .and_then(|it| it.split_once(": "))
+            .map_or("unknown", |(_, it)| it);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let kernel = kernel.split(['-', '\n']).next().unwrap_or_default();
         Results {
@@ -102,20 +108,38 @@ impl Results {
     pub fn add(&mut self, column: &str, name: &str, unit: Unit, value: f64) {
         eprintln!("{column:30} {name:56} {:>12}", unit.format(value));
         if !self.rows.iter().any(|it| it.name == name) {
-            self.rows.push(Row { name: name.to_owned(), unit, cells: Vec::new() });
+            self.rows.push(Row {
+                name: name.to_owned(),
+                unit,
+                cells: Vec::new(),
+            });
         }
-        let row = self.rows.iter_mut().find(|it| it.name == name).expect("it was added");
+        let row = self
+            .rows
+            .iter_mut()
+            .find(|it| it.name == name)
+            .expect("it was added");
         let value = (value * 1e3).round() / 1e3;
         match row.cells.iter_mut().find(|it| it.column == column) {
             Some(cell) => cell.samples.push(value),
-            None => row.cells.push(Cell { column: column.to_owned(), samples: vec![value] }),
+            None => row.cells.push(Cell {
+                column: column.to_owned(),
+                samples: vec![value],
+            }),
         }
     }
 
     #[track_caller]
     pub fn median(&self, column: &str, name: &str) -> f64 {
-        let cells = self.rows.iter().filter(|it| it.name == name).flat_map(|it| &it.cells);
-        let found = cells.filter(|it| it.column == column).map(Cell::median).next();
+        let cells = self
+            .rows
+            .iter()
+            .filter(|it| it.name == name)
+            .flat_map(|it| &it.cells);
+        let found = cells
+            .filter(|it| it.column == column)
+            .map(Cell::median)
+            .next();
         found.unwrap_or_else(|| panic!("there is no `{name}` of {column}"))
     }
 
@@ -127,18 +151,27 @@ impl Results {
         for row in &self.rows {
             table += &format!("| {} |", row.name);
             for cell in &row.cells {
-                let note = if row.is_ahead_of_skep(cell) { " (ahead)" } else { "" };
+                let note = if row.is_ahead_of_skep(cell) {
+                    " (ahead)"
+                } else {
+                    ""
+                };
                 table += &format!(" {}{note} |", row.unit.format(cell.median()));
             }
             table += "\n";
         }
         let runs = cells.first().map_or(0, |it| it.samples.len());
-        format!("{table}\nMedians of {runs}, {}: {}.\n", self.date, self.machine)
+        format!(
+            "{table}\nMedians of {runs}, {}: {}.\n",
+            self.date, self.machine
+        )
     }
 
     /// The published results of a benchmark.
     pub fn read(benchmark: &str) -> io::Result<Results> {
-        Ok(serde_json::from_slice(&std::fs::read(raw_data(benchmark))?)?)
+        Ok(serde_json::from_slice(&std::fs::read(raw_data(
+            benchmark,
+        ))?)?)
     }
 
     /// Replaces the raw data, the plot and the tables in the repository.
@@ -159,11 +192,18 @@ impl Results {
     pub fn documents(&self, benchmark: &str) -> io::Result<Vec<(PathBuf, String)>> {
         let mut documents = vec![(raw_data(benchmark).with_extension("svg"), self.plot())];
         let readme = (benchmark == IN_README).then_some("README.md");
-        for path in ["docs/benchmarks.md"].into_iter().chain(readme).map(in_repository) {
+        for path in ["docs/benchmarks.md"]
+            .into_iter()
+            .chain(readme)
+            .map(in_repository)
+        {
             let marker = format!("<!-- deploy/bench {benchmark} -->\n");
             let text = std::fs::read_to_string(&path)?;
             let [before, _, after] = text.split(&marker).collect::<Vec<_>>()[..] else {
-                return Err(io::Error::other(format!("{} needs two of {marker}", path.display())));
+                return Err(io::Error::other(format!(
+                    "{} needs two of {marker}",
+                    path.display()
+                )));
             };
             documents.push((path, [before, &self.table(), after].join(&marker)));
         }

@@ -45,7 +45,13 @@ pub fn run(nodes: u32, tasks: u32, results: &mut Results) -> anyhow::Result<()> 
     let mut cluster = LoopbackCluster::new(3);
     cluster.form();
     let column = format!("{nodes} nodes, {tasks} tasks");
-    let bench = &mut Bench { cluster, agents: Vec::new(), tasks, results, column };
+    let bench = &mut Bench {
+        cluster,
+        agents: Vec::new(),
+        tasks,
+        results,
+        column,
+    };
     runtime::threads::runtime()?.block_on(Box::pin(bench.run(nodes)))
 }
 
@@ -54,7 +60,11 @@ impl Bench<'_> {
         let start = Instant::now();
         self.join(nodes).await?;
         self.wait_until_running(0, 0).await?;
-        self.add("Join: until all have a session", Unit::Seconds, start.elapsed().as_secs_f64());
+        self.add(
+            "Join: until all have a session",
+            Unit::Seconds,
+            start.elapsed().as_secs_f64(),
+        );
 
         let nodes = self.nodes_by_name().await?;
         self.roll_out("Deploy", 1).await?;
@@ -62,10 +72,17 @@ impl Bench<'_> {
 
         let (start, leader) = (self.begin(), self.leader().context("there is no leader")?);
         self.cluster.daemon(leader).kill();
-        self.agents.iter().for_each(|(_, it)| lock(it).leader = None);
-        self.wait_until(|it| it.all_agents(|agent| agent.leader.is_some())).await?;
+        self.agents
+            .iter()
+            .for_each(|(_, it)| lock(it).leader = None);
+        self.wait_until(|it| it.all_agents(|agent| agent.leader.is_some()))
+            .await?;
         let seconds = start.0.elapsed().as_secs_f64();
-        self.add("Leader's process killed: until all have a session", Unit::Seconds, seconds);
+        self.add(
+            "Leader's process killed: until all have a session",
+            Unit::Seconds,
+            seconds,
+        );
         self.end("Leader's process killed", start, 2).await?;
 
         tokio::time::sleep(BETWEEN_FAILURES).await;
@@ -73,7 +90,8 @@ impl Bench<'_> {
         let start = self.begin();
         let lost = self.agents.split_off(self.agents.len() * 9 / 10);
         let moved = self.tasks - self.running(1) - self.running(2);
-        lost.iter().for_each(|(_, it)| lock(it).has_lost_power = true);
+        lost.iter()
+            .for_each(|(_, it)| lock(it).has_lost_power = true);
         tokio::time::sleep(PEER_TIMEOUT).await;
         self.report_lost_peers(ring, lost.iter().map(|(_, it)| lock(it).node));
         let cost = self.end("10 % of the nodes lost", start, 2).await?;
@@ -82,7 +100,9 @@ impl Bench<'_> {
         let after = self.nodes_by_name().await?;
         let names = (0..self.agents.len()).map(|it| format!("w{it}"));
         // A status has the time of its last change.
-        let down = names.filter(|it| after[it].status != nodes[it].status).count();
+        let down = names
+            .filter(|it| after[it].status != nodes[it].status)
+            .count();
         self.add("Nodes that were wrongly down", Unit::Count, down as f64);
         Ok(())
     }
@@ -93,14 +113,26 @@ impl Bench<'_> {
 
     fn add_per_task(&mut self, phase: &str, tasks: u32, (seconds, written): (f64, u64)) {
         let tasks = f64::from(tasks);
-        self.add(&format!("{phase}: placements"), Unit::PerSecond, tasks / seconds);
-        self.add(&format!("{phase}: written per task, most"), Unit::Bytes, written as f64 / tasks);
+        self.add(
+            &format!("{phase}: placements"),
+            Unit::PerSecond,
+            tasks / seconds,
+        );
+        self.add(
+            &format!("{phase}: written per task, most"),
+            Unit::Bytes,
+            written as f64 / tasks,
+        );
     }
 
     /// The second version is for a tenth of the services.
     fn tasks_of(&self, version: u64) -> u32 {
         let tenth = (self.tasks / 10).next_multiple_of(REPLICAS_MAX);
-        if version == 1 { self.tasks } else { tenth.min(self.tasks) }
+        if version == 1 {
+            self.tasks
+        } else {
+            tenth.min(self.tasks)
+        }
     }
 
     async fn roll_out(&mut self, phase: &str, version: u64) -> anyhow::Result<()> {
@@ -110,7 +142,9 @@ impl Bench<'_> {
         self.add_per_task(phase, self.tasks_of(version), cost);
         let delays = self.delays(version).await?;
         for percent in [50, 99] {
-            let delay = *delays.get(delays.len() * percent / 100).context("no task has arrived")?;
+            let delay = *delays
+                .get(delays.len() * percent / 100)
+                .context("no task has arrived")?;
             let row = format!("{phase}: decision to agent, p{percent}");
             self.add(&row, Unit::Milliseconds, delay as f64);
         }
@@ -119,7 +153,10 @@ impl Bench<'_> {
 
     fn leader(&self) -> Option<usize> {
         let address = lock(&self.agents.first()?.1).leader.clone()?;
-        self.cluster.daemons().iter().position(|it| it.address() == address)
+        self.cluster
+            .daemons()
+            .iter()
+            .position(|it| it.address() == address)
     }
 
     async fn control(&self) -> anyhow::Result<ControlClient<Channel>> {
@@ -129,8 +166,16 @@ impl Bench<'_> {
     }
 
     async fn nodes_by_name(&self) -> anyhow::Result<BTreeMap<String, v1::Node>> {
-        let views = self.control().await?.list_nodes(v1::ListNodesRequest::default()).await?;
-        let nodes = views.into_inner().nodes.into_iter().filter_map(|it| it.node);
+        let views = self
+            .control()
+            .await?
+            .list_nodes(v1::ListNodesRequest::default())
+            .await?;
+        let nodes = views
+            .into_inner()
+            .nodes
+            .into_iter()
+            .filter_map(|it| it.node);
         Ok(nodes.map(|it| (it.name.clone(), it)).collect())
     }
 
@@ -142,14 +187,24 @@ impl Bench<'_> {
         let lost: Vec<usize> = lost.map(position).collect();
         for mut agent in self.agents.iter().map(|(_, it)| lock(it)) {
             let own = position(agent.node);
-            let watched = lost.iter().filter(|it| watch_each_other(own, **it, ring.len()));
+            let watched = lost
+                .iter()
+                .filter(|it| watch_each_other(own, **it, ring.len()));
             agent.silent_peers = watched.map(|it| ring[*it]).collect();
         }
     }
 
     async fn join(&mut self, nodes: u32) -> anyhow::Result<()> {
-        let request = v1::GetJoinTokenRequest { role: v1::Role::Worker.into(), rotate: false };
-        let answer = self.control().await?.get_join_token(request).await?.into_inner();
+        let request = v1::GetJoinTokenRequest {
+            role: v1::Role::Worker.into(),
+            rotate: false,
+        };
+        let answer = self
+            .control()
+            .await?
+            .get_join_token(request)
+            .await?
+            .into_inner();
         let token = answer.token.parse()?;
         let joins =
             stream::iter(0..nodes).map(|it| Box::pin(Agent::join(it, &answer.address, &token)));
@@ -166,35 +221,81 @@ impl Bench<'_> {
         let mut services = Vec::new();
         for first in (0..self.tasks).step_by(REPLICAS_MAX as usize) {
             let mut task = TaskSpec::of_container(ContainerSpec::of_image("box:1".parse()?));
-            let version = if first < self.tasks_of(version) { version } else { 1 };
+            let version = if first < self.tasks_of(version) {
+                version
+            } else {
+                1
+            };
             task.container.env = vec![format!("VERSION={version}")];
-            let mode = Mode::Replicated { replicas: REPLICAS_MAX.min(self.tasks - first) };
+            let mode = Mode::Replicated {
+                replicas: REPLICAS_MAX.min(self.tasks - first),
+            };
             let mut spec = ServiceSpec::new(format!("s{first}").parse()?, mode, task);
             (spec.stack, spec.update.parallelism) = (Some("bench".parse()?), REPLICAS_MAX / 10);
             services.push((&spec).into());
         }
-        let spec = Some(v1::StackSpec { name: "bench".to_owned(), services, ..Default::default() });
+        let spec = Some(v1::StackSpec {
+            name: "bench".to_owned(),
+            services,
+            ..Default::default()
+        });
         let resolve_image = v1::ResolveImage::Never.into();
-        let request = v1::DeployStackRequest { spec, resolve_image, ..Default::default() };
-        Ok(self.control().await?.deploy_stack(request).await.map(drop)?)
+        let request = v1::DeployStackRequest {
+            spec,
+            resolve_image,
+            ..Default::default()
+        };
+        Ok(self
+            .control()
+            .await?
+            .deploy_stack(request)
+            .await
+            .map(drop)?)
     }
 
     fn begin(&self) -> Start {
-        (Instant::now(), self.cluster.daemons().iter().map(|it| it.cpu_and_written()).collect())
+        (
+            Instant::now(),
+            self.cluster
+                .daemons()
+                .iter()
+                .map(|it| it.cpu_and_written())
+                .collect(),
+        )
     }
 
     /// Returns the seconds of the phase, and the most bytes that one manager has written.
     async fn end(&mut self, phase: &str, start: Start, version: u64) -> anyhow::Result<(f64, u64)> {
-        self.wait_until_running(self.tasks, version).await.context(phase.to_owned())?;
+        self.wait_until_running(self.tasks, version)
+            .await
+            .context(phase.to_owned())?;
         let ((start, before), (end, after)) = (start, self.begin());
-        let written = after.iter().zip(&before).map(|(after, it)| after.1.saturating_sub(it.1));
+        let written = after
+            .iter()
+            .zip(&before)
+            .map(|(after, it)| after.1.saturating_sub(it.1));
         let (seconds, written) = ((end - start).as_secs_f64(), written.max().unwrap_or(0));
         let leader = self.leader().context("there is no leader")?;
-        let cpu = after[leader].0.saturating_sub(before[leader].0).as_secs_f64();
+        let cpu = after[leader]
+            .0
+            .saturating_sub(before[leader].0)
+            .as_secs_f64();
         let memory = self.cluster.daemons()[leader].peak_memory_bytes() >> 20;
-        self.add(&format!("{phase}: until all tasks run"), Unit::Seconds, seconds);
-        self.add(&format!("{phase}: CPU time of the leader"), Unit::Seconds, cpu);
-        self.add(&format!("{phase}: peak memory of the leader"), Unit::Mebibytes, memory as f64);
+        self.add(
+            &format!("{phase}: until all tasks run"),
+            Unit::Seconds,
+            seconds,
+        );
+        self.add(
+            &format!("{phase}: CPU time of the leader"),
+            Unit::Seconds,
+            cpu,
+        );
+        self.add(
+            &format!("{phase}: peak memory of the leader"),
+            Unit::Mebibytes,
+            memory as f64,
+        );
         Ok((seconds, written))
     }
 
@@ -205,7 +306,9 @@ impl Bench<'_> {
 
     fn running(&self, version: u64) -> u32 {
         let agents = self.agents.iter().map(|(_, it)| lock(it));
-        agents.filter_map(|it| it.running_of_version.get(&version).copied()).sum()
+        agents
+            .filter_map(|it| it.running_of_version.get(&version).copied())
+            .sum()
     }
 
     fn all_agents(&self, condition: impl Fn(&Observed) -> bool) -> bool {
@@ -215,7 +318,8 @@ impl Bench<'_> {
     /// Also until all agents have a session, and the managers have committed their reports.
     async fn wait_until_running(&self, tasks: u32, version: u64) -> anyhow::Result<()> {
         let is_settled = |it: &Observed| it.leader.is_some() && it.uncommitted.is_none();
-        self.wait_until(|it| it.all_agents(is_settled) && it.runs(tasks, version)).await
+        self.wait_until(|it| it.all_agents(is_settled) && it.runs(tasks, version))
+            .await
     }
 
     async fn wait_until(&self, condition: impl Fn(&Self) -> bool) -> anyhow::Result<()> {
@@ -237,8 +341,17 @@ impl Bench<'_> {
         let count = self.tasks_of(version).div_ceil(REPLICAS_MAX);
         let sample = (0..count).step_by(count.div_ceil(SAMPLED_SERVICES) as usize);
         let services = sample.map(|it| format!("s{}", it * REPLICAS_MAX)).collect();
-        let request = v1::ListTasksRequest { services, ..Default::default() };
-        let tasks = self.control().await?.list_tasks(request).await?.into_inner().tasks;
+        let request = v1::ListTasksRequest {
+            services,
+            ..Default::default()
+        };
+        let tasks = self
+            .control()
+            .await?
+            .list_tasks(request)
+            .await?
+            .into_inner()
+            .tasks;
         let created = |it: &v1::TaskView| Some((it.id, common::Stamp::from(it.created?).wall.0));
         let created: BTreeMap<u64, u64> = tasks.iter().filter_map(created).collect();
         let mut delays = Vec::new();

@@ -17,7 +17,9 @@ fn main() -> ExitCode {
             Err(error) => Err(anyhow::Error::new(error)),
         },
         ["check", folder, past] => tests::disk::check(Path::new(folder), Path::new(past)),
-        _ => Err(anyhow::anyhow!("usage: diskload run FOLDER PAST SEED | check FOLDER PAST")),
+        _ => Err(anyhow::anyhow!(
+            "usage: diskload run FOLDER PAST SEED | check FOLDER PAST"
+        )),
     };
     match result {
         Ok(finding) => {

@@ -17,8 +17,17 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 
 /// Each host has a copy-on-write version of these directories. Not of all of `/var`: the copies are
 /// in `/var/tmp`, and the kernel does not mount an overlay on a parent of its own files.
-const PRIVATE: [&str; 9] =
-    ["/etc", "/root", "/home", "/opt", "/srv", "/usr/local", "/var/lib", "/var/log", "/var/spool"];
+const PRIVATE: [&str; 9] = [
+    "/etc",
+    "/root",
+    "/home",
+    "/opt",
+    "/srv",
+    "/usr/local",
+    "/var/lib",
+    "/var/log",
+    "/var/spool",
+];
 /// A typed `None` for the mount options.
 const NO_DATA: Option<&str> = None;
 
@@ -31,7 +40,9 @@ fn main() -> ExitCode {
             tests::hosts::sweep_orphans();
             Ok(())
         }
-        _ => Err(anyhow::anyhow!("usage: labhost boot HOSTNAME NUMBER FOLDER | labhost sweep")),
+        _ => Err(anyhow::anyhow!(
+            "usage: labhost boot HOSTNAME NUMBER FOLDER | labhost sweep"
+        )),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -62,7 +73,9 @@ fn boot(hostname: &str, number: &str, folder: &Path) -> anyhow::Result<()> {
     fs::write(&ready, outer_process_id.display().to_string())?;
     fs::rename(&ready, folder.join("ready"))?;
     // The pipe is empty, and closes when the test process ends.
-    std::io::stdin().read_to_end(&mut Vec::new()).context("input")?;
+    std::io::stdin()
+        .read_to_end(&mut Vec::new())
+        .context("input")?;
     Ok(())
 }
 
@@ -91,8 +104,11 @@ fn mount_disk(folder: &Path) -> anyhow::Result<()> {
         let layer = folder.join("disk").join(path.trim_start_matches('/'));
         let upper = create_folder(layer.join("upper"))?;
         let work = create_folder(layer.join("work"))?;
-        let options =
-            format!("lowerdir={path},upperdir={},workdir={}", upper.display(), work.display());
+        let options = format!(
+            "lowerdir={path},upperdir={},workdir={}",
+            upper.display(),
+            work.display()
+        );
         mount_new("overlay", Path::new(path), Some(&options))?;
     }
     // The engine uses the real disk, because it cannot use an overlay for its own overlays.
@@ -104,7 +120,10 @@ fn mount_disk(folder: &Path) -> anyhow::Result<()> {
 fn write_identity(hostname: &str, number: &str, folder: &Path) -> anyhow::Result<()> {
     let number: u32 = number.parse().context("the host's number")?;
     replace("/etc/hostname", &format!("{hostname}\n"))?;
-    replace("/etc/machine-id", &format!("{:032x}\n", 0x5e4b_0000_u32 | number))?;
+    replace(
+        "/etc/machine-id",
+        &format!("{:032x}\n", 0x5e4b_0000_u32 | number),
+    )?;
     let lab = folder.parent().context("the host's folder has no parent")?;
     replace("/etc/hosts", &fs::read_to_string(lab.join("hosts"))?)?;
     let first_boot = folder.join("booted");
@@ -145,8 +164,11 @@ fn reap_children(children_ended: &SigSet) {
 
 fn mount_new(kind: &str, target: &Path, options: Option<&str>) -> anyhow::Result<()> {
     mount(Some(kind), target, Some(kind), MsFlags::empty(), options).with_context(|| {
-        let hint =
-            if kind == "overlay" { "; set SKEP_LAB_DIR to a folder on another disk" } else { "" };
+        let hint = if kind == "overlay" {
+            "; set SKEP_LAB_DIR to a folder on another disk"
+        } else {
+            ""
+        };
         format!("cannot mount {kind} on {}{hint}", target.display())
     })
 }

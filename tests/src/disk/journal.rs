@@ -18,14 +18,37 @@ pub(super) struct InodeNumber(pub(super) u64);
 /// folder.
 #[derive(Debug)]
 pub(super) enum Record {
-    Create { path: String, inode: InodeNumber },
-    Folder { path: String, inode: InodeNumber },
-    Write { inode: InodeNumber, offset: usize, data: Arc<[u8]> },
-    Resize { inode: InodeNumber, bytes: usize },
-    Rename { from: String, to: String },
-    Remove { path: String },
-    SyncBegin { thread: u64 },
-    SyncEnd { inode: InodeNumber, thread: u64 },
+    Create {
+        path: String,
+        inode: InodeNumber,
+    },
+    Folder {
+        path: String,
+        inode: InodeNumber,
+    },
+    Write {
+        inode: InodeNumber,
+        offset: usize,
+        data: Arc<[u8]>,
+    },
+    Resize {
+        inode: InodeNumber,
+        bytes: usize,
+    },
+    Rename {
+        from: String,
+        to: String,
+    },
+    Remove {
+        path: String,
+    },
+    SyncBegin {
+        thread: u64,
+    },
+    SyncEnd {
+        inode: InodeNumber,
+        thread: u64,
+    },
     Note(Note),
 }
 
@@ -48,7 +71,10 @@ pub(super) fn append(path: &Path, note: &Note) -> anyhow::Result<()> {
     record.extend((text.len() as u64).to_ne_bytes());
     record.extend(text);
     let mut journal = OpenOptions::new().append(true).open(path)?;
-    ensure!(journal.write(&record)? == record.len(), "the note was only partly written");
+    ensure!(
+        journal.write(&record)? == record.len(),
+        "the note was only partly written"
+    );
     Ok(())
 }
 
@@ -66,19 +92,34 @@ fn read_one(rest: &mut &[u8]) -> anyhow::Result<Record> {
     Ok(match kind {
         1 => Record::Create { path, inode },
         2 => Record::Folder { path, inode },
-        3 => Record::Write { inode, offset: size?, data: data.into() },
-        4 => Record::Resize { inode, bytes: size? },
-        5 => Record::Rename { from: path, to: text(data)? },
+        3 => Record::Write {
+            inode,
+            offset: size?,
+            data: data.into(),
+        },
+        4 => Record::Resize {
+            inode,
+            bytes: size?,
+        },
+        5 => Record::Rename {
+            from: path,
+            to: text(data)?,
+        },
         6 => Record::Remove { path },
         7 => Record::SyncBegin { thread: offset },
-        8 => Record::SyncEnd { inode, thread: offset },
+        8 => Record::SyncEnd {
+            inode,
+            thread: offset,
+        },
         NOTE => Record::Note(serde_json::from_slice(data)?),
         unknown => anyhow::bail!("unknown kind {unknown}"),
     })
 }
 
 fn take<'a>(rest: &mut &'a [u8], bytes: usize) -> anyhow::Result<&'a [u8]> {
-    let (taken, left) = rest.split_at_checked(bytes).context("the journal ends too early")?;
+    let (taken, left) = rest
+        .split_at_checked(bytes)
+        .context("the journal ends too early")?;
     *rest = left;
     Ok(taken)
 }

@@ -110,7 +110,11 @@ impl Node {
         let log = LogStore::open(store.clone()).map_err(|it: LogError| not_opened(&it))?;
         let snapshots =
             SnapshotStore::open(store.clone()).map_err(|it: SnapshotError| not_opened(&it))?;
-        let mut node = Node { store, log, snapshots };
+        let mut node = Node {
+            store,
+            log,
+            snapshots,
+        };
         let found = node.read().await?;
         Ok((node, found))
     }
@@ -118,11 +122,16 @@ impl Node {
     async fn read(&mut self) -> Result<Found, Finding> {
         let log = &mut self.log;
         let state = log.get_log_state().await.map_err(|it| not_opened(&it))?;
-        let entries = log.try_get_log_entries(..).await.map_err(|it| not_opened(&it))?;
+        let entries = log
+            .try_get_log_entries(..)
+            .await
+            .map_err(|it| not_opened(&it))?;
         for found in &entries {
             let position = position(found.log_id);
             if *found != entry(position) {
-                return Err(Finding::LostWrites(format!("{position:?} has wrong content")));
+                return Err(Finding::LostWrites(format!(
+                    "{position:?} has wrong content"
+                )));
             }
         }
         let vote = log.read_vote().await.map_err(|it| not_opened(&it))?;
@@ -149,7 +158,9 @@ impl Node {
             return Err(Finding::LostWrites("a snapshot has no position".to_owned()));
         };
         if data != snapshot(of) {
-            return Err(Finding::LostWrites(format!("the snapshot of {of:?} has wrong content")));
+            return Err(Finding::LostWrites(format!(
+                "the snapshot of {of:?} has wrong content"
+            )));
         }
         Ok(Some(of))
     }
@@ -163,7 +174,9 @@ impl Node {
     async fn run(self, seed: u64, found: Found) -> anyhow::Result<()> {
         let journal =
             std::env::var_os("SKEP_SHIM_JOURNAL").context("SKEP_SHIM_JOURNAL is not set")?;
-        let notes = Notes { journal: journal.into() };
+        let notes = Notes {
+            journal: journal.into(),
+        };
         notes.write(&Note::Found(found.clone()))?;
         let heartbeat = watch::Sender::new(0_u64);
         let (snapshots, store) = (self.snapshots, self.store);
@@ -171,7 +184,13 @@ impl Node {
         let saver = save_snapshots(&notes, &snapshots, &found, heartbeat.subscribe());
         let [first, second] = [0, 1].map(|counter| {
             let rng = IdGen::from_seed(others.next_u64());
-            count(&notes, &store, (counter, found.counters[counter]), rng, heartbeat.subscribe())
+            count(
+                &notes,
+                &store,
+                (counter, found.counters[counter]),
+                rng,
+                heartbeat.subscribe(),
+            )
         });
         let log = LogWriter::new(seed, &notes, self.log, &found).run(heartbeat);
         tokio::try_join!(log, saver, first, second)?;
@@ -208,7 +227,15 @@ impl LogWriter<'_> {
         let entries = found.entries.iter().copied().collect();
         let mut rng = IdGen::from_seed(seed);
         let appends_per_large_one = [12, 12, 2][rng.below(3) as usize];
-        LogWriter { rng, notes, log, appends_per_large_one, term, purged: found.purged, entries }
+        LogWriter {
+            rng,
+            notes,
+            log,
+            appends_per_large_one,
+            term,
+            purged: found.purged,
+            entries,
+        }
     }
 
     /// Drops `heartbeat` at the end, which stops the other writers.
@@ -236,7 +263,10 @@ impl LogWriter<'_> {
 
     async fn append(&mut self) -> anyhow::Result<()> {
         let last = self.entries.back().or(self.purged.as_ref());
-        let first = LogPosition { term: self.term, index: last.map_or(0, |it| it.index + 1) };
+        let first = LogPosition {
+            term: self.term,
+            index: last.map_or(0, |it| it.index + 1),
+        };
         let count = match self.rng.below(self.appends_per_large_one) {
             0 => 30 + self.rng.below(250),
             _ => 1 + self.rng.below(4),
@@ -244,7 +274,9 @@ impl LogWriter<'_> {
         self.notes.write(&Note::AppendTried { first, count })?;
         let positions =
             (first.index..first.index + count).map(|index| LogPosition { index, ..first });
-        self.log.blocking_append(positions.clone().map(entry)).await?;
+        self.log
+            .blocking_append(positions.clone().map(entry))
+            .await?;
         self.entries.extend(positions);
         self.notes.write(&Note::AppendDone { first, count })
     }
@@ -274,7 +306,10 @@ impl LogWriter<'_> {
 
     async fn commit(&mut self) -> anyhow::Result<()> {
         let committed = self.entries.front().or(self.purged.as_ref());
-        Ok(self.log.save_committed(committed.copied().map(log_id)).await?)
+        Ok(self
+            .log
+            .save_committed(committed.copied().map(log_id))
+            .await?)
     }
 }
 
@@ -290,7 +325,10 @@ async fn save_snapshots(
         if heartbeat.wait_for(|it| *it >= due).await.is_err() {
             return Ok(());
         }
-        let of = LogPosition { term: 1, index: next };
+        let of = LogPosition {
+            term: 1,
+            index: next,
+        };
         let meta = SnapshotMeta {
             last_log_id: Some(log_id(of)),
             snapshot_id: next.to_string(),
@@ -313,7 +351,11 @@ async fn count(
     while heartbeat.changed().await.is_ok() {
         value += 1;
         let filler = vec![0_u8; usize::try_from(rng.below(3_000))?];
-        let put = store.put(Tree::RaftState, counter_key(counter).to_vec(), &(value, filler))?;
+        let put = store.put(
+            Tree::RaftState,
+            counter_key(counter).to_vec(),
+            &(value, filler),
+        )?;
         notes.write(&Note::CounterTried { counter, value })?;
         store.write(vec![put]).await?;
         notes.write(&Note::CounterDone { counter, value })?;
@@ -326,11 +368,17 @@ fn counter_key(counter: usize) -> &'static [u8] {
 }
 
 fn log_id(position: LogPosition) -> LogId<NodeId> {
-    LogId::new(CommittedLeaderId::new(position.term, NodeId(1)), position.index)
+    LogId::new(
+        CommittedLeaderId::new(position.term, NodeId(1)),
+        position.index,
+    )
 }
 
 fn position(log_id: LogId<NodeId>) -> LogPosition {
-    LogPosition { term: log_id.leader_id.term, index: log_id.index }
+    LogPosition {
+        term: log_id.leader_id.term,
+        index: log_id.index,
+    }
 }
 
 /// The position determines content and size, so that notes are short.
@@ -338,7 +386,10 @@ fn entry(position: LogPosition) -> Entry<TypeConfig> {
     let mut rng = rng_at(position);
     let bytes = [10, 500, 3_900, 4_200, 9_000][rng.below(5) as usize];
     let command = Command::from(random_bytes(&mut rng, bytes));
-    Entry { log_id: log_id(position), payload: EntryPayload::Normal(command) }
+    Entry {
+        log_id: log_id(position),
+        payload: EntryPayload::Normal(command),
+    }
 }
 
 /// Some snapshots are large.
@@ -354,5 +405,7 @@ fn rng_at(position: LogPosition) -> IdGen {
 }
 
 fn random_bytes(rng: &mut IdGen, bytes: u64) -> Vec<u8> {
-    (0..bytes).map(|_| rng.next_u64().to_le_bytes()[0]).collect()
+    (0..bytes)
+        .map(|_| rng.next_u64().to_le_bytes()[0])
+        .collect()
 }

@@ -100,9 +100,19 @@ impl ExpectedDisk {
 
     pub(super) fn check(&self, found: &Found) -> anyhow::Result<()> {
         let is_bound = |it, (acknowledged, attempted)| it == acknowledged || it == attempted;
-        ensure!(is_bound(found.vote, self.vote), "vote {:?}: {:?}", found.vote, self.vote);
+        ensure!(
+            is_bound(found.vote, self.vote),
+            "vote {:?}: {:?}",
+            found.vote,
+            self.vote
+        );
         let is_snapshot = found.snapshot == self.snapshot.0 || found.snapshot == self.snapshot.1;
-        ensure!(is_snapshot, "snapshot {:?}: {:?}", found.snapshot, self.snapshot);
+        ensure!(
+            is_snapshot,
+            "snapshot {:?}: {:?}",
+            found.snapshot,
+            self.snapshot
+        );
         for (value, (acknowledged, attempted)) in found.counters.iter().zip(&self.counters) {
             ensure!(
                 acknowledged <= value && value <= attempted,
@@ -121,10 +131,19 @@ impl ExpectedDisk {
     fn check_entries(&self, found: &Found) -> anyhow::Result<()> {
         let begin = found.purged.map_or(0, |it| it.index + 1);
         for (index, position) in (begin..).zip(&found.entries) {
-            ensure!(position.index == index, "entry {index} is missing before {position:?}");
-            ensure!(self.tried.contains(position), "{position:?} was never written");
+            ensure!(
+                position.index == index,
+                "entry {index} is missing before {position:?}"
+            );
+            ensure!(
+                self.tried.contains(position),
+                "{position:?} was never written"
+            );
         }
-        ensure!(found.entries.is_sorted_by_key(|it| it.term), "terms decrease");
+        ensure!(
+            found.entries.is_sorted_by_key(|it| it.term),
+            "terms decrease"
+        );
         let by_index: BTreeMap<u64, u64> =
             found.entries.iter().map(|it| (it.index, it.term)).collect();
         for (index, term) in &self.entries {
@@ -145,5 +164,8 @@ impl ExpectedDisk {
 }
 
 fn positions(first: LogPosition, count: u64) -> impl Iterator<Item = LogPosition> {
-    (first.index..first.index + count).map(move |index| LogPosition { term: first.term, index })
+    (first.index..first.index + count).map(move |index| LogPosition {
+        term: first.term,
+        index,
+    })
 }

@@ -61,7 +61,10 @@ impl DiskHistory {
             fs::remove_dir_all(&self.folder)?;
         }
         fs::create_dir(&folder)?;
-        *self = DiskHistory { folder, notes: Vec::new() };
+        *self = DiskHistory {
+            folder,
+            notes: Vec::new(),
+        };
         Ok(())
     }
 }
@@ -107,7 +110,10 @@ impl PowerCuts {
             let seed = rng.next_u64();
             let name = format!("session {session}, cut {cut} at record {point} of {count_records}");
             let folder = self.home.join(format!("cut-{session}-{cut}"));
-            let left = DiskHistory { folder, notes: notes.clone() };
+            let left = DiskHistory {
+                folder,
+                notes: notes.clone(),
+            };
             self.cut(&disk, seed, &left)?;
             summary.with_lost_data += u64::from(files_of(&left.folder)? != disk.contents());
             let finding = self.check(&left)?;
@@ -123,7 +129,10 @@ impl PowerCuts {
             disk.apply(record)?;
         }
         let files = files_of(&past.folder)?;
-        ensure!(disk.contents() == files, "the records of session {session} differ from its files");
+        ensure!(
+            disk.contents() == files,
+            "the records of session {session} differ from its files"
+        );
         fs::remove_dir_all(&past.folder)?;
         next.context("no cut of this session left an intact disk")
     }
@@ -134,7 +143,10 @@ impl PowerCuts {
         let mut command = self.diskload("run", past)?;
         command.arg(seed.to_string()).envs(shim.variables());
         let finding = finish(command)?;
-        ensure!(finding == Finding::Intact, "session {session} on an intact disk: {finding:?}");
+        ensure!(
+            finding == Finding::Intact,
+            "session {session} on an intact disk: {finding:?}"
+        );
         let records = journal::read(&journal)?;
         fs::remove_file(&journal)?;
         Ok(records)
@@ -172,7 +184,10 @@ impl PowerCuts {
         let notes = left.folder.with_extension("notes");
         if let (Some(keep), true) = (&self.keep, *finding != Finding::Intact) {
             let name = left.folder.file_name().context("the folder has no name")?;
-            let kept = DiskHistory { folder: keep.join(name), notes: Vec::new() };
+            let kept = DiskHistory {
+                folder: keep.join(name),
+                notes: Vec::new(),
+            };
             self.cut(disk, seed, &kept)?;
             fs::copy(&notes, kept.folder.with_extension("notes"))?;
         }
@@ -203,10 +218,16 @@ fn cut_points(records: &[Record], count: u64, rng: &mut IdGen) -> Vec<usize> {
         .collect();
     let mut points: Vec<usize> = (0..count)
         .map(|cut| {
-            let within = if cut % 4 == 0 { OPENING_RECORDS } else { records.len() };
+            let within = if cut % 4 == 0 {
+                OPENING_RECORDS
+            } else {
+                records.len()
+            };
             let tries = if cut % 4 < 2 { 1 } else { 8 };
             let drawn = (0..tries).map(|_| rng.below(within.min(records.len()) as u64) as usize);
-            drawn.max_by_key(|it| unsynced[*it]).expect("there is at least one try")
+            drawn
+                .max_by_key(|it| unsynced[*it])
+                .expect("there is at least one try")
         })
         .collect();
     points.sort_unstable();
@@ -225,13 +246,21 @@ impl Summary {
 
 impl Record {
     fn note(&self) -> Option<&Note> {
-        if let Record::Note(note) = self { Some(note) } else { None }
+        if let Record::Note(note) = self {
+            Some(note)
+        } else {
+            None
+        }
     }
 }
 
 fn finish(mut command: Command) -> anyhow::Result<Finding> {
     let mut child = Running(command.stderr(Stdio::piped()).spawn()?);
-    let mut stderr = child.0.stderr.take().context("standard error is not piped")?;
+    let mut stderr = child
+        .0
+        .stderr
+        .take()
+        .context("standard error is not piped")?;
     let reader = std::thread::spawn(move || {
         let mut text = String::new();
         stderr.read_to_string(&mut text).map(|_| text)

@@ -32,7 +32,9 @@ impl Shim {
     /// the program's files.
     pub fn build(home: &Path, folder: &Path) -> Shim {
         let library = home.join("shim.so");
-        let arguments = ["-shared", "-fPIC", "-O2", "-Wall", "-Wextra", "-Werror", "-x", "c", "-"];
+        let arguments = [
+            "-shared", "-fPIC", "-O2", "-Wall", "-Wextra", "-Werror", "-x", "c", "-",
+        ];
         let mut compiler = Command::new("cc")
             .args(arguments)
             .arg("-o")
@@ -41,19 +43,29 @@ impl Shim {
             .spawn()
             .expect("there is a C compiler (deploy/test installs gcc)");
         let mut input = compiler.stdin.take().expect("standard input is piped");
-        input.write_all(SOURCE.as_bytes()).expect("the compiler reads its input");
+        input
+            .write_all(SOURCE.as_bytes())
+            .expect("the compiler reads its input");
         drop(input);
         assert!(
             compiler.wait().expect("the compiler was started").success(),
             "the shim does not compile"
         );
         let control = home.join("disk.control");
-        Shim { library, folder: folder.to_owned(), control, journal: None }
+        Shim {
+            library,
+            folder: folder.to_owned(),
+            control,
+            journal: None,
+        }
     }
 
     /// Also records every operation in a journal.
     pub fn with_journal(self, journal: PathBuf) -> Shim {
-        Shim { journal: Some(journal), ..self }
+        Shim {
+            journal: Some(journal),
+            ..self
+        }
     }
 
     /// Environment variables for the program.
@@ -69,7 +81,11 @@ impl Shim {
 
     /// Affects the next operation. Uses a rename, so that the program never reads a partial file.
     pub fn set_faults(&self, faults: DiskFaults) {
-        let text = format!("sync_ms={}\nfull={}\n", faults.sync_ms, u8::from(faults.is_full));
+        let text = format!(
+            "sync_ms={}\nfull={}\n",
+            faults.sync_ms,
+            u8::from(faults.is_full)
+        );
         let fresh = self.control.with_extension("fresh");
         let written = fs::write(&fresh, text).and_then(|()| fs::rename(&fresh, &self.control));
         written.unwrap_or_else(|error| panic!("{}: {error}", self.control.display()));

@@ -50,9 +50,18 @@ struct Names {
 
 #[derive(Debug, Clone)]
 enum NameChange {
-    Link { path: String, inode: Inode },
-    Rename { from: String, to: String, inode: Inode },
-    Remove { path: String },
+    Link {
+        path: String,
+        inode: Inode,
+    },
+    Rename {
+        from: String,
+        to: String,
+        inode: Inode,
+    },
+    Remove {
+        path: String,
+    },
 }
 
 /// How a power cut treats unsynced changes.
@@ -83,8 +92,11 @@ impl SimulatedDisk {
             for entry in fs::read_dir(&whole)? {
                 let name = entry?.file_name();
                 let name = name.to_str().context("a file name is not UTF-8")?;
-                let below =
-                    if path.is_empty() { name.to_owned() } else { format!("{path}/{name}") };
+                let below = if path.is_empty() {
+                    name.to_owned()
+                } else {
+                    format!("{path}/{name}")
+                };
                 self.load(folder, &below)?;
             }
         } else {
@@ -97,7 +109,10 @@ impl SimulatedDisk {
 
     fn add(&mut self, number: InodeNumber, is_folder: bool) -> Inode {
         let inode = self.nodes.len();
-        self.nodes.push(Node { is_folder, ..Node::default() });
+        self.nodes.push(Node {
+            is_folder,
+            ..Node::default()
+        });
         self.by_number.insert(number, inode);
         inode
     }
@@ -107,29 +122,48 @@ impl SimulatedDisk {
         match record {
             Record::Create { path, inode } => self.link(path, *inode, false),
             Record::Folder { path, inode } => self.link(path, *inode, true),
-            Record::Write { inode, offset, data } => {
-                let change = Change::Write { offset: *offset, data: Arc::clone(data) };
+            Record::Write {
+                inode,
+                offset,
+                data,
+            } => {
+                let change = Change::Write {
+                    offset: *offset,
+                    data: Arc::clone(data),
+                };
                 self.change(*inode, change)?;
             }
             Record::Resize { inode, bytes } => {
                 self.change(*inode, Change::Resize { bytes: *bytes })?;
             }
             Record::Rename { from, to } => {
-                let inode = self.names.current.remove(from).context("renamed a missing file")?;
+                let inode = self
+                    .names
+                    .current
+                    .remove(from)
+                    .context("renamed a missing file")?;
                 self.names.current.insert(to.clone(), inode);
-                let change = NameChange::Rename { from: from.clone(), to: to.clone(), inode };
+                let change = NameChange::Rename {
+                    from: from.clone(),
+                    to: to.clone(),
+                    inode,
+                };
                 self.names.pending.push((self.now, change));
             }
             Record::Remove { path } => {
                 self.names.current.remove(path);
-                self.names.pending.push((self.now, NameChange::Remove { path: path.clone() }));
+                self.names
+                    .pending
+                    .push((self.now, NameChange::Remove { path: path.clone() }));
             }
             Record::SyncBegin { thread } => {
                 self.syncs.insert(*thread, self.now);
             }
             Record::SyncEnd { inode, thread } => {
-                let started =
-                    self.syncs.remove(thread).context("a sync ended, but never started")?;
+                let started = self
+                    .syncs
+                    .remove(thread)
+                    .context("a sync ended, but never started")?;
                 self.sync(self.inode(*inode)?, started);
             }
             Record::Note(_) => {}
@@ -138,13 +172,22 @@ impl SimulatedDisk {
     }
 
     fn inode(&self, number: InodeNumber) -> anyhow::Result<Inode> {
-        self.by_number.get(&number).copied().with_context(|| format!("unknown {number:?}"))
+        self.by_number
+            .get(&number)
+            .copied()
+            .with_context(|| format!("unknown {number:?}"))
     }
 
     fn link(&mut self, path: &str, number: InodeNumber, is_folder: bool) {
         let inode = self.add(number, is_folder);
         self.names.current.insert(path.to_owned(), inode);
-        self.names.pending.push((self.now, NameChange::Link { path: path.to_owned(), inode }));
+        self.names.pending.push((
+            self.now,
+            NameChange::Link {
+                path: path.to_owned(),
+                inode,
+            },
+        ));
     }
 
     fn change(&mut self, number: InodeNumber, change: Change) -> anyhow::Result<()> {
@@ -211,17 +254,27 @@ impl SimulatedDisk {
     }
 
     fn pending(&self) -> impl Iterator<Item = u64> {
-        let of_nodes = self.nodes.iter().flat_map(|it| &it.pending).map(|(at, _)| *at);
+        let of_nodes = self
+            .nodes
+            .iter()
+            .flat_map(|it| &it.pending)
+            .map(|(at, _)| *at);
         of_nodes.chain(self.names.pending.iter().map(|(at, _)| *at))
     }
 
     /// All files without any loss, as the running program sees them.
     pub(super) fn contents(&self) -> BTreeMap<String, Vec<u8>> {
-        let files = self.names.current.iter().filter(|(_, it)| !self.nodes[**it].is_folder);
+        let files = self
+            .names
+            .current
+            .iter()
+            .filter(|(_, it)| !self.nodes[**it].is_folder);
         let contents = files.map(|(path, inode)| {
             let node = &self.nodes[*inode];
             let mut content = node.durable.to_vec();
-            node.pending.iter().for_each(|(_, change)| change.apply(&mut content));
+            node.pending
+                .iter()
+                .for_each(|(_, change)| change.apply(&mut content));
             (path.clone(), content)
         });
         contents.collect()
@@ -230,7 +283,11 @@ impl SimulatedDisk {
 
 impl CutPolicy {
     fn keeps(self, rng: &mut IdGen, at: u64, until: u64) -> bool {
-        if self.is_sorted { at < until } else { rng.below(100) < self.kept_percent }
+        if self.is_sorted {
+            at < until
+        } else {
+            rng.below(100) < self.kept_percent
+        }
     }
 }
 

@@ -60,8 +60,10 @@ impl Clock {
             .status();
         let compiled = compiled.expect("cc is installed, because Rust needs it too");
         assert!(compiled.success(), "the clock library does not compile");
-        let clock =
-            Clock { library, offset: File::create(offset).expect("the folder is writable") };
+        let clock = Clock {
+            library,
+            offset: File::create(offset).expect("the folder is writable"),
+        };
         clock.set_days_ahead(0);
         clock
     }
@@ -69,6 +71,8 @@ impl Clock {
     /// Running programs see the jump at once.
     pub fn set_days_ahead(&self, days: i64) {
         let seconds = days * 24 * 3_600;
-        self.offset.write_all_at(&seconds.to_ne_bytes(), 0).expect("the file is writable");
+        self.offset
+            .write_all_at(&seconds.to_ne_bytes(), 0)
+            .expect("the file is writable");
     }
 }

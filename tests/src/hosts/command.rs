@@ -50,8 +50,17 @@ impl Output {
     }
 
     fn describe(&self) -> String {
-        let Output { command, code, stdout, stderr } = self;
-        let late = if *code == CODE_TIMED_OUT { " (timed out)" } else { "" };
+        let Output {
+            command,
+            code,
+            stdout,
+            stderr,
+        } = self;
+        let late = if *code == CODE_TIMED_OUT {
+            " (timed out)"
+        } else {
+            ""
+        };
         format!("`{command}` exited with {code}{late}\n{stdout}{stderr}")
     }
 }
@@ -68,7 +77,11 @@ pub(super) fn run_with_input<Word: AsRef<str>>(words: &[Word], input: &[u8]) -> 
     let mut child = Command::new("timeout")
         .args(["--kill-after=5", LIMIT_SECONDS])
         .args(&words)
-        .stdin(if input.is_empty() { Stdio::null() } else { Stdio::piped() })
+        .stdin(if input.is_empty() {
+            Stdio::null()
+        } else {
+            Stdio::piped()
+        })
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
@@ -106,5 +119,9 @@ pub fn binary(name: &str) -> PathBuf {
 fn default_folder() -> PathBuf {
     let program = std::env::current_exe().expect("the running program has a path");
     let folder = program.parent().expect("a program has a parent folder");
-    if folder.ends_with("deps") { folder.join("..") } else { folder.to_path_buf() }
+    if folder.ends_with("deps") {
+        folder.join("..")
+    } else {
+        folder.to_path_buf()
+    }
 }

@@ -89,15 +89,20 @@ impl Host {
     }
 
     fn apply_address(&self) {
-        let Some(address) = lock(&self.new_address).clone() else { return };
+        let Some(address) = lock(&self.new_address).clone() else {
+            return;
+        };
         self.run(&["ip", "-4", "addr", "flush", "dev", "eth0"]).ok();
         if !address.is_empty() {
-            self.run(&["ip", "addr", "add", &format!("{address}/24"), "dev", "eth0"]).ok();
+            self.run(&["ip", "addr", "add", &format!("{address}/24"), "dev", "eth0"])
+                .ok();
         }
     }
 
     pub fn current_address(&self) -> String {
-        lock(&self.new_address).clone().unwrap_or_else(|| self.address().to_owned())
+        lock(&self.new_address)
+            .clone()
+            .unwrap_or_else(|| self.address().to_owned())
     }
 
     /// At the first boot.
@@ -128,7 +133,8 @@ impl Host {
 
     /// Whether the host at an address responds.
     pub fn reaches(&self, address: &str) -> bool {
-        self.run(&reach_command(address).each_ref().map(String::as_str)).is_ok()
+        self.run(&reach_command(address).each_ref().map(String::as_str))
+            .is_ok()
     }
 
     /// Runs `skep` on the host.
@@ -140,8 +146,15 @@ impl Host {
     /// Runs a script in `/root`, with `skep` in its PATH. It stops at the first error.
     pub fn shell(&self, script: &str) -> Output {
         let skep = binary("skep");
-        let folder = skep.parent().expect("a program has a parent folder").display();
-        self.run(&["sh", "-ec", &format!("export HOME=/root PATH=$PATH:{folder}; cd; {script}")])
+        let folder = skep
+            .parent()
+            .expect("a program has a parent folder")
+            .display();
+        self.run(&[
+            "sh",
+            "-ec",
+            &format!("export HOME=/root PATH=$PATH:{folder}; cd; {script}"),
+        ])
     }
 
     /// Runs `docker` with this host's engine.
@@ -156,7 +169,8 @@ impl Host {
 
     pub fn write_file(&self, path: &str, contents: &[u8]) {
         let script = r#"mkdir -p "$(dirname "$1")" && cat >"$1""#;
-        self.run_with_input(&["sh", "-c", script, "sh", path], contents).ok();
+        self.run_with_input(&["sh", "-c", script, "sh", path], contents)
+            .ok();
     }
 
     pub fn read_file(&self, path: &str) -> String {
@@ -210,10 +224,20 @@ impl Host {
         *lock(&self.daemon) = Some(kind);
         let socket = format!("/proc/{first_process}/root/{DAEMON_SOCKET}");
         let listens = poll(DAEMON_LIMIT, || {
-            assert!(self.daemon_runs(), "skep exited on {}:\n{}", self.name(), self.daemon_log(40));
+            assert!(
+                self.daemon_runs(),
+                "skep exited on {}:\n{}",
+                self.name(),
+                self.daemon_log(40)
+            );
             UnixStream::connect(&socket).is_ok()
         });
-        assert!(listens, "skep does not listen on {}:\n{}", self.name(), self.daemon_log(40));
+        assert!(
+            listens,
+            "skep does not listen on {}:\n{}",
+            self.name(),
+            self.daemon_log(40)
+        );
     }
 
     pub fn daemon_runs(&self) -> bool {
@@ -268,10 +292,20 @@ impl Host {
         self.with_machine(|machine| machine.start(ENGINE, &command));
         let ready = poll(ENGINE_LIMIT, || {
             let runs = self.with_machine(|machine| machine.runs(ENGINE));
-            assert!(runs, "dockerd exited on {}:\n{}", self.name(), self.engine_log(20));
+            assert!(
+                runs,
+                "dockerd exited on {}:\n{}",
+                self.name(),
+                self.engine_log(20)
+            );
             self.engine_answers()
         });
-        assert!(ready, "dockerd does not answer on {}:\n{}", self.name(), self.engine_log(20));
+        assert!(
+            ready,
+            "dockerd does not answer on {}:\n{}",
+            self.name(),
+            self.engine_log(20)
+        );
     }
 
     pub fn engine_answers(&self) -> bool {
@@ -305,7 +339,10 @@ impl Host {
 
     fn docker_with_input(&self, arguments: &[&str], input: &[u8]) -> Output {
         let socket = format!("unix://{}", self.engine_socket().display());
-        run_with_input(&[&["docker", "--host", &socket][..], arguments].concat(), input)
+        run_with_input(
+            &[&["docker", "--host", &socket][..], arguments].concat(),
+            input,
+        )
     }
 
     /// Sends a signal. If it ends the program, waits for the end and returns true.
@@ -324,7 +361,8 @@ impl Host {
     }
 
     fn engine_returns_ok(&self, path: &str) -> bool {
-        self.get_from_engine(path).is_ok_and(|answer| answer.starts_with("HTTP/1.0 200"))
+        self.get_from_engine(path)
+            .is_ok_and(|answer| answer.starts_with("HTTP/1.0 200"))
     }
 
     fn get_from_engine(&self, path: &str) -> std::io::Result<String> {
@@ -347,7 +385,11 @@ impl Host {
 
 /// Connects to an unused port. A refused connection also proves that the host is reachable.
 pub(super) fn reach_command(address: &str) -> [String; 3] {
-    [binary("testbox").display().to_string(), "reach".to_owned(), format!("{address}:9")]
+    [
+        binary("testbox").display().to_string(),
+        "reach".to_owned(),
+        format!("{address}:9"),
+    ]
 }
 
 fn engine_command(names: &HostNames, engine: Engine) -> Vec<String> {
@@ -356,16 +398,33 @@ fn engine_command(names: &HostNames, engine: Engine) -> Vec<String> {
         Engine::Linux32 => vec!["linux32".to_owned()],
         Engine::ClassicStore | Engine::ContainerdStore => {
             let path = std::env::var("PATH").unwrap_or_default();
-            vec!["env".to_owned(), format!("PATH={}:{path}", binary("tools").display())]
+            vec![
+                "env".to_owned(),
+                format!("PATH={}:{path}", binary("tools").display()),
+            ]
         }
     };
     // The second socket is for the test process, which cannot access the host's /run.
     let outside = format!("unix://{}", names.engine_socket().display());
     let group = format!("/{}", names.namespace);
-    let words = ["dockerd", "--host", "unix:///run/docker.sock", "--host", &outside];
+    let words = [
+        "dockerd",
+        "--host",
+        "unix:///run/docker.sock",
+        "--host",
+        &outside,
+    ];
     // The hosts share this machine's control groups, so each host needs its own subtree.
-    let groups = ["--cgroup-parent", &group, "--exec-opt", "native.cgroupdriver=cgroupfs"];
-    wrapper.into_iter().chain(words.iter().chain(&groups).map(|&word| word.to_owned())).collect()
+    let groups = [
+        "--cgroup-parent",
+        &group,
+        "--exec-opt",
+        "native.cgroupdriver=cgroupfs",
+    ];
+    wrapper
+        .into_iter()
+        .chain(words.iter().chain(&groups).map(|&word| word.to_owned()))
+        .collect()
 }
 
 /// Ignores poisoned locks: the test has already failed, and the lab must be removed.

@@ -19,7 +19,9 @@ impl ImageCache {
     /// For an image in the format of `docker save`. All test processes share the cache.
     pub(super) fn of(archive: &[u8]) -> ImageCache {
         let name = format!("image-{}", digest(archive));
-        ImageCache { folder: binary("labhost").with_file_name(name) }
+        ImageCache {
+            folder: binary("labhost").with_file_name(name),
+        }
     }
 
     pub(super) fn is_filled(&self) -> bool {
@@ -29,7 +31,10 @@ impl ImageCache {
     /// From a host that has loaded the image and done nothing else. The cache stays empty if the
     /// engine has another image store.
     pub(super) fn fill(&self, host: &HostNames) {
-        if FOLDERS.iter().all(|it| host.engine_folder().join(it).exists()) {
+        if FOLDERS
+            .iter()
+            .all(|it| host.engine_folder().join(it).exists())
+        {
             let copy = tempfile::tempdir_in(self.folder.parent().expect("it is in a folder"));
             let copy = copy.expect("the test can write to the folder of its programs");
             copy_folders(&host.engine_folder(), copy.path());

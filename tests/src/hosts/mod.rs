@@ -74,15 +74,23 @@ impl Lab {
         let names = LabNames::new(name);
         sweep::claim(&names, engines.len());
         let switch = Switch::build(&names);
-        let hosts =
-            (1..).zip(engines).map(|(index, it)| Host::new(names.host(index), *it)).collect();
+        let hosts = (1..)
+            .zip(engines)
+            .map(|(index, it)| Host::new(names.host(index), *it))
+            .collect();
         // From here on, a panic drops the lab and removes everything.
-        Lab { names, switch, hosts }
+        Lab {
+            names,
+            switch,
+            hosts,
+        }
     }
 
     pub fn host(&self, index: usize) -> &Host {
         let position = index.checked_sub(1).expect("hosts are numbered from 1");
-        self.hosts.get(position).unwrap_or_else(|| panic!("this lab has no host {index}"))
+        self.hosts
+            .get(position)
+            .unwrap_or_else(|| panic!("this lab has no host {index}"))
     }
 
     pub fn hosts(&self) -> impl Iterator<Item = &Host> {
@@ -118,7 +126,10 @@ impl Lab {
 
     /// The address of the switch. It answers probes, but forwards nothing.
     pub fn gateway(&self) -> String {
-        self.names.switch_address().trim_end_matches("/24").to_owned()
+        self.names
+            .switch_address()
+            .trim_end_matches("/24")
+            .to_owned()
     }
 
     /// Drops all packets from and to the host, but its link stays up.
@@ -128,11 +139,13 @@ impl Lab {
 
     /// Drops all packets between two hosts. Both still reach the others.
     pub fn cut_between(&self, one: usize, other: usize) {
-        self.switch.block(&self.host(one).names, &self.host(other).names);
+        self.switch
+            .block(&self.host(one).names, &self.host(other).names);
     }
 
     pub fn cut_one_way(&self, from: usize, to: usize) {
-        self.switch.block_one_way(&self.host(from).names, &self.host(to).names);
+        self.switch
+            .block_one_way(&self.host(from).names, &self.host(to).names);
     }
 
     /// Drops all packets from and to the host for a time. Returns at once.
@@ -194,7 +207,8 @@ impl Lab {
     /// Whether an external client reaches a host.
     pub fn reaches_from_outside(&self, index: usize) -> bool {
         let command = host::reach_command(self.host(index).address());
-        self.run_outside(&command.each_ref().map(String::as_str)).is_ok()
+        self.run_outside(&command.each_ref().map(String::as_str))
+            .is_ok()
     }
 
     /// A folder on this machine's disk, deleted with the lab. The hosts see it at the same path.
@@ -226,7 +240,9 @@ impl Drop for Lab {
     fn drop(&mut self) {
         if std::thread::panicking() {
             // A second panic must not prevent the cleanup.
-            drop(catch_unwind(AssertUnwindSafe(|| report::print_events(self))));
+            drop(catch_unwind(AssertUnwindSafe(|| {
+                report::print_events(self)
+            })));
         }
 
         for host in &self.hosts {

@@ -66,7 +66,10 @@ impl LabNames {
     }
 
     pub(super) fn host(&self, index: usize) -> HostNames {
-        assert!((1..=HOSTS_MAX).contains(&index), "a lab has 1 to {HOSTS_MAX} hosts");
+        assert!(
+            (1..=HOSTS_MAX).contains(&index),
+            "a lab has 1 to {HOSTS_MAX} hosts"
+        );
         HostNames {
             index,
             hostname: format!("rasp{index}"),
@@ -130,11 +133,23 @@ impl HostNames {
         let mut words: Vec<String> = vec!["nsenter".to_owned()];
         words.push(format!("--net={}", self.namespace_file().display()));
         words.extend(
-            ["unshare", "--mount", "--uts", "--ipc", "--pid", "--fork", "--kill-child"]
-                .map(str::to_owned),
+            [
+                "unshare",
+                "--mount",
+                "--uts",
+                "--ipc",
+                "--pid",
+                "--fork",
+                "--kill-child",
+            ]
+            .map(str::to_owned),
         );
         words.push(binary("labhost").display().to_string());
-        words.extend(["boot".to_owned(), self.hostname.clone(), self.index.to_string()]);
+        words.extend([
+            "boot".to_owned(),
+            self.hostname.clone(),
+            self.index.to_string(),
+        ]);
         words.push(self.folder.display().to_string());
         words
     }
@@ -148,7 +163,11 @@ pub(super) fn existing_labs() -> Vec<(String, PathBuf)> {
     entries
         .filter_map(|entry| {
             let entry = entry.ok()?;
-            let name = entry.file_name().to_str()?.strip_prefix(FOLDER_PREFIX)?.to_owned();
+            let name = entry
+                .file_name()
+                .to_str()?
+                .strip_prefix(FOLDER_PREFIX)?
+                .to_owned();
             Some((name, entry.path()))
         })
         .collect()

@@ -43,7 +43,9 @@ impl Machine {
         let words = names.boot_command();
         let mut parent = spawn(&words, Stdio::piped(), &names.log("boot"));
         let ready = poll(BOOT_LIMIT, || {
-            let ended = parent.try_wait().expect("the status of a child can be read");
+            let ended = parent
+                .try_wait()
+                .expect("the status of a child can be read");
             assert!(
                 ended.is_none(),
                 "{} does not boot:\n{}",
@@ -52,9 +54,17 @@ impl Machine {
             );
             names.ready_file().exists()
         });
-        assert!(ready, "{} does not boot:\n{}", names.hostname, tail(names, "boot", 20));
+        assert!(
+            ready,
+            "{} does not boot:\n{}",
+            names.hostname,
+            tail(names, "boot", 20)
+        );
         let text = std::fs::read_to_string(names.ready_file()).expect("the file exists");
-        let first_process = text.trim().parse().expect("the first process writes its process ID");
+        let first_process = text
+            .trim()
+            .parse()
+            .expect("the first process writes its process ID");
         Machine {
             names: names.clone(),
             parent,
@@ -69,17 +79,28 @@ impl Machine {
 
     /// Starts a long-running program on the host. Its output goes to the log with the same name.
     pub(super) fn start(&mut self, name: &'static str, command: &[String]) {
-        assert!(!self.runs(name), "{name} is already running on {}", self.names.hostname);
+        assert!(
+            !self.runs(name),
+            "{name} is already running on {}",
+            self.names.hostname
+        );
         let words = [&nsenter(self.first_process)[..], command].concat();
         let mut nsenter = spawn(&words, Stdio::null(), &self.names.log(name));
         let mut process = None;
         poll(PROGRAM_START_LIMIT, || {
             process = only_child(&nsenter);
             process.is_some()
-                || nsenter.try_wait().expect("the status of a child can be read").is_some()
+                || nsenter
+                    .try_wait()
+                    .expect("the status of a child can be read")
+                    .is_some()
         });
         let process = process.unwrap_or_else(|| {
-            panic!("{name} did not start on {}:\n{}", self.names.hostname, self.tail(name, 20))
+            panic!(
+                "{name} did not start on {}:\n{}",
+                self.names.hostname,
+                self.tail(name, 20)
+            )
         });
         self.programs.insert(name, Program { nsenter, process });
     }
@@ -91,12 +112,20 @@ impl Machine {
 
     pub(super) fn runs(&mut self, name: &str) -> bool {
         self.programs.get_mut(name).is_some_and(|program| {
-            program.nsenter.try_wait().expect("the status of a child can be read").is_none()
+            program
+                .nsenter
+                .try_wait()
+                .expect("the status of a child can be read")
+                .is_none()
         })
     }
 
     pub(super) fn signal(&mut self, name: &str, signal: Signal) {
-        assert!(self.runs(name), "{name} is not running on {}", self.names.hostname);
+        assert!(
+            self.runs(name),
+            "{name} is not running on {}",
+            self.names.hostname
+        );
         let program = self.programs.get(name).expect("the program runs");
         kill(program.process, signal).expect("the process exists: nothing has waited for it");
         if signal == Signal::SIGCONT {
@@ -108,14 +137,24 @@ impl Machine {
 
     /// Waits for the end of a program after a signal.
     pub(super) fn wait_end(&mut self, name: &str) -> ExitStatus {
-        let program = self.programs.get_mut(name).expect("the program was started");
+        let program = self
+            .programs
+            .get_mut(name)
+            .expect("the program was started");
         let mut status = None;
         poll(PROGRAM_END_LIMIT, || {
-            status = program.nsenter.try_wait().expect("the status of a child can be read");
+            status = program
+                .nsenter
+                .try_wait()
+                .expect("the status of a child can be read");
             status.is_some()
         });
         let status = status.unwrap_or_else(|| {
-            panic!("{name} on {} does not exit:\n{}", self.names.hostname, self.tail(name, 40))
+            panic!(
+                "{name} on {} does not exit:\n{}",
+                self.names.hostname,
+                self.tail(name, 40)
+            )
         });
         self.programs.remove(name);
         status
@@ -124,7 +163,10 @@ impl Machine {
     /// Kills all processes of the host. Never panics, because it also runs during a panic.
     pub(super) fn kill(mut self) {
         if let Err(error) = kill(self.first_process, Signal::SIGKILL) {
-            eprintln!("{}: cannot kill the first process: {error}", self.names.hostname);
+            eprintln!(
+                "{}: cannot kill the first process: {error}",
+                self.names.hostname
+            );
         }
         for program in self.programs.values_mut() {
             // A stopped `nsenter` would never wait for its program, and the kernel keeps the host's
@@ -146,9 +188,11 @@ impl Machine {
 /// The command that enters the namespaces of a host.
 pub(super) fn nsenter(first_process: Pid) -> Vec<String> {
     let target = format!("--target={first_process}");
-    ["nsenter", &target, "--mount", "--uts", "--ipc", "--net", "--pid", "--"]
-        .map(str::to_owned)
-        .to_vec()
+    [
+        "nsenter", &target, "--mount", "--uts", "--ipc", "--net", "--pid", "--",
+    ]
+    .map(str::to_owned)
+    .to_vec()
 }
 
 /// The last lines of a program's log.
@@ -165,7 +209,9 @@ pub(super) fn tail(names: &HostNames, program: &str, lines: usize) -> String {
 fn spawn(words: &[String], stdin: Stdio, log: &Path) -> Child {
     let (program, arguments) = words.split_first().expect("a command has a first word");
     let stdout = open_log(log);
-    let stderr = stdout.try_clone().expect("a file descriptor can be duplicated");
+    let stderr = stdout
+        .try_clone()
+        .expect("a file descriptor can be duplicated");
     Command::new(program)
         .args(arguments)
         .env_remove("DOCKER_HOST")
@@ -189,11 +235,21 @@ fn open_log(path: &Path) -> File {
 fn only_child(nsenter: &Child) -> Option<Pid> {
     let id = nsenter.id();
     let children = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children")).ok()?;
-    children.split_whitespace().next()?.parse().ok().map(Pid::from_raw)
+    children
+        .split_whitespace()
+        .next()?
+        .parse()
+        .ok()
+        .map(Pid::from_raw)
 }
 
 fn nsenter_process(nsenter: &Child) -> Pid {
-    Pid::from_raw(nsenter.id().try_into().expect("process IDs fit into an i32"))
+    Pid::from_raw(
+        nsenter
+            .id()
+            .try_into()
+            .expect("process IDs fit into an i32"),
+    )
 }
 
 fn wait(child: &mut Child) {
@@ -210,5 +266,8 @@ fn remove_if_there(path: &Path) {
 
 /// Whether no process runs in the namespace.
 pub(super) fn is_empty(namespace: &str) -> bool {
-    run(&["ip", "netns", "pids", namespace]).stdout.trim().is_empty()
+    run(&["ip", "netns", "pids", namespace])
+        .stdout
+        .trim()
+        .is_empty()
 }

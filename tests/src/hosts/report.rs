@@ -18,10 +18,16 @@ pub(super) fn print(lab: &Lab) {
             &format!("{} ({power}): dockerd", host.name()),
             &tail(&host.names, ENGINE, ENGINE_LINES),
         );
-        section(&format!("{}: skep", host.name()), &tail(&host.names, DAEMON, DAEMON_LINES));
+        section(
+            &format!("{}: skep", host.name()),
+            &tail(&host.names, DAEMON, DAEMON_LINES),
+        );
     }
     for host in lab.hosts().filter(|host| host.is_on()) {
-        section(&format!("{}: containers", host.name()), &host.docker(&["ps", "--all"]).stdout);
+        section(
+            &format!("{}: containers", host.name()),
+            &host.docker(&["ps", "--all"]).stdout,
+        );
         if host.daemon_runs() {
             view(host);
         }
@@ -30,7 +36,9 @@ pub(super) fn print(lab: &Lab) {
 
 /// The cause of a failed assertion is often an earlier event, such as a node that was down.
 pub(super) fn print_events(lab: &Lab) {
-    let Some(host) = lab.hosts().find(|it| it.is_on() && it.daemon_runs()) else { return };
+    let Some(host) = lab.hosts().find(|it| it.is_on() && it.daemon_runs()) else {
+        return;
+    };
 
     let events = output(host, &["events"]);
     let events: Vec<&str> = events.lines().collect();
@@ -41,18 +49,28 @@ pub(super) fn print_events(lab: &Lab) {
 /// Prints the cluster's state according to this host. Hosts may disagree, which is often the bug.
 fn view(host: &Host) {
     for words in [&["node", "ls"][..], &["service", "ls"]] {
-        section(&format!("{}: skep {}", host.name(), words.join(" ")), &output(host, words));
+        section(
+            &format!("{}: skep {}", host.name(), words.join(" ")),
+            &output(host, words),
+        );
     }
     for service in output(host, &["service", "ls", "--quiet"]).split_whitespace() {
         let words = ["service", "ps", "--no-trunc", service];
-        section(&format!("{}: skep service ps {service}", host.name()), &output(host, &words));
+        section(
+            &format!("{}: skep service ps {service}", host.name()),
+            &output(host, &words),
+        );
     }
 }
 
 fn output(host: &Host, words: &[&str]) -> String {
     let program = super::command::binary("skep").display().to_string();
     let output = host.run(&[&["timeout", ANSWER_SECONDS, &program][..], words].concat());
-    if output.is_ok() { output.stdout } else { String::new() }
+    if output.is_ok() {
+        output.stdout
+    } else {
+        String::new()
+    }
 }
 
 fn section(title: &str, text: &str) {

@@ -16,7 +16,10 @@ const NAMESPACES: &str = "/run/netns";
 
 /// Creates the lab's folder, after removing an old lab with the same name.
 pub(super) fn claim(names: &LabNames, hosts: usize) {
-    assert!(nix::unistd::geteuid().is_root(), "a lab of hosts needs root: run the tests as root");
+    assert!(
+        nix::unistd::geteuid().is_root(),
+        "a lab of hosts needs root: run the tests as root"
+    );
     let folder = names.folder();
     assert!(
         !is_in_use(&folder),
@@ -29,7 +32,10 @@ pub(super) fn claim(names: &LabNames, hosts: usize) {
         .and_then(|()| fs::write(folder.join("owner"), owner(std::process::id())))
         .and_then(|()| fs::write(folder.join("hosts"), names.hosts_file(hosts)));
     if let Err(error) = created {
-        panic!("{}: {error}; set SKEP_LAB_DIR to another folder", folder.display());
+        panic!(
+            "{}: {error}; set SKEP_LAB_DIR to another folder",
+            folder.display()
+        );
     }
 }
 
@@ -40,14 +46,19 @@ pub(super) fn remove(names: &LabNames) {
             rest == "sw" || (!rest.is_empty() && rest.bytes().all(|byte| byte.is_ascii_digit()))
         })
     };
-    for namespace in entries(Path::new(NAMESPACES)).into_iter().filter(|it| is_own(&file_name(it)))
+    for namespace in entries(Path::new(NAMESPACES))
+        .into_iter()
+        .filter(|it| is_own(&file_name(it)))
     {
         remove_namespace(&file_name(&namespace));
     }
     // Version 1 has one tree per controller, version 2 only one tree.
     let root = Path::new(GROUPS_ROOT);
     let trees = entries(root).into_iter().chain([root.to_path_buf()]);
-    for group in trees.flat_map(|tree| entries(&tree)).filter(|it| is_own(&file_name(it))) {
+    for group in trees
+        .flat_map(|tree| entries(&tree))
+        .filter(|it| is_own(&file_name(it)))
+    {
         if !poll(REMOVAL_LIMIT, || remove_group(&group).is_ok()) {
             eprintln!("cannot remove the control group {}", group.display());
         }
@@ -65,14 +76,20 @@ pub fn sweep_orphans() {
 }
 
 fn remove_namespace(namespace: &str) {
-    for process in run(&["ip", "netns", "pids", namespace]).stdout.split_whitespace() {
+    for process in run(&["ip", "netns", "pids", namespace])
+        .stdout
+        .split_whitespace()
+    {
         // Fails if the process has ended in the meantime.
         run(&["kill", "-KILL", process]);
     }
     poll(REMOVAL_LIMIT, || power::is_empty(namespace));
     let deleted = run(&["ip", "netns", "del", namespace]);
     if !deleted.is_ok() {
-        eprintln!("cannot remove the namespace {namespace}: {}", deleted.stderr);
+        eprintln!(
+            "cannot remove the namespace {namespace}: {}",
+            deleted.stderr
+        );
     }
 }
 
@@ -121,9 +138,13 @@ fn entries(folder: &Path) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(folder) else {
         return Vec::new();
     };
-    entries.filter_map(|entry| Some(entry.ok()?.path())).collect()
+    entries
+        .filter_map(|entry| Some(entry.ok()?.path()))
+        .collect()
 }
 
 fn file_name(path: &Path) -> String {
-    path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default()
+    path.file_name()
+        .map(|name| name.to_string_lossy().into_owned())
+        .unwrap_or_default()
 }

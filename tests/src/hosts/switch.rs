@@ -32,7 +32,9 @@ pub(super) struct Switch {
 
 impl Switch {
     pub(super) fn build(names: &LabNames) -> Switch {
-        let switch = Switch { namespace: names.switch_namespace() };
+        let switch = Switch {
+            namespace: names.switch_namespace(),
+        };
         run(&["ip", "netns", "add", &switch.namespace]).ok();
         switch.link("link set lo up");
         switch.link("link add br0 type bridge");
@@ -44,7 +46,13 @@ impl Switch {
 
     /// Creates a new network namespace for a host that is turned off, and connects it.
     pub(super) fn plug_in(&self, host: &HostNames) {
-        let HostNames { namespace, port, mac, address, .. } = host;
+        let HostNames {
+            namespace,
+            port,
+            mac,
+            address,
+            ..
+        } = host;
         if host.namespace_file().exists() {
             run(&["ip", "netns", "del", namespace]).ok();
         }
@@ -60,8 +68,12 @@ impl Switch {
         ));
         self.raise(host);
         let inside = |words: &str| {
-            run(&[&["ip", "-n", namespace][..], &words.split(' ').collect::<Vec<_>>()].concat())
-                .ok()
+            run(&[
+                &["ip", "-n", namespace][..],
+                &words.split(' ').collect::<Vec<_>>(),
+            ]
+            .concat())
+            .ok()
         };
         inside("link set lo up");
         inside(&format!("addr add {address}/24 brd + dev eth0"));
@@ -69,7 +81,10 @@ impl Switch {
     }
 
     pub(super) fn raise(&self, host: &HostNames) {
-        self.link(&format!("link set dev {} group {PORTS_GROUP} master br0 up", host.port));
+        self.link(&format!(
+            "link set dev {} group {PORTS_GROUP} master br0 up",
+            host.port
+        ));
     }
 
     pub(super) fn lower_all(&self) {
@@ -90,7 +105,11 @@ impl Switch {
 
     pub(super) fn block_one_way(&self, from: &HostNames, to: &HostNames) {
         let (from, to) = (&from.mac, &to.mac);
-        self.run(&["nft", &format!("add element bridge lab blocked {{ {from} . {to} }}")]).ok();
+        self.run(&[
+            "nft",
+            &format!("add element bridge lab blocked {{ {from} . {to} }}"),
+        ])
+        .ok();
     }
 
     pub(super) fn unblock(&self, one: &HostNames, other: &HostNames) {
@@ -101,12 +120,17 @@ impl Switch {
 
     pub(super) fn pause(&self, host: &HostNames, length: Duration) {
         let element = format!("{} timeout {}ms", host.mac, length.as_millis());
-        self.run(&["nft", &format!("add element bridge lab paused {{ {element} }}")]).ok();
+        self.run(&[
+            "nft",
+            &format!("add element bridge lab paused {{ {element} }}"),
+        ])
+        .ok();
     }
 
     pub(super) fn lose_packets(&self, percent: u8) {
         let rule = format!("numgen random mod 100 < {percent} drop");
-        self.run(&["nft", &format!("add rule bridge lab forward {rule}")]).ok();
+        self.run(&["nft", &format!("add rule bridge lab forward {rule}")])
+            .ok();
     }
 
     pub(super) fn run(&self, command: &[&str]) -> Output {

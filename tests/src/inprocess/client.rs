@@ -25,7 +25,10 @@ impl<T> Listed<T> {
     fn of<A>(answer: Response<A>, rows: impl FnOnce(A) -> Vec<T>) -> Listed<T> {
         let stale = answer.metadata().get(STALE);
         let stale = stale.map(|it| it.to_str().expect("the reason is ASCII text").to_owned());
-        Listed { rows: rows(answer.into_inner()), stale }
+        Listed {
+            rows: rows(answer.into_inner()),
+            stale,
+        }
     }
 }
 
@@ -37,7 +40,9 @@ pub struct Client {
 
 impl Client {
     pub fn of(socket: &Path) -> Client {
-        Client { socket: socket.to_owned() }
+        Client {
+            socket: socket.to_owned(),
+        }
     }
 
     async fn connect(&self) -> Answer<Channel> {
@@ -66,35 +71,69 @@ impl Client {
     }
 
     pub async fn leave(&self, force: bool) -> Answer<()> {
-        self.local().await?.leave(v1::LeaveRequest { force }).await.map(drop)
+        self.local()
+            .await?
+            .leave(v1::LeaveRequest { force })
+            .await
+            .map(drop)
     }
 
     pub async fn token(&self, role: v1::Role) -> Answer<String> {
-        self.get_token(v1::GetJoinTokenRequest { role: role.into(), rotate: false }).await
+        self.get_token(v1::GetJoinTokenRequest {
+            role: role.into(),
+            rotate: false,
+        })
+        .await
     }
 
     /// Replaces the join token. The old one becomes invalid.
     pub async fn rotated_token(&self, role: v1::Role) -> Answer<String> {
-        self.get_token(v1::GetJoinTokenRequest { role: role.into(), rotate: true }).await
+        self.get_token(v1::GetJoinTokenRequest {
+            role: role.into(),
+            rotate: true,
+        })
+        .await
     }
 
     async fn get_token(&self, request: v1::GetJoinTokenRequest) -> Answer<String> {
-        Ok(self.control().await?.get_join_token(request).await?.into_inner().token)
+        Ok(self
+            .control()
+            .await?
+            .get_join_token(request)
+            .await?
+            .into_inner()
+            .token)
     }
 
     pub async fn create(&self, service: &str, replicas: u32) -> Answer<u64> {
-        let container =
-            v1::ContainerSpec { image: super::node::IMAGE.to_owned(), ..Default::default() };
+        let container = v1::ContainerSpec {
+            image: super::node::IMAGE.to_owned(),
+            ..Default::default()
+        };
         let spec = v1::ServiceSpec {
             name: service.to_owned(),
-            mode: Some(v1::service_spec::Mode::Replicated(v1::Replicated { replicas })),
-            task: Some(v1::TaskSpec { container: Some(container), ..Default::default() }),
+            mode: Some(v1::service_spec::Mode::Replicated(v1::Replicated {
+                replicas,
+            })),
+            task: Some(v1::TaskSpec {
+                container: Some(container),
+                ..Default::default()
+            }),
             ..Default::default()
         };
         let resolve_image = v1::ResolveImage::Never.into();
-        let request =
-            v1::CreateServiceRequest { spec: Some(spec), resolve_image, is_confirmed: false };
-        Ok(self.control().await?.create_service(request).await?.into_inner().id)
+        let request = v1::CreateServiceRequest {
+            spec: Some(spec),
+            resolve_image,
+            is_confirmed: false,
+        };
+        Ok(self
+            .control()
+            .await?
+            .create_service(request)
+            .await?
+            .into_inner()
+            .id)
     }
 
     /// Creates a service with one task, which uses these configs and secrets.
@@ -105,22 +144,46 @@ impl Client {
     ) -> Answer<u64> {
         let config_refs = config_refs.iter().map(v1::ConfigRef::from).collect();
         let image = super::node::IMAGE.to_owned();
-        let container = v1::ContainerSpec { image, config_refs, ..Default::default() };
+        let container = v1::ContainerSpec {
+            image,
+            config_refs,
+            ..Default::default()
+        };
         let spec = v1::ServiceSpec {
             name: service.to_owned(),
-            mode: Some(v1::service_spec::Mode::Replicated(v1::Replicated { replicas: 1 })),
-            task: Some(v1::TaskSpec { container: Some(container), ..Default::default() }),
+            mode: Some(v1::service_spec::Mode::Replicated(v1::Replicated {
+                replicas: 1,
+            })),
+            task: Some(v1::TaskSpec {
+                container: Some(container),
+                ..Default::default()
+            }),
             ..Default::default()
         };
         let resolve_image = v1::ResolveImage::Never.into();
-        let request =
-            v1::CreateServiceRequest { spec: Some(spec), resolve_image, is_confirmed: false };
-        Ok(self.control().await?.create_service(request).await?.into_inner().id)
+        let request = v1::CreateServiceRequest {
+            spec: Some(spec),
+            resolve_image,
+            is_confirmed: false,
+        };
+        Ok(self
+            .control()
+            .await?
+            .create_service(request)
+            .await?
+            .into_inner()
+            .id)
     }
 
     pub async fn remove_service(&self, service: &str) -> Answer<()> {
-        let request = v1::RemoveServicesRequest { services: vec![service.to_owned()] };
-        self.control().await?.remove_services(request).await.map(drop)
+        let request = v1::RemoveServicesRequest {
+            services: vec![service.to_owned()],
+        };
+        self.control()
+            .await?
+            .remove_services(request)
+            .await
+            .map(drop)
     }
 
     pub async fn sealing_key(&self) -> Answer<Secret> {
@@ -130,25 +193,56 @@ impl Client {
 
     pub async fn create_config(&self, new: &NewConfig) -> Answer<ConfigId> {
         let request = v1::CreateConfigRequest::from(new);
-        Ok(ConfigId(self.control().await?.create_config(request).await?.into_inner().id))
+        Ok(ConfigId(
+            self.control()
+                .await?
+                .create_config(request)
+                .await?
+                .into_inner()
+                .id,
+        ))
     }
 
     pub async fn configs(&self, kind: ConfigKind) -> Answer<Vec<v1::ConfigView>> {
         let kind = v1::ConfigKind::from(kind).into();
-        let request = v1::ListConfigsRequest { kind, with_content: true, ..Default::default() };
-        Ok(self.control().await?.list_configs(request).await?.into_inner().configs)
+        let request = v1::ListConfigsRequest {
+            kind,
+            with_content: true,
+            ..Default::default()
+        };
+        Ok(self
+            .control()
+            .await?
+            .list_configs(request)
+            .await?
+            .into_inner()
+            .configs)
     }
 
     pub async fn remove_config(&self, kind: ConfigKind, name: &str) -> Answer<()> {
         let (kind, configs) = (v1::ConfigKind::from(kind).into(), vec![name.to_owned()]);
         let request = v1::RemoveConfigsRequest { kind, configs };
-        self.control().await?.remove_configs(request).await.map(drop)
+        self.control()
+            .await?
+            .remove_configs(request)
+            .await
+            .map(drop)
     }
 
     pub async fn scale(&self, service: &str, replicas: u32) -> Answer<()> {
-        let scale = v1::scale_services_request::Scale { service: service.to_owned(), replicas };
-        let request = v1::ScaleServicesRequest { scales: vec![scale], is_confirmed: false };
-        self.control().await?.scale_services(request).await.map(drop)
+        let scale = v1::scale_services_request::Scale {
+            service: service.to_owned(),
+            replicas,
+        };
+        let request = v1::ScaleServicesRequest {
+            scales: vec![scale],
+            is_confirmed: false,
+        };
+        self.control()
+            .await?
+            .scale_services(request)
+            .await
+            .map(drop)
     }
 
     pub async fn services(&self) -> Answer<Listed<v1::ServiceView>> {
@@ -162,20 +256,36 @@ impl Client {
     }
 
     pub async fn tasks(&self, service: &str) -> Answer<Listed<v1::TaskView>> {
-        let request =
-            v1::ListTasksRequest { services: vec![service.to_owned()], ..Default::default() };
+        let request = v1::ListTasksRequest {
+            services: vec![service.to_owned()],
+            ..Default::default()
+        };
         let answer = self.control().await?.list_tasks(request).await?;
         Ok(Listed::of(answer, |it| it.tasks))
     }
 
     pub async fn follow_logs(&self, service: &str) -> Answer<Streaming<v1::LogChunk>> {
         let targets = vec![service.to_owned()];
-        let request = v1::ServiceLogsRequest { targets, follow: true, ..Default::default() };
-        Ok(self.control().await?.service_logs(request).await?.into_inner())
+        let request = v1::ServiceLogsRequest {
+            targets,
+            follow: true,
+            ..Default::default()
+        };
+        Ok(self
+            .control()
+            .await?
+            .service_logs(request)
+            .await?
+            .into_inner())
     }
 
     pub async fn check_networks(&self) -> Answer<v1::CheckNetworksResponse> {
-        Ok(self.control().await?.check_networks(v1::Empty {}).await?.into_inner())
+        Ok(self
+            .control()
+            .await?
+            .check_networks(v1::Empty {})
+            .await?
+            .into_inner())
     }
 
     pub async fn nodes(&self) -> Answer<Listed<v1::NodeView>> {
@@ -186,14 +296,23 @@ impl Client {
 
     pub async fn set_role(&self, node: &str, role: v1::Role) -> Answer<()> {
         let role = Some(role.into());
-        self.update(v1::UpdateNodeRequest { node: node.to_owned(), role, ..Default::default() })
-            .await
+        self.update(v1::UpdateNodeRequest {
+            node: node.to_owned(),
+            role,
+            ..Default::default()
+        })
+        .await
     }
 
     pub async fn put_label(&self, node: &str, label: &str, value: &str) -> Answer<()> {
         let labels_put = [(label.to_owned(), value.to_owned())].into();
         let node = node.to_owned();
-        self.update(v1::UpdateNodeRequest { node, labels_put, ..Default::default() }).await
+        self.update(v1::UpdateNodeRequest {
+            node,
+            labels_put,
+            ..Default::default()
+        })
+        .await
     }
 
     async fn update(&self, request: v1::UpdateNodeRequest) -> Answer<()> {
@@ -201,7 +320,11 @@ impl Client {
     }
 
     pub async fn remove_node(&self, node: &str, force: bool) -> Answer<()> {
-        let request = v1::RemoveNodeRequest { node: node.to_owned(), force, is_confirmed: false };
+        let request = v1::RemoveNodeRequest {
+            node: node.to_owned(),
+            force,
+            is_confirmed: false,
+        };
         self.control().await?.remove_node(request).await.map(drop)
     }
 }

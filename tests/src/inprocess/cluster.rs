@@ -47,7 +47,10 @@ impl Cluster {
             Node::new(&format!("n{number}"), address, [data.path(), run.path()])
         };
         let nodes = (1..=count).map(node).collect();
-        Cluster { nodes, _folders: [data, run] }
+        Cluster {
+            nodes,
+            _folders: [data, run],
+        }
     }
 
     /// Creates a cluster of managers, followed by workers, and waits until all are ready.
@@ -57,7 +60,11 @@ impl Cluster {
         cluster.init(0).await;
         for position in 1..usize::from(managers + workers) {
             let is_manager = position < usize::from(managers);
-            let role = if is_manager { v1::Role::Manager } else { v1::Role::Worker };
+            let role = if is_manager {
+                v1::Role::Manager
+            } else {
+                v1::Role::Worker
+            };
             cluster.join(position, role).await;
         }
         cluster.wait_healthy().await;
@@ -106,9 +113,15 @@ impl Cluster {
 
     pub async fn join(&mut self, position: usize, role: v1::Role) {
         let manager = self.client(0);
-        let token = manager.token(role).await.expect("a manager returns the token");
+        let token = manager
+            .token(role)
+            .await
+            .expect("a manager returns the token");
         let node = &self.nodes[position];
-        let joined = node.client().join(join_request(node, &self.nodes[0], &token)).await;
+        let joined = node
+            .client()
+            .join(join_request(node, &self.nodes[0], &token))
+            .await;
         joined.unwrap_or_else(|status| panic!("{} cannot join: {}", node.name(), status.message()));
     }
 
@@ -163,11 +176,16 @@ impl Cluster {
                 Leadership::Mine { .. } | Leadership::Other { .. } | Leadership::Unknown => None,
             }
         };
-        self.nodes.iter().enumerate().filter_map(leads).max_by_key(|(_, term)| *term)
+        self.nodes
+            .iter()
+            .enumerate()
+            .filter_map(leads)
+            .max_by_key(|(_, term)| *term)
     }
 
     pub async fn wait_leader(&mut self) -> usize {
-        self.wait_for("there is a leader", async |it| it.leader().is_some()).await;
+        self.wait_for("there is a leader", async |it| it.leader().is_some())
+            .await;
         self.leader().expect("there is a leader")
     }
 
@@ -176,10 +194,15 @@ impl Cluster {
         let begin = format!("{service}.");
         let nodes = self.nodes.iter().enumerate();
         let running = nodes.flat_map(|(position, node)| {
-            node.engine().running().into_iter().map(move |it| (position, it))
+            node.engine()
+                .running()
+                .into_iter()
+                .map(move |it| (position, it))
         });
         let of_service = running.filter(|(_, it)| it.name.starts_with(&begin));
-        of_service.map(|(position, it)| (it.task, position)).collect()
+        of_service
+            .map(|(position, it)| (it.task, position))
+            .collect()
     }
 
     /// Waits until `count` tasks run on nodes that are up, according to the leader, and the engines
@@ -192,7 +215,9 @@ impl Cluster {
         count: usize,
     ) -> impl Future<Output = ()> {
         self.wait_for(format!("{count} of {service} running"), async move |it| {
-            let Ok(tasks) = it.client(via).tasks(service).await else { return false };
+            let Ok(tasks) = it.client(via).tasks(service).await else {
+                return false;
+            };
             let running: BTreeSet<TaskId> = tasks.rows.iter().filter_map(running).collect();
             let containers = it.containers(service).into_iter();
             let on_running_nodes = containers.filter(|(_, position)| it.nodes[*position].runs());
@@ -214,7 +239,11 @@ fn running(view: &v1::TaskView) -> Option<TaskId> {
 /// Creates a cluster. The node keeps its own name.
 pub fn init_request(node: &Node) -> v1::InitRequest {
     let (name, address) = (node.name().to_owned(), node.address().to_string());
-    v1::InitRequest { advertise_addr: address, name, ..Default::default() }
+    v1::InitRequest {
+        advertise_addr: address,
+        name,
+        ..Default::default()
+    }
 }
 
 /// Joins a cluster. The node keeps its own name.

@@ -59,7 +59,14 @@ impl Node {
     pub(super) fn new(name: &str, address: SocketAddr, [data, run]: [&Path; 2]) -> Node {
         let (data_dir, run_dir) = (data.join(name), run.join(name));
         let engine = FakeEngine::with_images(&[IMAGE]);
-        Node { name: name.to_owned(), address, data_dir, run_dir, engine, daemon: None }
+        Node {
+            name: name.to_owned(),
+            address,
+            data_dir,
+            run_dir,
+            engine,
+            daemon: None,
+        }
     }
 
     pub fn name(&self) -> &str {
@@ -120,7 +127,10 @@ impl Node {
 
     /// Why the daemon has exited by itself. `None` if it runs or a test has stopped it.
     pub fn failure(&mut self) -> Option<String> {
-        let has_exited = self.daemon.as_ref().is_some_and(|it| it.thread.is_finished());
+        let has_exited = self
+            .daemon
+            .as_ref()
+            .is_some_and(|it| it.thread.is_finished());
         let daemon = if has_exited { self.daemon.take() } else { None };
         daemon.map(|it| match it.thread.join() {
             Ok(Ok(())) => "it exited without an error".to_owned(),
@@ -144,19 +154,34 @@ impl Node {
             metrics_addr: None,
             log: "off".to_owned(),
         };
-        let daemon =
-            Daemon { options, engine: self.engine.clone(), local_role, shutdown, commands };
+        let daemon = Daemon {
+            options,
+            engine: self.engine.clone(),
+            local_role,
+            shutdown,
+            commands,
+        };
         let name = self.name.clone();
         let thread = std::thread::Builder::new().name(name.clone());
-        let thread = thread.spawn(move || daemon.run(&name)).expect("a thread can be started");
-        self.daemon =
-            Some(RunningDaemon { commands: command, shutdown: stop, roles, thread, hanging: None });
+        let thread = thread
+            .spawn(move || daemon.run(&name))
+            .expect("a thread can be started");
+        self.daemon = Some(RunningDaemon {
+            commands: command,
+            shutdown: stop,
+            roles,
+            thread,
+            hanging: None,
+        });
     }
 
     /// Stops the daemon like a signal, and waits until it has exited.
     pub async fn stop(&mut self, reason: ShutdownReason) {
         let daemon = self.take_daemon();
-        daemon.shutdown.send(reason).expect("the daemon waits for a shutdown");
+        daemon
+            .shutdown
+            .send(reason)
+            .expect("the daemon waits for a shutdown");
         // Sleeps instead of blocking: the daemon waits until its clients, in this thread,
         // disconnect.
         while !daemon.thread.is_finished() {
@@ -192,16 +217,24 @@ impl Node {
     }
 
     fn take_daemon(&mut self) -> RunningDaemon {
-        self.daemon.take().unwrap_or_else(|| panic!("{} is not running", self.name))
+        self.daemon
+            .take()
+            .unwrap_or_else(|| panic!("{} is not running", self.name))
     }
 
     /// Blocks the daemon. Its connections stay open, as if the machine swapped or its network cable
     /// was unplugged.
     pub fn hang(&mut self) {
         let name = &self.name;
-        let daemon = self.daemon.as_mut().unwrap_or_else(|| panic!("{name} is not running"));
+        let daemon = self
+            .daemon
+            .as_mut()
+            .unwrap_or_else(|| panic!("{name} is not running"));
         let (hold, held) = sync_channel(0);
-        daemon.commands.try_send(DaemonCommand::Hang(held)).expect("the command queue is empty");
+        daemon
+            .commands
+            .try_send(DaemonCommand::Hang(held))
+            .expect("the command queue is empty");
         daemon.hanging = Some(hold);
     }
 
@@ -236,8 +269,16 @@ impl Daemon {
         }
         let _span = tracing::error_span!("node", name).entered();
         // A single thread, so that a blocked thread hangs the whole daemon.
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let Daemon { options, engine, local_role, shutdown, commands } = self;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let Daemon {
+            options,
+            engine,
+            local_role,
+            shutdown,
+            commands,
+        } = self;
         let result = runtime.block_on(async move {
             let engine = move || engine.clone();
             // A dropped sender is not a shutdown.

@@ -46,7 +46,10 @@ impl Client {
     pub fn of(socket: &Path) -> Client {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.expect("a runtime without threads can be created");
-        Client { socket: socket.to_owned(), runtime }
+        Client {
+            socket: socket.to_owned(),
+            runtime,
+        }
     }
 
     /// Sends a request and waits for the response.
@@ -60,12 +63,18 @@ impl Client {
             request(channel).await.map_err(|status| {
                 let text = status.message().to_owned();
                 let is_missing = status.code() == Code::NotFound;
-                if is_missing { RequestError::NotFound(text) } else { RequestError::Other(text) }
+                if is_missing {
+                    RequestError::NotFound(text)
+                } else {
+                    RequestError::Other(text)
+                }
             })
         };
         let limited = async { tokio::time::timeout(ANSWER_LIMIT, response).await };
         let timed_out = || Err(RequestError::Other("the request timed out".to_owned()));
-        self.runtime.block_on(limited).unwrap_or_else(|_| timed_out())
+        self.runtime
+            .block_on(limited)
+            .unwrap_or_else(|_| timed_out())
     }
 
     pub fn init(&self, name: &str, address: &str) -> Result<(), RequestError> {
@@ -75,7 +84,8 @@ impl Client {
             name: name.to_owned(),
             availability: v1::Availability::Drain.into(),
         };
-        self.call(async |channel| LocalClient::new(channel).init(request).await).map(drop)
+        self.call(async |channel| LocalClient::new(channel).init(request).await)
+            .map(drop)
     }
 
     pub fn join(
@@ -94,12 +104,15 @@ impl Client {
             name: name.to_owned(),
             availability: v1::Availability::Drain.into(),
         };
-        self.call(async |channel| LocalClient::new(channel).join(request).await).map(drop)
+        self.call(async |channel| LocalClient::new(channel).join(request).await)
+            .map(drop)
     }
 
     pub fn manager_token(&self) -> Result<String, RequestError> {
-        let request =
-            v1::GetJoinTokenRequest { role: v1::Role::Manager.into(), ..Default::default() };
+        let request = v1::GetJoinTokenRequest {
+            role: v1::Role::Manager.into(),
+            ..Default::default()
+        };
         self.call(async |channel| ControlClient::new(channel).get_join_token(request).await)
             .map(|it| it.into_inner().token)
     }
@@ -108,7 +121,9 @@ impl Client {
     pub fn create(&self, service: &str) -> Result<(), RequestError> {
         let spec = v1::ServiceSpec {
             name: service.to_owned(),
-            mode: Some(v1::service_spec::Mode::Replicated(v1::Replicated { replicas: 1 })),
+            mode: Some(v1::service_spec::Mode::Replicated(v1::Replicated {
+                replicas: 1,
+            })),
             task: Some(v1::TaskSpec {
                 container: Some(v1::ContainerSpec {
                     image: "box:1".to_owned(),
@@ -119,21 +134,32 @@ impl Client {
             ..Default::default()
         };
         let resolve_image = v1::ResolveImage::Never.into();
-        let request =
-            v1::CreateServiceRequest { spec: Some(spec), resolve_image, is_confirmed: false };
+        let request = v1::CreateServiceRequest {
+            spec: Some(spec),
+            resolve_image,
+            is_confirmed: false,
+        };
         self.call(async |channel| ControlClient::new(channel).create_service(request).await)
             .map(drop)
     }
 
     pub fn scale(&self, service: &str, replicas: u32) -> Result<(), RequestError> {
-        let scale = v1::scale_services_request::Scale { service: service.to_owned(), replicas };
-        let request = v1::ScaleServicesRequest { scales: vec![scale], is_confirmed: false };
+        let scale = v1::scale_services_request::Scale {
+            service: service.to_owned(),
+            replicas,
+        };
+        let request = v1::ScaleServicesRequest {
+            scales: vec![scale],
+            is_confirmed: false,
+        };
         self.call(async |channel| ControlClient::new(channel).scale_services(request).await)
             .map(drop)
     }
 
     pub fn remove(&self, service: &str) -> Result<(), RequestError> {
-        let request = v1::RemoveServicesRequest { services: vec![service.to_owned()] };
+        let request = v1::RemoveServicesRequest {
+            services: vec![service.to_owned()],
+        };
         self.call(async |channel| ControlClient::new(channel).remove_services(request).await)
             .map(drop)
     }
@@ -144,15 +170,21 @@ impl Client {
             labels_put: [(label.to_owned(), value.to_string())].into(),
             ..Default::default()
         };
-        self.call(async |channel| ControlClient::new(channel).update_node(request).await).map(drop)
+        self.call(async |channel| ControlClient::new(channel).update_node(request).await)
+            .map(drop)
     }
 
     pub fn nodes(&self) -> Result<Listing<v1::NodeView>, RequestError> {
         let answer = self.call(async |channel| {
-            ControlClient::new(channel).list_nodes(v1::ListNodesRequest::default()).await
+            ControlClient::new(channel)
+                .list_nodes(v1::ListNodesRequest::default())
+                .await
         })?;
         let is_stale = answer.metadata().contains_key(STALE);
-        Ok(Listing { rows: answer.into_inner().nodes, is_stale })
+        Ok(Listing {
+            rows: answer.into_inner().nodes,
+            is_stale,
+        })
     }
 
     /// The names of all services and their numbers of replicas.
@@ -162,12 +194,18 @@ impl Client {
             self.call(async |channel| ControlClient::new(channel).list_services(request).await)?;
         let is_stale = answer.metadata().contains_key(STALE);
         let rows = answer.into_inner().services.into_iter().map(|view| {
-            let spec = view.service.and_then(|it| it.spec).expect("a service has a specification");
+            let spec = view
+                .service
+                .and_then(|it| it.spec)
+                .expect("a service has a specification");
             let Some(v1::service_spec::Mode::Replicated(mode)) = spec.mode else {
                 panic!("{} is not replicated", spec.name);
             };
             (spec.name, mode.replicas)
         });
-        Ok(Listing { rows: rows.collect(), is_stale })
+        Ok(Listing {
+            rows: rows.collect(),
+            is_stale,
+        })
     }
 }

@@ -64,17 +64,29 @@ impl Daemon {
     pub fn peak_memory_bytes(&self) -> u64 {
         let process = self.process.as_ref().expect("the daemon runs").id();
         let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
-        let number = status.split_whitespace().skip_while(|it| *it != "VmHWM:").nth(1);
-        number.and_then(|it| it.parse::<u64>().ok()).expect("the kernel prints KiB") << 10
+        let number = status
+            .split_whitespace()
+            .skip_while(|it| *it != "VmHWM:")
+            .nth(1);
+        number
+            .and_then(|it| it.parse::<u64>().ok())
+            .expect("the kernel prints KiB")
+            << 10
     }
 
     /// The CPU time of the process, and the bytes that it has written to disks. 0 after its end.
     pub fn cpu_and_written(&self) -> (Duration, u64) {
         let id = self.process.as_ref().map_or(0, Child::id);
         let read = |file| std::fs::read_to_string(format!("/proc/{id}/{file}")).unwrap_or_default();
-        let ticks: u64 = read("stat").split(' ').skip(13).take(2).flat_map(str::parse::<u64>).sum();
-        let written =
-            read("io").lines().find_map(|it| it.strip_prefix("write_bytes: ")?.parse().ok());
+        let ticks: u64 = read("stat")
+            .split(' ')
+            .skip(13)
+            .take(2)
+            .flat_map(str::parse::<u64>)
+            .sum();
+        let written = read("io")
+            .lines()
+            .find_map(|it| it.strip_prefix("write_bytes: ")?.parse().ok());
         (Duration::from_millis(10 * ticks), written.unwrap_or(0))
     }
 
@@ -94,7 +106,9 @@ impl Daemon {
     pub fn start(&mut self) {
         assert!(!self.runs(), "{} is already running", self.name);
         let stdout = open_log(&self.log_file());
-        let stderr = stdout.try_clone().expect("a file descriptor can be duplicated");
+        let stderr = stdout
+            .try_clone()
+            .expect("a file descriptor can be duplicated");
         // The kernel kills the daemon if the test process is killed.
         let process = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "--"])
@@ -130,7 +144,9 @@ impl Daemon {
     /// The exit status, if the daemon has exited by itself.
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
         let process = self.process.as_mut()?;
-        process.try_wait().expect("the status of a child can be read")
+        process
+            .try_wait()
+            .expect("the status of a child can be read")
     }
 
     pub fn listens(&self) -> bool {

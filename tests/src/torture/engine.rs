@@ -12,7 +12,10 @@ use std::thread::JoinHandle;
 const ANSWERS: [(&str, &str); 5] = [
     ("/_ping", "OK"),
     ("/version", r#"{"Version":"28.0.0","ApiVersion":"1.47"}"#),
-    ("/info", r#"{"OSType":"linux","Architecture":"x86_64","NCPU":4,"MemTotal":1073741824}"#),
+    (
+        "/info",
+        r#"{"OSType":"linux","Architecture":"x86_64","NCPU":4,"MemTotal":1073741824}"#,
+    ),
     ("/images/json", "[]"),
     ("/containers/json", "[]"),
 ];
@@ -41,7 +44,11 @@ impl FakeDocker {
                 }
             }
         });
-        FakeDocker { socket: socket.to_owned(), is_stopping, listener: Some(listener) }
+        FakeDocker {
+            socket: socket.to_owned(),
+            is_stopping,
+            listener: Some(listener),
+        }
     }
 
     pub fn address(&self) -> String {
@@ -91,7 +98,10 @@ fn answer(mut stream: &UnixStream, target: &str) -> io::Result<()> {
     }
     let known = ANSWERS.iter().find(|(end, _)| path.ends_with(end));
     let (status, body) = known.map_or(
-        ("404 Not Found", r#"{"message":"not supported by the fake engine"}"#),
+        (
+            "404 Not Found",
+            r#"{"message":"not supported by the fake engine"}"#,
+        ),
         |(_, body)| ("200 OK", *body),
     );
     let length = body.len();

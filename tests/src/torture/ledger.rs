@@ -53,7 +53,11 @@ impl Ledger {
 
     pub(super) fn acknowledge(&self, kind: Kind, name: &str, stage: u32) {
         let mut inner = self.inner();
-        inner.of(kind).entry(name.to_owned()).or_default().acknowledged = stage;
+        inner
+            .of(kind)
+            .entry(name.to_owned())
+            .or_default()
+            .acknowledged = stage;
         inner.counts.acknowledged += 1;
     }
 
@@ -106,7 +110,9 @@ fn compare(
     let mut errors = Vec::new();
     for (name, expected) in before {
         let acknowledged = expected.acknowledged;
-        let attempted = after.get(name).map_or(expected.attempted, |it| it.attempted);
+        let attempted = after
+            .get(name)
+            .map_or(expected.attempted, |it| it.attempted);
         let is_valid = match found.get(name) {
             // A removed object exists only if the removal was lost.
             Some(_) if acknowledged == REMOVED => false,
@@ -115,7 +121,9 @@ fn compare(
         };
         if !is_valid {
             let found = found.get(name);
-            errors.push(format!("{name}: expected {acknowledged}..={attempted}, found {found:?}"));
+            errors.push(format!(
+                "{name}: expected {acknowledged}..={attempted}, found {found:?}"
+            ));
         }
     }
     let unknown = found.keys().filter(|it| !after.contains_key(*it));
@@ -129,7 +137,10 @@ mod tests {
 
     #[test]
     fn stages_between_acknowledged_and_attempted_are_valid() {
-        let stage = |acknowledged, attempted| ExpectedStage { acknowledged, attempted };
+        let stage = |acknowledged, attempted| ExpectedStage {
+            acknowledged,
+            attempted,
+        };
         let cases = [
             (stage(0, 1), None, true),
             (stage(0, 1), Some(1), true),
@@ -148,7 +159,11 @@ mod tests {
             let ledger = BTreeMap::from([("a".to_owned(), expected)]);
             let state = found.map(|it| ("a".to_owned(), it)).into_iter().collect();
             let errors = compare(&ledger, &state, &ledger);
-            assert_eq!(errors.is_empty(), is_valid, "{expected:?} {found:?}: {errors:?}");
+            assert_eq!(
+                errors.is_empty(),
+                is_valid,
+                "{expected:?} {found:?}: {errors:?}"
+            );
         }
         let found = BTreeMap::from([("b".to_owned(), 1)]);
         assert_eq!(compare(&BTreeMap::new(), &found, &BTreeMap::new()).len(), 1);

@@ -38,7 +38,9 @@ impl LoopbackCluster {
         // By default a real disk, because syncs have no effect on a tmpfs.
         let parent = std::env::var_os("SKEP_TORTURE_DIR").map(PathBuf::from);
         let parent = parent.unwrap_or_else(std::env::temp_dir);
-        let folder = tempfile::Builder::new().prefix("skep-torture-").tempdir_in(&parent);
+        let folder = tempfile::Builder::new()
+            .prefix("skep-torture-")
+            .tempdir_in(&parent);
         let folder = folder.unwrap_or_else(|error| panic!("{}: {error}", parent.display()));
         // Each cluster has its own network, so that tests can run in parallel.
         let network = process.wrapping_mul(16).wrapping_add(number);
@@ -50,7 +52,10 @@ impl LoopbackCluster {
                 folder.path(),
             )
         });
-        LoopbackCluster { daemons: daemons.collect(), folder }
+        LoopbackCluster {
+            daemons: daemons.collect(),
+            folder,
+        }
     }
 
     pub fn folder(&self) -> &Path {
@@ -93,7 +98,11 @@ impl LoopbackCluster {
         self.daemons[position].start();
         self.wait("the daemon listens", |daemons| {
             let daemon = &mut daemons[position];
-            assert!(daemon.exit_status().is_none(), "{} has exited", daemon.name());
+            assert!(
+                daemon.exit_status().is_none(),
+                "{} has exited",
+                daemon.name()
+            );
             daemon.listens()
         });
     }
@@ -124,7 +133,10 @@ impl LoopbackCluster {
     ) {
         let deadline = Instant::now() + limit;
         while !condition(&mut self.daemons) {
-            assert!(Instant::now() < deadline, "timed out after {limit:?}: {what}");
+            assert!(
+                Instant::now() < deadline,
+                "timed out after {limit:?}: {what}"
+            );
             std::thread::sleep(POLL_PERIOD);
         }
     }
@@ -132,7 +144,10 @@ impl LoopbackCluster {
     /// The position of the leader, according to the daemon `observer`.
     pub fn leader(&self, observer: usize) -> Option<usize> {
         let nodes = self.daemons[observer].client().nodes().ok()?;
-        let leader = nodes.rows.iter().find(|it| it.manager_status() == ManagerStatus::Leader)?;
+        let leader = nodes
+            .rows
+            .iter()
+            .find(|it| it.manager_status() == ManagerStatus::Leader)?;
         let name = &leader.node.as_ref()?.name;
         self.daemons.iter().position(|it| it.name() == name)
     }
@@ -174,7 +189,11 @@ impl Drop for LoopbackCluster {
                 let log = daemon.log();
                 let lines: Vec<&str> = log.lines().collect();
                 let last = &lines[lines.len().saturating_sub(LOG_LINES)..];
-                eprintln!("--- last log lines of {}:\n{}", daemon.name(), last.join("\n"));
+                eprintln!(
+                    "--- last log lines of {}:\n{}",
+                    daemon.name(),
+                    last.join("\n")
+                );
             }
         }
     }
@@ -197,7 +216,9 @@ impl Source {
 
 fn labels(nodes: &[v1::NodeView]) -> BTreeMap<String, u32> {
     let nodes = nodes.iter().filter_map(|it| it.node.as_ref());
-    let labelled = nodes.filter(|it| it.name == LABELLED).filter_map(|it| it.spec.as_ref());
+    let labelled = nodes
+        .filter(|it| it.name == LABELLED)
+        .filter_map(|it| it.spec.as_ref());
     let labels = labelled.flat_map(|it| &it.labels);
     labels
         .map(|(name, value)| (name.clone(), value.parse().expect("the value is a stage")))
@@ -208,9 +229,13 @@ fn labels(nodes: &[v1::NodeView]) -> BTreeMap<String, u32> {
 fn is_healthy(nodes: &Listing<v1::NodeView>) -> bool {
     let is_ready = |view: &v1::NodeView| {
         let node = view.node.as_ref();
-        let status = node.and_then(|it| it.status.as_ref()).map(v1::NodeStatus::state);
-        let is_reachable =
-            matches!(view.manager_status(), ManagerStatus::Leader | ManagerStatus::Reachable);
+        let status = node
+            .and_then(|it| it.status.as_ref())
+            .map(v1::NodeStatus::state);
+        let is_reachable = matches!(
+            view.manager_status(),
+            ManagerStatus::Leader | ManagerStatus::Reachable
+        );
         status == Some(State::Ready) && view.clock_offset_millis.is_some() && is_reachable
     };
     !nodes.is_stale && nodes.rows.iter().all(is_ready)

@@ -23,6 +23,7 @@ pub use writers::{Pace, Writers};
 pub fn number(variable: &str, default: u64) -> u64 {
     let value = std::env::var(variable).ok();
     value.map_or(default, |it| {
-        it.parse().unwrap_or_else(|_| panic!("{variable} is `{it}`, but must be a number"))
+        it.parse()
+            .unwrap_or_else(|_| panic!("{variable} is `{it}`, but must be a number"))
     })
 }

@@ -56,7 +56,11 @@ impl Writers {
             std::thread::spawn(move || writer.run(pace.pause, &is_stopping))
         });
         let threads = threads.collect();
-        Writers { is_stopping, threads, errors }
+        Writers {
+            is_stopping,
+            threads,
+            errors,
+        }
     }
 
     /// Waits for the last answers. Returns the errors of unacknowledged writes.
@@ -65,7 +69,10 @@ impl Writers {
         for thread in self.threads.drain(..) {
             thread.join().expect("a writer does not panic");
         }
-        self.errors.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.errors
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }
 
@@ -130,7 +137,10 @@ impl Writer {
             }
             Err(RequestError::NotFound(text)) => {
                 let may_be_missing = was_removing || expected.acknowledged == 0;
-                assert!(may_be_missing && stage == REMOVED, "{name} was lost: {text}");
+                assert!(
+                    may_be_missing && stage == REMOVED,
+                    "{name} was lost: {text}"
+                );
                 self.record(&text);
                 true
             }
@@ -153,7 +163,10 @@ impl Writer {
         let name = self.label.clone();
         let stage = self.ledger.expected_stage(Kind::Label, &name).acknowledged + 1;
         self.ledger.attempt(Kind::Label, &name, stage);
-        match self.client().put_label(super::loopback::LABELLED, &name, stage) {
+        match self
+            .client()
+            .put_label(super::loopback::LABELLED, &name, stage)
+        {
             Ok(()) => self.ledger.acknowledge(Kind::Label, &name, stage),
             Err(RequestError::NotFound(text) | RequestError::Other(text)) => self.record(&text),
         }
@@ -172,7 +185,11 @@ impl Writer {
     /// Counts errors by their first words, without names and paths.
     fn record(&self, error: &str) {
         self.ledger.record_unknown();
-        let begin = error.split([':', '(']).next().unwrap_or_default().trim_end();
+        let begin = error
+            .split([':', '('])
+            .next()
+            .unwrap_or_default()
+            .trim_end();
         let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
         *errors.entry(begin.to_owned()).or_default() += 1;
     }

@@ -28,12 +28,18 @@ pub(crate) fn act(words: &[&str]) -> io::Result<Option<u8>> {
             call(address, crate::number(count), crate::number(rate))?;
         }
         ["keep-open", address, count, seconds] => {
-            keep_open(address, crate::number(count), Duration::from_secs(crate::number(seconds)))?;
+            keep_open(
+                address,
+                crate::number(count),
+                Duration::from_secs(crate::number(seconds)),
+            )?;
         }
         ["find", name] => {
             let found = (name, 0).to_socket_addrs()?.map(|it| it.ip().to_string());
             let found: std::collections::BTreeSet<String> = found.collect();
-            found.iter().try_for_each(|it| writeln!(io::stdout(), "{it}"))?;
+            found
+                .iter()
+                .try_for_each(|it| writeln!(io::stdout(), "{it}"))?;
         }
         _ => return Ok(None),
     }
@@ -42,8 +48,9 @@ pub(crate) fn act(words: &[&str]) -> io::Result<Option<u8>> {
 
 /// Like a connection pool, which only notices a lost connection by an error.
 fn keep_open(address: &str, count: usize, limit: Duration) -> io::Result<()> {
-    let mut open: Vec<TcpStream> =
-        (0..count).map(|_| TcpStream::connect(address)).collect::<io::Result<_>>()?;
+    let mut open: Vec<TcpStream> = (0..count)
+        .map(|_| TcpStream::connect(address))
+        .collect::<io::Result<_>>()?;
     std::fs::write(CONNECTED, [])?;
     let began = Instant::now();
     while began.elapsed() < limit {
@@ -70,7 +77,12 @@ fn call(address: &str, count: usize, per_second: u32) -> io::Result<()> {
             let began = Instant::now();
             let answer = ask(&address).map_err(|error| error.to_string());
             // The receiver waits for all responses.
-            done.send(Response { due, took: began.elapsed(), answer }).ok();
+            done.send(Response {
+                due,
+                took: began.elapsed(),
+                answer,
+            })
+            .ok();
         });
     }
     drop(done);
@@ -83,11 +95,19 @@ fn call(address: &str, count: usize, per_second: u32) -> io::Result<()> {
         }
     }
     let mut out = io::stdout();
-    writeln!(out, "calls {count} failed {} slowest {} ms", errors.len(), slowest.as_millis())?;
+    writeln!(
+        out,
+        "calls {count} failed {} slowest {} ms",
+        errors.len(),
+        slowest.as_millis()
+    )?;
     for (host, answers) in by_host {
         writeln!(out, "{answers} {host}")?;
     }
-    errors.iter().take(ERRORS_SHOWN).try_for_each(|it| writeln!(out, "error: {it}"))
+    errors
+        .iter()
+        .take(ERRORS_SHOWN)
+        .try_for_each(|it| writeln!(out, "error: {it}"))
 }
 
 /// The name of the host and task that answers, without the count.
@@ -100,6 +120,9 @@ fn ask(address: &str) -> io::Result<String> {
     let port = stream.local_addr()?.port();
     let body = crate::exchange(&mut stream, address, "")
         .map_err(|error| io::Error::other(format!("{error} on port {port}")))?;
-    let name = body.trim_end().rsplit_once('/').map(|(name, _)| name.to_owned());
+    let name = body
+        .trim_end()
+        .rsplit_once('/')
+        .map(|(name, _)| name.to_owned());
     name.ok_or_else(|| io::Error::other(format!("incomplete answer: {body:?}")))
 }

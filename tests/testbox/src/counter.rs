@@ -15,7 +15,12 @@ const PERIOD: Duration = Duration::from_millis(500);
 pub(crate) fn run(folder: &str, report: &str) -> io::Result<()> {
     let mut report = OpenOptions::new().create(true).append(true).open(report)?;
     let path = Path::new(folder).join("count");
-    let file = OpenOptions::new().create(true).truncate(false).read(true).write(true).open(path)?;
+    let file = OpenOptions::new()
+        .create(true)
+        .truncate(false)
+        .read(true)
+        .write(true)
+        .open(path)?;
 
     // All simulated hosts have one kernel, so the lock also works on storage that they share.
     match file.try_lock() {

@@ -25,7 +25,9 @@ pub(crate) fn produce(port: u16, work: Duration) -> io::Result<()> {
         writeln!(
             io::stdout(),
             "GET / from {}",
-            stream.peer_addr().map_or(String::new(), |it| it.to_string())
+            stream
+                .peer_addr()
+                .map_or(String::new(), |it| it.to_string())
         )?;
         // The client sees an error too.
         crate::answer(stream, &crate::greeting).ok();
@@ -42,7 +44,10 @@ pub(crate) fn consume(address: &str, clients: u32, seconds: u64) -> io::Result<(
             sleep(pause);
             loop {
                 let start = Instant::now();
-                if results.send(crate::fetch(&address).ok().map(|_| start.elapsed())).is_err() {
+                if results
+                    .send(crate::fetch(&address).ok().map(|_| start.elapsed()))
+                    .is_err()
+                {
                     return;
                 }
                 sleep(REQUEST_PERIOD.saturating_sub(start.elapsed()));
@@ -56,7 +61,12 @@ pub(crate) fn consume(address: &str, clients: u32, seconds: u64) -> io::Result<(
         let mut times: Vec<Duration> = all.iter().flatten().copied().collect();
         times.sort_unstable();
         let median = times.get(times.len() / 2).map_or(0, Duration::as_millis);
-        writeln!(io::stdout(), "{} {median} {}", times.len(), all.len() - times.len())?;
+        writeln!(
+            io::stdout(),
+            "{} {median} {}",
+            times.len(),
+            all.len() - times.len()
+        )?;
     }
     Ok(())
 }
@@ -72,7 +82,10 @@ pub(crate) fn print_requests(port: u16) -> io::Result<()> {
         writeln!(
             io::stdout(),
             "{}",
-            String::from_utf8_lossy(&request).lines().last().unwrap_or("")
+            String::from_utf8_lossy(&request)
+                .lines()
+                .last()
+                .unwrap_or("")
         )?;
         stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n")?;
     }

@@ -63,16 +63,28 @@ enum OnTerm {
     Ignore,
 }
 
-const GRACEFUL: OnTerm = OnTerm::Exit { code: 0, after: Duration::ZERO };
+const GRACEFUL: OnTerm = OnTerm::Exit {
+    code: 0,
+    after: Duration::ZERO,
+};
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let on_term = match words(&arguments)[..] {
         ["graceful"] | ["http" | "print" | "stderr" | "write" | "memory", ..] => GRACEFUL,
-        ["store" | "posts" | "comments" | "bus" | "visits" | "watch", ..] => GRACEFUL,
-        ["graceful", ms] | ["stamps", _, ms] => OnTerm::Exit { code: 0, after: milliseconds(ms) },
+        [
+            "store" | "posts" | "comments" | "bus" | "visits" | "watch",
+            ..,
+        ] => GRACEFUL,
+        ["graceful", ms] | ["stamps", _, ms] => OnTerm::Exit {
+            code: 0,
+            after: milliseconds(ms),
+        },
         ["ignore-term"] | ["late-http" | "counter", ..] => OnTerm::Ignore,
-        _ => OnTerm::Exit { code: CODE_TERMINATED, after: Duration::ZERO },
+        _ => OnTerm::Exit {
+            code: CODE_TERMINATED,
+            after: Duration::ZERO,
+        },
     };
     // A blocked signal stays pending until a thread waits for it, even for the first process.
     let mut signals = SigSet::empty();
@@ -90,7 +102,11 @@ fn main() -> ExitCode {
         // Fails only if the program is already exiting.
         exit.send(code).ok();
     });
-    ExitCode::from(exit_code.recv().expect("one of the threads sends an exit code"))
+    ExitCode::from(
+        exit_code
+            .recv()
+            .expect("one of the threads sends an exit code"),
+    )
 }
 
 fn words(arguments: &[String]) -> Vec<&str> {
@@ -120,7 +136,9 @@ fn act(words: &[&str]) -> io::Result<u8> {
         }
         ["http", port, "--page", path] => {
             let page = std::fs::read_to_string(path)?;
-            serve(number(port), move || format!("{} {}", page.trim_end(), greeting()))?;
+            serve(number(port), move || {
+                format!("{} {}", page.trim_end(), greeting())
+            })?;
         }
         ["http", port, ..] => serve(number(port), greeting)?,
         ["late-http", port, ms] => {
@@ -142,9 +160,12 @@ fn act(words: &[&str]) -> io::Result<u8> {
             std::env::vars().try_for_each(|(key, it)| writeln!(io::stdout(), "{key}={it}"))?
         }
         ["hostname"] => writeln!(io::stdout(), "{}", hostname())?,
-        ["user"] => {
-            writeln!(io::stdout(), "{}:{}", nix::unistd::geteuid(), nix::unistd::getegid())?
-        }
+        ["user"] => writeln!(
+            io::stdout(),
+            "{}:{}",
+            nix::unistd::geteuid(),
+            nix::unistd::getegid()
+        )?,
         ["cat", path] => io::stdout().write_all(&std::fs::read(path)?)?,
         ["stat", path] => writeln!(io::stdout(), "{}", stat(path)?)?,
         ["touch", path] => std::fs::write(path, [])?,
@@ -170,8 +191,13 @@ fn act(words: &[&str]) -> io::Result<u8> {
         _ => {
             let code = roles::act(words)?.map_or_else(|| caller::act(words), |it| Ok(Some(it)))?;
             if code.is_none() {
-                let others =
-                    [roles::USAGE, counter::USAGE, caller::USAGE, load::USAGE, speed::USAGE];
+                let others = [
+                    roles::USAGE,
+                    counter::USAGE,
+                    caller::USAGE,
+                    load::USAGE,
+                    speed::USAGE,
+                ];
                 report(&(USAGE.to_owned() + &others.concat()));
             }
             return Ok(code.unwrap_or(CODE_USAGE));
@@ -240,7 +266,10 @@ fn fetch(address: &str) -> io::Result<String> {
 }
 
 fn exchange(stream: &mut TcpStream, host: &str, path: &str) -> io::Result<String> {
-    write!(stream, "GET /{path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n")?;
+    write!(
+        stream,
+        "GET /{path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n"
+    )?;
     let mut text = String::new();
     stream.read_to_string(&mut text)?;
     let (_, body) = text.split_once("\r\n\r\n").unwrap_or_default();
@@ -254,7 +283,9 @@ fn stat(path: &str) -> io::Result<String> {
 }
 
 fn reaches(address: &str) -> bool {
-    let address = address.parse().expect("the argument is an address and a port");
+    let address = address
+        .parse()
+        .expect("the argument is an address and a port");
     match TcpStream::connect_timeout(&address, REACH_LIMIT) {
         Ok(_) => true,
         Err(error) => error.kind() == io::ErrorKind::ConnectionRefused,
@@ -273,7 +304,10 @@ fn use_memory(mebibytes: usize) {
 
 fn hostname() -> String {
     let name = nix::unistd::gethostname();
-    name.map_or_else(|_| "?".to_owned(), |name| name.to_string_lossy().into_owned())
+    name.map_or_else(
+        |_| "?".to_owned(),
+        |name| name.to_string_lossy().into_owned(),
+    )
 }
 
 fn milliseconds(word: &str) -> Duration {
@@ -281,7 +315,8 @@ fn milliseconds(word: &str) -> Duration {
 }
 
 fn number<Number: std::str::FromStr>(word: &str) -> Number {
-    word.parse().unwrap_or_else(|_| panic!("invalid number: {word:?}"))
+    word.parse()
+        .unwrap_or_else(|_| panic!("invalid number: {word:?}"))
 }
 
 fn report(text: &str) {

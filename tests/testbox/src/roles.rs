@@ -37,7 +37,11 @@ pub(crate) fn act(words: &[&str]) -> io::Result<Option<u8>> {
         }
         ["bus", ref targets @ ..] => bus(targets)?,
         ["migrate"] => {
-            writeln!(io::stdout(), "migrates with a password of {}", crate::stat(SECRET)?)?;
+            writeln!(
+                io::stdout(),
+                "migrates with a password of {}",
+                crate::stat(SECRET)?
+            )?;
         }
         ["--check"] => return Ok(Some(u8::from(!std::fs::exists(HEALTHY)?))),
         ["visits", port, store] => {
@@ -85,14 +89,23 @@ fn open(folder: &Path) -> io::Result<(File, usize)> {
     let file = OpenOptions::new().create(true).append(true).open(&path)?;
     File::open(folder)?.sync_all()?;
     let found = std::fs::read(&path)?;
-    let whole = found.iter().rposition(|it| *it == b'\n').map_or(0, |it| it + 1);
+    let whole = found
+        .iter()
+        .rposition(|it| *it == b'\n')
+        .map_or(0, |it| it + 1);
     file.set_len(whole as u64)?;
-    Ok((file, found[..whole].iter().filter(|it| **it == b'\n').count()))
+    Ok((
+        file,
+        found[..whole].iter().filter(|it| **it == b'\n').count(),
+    ))
 }
 
 fn bus(words: &[&str]) -> io::Result<()> {
-    let targets: Vec<String> =
-        words.iter().filter(|it| **it != "--to").map(|&it| it.to_owned()).collect();
+    let targets: Vec<String> = words
+        .iter()
+        .filter(|it| **it != "--to")
+        .map(|&it| it.to_owned())
+        .collect();
     set_healthy()?;
     crate::serve(PORT_OF_BUS, move || {
         let answer = |it: &String| match crate::fetch(it) {
@@ -131,5 +144,9 @@ fn request(url: &str, path: &str) -> io::Result<()> {
         Ok(body) => format!("{url} {} ms {}\n", took.as_millis(), body.trim_end()),
         Err(error) => format!("{url} {} ms {error}\n", took.as_millis()),
     };
-    OpenOptions::new().create(true).append(true).open(path)?.write_all(line.as_bytes())
+    OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(path)?
+        .write_all(line.as_bytes())
 }

@@ -35,7 +35,11 @@ pub(crate) fn throughput(address: &str, length: Duration) -> io::Result<()> {
         bits += 8.0 * BUFFER_BYTES as f64;
     }
     ask(&mut stream)?;
-    writeln!(io::stdout(), "{}", bits / 1e9 / start.elapsed().as_secs_f64())
+    writeln!(
+        io::stdout(),
+        "{}",
+        bits / 1e9 / start.elapsed().as_secs_f64()
+    )
 }
 
 pub(crate) fn round_trip(address: &str, length: Duration) -> io::Result<()> {
@@ -45,7 +49,11 @@ pub(crate) fn round_trip(address: &str, length: Duration) -> io::Result<()> {
         times.push(ask(&mut stream)?);
     }
     times.sort_unstable();
-    writeln!(io::stdout(), "{}", times[times.len() / 2].as_secs_f64() * 1e6)
+    writeln!(
+        io::stdout(),
+        "{}",
+        times[times.len() / 2].as_secs_f64() * 1e6
+    )
 }
 
 /// The first packets of a tunnel may be lost, so they are not measured.

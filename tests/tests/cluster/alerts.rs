@@ -17,24 +17,45 @@ struct Receiver {
 
 impl Receiver {
     async fn add(cluster: &Cluster, name: &str, kind: ReceiverKind, url: &str) -> Receiver {
-        let (receiver, listener) =
-            (Receiver::default(), TcpListener::bind("127.0.0.1:0").expect("a port"));
-        let url = url.replace("HOST", &listener.local_addr().expect("an address").to_string());
-        let answer = if kind == ReceiverKind::Email { Receiver::smtp } else { Receiver::http };
+        let (receiver, listener) = (
+            Receiver::default(),
+            TcpListener::bind("127.0.0.1:0").expect("a port"),
+        );
+        let url = url.replace(
+            "HOST",
+            &listener.local_addr().expect("an address").to_string(),
+        );
+        let answer = if kind == ReceiverKind::Email {
+            Receiver::smtp
+        } else {
+            Receiver::http
+        };
         let own = receiver.clone();
         std::thread::spawn(move || {
-            listener.incoming().flatten().for_each(|it| drop(answer(&own, &it)))
+            listener
+                .incoming()
+                .flatten()
+                .for_each(|it| drop(answer(&own, &it)))
         });
-        let request = v1::AddReceiverRequest { name: name.to_owned(), kind: kind.into(), url };
+        let request = v1::AddReceiverRequest {
+            name: name.to_owned(),
+            kind: kind.into(),
+            url,
+        };
         let mut control = cluster.client(0).control().await.expect("it answers");
-        control.add_receiver(request).await.expect("the URL is valid");
+        control
+            .add_receiver(request)
+            .await
+            .expect("the URL is valid");
         receiver
     }
 
     fn http(&self, mut stream: &TcpStream) -> std::io::Result<()> {
         let (mut reader, mut text) = (BufReader::new(stream), String::new());
         while reader.read_line(&mut text)? > 2 {}
-        let length = text.lines().find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());
+        let length = text
+            .lines()
+            .find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());
         reader.take(length.unwrap_or(0)).read_to_string(&mut text)?;
         if self.refuses.load(Ordering::SeqCst) {
             return stream.write_all(b"HTTP/1.1 503 Busy\r\n\r\n");
@@ -65,7 +86,11 @@ impl Receiver {
     fn about(&self, subject: &str) -> Vec<Value> {
         let body = |it: &String| serde_json::from_str::<Value>(it.split_once("\r\n\r\n")?.1).ok();
         let bodies: Vec<Value> = self.messages().iter().filter_map(body).collect();
-        bodies.iter().filter(|it| it["subject"] == subject).map(|it| it["status"].clone()).collect()
+        bodies
+            .iter()
+            .filter(|it| it["subject"] == subject)
+            .map(|it| it["status"].clone())
+            .collect()
     }
 }
 
@@ -88,15 +113,21 @@ async fn an_alert_and_its_end_arrive_once_although_leaders_change() {
     receiver.refuses.store(true, Ordering::SeqCst);
     cluster.node(3).kill();
     replace_leader(&mut cluster).await;
-    cluster.wait_for("the alert waits", async |it| undelivered(it) > Some(0)).await;
+    cluster
+        .wait_for("the alert waits", async |it| undelivered(it) > Some(0))
+        .await;
     replace_leader(&mut cluster).await;
     receiver.refuses.store(false, Ordering::SeqCst);
     let is_delivered =
         |it: &Cluster, count| receiver.about(&worker).len() >= count && undelivered(it) == Some(0);
-    cluster.wait_for("the alert arrives", async |it| is_delivered(it, 1)).await;
+    cluster
+        .wait_for("the alert arrives", async |it| is_delivered(it, 1))
+        .await;
     replace_leader(&mut cluster).await;
     cluster.start(3).await;
-    cluster.wait_for("its end arrives", async |it| is_delivered(it, 2)).await;
+    cluster
+        .wait_for("its end arrives", async |it| is_delivered(it, 2))
+        .await;
     assert_eq!(receiver.about(&worker), ["firing", "resolved"]);
 }
 
@@ -105,14 +136,29 @@ async fn each_kind_of_receiver_gets_its_format() {
     use ReceiverKind::{Email, Gotify, Ntfy};
     let cluster = Cluster::formed(1, 0).await;
     let cases: [(_, _, &[&str]); 3] = [
-        (Ntfy, "http://a:b%40@HOST/pis", &["POST /pis ", "title: [info] test", "Basic YTpiQA=="]),
-        (Gotify, "http://HOST/message?token=t", &["POST /message?token=t ", r#""priority":4"#]),
-        (Email, "smtp://HOST?to=a+b@c.test", &["RCPT TO:<a+b@c.test>", "Subject: [info] test"]),
+        (
+            Ntfy,
+            "http://a:b%40@HOST/pis",
+            &["POST /pis ", "title: [info] test", "Basic YTpiQA=="],
+        ),
+        (
+            Gotify,
+            "http://HOST/message?token=t",
+            &["POST /message?token=t ", r#""priority":4"#],
+        ),
+        (
+            Email,
+            "smtp://HOST?to=a+b@c.test",
+            &["RCPT TO:<a+b@c.test>", "Subject: [info] test"],
+        ),
     ];
     let mut control = cluster.client(0).control().await.unwrap();
     let mut test = async |name: &str| {
-        let tested =
-            control.test_receivers(v1::ReceiverNames { names: vec![name.to_owned()] }).await;
+        let tested = control
+            .test_receivers(v1::ReceiverNames {
+                names: vec![name.to_owned()],
+            })
+            .await;
         tested.unwrap().into_inner().receivers.remove(0).failure
     };
     for (kind, url, parts) in cases {

@@ -30,7 +30,11 @@ async fn replace_leader(failure: Failure) {
     let mut cluster = Cluster::formed(3, 0).await;
     let failed = cluster.wait_leader().await;
     let observer = (failed + 1) % 3;
-    cluster.client(failed).create("web", 6).await.expect("the leader accepts a write");
+    cluster
+        .client(failed)
+        .create("web", 6)
+        .await
+        .expect("the leader accepts a write");
     cluster.wait_running(failed, "web", 6).await;
     match failure {
         Failure::Killed => cluster.node(failed).kill(),
@@ -41,7 +45,11 @@ async fn replace_leader(failure: Failure) {
     }
     let next = cluster.wait_leader().await;
     assert_ne!(next, failed, "the failed manager is still the leader");
-    cluster.client(observer).create("later", 2).await.expect("the new leader accepts a write");
+    cluster
+        .client(observer)
+        .create("later", 2)
+        .await
+        .expect("the new leader accepts a write");
     cluster.wait_running(observer, "web", 6).await;
     cluster.wait_running(observer, "later", 2).await;
     match failure {
@@ -50,7 +58,11 @@ async fn replace_leader(failure: Failure) {
     }
     cluster.wait_healthy().await;
     // The resumed node stops the tasks that were replaced.
-    cluster.wait_for("no task runs twice", async |it| it.containers("web").len() == 6).await;
+    cluster
+        .wait_for("no task runs twice", async |it| {
+            it.containers("web").len() == 6
+        })
+        .await;
     cluster.wait_running(failed, "web", 6).await;
     let leaders = leading(&cluster);
     assert_eq!(leaders.len(), 1, "{failure:?}: {leaders:?} are all leaders");
@@ -67,7 +79,10 @@ async fn a_manager_that_hangs_for_a_second_reconnects() {
         cluster.node(paused).resume();
         cluster.wait_healthy().await;
         let name = cluster.nodes()[paused].name().to_owned();
-        let written = cluster.client(paused).put_label(&name, "paused", "once").await;
+        let written = cluster
+            .client(paused)
+            .put_label(&name, "paused", "once")
+            .await;
         written.expect("the resumed manager forwards a write");
     }
 }
@@ -76,8 +91,14 @@ async fn a_manager_that_hangs_for_a_second_reconnects() {
 async fn calls_to_a_hanging_leader_fail(client: &Client) {
     let written = client.put_label("n1", "zone", "north").await;
     let status = written.expect_err("the leader hangs");
-    assert!(status.message().contains("it stopped responding"), "{status:?}");
-    let read = client.services().await.expect("reads are sent to the next leader");
+    assert!(
+        status.message().contains("it stopped responding"),
+        "{status:?}"
+    );
+    let read = client
+        .services()
+        .await
+        .expect("reads are sent to the next leader");
     assert_eq!(read.rows.len(), 1);
 }
 
@@ -87,30 +108,53 @@ fn leading(cluster: &Cluster) -> Vec<&str> {
         let leadership = node.manager(|it| it.raft_node().leadership());
         matches!(leadership, Some(Leadership::Mine { .. }))
     };
-    cluster.nodes().iter().filter(is_leader).map(Node::name).collect()
+    cluster
+        .nodes()
+        .iter()
+        .filter(is_leader)
+        .map(Node::name)
+        .collect()
 }
 
 #[tokio::test]
 async fn tasks_of_a_failed_worker_move_and_the_worker_can_return() {
     let mut cluster = Cluster::formed(1, 2).await;
-    cluster.client(0).create("web", 6).await.expect("the leader accepts a write");
+    cluster
+        .client(0)
+        .create("web", 6)
+        .await
+        .expect("the leader accepts a write");
     cluster.wait_running(0, "web", 6).await;
     cluster.node(2).kill();
     cluster
         .wait_for("the worker is down", async |it| {
-            let Ok(nodes) = it.client(0).nodes().await else { return false };
-            nodes.rows.iter().filter(|it| state_of(it) == State::Down).count() == 1
+            let Ok(nodes) = it.client(0).nodes().await else {
+                return false;
+            };
+            nodes
+                .rows
+                .iter()
+                .filter(|it| state_of(it) == State::Down)
+                .count()
+                == 1
         })
         .await;
     cluster.wait_running(0, "web", 6).await;
     cluster.start(2).await;
     cluster.wait_healthy().await;
-    cluster.wait_for("no task runs twice", async |it| it.containers("web").len() == 6).await;
+    cluster
+        .wait_for("no task runs twice", async |it| {
+            it.containers("web").len() == 6
+        })
+        .await;
 }
 
 fn state_of(view: &v1::NodeView) -> State {
     let node = view.node.as_ref().expect("each row has a node");
-    node.status.as_ref().map(v1::NodeStatus::state).unwrap_or_default()
+    node.status
+        .as_ref()
+        .map(v1::NodeStatus::state)
+        .unwrap_or_default()
 }
 
 /// How all daemons are stopped, and in which order they start.
@@ -123,14 +167,30 @@ struct Restart {
 #[tokio::test]
 async fn a_cluster_recovers_from_a_full_restart_in_any_order() {
     let mut cluster = Cluster::formed(3, 0).await;
-    cluster.client(0).create("web", 6).await.expect("the leader accepts a write");
+    cluster
+        .client(0)
+        .create("web", 6)
+        .await
+        .expect("the leader accepts a write");
     cluster.wait_running(0, "web", 6).await;
     let before = cluster.containers("web");
     let restarts = [
-        Restart { reason: Some(ShutdownReason::Restart), order: [0, 1, 2] },
-        Restart { reason: None, order: [2, 0, 1] },
-        Restart { reason: Some(ShutdownReason::Restart), order: [1, 2, 0] },
-        Restart { reason: None, order: [2, 1, 0] },
+        Restart {
+            reason: Some(ShutdownReason::Restart),
+            order: [0, 1, 2],
+        },
+        Restart {
+            reason: None,
+            order: [2, 0, 1],
+        },
+        Restart {
+            reason: Some(ShutdownReason::Restart),
+            order: [1, 2, 0],
+        },
+        Restart {
+            reason: None,
+            order: [2, 1, 0],
+        },
     ];
     for Restart { reason, order } in restarts {
         for position in 0..3 {
@@ -152,7 +212,12 @@ async fn a_cluster_recovers_from_a_full_restart_in_any_order() {
     }
     let created: usize = cluster.nodes().iter().map(created).sum();
     assert_eq!(created, 6, "a container was created twice");
-    let services = cluster.client(1).services().await.expect("the manager answers").rows;
+    let services = cluster
+        .client(1)
+        .services()
+        .await
+        .expect("the manager answers")
+        .rows;
     assert_eq!(services.len(), 1);
 }
 

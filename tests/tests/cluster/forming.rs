@@ -20,7 +20,11 @@ async fn a_service_created_through_a_follower_is_spread_over_all_nodes() {
     let mut cluster = Cluster::formed(3, 0).await;
     let leader = cluster.wait_leader().await;
     let follower = (leader + 1) % 3;
-    cluster.client(follower).create("web", 6).await.expect("a follower forwards a write");
+    cluster
+        .client(follower)
+        .create("web", 6)
+        .await
+        .expect("a follower forwards a write");
     for via in 0..3 {
         cluster.wait_running(via, "web", 6).await;
     }
@@ -36,22 +40,52 @@ async fn a_service_created_through_a_follower_is_spread_over_all_nodes() {
 async fn nodes_with_the_same_host_name_get_different_names() {
     let mut cluster = Cluster::new(3);
     cluster.start_all().await;
-    let first = v1::InitRequest { name: String::new(), ..init_request(&cluster.nodes()[0]) };
-    let host = cluster.client(0).init(first).await.expect("the cluster is created").name;
-    let token =
-        cluster.client(0).token(v1::Role::Worker).await.expect("the manager returns the token");
+    let first = v1::InitRequest {
+        name: String::new(),
+        ..init_request(&cluster.nodes()[0])
+    };
+    let host = cluster
+        .client(0)
+        .init(first)
+        .await
+        .expect("the cluster is created")
+        .name;
+    let token = cluster
+        .client(0)
+        .token(v1::Role::Worker)
+        .await
+        .expect("the manager returns the token");
     for (position, suffix) in [(1, "-2"), (2, "-3")] {
         let (node, manager) = (&cluster.nodes()[position], &cluster.nodes()[0]);
-        let nameless =
-            v1::LocalJoinRequest { name: String::new(), ..join_request(node, manager, &token) };
-        let joined =
-            node.client().join(nameless).await.expect("a node with the same host name may join");
+        let nameless = v1::LocalJoinRequest {
+            name: String::new(),
+            ..join_request(node, manager, &token)
+        };
+        let joined = node
+            .client()
+            .join(nameless)
+            .await
+            .expect("a node with the same host name may join");
         assert_eq!(joined.name, format!("{host}{suffix}"));
     }
     cluster.wait_healthy().await;
     let (node, manager) = (&cluster.nodes()[2], &cluster.nodes()[0]);
-    node.client().leave(false).await.expect("a worker may leave");
-    let taken = v1::LocalJoinRequest { name: host.clone(), ..join_request(node, manager, &token) };
-    let refused = node.client().join(taken).await.expect_err("an explicit name is not changed");
-    assert!(refused.message().contains(&format!("a node named {host} exists already")));
+    node.client()
+        .leave(false)
+        .await
+        .expect("a worker may leave");
+    let taken = v1::LocalJoinRequest {
+        name: host.clone(),
+        ..join_request(node, manager, &token)
+    };
+    let refused = node
+        .client()
+        .join(taken)
+        .await
+        .expect_err("an explicit name is not changed");
+    assert!(
+        refused
+            .message()
+            .contains(&format!("a node named {host} exists already"))
+    );
 }

@@ -13,7 +13,12 @@ fn voters(cluster: &Cluster) -> Option<BTreeSet<usize>> {
     let voters = leader.manager(|it| it.raft_node().voters().voters)?;
     let position = |node: &NodeId| {
         let is_it = |it: &&tests::inprocess::Node| it.id() == Some(*node);
-        cluster.nodes().iter().enumerate().find(|(_, it)| is_it(it)).map(|(at, _)| at)
+        cluster
+            .nodes()
+            .iter()
+            .enumerate()
+            .find(|(_, it)| is_it(it))
+            .map(|(at, _)| at)
     };
     voters.iter().map(position).collect()
 }
@@ -26,14 +31,20 @@ async fn wait_voters(cluster: &mut Cluster, expected: &[usize]) {
 async fn wait_voters_of(cluster: &mut Cluster, expected: &[usize]) {
     let expected: BTreeSet<usize> = expected.iter().copied().collect();
     let what = format!("voters: {expected:?}");
-    cluster.wait_for(what, async |it| voters(it).as_ref() == Some(&expected)).await;
+    cluster
+        .wait_for(what, async |it| voters(it).as_ref() == Some(&expected))
+        .await;
 }
 
 #[tokio::test]
 async fn promoted_workers_become_voters_and_demoted_managers_do_not_vote() {
     use v1::Role::{Manager, Worker};
     let mut cluster = Cluster::formed(2, 1).await;
-    cluster.client(0).create("web", 3).await.expect("the leader accepts a write");
+    cluster
+        .client(0)
+        .create("web", 3)
+        .await
+        .expect("the leader accepts a write");
     let steps: [(usize, v1::Role, &[usize]); 5] = [
         (2, Manager, &[0, 1, 2]),
         (1, Worker, &[0, 2]),
@@ -45,7 +56,11 @@ async fn promoted_workers_become_voters_and_demoted_managers_do_not_vote() {
     for (position, role, expected) in steps {
         let name = cluster.nodes()[position].name().to_owned();
         // Some managers are asked to demote themselves.
-        cluster.client(via).set_role(&name, role).await.expect("the role is changed");
+        cluster
+            .client(via)
+            .set_role(&name, role)
+            .await
+            .expect("the role is changed");
         via = expected[0];
         wait_voters(&mut cluster, expected).await;
         cluster
@@ -61,8 +76,15 @@ async fn promoted_workers_become_voters_and_demoted_managers_do_not_vote() {
         .await
         .expect_err("the last manager cannot be demoted");
     assert_eq!(refused.code(), Code::FailedPrecondition, "{refused:?}");
-    let refused = cluster.client(0).services().await.expect_err("the node is a worker now");
-    assert!(refused.message().contains("run the command on a manager"), "{refused:?}");
+    let refused = cluster
+        .client(0)
+        .services()
+        .await
+        .expect_err("the node is a worker now");
+    assert!(
+        refused.message().contains("run the command on a manager"),
+        "{refused:?}"
+    );
 }
 
 /// The manager does not notice its demotion, and its log still lists it as a voter.
@@ -72,11 +94,23 @@ async fn a_manager_that_is_demoted_and_promoted_at_once_votes_again() {
     let leader = cluster.wait_leader().await;
     let (changed, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let name = cluster.nodes()[changed].name().to_owned();
-    cluster.client(leader).set_role(&name, v1::Role::Worker).await.expect("it is demoted");
-    cluster.client(leader).set_role(&name, v1::Role::Manager).await.expect("it is promoted");
+    cluster
+        .client(leader)
+        .set_role(&name, v1::Role::Worker)
+        .await
+        .expect("it is demoted");
+    cluster
+        .client(leader)
+        .set_role(&name, v1::Role::Manager)
+        .await
+        .expect("it is promoted");
     wait_voters(&mut cluster, &[0, 1, 2]).await;
     cluster.node(other).kill();
-    cluster.client(leader).create("web", 1).await.expect("two of three are a quorum");
+    cluster
+        .client(leader)
+        .create("web", 1)
+        .await
+        .expect("two of three are a quorum");
 }
 
 /// In its outdated state, the leader is a worker.
@@ -93,14 +127,18 @@ async fn a_manager_that_was_offline_follows_a_leader_that_was_promoted_since() {
     ];
     for (name, role, expected) in steps {
         let is_changed = async |it: &Cluster| it.client(2).set_role(name, role).await.is_ok();
-        cluster.wait_for(format!("{name} has its new role"), is_changed).await;
+        cluster
+            .wait_for(format!("{name} has its new role"), is_changed)
+            .await;
         wait_voters_of(&mut cluster, expected).await;
     }
     cluster.start(0).await;
     let has_voters = |it: &tests::inprocess::Node| it.manager(|it| it.raft_node().voters().voters);
     let has_caught_up =
         async |it: &Cluster| has_voters(&it.nodes()[0]) == has_voters(&it.nodes()[3]);
-    cluster.wait_for("the manager has the current voters", has_caught_up).await;
+    cluster
+        .wait_for("the manager has the current voters", has_caught_up)
+        .await;
 }
 
 #[tokio::test]
@@ -112,14 +150,21 @@ async fn a_demotion_that_would_lose_the_quorum_is_refused() {
     let (failed_name, other_name) = (name(&cluster, failed), name(&cluster, other));
     cluster.node(failed).kill();
     let has_noticed = async |it: &Cluster| {
-        let rows = it.client(leader).nodes().await.expect("the leader answers").rows;
+        let rows = it
+            .client(leader)
+            .nodes()
+            .await
+            .expect("the leader answers")
+            .rows;
         let is_down = |it: &v1::NodeView| {
             let status = it.node.as_ref().and_then(|it| it.status.as_ref());
             status.is_some_and(|it| it.state() == v1::node_status::State::Down)
         };
         rows.iter().any(is_down)
     };
-    cluster.wait_for("the leader notices the failure", has_noticed).await;
+    cluster
+        .wait_for("the leader notices the failure", has_noticed)
+        .await;
     let client = cluster.client(leader);
     let refused = client
         .set_role(&other_name, v1::Role::Worker)
@@ -131,7 +176,11 @@ async fn a_demotion_that_would_lose_the_quorum_is_refused() {
         .await
         .expect("the failed manager can be demoted");
     wait_voters_of(&mut cluster, &[leader, other]).await;
-    cluster.client(other).create("web", 2).await.expect("two managers accept a write");
+    cluster
+        .client(other)
+        .create("web", 2)
+        .await
+        .expect("two managers accept a write");
 }
 
 /// Without tasks, which would delay the leaving manager.
@@ -140,13 +189,24 @@ async fn either_of_two_managers_can_leave() {
     for follows_leader_by in [0, 1] {
         let mut cluster = Cluster::formed(2, 0).await;
         let leaves = (cluster.wait_leader().await + follows_leader_by) % 2;
-        cluster.client(leaves).leave(true).await.expect("a manager can leave with --force");
+        cluster
+            .client(leaves)
+            .leave(true)
+            .await
+            .expect("a manager can leave with --force");
         let stays = 1 - leaves;
         wait_voters_of(&mut cluster, &[stays]).await;
-        cluster.client(stays).create("web", 1).await.expect("one manager accepts a write");
+        cluster
+            .client(stays)
+            .create("web", 1)
+            .await
+            .expect("one manager accepts a write");
         cluster.wait_running(stays, "web", 1).await;
-        let refused =
-            cluster.client(leaves).services().await.expect_err("the node is no longer a member");
+        let refused = cluster
+            .client(leaves)
+            .services()
+            .await
+            .expect_err("the node is no longer a member");
         assert!(refused.message().contains("not a member"), "{refused:?}");
     }
 }
@@ -160,7 +220,12 @@ async fn a_demotion_right_after_a_failure_keeps_the_quorum() {
     let other_name = cluster.nodes()[other].name().to_owned();
     cluster.node(failed).kill();
     // May succeed or fail. The test only checks the result.
-    drop(cluster.client(leader).set_role(&other_name, v1::Role::Worker).await);
+    drop(
+        cluster
+            .client(leader)
+            .set_role(&other_name, v1::Role::Worker)
+            .await,
+    );
     for attempt in 0..10 {
         let (client, value) = (cluster.client(leader), attempt.to_string());
         let written = client.put_label(&other_name, "n", &value).await;
@@ -180,30 +245,49 @@ async fn a_demotion_right_after_a_failure_keeps_the_quorum() {
 #[tokio::test]
 async fn a_manager_must_be_demoted_before_it_can_be_removed() {
     let mut cluster = Cluster::formed(3, 0).await;
-    cluster.client(0).create("web", 3).await.expect("the leader accepts a write");
+    cluster
+        .client(0)
+        .create("web", 3)
+        .await
+        .expect("the leader accepts a write");
     cluster.wait_running(0, "web", 3).await;
     let leader = cluster.wait_leader().await;
     let (via, name) = ((leader + 1) % 3, cluster.nodes()[leader].name().to_owned());
     let other = (leader + 2) % 3;
     let client = cluster.client(via);
-    let refused = client.remove_node(&name, true).await.expect_err("a manager cannot be removed");
+    let refused = client
+        .remove_node(&name, true)
+        .await
+        .expect_err("a manager cannot be removed");
     assert!(refused.message().contains("demote it first"), "{refused:?}");
-    client.set_role(&name, v1::Role::Worker).await.expect("the manager is demoted");
+    client
+        .set_role(&name, v1::Role::Worker)
+        .await
+        .expect("the manager is demoted");
     wait_voters(&mut cluster, &[via, other]).await;
     let refused = client
         .remove_node(&name, false)
         .await
         .expect_err("a running node cannot be removed without --force");
     assert!(refused.message().contains("is not down"), "{refused:?}");
-    client.remove_node(&name, true).await.expect("the node is removed");
+    client
+        .remove_node(&name, true)
+        .await
+        .expect("the node is removed");
     cluster
         .wait_for("the node notices its removal", async |it| {
             it.client(leader).status().await.is_ok_and(|it| !it.member)
         })
         .await;
     cluster.wait_running(via, "web", 3).await;
-    let left = cluster.containers("web").into_iter().map(|(_, position)| position);
-    assert!(left.into_iter().all(|it| it != leader), "a removed node runs tasks");
+    let left = cluster
+        .containers("web")
+        .into_iter()
+        .map(|(_, position)| position);
+    assert!(
+        left.into_iter().all(|it| it != leader),
+        "a removed node runs tasks"
+    );
     let rows = client.nodes().await.expect("the manager answers").rows;
     assert_eq!(rows.len(), 2, "{rows:?}");
 }
@@ -216,12 +300,35 @@ async fn a_node_that_has_left_can_join_again() {
         .leave(false)
         .await
         .expect_err("the last manager cannot leave without --force");
-    assert!(refused.message().contains("the whole cluster ends"), "{refused:?}");
-    cluster.client(1).leave(false).await.expect("a worker can leave");
-    assert!(!cluster.client(1).status().await.expect("the daemon answers").member);
-    cluster.client(0).remove_node("n2", false).await.expect("a node that has left can be removed");
+    assert!(
+        refused.message().contains("the whole cluster ends"),
+        "{refused:?}"
+    );
+    cluster
+        .client(1)
+        .leave(false)
+        .await
+        .expect("a worker can leave");
+    assert!(
+        !cluster
+            .client(1)
+            .status()
+            .await
+            .expect("the daemon answers")
+            .member
+    );
+    cluster
+        .client(0)
+        .remove_node("n2", false)
+        .await
+        .expect("a node that has left can be removed");
     cluster.join(1, v1::Role::Worker).await;
     cluster.wait_healthy().await;
-    let rows = cluster.client(0).nodes().await.expect("the manager answers").rows;
+    let rows = cluster
+        .client(0)
+        .nodes()
+        .await
+        .expect("the manager answers")
+        .rows;
     assert_eq!(rows.len(), 2, "{rows:?}");
 }

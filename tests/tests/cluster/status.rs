@@ -10,14 +10,20 @@ async fn every_manager_streams_the_status_of_services() {
     let mut cluster = Cluster::formed(3, 0).await;
     let follower = (cluster.wait_leader().await + 1) % 3;
     let client = cluster.client(follower);
-    client.create("web", 3).await.expect("the service is created");
+    client
+        .create("web", 3)
+        .await
+        .expect("the service is created");
     let mut statuses = watch(&client, "web").await;
     until_converged(&mut statuses, 3).await;
     client.scale("web", 1).await.expect("the service is scaled");
     until_converged(&mut statuses, 1).await;
     // A new stream has the new status from the beginning.
     until_converged(&mut watch(&client, "").await, 1).await;
-    client.remove_service("web").await.expect("the service is removed");
+    client
+        .remove_service("web")
+        .await
+        .expect("the service is removed");
     let ended = tokio::time::timeout(WAIT_LIMIT, async {
         loop {
             if let Err(status) = statuses.message().await {
@@ -29,8 +35,14 @@ async fn every_manager_streams_the_status_of_services() {
 }
 
 async fn watch(client: &Client, service: &str) -> Streaming<v1::WatchResponse> {
-    let services = Some(service.to_owned()).filter(|it| !it.is_empty()).into_iter().collect();
-    let request = v1::WatchRequest { services, ..Default::default() };
+    let services = Some(service.to_owned())
+        .filter(|it| !it.is_empty())
+        .into_iter()
+        .collect();
+    let request = v1::WatchRequest {
+        services,
+        ..Default::default()
+    };
     client.watch(request).await.expect("the stream starts")
 }
 
@@ -39,8 +51,14 @@ async fn until_converged(statuses: &mut Streaming<v1::WatchResponse>, desired: u
         loop {
             let status = statuses.message().await.expect("the stream continues");
             let status = status.expect("the stream does not end");
-            let of_service = status.services[0].status.as_ref().expect("a service has a status");
-            let progress = status.progress.and_then(|it| it.of).expect("the progress is set");
+            let of_service = status.services[0]
+                .status
+                .as_ref()
+                .expect("a service has a status");
+            let progress = status
+                .progress
+                .and_then(|it| it.of)
+                .expect("the progress is set");
             if of_service.desired == desired && matches!(progress, Of::Converged(_)) {
                 assert_eq!(of_service.running, desired);
                 return;

@@ -11,7 +11,8 @@ use tonic::{Status, Streaming};
 
 async fn next(lines: &mut Streaming<v1::LogChunk>) -> Result<v1::LogChunk, Status> {
     let next = tokio::time::timeout(WAIT_LIMIT, lines.message()).await;
-    next.expect("a line arrives").map(|it| it.expect("the log continues"))
+    next.expect("a line arrives")
+        .map(|it| it.expect("the log continues"))
 }
 
 #[tokio::test]
@@ -19,9 +20,15 @@ async fn a_client_of_any_manager_follows_logs_to_other_nodes() {
     let mut cluster = Cluster::formed(3, 1).await;
     let leader = cluster.wait_leader().await;
     let client = cluster.client((leader + 1) % 3);
-    client.create("web", 4).await.expect("the service is created");
+    client
+        .create("web", 4)
+        .await
+        .expect("the service is created");
     cluster.wait_running(leader, "web", 4).await;
-    let mut lines = client.follow_logs("web").await.expect("the logs are available");
+    let mut lines = client
+        .follow_logs("web")
+        .await
+        .expect("the logs are available");
     let before = cluster.containers("web");
     let positions: BTreeSet<usize> = before.iter().map(|(_, position)| *position).collect();
     assert_eq!(positions.len(), 4, "each node runs a task: {before:?}");
@@ -37,28 +44,53 @@ async fn a_client_of_any_manager_follows_logs_to_other_nodes() {
     let has_moved = async |it: &Cluster| it.containers("web").iter().any(is_new);
     cluster.wait_for("the task has moved", has_moved).await;
     let containers = cluster.containers("web");
-    let (task, position) = *containers.iter().find(|it| is_new(it)).expect("the task has moved");
+    let (task, position) = *containers
+        .iter()
+        .find(|it| is_new(it))
+        .expect("the task has moved");
     cluster.nodes()[position].engine().write_log(task, "moved");
     let missing = next(&mut lines).await.expect("the leader runs");
-    assert_eq!((missing.stream(), missing.node_name.as_str()), (Stream::Notice, "n4"));
+    assert_eq!(
+        (missing.stream(), missing.node_name.as_str()),
+        (Stream::Notice, "n4")
+    );
     let line = next(&mut lines).await.expect("the leader runs");
-    assert_eq!((line.task, line.line.as_slice()), (task.0, b"moved".as_slice()));
+    assert_eq!(
+        (line.task, line.line.as_slice()),
+        (task.0, b"moved".as_slice())
+    );
     cluster.node(leader).kill();
-    next(&mut lines).await.expect_err("without an error, the log would seem complete");
+    next(&mut lines)
+        .await
+        .expect_err("without an error, the log would seem complete");
 }
 
 #[tokio::test]
 async fn followed_logs_continue_after_a_daemon_has_restarted() {
     let mut cluster = Cluster::formed(1, 1).await;
     let client = cluster.client(0);
-    client.create("web", 4).await.expect("the service is created");
+    client
+        .create("web", 4)
+        .await
+        .expect("the service is created");
     cluster.wait_running(0, "web", 4).await;
-    let mut lines = client.follow_logs("web").await.expect("the logs are available");
-    let on_worker = cluster.containers("web").into_iter().filter(|(_, position)| *position == 1);
+    let mut lines = client
+        .follow_logs("web")
+        .await
+        .expect("the logs are available");
+    let on_worker = cluster
+        .containers("web")
+        .into_iter()
+        .filter(|(_, position)| *position == 1);
     let tasks: Vec<TaskId> = on_worker.map(|(task, _)| task).collect();
-    let [first, second] = tasks[..] else { panic!("not two tasks on each node: {tasks:?}") };
+    let [first, second] = tasks[..] else {
+        panic!("not two tasks on each node: {tasks:?}")
+    };
     cluster.nodes()[1].engine().write_log(first, "before");
-    assert_eq!(next(&mut lines).await.expect("the leader runs").line, b"before");
+    assert_eq!(
+        next(&mut lines).await.expect("the leader runs").line,
+        b"before"
+    );
     cluster.node(1).stop(ShutdownReason::Restart).await;
     cluster.start(1).await;
     // All lines of the fake engine have the same timestamp, so the first task has no new ones.
@@ -67,7 +99,10 @@ async fn followed_logs_continue_after_a_daemon_has_restarted() {
     while line.stream() == Stream::Notice {
         line = next(&mut lines).await.expect("the leader runs");
     }
-    assert_eq!((line.task, line.line.as_slice()), (second.0, b"after".as_slice()));
+    assert_eq!(
+        (line.task, line.line.as_slice()),
+        (second.0, b"after".as_slice())
+    );
 }
 
 #[tokio::test]
@@ -75,8 +110,19 @@ async fn a_network_check_lists_reports_and_unavailable_nodes() {
     let mut cluster = Cluster::formed(2, 2).await;
     cluster.node(3).kill();
     for position in 0..2 {
-        let response = cluster.client(position).check_networks().await.expect("a manager answers");
-        let names: Vec<&str> = response.reports.iter().map(|it| it.node_name.as_str()).collect();
-        assert_eq!((names, response.silent), (vec!["n1", "n2", "n3"], vec!["n4".to_owned()]));
+        let response = cluster
+            .client(position)
+            .check_networks()
+            .await
+            .expect("a manager answers");
+        let names: Vec<&str> = response
+            .reports
+            .iter()
+            .map(|it| it.node_name.as_str())
+            .collect();
+        assert_eq!(
+            (names, response.silent),
+            (vec!["n1", "n2", "n3"], vec!["n4".to_owned()])
+        );
     }
 }

@@ -62,11 +62,18 @@ async fn create_many(how: Stop) {
     cluster.start(leader).await;
     cluster.wait_healthy().await;
     for via in 0..3 {
-        assert_eq!(counts(&cluster.client(via)).await, once(names.iter().cloned()));
+        assert_eq!(
+            counts(&cluster.client(via)).await,
+            once(names.iter().cloned())
+        );
     }
     for name in &names {
         cluster.wait_running(leader, name, 1).await;
-        assert_eq!(cluster.containers(name).len(), 1, "{name} does not run once");
+        assert_eq!(
+            cluster.containers(name).len(),
+            1,
+            "{name} does not run once"
+        );
     }
 }
 
@@ -90,7 +97,10 @@ async fn counts(client: &Client) -> BTreeMap<String, usize> {
     assert_eq!(services.stale, None);
     let mut counts = BTreeMap::new();
     for view in services.rows {
-        let spec = view.service.and_then(|it| it.spec).expect("a service has a spec");
+        let spec = view
+            .service
+            .and_then(|it| it.spec)
+            .expect("a service has a spec");
         *counts.entry(spec.name).or_default() += 1;
     }
     counts

@@ -18,10 +18,17 @@ impl Cluster {
         form_with(&lab, 2, Daemon::Worker);
         let busybox = std::fs::read("/bin/busybox").expect("busybox-static is installed");
         let image = Image::new("shell:1").file("/bin/busybox", busybox);
-        let image =
-            PROGRAMS.iter().fold(image, |it, name| it.link(&format!("bin/{name}"), "busybox"));
+        let image = PROGRAMS
+            .iter()
+            .fold(image, |it, name| it.link(&format!("bin/{name}"), "busybox"));
         lab.load_image(&image.env("PATH=/bin").archive());
-        lab.host(1).run(&["sh", "-c", &script("echo swordfish | skep secret create key -")]).ok();
+        lab.host(1)
+            .run(&[
+                "sh",
+                "-c",
+                &script("echo swordfish | skep secret create key -"),
+            ])
+            .ok();
         let create = "service create --name web --constraint node.role==worker --secret key \
             -e COLOR=blue --mount source=data,target=/data --stop-grace-period 1s \
             shell:1 httpd -f -p 127.0.0.1:80 -h /data";
@@ -31,7 +38,11 @@ impl Cluster {
     }
 
     fn client(&self) -> &Host {
-        self.0.host(if leader(self.0.host(1)) == Some(1) { 2 } else { 1 })
+        self.0.host(if leader(self.0.host(1)) == Some(1) {
+            2
+        } else {
+            1
+        })
     }
 
     fn shell(&self, line: &str) -> tests::hosts::Output {
@@ -39,13 +50,18 @@ impl Cluster {
     }
 
     fn wait_until_worker(&self, what: &str, line: &str) {
-        self.0.wait_for(what, WAIT_LIMIT, || self.0.host(3).run(&["sh", "-c", line]).is_ok());
+        self.0.wait_for(what, WAIT_LIMIT, || {
+            self.0.host(3).run(&["sh", "-c", line]).is_ok()
+        });
     }
 }
 
 fn script(line: &str) -> String {
     let skep = binary("skep");
-    format!("PATH={}:$PATH; cd /root; {line}", skep.parent().expect("it is a file").display())
+    format!(
+        "PATH={}:$PATH; cd /root; {line}",
+        skep.parent().expect("it is a file").display()
+    )
 }
 
 fn exec(terminal: &Terminal<'_>) {
@@ -86,7 +102,11 @@ fn exec_behaves_like_a_local_shell_and_leaves_no_process() {
     start_sleep();
     cluster.0.host(3).kill_daemon(Signal::SIGKILL);
     terminal.expect("client>");
-    assert!(terminal.screen().contains("error: rasp3: "), "{}", terminal.screen());
+    assert!(
+        terminal.screen().contains("error: rasp3: "),
+        "{}",
+        terminal.screen()
+    );
     cluster.0.host(3).start_daemon(Daemon::Worker);
     wait_no_sleep();
 
@@ -102,14 +122,27 @@ fn exec_behaves_like_a_local_shell_and_leaves_no_process() {
 fn exec_and_run_work_in_scripts() {
     let cluster = Cluster::new("run");
     let done = cluster.shell("echo in | skep exec -i web.1 sh -c 'cat; echo err >&2; exit 3'");
-    assert_eq!((done.code, done.stdout.as_str(), done.stderr.as_str()), (3, "in\n", "err\n"));
-    assert_eq!(cluster.shell("skep exec -u 123 web.rasp3 id -u").ok(), "123");
-    assert!(cluster.shell("skep exec wep id").refused().contains("no such service"));
+    assert_eq!(
+        (done.code, done.stdout.as_str(), done.stderr.as_str()),
+        (3, "in\n", "err\n")
+    );
+    assert_eq!(
+        cluster.shell("skep exec -u 123 web.rasp3 id -u").ok(),
+        "123"
+    );
+    assert!(
+        cluster
+            .shell("skep exec wep id")
+            .refused()
+            .contains("no such service")
+    );
     assert!(cluster.shell("skep exec web nothing").code >= 126);
 
     // The process reads none of its input, and has a child in the background.
-    let (client, blocked) =
-        (cluster.client(), "exec skep exec -i web sh -c 'sleep 4242 & wait' </dev/zero");
+    let (client, blocked) = (
+        cluster.client(),
+        "exec skep exec -i web sh -c 'sleep 4242 & wait' </dev/zero",
+    );
     client.start_program("exec", &["sh", "-c", &script(blocked)].map(str::to_owned));
     cluster.wait_until_worker("the process", "pgrep -fx 'sleep 4242'");
     client.kill_program("exec");
@@ -118,16 +151,43 @@ fn exec_and_run_work_in_scripts() {
     assert_eq!(cluster.shell(zeros).ok(), "\x01\0\0\0abcdefgh");
 
     let migrate = "'echo $COLOR $(cat /run/secrets/key -) >/data/done; echo migrated; exit 4'";
-    let done = cluster.shell(&format!("echo in | skep run --rm -i --like web sh -c {migrate}"));
-    assert_eq!((done.code, done.stdout.as_str()), (4, "migrated\n"), "{done:?}");
-    assert_eq!(cluster.shell("skep exec web cat /data/done").ok(), "blue swordfish in");
-    assert_eq!(cluster.shell("skep run --rm shell:1 sh -c 'echo first'").ok(), "first");
-    assert!(cluster.shell("skep run --rm shell:1 nothing").refused().contains("nothing"));
+    let done = cluster.shell(&format!(
+        "echo in | skep run --rm -i --like web sh -c {migrate}"
+    ));
+    assert_eq!(
+        (done.code, done.stdout.as_str()),
+        (4, "migrated\n"),
+        "{done:?}"
+    );
+    assert_eq!(
+        cluster.shell("skep exec web cat /data/done").ok(),
+        "blue swordfish in"
+    );
+    assert_eq!(
+        cluster
+            .shell("skep run --rm shell:1 sh -c 'echo first'")
+            .ok(),
+        "first"
+    );
+    assert!(
+        cluster
+            .shell("skep run --rm shell:1 nothing")
+            .refused()
+            .contains("nothing")
+    );
     assert_eq!(cluster.shell("skep service ls -q").lines().len(), 1);
 
-    cluster.shell("skep service create --name all --mode global shell:1 sleep 1000").ok();
-    let lines = cluster.shell("skep exec --all all sh -c 'echo -n one'").lines();
-    let has = |host: &Host| lines.iter().any(|it| it.ends_with(&format!("@{} | one", host.name())));
+    cluster
+        .shell("skep service create --name all --mode global shell:1 sleep 1000")
+        .ok();
+    let lines = cluster
+        .shell("skep exec --all all sh -c 'echo -n one'")
+        .lines();
+    let has = |host: &Host| {
+        lines
+            .iter()
+            .any(|it| it.ends_with(&format!("@{} | one", host.name())))
+    };
     assert!(lines.len() == 3 && cluster.0.hosts().all(has), "{lines:?}");
 }
 
@@ -143,22 +203,46 @@ fn files_and_connections_reach_a_task() {
     let round_trip = "skep cp site web:/data && skep cp web:/data/site renamed && \
         skep cp data:/site/. contents && diff -r site renamed && diff -r site contents";
     cluster.shell(round_trip).ok();
-    assert_eq!(cluster.shell("stat -c %a renamed/page; readlink renamed/link").ok(), "750\npage");
+    assert_eq!(
+        cluster
+            .shell("stat -c %a renamed/page; readlink renamed/link")
+            .ok(),
+        "750\npage"
+    );
     cluster
         .shell("skep cp site/page data:/other && skep cp data:/ all && cmp all/other site/page")
         .ok();
-    assert_eq!(cluster.shell("skep cp web:/data/other - | tar -xO").ok(), "hello");
-    assert!(cluster.shell("skep cp web:/missing .").refused().contains("no such file"));
-    assert!(cluster.shell("skep cp site/page web:/missing/").refused().contains("no such dir"));
+    assert_eq!(
+        cluster.shell("skep cp web:/data/other - | tar -xO").ok(),
+        "hello"
+    );
+    assert!(
+        cluster
+            .shell("skep cp web:/missing .")
+            .refused()
+            .contains("no such file")
+    );
+    assert!(
+        cluster
+            .shell("skep cp site/page web:/missing/")
+            .refused()
+            .contains("no such dir")
+    );
     cluster.wait_until_worker("one container", "[ $(docker ps -aq | wc -l) = 1 ]");
 
     let client = cluster.client();
     let forward = ["sh", "-c", &script("exec skep forward web 8080:80 81")].map(str::to_owned);
     client.start_program("forward", &forward);
     let log_has = |text| client.program_log("forward").contains(text);
-    cluster.0.wait_for("the listeners", WAIT_LIMIT, || log_has("port 81 of web"));
+    cluster
+        .0
+        .wait_for("the listeners", WAIT_LIMIT, || log_has("port 81 of web"));
     let download = "curl -fsS --noproxy '*' 127.0.0.1:8080/site/sub/large | cmp - site/sub/large";
     client.run(&["sh", "-c", &script(download)]).ok();
-    client.run(&["curl", "--noproxy", "*", "127.0.0.1:81"]).refused();
-    cluster.0.wait_for("the reason", WAIT_LIMIT, || log_has("cannot connect to port 81"));
+    client
+        .run(&["curl", "--noproxy", "*", "127.0.0.1:81"])
+        .refused();
+    cluster.0.wait_for("the reason", WAIT_LIMIT, || {
+        log_has("cannot connect to port 81")
+    });
 }

@@ -30,7 +30,11 @@ fn a_cluster_continues_with_new_addresses() {
     wait_recovered(&lab, 3, "all nodes are in a new subnet");
     lab.host(1).change_address("192.168.77.4");
     lab.host(4).change_address("192.168.77.1");
-    wait_recovered(&lab, 3, "a manager and a worker have swapped their addresses");
+    wait_recovered(
+        &lab,
+        3,
+        "a manager and a worker have swapped their addresses",
+    );
 }
 
 #[test]
@@ -61,7 +65,11 @@ fn published_ports_work_on_addresses_that_nodes_get_later() {
     skep(&lab, &format!("service create -q {client}")).ok();
 
     for host in lab.hosts() {
-        host.shell(&format!("ip addr add 192.168.78.{}/24 dev eth0", host.index())).ok();
+        host.shell(&format!(
+            "ip addr add 192.168.78.{}/24 dev eth0",
+            host.index()
+        ))
+        .ok();
     }
 
     let testbox = binary("testbox").display().to_string();

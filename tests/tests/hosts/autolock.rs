@@ -13,7 +13,10 @@ fn clear_keys(host: &Host) -> usize {
 }
 
 fn unlock(host: &Host, key: &str) -> Output {
-    host.run_with_input(&[&binary("skep").display().to_string(), "unlock"], key.as_bytes())
+    host.run_with_input(
+        &[&binary("skep").display().to_string(), "unlock"],
+        key.as_bytes(),
+    )
 }
 
 fn restart(host: &Host) {
@@ -27,21 +30,37 @@ fn managers_start_only_with_the_unlock_key() {
     form(&lab, 2);
     let (first, second) = (lab.host(1), lab.host(2));
     let wait_clear_keys = |host, count| {
-        lab.wait_for("the key files are converted", WAIT_LIMIT, || clear_keys(host) == count);
+        lab.wait_for("the key files are converted", WAIT_LIMIT, || {
+            clear_keys(host) == count
+        });
     };
-    skep(&lab, "service create -q --name web --mode global -p 8080:80 box:1 http 80").ok();
+    skep(
+        &lab,
+        "service create -q --name web --mode global -p 8080:80 box:1 http 80",
+    )
+    .ok();
     first.run(&["mkdir", "/var/lib/skep/backups"]).ok();
-    skep(&lab, "backup --no-passphrase /var/lib/skep/backups/daily-1.backup").ok();
+    skep(
+        &lab,
+        "backup --no-passphrase /var/lib/skep/backups/daily-1.backup",
+    )
+    .ok();
     skep(&lab, "autolock on").ok();
     lab.hosts().for_each(|it| wait_clear_keys(it, 0));
-    let header = first.run(&["head", "-n1", "/var/lib/skep/backups/daily-1.backup"]).ok();
+    let header = first
+        .run(&["head", "-n1", "/var/lib/skep/backups/daily-1.backup"])
+        .ok();
     assert_eq!(header, "skep backup 1, encrypted");
 
-    let (old, lock_file) = (skep(&lab, "unlock-key -q").ok(), ["cksum", "/var/lib/skep/autolock"]);
+    let (old, lock_file) = (
+        skep(&lab, "unlock-key -q").ok(),
+        ["cksum", "/var/lib/skep/autolock"],
+    );
     let before: Vec<String> = lab.hosts().map(|it| it.run(&lock_file).ok()).collect();
     let key = skep(&lab, "unlock-key -q --rotate").ok();
     lab.wait_for("both managers have the new key", WAIT_LIMIT, || {
-        lab.hosts().all(|it| !before.contains(&it.run(&lock_file).ok()))
+        lab.hosts()
+            .all(|it| !before.contains(&it.run(&lock_file).ok()))
     });
     for host in lab.hosts() {
         // The daemon answers after it has converted the backups too.
@@ -50,14 +69,23 @@ fn managers_start_only_with_the_unlock_key() {
         lab.power_on(host.index());
     }
     for command in ["node ls", "init", "leave"] {
-        assert!(skep(&lab, command).refused().contains("run `skep unlock`"), "{command}");
+        assert!(
+            skep(&lab, command).refused().contains("run `skep unlock`"),
+            "{command}"
+        );
     }
-    assert!(unlock(first, &old).refused().contains("the unlock key is wrong"));
+    assert!(
+        unlock(first, &old)
+            .refused()
+            .contains("the unlock key is wrong")
+    );
     lab.hosts().for_each(|it| drop(unlock(it, &key).ok()));
     wait_answering(&lab, 1, 8080, 2);
 
     // A worker has no unlock key, and starts without one.
-    lab.wait_for("it is demoted", WAIT_LIMIT, || skep(&lab, "node demote rasp2").is_ok());
+    lab.wait_for("it is demoted", WAIT_LIMIT, || {
+        skep(&lab, "node demote rasp2").is_ok()
+    });
     wait_clear_keys(second, 1);
     restart(second);
     assert_eq!(unlock(second, "").ok(), "This node is not locked.");
@@ -65,9 +93,13 @@ fn managers_start_only_with_the_unlock_key() {
     // A new manager never writes its keys unencrypted.
     second.skep(&["leave"]).ok();
     skep(&lab, "node rm --force rasp2").ok();
-    second.skep(&["join", "--token", &token(first, "manager"), first.address()]).ok();
+    second
+        .skep(&["join", "--token", &token(first, "manager"), first.address()])
+        .ok();
     assert_eq!(clear_keys(second), 0);
-    lab.wait_for("there are two managers", WAIT_LIMIT, || reachable_managers(first) == 2);
+    lab.wait_for("there are two managers", WAIT_LIMIT, || {
+        reachable_managers(first) == 2
+    });
 
     skep(&lab, "swarm update --autolock=false").ok();
     wait_clear_keys(first, 3);
@@ -80,15 +112,30 @@ fn no_request_fails_during_a_rotation_of_the_ca() {
     let lab = boot("ca-rotation", 3);
     form(&lab, 2);
     let first = lab.host(1);
-    skep(&lab, "service create -q --name web --mode global -p 8080:80 box:1 http 80").ok();
+    skep(
+        &lab,
+        "service create -q --name web --mode global -p 8080:80 box:1 http 80",
+    )
+    .ok();
     wait_answering(&lab, 3, 8080, 3);
-    let running = || lab.hosts().map(|it| containers(it, "web")).collect::<Vec<_>>();
-    let (authority, old_token, before) =
-        (skep(&lab, "ca show").ok(), token(first, "worker"), running());
+    let running = || {
+        lab.hosts()
+            .map(|it| containers(it, "web"))
+            .collect::<Vec<_>>()
+    };
+    let (authority, old_token, before) = (
+        skep(&lab, "ca show").ok(),
+        token(first, "worker"),
+        running(),
+    );
     assert!(skep(&lab, "ca rotate").refused().contains("add --yes"));
-    let calls =
-        call_published_port(&lab, &[3], 8080, 400, || drop(skep(&lab, "ca rotate -y").ok()));
+    let calls = call_published_port(&lab, &[3], 8080, 400, || {
+        drop(skep(&lab, "ca rotate -y").ok())
+    });
     assert_eq!(calls.failed, 0, "{}", calls.output);
     assert!(skep(&lab, "ca show").ok() != authority && token(first, "worker") != old_token);
-    assert_eq!((running(), ready(first), reachable_managers(first)), (before, 3, 2));
+    assert_eq!(
+        (running(), ready(first), reachable_managers(first)),
+        (before, 3, 2)
+    );
 }

@@ -19,12 +19,19 @@ services:
 
 fn replicas(host: &Host, service: &str) -> String {
     let filter = format!("name={service}");
-    text(&rows(host, &["service", "ls", "--filter", &filter])[0], "Replicas").to_owned()
+    text(
+        &rows(host, &["service", "ls", "--filter", &filter])[0],
+        "Replicas",
+    )
+    .to_owned()
 }
 
 fn start_testbox(host: &Host, name: &'static str, arguments: &str) {
     let line = format!("{} {arguments}", binary("testbox").display());
-    host.start_program(name, &line.split(' ').map(str::to_owned).collect::<Vec<_>>());
+    host.start_program(
+        name,
+        &line.split(' ').map(str::to_owned).collect::<Vec<_>>(),
+    );
 }
 
 #[test]
@@ -52,7 +59,10 @@ fn replicas_follow_cpu_and_requests() {
     host.shell("skep service scale busy=auto").ok();
     wait_running(&lab, host, "busy", 2);
     let events = host.shell("skep events --filter event=autoscale").ok();
-    assert!(events.contains("replicas 2 -> 1: requests 0/s per task, target 5/s"), "{events}");
+    assert!(
+        events.contains("replicas 2 -> 1: requests 0/s per task, target 5/s"),
+        "{events}"
+    );
 }
 
 /// One host, and a webhook whose messages are in the log `alerts`.
@@ -63,12 +73,15 @@ fn with_clock(lab: &Lab) -> Clock {
     host.start_daemon_through(&["env", &preload], Daemon::Full, &[]);
     form_started(lab, 1, Daemon::Full);
     start_testbox(host, "alerts", "webhook 9000");
-    host.shell("skep alert add webhook http://127.0.0.1:9000/secret-path").ok();
+    host.shell("skep alert add webhook http://127.0.0.1:9000/secret-path")
+        .ok();
     clock
 }
 
 fn wait_for_alert(lab: &Lab, title: &str) {
-    lab.wait_for(title, WAIT_LIMIT, || lab.host(1).program_log("alerts").contains(title));
+    lab.wait_for(title, WAIT_LIMIT, || {
+        lab.host(1).program_log("alerts").contains(title)
+    });
 }
 
 #[test]
@@ -76,18 +89,38 @@ fn a_scheduled_job_runs_keeps_its_logs_and_reports_a_failure() {
     let lab = boot("cron", 1);
     let (clock, host) = (with_clock(&lab), lab.host(1));
     let create = "skep service create -q --name backup --schedule 03:00 --timezone";
-    assert!(host.shell(&format!("{create} Mars/Base box:1")).refused().contains("no time zone"));
+    assert!(
+        host.shell(&format!("{create} Mars/Base box:1"))
+            .refused()
+            .contains("no time zone")
+    );
     host.shell(&format!("{create} UTC box:1 print first")).ok();
     clock.set_days_ahead(3);
-    let results = || host.shell("skep cron history --format '{{.Result}}' backup").lines();
+    let results = || {
+        host.shell("skep cron history --format '{{.Result}}' backup")
+            .lines()
+    };
     lab.wait_for("the latest of three runs", WAIT_LIMIT, || {
         results().starts_with(&["succeeded".to_owned(), "missed".to_owned()])
     });
     let run = rows(host, &["cron", "history", "backup"])[0]["Run"].clone();
-    host.shell("skep service update -q --args 'cat /absent' backup; skep cron pause backup").ok();
-    assert!(host.shell("skep cron run backup").refused().contains("non-zero exit (1)"));
-    assert!(host.shell("skep cron logs backup 2>&1").ok().contains("No such file"));
-    assert_eq!(host.shell(&format!("skep cron logs --raw --run {run} backup")).ok(), "first");
+    host.shell("skep service update -q --args 'cat /absent' backup; skep cron pause backup")
+        .ok();
+    assert!(
+        host.shell("skep cron run backup")
+            .refused()
+            .contains("non-zero exit (1)")
+    );
+    assert!(
+        host.shell("skep cron logs backup 2>&1")
+            .ok()
+            .contains("No such file")
+    );
+    assert_eq!(
+        host.shell(&format!("skep cron logs --raw --run {run} backup"))
+            .ok(),
+        "first"
+    );
     let list = host.shell("skep cron ls; skep alert ls").ok();
     assert!(
         list.contains("paused") && list.contains("failed") && !list.contains("secret"),
@@ -129,20 +162,35 @@ fn a_broken_image_is_taken_at_night_and_rolled_back() {
          --update-monitor 1m --rollback-monitor 200ms {first}"
     ))
     .ok();
-    let image =
-        || text(&inspect(host, "web")["Spec"]["TaskTemplate"]["ContainerSpec"], "Image").to_owned();
+    let image = || {
+        text(
+            &inspect(host, "web")["Spec"]["TaskTemplate"]["ContainerSpec"],
+            "Image",
+        )
+        .to_owned()
+    };
     let good = image();
     registry.push(&testbox(&first).command(&["exit", "1"]));
     assert!(text(&rows(host, &["outdated"])[0], "NextUpdate").ends_with("04:00"));
-    let mut nights = Nights { lab: &lab, clock, day: 0 };
-    nights.until("the update", || host.shell("skep events").ok().contains("newer image"));
+    let mut nights = Nights {
+        lab: &lab,
+        clock,
+        day: 0,
+    };
+    nights.until("the update", || {
+        host.shell("skep events").ok().contains("newer image")
+    });
     wait_for_alert(&lab, "[firing] update-failed web");
     lab.wait_for("the old version runs", WAIT_LIMIT, || {
         image() == good && running(host, "web").len() == 1
     });
-    assert_eq!(text(&rows(host, &["outdated"])[0], "Note"), "was rolled back before");
+    assert_eq!(
+        text(&rows(host, &["outdated"])[0], "Note"),
+        "was rolled back before"
+    );
 
-    host.shell("skep service update -d --update-monitor 200ms web").ok();
+    host.shell("skep service update -d --update-monitor 200ms web")
+        .ok();
     registry.push(&testbox(&fixed).env("FIXED=1"));
     nights.until("the next patch", || image().starts_with(&fixed));
     wait_for_alert(&lab, "[info] image-updated web");
@@ -155,7 +203,11 @@ fn automatic_updates_take_builds_and_pushes_but_not_the_tags_of_a_worker() {
     let manager = lab.host(1);
     let worker = lab.host(2);
     worker.start_daemon(Daemon::Full);
-    let mut nights = Nights { lab: &lab, clock: with_clock(&lab), day: 0 };
+    let mut nights = Nights {
+        lab: &lab,
+        clock: with_clock(&lab),
+        day: 0,
+    };
 
     let image = |service: &str| {
         let container = &inspect(manager, service)["Spec"]["TaskTemplate"]["ContainerSpec"];
@@ -163,22 +215,38 @@ fn automatic_updates_take_builds_and_pushes_but_not_the_tags_of_a_worker() {
     };
     let services = ["proxy", "built", "pushed"];
     for name in services {
-        manager.load_image(&testbox(&format!("{name}:1")).env(&format!("NAME={name}")).archive());
+        manager.load_image(
+            &testbox(&format!("{name}:1"))
+                .env(&format!("NAME={name}"))
+                .archive(),
+        );
         let flags = "--auto-update 04:00 --update-monitor 200ms --constraint node.role==manager";
-        manager.shell(&format!("skep service create -q --name {name} {flags} {name}:1")).ok();
+        manager
+            .shell(&format!(
+                "skep service create -q --name {name} {flags} {name}:1"
+            ))
+            .ok();
     }
     let [proxy, built, pushed] = services.map(image);
 
     worker.load_image(&testbox("other:1").env("HOSTILE=1").archive());
     worker.docker(&["tag", "other:1", "proxy:1"]).ok();
-    manager.write_file("/root/pushed.tar", &testbox("pushed:1").env("NEW=1").archive());
+    manager.write_file(
+        "/root/pushed.tar",
+        &testbox("pushed:1").env("NEW=1").archive(),
+    );
     manager.shell("skep image push pushed.tar").ok();
     manager.write_file("/root/app/Dockerfile", b"FROM built:1\nENV NEW=1\n");
     manager.shell("skep build -q -t built:1 app").ok();
 
-    nights.until("both updates", || image("built") != built && image("pushed") != pushed);
+    nights.until("both updates", || {
+        image("built") != built && image("pushed") != pushed
+    });
     let first_push = image("pushed");
-    manager.write_file("/root/pushed.tar", &testbox("pushed:1").env("NEW=2").archive());
+    manager.write_file(
+        "/root/pushed.tar",
+        &testbox("pushed:1").env("NEW=2").archive(),
+    );
     manager.shell("skep image push pushed.tar").ok();
     nights.until("a later night", || image("pushed") != first_push);
 

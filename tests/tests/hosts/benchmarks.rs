@@ -7,7 +7,12 @@ use tests::bench::{Orchestrator, Results, cost, flaky_link};
 fn compare(orchestrator: Orchestrator, scenarios: &[&str]) -> Results {
     let scenarios = scenarios.iter().map(|it| (*it).to_owned()).collect();
     let pause = Duration::from_millis(200);
-    compare::run(&Plan { orchestrators: vec![orchestrator], scenarios, rounds: 1, pause })
+    compare::run(&Plan {
+        orchestrators: vec![orchestrator],
+        scenarios,
+        rounds: 1,
+        pause,
+    })
 }
 
 #[test]
@@ -32,5 +37,9 @@ fn the_cost_of_both_orchestrators_is_measured() {
 #[test]
 fn short_pauses_of_the_links_move_no_task() {
     let outcome = flaky_link::run(Duration::from_secs(10), 0);
-    assert_eq!((outcome.tasks_moved, outcome.nodes_down), (0, 0), "{outcome:?}");
+    assert_eq!(
+        (outcome.tasks_moved, outcome.nodes_down),
+        (0, 0),
+        "{outcome:?}"
+    );
 }

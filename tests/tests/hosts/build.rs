@@ -31,7 +31,15 @@ fn a_stack_is_built_on_one_node_and_runs_on_all() {
     // The program and its shared libraries.
     let script = r#"mkdir -p "$2/files" && cp "$1" "$2/files/testbox" &&
         for library in $(ldd "$1" | grep -o '/[^ ]*'); do cp -L --parents "$library" "$2/files"; done"#;
-    host.run(&["sh", "-c", script, "sh", &binary("testbox").display().to_string(), FOLDER]).ok();
+    host.run(&[
+        "sh",
+        "-c",
+        script,
+        "sh",
+        &binary("testbox").display().to_string(),
+        FOLDER,
+    ])
+    .ok();
     let file = |name: &str| format!("{FOLDER}/{name}");
     host.write_file(&file("Dockerfile"), DOCKERFILE.as_bytes());
     host.write_file(&file("compose.yml"), COMPOSE.as_bytes());
@@ -39,36 +47,60 @@ fn a_stack_is_built_on_one_node_and_runs_on_all() {
     host.write_file(&file("ignored"), b"not in the context");
 
     let compose = file("compose.yml");
-    let output = host.skep(&["stack", "deploy", "--build", "-c", &compose, "shop"]).ok();
+    let output = host
+        .skep(&["stack", "deploy", "--build", "-c", &compose, "shop"])
+        .ok();
     assert!(output.contains("Built shop-web for linux/"), "{output}");
     for host in lab.hosts() {
         assert_eq!(containers(host, "shop_web").len(), 2, "{}", host.name());
     }
 
     let build = ["build", "-t", "other:1", "--build-on", "rasp2", FOLDER];
-    let id = host.skep(&[&build[..], &["-q", "--target", "program"]].concat()).ok();
+    let id = host
+        .skep(&[&build[..], &["-q", "--target", "program"]].concat())
+        .ok();
     assert!(id.starts_with("sha256:"), "{id}");
-    assert!(!lab.host(2).docker(&["image", "ls", "-q", "other:1"]).ok().is_empty());
+    assert!(
+        !lab.host(2)
+            .docker(&["image", "ls", "-q", "other:1"])
+            .ok()
+            .is_empty()
+    );
 
     let failed = host.skep(&build);
-    assert!(!failed.is_ok() && failed.stderr.contains("ignored"), "{failed:?}");
+    assert!(
+        !failed.is_ok() && failed.stderr.contains("ignored"),
+        "{failed:?}"
+    );
 }
 
 #[test]
 fn each_node_runs_the_image_for_its_architecture() {
-    let lab =
-        Lab::with_engines("platforms", &[Engine::Installed, Engine::Linux32, Engine::Linux32]);
+    let lab = Lab::with_engines(
+        "platforms",
+        &[Engine::Installed, Engine::Linux32, Engine::Linux32],
+    );
     form(&lab, 1);
     let host = lab.host(1);
     let dockerfile = "FROM scratch\nARG TARGETARCH\nCOPY testbox /\nCOPY $TARGETARCH /bits";
     host.write_file("/root/app/Dockerfile", dockerfile.as_bytes());
-    host.run(&["cp", &binary("testbox").display().to_string(), "/root/app"]).ok();
-    for (architecture, bits) in [("amd64", "64"), ("arm64", "64"), ("386", "32"), ("arm", "32")] {
+    host.run(&["cp", &binary("testbox").display().to_string(), "/root/app"])
+        .ok();
+    for (architecture, bits) in [
+        ("amd64", "64"),
+        ("arm64", "64"),
+        ("386", "32"),
+        ("arm", "32"),
+    ] {
         host.write_file(&format!("/root/app/{architecture}"), bits.as_bytes());
     }
     let output = skep(&lab, "build -t app /root/app").ok();
     assert_eq!(output.matches("Built app").count(), 2, "{output}");
-    skep(&lab, "service create -q --name web --mode global app /testbox sleep").ok();
+    skep(
+        &lab,
+        "service create -q --name web --mode global app /testbox sleep",
+    )
+    .ok();
     assert_eq!(read_in_containers(&lab, "web", "/bits"), ["64", "32", "32"]);
     assert_no_errors(host, "web");
 }
@@ -78,13 +110,17 @@ fn a_build_is_cancelled_before_its_node_runs_out_of_memory() {
     let lab = boot("build-memory", 1);
     form(&lab, 1);
     let host = lab.host(1);
-    host.write_file("/root/app/Dockerfile", b"FROM box:1\nRUN [\"/testbox\", \"sleep\"]");
+    host.write_file(
+        "/root/app/Dockerfile",
+        b"FROM box:1\nRUN [\"/testbox\", \"sleep\"]",
+    );
     host.write_file("/root/meminfo", b"MemAvailable:  50000 kB\n");
     let is_building = || host.run(&["pgrep", "-x", "testbox"]).is_ok();
     std::thread::scope(|scope| {
         let build = scope.spawn(|| skep(&lab, "build /root/app").refused());
         lab.wait_for("the build step runs", WAIT_LIMIT, is_building);
-        host.run(&["mount", "--bind", "/root/meminfo", "/proc/meminfo"]).ok();
+        host.run(&["mount", "--bind", "/root/meminfo", "/proc/meminfo"])
+            .ok();
         let refused = build.join().expect("the build fails");
         assert!(refused.contains("running out of memory"), "{refused}");
     });

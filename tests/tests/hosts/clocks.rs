@@ -14,7 +14,9 @@ fn start(lab: &Lab, host: &Host, offset_days: i64) {
 
 fn year_in_log(host: &Host) -> i32 {
     let log = host.daemon_log(1);
-    log.get(..4).and_then(|it| it.parse().ok()).unwrap_or_else(|| panic!("no date in {log:?}"))
+    log.get(..4)
+        .and_then(|it| it.parse().ok())
+        .unwrap_or_else(|| panic!("no date in {log:?}"))
 }
 
 fn join(host: &Host, manager: &Host, role: &str) -> tests::hosts::Output {
@@ -29,29 +31,65 @@ fn a_node_with_a_wrong_clock_joins_or_reports_the_cause() {
     let lab = boot("clock", 3);
     let (manager, slow, fast) = (lab.host(1), lab.host(2), lab.host(3));
     manager.start_daemon(Daemon::Full);
-    manager.skep(&["init", "--advertise-addr", manager.address()]).ok();
+    manager
+        .skep(&["init", "--advertise-addr", manager.address()])
+        .ok();
     let today = year_in_log(manager);
 
     start(&lab, slow, -20 * 365);
-    assert!(year_in_log(slow) < today - 10, "the clock is not slow: {}", slow.daemon_log(1));
+    assert!(
+        year_in_log(slow) < today - 10,
+        "the clock is not slow: {}",
+        slow.daemon_log(1)
+    );
     join(slow, manager, "manager").ok();
-    lab.wait_for("the node with the slow clock is ready", WAIT_LIMIT, || ready(manager) == 2);
-    manager.skep(&["service", "create", "-q", "--name", "web", "--replicas", "4", "box:1"]).ok();
+    lab.wait_for("the node with the slow clock is ready", WAIT_LIMIT, || {
+        ready(manager) == 2
+    });
+    manager
+        .skep(&[
+            "service",
+            "create",
+            "-q",
+            "--name",
+            "web",
+            "--replicas",
+            "4",
+            "box:1",
+        ])
+        .ok();
     wait_running(&lab, manager, "web", 4);
-    let on_slow = running(manager, "web").iter().filter(|it| text(it, "Node") == "rasp2").count();
+    let on_slow = running(manager, "web")
+        .iter()
+        .filter(|it| text(it, "Node") == "rasp2")
+        .count();
     assert_eq!(on_slow, 2, "tasks on the node with the slow clock");
     let shown = manager.skep(&["node", "inspect", "--pretty", "rasp2"]).ok();
-    let clock = shown.lines().find(|it| it.contains("Clock")).expect("the clock offset is shown");
+    let clock = shown
+        .lines()
+        .find(|it| it.contains("Clock"))
+        .expect("the clock offset is shown");
     assert!(clock.contains('-'), "{clock}");
 
     start(&lab, fast, 365);
     let error = join(fast, manager, "worker").refused();
-    assert!(error.contains("has expired: check the clocks of both machines"), "{error}");
-    assert_eq!(status(manager, "rasp3"), "", "the node with the fast clock was added");
+    assert!(
+        error.contains("has expired: check the clocks of both machines"),
+        "{error}"
+    );
+    assert_eq!(
+        status(manager, "rasp3"),
+        "",
+        "the node with the fast clock was added"
+    );
     fast.kill_daemon(Signal::SIGTERM);
     fast.start_daemon(Daemon::Full);
     join(fast, manager, "worker").ok();
-    lab.wait_for("the node is ready with the correct time", WAIT_LIMIT, || ready(manager) == 3);
+    lab.wait_for(
+        "the node is ready with the correct time",
+        WAIT_LIMIT,
+        || ready(manager) == 3,
+    );
 }
 
 /// All hosts were off for a year, so their certificates have expired, or their clocks are a year
@@ -61,22 +99,41 @@ fn a_cluster_that_was_off_for_a_year_recovers_by_itself() {
     let lab = boot("year", 3);
     form(&lab, 2);
     let manager = lab.host(1);
-    let create = ["service", "create", "-q", "--name", "web", "--replicas", "3", "box:1"];
+    let create = [
+        "service",
+        "create",
+        "-q",
+        "--name",
+        "web",
+        "--replicas",
+        "3",
+        "box:1",
+    ];
     manager.skep(&create).ok();
     wait_running(&lab, manager, "web", 3);
-    let all = || lab.hosts().flat_map(|it| containers(it, "web")).collect::<Vec<_>>();
+    let all = || {
+        lab.hosts()
+            .flat_map(|it| containers(it, "web"))
+            .collect::<Vec<_>>()
+    };
     let before = all();
     lab.hosts().for_each(|it| it.kill_daemon(Signal::SIGTERM));
     lab.hosts().for_each(|it| start(&lab, it, 365));
     check_new_tasks(&lab, 6);
-    assert!(before.iter().all(|it| all().contains(it)), "a container was restarted");
+    assert!(
+        before.iter().all(|it| all().contains(it)),
+        "a container was restarted"
+    );
     let log = manager.daemon_log(100);
     assert!(log.contains("it has issued itself a new one"), "{log}");
 
     lab.hosts().for_each(|it| it.kill_daemon(Signal::SIGTERM));
     lab.hosts().for_each(|it| it.start_daemon(Daemon::Full));
     check_new_tasks(&lab, 9);
-    assert!(before.iter().all(|it| all().contains(it)), "a container was restarted");
+    assert!(
+        before.iter().all(|it| all().contains(it)),
+        "a container was restarted"
+    );
 }
 
 /// Starts more tasks, to check that the managers accept writes.

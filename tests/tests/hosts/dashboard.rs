@@ -41,7 +41,10 @@ fn login_url(host: &Host, flags: &[&str]) -> String {
 }
 
 fn status_of(host: &Host, arguments: &str) -> String {
-    host.shell(&format!("curl -sk -o /dev/null -w '%{{http_code}}' {arguments}")).stdout
+    host.shell(&format!(
+        "curl -sk -o /dev/null -w '%{{http_code}}' {arguments}"
+    ))
+    .stdout
 }
 
 fn check_views(browser: &Browser<'_>, origin: &str) {
@@ -65,7 +68,10 @@ fn check_viewer(browser: &Browser<'_>, host: &Host, origin: &str) {
     browser.open(&login_url(host, &["--read-only"]));
     browser.open(&format!("{origin}/services/shop_web"));
     browser.wait_for_text("nav", "read-only");
-    assert_eq!(browser.evaluate("document.querySelectorAll('main form').length"), 0);
+    assert_eq!(
+        browser.evaluate("document.querySelectorAll('main form').length"),
+        0
+    );
     let token = "document.querySelector('[name=token]').value";
     let forged = format!("new URLSearchParams({{token: {token}, action: 'scale', value: 0}})");
     let post = format!("fetch(location, {{method: 'POST', body: {forged}}}).then(it => it.status)");
@@ -80,10 +86,15 @@ fn the_dashboard_shows_and_changes_the_cluster() {
     let origin = format!("https://{}:7380", host.address());
     assert_eq!(status_of(host, &origin), "000");
     host.write_file("/root/compose.yml", STACK.as_bytes());
-    host.shell("skep stack deploy -q shop; skep service update -q --env-add NEW=1 shop_web").ok();
+    host.shell("skep stack deploy -q shop; skep service update -q --env-add NEW=1 shop_web")
+        .ok();
     // Screenshots need some minutes of history.
     let waves = [2, 3, 8, 14, 20, 16, 9, 5, 4, 7, 13, 22, 18];
-    let (clients, seconds) = if takes_screenshots() { (&waves[..], 20) } else { (&waves[..1], 1) };
+    let (clients, seconds) = if takes_screenshots() {
+        (&waves[..], 20)
+    } else {
+        (&waves[..1], 1)
+    };
     for clients in clients {
         let testbox = binary("testbox");
         host.shell(&format!(
@@ -97,7 +108,11 @@ fn the_dashboard_shows_and_changes_the_cluster() {
     assert_eq!(status_of(host, &origin), "401");
     browser.open(&login);
     assert_eq!(status_of(host, &login), "401");
-    let origin = browser.evaluate("location.href.slice(0, -1)").as_str().expect("a URL").to_owned();
+    let origin = browser
+        .evaluate("location.href.slice(0, -1)")
+        .as_str()
+        .expect("a URL")
+        .to_owned();
     assert_eq!(status_of(host, &format!("{origin}/")), "401");
     check_views(&browser, &origin);
 
@@ -108,7 +123,11 @@ fn the_dashboard_shows_and_changes_the_cluster() {
     assert_eq!(browser.evaluate(without_token), 403);
     browser.click("#versions button");
     browser.wait_for_text("#versions", "v3");
-    assert!(!inspect(host, "shop_web")["Spec"].to_string().contains("NEW=1"));
+    assert!(
+        !inspect(host, "shop_web")["Spec"]
+            .to_string()
+            .contains("NEW=1")
+    );
     browser.type_into(".scale input[type=number]", "2");
     browser.click(".scale button");
     wait_running(&lab, host, "shop_web", 2);
@@ -118,7 +137,11 @@ fn the_dashboard_shows_and_changes_the_cluster() {
     browser.click("nav .brand");
     browser.wait_for_text("#nodes", "leader");
     browser.evaluate("window.isSamePage = true");
-    lab.power_off(leader(host).filter(|it| *it != host.index()).unwrap_or(host.index() % 3 + 1));
+    lab.power_off(
+        leader(host)
+            .filter(|it| *it != host.index())
+            .unwrap_or(host.index() % 3 + 1),
+    );
     browser.wait_for_text("#problems", "has been down");
     assert_eq!(browser.evaluate("window.isSamePage"), true);
 
@@ -129,5 +152,7 @@ fn the_dashboard_shows_and_changes_the_cluster() {
     browser.click("#logs a");
     browser.wait_for_text(".log", "<b>sent</b>");
     host.shell("skep dashboard --stop").ok();
-    lab.wait_for("the port is closed", WAIT_LIMIT, || status_of(host, &origin) == "000");
+    lab.wait_for("the port is closed", WAIT_LIMIT, || {
+        status_of(host, &origin) == "000"
+    });
 }

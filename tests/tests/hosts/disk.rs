@@ -32,11 +32,21 @@ fn a_manager_with_a_full_disk_keeps_its_tasks_and_recovers() {
     let lab = Lab::new("full", 3);
     for host in lab.hosts() {
         host.run(&["mkdir", "-p", DATA]).ok();
-        host.run(&["mount", "-t", "tmpfs", "-o", DISK, "tmpfs", DATA]).ok();
+        host.run(&["mount", "-t", "tmpfs", "-o", DISK, "tmpfs", DATA])
+            .ok();
     }
     form(&lab, 3);
-    let create =
-        ["service", "create", "-q", "--name", "web", "--replicas", "3", "box:1", "ignore-term"];
+    let create = [
+        "service",
+        "create",
+        "-q",
+        "--name",
+        "web",
+        "--replicas",
+        "3",
+        "box:1",
+        "ignore-term",
+    ];
     lab.host(1).skep(&create).ok();
     wait_running(&lab, lab.host(1), "web", 3);
     let first = leader(lab.host(1)).expect("there is a leader");
@@ -44,10 +54,18 @@ fn a_manager_with_a_full_disk_keeps_its_tasks_and_recovers() {
         let (host, observer) = (lab.host(index), lab.host((first + 1) % 3 + 1));
         // `dd` fails when the disk is full.
         let fill = "dd if=/dev/zero of=/var/lib/skep/filler bs=64k 2>/dev/null";
-        assert!(!host.run(&["sh", "-c", fill]).is_ok(), "the disk is not full");
-        write_until(observer, || host.skep(&["node", "ls"]).stderr.contains("is full"));
+        assert!(
+            !host.run(&["sh", "-c", fill]).is_ok(),
+            "the disk is not full"
+        );
+        write_until(observer, || {
+            host.skep(&["node", "ls"]).stderr.contains("is full")
+        });
         let log = host.daemon_log(40);
-        assert!(log.contains("the disk that holds /var/lib/skep/store is full"), "{log}");
+        assert!(
+            log.contains("the disk that holds /var/lib/skep/store is full"),
+            "{log}"
+        );
         lab.wait_for("the other managers accept writes", WAIT_LIMIT, || {
             leader(observer).is_some_and(|it| it != index)
                 && observer.skep(&["service", "scale", "-d", "web=4"]).is_ok()
@@ -64,7 +82,10 @@ fn a_manager_with_a_full_disk_keeps_its_tasks_and_recovers() {
 
 /// Damages to the files of a killed manager.
 const DAMAGES: [(&str, &str); 7] = [
-    ("the end of the database is missing", r#"truncate -s -5000 "$1"/store/db"#),
+    (
+        "the end of the database is missing",
+        r#"truncate -s -5000 "$1"/store/db"#,
+    ),
     (
         "the end of the database is random",
         r#"
@@ -83,7 +104,10 @@ const DAMAGES: [(&str, &str); 7] = [
     ),
     ("the database is empty", r#": >"$1"/store/db"#),
     ("the database key is missing", r#"rm "$1"/store.key"#),
-    ("the membership file is invalid", r#"echo garbage >"$1"/member.json"#),
+    (
+        "the membership file is invalid",
+        r#"echo garbage >"$1"/member.json"#,
+    ),
 ];
 
 /// After each damage the manager either continues, or reports a remedy that works.
@@ -92,8 +116,17 @@ fn a_manager_with_damaged_files_recovers_or_reports_a_remedy() {
     let lab = boot("damage", 3);
     form(&lab, 3);
     let manager = lab.host(1);
-    let create =
-        ["service", "create", "-q", "--name", "web", "--replicas", "3", "box:1", "ignore-term"];
+    let create = [
+        "service",
+        "create",
+        "-q",
+        "--name",
+        "web",
+        "--replicas",
+        "3",
+        "box:1",
+        "ignore-term",
+    ];
     manager.skep(&create).ok();
     wait_running(&lab, manager, "web", 3);
     let host = lab.host(3);
@@ -107,11 +140,17 @@ fn a_manager_with_damaged_files_recovers_or_reports_a_remedy() {
             rejoin_with_token(&lab, host);
         } else {
             host.start_daemon(Daemon::Full);
-            if host.skep(&["node", "ls"]).stderr.contains("run `skep rejoin --replace-state`") {
+            if host
+                .skep(&["node", "ls"])
+                .stderr
+                .contains("run `skep rejoin --replace-state`")
+            {
                 host.skep(&["rejoin", "--replace-state"]).ok();
             }
         }
-        lab.wait_for(what, WAIT_LIMIT, || ready(manager) == 3 && reachable_managers(manager) == 3);
+        lab.wait_for(what, WAIT_LIMIT, || {
+            ready(manager) == 3 && reachable_managers(manager) == 3
+        });
         manager.skep(&["service", "scale", "-d", "web=5"]).ok();
         wait_running(&lab, host, "web", 5);
         manager.skep(&["service", "scale", "-d", "web=3"]).ok();
@@ -122,14 +161,29 @@ fn a_manager_with_damaged_files_recovers_or_reports_a_remedy() {
 
 fn rejoin_with_token(lab: &Lab, host: &Host) {
     let (manager, error) = (lab.host(1), host.skep(&["daemon"]).refused());
-    assert!(error.contains("delete it, start skep and run `skep rejoin`"), "{error}");
+    assert!(
+        error.contains("delete it, start skep and run `skep rejoin`"),
+        "{error}"
+    );
     host.run(&["rm", "/var/lib/skep/member.json"]).ok();
     host.start_daemon(Daemon::Full);
     assert!(host.skep(&["rejoin"]).refused().contains("--manager-token"));
-    lab.wait_for("the node is down", WAIT_LIMIT, || status(manager, host.name()) == "Down");
-    let rejoin =
-        |role| host.skep(&["rejoin", "--manager-token", &token(manager, role), manager.address()]);
-    assert!(rejoin("worker").refused().contains("the token for managers"));
+    lab.wait_for("the node is down", WAIT_LIMIT, || {
+        status(manager, host.name()) == "Down"
+    });
+    let rejoin = |role| {
+        host.skep(&[
+            "rejoin",
+            "--manager-token",
+            &token(manager, role),
+            manager.address(),
+        ])
+    };
+    assert!(
+        rejoin("worker")
+            .refused()
+            .contains("the token for managers")
+    );
     rejoin("manager").ok();
 }
 
@@ -138,12 +192,14 @@ fn the_only_manager_continues_with_its_reserve() {
     let lab = boot("reserve", 1);
     let host = lab.host(1);
     host.run(&["mkdir", "-p", DATA]).ok();
-    host.run(&["mount", "-t", "tmpfs", "-o", "size=80m", "tmpfs", DATA]).ok();
+    host.run(&["mount", "-t", "tmpfs", "-o", "size=80m", "tmpfs", DATA])
+        .ok();
     form(&lab, 1);
     host.run(&["dd", "if=/dev/zero", "of=/var/lib/skep/filler", "bs=64k"]);
     write_until(host, || host.daemon_log(40).contains("is full"));
     lab.wait_for("the manager is back", WAIT_LIMIT, || {
-        host.skep(&["service", "create", "-d", "--name", "web", "box:1"]).is_ok()
+        host.skep(&["service", "create", "-d", "--name", "web", "box:1"])
+            .is_ok()
     });
     wait_running(&lab, host, "web", 1);
 }

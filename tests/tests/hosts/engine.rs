@@ -19,7 +19,8 @@ const REQUEST_BYTES_MAX: usize = 4_096;
 
 fn join(host: &Host, manager: &Host) {
     let address = format!("{}:7373", manager.address());
-    host.skep(&["join", "--token", &token(manager, "worker"), &address]).ok();
+    host.skep(&["join", "--token", &token(manager, "worker"), &address])
+        .ok();
 }
 
 /// Only the first host has a working engine. Each of the others has another problem.
@@ -28,7 +29,9 @@ fn node_inspect_shows_why_docker_engine_cannot_be_used() {
     let lab = Lab::new("engines", 4);
     let (manager, absent, killed, forbidden) = (lab.host(1), lab.host(2), lab.host(3), lab.host(4));
     manager.start_daemon(Daemon::Full);
-    manager.skep(&["init", "--advertise-addr", manager.address()]).ok();
+    manager
+        .skep(&["init", "--advertise-addr", manager.address()])
+        .ok();
     absent.kill_engine(Signal::SIGTERM);
     killed.kill_engine(Signal::SIGKILL);
     absent.start_daemon(Daemon::Full);
@@ -36,27 +39,66 @@ fn node_inspect_shows_why_docker_engine_cannot_be_used() {
     // On this host, skep runs as a user without permissions for the engine's socket.
     let folders = "mkdir -p /var/lib/skep /run/skep && chown 65534 /var/lib/skep /run/skep";
     forbidden.run(&["sh", "-c", folders]).ok();
-    let as_user = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"];
+    let as_user = [
+        "setpriv",
+        "--reuid=65534",
+        "--regid=65534",
+        "--clear-groups",
+    ];
     forbidden.start_daemon_through(&as_user, Daemon::Full, &[]);
     let expected = [
-        (absent, "not running or not installed", "apt install docker.io"),
-        (killed, "nothing listens on unix:///var/run/docker.sock", "systemctl start docker"),
-        (forbidden, "no permission to use unix:///var/run/docker.sock", "usermod -aG docker"),
+        (
+            absent,
+            "not running or not installed",
+            "apt install docker.io",
+        ),
+        (
+            killed,
+            "nothing listens on unix:///var/run/docker.sock",
+            "systemctl start docker",
+        ),
+        (
+            forbidden,
+            "no permission to use unix:///var/run/docker.sock",
+            "usermod -aG docker",
+        ),
     ];
     for (host, cause, remedy) in expected {
         join(host, manager);
-        lab.wait_for("the node is down", WAIT_LIMIT, || status(manager, host.name()) == "Down");
+        lab.wait_for("the node is down", WAIT_LIMIT, || {
+            status(manager, host.name()) == "Down"
+        });
         let message = reason(manager, host.name());
-        assert!(message.contains(cause) && message.contains(remedy), "{}: {message}", host.name());
+        assert!(
+            message.contains(cause) && message.contains(remedy),
+            "{}: {message}",
+            host.name()
+        );
         let log = host.daemon_log(40);
-        assert!(log.contains(cause) && log.contains(remedy), "{}: {log}", host.name());
+        assert!(
+            log.contains(cause) && log.contains(remedy),
+            "{}: {log}",
+            host.name()
+        );
     }
 
     manager.load_image(&tests::images::testbox("box:1").archive());
-    let create = ["service", "create", "-d", "-q", "--name", "pin", "--constraint"];
-    manager.skep(&[&create[..], &["node.hostname!=rasp1", "box:1"]].concat()).ok();
+    let create = [
+        "service",
+        "create",
+        "-d",
+        "-q",
+        "--name",
+        "pin",
+        "--constraint",
+    ];
+    manager
+        .skep(&[&create[..], &["node.hostname!=rasp1", "box:1"]].concat())
+        .ok();
     lab.wait_for("the pending task shows the reason", WAIT_LIMIT, || {
-        tasks(manager, "pin").iter().any(|it| text(it, "Error").contains("3 down"))
+        tasks(manager, "pin")
+            .iter()
+            .any(|it| text(it, "Error").contains("3 down"))
     });
 
     let before: Vec<i32> = lab.hosts().map(Host::daemon_process).collect();
@@ -65,7 +107,9 @@ fn node_inspect_shows_why_docker_engine_cannot_be_used() {
     forbidden.run(&["chmod", "666", SOCKET]).ok();
     lab.load_image(&tests::images::testbox("box:1").archive());
     lab.wait_for("all nodes are ready", WAIT_LIMIT, || ready(manager) == 4);
-    lab.wait_for("the pending task runs", WAIT_LIMIT, || running(manager, "pin").len() == 1);
+    lab.wait_for("the pending task runs", WAIT_LIMIT, || {
+        running(manager, "pin").len() == 1
+    });
     assert!(lab.hosts().all(|it| reason(manager, it.name()).is_empty()));
     let after: Vec<i32> = lab.hosts().map(Host::daemon_process).collect();
     assert_eq!(after, before, "a daemon has restarted");
@@ -87,17 +131,25 @@ fn a_node_with_an_outdated_engine_shows_the_required_version() {
         lab.wait_for("the old engine listens", WAIT_LIMIT, || socket.exists());
         host.kill_daemon(Signal::SIGTERM);
         host.start_daemon_with(Daemon::Full, &["--docker", &address]);
-        lab.wait_for("the node is down", WAIT_LIMIT, || status(manager, host.name()) == "Down");
+        lab.wait_for("the node is down", WAIT_LIMIT, || {
+            status(manager, host.name()) == "Down"
+        });
         let message = reason(manager, host.name());
-        assert!(message.contains("Docker Engine 18.03.1-ce is too old"), "{message}");
+        assert!(
+            message.contains("Docker Engine 18.03.1-ce is too old"),
+            "{message}"
+        );
         assert!(message.contains("19.03 or newer is required"), "{message}");
         assert!(host.daemon_log(40).contains("18.03.1-ce is too old"));
         is_stopping.store(true, Ordering::Relaxed);
         engine.join().expect("the fake engine does not panic");
     });
     let before = host.daemon_process();
-    host.run(&["ln", "-sf", SOCKET, &socket.display().to_string()]).ok();
-    lab.wait_for("the node is ready with a new engine", WAIT_LIMIT, || ready(manager) == 2);
+    host.run(&["ln", "-sf", SOCKET, &socket.display().to_string()])
+        .ok();
+    lab.wait_for("the node is ready with a new engine", WAIT_LIMIT, || {
+        ready(manager) == 2
+    });
     assert_eq!(host.daemon_process(), before, "the daemon has restarted");
 }
 
@@ -113,7 +165,9 @@ impl<F: Fn()> Drop for OnDrop<F> {
 fn run_old_engine(socket: &Path, is_stopping: &AtomicBool) {
     const BODY: &str = r#"{"Version":"18.03.1-ce","ApiVersion":"1.37","MinAPIVersion":"1.12"}"#;
     let listener = UnixListener::bind(socket).expect("the test can write to the lab's folder");
-    listener.set_nonblocking(true).expect("the listener can be non-blocking");
+    listener
+        .set_nonblocking(true)
+        .expect("the listener can be non-blocking");
     while !is_stopping.load(Ordering::Relaxed) {
         let mut caller = match listener.accept() {
             Ok((caller, _)) => caller,

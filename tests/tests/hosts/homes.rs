@@ -12,7 +12,10 @@ use tests::hosts::{Host, Lab};
 use tests::images::testbox;
 
 fn deploy(host: &Host, revision: u32) -> String {
-    host.shell(&format!("REVISION={revision} skep stack deploy -c {FILE} {STACK} 2>&1")).ok()
+    host.shell(&format!(
+        "REVISION={revision} skep stack deploy -c {FILE} {STACK} 2>&1"
+    ))
+    .ok()
 }
 
 /// Waits until all counters run. None of them may have started empty, or beside another one.
@@ -27,7 +30,9 @@ fn counters_run(lab: &Lab) -> Vec<usize> {
 fn volume(lab: &Lab, name: &str, column: &str) -> String {
     let volumes = rows(lab.host(1), &["volume", "ls"]);
     let found = volumes.iter().find(|it| text(it, "Name") == name);
-    found.map(|it| text(it, column).to_owned()).unwrap_or_default()
+    found
+        .map(|it| text(it, column).to_owned())
+        .unwrap_or_default()
 }
 
 /// Two managers and a worker. The worker has the data, except that of the relative path, which is
@@ -38,11 +43,17 @@ fn cluster_with_counters(name: &str) -> Lab {
     counters::prepare(&lab, lab.hosts());
 
     skep(&lab, "node update --availability pause rasp1").ok();
-    lab.host(2).shell(&format!("skep stack deploy -q -c {FILE} {STACK} relative")).ok();
+    lab.host(2)
+        .shell(&format!("skep stack deploy -q -c {FILE} {STACK} relative"))
+        .ok();
     skep(&lab, "node update --availability pause rasp2").ok();
     deploy(lab.host(2), 0);
     for manager in ["rasp1", "rasp2"] {
-        skep(&lab, &format!("node update --availability active {manager}")).ok();
+        skep(
+            &lab,
+            &format!("node update --availability active {manager}"),
+        )
+        .ok();
     }
 
     assert_eq!(volume(&lab, "/var/lib/counter", "Home"), "rasp3");
@@ -58,30 +69,54 @@ fn no_failure_of_a_node_separates_a_task_from_its_data() {
 
     // The shared counter moves, but only after its disconnected task has been killed.
     lab.pause_link(3, Duration::from_secs(15));
-    lab.wait_for("the node is down", WAIT_LIMIT, || status(manager, "rasp3") == "Down");
+    lab.wait_for("the node is down", WAIT_LIMIT, || {
+        status(manager, "rasp3") == "Down"
+    });
     lab.wait_for("the node is ready", WAIT_LIMIT, || ready(manager) == 3);
     let after_pause = counters_run(&lab);
-    assert_eq!(after_pause.split_last().map(|it| it.1), first.split_last().map(|it| it.1));
+    assert_eq!(
+        after_pause.split_last().map(|it| it.1),
+        first.split_last().map(|it| it.1)
+    );
 
     lab.power_off(3);
-    lab.wait_for("the node is down", WAIT_LIMIT, || status(manager, "rasp3") == "Down");
+    lab.wait_for("the node is down", WAIT_LIMIT, || {
+        status(manager, "rasp3") == "Down"
+    });
     let refusal = skep(&lab, "node rm rasp3").refused();
-    assert!(refusal.contains("bind mount /var/lib/counter is on rasp3"), "{refusal}");
+    assert!(
+        refusal.contains("bind mount /var/lib/counter is on rasp3"),
+        "{refusal}"
+    );
     skep(&lab, "node rm --yes rasp3").ok();
-    assert_eq!(volume(&lab, "data_rows", "Home"), "rasp3 (on a removed node)");
+    assert_eq!(
+        volume(&lab, "data_rows", "Home"),
+        "rasp3 (on a removed node)"
+    );
     lab.wait_for("`why` names the removed node", WAIT_LIMIT, || {
-        skep(&lab, "why data_named").ok().contains("let rasp3 join again")
+        skep(&lab, "why data_named")
+            .ok()
+            .contains("let rasp3 join again")
     });
 
     lab.power_on(3);
     let worker = lab.host(3);
     lab.wait_for("the machine joins again", WAIT_LIMIT, || {
-        worker.skep(&["join", "--token", &token(manager, "worker"), manager.address()]).is_ok()
+        worker
+            .skep(&[
+                "join",
+                "--token",
+                &token(manager, "worker"),
+                manager.address(),
+            ])
+            .is_ok()
     });
     lab.wait_for("its data is recognized", WAIT_LIMIT, || {
         volume(&lab, "data_rows", "Home") == "rasp3"
     });
-    lab.wait_for("the counter continues", WAIT_LIMIT, || counters_run(&lab)[0] == first[0] + 1);
+    lab.wait_for("the counter continues", WAIT_LIMIT, || {
+        counters_run(&lab)[0] == first[0] + 1
+    });
 }
 
 #[test]
@@ -89,19 +124,31 @@ fn no_command_separates_a_task_from_its_data() {
     let lab = cluster_with_counters("home-commands");
     let manager = lab.host(1);
     let first = counters_run(&lab);
-    assert_eq!(text(&running(manager, "data_named")[0], "Home"), "rasp3 (volume data_rows)");
+    assert_eq!(
+        text(&running(manager, "data_named")[0], "Home"),
+        "rasp3 (volume data_rows)"
+    );
 
     // An update, through the manager that does not have the relative path.
     let output = deploy(manager, 1);
-    assert!(output.contains("keeps using /root/counter on rasp2"), "{output}");
+    assert!(
+        output.contains("keeps using /root/counter on rasp2"),
+        "{output}"
+    );
     assert!(
         output.contains("volume shard-2: on rasp3, where its first task was placed"),
         "{output}"
     );
-    assert_eq!(counters_run(&lab), first.iter().map(|it| it + 1).collect::<Vec<_>>());
+    assert_eq!(
+        counters_run(&lab),
+        first.iter().map(|it| it + 1).collect::<Vec<_>>()
+    );
 
     let refusal = skep(&lab, "service scale data_named=2").refused();
-    assert!(refusal.contains("Only data_named.1 has it") && refusal.contains("--yes"), "{refusal}");
+    assert!(
+        refusal.contains("Only data_named.1 has it") && refusal.contains("--yes"),
+        "{refusal}"
+    );
     skep(&lab, "service scale --yes data_named=2").ok();
     skep(&lab, "service scale data_named=1").ok();
     let copy = volume(&lab, "data_rows", "Copies");
@@ -115,8 +162,15 @@ fn no_command_separates_a_task_from_its_data() {
         "{refusal}"
     );
     skep(&lab, "node update --availability drain --yes rasp3").ok();
-    assert!(lab.host(3).docker(&["ps", "-q"]).lines().is_empty(), "the drain has not waited");
-    assert_eq!(running(manager, SHARED).len(), 1, "the drain has not waited");
+    assert!(
+        lab.host(3).docker(&["ps", "-q"]).lines().is_empty(),
+        "the drain has not waited"
+    );
+    assert_eq!(
+        running(manager, SHARED).len(),
+        1,
+        "the drain has not waited"
+    );
     skep(&lab, "node update --availability active rasp3").ok();
     counters_run(&lab);
 
@@ -128,26 +182,42 @@ fn no_command_separates_a_task_from_its_data() {
 
 #[test]
 fn existing_files_attract_a_task_and_anonymous_volumes_survive_updates() {
-    let lab = Lab::with_image("home-first", 2, &testbox("box:1").volume("/cache").archive());
+    let lab = Lab::with_image(
+        "home-first",
+        2,
+        &testbox("box:1").volume("/cache").archive(),
+    );
     form(&lab, 1);
     let manager = lab.host(1);
     let node_of = |service| text(&running(manager, service)[0], "Node").to_owned();
 
     for (service, host) in [("one", 1), ("two", 2), ("three", 2)] {
         let path = format!("/var/lib/{service}");
-        lab.hosts().for_each(|it| drop(it.run(&["mkdir", &path]).ok()));
+        lab.hosts()
+            .for_each(|it| drop(it.run(&["mkdir", &path]).ok()));
         lab.host(host).write_file(&format!("{path}/row"), b"");
         let mount = format!("type=bind,src={path},dst=/data");
-        skep(&lab, &format!("service create -q --name {service} --mount {mount} box:1")).ok();
+        skep(
+            &lab,
+            &format!("service create -q --name {service} --mount {mount} box:1"),
+        )
+        .ok();
         assert_eq!(node_of(service), lab.host(host).name());
     }
 
     // The first node has fewer tasks, but the second one gets the cache.
     skep(&lab, "node update --availability pause rasp1").ok();
-    skep(&lab, "service create -q --name cache --update-monitor 1s box:1").ok();
+    skep(
+        &lab,
+        "service create -q --name cache --update-monitor 1s box:1",
+    )
+    .ok();
     skep(&lab, "node update --availability active rasp1").ok();
     let why = skep(&lab, "why cache").ok();
-    assert!(why.contains("anonymous volume /cache: kept in updates"), "{why}");
+    assert!(
+        why.contains("anonymous volume /cache: kept in updates"),
+        "{why}"
+    );
 
     skep(&lab, "exec cache /testbox touch /cache/entry").ok();
     skep(&lab, "service update -q --force cache").ok();
@@ -157,10 +227,14 @@ fn existing_files_attract_a_task_and_anonymous_volumes_survive_updates() {
     skep(&lab, "node update --availability drain --yes rasp2").ok();
     assert_eq!(containers(manager, "cache").len(), 1);
     let events = skep(&lab, "events").ok();
-    assert!(events.contains("without its anonymous volumes, which stay on rasp2"), "{events}");
+    assert!(
+        events.contains("without its anonymous volumes, which stay on rasp2"),
+        "{events}"
+    );
 
     skep(&lab, "service rm one two three cache").ok();
     lab.wait_for("the anonymous volumes are removed", WAIT_LIMIT, || {
-        lab.hosts().all(|it| it.docker(&["volume", "ls", "-q"]).lines().is_empty())
+        lab.hosts()
+            .all(|it| it.docker(&["volume", "ls", "-q"]).lines().is_empty())
     });
 }

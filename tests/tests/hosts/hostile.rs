@@ -49,15 +49,32 @@ fn floods_neither_stop_nor_fill_a_manager() {
     );
     assert!(manager.log().len() < 1 << 20);
     assert!(memory < 128 && stored < 8 + seconds / 4);
-    assert_eq!(manager.client().nodes().expect("the manager answers").rows.len(), 2);
+    assert_eq!(
+        manager
+            .client()
+            .nodes()
+            .expect("the manager answers")
+            .rows
+            .len(),
+        2
+    );
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn attack(manager: &str, socket: &std::path::Path, duration: Duration) {
-    let token = tests::inprocess::Client::of(socket).token(v1::Role::Worker).await;
-    let token: JoinToken = token.expect("the manager answers").parse().expect("it is a token");
+    let token = tests::inprocess::Client::of(socket)
+        .token(v1::Role::Worker)
+        .await;
+    let token: JoinToken = token
+        .expect("the manager answers")
+        .parse()
+        .expect("it is a token");
     let v1::Hello { address, kind, .. } = hello();
-    let request = v1::JoinRequest { address, kind, ..Default::default() };
+    let request = v1::JoinRequest {
+        address,
+        kind,
+        ..Default::default()
+    };
     let joined = agent::node::join::join(&token, manager.to_owned(), request).await;
     let worker =
         Credentials::new(joined.expect("the token is valid").identity).expect("it is valid");
@@ -66,7 +83,11 @@ async fn attack(manager: &str, socket: &std::path::Path, duration: Duration) {
         pending::<()>().await;
     }));
     let all = async {
-        tokio::join!(flood_sessions(manager, &worker), flood_joins(manager, &token), silent)
+        tokio::join!(
+            flood_sessions(manager, &worker),
+            flood_joins(manager, &token),
+            silent
+        )
     };
     drop(timeout(duration, Box::pin(all)).await);
 }
@@ -75,9 +96,14 @@ async fn flood_joins(manager: &str, token: &JoinToken) {
     loop {
         sleep(PAUSE).await;
         let expect = Expect::AuthorityDigest(token.authority_digest);
-        let Ok(channel) = connect(manager, expect, None, WAIT_LIMIT).await else { continue };
+        let Ok(channel) = connect(manager, expect, None, WAIT_LIMIT).await else {
+            continue;
+        };
         let join = async |_| {
-            let request = v1::JoinRequest { csr_der: vec![0; 1 << 20], ..Default::default() };
+            let request = v1::JoinRequest {
+                csr_der: vec![0; 1 << 20],
+                ..Default::default()
+            };
             assert!(CaClient::new(channel.clone()).join(request).await.is_err());
         };
         drop(timeout(CALL_LIMIT, join_all((0..16).map(join))).await);
@@ -91,10 +117,13 @@ async fn flood_sessions(manager: &str, worker: &Credentials) {
             continue;
         };
         let session = async |_| {
-            let messages =
-                [Of::Hello(hello())].into_iter().chain((0..).map(move |it| message(round, it)));
+            let messages = [Of::Hello(hello())]
+                .into_iter()
+                .chain((0..).map(move |it| message(round, it)));
             let messages = tokio_stream::iter(messages.map(|it| v1::AgentMessage { of: Some(it) }));
-            let mut answers = DispatcherClient::new(channel.clone()).session(messages).await?;
+            let mut answers = DispatcherClient::new(channel.clone())
+                .session(messages)
+                .await?;
             while answers.get_mut().message().await?.is_some() {}
             Ok::<(), tonic::Status>(())
         };
@@ -107,9 +136,13 @@ fn message(round: u64, number: u64) -> Of {
     match round % 6 {
         0 => Of::Description(description(number, 3 << 20)),
         1 => Of::Description(description(number, 400 << 10)),
-        2 => Of::Images(v1::Images { images: vec![v1::NodeImage::default(); 200_000] }),
+        2 => Of::Images(v1::Images {
+            images: vec![v1::NodeImage::default(); 200_000],
+        }),
         3 => Of::Description(description(number, 20 << 10)),
-        4 => Of::Volumes(v1::Volumes { names: (0..60_000).map(|it| it.to_string()).collect() }),
+        4 => Of::Volumes(v1::Volumes {
+            names: (0..60_000).map(|it| it.to_string()).collect(),
+        }),
         _ => Of::Heartbeat(v1::Heartbeat {
             number,
             engine_failure: "x".repeat(400 << 10),
@@ -120,10 +153,19 @@ fn message(round: u64, number: u64) -> Of {
 
 fn description(number: u64, bytes: usize) -> v1::NodeDescription {
     let hostname = number.to_string() + &"x".repeat(bytes);
-    (&common::node::NodeDescription { hostname, ..Default::default() }).into()
+    (&common::node::NodeDescription {
+        hostname,
+        ..Default::default()
+    })
+        .into()
 }
 
 fn hello() -> v1::Hello {
     let (address, kind) = ("127.0.0.9:7373".to_owned(), v1::NodeKind::AgentOnly.into());
-    v1::Hello { description: Some(description(0, 1)), address, kind, ..Default::default() }
+    v1::Hello {
+        description: Some(description(0, 1)),
+        address,
+        kind,
+        ..Default::default()
+    }
 }

@@ -17,7 +17,10 @@ fn join_error(host: &Host, token: &str, manager: &str) -> String {
 
 fn names(host: &Host) -> Vec<String> {
     let nodes = rows(host, &["node", "ls"]);
-    let mut names: Vec<String> = nodes.iter().map(|it| text(it, "Hostname").to_owned()).collect();
+    let mut names: Vec<String> = nodes
+        .iter()
+        .map(|it| text(it, "Hostname").to_owned())
+        .collect();
     names.sort();
     names
 }
@@ -31,22 +34,55 @@ fn nodes_with_the_same_host_name_get_different_names() {
     }
     form(&lab, 1);
     let (manager, third) = (lab.host(1), lab.host(3));
-    assert_eq!(names(manager), ["raspberrypi", "raspberrypi-2", "raspberrypi-3"]);
-    manager.skep(&["service", "create", "-q", "--name", "web", "--replicas", "3", "box:1"]).ok();
+    assert_eq!(
+        names(manager),
+        ["raspberrypi", "raspberrypi-2", "raspberrypi-3"]
+    );
+    manager
+        .skep(&[
+            "service",
+            "create",
+            "-q",
+            "--name",
+            "web",
+            "--replicas",
+            "3",
+            "box:1",
+        ])
+        .ok();
     wait_running(&lab, manager, "web", 3);
     let on_third = rows(manager, &["node", "ps", "raspberrypi-3"]);
-    assert_eq!(on_third.len(), 1, "`node ps` with the new name: {on_third:?}");
+    assert_eq!(
+        on_third.len(),
+        1,
+        "`node ps` with the new name: {on_third:?}"
+    );
 
     third.skep(&["leave"]).ok();
-    lab.wait_for("the node has left", WAIT_LIMIT, || status(manager, "raspberrypi-3") == "Down");
+    lab.wait_for("the node has left", WAIT_LIMIT, || {
+        status(manager, "raspberrypi-3") == "Down"
+    });
     assert_eq!(reason(manager, "raspberrypi-3"), "it left the cluster");
     let worker = token(manager, "worker");
     let join = |name: &str| {
-        third.skep(&["join", "--token", &worker, "--name", name, &manager_of(manager)])
+        third.skep(&[
+            "join",
+            "--token",
+            &worker,
+            "--name",
+            name,
+            &manager_of(manager),
+        ])
     };
     let taken = join("raspberrypi-2").refused();
-    assert!(taken.contains("a node named raspberrypi-2 exists already"), "{taken}");
-    assert!(taken.contains("--name") && taken.contains("skep node rm"), "no remedy: {taken}");
+    assert!(
+        taken.contains("a node named raspberrypi-2 exists already"),
+        "{taken}"
+    );
+    assert!(
+        taken.contains("--name") && taken.contains("skep node rm"),
+        "no remedy: {taken}"
+    );
     let odd = join("a b").refused();
     assert!(odd.contains("a b"), "the invalid name is missing: {odd}");
     manager.skep(&["node", "rm", "raspberrypi-3"]).ok();
@@ -60,7 +96,10 @@ fn remove(lab: &Lab, manager: &Host, node: &str) {
     let removed = manager.skep(&["node", "rm", node]);
     if !removed.is_ok() {
         let error = removed.refused();
-        assert!(error.contains(&format!("skep node demote {node}")), "{error}");
+        assert!(
+            error.contains(&format!("skep node demote {node}")),
+            "{error}"
+        );
         manager.skep(&["node", "demote", node]).ok();
         lab.wait_for("the node can be removed", WAIT_LIMIT, || {
             manager.skep(&["node", "rm", node]).is_ok()
@@ -75,29 +114,51 @@ fn a_removed_node_stops_its_tasks_and_must_join_again() {
     let lab = boot("removed", 4);
     form(&lab, 3);
     let manager = lab.host(1);
-    manager.skep(&["service", "create", "-q", "--name", "web", "--replicas", "4", "box:1"]).ok();
+    manager
+        .skep(&[
+            "service",
+            "create",
+            "-q",
+            "--name",
+            "web",
+            "--replicas",
+            "4",
+            "box:1",
+        ])
+        .ok();
     wait_running(&lab, manager, "web", 4);
     for removed in [4, 3] {
         let host = lab.host(removed);
         lab.cut(removed);
-        lab.wait_for("the node is down", WAIT_LIMIT, || status(manager, host.name()) == "Down");
+        lab.wait_for("the node is down", WAIT_LIMIT, || {
+            status(manager, host.name()) == "Down"
+        });
         remove(&lab, manager, host.name());
         lab.heal(removed);
         lab.wait_for("the node notices its removal", WAIT_LIMIT, || {
-            host.daemon_log(200).contains("this node was removed from its cluster")
+            host.daemon_log(200)
+                .contains("this node was removed from its cluster")
         });
         lab.wait_for("the node has stopped its tasks", WAIT_LIMIT, || {
             containers(host, "web").is_empty()
         });
         lab.wait_for("the node is no longer a member", WAIT_LIMIT, || {
-            host.skep(&["service", "ls"]).refused().contains("not a member")
+            host.skep(&["service", "ls"])
+                .refused()
+                .contains("not a member")
         });
     }
     wait_running(&lab, manager, "web", 4);
     assert_eq!(names(manager), ["rasp1", "rasp2"]);
     for (index, role) in [(4, "worker"), (3, "manager")] {
         let host = lab.host(index);
-        host.skep(&["join", "--token", &token(manager, role), &manager_of(manager)]).ok();
+        host.skep(&[
+            "join",
+            "--token",
+            &token(manager, role),
+            &manager_of(manager),
+        ])
+        .ok();
     }
     lab.wait_for("both nodes are ready", WAIT_LIMIT, || {
         ready(manager) == 4 && reachable_managers(manager) == 3
@@ -123,12 +184,24 @@ fn a_node_that_lost_its_data_can_join_again() {
         host.kill_daemon(Signal::SIGKILL);
         host.run(&["rm", "-r", "/var/lib/skep"]).ok();
         host.start_daemon(Daemon::Full);
-        assert!(host.skep(&["node", "ls"]).refused().contains("not a member"));
-        host.skep(&["join", "--token", &token(manager, role), &manager_of(manager)]).ok();
+        assert!(
+            host.skep(&["node", "ls"])
+                .refused()
+                .contains("not a member")
+        );
+        host.skep(&[
+            "join",
+            "--token",
+            &token(manager, role),
+            &manager_of(manager),
+        ])
+        .ok();
         let new_name = format!("{}-2", host.name());
-        lab.wait_for("the new node is ready and the old one is down", WAIT_LIMIT, || {
-            status(manager, &new_name) == "Ready" && status(manager, host.name()) == "Down"
-        });
+        lab.wait_for(
+            "the new node is ready and the old one is down",
+            WAIT_LIMIT,
+            || status(manager, &new_name) == "Ready" && status(manager, host.name()) == "Down",
+        );
         remove(&lab, manager, host.name());
         lab.wait_for("only a new container runs", WAIT_LIMIT, || {
             let now = containers(host, "db");
@@ -137,8 +210,21 @@ fn a_node_that_lost_its_data_can_join_again() {
         });
     }
     assert_eq!(names(manager), ["rasp1", "rasp2", "rasp3-2", "rasp4-2"]);
-    lab.wait_for("there are three managers", WAIT_LIMIT, || reachable_managers(manager) == 3);
-    manager.skep(&["service", "create", "-q", "--name", "web", "--replicas", "4", "box:1"]).ok();
+    lab.wait_for("there are three managers", WAIT_LIMIT, || {
+        reachable_managers(manager) == 3
+    });
+    manager
+        .skep(&[
+            "service",
+            "create",
+            "-q",
+            "--name",
+            "web",
+            "--replicas",
+            "4",
+            "box:1",
+        ])
+        .ok();
     wait_running(&lab, manager, "web", 4);
 }
 
@@ -151,12 +237,33 @@ fn managers_can_leave_and_rejoin_one_after_another() {
     for index in [2, 3, 2] {
         let host = lab.host(index);
         host.skep(&["leave", "--force"]).ok();
-        lab.wait_for("there are two managers", WAIT_LIMIT, || reachable_managers(manager) == 2);
-        host.skep(&["join", "--token", &token(manager, "manager"), &manager_of(manager)]).ok();
-        lab.wait_for("there are three managers", WAIT_LIMIT, || reachable_managers(manager) == 3);
+        lab.wait_for("there are two managers", WAIT_LIMIT, || {
+            reachable_managers(manager) == 2
+        });
+        host.skep(&[
+            "join",
+            "--token",
+            &token(manager, "manager"),
+            &manager_of(manager),
+        ])
+        .ok();
+        lab.wait_for("there are three managers", WAIT_LIMIT, || {
+            reachable_managers(manager) == 3
+        });
     }
     lab.power_off(3);
-    manager.skep(&["service", "create", "-q", "--name", "web", "--replicas", "2", "box:1"]).ok();
+    manager
+        .skep(&[
+            "service",
+            "create",
+            "-q",
+            "--name",
+            "web",
+            "--replicas",
+            "2",
+            "box:1",
+        ])
+        .ok();
     wait_running(&lab, manager, "web", 2);
 }
 
@@ -166,17 +273,27 @@ fn only_the_current_join_token_is_accepted() {
     form_with_members(&lab, &[1]);
     let (manager, other, joiner, small) = (lab.host(1), lab.host(2), lab.host(3), lab.host(4));
     other.start_daemon(Daemon::Full);
-    other.skep(&["init", "--advertise-addr", other.address()]).ok();
+    other
+        .skep(&["init", "--advertise-addr", other.address()])
+        .ok();
     joiner.start_daemon(Daemon::Full);
 
     let of_other = token(other, "worker");
     let error = join_error(joiner, &of_other, &manager_of(manager));
     assert!(error.contains("belongs to another cluster"), "{error}");
-    assert!(error.contains("skep join-token worker"), "no remedy: {error}");
+    assert!(
+        error.contains("skep join-token worker"),
+        "no remedy: {error}"
+    );
     let old = token(manager, "worker");
-    manager.skep(&["join-token", "--rotate", "-q", "worker"]).ok();
+    manager
+        .skep(&["join-token", "--rotate", "-q", "worker"])
+        .ok();
     let error = join_error(joiner, &old, &manager_of(manager));
-    assert!(error.contains("not valid any more") && error.contains("skep join-token"), "{error}");
+    assert!(
+        error.contains("not valid any more") && error.contains("skep join-token"),
+        "{error}"
+    );
     let cut = &old[..old.len() - 1];
     let error = join_error(joiner, cut, &manager_of(manager));
     assert!(error.contains("incomplete"), "{error}");
@@ -191,7 +308,9 @@ fn only_the_current_join_token_is_accepted() {
 
     let current = token(manager, "worker");
     assert_ne!(old, current);
-    joiner.skep(&["join", "--token", &current, &manager_of(manager)]).ok();
+    joiner
+        .skep(&["join", "--token", &current, &manager_of(manager)])
+        .ok();
     join(&current).ok();
     lab.wait_for("both nodes are ready", WAIT_LIMIT, || ready(manager) == 3);
     let again = join_error(joiner, &current, &manager_of(manager));
@@ -204,7 +323,9 @@ fn form_with_members(lab: &Lab, members: &[usize]) {
         lab.host(*index).start_daemon(Daemon::Full);
     }
     let first = lab.host(members[0]);
-    first.skep(&["init", "--advertise-addr", first.address()]).ok();
+    first
+        .skep(&["init", "--advertise-addr", first.address()])
+        .ok();
     lab.wait_for("the cluster has a leader", WAIT_LIMIT, || ready(first) == 1);
 }
 
@@ -216,31 +337,49 @@ fn joining_with_a_wrong_address_reports_the_cause() {
     joiner.start_daemon(Daemon::Full);
     let worker = token(manager, "worker");
     let error = join_error(joiner, &worker, &manager_of(empty));
-    assert!(error.contains("nothing listens on") && error.contains("port"), "{error}");
+    assert!(
+        error.contains("nothing listens on") && error.contains("port"),
+        "{error}"
+    );
     lab.power_off(4);
     let error = join_error(joiner, &worker, &manager_of(off));
     assert!(error.contains(&manager_of(off)), "{error}");
-    assert!(error.contains("cannot be reached") || error.contains("does not answer"), "{error}");
+    assert!(
+        error.contains("cannot be reached") || error.contains("does not answer"),
+        "{error}"
+    );
     let error = join_error(joiner, &worker, "nosuchhost");
-    assert!(error.contains("nosuchhost:7373") && error.contains("no IP address found"), "{error}");
+    assert!(
+        error.contains("nosuchhost:7373") && error.contains("no IP address found"),
+        "{error}"
+    );
 
     let testbox = binary("testbox").display().to_string();
     let web = format!("{testbox} http 7373 >/dev/null 2>&1 </dev/null &");
     empty.run(&["sh", "-c", &web]).ok();
     lab.wait_for("a web server listens on skep's port", WAIT_LIMIT, || {
-        joiner.run(&[&testbox, "get", &format!("{}/", manager_of(empty))]).is_ok()
+        joiner
+            .run(&[&testbox, "get", &format!("{}/", manager_of(empty))])
+            .is_ok()
     });
     let error = join_error(joiner, &worker, &manager_of(empty));
     assert!(error.contains("check that skep listens there"), "{error}");
     // On that host, skep cannot use the port itself.
     empty.start_daemon(Daemon::Full);
-    let error = empty.skep(&["init", "--advertise-addr", empty.address()]).refused();
-    assert!(error.contains("port 7373 is in use") && error.contains("--listen-addr"), "{error}");
+    let error = empty
+        .skep(&["init", "--advertise-addr", empty.address()])
+        .refused();
+    assert!(
+        error.contains("port 7373 is in use") && error.contains("--listen-addr"),
+        "{error}"
+    );
     let elsewhere = format!("{}:7474", empty.address());
     empty.skep(&["init", "--advertise-addr", &elsewhere]).ok();
     lab.wait_for("the cluster has a leader", WAIT_LIMIT, || ready(empty) == 1);
 
-    joiner.skep(&["join", "--token", &token(empty, "manager"), &elsewhere]).ok();
+    joiner
+        .skep(&["join", "--token", &token(empty, "manager"), &elsewhere])
+        .ok();
     lab.wait_for("the new manager is ready", WAIT_LIMIT, || {
         ready(empty) == 2 && reachable_managers(empty) == 2
     });
@@ -252,8 +391,13 @@ fn a_second_daemon_or_a_used_port_is_reported() {
     form_with(&lab, 1, Daemon::Full);
     let host = lab.host(1);
     let error = host.skep(&["daemon"]).refused();
-    assert!(error.contains("another skep daemon uses the data directory"), "{error}");
-    let error = host.skep(&["daemon", "--data-dir", "/var/lib/skep2"]).refused();
+    assert!(
+        error.contains("another skep daemon uses the data directory"),
+        "{error}"
+    );
+    let error = host
+        .skep(&["daemon", "--data-dir", "/var/lib/skep2"])
+        .refused();
     assert!(error.contains("/run/skep/skep.sock"), "{error}");
     assert_eq!(ready(host), 1, "the first daemon still works");
 
@@ -266,7 +410,12 @@ fn a_second_daemon_or_a_used_port_is_reported() {
     });
     host.start_daemon(Daemon::Full);
     let error = host.skep(&["node", "ls"]).refused();
-    assert!(error.contains("port 7373 is in use on this machine"), "{error}");
+    assert!(
+        error.contains("port 7373 is in use on this machine"),
+        "{error}"
+    );
     host.run(&["sh", "-c", "kill $(cat /run/web.pid)"]).ok();
-    lab.wait_for("the cluster has a leader again", WAIT_LIMIT, || ready(host) == 1);
+    lab.wait_for("the cluster has a leader again", WAIT_LIMIT, || {
+        ready(host) == 1
+    });
 }

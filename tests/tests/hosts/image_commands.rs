@@ -24,9 +24,21 @@ fn push_and_run(lab: &Lab, image: &str) {
     lab.wait_for("one node has the image", WAIT_LIMIT, || {
         shown(host, image, "Nodes").starts_with("rasp")
     });
-    assert!(!shown(host, image, "Nodes").contains(','), "only one node receives the image");
-    let create = ["service", "create", "-q", "--name", "web", "--replicas", "2"];
-    host.skep(&[&create[..], &["--replicas-max-per-node", "1", image]].concat()).ok();
+    assert!(
+        !shown(host, image, "Nodes").contains(','),
+        "only one node receives the image"
+    );
+    let create = [
+        "service",
+        "create",
+        "-q",
+        "--name",
+        "web",
+        "--replicas",
+        "2",
+    ];
+    host.skep(&[&create[..], &["--replicas-max-per-node", "1", image]].concat())
+        .ok();
     wait_running(lab, host, "web", 2);
     lab.wait_for("both nodes have the image", WAIT_LIMIT, || {
         shown(host, image, "Nodes") == "rasp1,rasp2"
@@ -37,7 +49,11 @@ fn push_and_run(lab: &Lab, image: &str) {
     host.skep(&["service", "rm", "web"]).ok();
     lab.wait_for("the containers are removed", WAIT_LIMIT, || {
         let filter = "label=skep.service.name=web";
-        lab.hosts().all(|it| it.docker(&["ps", "-aq", "--filter", filter]).lines().is_empty())
+        lab.hosts().all(|it| {
+            it.docker(&["ps", "-aq", "--filter", filter])
+                .lines()
+                .is_empty()
+        })
     });
 }
 
@@ -46,14 +62,22 @@ fn images_are_pushed_and_removed() {
     let lab = boot("imgcmd", 2);
     form(&lab, 1);
     let host = lab.host(1);
-    lab.wait_for("the same image on two nodes is one version", WAIT_LIMIT, || {
-        shown(host, "box:1", "Nodes") == "rasp1,rasp2"
-    });
+    lab.wait_for(
+        "the same image on two nodes is one version",
+        WAIT_LIMIT,
+        || shown(host, "box:1", "Nodes") == "rasp1,rasp2",
+    );
 
     push_and_run(&lab, "app:1");
     host.skep(&["image", "rm", "app:1"]).ok();
     for host in lab.hosts() {
-        assert!(host.docker(&["image", "ls", "-q", "app:1"]).lines().is_empty(), "{}", host.name());
+        assert!(
+            host.docker(&["image", "ls", "-q", "app:1"])
+                .lines()
+                .is_empty(),
+            "{}",
+            host.name()
+        );
     }
 
     push_and_run(&lab, "job:1");
@@ -66,12 +90,20 @@ fn images_are_pushed_and_removed() {
     terminal.expect("exit 0\nclient>");
     // So the answer has kept the image.
     let pruned = host.skep(&["image", "prune", "--force"]).ok();
-    assert!(pruned.contains("job:1") && !pruned.contains("box:1"), "{pruned}");
+    assert!(
+        pruned.contains("job:1") && !pruned.contains("box:1"),
+        "{pruned}"
+    );
     lab.wait_for("only the copy is removed", WAIT_LIMIT, || {
         let nodes = shown(host, "job:1", "Nodes");
         !nodes.is_empty() && !nodes.contains(',')
     });
     let pruned = host.skep(&["image", "prune", "--all", "--force"]).ok();
-    assert!(pruned.contains("job:1") && pruned.contains("box:1"), "{pruned}");
-    lab.wait_for("no image is left", WAIT_LIMIT, || rows(host, &["image", "ls"]).is_empty());
+    assert!(
+        pruned.contains("job:1") && pruned.contains("box:1"),
+        "{pruned}"
+    );
+    lab.wait_for("no image is left", WAIT_LIMIT, || {
+        rows(host, &["image", "ls"]).is_empty()
+    });
 }

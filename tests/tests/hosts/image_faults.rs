@@ -12,8 +12,16 @@ const IMAGE: &str = "app:1";
 const LAYERS: usize = 5;
 const LAYER_BYTES: usize = 4 << 20;
 /// Creates a service with one task on each node that matches the constraint.
-const CREATE: [&str; 8] =
-    ["service", "create", "-dq", "--name", "web", "--mode", "global", "--constraint"];
+const CREATE: [&str; 8] = [
+    "service",
+    "create",
+    "-dq",
+    "--name",
+    "web",
+    "--mode",
+    "global",
+    "--constraint",
+];
 /// The speed of a Raspberry Pi's Wi-Fi. So a copy takes more than 5 s.
 const SPEED: &str = "40mbit";
 const COPY_LIMIT: Duration = Duration::from_secs(120);
@@ -45,18 +53,25 @@ fn load(lab: &Lab, hosts: &[usize]) -> u64 {
 
 /// Waits for the service. Engines that load a large image at the same time share one disk.
 fn wait_copied(lab: &Lab, manager: &Host, tasks: usize) {
-    lab.wait_for("the tasks run", COPY_LIMIT, || running(manager, "web").len() == tasks);
+    lab.wait_for("the tasks run", COPY_LIMIT, || {
+        running(manager, "web").len() == tasks
+    });
 }
 
 fn create(lab: &Lab, options: &[&str]) {
-    lab.host(1).skep(&[&CREATE[..], options, &[IMAGE]].concat()).ok();
+    lab.host(1)
+        .skep(&[&CREATE[..], options, &[IMAGE]].concat())
+        .ok();
 }
 
 /// Waits until one of the hosts has sent half of the image, and returns its number.
 fn wait_half_sent(lab: &Lab, hosts: &[usize], size: u64) -> usize {
     let mut source = None;
     lab.wait_for("half of the image was sent", WAIT_LIMIT, || {
-        source = hosts.iter().copied().find(|it| lab.host(*it).sent_bytes() > size / 2);
+        source = hosts
+            .iter()
+            .copied()
+            .find(|it| lab.host(*it).sent_bytes() > size / 2);
         source.is_some()
     });
     source.expect("the condition was true")
@@ -65,7 +80,9 @@ fn wait_half_sent(lab: &Lab, hosts: &[usize], size: u64) -> usize {
 /// Waits until no host has an image without a name, or temporary files of its engine.
 fn wait_clean(lab: &Lab) {
     let is_clean = |host: &Host| {
-        let unnamed = host.docker(&["image", "ls", "-q", "--filter", "dangling=true"]).lines();
+        let unnamed = host
+            .docker(&["image", "ls", "-q", "--filter", "dangling=true"])
+            .lines();
         let files = host.run(&["ls", "-A", "/var/lib/docker/tmp"]).lines();
         unnamed.is_empty() && files.is_empty()
     };
@@ -84,7 +101,10 @@ fn another_node_continues_the_copy_of_a_failed_source() {
     wait_copied(&lab, lab.host(1), 1);
     let other = if failed == 2 { 3 } else { 2 };
     let sent = lab.host(other).sent_bytes();
-    assert!(sent < size * 3 / 4, "the other node has sent {sent} of {size} bytes");
+    assert!(
+        sent < size * 3 / 4,
+        "the other node has sent {sent} of {size} bytes"
+    );
     wait_clean(&lab);
 }
 
@@ -95,7 +115,11 @@ fn a_copy_succeeds_after_its_only_source_is_back() {
     create(&lab, &["node.hostname==rasp1", "--image-share", "only"]);
     wait_half_sent(&lab, &[2], size);
     lab.host(2).kill_daemon(Signal::SIGKILL);
-    wait_error(&lab, "web", "cannot copy it from other nodes (rasp2: nothing listens on ");
+    wait_error(
+        &lab,
+        "web",
+        "cannot copy it from other nodes (rasp2: nothing listens on ",
+    );
     wait_clean(&lab);
     lab.host(2).start_daemon(Daemon::Full);
     wait_copied(&lab, lab.host(1), 1);
@@ -113,7 +137,10 @@ fn a_copy_continues_after_a_network_failure() {
     lab.heal(2);
     wait_copied(&lab, lab.host(1), 1);
     let sent = lab.host(1).sent_bytes();
-    assert!(sent < size * 5 / 4, "the source has sent {sent} bytes for {size}: it started again");
+    assert!(
+        sent < size * 5 / 4,
+        "the source has sent {sent} bytes for {size}: it started again"
+    );
     wait_clean(&lab);
 }
 
@@ -136,7 +163,10 @@ fn the_source_sends_an_image_only_once_for_four_nodes() {
     create(&lab, &["node.hostname!=rasp1"]);
     wait_copied(&lab, lab.host(1), 4);
     let sent = lab.host(1).sent_bytes();
-    assert!(sent < size * 13 / 10, "the source has sent {sent} bytes for {size}");
+    assert!(
+        sent < size * 13 / 10,
+        "the source has sent {sent} bytes for {size}"
+    );
 }
 
 #[test]
@@ -149,10 +179,14 @@ fn an_update_sends_only_the_changed_layer() {
     wait_copied(&lab, source, 1);
     source.load_image(&image.layer("version", "2").archive());
     let before = source.sent_bytes();
-    source.skep(&["service", "update", "-q", "--image", IMAGE, "web"]).ok();
+    source
+        .skep(&["service", "update", "-q", "--image", IMAGE, "web"])
+        .ok();
     let sent = source.sent_bytes() - before;
     let running = containers(receiver, "web");
-    let version = receiver.docker(&["exec", &running[0], "/testbox", "cat", "/version"]).ok();
+    let version = receiver
+        .docker(&["exec", &running[0], "/testbox", "cat", "/version"])
+        .ok();
     assert_eq!(version, "2");
     assert!(sent < UPDATE_BYTES_MAX, "the source has sent {sent} bytes");
 }
@@ -166,11 +200,19 @@ fn a_copy_continues_after_a_changed_byte() {
     // Changes one packet. Virtual cables do not verify TCP's checksum.
     let rule = "tcp sport 7374 meta length > 1000 limit rate 1/day burst 1 packets counter @th,4000,32 set 0";
     let chain = format!("chain out {{ type filter hook output priority 0; {rule}; }}");
-    source.run(&["nft", &format!("table ip noise {{ {chain}; }}")]).ok();
+    source
+        .run(&["nft", &format!("table ip noise {{ {chain}; }}")])
+        .ok();
     wait_copied(&lab, source, 1);
     let log = lab.host(2).daemon_log(100);
-    assert!(log.contains("the copy of an image was interrupted"), "{log}");
-    assert!(source.sent_bytes() < size * 5 / 4, "the source has started again");
+    assert!(
+        log.contains("the copy of an image was interrupted"),
+        "{log}"
+    );
+    assert!(
+        source.sent_bytes() < size * 5 / 4,
+        "the source has started again"
+    );
     wait_clean(&lab);
 }
 
@@ -179,7 +221,16 @@ fn cluster_with_small_disk(name: &str) -> Lab {
     let lab = Lab::new(name, 2);
     let host = lab.host(2);
     host.kill_engine(Signal::SIGTERM);
-    host.run(&["mount", "-t", "tmpfs", "-o", "size=2g", "disk", "/var/lib/docker"]).ok();
+    host.run(&[
+        "mount",
+        "-t",
+        "tmpfs",
+        "-o",
+        "size=2g",
+        "disk",
+        "/var/lib/docker",
+    ])
+    .ok();
     host.start_engine();
     form(&lab, 1);
     lab
@@ -218,8 +269,11 @@ fn a_pull_is_cancelled_before_the_disk_is_full() {
     lab.host(1).limit_speed(SPEED);
     // Enough for the image, but not for the reserve too.
     set_free_space(&lab, 70);
-    skep(&lab, &format!("service create -d --name web --constraint node.role==worker {image}"))
-        .ok();
+    skep(
+        &lab,
+        &format!("service create -d --name web --constraint node.role==worker {image}"),
+    )
+    .ok();
     wait_error(&lab, "web", "not enough free space in /var/lib/docker");
     assert!(!registry.downloads().is_empty(), "the pull has not begun");
     set_free_space(&lab, 500);
@@ -250,7 +304,9 @@ fn the_oldest_unused_copy_is_removed_when_space_is_low() {
     // Just below the default of `--min-free-space`.
     set_free_space(&lab, 1_020);
     run(testbox("next:1").env("A=1"));
-    let mut left = worker.docker(&["image", "ls", "--format", "{{.Repository}}"]).lines();
+    let mut left = worker
+        .docker(&["image", "ls", "--format", "{{.Repository}}"])
+        .lines();
     left.sort();
     left.dedup();
     assert_eq!(left, ["box", "needed", "newer", "next"]);

@@ -10,8 +10,10 @@ const CREATE: &str = "service create -q --mode global --update-parallelism 0 --u
 
 #[test]
 fn each_store_sends_an_image_and_its_update_to_all_others() {
-    let lab =
-        Lab::with_engines("stores", &[Installed, ClassicStore, ContainerdStore, ContainerdStore]);
+    let lab = Lab::with_engines(
+        "stores",
+        &[Installed, ClassicStore, ContainerdStore, ContainerdStore],
+    );
     form(&lab, 1);
     let first = lab.host(1);
     first.write_file("/root/app/Dockerfile", DOCKERFILE);
@@ -19,10 +21,18 @@ fn each_store_sends_an_image_and_its_update_to_all_others() {
         let name = source.name();
         let build = |version: &str| {
             first.write_file("/root/app/version", version.as_bytes());
-            skep(&lab, &format!("build -t {name} --build-on {name} /root/app")).ok();
+            skep(
+                &lab,
+                &format!("build -t {name} --build-on {name} /root/app"),
+            )
+            .ok();
         };
         first
-            .run(&["sh", "-c", &format!("head -c {LAYER_BYTES} /dev/urandom >/root/app/large")])
+            .run(&[
+                "sh",
+                "-c",
+                &format!("head -c {LAYER_BYTES} /dev/urandom >/root/app/large"),
+            ])
             .ok();
         build("1");
         skep(&lab, &format!("{CREATE} --name {name} {name}")).ok();
@@ -32,8 +42,15 @@ fn each_store_sends_an_image_and_its_update_to_all_others() {
             let sent = || lab.hosts().map(Host::sent_bytes).sum::<u64>();
             let before = sent();
             skep(&lab, &format!("service update -q --image {name} {name}")).ok();
-            assert!(sent() - before < LAYER_BYTES, "the large layer of {name} was sent again");
-            assert_eq!(read_in_containers(&lab, name, "/version"), [version; 4], "from {name}");
+            assert!(
+                sent() - before < LAYER_BYTES,
+                "the large layer of {name} was sent again"
+            );
+            assert_eq!(
+                read_in_containers(&lab, name, "/version"),
+                [version; 4],
+                "from {name}"
+            );
         }
         assert_no_errors(first, name);
     }

@@ -38,8 +38,14 @@ fn versions(lab: &Lab) -> Vec<String> {
     for host in lab.hosts() {
         for container in containers(host, "shop_web") {
             let form = "{{range .Config.Env}}{{println .}}{{end}}";
-            let variables = host.docker(&["inspect", "--format", form, &container]).lines();
-            versions.extend(variables.into_iter().filter(|it| it.starts_with("VERSION=")));
+            let variables = host
+                .docker(&["inspect", "--format", form, &container])
+                .lines();
+            versions.extend(
+                variables
+                    .into_iter()
+                    .filter(|it| it.starts_with("VERSION=")),
+            );
         }
     }
     versions

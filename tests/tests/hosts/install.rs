@@ -55,19 +55,35 @@ fn a_laptop_installs_and_upgrades_a_cluster() {
     nodes[0].load_image(&testbox("box:1").archive());
     laptop.write_file("/root/shop/compose.yml", STACK.as_bytes());
     lab.wait_for("SSH", WAIT_LIMIT, || {
-        laptop.shell("for i in 1 2 3; do ssh rasp$i true; done").is_ok()
+        laptop
+            .shell("for i in 1 2 3; do ssh rasp$i true; done")
+            .is_ok()
     });
 
     let install =
         format!("cd {packages}; sha256sum -c SHA256SUMS; ssh rasp1 $PWD/install $PWD/skep_*.deb");
-    assert!(laptop.shell(&install).ok().ends_with("To create a cluster: sudo skep init"));
-    laptop.shell("skep context create home ssh://rasp1; skep context use home; skep init").ok();
+    assert!(
+        laptop
+            .shell(&install)
+            .ok()
+            .ends_with("To create a cluster: sudo skep init")
+    );
+    laptop
+        .shell("skep context create home ssh://rasp1; skep context use home; skep init")
+        .ok();
     assert!(laptop.shell("skep add rasp2").refused().contains("--yes"));
     assert!(
-        laptop.shell("skep add -y rasp2 rasp1").refused().contains("nothing was changed: rasp1")
+        laptop
+            .shell("skep add -y rasp2 rasp1")
+            .refused()
+            .contains("nothing was changed: rasp1")
     );
     laptop.shell("skep add -y --role manager rasp2").ok();
-    laptop.shell(&format!("skep add -y --package {packages}/skep-agent_*.deb rasp3")).ok();
+    laptop
+        .shell(&format!(
+            "skep add -y --package {packages}/skep-agent_*.deb rasp3"
+        ))
+        .ok();
     laptop.shell("cd shop; skep stack deploy").ok();
     wait_answering(&lab, 3, 8080, 3);
     let files = "cd /usr/share; ls man/man1/skep-service-create.1.gz bash-completion/completions/skep \
@@ -80,23 +96,36 @@ fn a_laptop_installs_and_upgrades_a_cluster() {
     let (calls, output) = under_load(&lab, &[1, 2, 3], 8080, 100, || {
         laptop.shell(&format!("skep upgrade -y {packages}/*.deb"))
     });
-    let order: Vec<String> =
-        output.lines().into_iter().filter(|it| it.ends_with("ready")).collect();
+    let order: Vec<String> = output
+        .lines()
+        .into_iter()
+        .filter(|it| it.ends_with("ready"))
+        .collect();
     assert_eq!(order, ["rasp3: ready", "rasp2: ready", "rasp1: ready"]);
     assert_eq!(calls.failed, 0, "{}", calls.output);
     assert_eq!(nodes.map(|it| containers(it, "shop_web")), before);
-    assert!(daemons().iter().zip(old_daemons).all(|(new, old)| *new != old));
+    assert!(
+        daemons()
+            .iter()
+            .zip(old_daemons)
+            .all(|(new, old)| *new != old)
+    );
     nodes[1].shell("test ! -e /usr/local/bin/skep; grep -q ^/usr/bin/skep /proc/$(cat /run/unit.pid)/cmdline").ok();
 
     let broken = format!(
         "mkdir broken; for it in {packages}/*.deb; do echo >broken/${{it##*/}}; done; skep upgrade -y broken/*"
     );
     let refusal = laptop.shell(&broken).refused();
-    assert!(refusal.contains("To go back: skep upgrade --node rasp3 PREVIOUS"), "{refusal}");
+    assert!(
+        refusal.contains("To go back: skep upgrade --node rasp3 PREVIOUS"),
+        "{refusal}"
+    );
     nodes[2]
         .shell(
             "dpkg -r skep-agent; test -e /var/lib/skep/member.json; test ! -e /usr/bin/skep-agent",
         )
         .ok();
-    nodes[2].shell("dpkg -P skep-agent; test ! -e /var/lib/skep; test ! -e /etc/skep").ok();
+    nodes[2]
+        .shell("dpkg -P skep-agent; test ! -e /var/lib/skep; test ! -e /etc/skep")
+        .ok();
 }

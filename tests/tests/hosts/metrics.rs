@@ -11,41 +11,78 @@ scrape_configs: [{job_name: skep, static_configs: [{targets: ['rasp1:7379', 'ras
 /// With the range of the answer. `@` stands for the label with the name of the service.
 const QUERIES: [(&str, f64, f64); 8] = [
     ("sum(up)", 3.0, 3.0),
-    (r#"sum(rate(container_cpu_usage_seconds_total{@="busy"}[5s])) by (@) * 100"#, 2.0, 12.0),
-    (r#"count(container_last_seen{@="web"} > time() - 30)"#, 3.0, 3.0),
+    (
+        r#"sum(rate(container_cpu_usage_seconds_total{@="busy"}[5s])) by (@) * 100"#,
+        2.0,
+        12.0,
+    ),
+    (
+        r#"count(container_last_seen{@="web"} > time() - 30)"#,
+        3.0,
+        3.0,
+    ),
     (
         r#"max(container_memory_usage_bytes{@="large"} / container_spec_memory_limit_bytes)"#,
         0.5,
         0.8,
     ),
-    (r#"sum(container_network_receive_bytes_total{name=~"web.*", image!=""})"#, 3e3, 1e6),
-    (r#"sum(container_network_accepted_connections_total{@="web"})"#, 20.0, 25.0),
-    ("sum(skep_service_tasks_running) / sum(skep_service_tasks_desired)", 1.0, 1.0),
+    (
+        r#"sum(container_network_receive_bytes_total{name=~"web.*", image!=""})"#,
+        3e3,
+        1e6,
+    ),
+    (
+        r#"sum(container_network_accepted_connections_total{@="web"})"#,
+        20.0,
+        25.0,
+    ),
+    (
+        "sum(skep_service_tasks_running) / sum(skep_service_tasks_desired)",
+        1.0,
+        1.0,
+    ),
     ("sum(skep_node_up) + sum(skep_raft_leader)", 4.0, 4.0),
 ];
 
 fn query(host: &Host, query: &str) -> Option<f64> {
-    let query =
-        format!("query={}", query.replace('@', "container_label_com_docker_swarm_service_name"));
-    let answer =
-        host.run(&["curl", "-s", "--data-urlencode", &query, "localhost:9090/api/v1/query"]);
+    let query = format!(
+        "query={}",
+        query.replace('@', "container_label_com_docker_swarm_service_name")
+    );
+    let answer = host.run(&[
+        "curl",
+        "-s",
+        "--data-urlencode",
+        &query,
+        "localhost:9090/api/v1/query",
+    ]);
     let answer: Value = serde_json::from_str(&answer.stdout).ok()?;
-    answer["data"]["result"][0]["value"][1].as_str()?.parse().ok()
+    answer["data"]["result"][0]["value"][1]
+        .as_str()?
+        .parse()
+        .ok()
 }
 
 #[test]
 fn prometheus_scrapes_all_nodes() {
     let lab = boot("metrics", 3);
     for host in lab.hosts() {
-        let kind = if host.index() < 3 { Daemon::Full } else { Daemon::Worker };
+        let kind = if host.index() < 3 {
+            Daemon::Full
+        } else {
+            Daemon::Worker
+        };
         host.start_daemon_with(kind, &["--metrics-addr", "0.0.0.0:7379"]);
     }
     form_started(&lab, 2, Daemon::Worker);
     let host = lab.host(1);
     host.write_file("/root/prometheus.yml", CONFIG.as_bytes());
     let prometheus = binary("tools/prometheus").display().to_string();
-    let command =
-        [&prometheus, "--config.file=/root/prometheus.yml", "--storage.tsdb.path=/root/data"];
+    let command = [
+        &prometheus,
+        "--config.file=/root/prometheus.yml",
+        "--storage.tsdb.path=/root/data",
+    ];
     host.start_program("prometheus", &command.map(str::to_owned));
     let script = "skep service create -d --name busy --limit-cpu 0.05 box:1 spin
         skep service create -d --name large --limit-memory 100m box:1 memory 60

@@ -14,7 +14,13 @@ fn events_name_their_author_and_survive_the_leader() {
     let first = leader(lab.host(1)).expect("there is a leader");
     let host = lab.host(first % 3 + 1);
     let skep = binary("skep").display().to_string();
-    let follow = [&skep, "events", "-f", "--format", "{{.Type}} {{.Action}} {{.Name}} {{.User}}."];
+    let follow = [
+        &skep,
+        "events",
+        "-f",
+        "--format",
+        "{{.Type}} {{.Action}} {{.Name}} {{.User}}.",
+    ];
     host.start_program("events", &follow.map(str::to_owned));
     let script = "skep service create -q --name web -e PASSWORD=swordfish box:1
         skep service scale -q web=2; skep service update -d --env-add PASSWORD=marlin web
@@ -23,13 +29,20 @@ fn events_name_their_author_and_survive_the_leader() {
         skep network connect -d back web; skep network prune -f --filter label=absent
         skep network rm -f absent front; skep volume create data; skep volume prune -af";
     host.shell(script).ok();
-    assert!(host.shell("skep network connect back web").refused().contains("already connected"));
+    assert!(
+        host.shell("skep network connect back web")
+            .refused()
+            .contains("already connected")
+    );
     lab.wait_for("the failure", WAIT_LIMIT, || {
         host.program_log("events").contains("task fail once.1 .")
     });
     lab.power_off(first);
-    lab.wait_for("the node is down", WAIT_LIMIT, || status(host, lab.host(first).name()) == "Down");
-    host.shell("skep node update --availability pause self").ok();
+    lab.wait_for("the node is down", WAIT_LIMIT, || {
+        status(host, lab.host(first).name()) == "Down"
+    });
+    host.shell("skep node update --availability pause self")
+        .ok();
     lab.wait_for("the last event", WAIT_LIMIT, || {
         host.program_log("events").contains("node pause")
     });
@@ -37,22 +50,38 @@ fn events_name_their_author_and_survive_the_leader() {
     let followed = host.program_log("events");
     let author = text(&rows(host, &["service", "history", "web"])[0], "User").to_owned();
     assert!(author.ends_with(&format!("@{}", host.name())), "{author}");
-    for event in
-        ["service create web", "service scale web", "network remove front", "volume remove data"]
-    {
+    for event in [
+        "service create web",
+        "service scale web",
+        "network remove front",
+        "volume remove data",
+    ] {
         assert_eq!(
             followed.matches(&format!("{event} {author}.")).count(),
             1,
             "{event}: {followed}"
         );
     }
-    assert!(followed.contains(&format!("node down rasp{first} .")), "{followed}");
+    assert!(
+        followed.contains(&format!("node down rasp{first} .")),
+        "{followed}"
+    );
     let all = host.shell("skep events --since 1h").ok();
-    assert!(all.contains("replicas 1 -> 2") && all.contains("non-zero exit (3)"), "{all}");
-    assert!(!all.contains("swordfish") && !all.contains("marlin"), "{all}");
+    assert!(
+        all.contains("replicas 1 -> 2") && all.contains("non-zero exit (3)"),
+        "{all}"
+    );
+    assert!(
+        !all.contains("swordfish") && !all.contains("marlin"),
+        "{all}"
+    );
     assert_eq!(rows(host, &["events", "--filter", "service=once"]).len(), 2);
     assert_eq!(host.shell("skep events --until 1h | wc -l").ok(), "1");
-    assert!(host.shell("skep status | grep 'pause, set by'").ok().contains(&author));
+    assert!(
+        host.shell("skep status | grep 'pause, set by'")
+            .ok()
+            .contains(&author)
+    );
 }
 
 /// Twenty replicas on the hosts that stay, and one on the host that dies.
@@ -73,11 +102,17 @@ fn merged_logs_are_complete_and_in_order_with_a_dead_host() {
     );
     host.shell("skep stack deploy -q app").ok();
     let last_lines = format!("skep stack logs --raw --tail 1 app | grep -c ^{LINES_EACH}$");
-    lab.wait_for("all lines are written", WAIT_LIMIT, || host.shell(&last_lines).stdout == "21\n");
+    lab.wait_for("all lines are written", WAIT_LIMIT, || {
+        host.shell(&last_lines).stdout == "21\n"
+    });
     lab.cut_silently(3);
 
     let output = host.shell("skep stack logs --timestamps app");
-    assert!(output.stderr.contains("a task on rasp3 is missing"), "{}", output.stderr);
+    assert!(
+        output.stderr.contains("a task on rasp3 is missing"),
+        "{}",
+        output.stderr
+    );
     let (mut last, mut times) = (BTreeMap::new(), Vec::new());
     let lines = output.lines();
     for line in &lines {
@@ -103,15 +138,23 @@ fn stats_and_top_show_the_usage_on_all_nodes() {
     let create = "skep service create -q --constraint node.role==worker --name";
     host.shell(&format!("{create} busy --limit-cpu 0.1 box:1 spin & {create} large --limit-memory 100m box:1 memory 60; wait")).ok();
     lab.wait_for("the figures of both tasks", WAIT_LIMIT, || {
-        let [busy, large] = &rows(host, &["stats"])[..] else { return false };
-        let cpu = |it| text(it, "CPUPerc").trim_end_matches('%').parse::<f64>().expect("a number");
+        let [busy, large] = &rows(host, &["stats"])[..] else {
+            return false;
+        };
+        let cpu = |it| {
+            text(it, "CPUPerc")
+                .trim_end_matches('%')
+                .parse::<f64>()
+                .expect("a number")
+        };
         (3.0..20.0).contains(&cpu(busy))
             && (60..70).contains(&(large["MemBytes"].as_u64().expect("a number") >> 20))
             && text(large, "MemUsage").ends_with("/ 100MiB")
             && (text(busy, "Name"), text(busy, "Node")) == ("busy.1", "rasp2")
     });
     assert_eq!(
-        host.shell("skep stats --by node --format '{{.Name}} {{.Tasks}}'").ok(),
+        host.shell("skep stats --by node --format '{{.Name}} {{.Tasks}}'")
+            .ok(),
         "rasp1 0\nrasp2 2"
     );
     assert!(host.shell("skep top").refused().contains("skep stats"));

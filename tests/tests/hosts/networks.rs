@@ -7,7 +7,13 @@ use tests::cluster::{WAIT_LIMIT, boot, containers, form, running, wait_running};
 use tests::hosts::{Host, Lab, Signal, binary};
 
 fn create(host: &Host, name: &str, flags: &[&str], command: &[&str]) {
-    let words = [&["service", "create", "--name", name][..], flags, &["box:1"], command].concat();
+    let words = [
+        &["service", "create", "--name", name][..],
+        flags,
+        &["box:1"],
+        command,
+    ]
+    .concat();
     host.skep(&words).ok();
 }
 
@@ -28,7 +34,10 @@ fn network_state(host: &Host) -> Vec<String> {
         "sysctl -n net.ipv4.conf.all.rp_filter net.ipv4.conf.all.send_redirects",
         "sysctl -n net.ipv4.ip_forward",
     ];
-    commands.iter().map(|it| format!("{it}\n{}", host.run(&["sh", "-c", it]).stdout)).collect()
+    commands
+        .iter()
+        .map(|it| format!("{it}\n{}", host.run(&["sh", "-c", it]).stdout))
+        .collect()
 }
 
 #[test]
@@ -42,7 +51,14 @@ fn services_are_reachable_by_name_and_by_published_port() {
     create(
         first,
         "web",
-        &["--network", "back", "--replicas", "3", "--publish", "8080:80"],
+        &[
+            "--network",
+            "back",
+            "--replicas",
+            "3",
+            "--publish",
+            "8080:80",
+        ],
         &["http", "80"],
     );
     create(first, "client", &network, &["sleep"]);
@@ -61,12 +77,24 @@ fn services_are_reachable_by_name_and_by_published_port() {
 }
 
 fn check_names(lab: &Lab) {
-    let found = |name: &str| exec_in_service(lab, "client", &["find", name]).lines().len();
-    lab.wait_for("the service name is resolved", WAIT_LIMIT, || found("web") == 1);
-    lab.wait_for("the names of all tasks are resolved", WAIT_LIMIT, || found("tasks.web") == 3);
+    let found = |name: &str| {
+        exec_in_service(lab, "client", &["find", name])
+            .lines()
+            .len()
+    };
+    lab.wait_for("the service name is resolved", WAIT_LIMIT, || {
+        found("web") == 1
+    });
+    lab.wait_for("the names of all tasks are resolved", WAIT_LIMIT, || {
+        found("tasks.web") == 3
+    });
     assert!(!exec_in_service(lab, "client", &["find", "unknown"]).is_ok());
-    Calls::read(&exec_in_service(lab, "client", &["call", "web:80", "300", "500"]))
-        .expect_equal_shares(3);
+    Calls::read(&exec_in_service(
+        lab,
+        "client",
+        &["call", "web:80", "300", "500"],
+    ))
+    .expect_equal_shares(3);
 }
 
 fn check_ports(lab: &Lab) {
@@ -79,7 +107,12 @@ fn check_ports(lab: &Lab) {
         calls.expect_equal_shares(3);
     }
     let first = lab.host(1);
-    let own = ["--mode", "global", "--publish", "mode=host,published=8081,target=80"];
+    let own = [
+        "--mode",
+        "global",
+        "--publish",
+        "mode=host,published=8081,target=80",
+    ];
     create(first, "own", &own, &["http", "80"]);
     wait_running(lab, first, "own", 3);
     for host in lab.hosts() {
@@ -100,7 +133,9 @@ fn check_ports(lab: &Lab) {
 fn check_allowed_sources(lab: &Lab) {
     let first = lab.host(1);
     let port = format!("published=8083,target=80,allow-from={}", first.address());
-    first.skep(&["service", "update", "--publish-add", &port, "web"]).ok();
+    first
+        .skep(&["service", "update", "--publish-add", &port, "web"])
+        .ok();
 
     let testbox = binary("testbox").display().to_string();
     for host in lab.hosts() {
@@ -108,11 +143,17 @@ fn check_allowed_sources(lab: &Lab) {
         lab.wait_for("the allowed client gets an answer", WAIT_LIMIT, || {
             first.run(&[&testbox, "get", &address]).is_ok()
         });
-        assert!(!lab.run_outside(&[&testbox, "reach", &address]).is_ok(), "{address} is open");
+        assert!(
+            !lab.run_outside(&[&testbox, "reach", &address]).is_ok(),
+            "{address} is open"
+        );
     }
 
     let note = first.skep(&["netcheck"]).stderr;
-    assert!(note.contains("*:8080->80/tcp") && !note.contains("8083"), "{note}");
+    assert!(
+        note.contains("*:8080->80/tcp") && !note.contains("8083"),
+        "{note}"
+    );
 }
 
 /// Containers only reach services on their own networks. Internal networks have no other
@@ -120,9 +161,20 @@ fn check_allowed_sources(lab: &Lab) {
 fn check_isolation(lab: &Lab) {
     let first = lab.host(1);
     first.skep(&["network", "create", "other"]).ok();
-    first.skep(&["network", "create", "--internal", "inner"]).ok();
-    for (name, network) in [("outsider", "other"), ("hidden", "inner"), ("peer", "inner")] {
-        create(first, name, &["--network", network, "--mode", "global"], &["http", "80"]);
+    first
+        .skep(&["network", "create", "--internal", "inner"])
+        .ok();
+    for (name, network) in [
+        ("outsider", "other"),
+        ("hidden", "inner"),
+        ("peer", "inner"),
+    ] {
+        create(
+            first,
+            name,
+            &["--network", network, "--mode", "global"],
+            &["http", "80"],
+        );
         wait_running(lab, first, name, 3);
     }
     let addresses = |service: &str, from: &str| {
@@ -145,17 +197,33 @@ fn check_isolation(lab: &Lab) {
         exec_in_service(lab, from, &["reach", &format!("{address}:80")]).is_ok()
     };
     for address in web.iter().chain([&virtual_ip]) {
-        assert!(reach("client", address), "{address} is not reachable on the same network");
-        assert!(!reach("outsider", address), "{address} is reachable from another network");
-        assert!(!reach("hidden", address), "{address} is reachable from an internal network");
+        assert!(
+            reach("client", address),
+            "{address} is not reachable on the same network"
+        );
+        assert!(
+            !reach("outsider", address),
+            "{address} is reachable from another network"
+        );
+        assert!(
+            !reach("hidden", address),
+            "{address} is reachable from an internal network"
+        );
     }
     let testbox = binary("testbox").display().to_string();
     for address in &web {
         // An external client routes packets for a task through each node.
         for host in lab.hosts() {
-            lab.run_outside(&["ip", "route", "replace", address, "via", host.address()]).ok();
-            let reaches = lab.run_outside(&[&testbox, "reach", &format!("{address}:80")]).is_ok();
-            assert!(!reaches, "{address} is reachable from outside through {}", host.name());
+            lab.run_outside(&["ip", "route", "replace", address, "via", host.address()])
+                .ok();
+            let reaches = lab
+                .run_outside(&[&testbox, "reach", &format!("{address}:80")])
+                .is_ok();
+            assert!(
+                !reaches,
+                "{address} is reachable from outside through {}",
+                host.name()
+            );
         }
         lab.run_outside(&["ip", "route", "del", address]).ok();
     }
@@ -167,7 +235,9 @@ fn check_isolation(lab: &Lab) {
 /// Containers started by `docker run` can use attachable networks, even on nodes without a task.
 fn check_external_containers(lab: &Lab) {
     let (first, last) = (lab.host(1), lab.host(3));
-    first.skep(&["network", "create", "--attachable", "open"]).ok();
+    first
+        .skep(&["network", "create", "--attachable", "open"])
+        .ok();
     let flags = ["--network", "open", "--constraint", "node.hostname==rasp1"];
     create(first, "host", &flags, &["http", "80"]);
     wait_running(lab, first, "host", 1);
@@ -179,10 +249,16 @@ fn check_external_containers(lab: &Lab) {
         .to_owned();
     // Without `--dns`, Docker Engine 28 and later queries an address where no DNS server listens.
     for dns in [&["--dns", &gateway][..], &[]] {
-        let run = [&["run", "--rm", "--network", "open"], dns, &["box:1", "get", "host:80"]];
-        lab.wait_for("an external container reaches the service", WAIT_LIMIT, || {
-            last.docker(&run.concat()).is_ok()
-        });
+        let run = [
+            &["run", "--rm", "--network", "open"],
+            dns,
+            &["box:1", "get", "host:80"],
+        ];
+        lab.wait_for(
+            "an external container reaches the service",
+            WAIT_LIMIT,
+            || last.docker(&run.concat()).is_ok(),
+        );
     }
     // `network rm` waits until the service's last task has stopped.
     first.skep(&["service", "rm", "host"]).ok();
@@ -195,14 +271,22 @@ fn check_netcheck(lab: &Lab) {
     let succeeds = || first.skep(&["netcheck"]).is_ok();
     lab.wait_for("all connections work", WAIT_LIMIT, succeeds);
     let rule = "INPUT -p udp --dport 7375 -j DROP";
-    second.run(&["sh", "-c", &format!("iptables -I {rule}")]).ok();
+    second
+        .run(&["sh", "-c", &format!("iptables -I {rule}")])
+        .ok();
     lab.wait_for("the blocked port is reported", WAIT_LIMIT, || {
         let output = first.skep(&["netcheck"]);
         !output.is_ok()
             && output.stderr.contains("7375/udp")
             && output.stderr.contains(second.name())
     });
-    second.run(&["sh", "-c", &format!("iptables -D {rule}; nft delete table ip skep-5")]).ok();
+    second
+        .run(&[
+            "sh",
+            "-c",
+            &format!("iptables -D {rule}; nft delete table ip skep-5"),
+        ])
+        .ok();
     let testbox = binary("testbox").display().to_string();
     let port = format!("{}:8080", second.address());
     lab.wait_for("the rules are restored", WAIT_LIMIT, || {
@@ -212,14 +296,29 @@ fn check_netcheck(lab: &Lab) {
 
 fn check_encryption(lab: &Lab) {
     let first = lab.host(1);
-    first.skep(&["network", "create", "--opt", "encrypted", "safe"]).ok();
-    let flags = ["--network", "safe", "--mode", "global", "--publish", "8082:80"];
+    first
+        .skep(&["network", "create", "--opt", "encrypted", "safe"])
+        .ok();
+    let flags = [
+        "--network",
+        "safe",
+        "--mode",
+        "global",
+        "--publish",
+        "8082:80",
+    ];
     create(first, "safe", &flags, &["http", "80"]);
     wait_running(lab, first, "safe", 3);
     check_encrypted_tasks(lab);
     for host in lab.hosts() {
-        let sent = host.run(&["cat", "/sys/class/net/wgskep/statistics/tx_packets"]).ok();
-        assert!(sent.trim().parse::<u64>().is_ok_and(|it| it > 100), "{}: {sent}", host.name());
+        let sent = host
+            .run(&["cat", "/sys/class/net/wgskep/statistics/tx_packets"])
+            .ok();
+        assert!(
+            sent.trim().parse::<u64>().is_ok_and(|it| it > 100),
+            "{}: {sent}",
+            host.name()
+        );
     }
 }
 
@@ -242,7 +341,9 @@ fn check_restarted_daemons(lab: &Lab) {
     calls.expect_equal_shares(3);
     lab.start_daemons();
     let first = lab.host(1);
-    lab.wait_for("the tasks still run", WAIT_LIMIT, || running(first, "web").len() == 3);
+    lab.wait_for("the tasks still run", WAIT_LIMIT, || {
+        running(first, "web").len() == 3
+    });
     check_names(lab);
 }
 
@@ -257,7 +358,10 @@ fn check_cleanup(lab: &Lab, before: &[Vec<String>]) {
             *left = pairs.filter(|(now, before)| now != before).collect();
             left.is_empty()
         };
-        if !std::iter::repeat_with(|| is_restored(&mut left)).take(POLLS_MAX).any(|it| it) {
+        if !std::iter::repeat_with(|| is_restored(&mut left))
+            .take(POLLS_MAX)
+            .any(|it| it)
+        {
             panic!(
                 "the network state of {} has changed: {left:#?}\n{}",
                 host.name(),

@@ -14,10 +14,14 @@ const PENDING_MAX: usize = 10;
 /// and by its published port from outside.
 fn while_called(lab: &Lab, what: &str, during: impl FnOnce()) -> [Calls; 2] {
     let testbox = binary("testbox").display().to_string();
-    let client = containers(lab.host(1), "client").pop().expect("the client runs on this host");
+    let client = containers(lab.host(1), "client")
+        .pop()
+        .expect("the client runs on this host");
     let by_port = format!("{}:8080", lab.host(1).address());
     let (by_name, by_port) = std::thread::scope(|scope| {
-        let exec = ["exec", &client, "/testbox", "call", "web:80", CALLS, PER_SECOND];
+        let exec = [
+            "exec", &client, "/testbox", "call", "web:80", CALLS, PER_SECOND,
+        ];
         let by_name = scope.spawn(move || Calls::read(&lab.host(1).docker(&exec)));
         let call = [testbox.as_str(), "call", &by_port, CALLS, PER_SECOND];
         let by_port = scope.spawn(move || Calls::read(&lab.run_outside(&call)));
@@ -27,14 +31,21 @@ fn while_called(lab: &Lab, what: &str, during: impl FnOnce()) -> [Calls; 2] {
             by_port.join().expect("the caller does not panic"),
         )
     });
-    eprintln!("{what}\nby name: {}\nby port: {}", by_name.output, by_port.output);
+    eprintln!(
+        "{what}\nby name: {}\nby port: {}",
+        by_name.output, by_port.output
+    );
     [by_name, by_port]
 }
 
 #[track_caller]
 fn expect_failed(most: usize, calls: &[Calls]) {
     for calls in calls {
-        assert!(calls.failed <= most, "more than {most} requests failed: {}", calls.output);
+        assert!(
+            calls.failed <= most,
+            "more than {most} requests failed: {}",
+            calls.output
+        );
     }
 }
 
@@ -46,8 +57,18 @@ fn no_connection_fails_during_updates_and_restarts() {
     first.skep(&["network", "create", "back"]).ok();
     let here = ["--constraint", "node.hostname==rasp1"];
     let create = ["service", "create", "--network", "back", "--name"];
-    first.skep(&[&create[..], &["client"], &here, &["box:1", "sleep"]].concat()).ok();
-    let web = ["web", "--replicas", "3", "--publish", "8080:80", "--update-delay", "0s"];
+    first
+        .skep(&[&create[..], &["client"], &here, &["box:1", "sleep"]].concat())
+        .ok();
+    let web = [
+        "web",
+        "--replicas",
+        "3",
+        "--publish",
+        "8080:80",
+        "--update-delay",
+        "0s",
+    ];
     let rest = ["--update-monitor", "500ms", "box:1", "http", "80"];
     first.skep(&[&create[..], &web, &rest].concat()).ok();
     wait_running(&lab, first, "web", 3);
@@ -68,15 +89,21 @@ fn no_connection_fails_during_updates_and_restarts() {
     });
     expect_failed(0, &calls);
 
-    lab.wait_for("all replicas run", WAIT_LIMIT, || running(first, "web").len() == 3);
+    lab.wait_for("all replicas run", WAIT_LIMIT, || {
+        running(first, "web").len() == 3
+    });
     let calls = while_called(&lab, "a task is killed", || {
-        let victim = containers(lab.host(2), "web").pop().expect("tasks are spread");
+        let victim = containers(lab.host(2), "web")
+            .pop()
+            .expect("tasks are spread");
         lab.host(2).docker(&["kill", &victim]).ok();
     });
     // The request that the killed process was answering is lost.
     expect_failed(1, &calls);
 
-    lab.wait_for("all replicas run", WAIT_LIMIT, || running(first, "web").len() == 3);
+    lab.wait_for("all replicas run", WAIT_LIMIT, || {
+        running(first, "web").len() == 3
+    });
     let keep_open = ["keep-open", "web:80", "40", "12"];
     std::thread::scope(|scope| {
         let connections = scope.spawn(|| exec_in_service(&lab, "client", &keep_open).ok());
@@ -90,7 +117,10 @@ fn no_connection_fails_during_updates_and_restarts() {
         expect_failed(PENDING_MAX, &calls);
         // Open connections to the node are closed, so that clients do not wait forever.
         let broken = connections.join().expect("the client does not panic");
-        let count = broken.split(' ').next().and_then(|it| it.parse::<usize>().ok());
+        let count = broken
+            .split(' ')
+            .next()
+            .and_then(|it| it.parse::<usize>().ok());
         assert!(count.is_some_and(|it| (1..40).contains(&it)), "{broken}");
     });
 }

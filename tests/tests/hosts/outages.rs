@@ -25,11 +25,16 @@ fn deploy(lab: &Lab, replicas: usize) {
 fn spread(lab: &Lab) -> Vec<usize> {
     let running = running(lab.host(1), "web");
     let on = |node: String| running.iter().filter(|it| text(it, "Node") == node).count();
-    lab.hosts().map(|it| on(format!("rasp{}", it.index()))).collect()
+    lab.hosts()
+        .map(|it| on(format!("rasp{}", it.index())))
+        .collect()
 }
 
 fn task_ids(lab: &Lab) -> BTreeSet<String> {
-    tasks(lab.host(1), "web").iter().map(|it| text(it, "ID").to_owned()).collect()
+    tasks(lab.host(1), "web")
+        .iter()
+        .map(|it| text(it, "ID").to_owned())
+        .collect()
 }
 
 fn all_containers(lab: &Lab) -> BTreeSet<String> {
@@ -53,7 +58,12 @@ fn assert_switch_reboot_replaces_nothing(lab: &Lab) {
     });
     wait_answering(lab, 1, PORT, tasks_before.len());
 
-    assert_eq!(task_ids(lab), tasks_before, "{}", skep(lab, "events").stdout);
+    assert_eq!(
+        task_ids(lab),
+        tasks_before,
+        "{}",
+        skep(lab, "events").stdout
+    );
     assert_eq!(all_containers(lab), containers_before);
 }
 
@@ -61,7 +71,9 @@ fn assert_switch_reboot_replaces_nothing(lab: &Lab) {
 fn one_manager_keeps_the_tasks_of_its_workers_while_the_network_is_down() {
     let lab = boot("switch", 3);
     let manager = lab.host(1);
-    manager.run(&["ip", "route", "add", "default", "via", &lab.gateway()]).ok();
+    manager
+        .run(&["ip", "route", "add", "default", "via", &lab.gateway()])
+        .ok();
     form_with(&lab, 1, Daemon::Worker);
 
     skep(&lab, "node update --availability pause rasp3").ok();
@@ -69,7 +81,10 @@ fn one_manager_keeps_the_tasks_of_its_workers_while_the_network_is_down() {
     skep(&lab, "node update --availability active rasp3").ok();
 
     let planned = rows(manager, &["rebalance", "--dry-run"]);
-    assert_eq!(Vec::from_iter(planned.iter().map(|it| text(it, "To"))), ["rasp3"]);
+    assert_eq!(
+        Vec::from_iter(planned.iter().map(|it| text(it, "To"))),
+        ["rasp3"]
+    );
     let output = skep(&lab, "rebalance");
     eprintln!("{}{}", output.stdout, output.stderr);
     output.ok();
@@ -81,13 +96,20 @@ fn one_manager_keeps_the_tasks_of_its_workers_while_the_network_is_down() {
 
     // Two nodes remain, so only the manager's own link can show that the network has failed.
     lab.power_off(3);
-    lab.wait_for("the task has moved", WAIT_LIMIT, || spread(&lab)[..2].iter().sum::<usize>() == 3);
+    lab.wait_for("the task has moved", WAIT_LIMIT, || {
+        spread(&lab)[..2].iter().sum::<usize>() == 3
+    });
     skep(&lab, "node rm --force rasp3").ok();
     let before = spread(&lab);
 
-    for (cut, witness) in [(Lab::cut as fn(&Lab, usize), "link"), (Lab::cut_silently, "gateway")] {
+    for (cut, witness) in [
+        (Lab::cut as fn(&Lab, usize), "link"),
+        (Lab::cut_silently, "gateway"),
+    ] {
         cut(&lab, 1);
-        lab.wait_for("the worker is down", WAIT_LIMIT, || status(manager, "rasp2") == "Down");
+        lab.wait_for("the worker is down", WAIT_LIMIT, || {
+            status(manager, "rasp2") == "Down"
+        });
         let reason = reason(manager, "rasp2");
         assert!(reason.contains(witness), "{reason}");
 
@@ -108,25 +130,38 @@ fn three_managers_wait_for_the_network_replace_lost_tasks_and_spread_them_again(
     [4, 5].into_iter().for_each(|it| lab.cut(it));
     [4, 5].into_iter().for_each(|it| lab.power_off(it));
     lab.wait_for("the status shows what skep waits for", WAIT_LIMIT, || {
-        skep(&lab, "status").stdout.contains("the network may have failed")
+        skep(&lab, "status")
+            .stdout
+            .contains("the network may have failed")
     });
     eprintln!("{}", skep(&lab, "status").stdout);
 
     lab.wait_for("the tasks run on the other nodes", SLOW_LIMIT, || {
         spread(&lab)[..3].iter().sum::<usize>() == 5
     });
-    eprintln!("the tasks of two failed nodes run again after {:.1?}", failed_at.elapsed());
+    eprintln!(
+        "the tasks of two failed nodes run again after {:.1?}",
+        failed_at.elapsed()
+    );
     wait_answering(&lab, 1, PORT, 5);
 
     [4, 5].into_iter().for_each(|it| lab.power_on(it));
-    lab.wait_for("all nodes are ready", WAIT_LIMIT, || ready(lab.host(1)) == 5);
+    lab.wait_for("all nodes are ready", WAIT_LIMIT, || {
+        ready(lab.host(1)) == 5
+    });
     let returned_at = Instant::now();
 
     let (calls, ()) = under_load(&lab, &[1, 2], PORT, 20, || {
         lab.wait_for("the spread is even", SLOW_LIMIT, || spread(&lab) == [1; 5]);
         eprintln!("the spread is even after {:.1?}", returned_at.elapsed());
-        lab.wait_for("the old tasks have stopped", WAIT_LIMIT, || all_containers(&lab).len() == 5);
+        lab.wait_for("the old tasks have stopped", WAIT_LIMIT, || {
+            all_containers(&lab).len() == 5
+        });
     });
-    eprintln!("{} requests were answered, {} failed", calls.answered(), calls.failed);
+    eprintln!(
+        "{} requests were answered, {} failed",
+        calls.answered(),
+        calls.failed
+    );
     assert_eq!(calls.failed, 0, "{}", calls.output);
 }

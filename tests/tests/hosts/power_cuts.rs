@@ -21,13 +21,26 @@ fn acknowledged_writes_survive_power_cuts() {
     let keep = std::env::var_os(KEEP_VARIABLE).map(PathBuf::from);
     let seed = number(SEED_VARIABLE, 1);
     let count = number(CUTS_VARIABLE, CUTS);
-    let cuts = PowerCuts { home: home.path().to_owned(), seed, count, keep };
-    let Summary { intact, with_lost_data, not_opened, lost_writes } = cuts.run().unwrap();
+    let cuts = PowerCuts {
+        home: home.path().to_owned(),
+        seed,
+        count,
+        keep,
+    };
+    let Summary {
+        intact,
+        with_lost_data,
+        not_opened,
+        lost_writes,
+    } = cuts.run().unwrap();
     let (damaged, lossy) = (not_opened.len(), lost_writes.len());
     println!("{intact} disks intact, {damaged} damaged, {lossy} without an acknowledged write");
     println!("{with_lost_data} disks lost unsynced data");
     assert!(lost_writes.is_empty(), "seed {seed}: {lost_writes:#?}");
     assert!(not_opened.is_empty(), "seed {seed}: {not_opened:#?}");
     assert_eq!(intact, count);
-    assert!(with_lost_data >= count / 3, "only {with_lost_data} of {count} cuts lost data");
+    assert!(
+        with_lost_data >= count / 3,
+        "only {with_lost_data} of {count} cuts lost data"
+    );
 }

@@ -9,8 +9,9 @@ use tests::hosts::{Host, Lab, Output, binary};
 const RUN_DIR: &str = "/var/lib/run-on-disk";
 
 fn quickstart_path() -> String {
-    let root =
-        Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate has a parent folder");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .expect("the crate has a parent folder");
     root.join("deploy/quickstart").display().to_string()
 }
 
@@ -24,7 +25,10 @@ fn quickstart_can_be_repeated_and_reverted() {
     let lab = Lab::new("quickstart", 1);
     let host = lab.host(1);
     let refused = quickstart_beside_a_listener(host);
-    assert!(refused.contains("port 8000 is used by testbox"), "{refused}");
+    assert!(
+        refused.contains("port 8000 is used by testbox"),
+        "{refused}"
+    );
     assert!(refused.contains("PORT=8080 deploy/quickstart"), "{refused}");
     host.run(&["mkdir", RUN_DIR]).ok();
     host.run(&["ln", "-s", RUN_DIR, "/run/skep"]).ok();
@@ -33,34 +37,84 @@ fn quickstart_can_be_repeated_and_reverted() {
     let runs = [
         (
             &[][..],
-            &["skep init", "2 to create", "Stack example converged", answer, "requests: "][..],
+            &[
+                "skep init",
+                "2 to create",
+                "Stack example converged",
+                answer,
+                "requests: ",
+            ][..],
         ),
-        (&[], &["is up to date", "is running", "a member already", "2 unchanged", answer]),
-        (&["--down"], &["Removing service example_web", "stopping skep"]),
+        (
+            &[],
+            &[
+                "is up to date",
+                "is running",
+                "a member already",
+                "2 unchanged",
+                answer,
+            ],
+        ),
+        (
+            &["--down"],
+            &["Removing service example_web", "stopping skep"],
+        ),
         (&["--down"], &["there is none"]),
-        (&[], &["skep init", "2 to create", answer, "open http://localhost:8000"]),
+        (
+            &[],
+            &[
+                "skep init",
+                "2 to create",
+                answer,
+                "open http://localhost:8000",
+            ],
+        ),
     ];
     let mut before = Vec::new();
     for (number, (arguments, expected)) in runs.into_iter().enumerate() {
         let output = quickstart(host, arguments).ok();
         for words in expected {
-            assert!(output.contains(words), "run {number} does not print {words:?}:\n{output}");
+            assert!(
+                output.contains(words),
+                "run {number} does not print {words:?}:\n{output}"
+            );
         }
-        let containers = host.docker(&["ps", "-aq", "-f", "label=skep.stack=example"]).lines();
+        let containers = host
+            .docker(&["ps", "-aq", "-f", "label=skep.stack=example"])
+            .lines();
         // Three replicas of the web server, and the store.
         let expected_count = if arguments.is_empty() { 4 } else { 0 };
-        assert_eq!(containers.len(), expected_count, "containers after run {number}:\n{output}");
+        assert_eq!(
+            containers.len(),
+            expected_count,
+            "containers after run {number}:\n{output}"
+        );
         if number == 1 {
-            assert_eq!(containers, before, "running it again has changed the containers");
+            assert_eq!(
+                containers, before,
+                "running it again has changed the containers"
+            );
         }
         before = containers;
         // The daemon mounts a tmpfs for secrets where it needs one.
-        let is_mounted = host.run(&["mountpoint", &format!("{RUN_DIR}/files")]).is_ok();
-        assert_eq!(is_mounted, number < 2, "the tmpfs after run {number}:\n{output}");
+        let is_mounted = host
+            .run(&["mountpoint", &format!("{RUN_DIR}/files")])
+            .is_ok();
+        assert_eq!(
+            is_mounted,
+            number < 2,
+            "the tmpfs after run {number}:\n{output}"
+        );
         if arguments == ["--down"] {
             let left = |path| host.run(&["test", "-e", path]).is_ok();
-            assert!(!left("/var/lib/skep") && !left("/usr/local/bin/skep"), "{output}");
-            assert!(host.docker(&["volume", "ls", "-q"]).lines().is_empty(), "{output}");
+            assert!(
+                !left("/var/lib/skep") && !left("/usr/local/bin/skep"),
+                "{output}"
+            );
+            assert!(
+                host.docker(&["volume", "ls", "-q"]).lines().is_empty(),
+                "{output}"
+            );
         }
     }
 }
@@ -73,5 +127,14 @@ fn quickstart_beside_a_listener(host: &Host) -> String {
         SKEP_BIN=$2 "$3"; code=$?
         kill "$listener"; exit "$code""#;
     let [testbox, skep] = ["testbox", "skep"].map(|name| binary(name).display().to_string());
-    host.run(&["sh", "-c", script, "sh", &testbox, &skep, &quickstart_path()]).refused()
+    host.run(&[
+        "sh",
+        "-c",
+        script,
+        "sh",
+        &testbox,
+        &skep,
+        &quickstart_path(),
+    ])
+    .refused()
 }

@@ -7,7 +7,11 @@ use tests::cluster::{WAIT_LIMIT, boot, form, skep, wait_error};
 fn a_task_gets_connections_once_it_listens() {
     let lab = boot("readiness", 2);
     form(&lab, 1);
-    skep(&lab, "service create -d --name wrong -p 8081:81 box:1 http 80").ok();
+    skep(
+        &lab,
+        "service create -d --name wrong -p 8081:81 box:1 http 80",
+    )
+    .ok();
     let create =
         "service create -q --name web -p 8080:80 --update-monitor 1s --stop-grace-period 1s";
     skep(&lab, &format!("{create} box:1 late-http 80 1500")).ok();
@@ -24,12 +28,25 @@ fn a_task_waits_for_the_port_on_which_other_tasks_listen() {
     let lab = boot("other-tasks", 2);
     form(&lab, 1);
     skep(&lab, "network create back").ok();
-    skep(&lab, "service create -q --name client --network back box:1 sleep").ok();
+    skep(
+        &lab,
+        "service create -q --name client --network back box:1 sleep",
+    )
+    .ok();
     let create = "service create -q --name comments --network back --update-monitor 1s";
-    skep(&lab, &format!("{create} --stop-grace-period 1s box:1 late-http 4001 3000")).ok();
-    lab.wait_for("all nodes have the port of the first task", WAIT_LIMIT, || {
-        lab.hosts().all(|it| it.shell("grep -F '[4001]' /run/skep/network.json").is_ok())
-    });
+    skep(
+        &lab,
+        &format!("{create} --stop-grace-period 1s box:1 late-http 4001 3000"),
+    )
+    .ok();
+    lab.wait_for(
+        "all nodes have the port of the first task",
+        WAIT_LIMIT,
+        || {
+            lab.hosts()
+                .all(|it| it.shell("grep -F '[4001]' /run/skep/network.json").is_ok())
+        },
+    );
 
     let command = ["call", "comments:4001", "300", "100"];
     let call = || Calls::read(&exec_in_service(&lab, "client", &command));
@@ -38,6 +55,15 @@ fn a_task_waits_for_the_port_on_which_other_tasks_listen() {
         let during = std::iter::from_fn(|| (!scaling.is_finished()).then(call));
         Calls::sum(during.chain(std::iter::once_with(call)))
     });
-    eprintln!("{} of {} requests failed", calls.failed, calls.failed + calls.answered());
-    assert_eq!((calls.failed, calls.answers.len()), (0, 3), "{}", calls.output);
+    eprintln!(
+        "{} of {} requests failed",
+        calls.failed,
+        calls.failed + calls.answered()
+    );
+    assert_eq!(
+        (calls.failed, calls.answers.len()),
+        (0, 3),
+        "{}",
+        calls.output
+    );
 }

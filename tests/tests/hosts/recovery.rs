@@ -42,29 +42,54 @@ fn a_backup_restores_the_cluster_on_new_machines() {
     let before = lists();
     first.write_file("/root/key", runtime::clock::seed().to_string().as_bytes());
     skep(&lab, "backup --passphrase-file /root/key /root/backup").ok();
-    let restore =
-        |options| skep(&lab, &format!("restore /root/backup --passphrase-file {options}"));
+    let restore = |options| {
+        skep(
+            &lab,
+            &format!("restore /root/backup --passphrase-file {options}"),
+        )
+    };
     assert!(restore("/root/key -y").refused().contains("has a leader"));
 
     lab.hosts().for_each(|it| wipe(&lab, it));
-    assert!(restore("/root/page -y").refused().contains("passphrase is wrong"));
+    assert!(
+        restore("/root/page -y")
+            .refused()
+            .contains("passphrase is wrong")
+    );
     assert!(restore("/root/key").stderr.contains("add --yes"));
     let started = Instant::now();
-    assert!(restore("/root/key -y").ok().contains("This machine is the node rasp1"));
+    assert!(
+        restore("/root/key -y")
+            .ok()
+            .contains("This machine is the node rasp1")
+    );
     for host in lab.hosts().skip(1) {
-        lab.wait_for("the node is down", WAIT_LIMIT, || status(first, host.name()) == "Down");
-        host.skep(&["rejoin", "--manager-token", &token(first, "manager"), first.address()]).ok();
+        lab.wait_for("the node is down", WAIT_LIMIT, || {
+            status(first, host.name()) == "Down"
+        });
+        host.skep(&[
+            "rejoin",
+            "--manager-token",
+            &token(first, "manager"),
+            first.address(),
+        ])
+        .ok();
     }
     wait_answering(&lab, 3, 8080, 3);
     eprintln!("restored after {:.1?}", started.elapsed());
-    assert_eq!(read_in_containers(&lab, "web", "/run/secrets/page"), ["hello"; 3]);
+    assert_eq!(
+        read_in_containers(&lab, "web", "/run/secrets/page"),
+        ["hello"; 3]
+    );
     // The database must not start with an empty volume.
     wait_error(&lab, "db", "missing volume data");
     third.docker(&["volume", "create", "data"]).ok();
     wait_running(&lab, first, "db", 1);
     assert_eq!(lists(), before);
     skep(&lab, "node promote rasp2 rasp3").ok();
-    lab.wait_for("there are three managers", WAIT_LIMIT, || reachable_managers(third) == 3);
+    lab.wait_for("there are three managers", WAIT_LIMIT, || {
+        reachable_managers(third) == 3
+    });
 }
 
 #[test]
@@ -78,7 +103,9 @@ fn the_last_manager_continues_after_the_quorum_is_lost() {
     lab.power_off(1);
     lab.power_off(2);
     lab.wait_for("the error names the command", WAIT_LIMIT, || {
-        last.skep(&["network", "create", "back"]).stderr.contains("--force-new-cluster")
+        last.skep(&["network", "create", "back"])
+            .stderr
+            .contains("--force-new-cluster")
     });
     let started = Instant::now();
     last.skep(&["init", "--force-new-cluster", "-y"]).ok();
@@ -87,12 +114,20 @@ fn the_last_manager_continues_after_the_quorum_is_lost() {
     lab.wait_for("two nodes are ready", WAIT_LIMIT, || ready(last) == 2);
     wait_answering(&lab, 4, 8080, 2);
     assert_eq!(running(), before);
-    last.docker(&["exec", &before[0][0], "/testbox", "get", &format!("{}:8080", last.address())])
-        .ok();
+    last.docker(&[
+        "exec",
+        &before[0][0],
+        "/testbox",
+        "get",
+        &format!("{}:8080", last.address()),
+    ])
+    .ok();
 
     // One old manager has no quorum, so it becomes a worker.
     lab.power_on(1);
-    lab.wait_for("it is a worker", WAIT_LIMIT, || skep(&lab, "node ls").stderr.contains("worker"));
+    lab.wait_for("it is a worker", WAIT_LIMIT, || {
+        skep(&lab, "node ls").stderr.contains("worker")
+    });
     last.kill_daemon(Signal::SIGKILL);
     last.start_daemon(Daemon::Full);
     last.skep(&["network", "rm", "back"]).ok();

@@ -19,7 +19,10 @@ fn version(number: &str) -> Image {
 /// All tasks run this version, and have the digest that `service inspect` shows.
 #[track_caller]
 fn assert_runs(lab: &Lab, number: &str) {
-    assert_eq!(read_in_containers(lab, "web", "/version"), vec![number; lab.hosts().count()]);
+    assert_eq!(
+        read_in_containers(lab, "web", "/version"),
+        vec![number; lab.hosts().count()]
+    );
     let service = inspect(lab.host(1), "web");
     let pinned = text(&service["Spec"]["TaskTemplate"]["ContainerSpec"], "Image");
     for task in running(lab.host(1), "web") {
@@ -38,8 +41,15 @@ fn three_nodes_run_a_private_image_after_a_login_and_one_download() {
     assert!(refused.contains("wrong user name or password"), "{refused}");
     registry.skep_login(first).ok();
     let logins = rows(first, &["login", "--ls"]);
-    assert_eq!((text(&logins[0], "Registry"), text(&logins[0], "User")), (ADDRESS, USER));
-    skep(&lab, &format!("service create -d --name typo {ADDRESS}/app:typo")).ok();
+    assert_eq!(
+        (text(&logins[0], "Registry"), text(&logins[0], "User")),
+        (ADDRESS, USER)
+    );
+    skep(
+        &lab,
+        &format!("service create -d --name typo {ADDRESS}/app:typo"),
+    )
+    .ok();
     wait_error(&lab, "typo", "does not have it: check its name, tag");
 
     registry.change_password();
@@ -48,11 +58,20 @@ fn three_nodes_run_a_private_image_after_a_login_and_one_download() {
     registry.skep_login(first).ok();
     wait_running(&lab, first, "web", 3);
     // Docker on this node still has the previous password.
-    let stale = skep(&lab, "service update -d --with-registry-auth --label-add a=b web");
-    assert!(stale.stderr.contains("the cluster keeps its login"), "{stale:?}");
+    let stale = skep(
+        &lab,
+        "service update -d --with-registry-auth --label-add a=b web",
+    );
+    assert!(
+        stale.stderr.contains("the cluster keeps its login"),
+        "{stale:?}"
+    );
     let downloads = registry.downloads();
     let is_once = |blob| downloads.iter().filter(|it| *it == blob).count() == 1;
-    assert!(downloads.len() >= 2 && downloads.iter().all(is_once), "{downloads:?}");
+    assert!(
+        downloads.len() >= 2 && downloads.iter().all(is_once),
+        "{downloads:?}"
+    );
 
     first.skep(&["logout", ADDRESS]).ok();
     assert!(rows(first, &["login", "--ls"]).is_empty());
@@ -64,11 +83,19 @@ fn all_replicas_run_the_pinned_version_while_the_tag_moves() {
     form(&lab, 1);
     let registry = Registry::new(&lab);
     registry.push(&version("1"));
-    skep(&lab, &format!("{CREATE} --with-registry-auth --pull always {IMAGE}")).ok();
+    skep(
+        &lab,
+        &format!("{CREATE} --with-registry-auth --pull always {IMAGE}"),
+    )
+    .ok();
     assert_runs(&lab, "1");
 
     registry.push(&version("2"));
-    skep(&lab, &format!("service update -d --update-delay 3s --image {IMAGE} web")).ok();
+    skep(
+        &lab,
+        &format!("service update -d --update-delay 3s --image {IMAGE} web"),
+    )
+    .ok();
     registry.push(&version("3"));
     lab.wait_for("the update is complete", WAIT_LIMIT, || {
         inspect(lab.host(1), "web")["UpdateStatus"]["State"] == "completed"
@@ -78,7 +105,10 @@ fn all_replicas_run_the_pinned_version_while_the_tag_moves() {
     registry.kill();
     skep(&lab, "service rollback -q web").ok();
     assert_runs(&lab, "1");
-    let offline = skep(&lab, &format!("service update -q --force --image {IMAGE} web"));
+    let offline = skep(
+        &lab,
+        &format!("service update -q --force --image {IMAGE} web"),
+    );
     assert!(
         offline.is_ok() && offline.stderr.contains("using the version on the nodes"),
         "{offline:?}"
@@ -94,13 +124,20 @@ fn a_pull_succeeds_after_a_restart_of_the_registry() {
     let (registry, first) = (Registry::new(&lab), lab.host(1));
     registry.push(&large(IMAGE, 1, 8 << 20));
     first.limit_speed("20mbit");
-    skep(&lab, &format!("{CREATE} -d --with-registry-auth --constraint node.role==worker {IMAGE}"))
-        .ok();
-    lab.wait_for("the pull has begun", WAIT_LIMIT, || first.sent_bytes() > 1 << 20);
+    skep(
+        &lab,
+        &format!("{CREATE} -d --with-registry-auth --constraint node.role==worker {IMAGE}"),
+    )
+    .ok();
+    lab.wait_for("the pull has begun", WAIT_LIMIT, || {
+        first.sent_bytes() > 1 << 20
+    });
     registry.kill();
     assert!(running(first, "web").is_empty());
     registry.start();
-    lab.wait_for("the task runs", 3 * WAIT_LIMIT, || running(first, "web").len() == 1);
+    lab.wait_for("the task runs", 3 * WAIT_LIMIT, || {
+        running(first, "web").len() == 1
+    });
 }
 
 #[test]
@@ -109,13 +146,29 @@ fn builds_get_their_base_images_from_the_registry_and_from_other_nodes() {
     form(&lab, 1);
     let (registry, first) = (Registry::new(&lab), lab.host(1));
     registry.skep_login(first).ok();
-    first.write_file("/root/base/Dockerfile", format!("FROM {IMAGE}\nENV A=1").as_bytes());
+    first.write_file(
+        "/root/base/Dockerfile",
+        format!("FROM {IMAGE}\nENV A=1").as_bytes(),
+    );
     first.write_file("/root/top/Dockerfile", b"FROM base\nENV B=1");
     for (number, base, top) in [("1", 1, 2), ("2", 2, 1)] {
         registry.push(&testbox(IMAGE).file("version", number));
-        skep(&lab, &format!("build -t base --pull --build-on rasp{base} /root/base")).ok();
-        skep(&lab, &format!("build -t top --build-on rasp{top} /root/top")).ok();
-        assert_eq!(lab.host(top).docker(&["run", "--rm", "top", "cat", "/version"]).ok(), number);
+        skep(
+            &lab,
+            &format!("build -t base --pull --build-on rasp{base} /root/base"),
+        )
+        .ok();
+        skep(
+            &lab,
+            &format!("build -t top --build-on rasp{top} /root/top"),
+        )
+        .ok();
+        assert_eq!(
+            lab.host(top)
+                .docker(&["run", "--rm", "top", "cat", "/version"])
+                .ok(),
+            number
+        );
     }
 }
 
@@ -126,8 +179,16 @@ fn an_image_runs_although_the_containerd_store_lacks_its_layer_files() {
     form(&lab, 1);
     let (registry, worker) = (Registry::new(&lab), "node.role==worker");
     registry.push(&version("1"));
-    skep(&lab, &format!("{CREATE} --with-registry-auth --constraint {worker} {IMAGE}")).ok();
-    skep(&lab, &format!("service update -q --constraint-rm {worker} web")).ok();
+    skep(
+        &lab,
+        &format!("{CREATE} --with-registry-auth --constraint {worker} {IMAGE}"),
+    )
+    .ok();
+    skep(
+        &lab,
+        &format!("service update -q --constraint-rm {worker} web"),
+    )
+    .ok();
     assert_runs(&lab, "1");
     assert_no_errors(lab.host(1), "web");
 }

@@ -37,18 +37,37 @@ fn a_laptop_manages_a_cluster_over_ssh() {
     let [member, guest] =
         ["member", "guest"].map(|it| format!("ssh://{it}@{}:2222", manager.address()));
     assert!(
-        shell(&format!("skep -H {member} node ls")).refused().contains("log in there with ssh")
+        shell(&format!("skep -H {member} node ls"))
+            .refused()
+            .contains("log in there with ssh")
     );
-    manager.start_program("sshd", &["dropbear", "-FER", "-p", "2222"].map(str::to_owned));
-    lab.wait_for("SSH", WAIT_LIMIT, || shell(&format!("ssh {member} true")).is_ok());
+    manager.start_program(
+        "sshd",
+        &["dropbear", "-FER", "-p", "2222"].map(str::to_owned),
+    );
+    lab.wait_for("SSH", WAIT_LIMIT, || {
+        shell(&format!("ssh {member} true")).is_ok()
+    });
 
-    shell(&format!("skep context create home {member}; skep context use home; skep init")).ok();
+    shell(&format!(
+        "skep context create home {member}; skep context use home; skep init"
+    ))
+    .ok();
     laptop.write_file("/root/compose.yml", STACK.as_bytes());
-    let logins = || manager.program_log("sshd").matches("auth succeeded").count();
+    let logins = || {
+        manager
+            .program_log("sshd")
+            .matches("auth succeeded")
+            .count()
+    };
     let before = logins();
     shell("mkdir ~/Shop; cp ~/compose.yml ~/Shop; cd ~/Shop; skep stack deploy").ok();
     assert_eq!(logins(), before + 1);
-    assert!(shell("skep status").ok().starts_with("Nothing needs attention"));
+    assert!(
+        shell("skep status")
+            .ok()
+            .starts_with("Nothing needs attention")
+    );
     let copy = "skep cp /root/compose.yml shop_web:/; skep exec shop_web /testbox cat /compose.yml";
     assert_eq!(shell(copy).ok(), STACK);
     lab.wait_for("no process is left", WAIT_LIMIT, || {
@@ -58,10 +77,20 @@ fn a_laptop_manages_a_cluster_over_ssh() {
 
     let refusal = shell(&format!("SKEP_HOST={guest} skep node ls")).refused();
     assert!(refusal.contains("group `skep`"), "{refusal}");
-    assert!(shell("skep -c default node ls").refused().contains("not running on this machine"));
-    assert_eq!(shell("SKEP_HOST=ssh://other skep context show").ok(), "default");
+    assert!(
+        shell("skep -c default node ls")
+            .refused()
+            .contains("not running on this machine")
+    );
+    assert_eq!(
+        shell("SKEP_HOST=ssh://other skep context show").ok(),
+        "default"
+    );
     assert!(shell("skep context rm home").refused().contains("--force"));
     let list = "skep context ls --format '{{.Name}} {{.Current}}'";
     assert_eq!(shell(list).ok(), "default false\nhome true");
-    assert_eq!(shell("skep context rm -f home; skep context show").ok(), "home\ndefault");
+    assert_eq!(
+        shell("skep context rm -f home; skep context show").ok(),
+        "home\ndefault"
+    );
 }

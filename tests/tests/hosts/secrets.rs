@@ -23,13 +23,17 @@ const DATA: &str = "/var/lib/skep";
 
 /// A unique text.
 fn random_text() -> String {
-    runtime::clock::random_bytes::<24>().iter().map(|it| format!("{it:02x}")).collect()
+    runtime::clock::random_bytes::<24>()
+        .iter()
+        .map(|it| format!("{it:02x}"))
+        .collect()
 }
 
 /// Creates a config or secret from standard input, so that no file contains it.
 fn create(host: &Host, kind: &str, name: &str, content: &str) -> String {
     let program = binary("skep").display().to_string();
-    host.run_with_input(&[&program, kind, "create", name, "-"], content.as_bytes()).ok()
+    host.run_with_input(&[&program, kind, "create", name, "-"], content.as_bytes())
+        .ok()
 }
 
 /// The path of a host's file outside the host.
@@ -43,11 +47,15 @@ fn contains(bytes: &[u8], needle: &str) -> bool {
 
 /// All files in a folder that contain a text.
 fn files_with(folder: &Path, needle: &str) -> Vec<PathBuf> {
-    let Ok(entries) = std::fs::read_dir(folder) else { return Vec::new() };
+    let Ok(entries) = std::fs::read_dir(folder) else {
+        return Vec::new();
+    };
     let paths = entries.filter_map(|it| Some(it.ok()?.path()));
     let mut found = Vec::new();
     for path in paths {
-        let Ok(metadata) = path.symlink_metadata() else { continue };
+        let Ok(metadata) = path.symlink_metadata() else {
+            continue;
+        };
         if metadata.is_dir() {
             found.extend(files_with(&path, needle));
         } else if metadata.is_file()
@@ -65,8 +73,12 @@ fn memory_contains(host: &Host, needle: &str) -> bool {
     let maps = std::fs::read_to_string(format!("/proc/{process}/maps")).expect("the daemon runs");
     let mut memory = File::open(format!("/proc/{process}/mem")).expect("root can read the memory");
     maps.lines().any(|line| {
-        let (range, rest) = line.split_once(' ').expect("each line has a range and its properties");
-        let (begin, end) = range.split_once('-').expect("a range has a start and an end");
+        let (range, rest) = line
+            .split_once(' ')
+            .expect("each line has a range and its properties");
+        let (begin, end) = range
+            .split_once('-')
+            .expect("a range has a start and an end");
         let number = |text| u64::from_str_radix(text, 16).expect("addresses are hexadecimal");
         rest.starts_with("rw") && region_contains(&mut memory, number(begin)..number(end), needle)
     })
@@ -109,25 +121,54 @@ fn a_secret_is_only_stored_where_a_container_uses_it() {
     let id = create(first, "secret", "db-password", &secret);
     create(first, "config", "app.conf", &config);
     let create = [
-        &["service", "create", "-q", "--name", "web", "--constraint", "node.hostname==rasp3"][..],
-        &["--secret", "source=db-password,target=pw,uid=1000,gid=1001,mode=0400"],
-        &["--secret", "db-password", "--config", "source=app.conf,target=/etc/app/app.conf"],
+        &[
+            "service",
+            "create",
+            "-q",
+            "--name",
+            "web",
+            "--constraint",
+            "node.hostname==rasp3",
+        ][..],
+        &[
+            "--secret",
+            "source=db-password,target=pw,uid=1000,gid=1001,mode=0400",
+        ],
+        &[
+            "--secret",
+            "db-password",
+            "--config",
+            "source=app.conf,target=/etc/app/app.conf",
+        ],
         &["box:1", "sleep"],
     ];
     first.skep(&create.concat()).ok();
     wait_running(&lab, first, "web", 1);
 
-    let container = containers(last, "web").pop().expect("the service runs there");
+    let container = containers(last, "web")
+        .pop()
+        .expect("the service runs there");
     let files = [
         ("/run/secrets/pw", &secret, "400 1000:1001"),
         ("/run/secrets/db-password", &secret, "444 0:0"),
         ("/etc/app/app.conf", &config, "444 0:0"),
     ];
     for (path, content, mode) in files {
-        assert_eq!(&inside(last, &container, &["cat", path]).ok(), content, "{path}");
-        assert_eq!(inside(last, &container, &["stat", path]).ok(), mode, "{path}");
+        assert_eq!(
+            &inside(last, &container, &["cat", path]).ok(),
+            content,
+            "{path}"
+        );
+        assert_eq!(
+            inside(last, &container, &["stat", path]).ok(),
+            mode,
+            "{path}"
+        );
         let refused = inside(last, &container, &["write", path, "x"]).refused();
-        assert!(refused.contains("Read-only file system"), "{path}: {refused}");
+        assert!(
+            refused.contains("Read-only file system"),
+            "{path}: {refused}"
+        );
     }
     let mounts = inside(last, &container, &["cat", "/proc/mounts"]).lines();
     let memory = |it: &&String| it.contains(" /run/secrets/") && it.starts_with("tmpfs ");
@@ -167,7 +208,10 @@ fn check_not_stored(lab: &Lab, user: Option<&Host>, secret: &str) {
             assert_eq!(found, Vec::<PathBuf>::new(), "on {name}");
         }
         let logs = [host.daemon_log(ALL_LINES), host.engine_log(ALL_LINES)];
-        assert!(!logs.concat().contains(secret), "a log of {name} contains the secret");
+        assert!(
+            !logs.concat().contains(secret),
+            "a log of {name} contains the secret"
+        );
         let all = host.docker(&["ps", "-aq"]).lines();
         for container in &all {
             let inspected = host.docker(&["inspect", container]).ok();
@@ -190,7 +234,12 @@ fn check_not_stored(lab: &Lab, user: Option<&Host>, secret: &str) {
 fn check_backups(lab: &Lab, secret: &str, config: &str) {
     let search = |host: &Host| {
         let copy = backup(host);
-        assert_eq!(files_with(copy.path(), secret), Vec::<PathBuf>::new(), "of {}", host.name());
+        assert_eq!(
+            files_with(copy.path(), secret),
+            Vec::<PathBuf>::new(),
+            "of {}",
+            host.name()
+        );
     };
     let holds_config = |host: &Host, wanted: Tree| {
         host.kill_daemon(Signal::SIGSTOP);
@@ -200,11 +249,16 @@ fn check_backups(lab: &Lab, secret: &str, config: &str) {
         for (tree, value) in &values {
             assert!(!contains(value, secret), "{tree:?} contains the secret");
         }
-        values.iter().any(|(tree, value)| *tree == wanted && contains(value, config))
+        values
+            .iter()
+            .any(|(tree, value)| *tree == wanted && contains(value, config))
     };
     let host = lab.host(1);
     lab.hosts().for_each(search);
-    assert!(holds_config(host, Tree::RaftLog), "the Raft log contains the config");
+    assert!(
+        holds_config(host, Tree::RaftLog),
+        "the Raft log contains the config"
+    );
     write_entries(lab);
     lab.hosts().for_each(search);
     lab.wait_for("a snapshot contains the config", WAIT_LIMIT, || {
@@ -216,7 +270,9 @@ fn backup(host: &Host) -> TempDir {
     let folder = TempDir::new().expect("a folder can be created");
     let from = outer_path(host, DATA).join(".").display().to_string();
     let to = folder.path().display().to_string();
-    let copied = std::process::Command::new("cp").args(["-a", &from, &to]).status();
+    let copied = std::process::Command::new("cp")
+        .args(["-a", &from, &to])
+        .status();
     // Ignores the exit code, because files may disappear during the copy.
     copied.expect("cp is installed");
     folder
@@ -236,7 +292,13 @@ fn decrypted_values(folder: &Path) -> Vec<(Tree, Vec<u8>)> {
                 Tree::RaftLog => (&key[..8], &value[2..]),
                 Tree::RaftState | Tree::RaftSnapshot => (&key[..], &value[..]),
             };
-            let clear = store.key().decode_bytes(SealContext { tree: tree.name(), key }, value);
+            let clear = store.key().decode_bytes(
+                SealContext {
+                    tree: tree.name(),
+                    key,
+                },
+                value,
+            );
             values.push((tree, clear.expect("the node's key decrypts the value")));
         }
     }
@@ -247,10 +309,14 @@ fn decrypted_values(folder: &Path) -> Vec<(Tree, Vec<u8>)> {
 fn write_entries(lab: &Lab) {
     let leader = lab.host(leader(lab.host(1)).expect("there is a leader"));
     let client = Client::of(&outer_path(leader, "/run/skep/skep.sock"));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
     runtime.expect("a runtime can be created").block_on(async {
         for number in 0..ENTRIES {
-            let outcome = client.put_label("rasp1", "entry", &number.to_string()).await;
+            let outcome = client
+                .put_label("rasp1", "entry", &number.to_string())
+                .await;
             outcome.expect("the leader accepts a write");
         }
     });
@@ -260,11 +326,19 @@ fn check_output(host: &Host, id: &str, secret: &str, config: &str) {
     let listed = rows(host, &["secret", "ls", "--filter", "name=db"]);
     assert_eq!((listed.len(), text(&listed[0], "ID")), (1, id));
     let begin = &id[..6];
-    for command in [&["secret", "inspect", begin][..], &["secret", "inspect", "--pretty", id]] {
+    for command in [
+        &["secret", "inspect", begin][..],
+        &["secret", "inspect", "--pretty", id],
+    ] {
         let shown = host.skep(command).ok();
-        assert!(shown.contains("db-password") && !shown.contains(secret), "{shown}");
+        assert!(
+            shown.contains("db-password") && !shown.contains(secret),
+            "{shown}"
+        );
     }
-    let shown = host.skep(&["config", "inspect", "--pretty", "app.conf"]).ok();
+    let shown = host
+        .skep(&["config", "inspect", "--pretty", "app.conf"])
+        .ok();
     assert!(shown.contains(config), "{shown}");
     let shown: Value =
         serde_json::from_str(&host.skep(&["config", "inspect", "app.conf"]).ok()).expect("JSON");
@@ -273,14 +347,33 @@ fn check_output(host: &Host, id: &str, secret: &str, config: &str) {
         let output = host.skep(command);
         assert_eq!(output.code, code, "{command:?}: {output:?}");
         let error = output.refused();
-        assert!(error.contains(words), "{command:?} prints {error:?}, not {words:?}");
+        assert!(
+            error.contains(words),
+            "{command:?} prints {error:?}, not {words:?}"
+        );
     };
     expect_error(&["secret", "rm", "db-password"], 1, "in use by web");
-    expect_error(&["secret", "create", "db-password", "/etc/hostname"], 1, "exists already");
-    expect_error(&["config", "create", "new", "/nowhere"], 1, "cannot read /nowhere");
-    expect_error(&["config", "create", "new", "/dev/zero"], 2, "a config is limited to 1000KiB");
+    expect_error(
+        &["secret", "create", "db-password", "/etc/hostname"],
+        1,
+        "exists already",
+    );
+    expect_error(
+        &["config", "create", "new", "/nowhere"],
+        1,
+        "cannot read /nowhere",
+    );
+    expect_error(
+        &["config", "create", "new", "/dev/zero"],
+        2,
+        "a config is limited to 1000KiB",
+    );
     expect_error(&["secret", "create", "new", "/dev/null"], 2, "is empty");
-    expect_error(&["secret", "inspect", "nosuch"], 1, "no such secret: nosuch (`skep secret ls`");
+    expect_error(
+        &["secret", "inspect", "nosuch"],
+        1,
+        "no such secret: nosuch (`skep secret ls`",
+    );
     expect_error(
         &["service", "create", "--secret", "nosuch", "box:1"],
         1,

@@ -15,32 +15,63 @@ fn tasks_run_on_nodes_that_have_the_image() {
     let manager = lab.host(1);
     manager.load_image(&testbox("consumer:latest").archive());
     lab.wait_for("the node reports the new image", WAIT_LIMIT, || {
-        manager.skep(&["node", "inspect", "self"]).ok().contains("consumer")
+        manager
+            .skep(&["node", "inspect", "self"])
+            .ok()
+            .contains("consumer")
     });
     let create = ["service", "create", "--name", "consumer", "--replicas", "2"];
-    manager.skep(&[&create[..], &["--image-share", "never", "consumer"]].concat()).ok();
+    manager
+        .skep(&[&create[..], &["--image-share", "never", "consumer"]].concat())
+        .ok();
     wait_running(&lab, manager, "consumer", 2);
-    assert!(running(manager, "consumer").iter().all(|it| text(it, "Node") == "rasp1"));
+    assert!(
+        running(manager, "consumer")
+            .iter()
+            .all(|it| text(it, "Node") == "rasp1")
+    );
 
     let refused: Vec<_> = tasks(manager, "consumer")
         .into_iter()
         .filter(|it| text(it, "CurrentState").starts_with("Rejected"))
         .collect();
-    assert_eq!(refused.len(), 1, "the node without the image must reject one task: {refused:?}");
+    assert_eq!(
+        refused.len(),
+        1,
+        "the node without the image must reject one task: {refused:?}"
+    );
     assert_eq!(text(&refused[0], "Node"), "rasp2");
-    assert!(text(&refused[0], "Error").contains("No such image: consumer"), "{refused:?}");
+    assert!(
+        text(&refused[0], "Error").contains("No such image: consumer"),
+        "{refused:?}"
+    );
     let table = manager.skep(&["service", "ps", "consumer"]).ok();
-    assert!(table.contains(r" \_ consumer."), "earlier tasks are not indented: {table}");
+    assert!(
+        table.contains(r" \_ consumer."),
+        "earlier tasks are not indented: {table}"
+    );
 
     // The scheduler ignores the second node until its images change.
     manager.skep(&["service", "scale", "consumer=3"]).ok();
-    assert!(running(manager, "consumer").iter().all(|it| text(it, "Node") == "rasp1"));
-    lab.host(2).load_image(&testbox("consumer:latest").archive());
+    assert!(
+        running(manager, "consumer")
+            .iter()
+            .all(|it| text(it, "Node") == "rasp1")
+    );
+    lab.host(2)
+        .load_image(&testbox("consumer:latest").archive());
     lab.wait_for("the second node reports the new image", WAIT_LIMIT, || {
-        manager.skep(&["node", "inspect", "rasp2"]).ok().contains("consumer")
+        manager
+            .skep(&["node", "inspect", "rasp2"])
+            .ok()
+            .contains("consumer")
     });
     manager.skep(&["service", "scale", "consumer=5"]).ok();
-    assert!(running(manager, "consumer").iter().any(|it| text(it, "Node") == "rasp2"));
+    assert!(
+        running(manager, "consumer")
+            .iter()
+            .any(|it| text(it, "Node") == "rasp2")
+    );
 }
 
 #[test]
@@ -48,26 +79,54 @@ fn removed_containers_are_replaced() {
     let lab = boot("replace", 2);
     form(&lab, 1);
     let manager = lab.host(1);
-    let create = ["service", "create", "-q", "--name", "web", "--replicas", "2"];
-    manager.skep(&[&create[..], &["--restart-delay", "0s", "box:1", "sleep"]].concat()).ok();
-    let victim = containers(lab.host(2), "web").pop().expect("one runs on the second host");
+    let create = [
+        "service",
+        "create",
+        "-q",
+        "--name",
+        "web",
+        "--replicas",
+        "2",
+    ];
+    manager
+        .skep(&[&create[..], &["--restart-delay", "0s", "box:1", "sleep"]].concat())
+        .ok();
+    let victim = containers(lab.host(2), "web")
+        .pop()
+        .expect("one runs on the second host");
     lab.host(2).docker(&["rm", "--force", &victim]).ok();
     lab.wait_for("a removed container is replaced", WAIT_LIMIT, || {
         let now: Vec<String> = lab.hosts().flat_map(|it| containers(it, "web")).collect();
         now.len() == 2 && !now.contains(&victim)
     });
 
-    let create = ["service", "create", "-d", "-q", "--name", "once", "--restart-condition", "none"];
-    manager.skep(&[&create[..], &["box:1", "exit", "7"]].concat()).ok();
+    let create = [
+        "service",
+        "create",
+        "-d",
+        "-q",
+        "--name",
+        "once",
+        "--restart-condition",
+        "none",
+    ];
+    manager
+        .skep(&[&create[..], &["box:1", "exit", "7"]].concat())
+        .ok();
     lab.wait_for("the failed task shows its exit code", WAIT_LIMIT, || {
         tasks(manager, "once").iter().any(|it| {
             text(it, "CurrentState").starts_with("Failed") && text(it, "Error").contains("(7)")
         })
     });
     manager.skep(&["service", "rm", "web", "once"]).ok();
-    lab.wait_for("all containers of removed services are deleted", WAIT_LIMIT, || {
-        lab.hosts().all(|it| it.docker(&["ps", "-aq"]).lines().is_empty())
-    });
+    lab.wait_for(
+        "all containers of removed services are deleted",
+        WAIT_LIMIT,
+        || {
+            lab.hosts()
+                .all(|it| it.docker(&["ps", "-aq"]).lines().is_empty())
+        },
+    );
     assert!(rows(manager, &["service", "ls"]).is_empty());
 }
 
@@ -77,13 +136,22 @@ fn service_ps_shows_why_a_task_is_pending_or_rejected() {
     form(&lab, 1);
     let manager = lab.host(1);
     let create = ["service", "create", "-d", "-q", "--name"];
-    manager.skep(&[&create[..], &["big", "--reserve-memory", "900g", "box:1"]].concat()).ok();
+    manager
+        .skep(&[&create[..], &["big", "--reserve-memory", "900g", "box:1"]].concat())
+        .ok();
     let pin = ["pin", "--constraint", "node.labels.zone==west", "box:1"];
     manager.skep(&[&create[..], &pin[..]].concat()).ok();
-    let bind = ["bind", "--mount", "type=bind,source=/nowhere,target=/x", "box:1"];
+    let bind = [
+        "bind",
+        "--mount",
+        "type=bind,source=/nowhere,target=/x",
+        "box:1",
+    ];
     manager.skep(&[&create[..], &bind[..]].concat()).ok();
     let has_error = |service: &str, words: &str| {
-        tasks(manager, service).iter().any(|it| text(it, "Error").contains(words))
+        tasks(manager, service)
+            .iter()
+            .any(|it| text(it, "Error").contains(words))
     };
     lab.wait_for("the task shows missing memory", WAIT_LIMIT, || {
         has_error("big", "2 lacking memory")
@@ -94,7 +162,9 @@ fn service_ps_shows_why_a_task_is_pending_or_rejected() {
     lab.wait_for("the task shows the missing bind source", WAIT_LIMIT, || {
         has_error("bind", "/nowhere")
     });
-    manager.skep(&["node", "update", "--label-add", "zone=west", "rasp2"]).ok();
+    manager
+        .skep(&["node", "update", "--label-add", "zone=west", "rasp2"])
+        .ok();
     wait_running(&lab, manager, "pin", 1);
     assert_eq!(text(&running(manager, "pin")[0], "Node"), "rasp2");
 }
@@ -104,26 +174,64 @@ fn service_logs_shows_the_lines_of_all_replicas() {
     let lab = boot("logs", 2);
     form(&lab, 1);
     let manager = lab.host(1);
-    let create = ["service", "create", "-q", "--name", "talk", "--replicas", "2"];
-    manager.skep(&[&create[..], &["box:1", "print", "hello", "200"]].concat()).ok();
+    let create = [
+        "service",
+        "create",
+        "-q",
+        "--name",
+        "talk",
+        "--replicas",
+        "2",
+    ];
+    manager
+        .skep(&[&create[..], &["box:1", "print", "hello", "200"]].concat())
+        .ok();
     lab.wait_for("there are lines of both replicas", WAIT_LIMIT, || {
-        let lines = manager.skep(&["service", "logs", "--tail", "5", "talk"]).lines();
-        let from = |node: &str| lines.iter().any(|it| it.contains(node) && it.contains("hello"));
+        let lines = manager
+            .skep(&["service", "logs", "--tail", "5", "talk"])
+            .lines();
+        let from = |node: &str| {
+            lines
+                .iter()
+                .any(|it| it.contains(node) && it.contains("hello"))
+        };
         from("rasp1") && from("rasp2")
     });
-    let named = ["service", "create", "-dq", "--name", "named", "--restart-condition", "none"];
-    let host_name = ["--hostname", "{{.Node.Hostname}}-{{.Task.Slot}}", "box:1", "hostname"];
+    let named = [
+        "service",
+        "create",
+        "-dq",
+        "--name",
+        "named",
+        "--restart-condition",
+        "none",
+    ];
+    let host_name = [
+        "--hostname",
+        "{{.Node.Hostname}}-{{.Task.Slot}}",
+        "box:1",
+        "hostname",
+    ];
     manager.skep(&[&named[..], &host_name].concat()).ok();
-    lab.wait_for("the host name contains the node and the slot", WAIT_LIMIT, || {
-        let lines = manager.skep(&["service", "logs", "named"]).lines();
-        lines.iter().any(|it| it.contains(" rasp1-1") || it.contains(" rasp2-1"))
-    });
+    lab.wait_for(
+        "the host name contains the node and the slot",
+        WAIT_LIMIT,
+        || {
+            let lines = manager.skep(&["service", "logs", "named"]).lines();
+            lines
+                .iter()
+                .any(|it| it.contains(" rasp1-1") || it.contains(" rasp2-1"))
+        },
+    );
     lab.power_off(2);
     let started = std::time::Instant::now();
     let output = manager.skep(&["service", "logs", "--tail", "5", "talk"]);
     let took = started.elapsed();
     assert!(output.stderr.contains("rasp2 is missing"), "{output:?}");
-    assert!(output.ok().contains("hello"), "the lines of the other node are missing");
+    assert!(
+        output.ok().contains("hello"),
+        "the lines of the other node are missing"
+    );
     assert!(took < WAIT_LIMIT, "`service logs` took {took:?}");
 }
 
@@ -134,8 +242,18 @@ fn a_blocked_log_reader_does_not_delay_other_commands() {
     form(&lab, 2);
     let follower = lab.host(2);
     let long = "long".repeat(500);
-    let create = ["service", "create", "-q", "--name", "talk", "--replicas", "4"];
-    follower.skep(&[&create[..], &["box:1", "print", &long, "1"]].concat()).ok();
+    let create = [
+        "service",
+        "create",
+        "-q",
+        "--name",
+        "talk",
+        "--replicas",
+        "4",
+    ];
+    follower
+        .skep(&[&create[..], &["box:1", "print", &long, "1"]].concat())
+        .ok();
     let program = tests::hosts::binary("skep").display().to_string();
     let readers = r#"for i in 1 2 3 4; do
         ("$1" service logs -f talk | sleep 60) >/dev/null 2>&1 </dev/null &
@@ -145,7 +263,9 @@ fn a_blocked_log_reader_does_not_delay_other_commands() {
         follower.run(&["timeout", "5", &program, "node", "ls"]).ok();
         std::thread::sleep(std::time::Duration::from_millis(200));
     }
-    follower.run(&["timeout", "5", &program, "service", "scale", "-d", "talk=2"]).ok();
+    follower
+        .run(&["timeout", "5", &program, "service", "scale", "-d", "talk=2"])
+        .ok();
 }
 
 /// The leader fails during `service logs --follow`, and with it a replica.
@@ -154,8 +274,18 @@ fn service_logs_follows_tasks_to_other_nodes() {
     let lab = boot("follow", 3);
     form(&lab, 3);
     let reader = lab.host(3);
-    let create = ["service", "create", "-q", "--name", "talk", "--replicas", "3"];
-    reader.skep(&[&create[..], &["box:1", "print", "hello", "200"]].concat()).ok();
+    let create = [
+        "service",
+        "create",
+        "-q",
+        "--name",
+        "talk",
+        "--replicas",
+        "3",
+    ];
+    reader
+        .skep(&[&create[..], &["box:1", "print", "hello", "200"]].concat())
+        .ok();
     let program = tests::hosts::binary("skep").display().to_string();
     let script = r#"exec "$1" service logs -f -t --tail 1 talk >/run/lines 2>/run/notices"#;
     let has_all_replicas = || {
@@ -168,13 +298,21 @@ fn service_logs_follows_tasks_to_other_nodes() {
         lab.wait_for("there are log lines", WAIT_LIMIT, || {
             reader.run(&["test", "-s", "/run/lines"]).is_ok()
         });
-        lab.wait_for("there are lines of all replicas", WAIT_LIMIT, has_all_replicas);
+        lab.wait_for(
+            "there are lines of all replicas",
+            WAIT_LIMIT,
+            has_all_replicas,
+        );
         lab.power_off(1);
         lab.wait_for("the replica runs on another node", WAIT_LIMIT, || {
             let nodes = running(reader, "talk");
             nodes.len() == 3 && nodes.iter().all(|it| text(it, "Node") != "rasp1")
         });
-        lab.wait_for("there are lines of the new replica", WAIT_LIMIT, has_all_replicas);
+        lab.wait_for(
+            "there are lines of the new replica",
+            WAIT_LIMIT,
+            has_all_replicas,
+        );
         reader.skep(&["service", "rm", "talk"]).ok();
         reading.join().expect("the reader does not panic").ok();
     });
@@ -183,7 +321,10 @@ fn service_logs_follows_tasks_to_other_nodes() {
     let different: std::collections::BTreeSet<&str> = lines.lines().collect();
     assert_eq!(different.len(), count, "lines are duplicated: {lines}");
     let notices = reader.read_file("/run/notices");
-    assert!(notices.contains("connecting to another manager"), "{notices}");
+    assert!(
+        notices.contains("connecting to another manager"),
+        "{notices}"
+    );
 }
 
 #[test]
@@ -195,16 +336,36 @@ fn invalid_commands_report_the_cause() {
         let output = host.skep(command);
         assert_eq!(output.code, code, "{command:?}: {output:?}");
         let error = output.refused();
-        assert!(error.contains(words), "{command:?} prints {error:?}, not {words:?}");
+        assert!(
+            error.contains(words),
+            "{command:?} prints {error:?}, not {words:?}"
+        );
     };
     expect_error(&["service", "ls"], 1, "not a member");
-    expect_error(&["join", "--token", "nonsense", "10.1.1.1"], 2, "not a join token");
-    expect_error(&["init", "--advertise-addr", "10.1.2.3"], 2, "not an address of this machine");
-    expect_error(&["init", "--advertise-addr", "::1"], 2, "tunnels between nodes need IPv4");
-    host.skep(&["init", "--advertise-addr", host.address()]).ok();
+    expect_error(
+        &["join", "--token", "nonsense", "10.1.1.1"],
+        2,
+        "not a join token",
+    );
+    expect_error(
+        &["init", "--advertise-addr", "10.1.2.3"],
+        2,
+        "not an address of this machine",
+    );
+    expect_error(
+        &["init", "--advertise-addr", "::1"],
+        2,
+        "tunnels between nodes need IPv4",
+    );
+    host.skep(&["init", "--advertise-addr", host.address()])
+        .ok();
     expect_error(&["init"], 1, "member of a cluster already");
     let create = |words: &[&'static str]| [&["service", "create", "-d"], words].concat();
-    expect_error(&create(&["--constraint", "zone==west", "box:1"]), 2, "constraint key");
+    expect_error(
+        &create(&["--constraint", "zone==west", "box:1"]),
+        2,
+        "constraint key",
+    );
     expect_error(&create(&["--limit-memory", "lots", "box:1"]), 2, "lots");
     expect_error(&create(&["--replicas", "-3", "box:1"]), 2, "-3");
     expect_error(&create(&["--name", "a b", "box:1"]), 2, "a b");
@@ -213,11 +374,16 @@ fn invalid_commands_report_the_cause() {
         2,
         "host name: {{.Node.Name}} is",
     );
-    host.skep(&create(&["--name", "web", "--replicas", "0", "box:1"])).ok();
+    host.skep(&create(&["--name", "web", "--replicas", "0", "box:1"]))
+        .ok();
     expect_error(&create(&["--name", "web", "box:1"]), 1, "exists already");
     expect_error(&["service", "rm", "nosuch"], 1, "no such service");
     expect_error(&["service", "scale", "web=x"], 2, "x");
     expect_error(&["node", "demote", "self"], 1, "only manager");
     expect_error(&["leave"], 1, "--force");
-    assert_eq!(rows(host, &["service", "ls"]).len(), 1, "an invalid command has created a service");
+    assert_eq!(
+        rows(host, &["service", "ls"]).len(),
+        1,
+        "an invalid command has created a service"
+    );
 }

@@ -40,7 +40,8 @@ fn all_containers(lab: &Lab) -> Vec<String> {
 
 /// Sets a long timeout. Then the node is only down if it reports its own shutdown.
 fn set_long_timeout(host: &Host, node: &str) {
-    host.skep(&["node", "update", "--down-after", "1h", node]).ok();
+    host.skep(&["node", "update", "--down-after", "1h", node])
+        .ok();
 }
 
 /// The leader's machine shuts down. It reports this and transfers the leadership, so that its tasks
@@ -79,7 +80,9 @@ fn a_leader_that_shuts_down_transfers_its_leadership_and_tasks() {
         ready(observer) == 3 && reachable_managers(observer) == 3
     });
     wait_running(&lab, observer, "web", 6);
-    lab.wait_for("no task runs twice", WAIT_LIMIT, || all_containers(&lab).len() == 6);
+    lab.wait_for("no task runs twice", WAIT_LIMIT, || {
+        all_containers(&lab).len() == 6
+    });
 }
 
 /// With systemd there is no such file. The daemon runs `systemctl` instead.
@@ -94,13 +97,20 @@ fn a_shutdown_is_detected_with_systemd() {
     let set_state = |state: &str| {
         let script = format!("#!/bin/sh\ntest \"$1\" = is-system-running && echo {state}\n");
         worker.write_file("/usr/local/bin/systemctl", script.as_bytes());
-        worker.run(&["chmod", "+x", "/usr/local/bin/systemctl"]).ok();
+        worker
+            .run(&["chmod", "+x", "/usr/local/bin/systemctl"])
+            .ok();
     };
     worker.run(&["mkdir", "-p", "/run/systemd/system"]).ok();
 
     set_state("degraded");
     worker.kill_daemon(Signal::SIGTERM);
-    let sessions = || worker.daemon_log(usize::MAX).matches("connected to the leader").count();
+    let sessions = || {
+        worker
+            .daemon_log(usize::MAX)
+            .matches("connected to the leader")
+            .count()
+    };
     let earlier_sessions = sessions();
     worker.start_daemon(Daemon::Full);
     lab.wait_for("the node is ready", WAIT_LIMIT, || {
@@ -110,7 +120,9 @@ fn a_shutdown_is_detected_with_systemd() {
 
     set_state("stopping");
     worker.kill_daemon(Signal::SIGTERM);
-    lab.wait_for("its tasks run on other nodes", WAIT_LIMIT, || on(&lab, 1) == 6);
+    lab.wait_for("its tasks run on other nodes", WAIT_LIMIT, || {
+        on(&lab, 1) == 6
+    });
     assert_eq!(reason(manager, "rasp2"), "its machine was shut down");
 }
 
@@ -129,7 +141,10 @@ fn tasks_keep_running_while_all_managers_are_restarted() {
         host.kill_daemon(Signal::SIGTERM);
         if was_leader {
             let log = host.daemon_log(40);
-            assert!(log.contains("this manager is no longer the leader"), "{log}");
+            assert!(
+                log.contains("this manager is no longer the leader"),
+                "{log}"
+            );
             led.push(index);
         }
         lab.wait_for("there is a leader", WAIT_LIMIT, || {
@@ -170,7 +185,9 @@ fn five_managers_tolerate_two_failures() {
     let scale = |count: &str| observer.skep(&["service", "scale", "-d", &format!("web={count}")]);
     scale("7").ok();
     lab.wait_for("the new task runs", WAIT_LIMIT, || {
-        running(observer, "web").iter().any(|it| text(it, "Name") == "web.7")
+        running(observer, "web")
+            .iter()
+            .any(|it| text(it, "Name") == "web.7")
     });
 
     lab.power_off(others[2]);
@@ -181,13 +198,24 @@ fn five_managers_tolerate_two_failures() {
     let error = scale("9").refused();
     assert!(error.contains("Start the missing"), "no remedy: {error}");
     let listed = observer.skep(&["node", "ls"]);
-    assert!(listed.is_ok() && listed.stdout.lines().count() == 6, "{listed:?}");
-    assert!(listed.stderr.contains("this data may be out of date"), "{listed:?}");
+    assert!(
+        listed.is_ok() && listed.stdout.lines().count() == 6,
+        "{listed:?}"
+    );
+    assert!(
+        listed.stderr.contains("this data may be out of date"),
+        "{listed:?}"
+    );
     let survivors = [others[0], others[3]];
-    assert!(count_on(&lab, &survivors) > 0, "tasks must keep running without a quorum");
+    assert!(
+        count_on(&lab, &survivors) > 0,
+        "tasks must keep running without a quorum"
+    );
 
     lab.power_on(others[2]);
-    lab.wait_for("three managers accept writes", WAIT_LIMIT, || scale("6").is_ok());
+    lab.wait_for("three managers accept writes", WAIT_LIMIT, || {
+        scale("6").is_ok()
+    });
     for index in [first, others[1]] {
         lab.power_on(index);
     }
@@ -195,7 +223,9 @@ fn five_managers_tolerate_two_failures() {
         ready(observer) == 5 && reachable_managers(observer) == 5
     });
     wait_running(&lab, observer, "web", 6);
-    lab.wait_for("no task runs twice", WAIT_LIMIT, || all_containers(&lab).len() == 6);
+    lab.wait_for("no task runs twice", WAIT_LIMIT, || {
+        all_containers(&lab).len() == 6
+    });
 }
 
 fn count_on(lab: &Lab, hosts: &[usize]) -> usize {

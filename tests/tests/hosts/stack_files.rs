@@ -7,13 +7,34 @@ use tests::hosts::{Host, Lab};
 use tests::images::{Image, testbox, testbox_at};
 
 const FILES: [(&str, &str); 7] = [
-    ("shop.yml", include_str!("../../../manager/compose/tests/stacks/shop.yml")),
-    ("assignment.yml", include_str!("../../../manager/compose/tests/stacks/assignment.yml")),
-    ("assignment.env", include_str!("../../../manager/compose/tests/stacks/assignment.env")),
-    ("survey.yml", include_str!("../../../manager/compose/tests/stacks/survey.yml")),
-    ("monitoring.yml", include_str!("../../../manager/compose/tests/stacks/monitoring.yml")),
-    ("counter.yml", include_str!("../../../manager/compose/tests/stacks/counter.yml")),
-    ("workshop.yml", include_str!("../../../manager/compose/tests/stacks/workshop.yml")),
+    (
+        "shop.yml",
+        include_str!("../../../manager/compose/tests/stacks/shop.yml"),
+    ),
+    (
+        "assignment.yml",
+        include_str!("../../../manager/compose/tests/stacks/assignment.yml"),
+    ),
+    (
+        "assignment.env",
+        include_str!("../../../manager/compose/tests/stacks/assignment.env"),
+    ),
+    (
+        "survey.yml",
+        include_str!("../../../manager/compose/tests/stacks/survey.yml"),
+    ),
+    (
+        "monitoring.yml",
+        include_str!("../../../manager/compose/tests/stacks/monitoring.yml"),
+    ),
+    (
+        "counter.yml",
+        include_str!("../../../manager/compose/tests/stacks/counter.yml"),
+    ),
+    (
+        "workshop.yml",
+        include_str!("../../../manager/compose/tests/stacks/workshop.yml"),
+    ),
 ];
 /// The folder of the compose files.
 const FOLDER: &str = "/root/stacks";
@@ -43,25 +64,36 @@ fn deploy(lab: &Lab, stack: &str, flags: &[&str]) -> String {
     let words = ["env", PASSWORD, &program, "stack", "deploy", "-c", &file];
     let output = lab.host(2).run(&[&words[..], flags, &[stack]].concat());
     let output = format!("{}{}", output.stderr, output.clone().ok());
-    assert!(output.contains(&format!("Stack {stack} converged")), "{output}");
+    assert!(
+        output.contains(&format!("Stack {stack} converged")),
+        "{output}"
+    );
     output
 }
 
 fn replicas(host: &Host, stack: &str) -> Vec<[String; 3]> {
     let row = |it: &Value| ["Name", "Mode", "Replicas"].map(|key| text(it, key).to_owned());
-    rows(host, &["stack", "services", stack]).iter().map(row).collect()
+    rows(host, &["stack", "services", stack])
+        .iter()
+        .map(row)
+        .collect()
 }
 
 #[track_caller]
 fn expect_replicas(host: &Host, stack: &str, expected: &[[&str; 3]]) {
-    let expected: Vec<[String; 3]> =
-        expected.iter().map(|it| it.map(|word| word.to_owned())).collect();
+    let expected: Vec<[String; 3]> = expected
+        .iter()
+        .map(|it| it.map(|word| word.to_owned()))
+        .collect();
     assert_eq!(replicas(host, stack), expected);
 }
 
 fn inside(host: &Host, service: &str, command: &[&str]) -> String {
-    let container = containers(host, service).pop().expect("the service runs there");
-    host.docker(&[&["exec", &container][..], command].concat()).ok()
+    let container = containers(host, service)
+        .pop()
+        .expect("the service runs there");
+    host.docker(&[&["exec", &container][..], command].concat())
+        .ok()
 }
 
 fn host_of<'a>(lab: &'a Lab, service: &str) -> &'a Host {
@@ -71,8 +103,10 @@ fn host_of<'a>(lab: &'a Lab, service: &str) -> &'a Host {
 
 /// The names of a service's running tasks, sorted.
 fn names(host: &Host, service: &str) -> Vec<String> {
-    let mut names: Vec<String> =
-        running(host, service).iter().map(|it| text(it, "Name").to_owned()).collect();
+    let mut names: Vec<String> = running(host, service)
+        .iter()
+        .map(|it| text(it, "Name").to_owned())
+        .collect();
     names.sort_unstable();
     names
 }
@@ -85,7 +119,8 @@ fn existing_compose_files_can_be_deployed_unchanged() {
         lab.load_image(&image.archive());
     }
     for (name, content) in FILES {
-        lab.host(2).write_file(&format!("{FOLDER}/{name}"), content.as_bytes());
+        lab.host(2)
+            .write_file(&format!("{FOLDER}/{name}"), content.as_bytes());
     }
     shop(&lab);
     assignment(&lab);
@@ -111,8 +146,13 @@ fn shop(lab: &Lab) {
             ["shop_store", "replicated", "1/1"],
         ],
     );
-    assert_eq!(names(host, "shop_posts"), ["shop_posts.1", "shop_posts.2", "shop_posts.3"]);
-    let output = host.skep(&["service", "logs", "--raw", "shop_migrate"]).ok();
+    assert_eq!(
+        names(host, "shop_posts"),
+        ["shop_posts.1", "shop_posts.2", "shop_posts.3"]
+    );
+    let output = host
+        .skep(&["service", "logs", "--raw", "shop_migrate"])
+        .ok();
     assert_eq!(output, "migrates with a password of 400 1000:0");
     let output = host.skep(&["service", "logs", "--raw", "shop_store"]).ok();
     assert_eq!(output, "0 rows");
@@ -122,15 +162,22 @@ fn shop(lab: &Lab) {
     assert_eq!(run(&["stat", "/run/secrets/db_password"]), "444 0:0");
     assert_eq!(run(&["cat", "/run/secrets/db_password"]), "hunter2");
     let mounts = run(&["cat", "/proc/mounts"]);
-    let tmp = mounts.lines().find(|it| it.contains(" /tmp tmpfs ")).expect("/tmp is a tmpfs");
+    let tmp = mounts
+        .lines()
+        .find(|it| it.contains(" /tmp tmpfs "))
+        .expect("/tmp is a tmpfs");
     assert!(tmp.contains("size=16384k"), "{tmp}");
-    let volume = store.docker(&["volume", "inspect", "-f", "{{json .Labels}}", "shop_data"]).ok();
+    let volume = store
+        .docker(&["volume", "inspect", "-f", "{{json .Labels}}", "shop_data"])
+        .ok();
     let volume: Value = serde_json::from_str(&volume).expect("JSON");
     assert_eq!(volume["keep"], "yes");
     assert_eq!(volume["com.docker.stack.namespace"], "shop");
     // Later, `check_output` checks that the container was replaced.
     let host = host_of(lab, "shop_comments");
-    let container = containers(host, "shop_comments").pop().expect("the service runs there");
+    let container = containers(host, "shop_comments")
+        .pop()
+        .expect("the service runs there");
     host.docker(&["rm", "-f", &container]).ok();
 }
 
@@ -142,38 +189,80 @@ fn assignment(lab: &Lab) {
         "assignment",
         &[
             ["assignment_notifications-service", "replicated", "1/1"],
-            ["assignment_requestor", "replicated job", "0/3 (3/3 completed)"],
+            [
+                "assignment_requestor",
+                "replicated job",
+                "0/3 (3/3 completed)",
+            ],
         ],
     );
     // Its input and output files are on the host where it was deployed.
     let host = lab.host(2);
     let service = "assignment_notifications-service";
     let arguments = inside(host, service, &["/testbox", "cat", "/proc/1/cmdline"]);
-    let arguments: Vec<&str> = arguments.split('\0').skip(3).filter(|it| !it.is_empty()).collect();
-    let flags = ["--secret-key", "not-a-real-key-0123456789abcdef", "--external-ip", "127.0.0.1"];
+    let arguments: Vec<&str> = arguments
+        .split('\0')
+        .skip(3)
+        .filter(|it| !it.is_empty())
+        .collect();
+    let flags = [
+        "--secret-key",
+        "not-a-real-key-0123456789abcdef",
+        "--external-ip",
+        "127.0.0.1",
+    ];
     assert_eq!(arguments, flags);
     let read = |path: &str| inside(host, service, &["/testbox", "cat", path]);
     assert!(read("/app/.env").contains("SERVICE_ENVIRONMENT=production"));
-    assert!(read("/etc/hosts").contains("host.docker.internal"), "{}", read("/etc/hosts"));
-    let container = containers(host, service).pop().expect("the service runs here");
-    let logging = host.docker(&["inspect", "-f", "{{json .HostConfig.LogConfig}}", &container]);
+    assert!(
+        read("/etc/hosts").contains("host.docker.internal"),
+        "{}",
+        read("/etc/hosts")
+    );
+    let container = containers(host, service)
+        .pop()
+        .expect("the service runs here");
+    let logging = host.docker(&[
+        "inspect",
+        "-f",
+        "{{json .HostConfig.LogConfig}}",
+        &container,
+    ]);
     let logging: Value = serde_json::from_str(&logging.ok()).expect("JSON");
     assert_eq!(logging["Type"], "json-file");
     assert_eq!(
-        (&logging["Config"]["max-size"], &logging["Config"]["max-file"]),
+        (
+            &logging["Config"]["max-size"],
+            &logging["Config"]["max-file"]
+        ),
         (&"100m".into(), &"5".into())
     );
-    assert_eq!(host.read_file(&format!("{FOLDER}/results/latencies.txt")).lines().count(), 3);
-    assert!(tasks(host, "assignment_requestor").iter().all(|it| text(it, "Node") == "rasp2"));
+    assert_eq!(
+        host.read_file(&format!("{FOLDER}/results/latencies.txt"))
+            .lines()
+            .count(),
+        3
+    );
+    assert!(
+        tasks(host, "assignment_requestor")
+            .iter()
+            .all(|it| text(it, "Node") == "rasp2")
+    );
 }
 
 fn survey(lab: &Lab) {
     deploy(lab, "survey", &[]);
     let host = host_of(lab, "survey_db");
     let environment = inside(host, "survey_db", &["/testbox", "env"]);
-    assert!(environment.contains("PGDATA=/var/lib/postgresql/data/donut"), "{environment}");
+    assert!(
+        environment.contains("PGDATA=/var/lib/postgresql/data/donut"),
+        "{environment}"
+    );
     let volumes = host.docker(&["volume", "ls", "-q"]).lines();
-    assert!(volumes.contains(&"survey_donut-data".to_owned()), "{volumes:?}");
+    assert!(
+        volumes.contains(&"survey_donut-data".to_owned()),
+        "{volumes:?}"
+    );
 }
 
 fn monitoring(lab: &Lab) {
@@ -183,11 +272,19 @@ fn monitoring(lab: &Lab) {
         "monitoring",
         &[
             ["monitoring_cadvisor", "global", "3/3"],
-            ["monitoring_prometheus", "replicated", "1/1 (max 1 per node)"],
+            [
+                "monitoring_prometheus",
+                "replicated",
+                "1/1 (max 1 per node)",
+            ],
         ],
     );
     for host in lab.hosts() {
-        for path in ["/rootfs/etc/hostname", "/var/run/docker.sock", "/sys/kernel"] {
+        for path in [
+            "/rootfs/etc/hostname",
+            "/var/run/docker.sock",
+            "/sys/kernel",
+        ] {
             inside(host, "monitoring_cadvisor", &["/testbox", "exists", path]);
         }
     }
@@ -196,8 +293,9 @@ fn monitoring(lab: &Lab) {
     let run = |word: &str| inside(host, "monitoring_prometheus", &["/testbox", word, path]);
     assert_eq!(run("cat"), "global: {scrape_interval: 2s}");
     assert_eq!(run("stat"), "444 0:0");
-    let container =
-        containers(host, "monitoring_prometheus").pop().expect("the service runs there");
+    let container = containers(host, "monitoring_prometheus")
+        .pop()
+        .expect("the service runs there");
     let form = "{{.HostConfig.Memory}} {{.HostConfig.NanoCpus}} {{.HostConfig.PidsLimit}}";
     let limits = host.docker(&["inspect", "-f", form, &container]).ok();
     assert_eq!(limits, "268435456 500000000 100");
@@ -209,13 +307,19 @@ fn counter_and_workshop(lab: &Lab) {
     expect_replicas(
         host,
         "counter",
-        &[["counter_redis", "replicated", "1/1"], ["counter_web", "replicated", "3/3"]],
+        &[
+            ["counter_redis", "replicated", "1/1"],
+            ["counter_web", "replicated", "3/3"],
+        ],
     );
     deploy(lab, "workshop", &[]);
     expect_replicas(
         host,
         "workshop",
-        &[["workshop_consumer", "replicated", "2/2"], ["workshop_producer", "replicated", "1/1"]],
+        &[
+            ["workshop_consumer", "replicated", "2/2"],
+            ["workshop_producer", "replicated", "1/1"],
+        ],
     );
 }
 
@@ -224,14 +328,29 @@ fn check_output(lab: &Lab) {
     let host = lab.host(3);
     let head = |words: &[&str]| host.skep(words).lines().swap_remove(0);
     let columns = |line: String| {
-        line.split("  ").map(|it| it.trim().to_owned()).filter(|it| !it.is_empty()).collect()
+        line.split("  ")
+            .map(|it| it.trim().to_owned())
+            .filter(|it| !it.is_empty())
+            .collect()
     };
     let heads: [(&[&str], &[&str]); 3] = [
         (&["stack", "ls"], &["NAME", "SERVICES"]),
-        (&["stack", "services", "shop"], &["ID", "NAME", "MODE", "REPLICAS", "IMAGE", "PORTS"]),
+        (
+            &["stack", "services", "shop"],
+            &["ID", "NAME", "MODE", "REPLICAS", "IMAGE", "PORTS"],
+        ),
         (
             &["stack", "ps", "shop"],
-            &["ID", "NAME", "IMAGE", "NODE", "DESIRED STATE", "CURRENT STATE", "ERROR", "PORTS"],
+            &[
+                "ID",
+                "NAME",
+                "IMAGE",
+                "NODE",
+                "DESIRED STATE",
+                "CURRENT STATE",
+                "ERROR",
+                "PORTS",
+            ],
         ),
     ];
     for (words, expected) in heads {
@@ -239,7 +358,10 @@ fn check_output(lab: &Lab) {
         assert_eq!(found[..expected.len()], *expected, "{words:?}");
     }
     let listed = rows(host, &["stack", "ls"]);
-    let listed: Vec<_> = listed.iter().map(|it| (text(it, "Name"), text(it, "Services"))).collect();
+    let listed: Vec<_> = listed
+        .iter()
+        .map(|it| (text(it, "Name"), text(it, "Services")))
+        .collect();
     let expected = [
         ("assignment", "2"),
         ("counter", "2"),
@@ -257,21 +379,44 @@ fn check_output(lab: &Lab) {
         .iter()
         .find(|it| it.contains(" \\_ shop_comments."))
         .expect("the replaced task is listed");
-    assert!(earlier.contains("Shutdown") && earlier.contains("Failed"), "{shown:#?}");
+    assert!(
+        earlier.contains("Shutdown") && earlier.contains("Failed"),
+        "{shown:#?}"
+    );
     let unknown = host.skep(&["stack", "ps", "nosuch"]);
-    assert_eq!((unknown.code, unknown.refused().contains("no such stack: nosuch")), (1, true));
+    assert_eq!(
+        (
+            unknown.code,
+            unknown.refused().contains("no such stack: nosuch")
+        ),
+        (1, true)
+    );
 }
 
 /// Deploys all stacks again. Nothing may change: jobs have finished, and secrets are equal.
 fn repeated_deployments_change_nothing(lab: &Lab) {
     let variables = format!("{FOLDER}/assignment.env");
-    for stack in ["shop", "assignment", "survey", "monitoring", "counter", "workshop"] {
+    for stack in [
+        "shop",
+        "assignment",
+        "survey",
+        "monitoring",
+        "counter",
+        "workshop",
+    ] {
         let flags = ["--env-file", &variables];
         let output = deploy(lab, stack, if stack == "assignment" { &flags } else { &[] });
         let services = rows(lab.host(1), &["stack", "services", stack]).len();
-        assert!(output.lines().any(|it| it == format!("{services} unchanged")), "{output}");
+        assert!(
+            output
+                .lines()
+                .any(|it| it == format!("{services} unchanged")),
+            "{output}"
+        );
     }
-    let results = lab.host(2).read_file(&format!("{FOLDER}/results/latencies.txt"));
+    let results = lab
+        .host(2)
+        .read_file(&format!("{FOLDER}/results/latencies.txt"));
     assert_eq!(results.lines().count(), 3, "a finished job ran again");
 }
 
@@ -284,17 +429,34 @@ fn remove_stacks(lab: &Lab) {
         "Removing service monitoring_cadvisor",
         "Removing config monitoring_prometheus.yml",
     ] {
-        assert!(output.contains(&line.to_owned()), "{line:?} is missing in {output:#?}");
+        assert!(
+            output.contains(&line.to_owned()),
+            "{line:?} is missing in {output:#?}"
+        );
     }
-    host.skep(&["stack", "rm", "assignment", "survey", "counter", "workshop"]).ok();
-    lab.wait_for("services, secrets and configs are removed", WAIT_LIMIT, || {
-        ["stack", "service", "secret", "config"].iter().all(|it| rows(host, &[it, "ls"]).is_empty())
-    });
+    host.skep(&["stack", "rm", "assignment", "survey", "counter", "workshop"])
+        .ok();
+    lab.wait_for(
+        "services, secrets and configs are removed",
+        WAIT_LIMIT,
+        || {
+            ["stack", "service", "secret", "config"]
+                .iter()
+                .all(|it| rows(host, &[it, "ls"]).is_empty())
+        },
+    );
     lab.wait_for("all containers are removed", WAIT_LIMIT, || {
-        lab.hosts().all(|it| it.docker(&["ps", "-aq"]).lines().is_empty())
+        lab.hosts()
+            .all(|it| it.docker(&["ps", "-aq"]).lines().is_empty())
     });
-    let volumes = lab.hosts().flat_map(|it| it.docker(&["volume", "ls", "-q"]).lines());
+    let volumes = lab
+        .hosts()
+        .flat_map(|it| it.docker(&["volume", "ls", "-q"]).lines());
     let mut volumes: Vec<String> = volumes.collect();
     volumes.sort_unstable();
-    assert_eq!(volumes, ["shop_data", "survey_donut-data"], "volumes are kept");
+    assert_eq!(
+        volumes,
+        ["shop_data", "survey_donut-data"],
+        "volumes are kept"
+    );
 }

@@ -30,20 +30,34 @@ fn a_stack_is_migrated_before_its_update_and_rolled_back_as_a_whole() {
     let services = || shell("skep stack services --format {{.Name}} shop").lines();
     let task = || text(&running(host, "shop_web")[0], "ID").to_owned();
     host.write_file("/root/compose.yml", SHOP.as_bytes());
-    assert_eq!(shell("skep stack plan >/dev/null; skep secret ls -q").ok(), "");
-    assert!(shell("skep stack config --skip-interpolation").ok().contains("page ${PAGE:-one}"));
+    assert_eq!(
+        shell("skep stack plan >/dev/null; skep secret ls -q").ok(),
+        ""
+    );
+    assert!(
+        shell("skep stack config --skip-interpolation")
+            .ok()
+            .contains("page ${PAGE:-one}")
+    );
 
     assert!(shell("skep stack deploy").ok().contains("| page one"));
     let (first_task, first_password) = (task(), password());
     assert_eq!(first_password.len(), 32);
-    assert!(!shell("skep stack deploy").ok().contains("before-update"), "nothing has changed");
+    assert!(
+        !shell("skep stack deploy").ok().contains("before-update"),
+        "nothing has changed"
+    );
     let refusal = shell("PAGE=two HOOK='cat /absent' skep stack deploy").refused();
     assert!(
         refusal.contains("No such file") && refusal.contains("no task was replaced"),
         "{refusal}"
     );
     assert_eq!((task(), page()), (first_task, "page one".to_owned()));
-    assert!(shell("PAGE=two skep stack deploy --profile mail").ok().contains("| page two"));
+    assert!(
+        shell("PAGE=two skep stack deploy --profile mail")
+            .ok()
+            .contains("| page two")
+    );
     assert_eq!(page(), "page two");
     assert_eq!(services(), ["shop_db", "shop_mail", "shop_web"]);
 
@@ -52,15 +66,26 @@ fn a_stack_is_migrated_before_its_update_and_rolled_back_as_a_whole() {
     assert_eq!(services(), ["shop_db", "shop_web"]);
     assert_eq!(
         shell("skep stack history --format '{{.Version}} {{.Changes}}' shop").lines(),
-        ["3 rollback to version 1", "2 +shop_mail ~shop_web", "1 +shop_db +shop_web"]
+        [
+            "3 rollback to version 1",
+            "2 +shop_mail ~shop_web",
+            "1 +shop_db +shop_web"
+        ]
     );
     shell("skep service update -q --env-add A=1 shop_web; skep stack rollback shop").ok();
     assert_eq!(page(), "page one", "only the change by hand is undone");
-    assert!(shell("skep stack rollback --to 9 shop").refused().contains("no such version"));
+    assert!(
+        shell("skep stack rollback --to 9 shop")
+            .refused()
+            .contains("no such version")
+    );
 
     shell("skep stack rm shop; skep stack deploy").ok();
     assert!(password() == first_password, "the password has changed");
-    assert_eq!(shell("skep stack history --format {{.Version}} shop").ok(), "1");
+    assert_eq!(
+        shell("skep stack history --format {{.Version}} shop").ok(),
+        "1"
+    );
 }
 
 #[test]
@@ -72,20 +97,45 @@ fn a_stack_from_a_url_is_deployed_only_in_its_context() {
         "/srv/blog/compose.yml",
         b"{x-context: home, services: {web: {image: 'box:1'}}}",
     );
-    let server = ["busybox", "httpd", "-f", "-p", "127.0.0.1:8000", "-h", "/srv"];
+    let server = [
+        "busybox",
+        "httpd",
+        "-f",
+        "-p",
+        "127.0.0.1:8000",
+        "-h",
+        "/srv",
+    ];
     host.start_program("httpd", &server.map(str::to_owned));
     let deploy = |file: &str| {
-        host.shell(&format!("no_proxy='*' skep stack deploy http://127.0.0.1:8000/blog/{file}"))
+        host.shell(&format!(
+            "no_proxy='*' skep stack deploy http://127.0.0.1:8000/blog/{file}"
+        ))
     };
-    lab.wait_for("the server", WAIT_LIMIT, || deploy("absent.yml").stderr.contains("404"));
+    lab.wait_for("the server", WAIT_LIMIT, || {
+        deploy("absent.yml").stderr.contains("404")
+    });
     let thief =
         "{services: {web: {image: 'box:1', secrets: [a]}}, secrets: {a: {file: /etc/hostname}}}";
     host.write_file("/srv/blog/thief.yml", thief.as_bytes());
-    assert!(deploy("thief.yml").refused().contains("cannot use files of this machine"));
-    assert!(deploy("compose.yml").refused().contains("skep context create home"));
+    assert!(
+        deploy("thief.yml")
+            .refused()
+            .contains("cannot use files of this machine")
+    );
+    assert!(
+        deploy("compose.yml")
+            .refused()
+            .contains("skep context create home")
+    );
     host.shell("skep context create home ssh://other").ok();
-    assert!(deploy("compose.yml").refused().contains("skep --context home"));
-    host.shell("skep context rm home; skep context create home /run/skep/skep.sock").ok();
+    assert!(
+        deploy("compose.yml")
+            .refused()
+            .contains("skep --context home")
+    );
+    host.shell("skep context rm home; skep context create home /run/skep/skep.sock")
+        .ok();
     deploy("compose.yml").ok();
     assert_eq!(running(host, "blog_web").len(), 1);
 
@@ -93,13 +143,27 @@ fn a_stack_from_a_url_is_deployed_only_in_its_context() {
     let other = "{name: blog, services: {web: {image: 'box:1', environment: ['A=${TOKEN:-}']}}}";
     host.write_file("/srv/other/compose.yml", other.as_bytes());
     let with_other = |command: &str| {
-        host.shell(&format!("URL=http://127.0.0.1:8000/other/compose.yml; no_proxy='*' {command}"))
+        host.shell(&format!(
+            "URL=http://127.0.0.1:8000/other/compose.yml; no_proxy='*' {command}"
+        ))
     };
-    assert!(!with_other("skep stack config $URL").ok().contains("hunter2"));
-    assert!(with_other("skep stack config --env-file .env $URL").ok().contains("hunter2"));
+    assert!(
+        !with_other("skep stack config $URL")
+            .ok()
+            .contains("hunter2")
+    );
+    assert!(
+        with_other("skep stack config --env-file .env $URL")
+            .ok()
+            .contains("hunter2")
+    );
 
     let refusal = with_other("skep stack deploy $URL").refused();
     assert!(refusal.contains("existing stack blog"), "{refusal}");
-    assert_eq!(host.shell("skep stack history --format {{.Version}} blog").ok(), "1");
+    assert_eq!(
+        host.shell("skep stack history --format {{.Version}} blog")
+            .ok(),
+        "1"
+    );
     with_other("skep stack deploy -d -c $URL blog").ok();
 }

@@ -55,7 +55,9 @@ fn templates_print_the_same_as_in_docker() {
     let (ours, theirs) = (lab.host(1), lab.host(2));
     ours.start_daemon(Daemon::Full);
     ours.skep(&["init"]).ok();
-    theirs.docker(&["swarm", "init", "--advertise-addr", theirs.address()]).ok();
+    theirs
+        .docker(&["swarm", "init", "--advertise-addr", theirs.address()])
+        .ok();
     let skep = tests::hosts::binary("skep").display().to_string();
     let both = |script: &str| {
         [(ours, skep.as_str()), (theirs, "docker")].map(|(host, tool)| {
@@ -70,6 +72,8 @@ fn templates_print_the_same_as_in_docker() {
             && both("$tool service ls").iter().all(|it| it.contains("2/2"))
     });
     let outputs = COMMANDS.iter().map(|it| (it, both(&format!("$tool {it}"))));
-    let different: Vec<_> = outputs.filter(|(_, [ours, theirs])| ours != theirs).collect();
+    let different: Vec<_> = outputs
+        .filter(|(_, [ours, theirs])| ours != theirs)
+        .collect();
     assert!(different.is_empty(), "{different:#?}");
 }

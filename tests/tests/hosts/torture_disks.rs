@@ -15,13 +15,28 @@ const SLOW_SECONDS: u64 = 30;
 const SYNC_MS: u64 = 2_000;
 const REPORT_EVERY: Duration = Duration::from_secs(60);
 const POLL_PERIOD: Duration = Duration::from_millis(200);
-const LIGHT: Pace = Pace { writers: 1, pause: Duration::from_secs(3) };
-const BUSY: Pace = Pace { writers: 2, pause: Duration::from_millis(30) };
+const LIGHT: Pace = Pace {
+    writers: 1,
+    pause: Duration::from_secs(3),
+};
+const BUSY: Pace = Pace {
+    writers: 2,
+    pause: Duration::from_millis(30),
+};
 /// The log message of a new leader.
 const NEW_LEADER: &str = "this manager is now the leader";
-const HEALTHY: DiskFaults = DiskFaults { sync_ms: 0, is_full: false };
-const SLOW: DiskFaults = DiskFaults { sync_ms: SYNC_MS, is_full: false };
-const FULL: DiskFaults = DiskFaults { sync_ms: 0, is_full: true };
+const HEALTHY: DiskFaults = DiskFaults {
+    sync_ms: 0,
+    is_full: false,
+};
+const SLOW: DiskFaults = DiskFaults {
+    sync_ms: SYNC_MS,
+    is_full: false,
+};
+const FULL: DiskFaults = DiskFaults {
+    sync_ms: 0,
+    is_full: true,
+};
 
 /// A cluster with a disk shim for each manager.
 fn cluster_on_shims() -> (LoopbackCluster, Vec<Shim>) {
@@ -44,7 +59,11 @@ fn set_faults(shims: &[Shim], faults: DiskFaults) {
 }
 
 fn elections(cluster: &LoopbackCluster) -> usize {
-    cluster.daemons().iter().map(|it| it.log().matches(NEW_LEADER).count()).sum()
+    cluster
+        .daemons()
+        .iter()
+        .map(|it| it.log().matches(NEW_LEADER).count())
+        .sum()
 }
 
 /// Each node's state with the time of its last change, which also shows short interruptions.
@@ -52,7 +71,8 @@ fn states(client: &Client) -> Vec<String> {
     let nodes = client.nodes().expect("the manager answers");
     assert!(!nodes.is_stale, "there is a leader");
     let node = nodes.rows.into_iter().filter_map(|it| it.node);
-    node.map(|it| format!("{}: {:?}", it.name, it.status)).collect()
+    node.map(|it| format!("{}: {:?}", it.name, it.status))
+        .collect()
 }
 
 fn check_writes(cluster: &LoopbackCluster, ledger: &Ledger, observer: usize) {
@@ -64,7 +84,11 @@ fn check_writes(cluster: &LoopbackCluster, ledger: &Ledger, observer: usize) {
         }
         std::thread::sleep(POLL_PERIOD);
     };
-    assert!(missing.is_empty(), "acknowledged writes are lost:\n{}", missing.join("\n"));
+    assert!(
+        missing.is_empty(),
+        "acknowledged writes are lost:\n{}",
+        missing.join("\n")
+    );
 }
 
 #[test]
@@ -79,7 +103,12 @@ fn slow_disks_cause_no_election_and_no_node_goes_down() {
     let mut reported = started;
     while started.elapsed() < Duration::from_secs(seconds) {
         for daemon in cluster.daemons() {
-            assert_eq!(states(&daemon.client()), before, "according to {}", daemon.name());
+            assert_eq!(
+                states(&daemon.client()),
+                before,
+                "according to {}",
+                daemon.name()
+            );
         }
         assert_eq!(
             elections(&cluster),
@@ -97,7 +126,10 @@ fn slow_disks_cause_no_election_and_no_node_goes_down() {
     let errors = writers.stop();
     eprintln!("{:?}, errors of other writes: {errors:#?}", ledger.counts());
     let counts = ledger.counts();
-    assert!(counts.acknowledged > 0 && errors.is_empty(), "{counts:?}: {errors:?}");
+    assert!(
+        counts.acknowledged > 0 && errors.is_empty(),
+        "{counts:?}: {errors:?}"
+    );
     check_writes(&cluster, &ledger, 0);
     cluster.wait_healthy();
 }
@@ -130,13 +162,20 @@ fn a_manager_with_a_full_disk_reports_it_and_the_others_continue() {
         cluster.wait_healthy();
         check_writes(&cluster, &ledger, victim);
     }
-    eprintln!("{:?}, errors of other writes: {:#?}", ledger.counts(), writers.stop());
+    eprintln!(
+        "{:?}, errors of other writes: {:#?}",
+        ledger.counts(),
+        writers.stop()
+    );
 }
 
 /// Waits for the cause and the remedy in the daemon's log, after the first `begin` bytes.
 fn wait_reports_full_disk(cluster: &mut LoopbackCluster, victim: usize, begin: usize) {
     let store = cluster.daemons()[victim].data_folder().join("store");
-    let message = format!("the disk that holds {} is full: free some space", store.display());
+    let message = format!(
+        "the disk that holds {} is full: free some space",
+        store.display()
+    );
     cluster.wait("the log reports the full disk", |daemons| {
         daemons[victim].log()[begin..].contains(&message)
     });

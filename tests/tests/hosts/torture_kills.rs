@@ -17,7 +17,10 @@ const WAIT_MILLIS_MAX: u64 = 300;
 const KILLS_PER_SECOND_KILL: u64 = 8;
 const SECOND_KILL_AFTER_MILLIS_MAX: u64 = 60;
 const REPORT_EVERY: u64 = 25;
-const PACE: Pace = Pace { writers: 3, pause: Duration::from_millis(30) };
+const PACE: Pace = Pace {
+    writers: 3,
+    pause: Duration::from_millis(30),
+};
 
 /// Statistics of the test run.
 struct Statistics {
@@ -30,9 +33,19 @@ struct Statistics {
 
 impl Statistics {
     fn report(&self, cluster: &LoopbackCluster, ledger: &Ledger) {
-        let Statistics { started, kills, leaders, during_start, recovery_max } = self;
+        let Statistics {
+            started,
+            kills,
+            leaders,
+            during_start,
+            recovery_max,
+        } = self;
         let (passed, counts) = (started.elapsed(), ledger.counts());
-        let megabytes = cluster.daemons().iter().map(|it| it.stored_bytes() >> 20).max();
+        let megabytes = cluster
+            .daemons()
+            .iter()
+            .map(|it| it.stored_bytes() >> 20)
+            .max();
         let each = passed.as_secs_f64() / *kills as f64;
         eprintln!(
             "{kills} kills in {passed:.0?}: {each:.2} s each, {leaders} of leaders, {during_start} \
@@ -72,8 +85,13 @@ fn seed() -> u64 {
 fn kill_many(cluster: &mut LoopbackCluster, ledger: &Ledger, kills: u64, seed: u64) -> Statistics {
     let mut rng = IdGen::from_seed(seed);
     let started = Instant::now();
-    let mut statistics =
-        Statistics { started, kills: 0, leaders: 0, during_start: 0, recovery_max: Duration::ZERO };
+    let mut statistics = Statistics {
+        started,
+        kills: 0,
+        leaders: 0,
+        during_start: 0,
+        recovery_max: Duration::ZERO,
+    };
     while statistics.kills < kills {
         std::thread::sleep(Duration::from_millis(rng.below(WAIT_MILLIS_MAX)));
         let victim = rng.below(MANAGERS as u64) as usize;
@@ -84,7 +102,9 @@ fn kill_many(cluster: &mut LoopbackCluster, ledger: &Ledger, kills: u64, seed: u
         let killed = Instant::now();
         if rng.below(KILLS_PER_SECOND_KILL) == 0 {
             cluster.daemon(victim).start();
-            std::thread::sleep(Duration::from_millis(rng.below(SECOND_KILL_AFTER_MILLIS_MAX)));
+            std::thread::sleep(Duration::from_millis(
+                rng.below(SECOND_KILL_AFTER_MILLIS_MAX),
+            ));
             cluster.daemon(victim).kill();
             (statistics.kills, statistics.during_start) =
                 (statistics.kills + 1, statistics.during_start + 1);
@@ -109,7 +129,11 @@ fn check_writes(cluster: &mut LoopbackCluster, ledger: &Ledger, observer: usize)
             Err(error) => assert!(Instant::now() < deadline, "no leader answers: {error}"),
         }
     };
-    assert!(missing.is_empty(), "acknowledged writes are lost:\n{}", missing.join("\n"));
+    assert!(
+        missing.is_empty(),
+        "acknowledged writes are lost:\n{}",
+        missing.join("\n")
+    );
 }
 
 /// Checks each manager's own copy of the state, which it returns while the other managers are down.
@@ -124,7 +148,10 @@ fn check_every_copy(cluster: &mut LoopbackCluster, ledger: &Ledger) {
             match cluster.check_own(observer, ledger) {
                 Ok(missing) => break missing,
                 Err(error) => {
-                    assert!(Instant::now() < deadline, "the manager does not answer: {error}")
+                    assert!(
+                        Instant::now() < deadline,
+                        "the manager does not answer: {error}"
+                    )
                 }
             }
         };

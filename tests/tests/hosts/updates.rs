@@ -23,7 +23,10 @@ fn update(host: &Host, flags: &[&str]) -> Output {
 /// Creates the service with short monitor times, to keep the test short.
 fn deploy(lab: &Lab) {
     let monitors = ["--update-monitor", "1s", "--rollback-monitor", "1s"];
-    let flags = [&["--name", "web", "--replicas", "6", "--restart-delay", "0s"][..], &monitors];
+    let flags = [
+        &["--name", "web", "--replicas", "6", "--restart-delay", "0s"][..],
+        &monitors,
+    ];
     create(lab.host(1), &flags.concat(), &["box:1"]).ok();
 }
 
@@ -39,7 +42,10 @@ fn all_run(host: &Host, expected: &str) -> bool {
 }
 
 fn state(host: &Host) -> String {
-    inspect(host, "web")["UpdateStatus"]["State"].as_str().unwrap_or_default().to_owned()
+    inspect(host, "web")["UpdateStatus"]["State"]
+        .as_str()
+        .unwrap_or_default()
+        .to_owned()
 }
 
 fn message(host: &Host) -> String {
@@ -58,7 +64,9 @@ fn an_update_replaces_all_replicas_and_can_be_rolled_back() {
     let since = wall();
     update(manager, &["-d", "--image", "box:2"]).ok();
     assert_eq!(state(manager), "updating");
-    lab.wait_for("the update is completed", WAIT_LIMIT, || state(manager) == "completed");
+    lab.wait_for("the update is completed", WAIT_LIMIT, || {
+        state(manager) == "completed"
+    });
     assert!(all_run(manager, "box:2"), "{:?}", tasks(manager, "web"));
     assert_eq!(
         ran_since(&lab, "web", since, REPLICAS),
@@ -67,7 +75,10 @@ fn an_update_replaces_all_replicas_and_can_be_rolled_back() {
     );
     let history = rows(manager, &["service", "history", "web"]);
     let history = history.iter().map(|it| (image(it), text(it, "Note")));
-    assert_eq!(history.collect::<Vec<_>>(), [("box:2", "present"), ("box:1", "")]);
+    assert_eq!(
+        history.collect::<Vec<_>>(),
+        [("box:2", "present"), ("box:1", "")]
+    );
 
     let since = wall();
     manager.skep(&["service", "rollback", "-q", "web"]).ok();
@@ -76,7 +87,11 @@ fn an_update_replaces_all_replicas_and_can_be_rolled_back() {
     assert_eq!(state(manager), "rollback_completed");
 
     let since = wall();
-    update(manager, &["--image", "box:2", "--update-order", "start-first"]).ok();
+    update(
+        manager,
+        &["--image", "box:2", "--update-order", "start-first"],
+    )
+    .ok();
     assert!(all_run(manager, "box:2"), "{:?}", tasks(manager, "web"));
     assert_eq!(
         ran_since(&lab, "web", since, REPLICAS),
@@ -122,11 +137,22 @@ fn a_failed_update_keeps_or_restores_the_old_version() {
 
     let since = wall();
     let refused = update(manager, &["--image", "nosuch:1"]).refused();
-    assert!(refused.contains("update paused: no node has the image nosuch:1"), "{refused}");
+    assert!(
+        refused.contains("update paused: no node has the image nosuch:1"),
+        "{refused}"
+    );
     assert_eq!(state(manager), "paused");
-    assert!(message(manager).contains("nosuch:1"), "{}", message(manager));
+    assert!(
+        message(manager).contains("nosuch:1"),
+        "{}",
+        message(manager)
+    );
     assert_eq!(ids(&running(manager, "web")), ids(&before));
-    assert_eq!(ran_since(&lab, "web", since, REPLICAS), 6..=6, "a task was stopped");
+    assert_eq!(
+        ran_since(&lab, "web", since, REPLICAS),
+        6..=6,
+        "a task was stopped"
+    );
 
     let since = wall();
     let flags = ["--image", "bad:1", "--update-failure-action", "rollback"];
@@ -135,11 +161,28 @@ fn a_failed_update_keeps_or_restores_the_old_version() {
     assert!(refused.contains("of 6 tasks failed"), "{refused}");
     assert!(all_run(manager, "box:1"), "{:?}", tasks(manager, "web"));
     assert_eq!(state(manager), "rollback_completed");
-    assert!(message(manager).contains("task: non-zero exit (1)"), "{}", message(manager));
+    assert!(
+        message(manager).contains("task: non-zero exit (1)"),
+        "{}",
+        message(manager)
+    );
     // The second task may be updated before the first one has failed.
-    assert!(*ran_since(&lab, "web", since, REPLICAS).start() >= 4, "too many tasks were updated");
+    assert!(
+        *ran_since(&lab, "web", since, REPLICAS).start() >= 4,
+        "too many tasks were updated"
+    );
 
-    update(manager, &["-d", "--image", "bad:2", "--update-failure-action", "rollback"]).ok();
+    update(
+        manager,
+        &[
+            "-d",
+            "--image",
+            "bad:2",
+            "--update-failure-action",
+            "rollback",
+        ],
+    )
+    .ok();
     let begins = || tasks(manager, "web").iter().any(|it| image(it) == "bad:2");
     lab.wait_for("the update starts", WAIT_LIMIT, begins);
     let first = leader(manager).expect("there is a leader");
@@ -152,9 +195,17 @@ fn a_failed_update_keeps_or_restores_the_old_version() {
         state(observer) == "rollback_completed"
     });
     assert!(all_run(observer, "box:1"), "{:?}", tasks(observer, "web"));
-    assert!(message(observer).contains("task: non-zero exit (2)"), "{}", message(observer));
+    assert!(
+        message(observer).contains("task: non-zero exit (2)"),
+        "{}",
+        message(observer)
+    );
     lab.host(first).start_daemon(Daemon::Full);
-    let count = || lab.hosts().map(|it| containers(it, "web").len()).sum::<usize>();
+    let count = || {
+        lab.hosts()
+            .map(|it| containers(it, "web").len())
+            .sum::<usize>()
+    };
     lab.wait_for("surplus tasks are stopped", WAIT_LIMIT, || {
         count() == REPLICAS && all_run(observer, "box:1")
     });
@@ -165,32 +216,55 @@ fn a_task_is_running_when_its_health_check_succeeds() {
     let lab = boot("health", 1);
     form(&lab, 1);
     let host = lab.host(1);
-    let check = ["--health-cmd", "cat /tmp/healthy", "--health-start-interval", "200ms"];
+    let check = [
+        "--health-cmd",
+        "cat /tmp/healthy",
+        "--health-start-interval",
+        "200ms",
+    ];
     let flags = ["-d", "--name", "late", "--health-interval", "30s"];
     create(host, &[&flags[..], &check].concat(), &["box:1"]).ok();
-    lab.wait_for("the task shows the output of the health check", WAIT_LIMIT, || {
-        tasks(host, "late").iter().any(|it| {
-            let words = text(it, "Error");
-            text(it, "CurrentState").starts_with("Starting")
-                && words.contains("no success yet")
-                && words.contains("No such file")
-        })
-    });
+    lab.wait_for(
+        "the task shows the output of the health check",
+        WAIT_LIMIT,
+        || {
+            tasks(host, "late").iter().any(|it| {
+                let words = text(it, "Error");
+                text(it, "CurrentState").starts_with("Starting")
+                    && words.contains("no success yet")
+                    && words.contains("No such file")
+            })
+        },
+    );
     let container = containers(host, "late").pop().expect("the container runs");
-    host.docker(&["exec", &container, "/testbox", "touch", "/tmp/healthy"]).ok();
+    host.docker(&["exec", &container, "/testbox", "touch", "/tmp/healthy"])
+        .ok();
     let soon = WAIT_LIMIT / 10;
     lab.wait_for("skep runs the health check before the engine", soon, || {
         running(host, "late").len() == 1
     });
-    let health = host.docker(&["inspect", "-f", "{{.State.Health.Status}}", &container]).ok();
-    assert_eq!(health, "starting", "the engine has not run the health check yet");
+    let health = host
+        .docker(&["inspect", "-f", "{{.State.Health.Status}}", &container])
+        .ok();
+    assert_eq!(
+        health, "starting",
+        "the engine has not run the health check yet"
+    );
 
-    let flags = ["--name", "sick", "--health-interval", "200ms", "--health-retries", "2"];
+    let flags = [
+        "--name",
+        "sick",
+        "--health-interval",
+        "200ms",
+        "--health-retries",
+        "2",
+    ];
     let flags = [&flags[..], &check, &["--restart-delay", "0s"]].concat();
     create(host, &flags, &["box:1", "write", "/tmp/healthy", "yes"]).ok();
     let before = running(host, "sick");
     let container = containers(host, "sick").pop().expect("the container runs");
-    host.docker(&["exec", &container, "/testbox", "remove", "/tmp/healthy"]).ok();
+    host.docker(&["exec", &container, "/testbox", "remove", "/tmp/healthy"])
+        .ok();
     lab.wait_for("the task is replaced", WAIT_LIMIT, || {
         let now = running(host, "sick");
         now.len() == 1 && ids(&now) != ids(&before)
@@ -202,7 +276,10 @@ fn a_task_is_running_when_its_health_check_succeeds() {
         .expect("the failed task is listed");
     assert!(text(ended, "CurrentState").starts_with("Failed"), "{ended}");
     let words = text(ended, "Error");
-    assert!(words.contains("its health check failed") && words.contains("No such file"), "{words}");
+    assert!(
+        words.contains("its health check failed") && words.contains("No such file"),
+        "{words}"
+    );
 }
 
 #[test]
@@ -214,14 +291,27 @@ fn jobs_run_until_all_tasks_are_completed() {
     let job = ["--mode", "replicated-job", "--replicas", "3", "--name"];
     let flags = [&job[..], &["job", "--max-concurrent", "1"]].concat();
     create(manager, &flags, &["box:1", "print", "done"]).ok();
-    assert_eq!(ran_since(&lab, "job", since, 0), 0..=1, "only one task runs at a time");
+    assert_eq!(
+        ran_since(&lab, "job", since, 0),
+        0..=1,
+        "only one task runs at a time"
+    );
     let listed = rows(manager, &["service", "ls"]);
     assert_eq!(text(&listed[0], "Replicas"), "0/3 (3/3 completed)");
     let ended = tasks(manager, "job");
     assert_eq!(ended.len(), 3);
-    assert!(ended.iter().all(|it| text(it, "CurrentState").starts_with("Complete")), "{ended:?}");
+    assert!(
+        ended
+            .iter()
+            .all(|it| text(it, "CurrentState").starts_with("Complete")),
+        "{ended:?}"
+    );
     let output = manager.skep(&["service", "logs", "job"]).lines();
-    assert_eq!(output.iter().filter(|it| it.ends_with("done")).count(), 3, "{output:?}");
+    assert_eq!(
+        output.iter().filter(|it| it.ends_with("done")).count(),
+        3,
+        "{output:?}"
+    );
 
     let flags = [&job[..], &["bad", "--restart-condition", "none"]].concat();
     let refused = create(manager, &flags, &["box:1", "exit", "3"]).refused();

@@ -22,7 +22,9 @@ const DB: &str = "survey_db";
 const DATA: &str = "survey_data";
 
 fn deploy(lab: &Lab) {
-    lab.host(1).skep(&["stack", "deploy", "-c", FILE, "survey"]).ok();
+    lab.host(1)
+        .skep(&["stack", "deploy", "-c", FILE, "survey"])
+        .ok();
     wait_running(lab, lab.host(1), DB, 1);
 }
 
@@ -30,12 +32,16 @@ fn deploy(lab: &Lab) {
 fn host_of_db(lab: &Lab) -> usize {
     let found = running(lab.host(1), DB);
     let name = text(found.first().expect("the database runs"), "Node").to_owned();
-    lab.hosts().find(|it| it.name() == name).expect("the node is a host of the lab").index()
+    lab.hosts()
+        .find(|it| it.name() == name)
+        .expect("the node is a host of the lab")
+        .index()
 }
 
 fn inside(host: &Host, command: &[&str]) -> String {
     let container = containers(host, DB).pop().expect("the database runs here");
-    host.docker(&[&["exec", &container, "/testbox"], command].concat()).ok()
+    host.docker(&[&["exec", &container, "/testbox"], command].concat())
+        .ok()
 }
 
 fn volumes(host: &Host) -> Vec<String> {
@@ -44,7 +50,10 @@ fn volumes(host: &Host) -> Vec<String> {
 
 fn task_error(host: &Host) -> String {
     let tasks = rows(host, &["service", "ps", "--no-trunc", DB]);
-    tasks.first().map(|it| text(it, "Error").to_owned()).unwrap_or_default()
+    tasks
+        .first()
+        .map(|it| text(it, "Error").to_owned())
+        .unwrap_or_default()
 }
 
 #[test]
@@ -59,37 +68,74 @@ fn a_database_stays_on_the_node_with_its_volume() {
     inside(host, &["touch", "/data/row"]);
 
     manager.skep(&["stack", "rm", "survey"]).ok();
-    assert!(containers(host, DB).is_empty(), "the container still exists");
+    assert!(
+        containers(host, DB).is_empty(),
+        "the container still exists"
+    );
     // Now the scheduler would prefer the other host.
-    manager.skep(&["service", "create", "-q", "--name", "weight", "--replicas", "3", "box:1"]).ok();
+    manager
+        .skep(&[
+            "service",
+            "create",
+            "-q",
+            "--name",
+            "weight",
+            "--replicas",
+            "3",
+            "box:1",
+        ])
+        .ok();
     deploy(&lab);
-    assert_eq!(host_of_db(&lab), at, "the database runs on another node than its data");
+    assert_eq!(
+        host_of_db(&lab),
+        at,
+        "the database runs on another node than its data"
+    );
     inside(host, &["exists", "/data/row"]);
 
     lab.power_off(at);
     lab.wait_for("the task waits for its node", WAIT_LIMIT, || {
         task_error(manager).contains("waits for its node")
     });
-    assert!(task_error(manager).contains(DATA), "{}", task_error(manager));
+    assert!(
+        task_error(manager).contains(DATA),
+        "{}",
+        task_error(manager)
+    );
     lab.power_on(at);
-    lab.wait_for("the node is ready and the database runs", WAIT_LIMIT, || {
-        ready(manager) == 3 && containers(host, DB).len() == 1
-    });
+    lab.wait_for(
+        "the node is ready and the database runs",
+        WAIT_LIMIT,
+        || ready(manager) == 3 && containers(host, DB).len() == 1,
+    );
     wait_running(&lab, manager, DB, 1);
     inside(host, &["exists", "/data/row"]);
 
     let before = containers(host, DB);
     lab.cut(at);
-    lab.wait_for("the node is down", WAIT_LIMIT, || status(manager, host.name()) == "Down");
+    lab.wait_for("the node is down", WAIT_LIMIT, || {
+        status(manager, host.name()) == "Down"
+    });
     lab.heal(at);
     lab.wait_for("the node is ready", WAIT_LIMIT, || ready(manager) == 3);
     assert_eq!(containers(host, DB), before, "the container was restarted");
 
-    manager.skep(&["node", "update", "--yes", "--availability", "drain", host.name()]).ok();
+    manager
+        .skep(&[
+            "node",
+            "update",
+            "--yes",
+            "--availability",
+            "drain",
+            host.name(),
+        ])
+        .ok();
     lab.wait_for("the task waits", WAIT_LIMIT, || {
         task_error(manager).contains("not the home of volume")
     });
-    manager.skep(&["node", "update", "--availability", "active", host.name()]).ok();
+    manager
+        .skep(&["node", "update", "--availability", "active", host.name()])
+        .ok();
     wait_running(&lab, manager, DB, 1);
     inside(host, &["exists", "/data/row"]);
     let started = |it: &serde_json::Value| !text(it, "Node").is_empty();
@@ -110,25 +156,47 @@ fn volumes_can_be_listed_and_removed() {
     let manager = lab.host(1);
     manager.write_file(FILE, SURVEY.as_bytes());
     deploy(&lab);
-    assert_eq!(host_of_db(&lab), 3, "the database runs on another node than its data");
+    assert_eq!(
+        host_of_db(&lab),
+        3,
+        "the database runs on another node than its data"
+    );
     let listed = rows(manager, &["volume", "ls"]);
     assert_eq!(listed.len(), 1, "{listed:?}");
     assert_eq!(text(&listed[0], "Name"), DATA);
-    assert_eq!((text(&listed[0], "Nodes"), text(&listed[0], "Services")), ("rasp3", DB));
+    assert_eq!(
+        (text(&listed[0], "Nodes"), text(&listed[0], "Services")),
+        ("rasp3", DB)
+    );
     let refused = manager.skep(&["volume", "rm", DATA]);
     assert!(refused.refused().contains("in use by survey_db"));
 
     // A user deletes the volume with `docker`. skep must not start the database with an empty one.
-    let container = containers(lab.host(3), DB).pop().expect("the database runs here");
-    manager.skep(&["node", "update", "--yes", "--availability", "drain", "rasp3"]).ok();
+    let container = containers(lab.host(3), DB)
+        .pop()
+        .expect("the database runs here");
+    manager
+        .skep(&[
+            "node",
+            "update",
+            "--yes",
+            "--availability",
+            "drain",
+            "rasp3",
+        ])
+        .ok();
     lab.wait_for("the container has stopped", WAIT_LIMIT, || {
         containers(lab.host(3), DB).is_empty()
     });
     lab.host(3).docker(&["rm", "-f", &container]).ok();
     lab.host(3).docker(&["volume", "rm", DATA]).ok();
     let nodes = || text(&rows(manager, &["volume", "ls"])[0], "Nodes").to_owned();
-    lab.wait_for("the volume is reported as lost", WAIT_LIMIT, || nodes() == "rasp3 (lost)");
-    manager.skep(&["node", "update", "--availability", "active", "rasp3"]).ok();
+    lab.wait_for("the volume is reported as lost", WAIT_LIMIT, || {
+        nodes() == "rasp3 (lost)"
+    });
+    manager
+        .skep(&["node", "update", "--availability", "active", "rasp3"])
+        .ok();
     lab.wait_for("the task shows the missing volume", WAIT_LIMIT, || {
         task_error(manager).contains("missing volume")
     });
@@ -139,6 +207,10 @@ fn volumes_can_be_listed_and_removed() {
     manager.skep(&["stack", "rm", "survey"]).ok();
     assert_eq!(volumes(lab.host(at)), [DATA], "`stack rm` keeps volumes");
     manager.skep(&["volume", "rm", DATA]).ok();
-    assert!(volumes(lab.host(at)).is_empty(), "{:?}", volumes(lab.host(at)));
+    assert!(
+        volumes(lab.host(at)).is_empty(),
+        "{:?}",
+        volumes(lab.host(at))
+    );
     assert!(rows(manager, &["volume", "ls"]).is_empty());
 }

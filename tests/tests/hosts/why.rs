@@ -28,8 +28,18 @@ const OF_SERVICES: &[Case<'_>] = &[
         "not matching node.labels.gpu",
         "--label-add",
     ),
-    ("memory", "NEW --reserve-memory 9000g box:1", "lacking memory: needs 8.7", "--reserve-memory"),
-    ("cpus", "NEW --reserve-cpu 900 box:1", "lacking CPUs: needs 900 CPUs", "--reserve-cpu"),
+    (
+        "memory",
+        "NEW --reserve-memory 9000g box:1",
+        "lacking memory: needs 8.7",
+        "--reserve-memory",
+    ),
+    (
+        "cpus",
+        "NEW --reserve-cpu 900 box:1",
+        "lacking CPUs: needs 900 CPUs",
+        "--reserve-cpu",
+    ),
     (
         "gpu",
         "NEW --generic-resource gpu=2 box:1",
@@ -48,7 +58,12 @@ const OF_SERVICES: &[Case<'_>] = &[
         "port 81/tcp in use",
         "scale port=2",
     ),
-    ("zero", "NEW --replicas 0 box:1", "scaled to 0", "scale zero=1"),
+    (
+        "zero",
+        "NEW --replicas 0 box:1",
+        "scaled to 0",
+        "scale zero=1",
+    ),
     (
         "path",
         "NEW --constraint node.hostname==rasp1 --mount type=bind,source=/srv/x,target=/x box:1",
@@ -61,8 +76,18 @@ const OF_SERVICES: &[Case<'_>] = &[
         "health check failed",
         "--no-healthcheck",
     ),
-    ("oom", "NEW --limit-memory 24m box:1 memory 32", "out of memory", "--limit-memory 48M"),
-    ("image", "NEW --pull never absent:1", "without the image", "skep build"),
+    (
+        "oom",
+        "NEW --limit-memory 24m box:1 memory 32",
+        "out of memory",
+        "--limit-memory 48M",
+    ),
+    (
+        "image",
+        "NEW --pull never absent:1",
+        "without the image",
+        "skep build",
+    ),
     (
         "crash",
         "NEW box:1; skep service update -q --update-monitor 1m --args 'stderr oops' crash || true",
@@ -80,32 +105,56 @@ const OF_SERVICES: &[Case<'_>] = &[
 
 fn findings(host: &Host, service: &str) -> Vec<Value> {
     let diagnosis = rows(host, &["why", service]).pop().unwrap_or_default();
-    diagnosis["Findings"].as_array().cloned().unwrap_or_default()
+    diagnosis["Findings"]
+        .as_array()
+        .cloned()
+        .unwrap_or_default()
 }
 
 fn break_service(host: &Host, (name, script, ..): Case<'_>) {
-    host.shell(&script.replace("NEW", &format!("{CREATE} {name}"))).ok();
+    host.shell(&script.replace("NEW", &format!("{CREATE} {name}")))
+        .ok();
 }
 
 /// Runs the suggested command as it is printed.
 fn mend(lab: &Lab, (name, _, cause, remedy): Case<'_>) {
     let (host, mut command) = (lab.host(1), None);
-    lab.wait_for(&format!("why {name} names `{cause}` and `{remedy}`"), WAIT_LIMIT, || {
-        let found = findings(host, name).into_iter().find(|it| it.to_string().contains(cause));
-        let remedies = found.and_then(|it| it["Remedies"].as_array().cloned()).unwrap_or_default();
-        command =
-            remedies.iter().map(|it| text(it, "Command").to_owned()).find(|it| it.contains(remedy));
-        command.is_some()
-    });
+    lab.wait_for(
+        &format!("why {name} names `{cause}` and `{remedy}`"),
+        WAIT_LIMIT,
+        || {
+            let found = findings(host, name)
+                .into_iter()
+                .find(|it| it.to_string().contains(cause));
+            let remedies = found
+                .and_then(|it| it["Remedies"].as_array().cloned())
+                .unwrap_or_default();
+            command = remedies
+                .iter()
+                .map(|it| text(it, "Command").to_owned())
+                .find(|it| it.contains(remedy));
+            command.is_some()
+        },
+    );
     let command = command.expect("the wait has ended");
     let page = host.skep(&["why", name]).ok();
-    assert!(page.contains(&format!("\n    {command}")), "`{command}` is not in:\n{page}");
-    host.shell(&format!("mkdir -p /srv/app; cd /srv/app; {}", command.trim_start_matches("sudo ")))
-        .ok();
-    lab.wait_for(&format!("`{command}` has mended {name}"), WAIT_LIMIT, || {
-        let diagnosis = rows(host, &["why", name]).pop().unwrap_or_default();
-        diagnosis["Running"] == diagnosis["Desired"] && diagnosis["Running"].as_u64() > Some(0)
-    });
+    assert!(
+        page.contains(&format!("\n    {command}")),
+        "`{command}` is not in:\n{page}"
+    );
+    host.shell(&format!(
+        "mkdir -p /srv/app; cd /srv/app; {}",
+        command.trim_start_matches("sudo ")
+    ))
+    .ok();
+    lab.wait_for(
+        &format!("`{command}` has mended {name}"),
+        WAIT_LIMIT,
+        || {
+            let diagnosis = rows(host, &["why", name]).pop().unwrap_or_default();
+            diagnosis["Running"] == diagnosis["Desired"] && diagnosis["Running"].as_u64() > Some(0)
+        },
+    );
 }
 
 #[test]
@@ -126,11 +175,18 @@ fn why_names_the_cause_and_its_command_mends_the_service() {
         host.shell("skep service rm $(skep service ls -q)").ok();
     }
 
-    host.shell(&format!("{CREATE} loop --restart-max-attempts 1 box:1 cat /absent")).ok();
-    lab.wait_for("two failures, with exit codes and the log", WAIT_LIMIT, || {
-        let failures = findings(host, "loop.1").pop().unwrap_or_default()["Failures"].take();
-        failures[1]["ExitCode"] == 1 && failures[0]["Log"].to_string().contains("No such file")
-    });
+    host.shell(&format!(
+        "{CREATE} loop --restart-max-attempts 1 box:1 cat /absent"
+    ))
+    .ok();
+    lab.wait_for(
+        "two failures, with exit codes and the log",
+        WAIT_LIMIT,
+        || {
+            let failures = findings(host, "loop.1").pop().unwrap_or_default()["Failures"].take();
+            failures[1]["ExitCode"] == 1 && failures[0]["Log"].to_string().contains("No such file")
+        },
+    );
 }
 
 #[test]
@@ -163,8 +219,13 @@ fn why_finds_causes_in_nodes_and_volumes() {
     });
     host.shell("skep service scale -d lost=1").ok();
     mend(&lab, ("lost", "", "missing volume lost", "--forget lost"));
-    assert_eq!(host.shell("skep why").ok(), "All services are in their desired state.");
+    assert_eq!(
+        host.shell("skep why").ok(),
+        "All services are in their desired state."
+    );
     lab.power_off(2);
-    lab.wait_for("the node is down", WAIT_LIMIT, || status(host, "rasp2") == "Down");
+    lab.wait_for("the node is down", WAIT_LIMIT, || {
+        status(host, "rasp2") == "Down"
+    });
     mend(&lab, ("away", "", "holds its volume away", "--forget away"));
 }

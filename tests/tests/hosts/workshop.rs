@@ -16,7 +16,11 @@ const ALL_HOSTS: [usize; 3] = [1, 2, 3];
 #[track_caller]
 fn expect_failed(most: usize, what: &str, calls: &Calls) {
     eprintln!("{what}\n{}", calls.output);
-    assert!(calls.failed <= most, "{what}: more than {most} requests failed: {}", calls.output);
+    assert!(
+        calls.failed <= most,
+        "{what}: more than {most} requests failed: {}",
+        calls.output
+    );
 }
 
 fn deploy(host: &Host, file: &str, stack: &str) {
@@ -41,7 +45,11 @@ fn create_cluster(lab: &Lab) {
     }
     lab.wait_for("all nodes are ready", WAIT_LIMIT, || {
         let nodes = rows(lab.host(1), &["node", "ls"]);
-        nodes.iter().filter(|it| text(it, "Status") == "Ready").count() == 3
+        nodes
+            .iter()
+            .filter(|it| text(it, "Status") == "Ready")
+            .count()
+            == 3
     });
 }
 
@@ -57,19 +65,32 @@ fn scaling_draining_and_updating_lose_no_requests() {
     let first = lab.host(1);
     deploy(first, WORKSHOP, "myapp");
     let listed = first.skep(&["service", "ls"]).ok();
-    let consumer =
-        listed.lines().find(|it| it.contains("myapp_consumer")).expect("the service is listed");
-    assert!(consumer.contains("replicated") && consumer.contains("2/2"), "{listed}");
+    let consumer = listed
+        .lines()
+        .find(|it| it.contains("myapp_consumer"))
+        .expect("the service is listed");
+    assert!(
+        consumer.contains("replicated") && consumer.contains("2/2"),
+        "{listed}"
+    );
     lab.wait_for("consumers print numbers", WAIT_LIMIT, || {
-        let printed = first.skep(&["service", "logs", "--raw", "myapp_consumer"]).ok();
-        printed.lines().filter(|it| it.rsplit('/').next().is_some_and(is_number)).count() > 5
+        let printed = first
+            .skep(&["service", "logs", "--raw", "myapp_consumer"])
+            .ok();
+        printed
+            .lines()
+            .filter(|it| it.rsplit('/').next().is_some_and(is_number))
+            .count()
+            > 5
     });
 
     first.skep(&["service", "scale", "myapp_producer=5"]).ok();
     call_published_port(&lab, &ALL_HOSTS, 5000, 500, || {}).expect_equal_shares(5);
 
     let drain = |availability: &str| {
-        first.skep(&["node", "update", "--availability", availability, "rasp2"]).ok();
+        first
+            .skep(&["node", "update", "--availability", availability, "rasp2"])
+            .ok();
     };
     let calls = call_published_port(&lab, &ALL_HOSTS, 5000, 800, || {
         drain("drain");
@@ -87,16 +108,31 @@ fn scaling_draining_and_updating_lose_no_requests() {
     wait_running(&lab, first, "myapp_producer", 5);
 
     let calls = call_published_port(&lab, &[1, 2], 5000, 1500, || {
-        first.skep(&["service", "update", "--image", "producer:2", "myapp_producer"]).ok();
+        first
+            .skep(&[
+                "service",
+                "update",
+                "--image",
+                "producer:2",
+                "myapp_producer",
+            ])
+            .ok();
     });
     expect_failed(0, "the service is updated", &calls);
-    assert!(running(first, "myapp_producer").iter().all(|it| image(it) == "producer:2"));
+    assert!(
+        running(first, "myapp_producer")
+            .iter()
+            .all(|it| image(it) == "producer:2")
+    );
     let calls = call_published_port(&lab, &[1, 2], 5000, 1500, || {
         first.skep(&["service", "rollback", "myapp_producer"]).ok();
     });
     expect_failed(0, "the update is rolled back", &calls);
     let back = running(first, "myapp_producer");
-    assert!(back.iter().all(|it| image(it) == "producer:latest"), "{back:?}");
+    assert!(
+        back.iter().all(|it| image(it) == "producer:latest"),
+        "{back:?}"
+    );
 }
 
 fn is_number(word: &str) -> bool {
@@ -130,7 +166,14 @@ fn ten_thousand_requests_are_counted_exactly_once() {
         ("scale down", &["service", "scale", "counter_web=3"]),
         (
             "rolling update",
-            &["service", "update", "--force", "--update-delay", "1s", "counter_web"],
+            &[
+                "service",
+                "update",
+                "--force",
+                "--update-delay",
+                "1s",
+                "counter_web",
+            ],
         ),
     ];
     for (what, words) in changes {
@@ -140,9 +183,13 @@ fn ten_thousand_requests_are_counted_exactly_once() {
         expect_failed(0, what, &calls);
         all += calls.answered();
     }
-    let store = lab.hosts().find_map(|it| Some((it, containers(it, "counter_redis").pop()?)));
+    let store = lab
+        .hosts()
+        .find_map(|it| Some((it, containers(it, "counter_redis").pop()?)));
     let (host, store) = store.expect("the store runs");
-    let output = host.docker(&["exec", &store, "/testbox", "get", "127.0.0.1:6379"]).ok();
+    let output = host
+        .docker(&["exec", &store, "/testbox", "get", "127.0.0.1:6379"])
+        .ok();
     // The store also counts this request.
     assert!(
         all > 10_000 && output.ends_with(&format!("/{}", all + 1)),

@@ -50,7 +50,10 @@ pub(super) struct NameMatch<'a> {
 impl NameIndex {
     pub fn of(view: &LocalView) -> NameIndex {
         let networks = view.map.segments.clone();
-        let mut index = NameIndex { networks, ..NameIndex::default() };
+        let mut index = NameIndex {
+            networks,
+            ..NameIndex::default()
+        };
         for service in view.map.services.values() {
             index.add(view, service);
         }
@@ -69,23 +72,35 @@ impl NameIndex {
                     known.push(number);
                 }
             }
-            self.virtual_ips.extend(endpoint.virtual_ip.map(|it| (it, number)));
+            self.virtual_ips
+                .extend(endpoint.virtual_ip.map(|it| (it, number)));
         }
         for (task_number, task) in service.tasks.iter().enumerate() {
-            self.tasks.extend(task.addresses.values().map(|it| (*it, (number, task_number))));
+            self.tasks.extend(
+                task.addresses
+                    .values()
+                    .map(|it| (*it, (number, task_number))),
+            );
         }
         let mut serving: BTreeMap<NetworkId, Vec<IpAddr>> = BTreeMap::new();
         for (network, address) in view.serving(service).flat_map(|it| &it.addresses) {
             serving.entry(*network).or_default().push(*address);
         }
         self.full_names.insert(name.clone(), number);
-        self.services.push(IndexedService { service: Arc::clone(service), name, serving });
+        self.services.push(IndexedService {
+            service: Arc::clone(service),
+            name,
+            serving,
+        });
     }
 
     pub(super) fn client(&self, address: IpAddr) -> Option<Client<'_>> {
         if let Some((service, task)) = self.tasks.get(&address) {
             let service = &self.services[*service];
-            return Some(Client::Task { task: &service.service.tasks[*task], service });
+            return Some(Client::Task {
+                task: &service.service.tasks[*task],
+                service,
+            });
         }
         match self.network(address) {
             Some((_, network)) if network.gateway == address => Some(Client::Host),
@@ -96,7 +111,10 @@ impl NameIndex {
 
     /// Name servers that the client's service configures. Empty: use those of the host.
     pub fn name_servers(&self, client: IpAddr) -> &[IpAddr] {
-        let service = self.tasks.get(&client).map(|(service, _)| &self.services[*service].service);
+        let service = self
+            .tasks
+            .get(&client)
+            .map(|(service, _)| &self.services[*service].service);
         service.map_or(&[], |it| &it.name_servers)
     }
 
@@ -115,11 +133,15 @@ impl NameIndex {
             Client::Host => {
                 let number = self.full_names.get(name)?;
                 let network = *self.services[*number].service.endpoints.keys().next()?;
-                Some(NameMatch { services: std::slice::from_ref(number), network })
+                Some(NameMatch {
+                    services: std::slice::from_ref(number),
+                    network,
+                })
             }
-            Client::Container(network) => {
-                Some(NameMatch { services: self.names.get(&network)?.get(name)?, network })
-            }
+            Client::Container(network) => Some(NameMatch {
+                services: self.names.get(&network)?.get(name)?,
+                network,
+            }),
             Client::Task { task, service } => self.for_task(task, service, name),
         }
     }
@@ -137,9 +159,17 @@ impl NameIndex {
         // After a service update, the task may still be on the old networks only.
         let endpoints = client.service.endpoints.iter();
         for (network, endpoint) in endpoints.filter(|(it, _)| task.addresses.contains_key(it)) {
-            let Some(names) = self.names.get(network) else { continue };
-            let only = |it| NameMatch { services: std::slice::from_ref(it), network: *network };
-            let link = endpoint.links.iter().find(|(link, _)| link.eq_ignore_ascii_case(name));
+            let Some(names) = self.names.get(network) else {
+                continue;
+            };
+            let only = |it| NameMatch {
+                services: std::slice::from_ref(it),
+                network: *network,
+            };
+            let link = endpoint
+                .links
+                .iter()
+                .find(|(link, _)| link.eq_ignore_ascii_case(name));
             if let Some((_, target)) = link {
                 let target = target.as_str().to_ascii_lowercase();
                 let targets = names.get(&target).into_iter().flatten();
@@ -148,16 +178,22 @@ impl NameIndex {
                     return Some(only(target));
                 }
             }
-            let Some(services) = names.get(name) else { continue };
+            let Some(services) = names.get(name) else {
+                continue;
+            };
             for service in services {
                 let full_name = &self.services[*service].name;
-                let is_longer =
-                    own_stack.as_ref().is_none_or(|(length, _)| full_name.len() > *length);
+                let is_longer = own_stack
+                    .as_ref()
+                    .is_none_or(|(length, _)| full_name.len() > *length);
                 if is_longer && is_same_stack(&client.name, full_name, name) {
                     own_stack = Some((full_name.len(), only(service)));
                 }
             }
-            others = others.or(Some(NameMatch { services, network: *network }));
+            others = others.or(Some(NameMatch {
+                services,
+                network: *network,
+            }));
         }
         own_stack.map(|(_, it)| it).or(others)
     }
@@ -182,7 +218,9 @@ impl NameIndex {
         let node = slot.parse::<NodeId>().map(Slot::Node).ok();
         let slot = node.or_else(|| slot.parse().map(Slot::Replica).ok())?;
         let NameMatch { services, network } = self.services(client, service)?;
-        let tasks = services.iter().flat_map(|it| &self.services[*it].service.tasks);
+        let tasks = services
+            .iter()
+            .flat_map(|it| &self.services[*it].service.tasks);
         let matching = tasks.filter(|it| it.slot == slot && matches_id(it));
         // During an update, a slot can have two tasks: prefer the one that serves, then the newer
         // one.
@@ -191,7 +229,12 @@ impl NameIndex {
     }
 
     pub(super) fn virtual_ip(&self, service: usize, network: NetworkId) -> Option<&IpAddr> {
-        self.services[service].service.endpoints.get(&network)?.virtual_ip.as_ref()
+        self.services[service]
+            .service
+            .endpoints
+            .get(&network)?
+            .virtual_ip
+            .as_ref()
     }
 
     /// While none serves, a task finds itself: some programs listen on their service's name.
@@ -204,9 +247,10 @@ impl NameIndex {
         let wanted = &self.services[service];
         match (wanted.serving.get(&network), client) {
             (Some(addresses), _) => addresses,
-            (None, Client::Task { task, service }) if service.name == wanted.name => {
-                task.addresses.get(&network).map_or(&[], std::slice::from_ref)
-            }
+            (None, Client::Task { task, service }) if service.name == wanted.name => task
+                .addresses
+                .get(&network)
+                .map_or(&[], std::slice::from_ref),
             (None, _) => &[],
         }
     }

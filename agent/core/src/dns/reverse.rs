@@ -11,6 +11,8 @@ pub(super) fn address(name: &str) -> Option<IpAddr> {
     }
     let digits: Vec<&str> = name.strip_suffix(".ip6.arpa")?.rsplit('.').collect();
     let is_complete = digits.len() == 32 && digits.iter().all(|it| it.len() == 1);
-    let address = u128::from_str_radix(&digits.concat(), 16).ok().filter(|_| is_complete)?;
+    let address = u128::from_str_radix(&digits.concat(), 16)
+        .ok()
+        .filter(|_| is_complete)?;
     Some(Ipv6Addr::from(address).into())
 }

@@ -20,7 +20,11 @@ fn address(network: NetworkId, host: u8) -> IpAddr {
 }
 
 fn segment(network: NetworkId) -> (NetworkId, Arc<Segment>) {
-    let subnet = |host, bits: u8| format!("{}/{bits}", address(network, host)).parse().unwrap();
+    let subnet = |host, bits: u8| {
+        format!("{}/{bits}", address(network, host))
+            .parse()
+            .unwrap()
+    };
     let segment = Segment {
         name: format!("network{}", network.0).parse().unwrap(),
         subnet: subnet(0, 24),
@@ -47,7 +51,9 @@ struct TestService {
 
 fn service(spec: &TestService) -> (ServiceId, Arc<MappedService>) {
     let endpoint = |network: &NetworkId| MappedEndpoint {
-        virtual_ip: spec.has_virtual_ip.then(|| address(*network, 240 + spec.id as u8)),
+        virtual_ip: spec
+            .has_virtual_ip
+            .then(|| address(*network, 240 + spec.id as u8)),
         aliases: spec.aliases.iter().map(|it| (*it).to_owned()).collect(),
         links: BTreeMap::new(),
     };
@@ -56,7 +62,11 @@ fn service(spec: &TestService) -> (ServiceId, Arc<MappedService>) {
         slot: Slot::Replica(*slot),
         node: *node,
         serves: *serves,
-        addresses: spec.networks.iter().map(|it| (*it, address(*it, *host))).collect(),
+        addresses: spec
+            .networks
+            .iter()
+            .map(|it| (*it, address(*it, *host)))
+            .collect(),
     };
     let service = MappedService {
         name: spec.name.parse().unwrap(),
@@ -143,7 +153,10 @@ fn view() -> LocalView {
 /// Sorts the addresses, because their order is random.
 fn shown(answer: Answer) -> String {
     match answer {
-        Answer::Addresses { mut addresses, ttl_seconds } => {
+        Answer::Addresses {
+            mut addresses,
+            ttl_seconds,
+        } => {
             addresses.sort();
             let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
             format!("{} for {ttl_seconds}s", addresses.join(" "))
@@ -221,14 +234,26 @@ fn answers_by_client() {
         (external, Ptr, "241.0.2.10.in-addr.arpa", "shop_web"),
     ];
     for (client, kind, name, expected) in cases {
-        let question = Question { name, kind, seed: 7 };
+        let question = Question {
+            name,
+            kind,
+            seed: 7,
+        };
         let answer = index.answer(client.parse().unwrap(), &question);
-        assert_eq!(shown(answer), expected, "{client} asks for {kind:?} of {name}");
+        assert_eq!(
+            shown(answer),
+            expected,
+            "{client} asks for {kind:?} of {name}"
+        );
     }
 }
 
 fn ask(view: &LocalView, client: IpAddr, name: &str) -> String {
-    let question = Question { name, kind: QueryType::A, seed: 7 };
+    let question = Question {
+        name,
+        kind: QueryType::A,
+        seed: 7,
+    };
     shown(NameIndex::of(view).answer(client, &question))
 }
 
@@ -260,7 +285,10 @@ fn answers_only_contain_reachable_addresses() {
     let mut view = view();
     let web = Arc::make_mut(view.map.services.get_mut(&ServiceId(1)).unwrap());
     web.tasks[0].addresses.remove(&SHOP);
-    assert_eq!(ask(&view, address(SHARED, 11), "shop_web"), "10.2.0.241 for 5s");
+    assert_eq!(
+        ask(&view, address(SHARED, 11), "shop_web"),
+        "10.2.0.241 for 5s"
+    );
 }
 
 /// A service with published ports is on the ingress network, which has no DNS names.
@@ -271,8 +299,15 @@ fn queries_are_forwarded_if_any_network_has_outside_access() {
     vault.tasks[0].addresses.insert(SHARED, address(SHARED, 51));
     let index = NameIndex::of(&view);
     for network in [INTERNAL, SHARED] {
-        let question = Question { name: "example.com", kind: QueryType::A, seed: 7 };
-        assert_eq!(index.answer(address(network, 51), &question), Answer::Forward);
+        let question = Question {
+            name: "example.com",
+            kind: QueryType::A,
+            seed: 7,
+        };
+        assert_eq!(
+            index.answer(address(network, 51), &question),
+            Answer::Forward
+        );
     }
 }
 
@@ -320,13 +355,22 @@ fn answers_are_balanced() {
     let index = NameIndex::of(&view);
     let mut first_places: BTreeMap<IpAddr, usize> = BTreeMap::new();
     for seed in 0..10_000 {
-        let question = Question { name: "db", kind: QueryType::A, seed };
+        let question = Question {
+            name: "db",
+            kind: QueryType::A,
+            seed,
+        };
         let answer = index.answer(address(SHOP, 11), &question);
-        let Answer::Addresses { addresses, .. } = answer else { panic!("{answer:?}") };
+        let Answer::Addresses { addresses, .. } = answer else {
+            panic!("{answer:?}")
+        };
         assert_eq!(addresses.len(), ADDRESSES_MAX);
         *first_places.entry(addresses[0]).or_default() += 1;
     }
     assert_eq!(first_places.len(), 100);
     let (least, most) = (first_places.values().min(), first_places.values().max());
-    assert!(least >= Some(&50) && most <= Some(&160), "{least:?} to {most:?} of 100");
+    assert!(
+        least >= Some(&50) && most <= Some(&160),
+        "{least:?} to {most:?} of 100"
+    );
 }

@@ -28,10 +28,19 @@ impl ServiceAvailability {
         let since = |id| (id, self.empty_since.get(&id).copied().unwrap_or(now));
         self.empty_since = empty.map(|(id, _)| since(*id)).collect();
         let has_expired = |since: BootTime| since + UNAVAILABLE_AFTER <= now;
-        let unavailable = self.empty_since.iter().filter(|(_, since)| has_expired(**since));
+        let unavailable = self
+            .empty_since
+            .iter()
+            .filter(|(_, since)| has_expired(**since));
         let unavailable = unavailable.map(|(id, _)| *id).collect();
-        let waiting = self.empty_since.values().filter(|since| !has_expired(**since));
-        (unavailable, waiting.min().map(|since| *since + UNAVAILABLE_AFTER))
+        let waiting = self
+            .empty_since
+            .values()
+            .filter(|since| !has_expired(**since));
+        (
+            unavailable,
+            waiting.min().map(|since| *since + UNAVAILABLE_AFTER),
+        )
     }
 }
 
@@ -58,8 +67,10 @@ mod tests {
             serves,
             addresses: BTreeMap::new(),
         };
-        let endpoint =
-            MappedEndpoint { virtual_ip: Some([10, 0, 0, 1].into()), ..MappedEndpoint::default() };
+        let endpoint = MappedEndpoint {
+            virtual_ip: Some([10, 0, 0, 1].into()),
+            ..MappedEndpoint::default()
+        };
         let service = MappedService {
             name: "web".parse().expect("a name"),
             endpoints: [(NetworkId(1), endpoint)].into(),
@@ -70,7 +81,13 @@ mod tests {
             tasks: vec![task],
         };
         let services = [(SERVICE, Arc::new(service))].into();
-        LocalView { map: NetworkMap { services, ..NetworkMap::default() }, ..LocalView::default() }
+        LocalView {
+            map: NetworkMap {
+                services,
+                ..NetworkMap::default()
+            },
+            ..LocalView::default()
+        }
     }
 
     #[test]
@@ -88,7 +105,11 @@ mod tests {
             (22, false, false, Some(32)),
         ] {
             let (unavailable, next) = availability.update(&view(serves), seconds(second));
-            assert_eq!(unavailable.contains(&SERVICE), is_unavailable, "second {second}");
+            assert_eq!(
+                unavailable.contains(&SERVICE),
+                is_unavailable,
+                "second {second}"
+            );
             assert_eq!(next, next_check.map(seconds), "second {second}");
         }
     }

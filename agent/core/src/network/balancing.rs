@@ -38,7 +38,10 @@ impl BalancingTable {
                 *slot = *old;
             }
         }
-        let mut missing = targets.iter().zip(shares).flat_map(|(it, slots)| repeat_n(*it, slots));
+        let mut missing = targets
+            .iter()
+            .zip(shares)
+            .flat_map(|(it, slots)| repeat_n(*it, slots));
         for slot in slots.0.iter_mut().filter(|it| it.is_none()) {
             *slot = missing.next();
         }
@@ -112,7 +115,10 @@ mod tests {
     use std::collections::BTreeMap;
 
     fn targets(addresses: impl IntoIterator<Item = u8>) -> Vec<Target> {
-        let target = |it| Target { address: [10, 0, 0, it].into(), port: None };
+        let target = |it| Target {
+            address: [10, 0, 0, it].into(),
+            port: None,
+        };
         addresses.into_iter().map(target).collect()
     }
 
@@ -138,9 +144,16 @@ mod tests {
         ] {
             let old = BalancingTable::sticky(&targets(before.clone()));
             let new = BalancingTable::sticky(&targets(after.clone()));
-            let differing = old.iter().zip(new.iter()).filter(|(old, new)| old != new).count();
+            let differing = old
+                .iter()
+                .zip(new.iter())
+                .filter(|(old, new)| old != new)
+                .count();
             assert_eq!(shares(&new), expected, "{after:?}");
-            assert!(differing <= most, "{before:?} {after:?}: {differing} change");
+            assert!(
+                differing <= most,
+                "{before:?} {after:?}: {differing} change"
+            );
         }
     }
 
@@ -155,15 +168,33 @@ mod tests {
             (vec![1, 2, 3], vec![1, 3], (30, 30), 20),
             (vec![1, 2, 3], vec![1, 2, 3, 4], (15, 15), 15),
             (vec![1, 2, 3], vec![1, 2, 4], (20, 20), 20),
-            (vec![1, 2, 3, 4, 5, 6, 7], vec![1, 2, 3, 4, 5, 6, 7], (8, 9), 0),
-            (vec![1, 2, 3, 4, 5, 6, 7], vec![2, 3, 4, 5, 6, 7], (10, 10), 9),
+            (
+                vec![1, 2, 3, 4, 5, 6, 7],
+                vec![1, 2, 3, 4, 5, 6, 7],
+                (8, 9),
+                0,
+            ),
+            (
+                vec![1, 2, 3, 4, 5, 6, 7],
+                vec![2, 3, 4, 5, 6, 7],
+                (10, 10),
+                9,
+            ),
             (vec![1], vec![], (0, 0), 60),
             ((1..=61).collect(), (1..=61).collect(), (1, 1), 0),
         ] {
             let old = BalancingTable::default().rebalanced(&targets(before.clone()));
             let new = old.rebalanced(&targets(after.clone()));
-            let differing = old.iter().zip(new.iter()).filter(|(old, new)| old != new).count();
-            assert_eq!((shares(&new), differing), (expected, changed), "{before:?} {after:?}");
+            let differing = old
+                .iter()
+                .zip(new.iter())
+                .filter(|(old, new)| old != new)
+                .count();
+            assert_eq!(
+                (shares(&new), differing),
+                (expected, changed),
+                "{before:?} {after:?}"
+            );
             assert_eq!(new.rebalanced(&targets(after)), new);
         }
     }

@@ -55,7 +55,10 @@ pub enum StaleConnections {
 
 impl<T> Default for Edits<T> {
     fn default() -> Self {
-        Edits { put: Vec::new(), remove: Vec::new() }
+        Edits {
+            put: Vec::new(),
+            remove: Vec::new(),
+        }
     }
 }
 
@@ -73,7 +76,11 @@ impl ActualNetworkState {
         let tunnels = self.tunnel_changes(desired);
         // The kernel removes sysctls and routes together with their device.
         let nothing = NetworkSetup::default();
-        let remaining = if tunnels.is_empty() { &self.applied.setup } else { &nothing };
+        let remaining = if tunnels.is_empty() {
+            &self.applied.setup
+        } else {
+            &nothing
+        };
         let sysctls = desired.setup.sysctls.iter();
         let sysctls = sysctls.filter(|(key, value)| remaining.sysctls.get(*key) != Some(*value));
         let entries = Edits {
@@ -87,7 +94,9 @@ impl ActualNetworkState {
             .extend(restricted_udp_ports(&elements).map(StaleConnections::DatagramsToPort));
         Changes {
             tunnels,
-            sysctls: sysctls.map(|(key, value)| (key.clone(), value.clone())).collect(),
+            sysctls: sysctls
+                .map(|(key, value)| (key.clone(), value.clone()))
+                .collect(),
             entries,
             elements,
             stale_connections,
@@ -125,8 +134,13 @@ impl ActualNetworkState {
             };
             (new != *old).then_some((*frontend, new))
         });
-        let gone = self.frontends.keys().filter(|it| !desired.frontends.contains_key(it));
-        updated.chain(gone.map(|it| (*it, BalancingTable::default()))).collect()
+        let gone = self
+            .frontends
+            .keys()
+            .filter(|it| !desired.frontends.contains_key(it));
+        updated
+            .chain(gone.map(|it| (*it, BalancingTable::default())))
+            .collect()
     }
 
     fn stale_connections(
@@ -140,11 +154,12 @@ impl ActualNetworkState {
         // An unresponsive node may recover: established connections stay.
         let unresponsive = self.applied.responsive.difference(&desired.responsive);
         let unresponsive = unresponsive.filter(|it| desired.reachable.contains(it));
-        stale.extend(
-            unresponsive.flat_map(|it| {
-                [StaleConnections::Unanswered(*it), StaleConnections::Datagrams(*it)]
-            }),
-        );
+        stale.extend(unresponsive.flat_map(|it| {
+            [
+                StaleConnections::Unanswered(*it),
+                StaleConnections::Datagrams(*it),
+            ]
+        }));
         for (frontend, new) in frontends {
             let Some(old) = self.frontends.get(frontend) else {
                 if let Frontend::Port(protocol, port) = frontend {
@@ -153,7 +168,9 @@ impl ActualNetworkState {
                 continue;
             };
             let left = &old.targets() - &new.targets();
-            let left = left.iter().filter(|it| desired.responsive.contains(&it.address));
+            let left = left
+                .iter()
+                .filter(|it| desired.responsive.contains(&it.address));
             stale.extend(left.map(|it| StaleConnections::Withdrawn(it.address)));
         }
         stale
@@ -175,11 +192,15 @@ impl ActualNetworkState {
 /// Published ports that get a limit, or lose an allowed source.
 fn restricted_udp_ports(elements: &Edits<Element>) -> impl Iterator<Item = u16> {
     let limited = elements.put.iter().filter_map(|it| {
-        let Element::LimitedPort(Protocol::Udp, port) = it else { return None };
+        let Element::LimitedPort(Protocol::Udp, port) = it else {
+            return None;
+        };
         Some(*port)
     });
     let narrowed = elements.remove.iter().filter_map(|it| {
-        let Element::AllowedSource(Protocol::Udp, port, _) = it else { return None };
+        let Element::AllowedSource(Protocol::Udp, port, _) = it else {
+            return None;
+        };
         Some(*port)
     });
     limited.chain(narrowed)

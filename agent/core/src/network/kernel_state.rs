@@ -42,7 +42,11 @@ pub struct TunnelDevice {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RouteEntry {
     /// Another node's neighbor and FDB entries: tunnel address → MAC address → outer address.
-    Neighbor { inner: Ipv4Addr, mac: MacAddress, address: Ipv4Addr },
+    Neighbor {
+        inner: Ipv4Addr,
+        mac: MacAddress,
+        address: Ipv4Addr,
+    },
     /// Route to a node's tunnel address.
     Node { inner: Ipv4Addr },
     /// Route to another node's containers on a network.

@@ -57,7 +57,11 @@ impl DesiredNetworkState {
         let mut plan = Plan {
             view,
             host,
-            own: view.map.peers.get(&view.own).and_then(|it| Ipv4Peer::new(it)),
+            own: view
+                .map
+                .peers
+                .get(&view.own)
+                .and_then(|it| Ipv4Peer::new(it)),
             routed: BTreeSet::new(),
             desired: DesiredNetworkState::default(),
         };
@@ -82,7 +86,12 @@ struct Ipv4Peer {
 impl Ipv4Peer {
     fn new(peer: &Peer) -> Option<Ipv4Peer> {
         let (address, inner) = (ipv4(peer.address)?, ipv4(peer.inner)?);
-        Some(Ipv4Peer { address, inner, number: peer.number, public_key: peer.public_key })
+        Some(Ipv4Peer {
+            address,
+            inner,
+            number: peer.number,
+            public_key: peer.public_key,
+        })
     }
 
     /// The peer's addresses in the encrypted tunnel; `None` if it has no public key.
@@ -118,7 +127,12 @@ impl Plan<'_> {
         let members = peers.filter_map(|it| Some(Element::Member(Ipv4Peer::new(it)?.address)));
         self.desired.setup.elements.extend(members);
         self.other_addresses();
-        let others = self.view.map.peers.iter().filter(|(id, _)| **id != self.view.own);
+        let others = self
+            .view
+            .map
+            .peers
+            .iter()
+            .filter(|(id, _)| **id != self.view.own);
         let others: Vec<Ipv4Peer> = others.filter_map(|(_, it)| Ipv4Peer::new(it)).collect();
         let own = self.own;
         let mtu = self.host.tunnel_mtu;
@@ -126,7 +140,12 @@ impl Plan<'_> {
         if self.needs_encryption() {
             let encrypted: Vec<Ipv4Peer> = others.iter().filter_map(|it| it.encrypted()).collect();
             let mtu = mtu.saturating_sub(WIREGUARD_OVERHEAD);
-            self.tunnel(Tunnel::Encrypted, own.and_then(Ipv4Peer::encrypted), &encrypted, mtu);
+            self.tunnel(
+                Tunnel::Encrypted,
+                own.and_then(Ipv4Peer::encrypted),
+                &encrypted,
+                mtu,
+            );
             self.wireguard(&others);
         }
     }
@@ -134,8 +153,18 @@ impl Plan<'_> {
     fn other_addresses(&mut self) {
         let elements = &mut self.desired.setup.elements;
 
-        let addresses = self.view.map.peers.values().flat_map(|it| &it.other_addresses);
-        elements.extend(addresses.copied().filter_map(ipv4).map(Element::OtherAddress));
+        let addresses = self
+            .view
+            .map
+            .peers
+            .values()
+            .flat_map(|it| &it.other_addresses);
+        elements.extend(
+            addresses
+                .copied()
+                .filter_map(ipv4)
+                .map(Element::OtherAddress),
+        );
 
         if self.host.uplinks.len() > 1 {
             elements.extend(self.host.uplinks.iter().copied().map(Element::Uplink));
@@ -144,43 +173,79 @@ impl Plan<'_> {
 
     fn tunnel(&mut self, tunnel: Tunnel, own: Option<Ipv4Peer>, others: &[Ipv4Peer], mtu: u32) {
         for node in own.iter().chain(others) {
-            self.desired.setup.elements.insert(Element::Pool(Subnet::single(node.inner.into())));
+            self.desired
+                .setup
+                .elements
+                .insert(Element::Pool(Subnet::single(node.inner.into())));
         }
         let Some(own) = own else { return };
         let needs_return_paths = self.needs_return_paths();
         let setup = &mut self.desired.setup;
         if !others.is_empty() {
             let (local, inner, mac) = (own.address, own.inner, own.mac());
-            setup.tunnels.insert(tunnel, TunnelDevice { local, inner, mac, mtu });
+            setup.tunnels.insert(
+                tunnel,
+                TunnelDevice {
+                    local,
+                    inner,
+                    mac,
+                    mtu,
+                },
+            );
         }
         for node in others {
-            let Ipv4Peer { address, inner, number, .. } = *node;
+            let Ipv4Peer {
+                address,
+                inner,
+                number,
+                ..
+            } = *node;
             let mac = node.mac();
-            let neighbor = RouteEntry::Neighbor { inner, mac, address };
+            let neighbor = RouteEntry::Neighbor {
+                inner,
+                mac,
+                address,
+            };
             setup.entries.extend([neighbor, RouteEntry::Node { inner }]);
             if needs_return_paths {
-                setup.entries.insert(RouteEntry::ReturnPath { number, through: inner });
+                setup.entries.insert(RouteEntry::ReturnPath {
+                    number,
+                    through: inner,
+                });
                 setup.elements.insert(Element::Origin(mac, number));
             }
         }
     }
 
     fn needs_encryption(&self) -> bool {
-        let segments = self.routed.iter().filter_map(|it| self.view.map.segments.get(it));
-        segments.filter(|it| it.subnet.first().is_ipv4()).any(|it| it.encrypted)
+        let segments = self
+            .routed
+            .iter()
+            .filter_map(|it| self.view.map.segments.get(it));
+        segments
+            .filter(|it| it.subnet.first().is_ipv4())
+            .any(|it| it.encrypted)
     }
 
     /// The other nodes use the public key on the map, even if this node already has a newer one.
     fn wireguard(&mut self, others: &[Ipv4Peer]) {
         let peer = |it: &Ipv4Peer| {
-            let peer = WireGuardPeer { public_key: it.public_key?, endpoint: it.address };
+            let peer = WireGuardPeer {
+                public_key: it.public_key?,
+                endpoint: it.address,
+            };
             Some((tunnel::wireguard_address(it.number), peer))
         };
         let peers: BTreeMap<Ipv4Addr, WireGuardPeer> = others.iter().filter_map(peer).collect();
         self.desired.wireguard = self.own.filter(|_| !peers.is_empty()).and_then(|own| {
             let (address, mtu) = (tunnel::wireguard_address(own.number), self.host.tunnel_mtu);
             let mtu = (mtu + TUNNEL_OVERHEAD).saturating_sub(WIREGUARD_OVERHEAD);
-            Some(WireGuardConfig { public_key: own.public_key?, address, mtu, peers })
+            Some(WireGuardConfig {
+                public_key: own.public_key?,
+                address,
+                mtu,
+                peers,
+            })
         });
     }
 
@@ -188,14 +253,19 @@ impl Plan<'_> {
     /// paths needed: each costs every packet some time.
     fn needs_return_paths(&self) -> bool {
         let services = self.view.map.services.values();
-        let mut tasks = services.filter(|it| !it.ports.is_empty()).flat_map(|it| &it.tasks);
+        let mut tasks = services
+            .filter(|it| !it.ports.is_empty())
+            .flat_map(|it| &it.tasks);
         tasks.any(|it| it.node == self.view.own)
     }
 
     fn networks(&mut self) {
         for (id, segment) in &self.view.map.segments {
             if segment.subnet.first().is_ipv4() {
-                self.desired.setup.elements.insert(Element::Pool(segment.subnet));
+                self.desired
+                    .setup
+                    .elements
+                    .insert(Element::Pool(segment.subnet));
                 if let Some((name, bridge)) = self.bridge(*id) {
                     self.bridged_network(segment, &name, bridge);
                 }
@@ -210,7 +280,9 @@ impl Plan<'_> {
         let services = self.view.map.services.values();
         let published = services.flat_map(|it| &it.ports).map(|it| it.network);
         let segments = self.view.map.segments.keys().copied();
-        published.chain(segments.filter(|it| self.bridge(*it).is_some())).collect()
+        published
+            .chain(segments.filter(|it| self.bridge(*it).is_some()))
+            .collect()
     }
 
     /// `None` if the bridge does not exist yet or was deleted.
@@ -221,8 +293,13 @@ impl Plan<'_> {
     }
 
     fn bridged_network(&mut self, segment: &Segment, name: &str, Bridge { device, mac }: Bridge) {
-        let NetworkSetup { entries, elements, .. } = &mut self.desired.setup;
-        entries.insert(RouteEntry::VirtualIps { subnet: segment.virtual_ips, device });
+        let NetworkSetup {
+            entries, elements, ..
+        } = &mut self.desired.setup;
+        entries.insert(RouteEntry::VirtualIps {
+            subnet: segment.virtual_ips,
+            device,
+        });
         elements.insert(Element::VirtualIps(segment.virtual_ips));
         // On the ingress network, tasks must reach each other through published ports only.
         if segment.name.as_str() != INGRESS {
@@ -232,15 +309,29 @@ impl Plan<'_> {
             elements.insert(Element::Internal(name.to_owned()));
         }
         // A task with a reserved address may have one inside another node's subnet.
-        let (own, others): (Vec<_>, Vec<_>) =
-            segment.blocks.iter().partition(|(_, node)| **node == self.view.own);
-        let is_in_remote_subnet =
-            |own: &Subnet| others.iter().any(|(other, _)| *other != own && other.covers(*own));
-        let local_subnets = own.into_iter().map(|(it, _)| *it).filter(is_in_remote_subnet);
+        let (own, others): (Vec<_>, Vec<_>) = segment
+            .blocks
+            .iter()
+            .partition(|(_, node)| **node == self.view.own);
+        let is_in_remote_subnet = |own: &Subnet| {
+            others
+                .iter()
+                .any(|(other, _)| *other != own && other.covers(*own))
+        };
+        let local_subnets = own
+            .into_iter()
+            .map(|(it, _)| *it)
+            .filter(is_in_remote_subnet);
         entries.extend(local_subnets.map(|subnet| RouteEntry::LocalSubnet { subnet, device }));
         if let Some(range) = segment.external_range(self.view.own) {
             elements.insert(Element::ExternalContainers(range));
-            elements.extend(self.view.engine_name_servers.iter().copied().map(Element::NameServer));
+            elements.extend(
+                self.view
+                    .engine_name_servers
+                    .iter()
+                    .copied()
+                    .map(Element::NameServer),
+            );
         }
         if !self.host.has_bridge_netfilter {
             elements.insert(Element::Gateway(segment.subnet, mac));
@@ -249,17 +340,39 @@ impl Plan<'_> {
 
     fn remote_subnets(&mut self, network: NetworkId, segment: &Segment) {
         if segment.encrypted {
-            let NetworkSetup { entries, elements, .. } = &mut self.desired.setup;
-            entries.insert(RouteEntry::Unreachable { subnet: segment.subnet });
+            let NetworkSetup {
+                entries, elements, ..
+            } = &mut self.desired.setup;
+            entries.insert(RouteEntry::Unreachable {
+                subnet: segment.subnet,
+            });
             elements.insert(Element::Encrypted(segment.subnet));
         }
-        for (block, node) in segment.blocks.iter().filter(|(_, it)| **it != self.view.own) {
-            let peer = self.view.map.peers.get(node).and_then(|it| Ipv4Peer::new(it));
-            let peer = if segment.encrypted { peer.and_then(Ipv4Peer::encrypted) } else { peer };
+        for (block, node) in segment
+            .blocks
+            .iter()
+            .filter(|(_, it)| **it != self.view.own)
+        {
+            let peer = self
+                .view
+                .map
+                .peers
+                .get(node)
+                .and_then(|it| Ipv4Peer::new(it));
+            let peer = if segment.encrypted {
+                peer.and_then(Ipv4Peer::encrypted)
+            } else {
+                peer
+            };
             if let Some(through) = peer.filter(|_| self.own.is_some()).map(|it| it.inner) {
-                let entry = RouteEntry::Block { subnet: *block, through };
+                let entry = RouteEntry::Block {
+                    subnet: *block,
+                    through,
+                };
                 self.desired.setup.entries.insert(entry);
-                let access = self.bridge(network).map(|(name, _)| Element::Inner(name, through));
+                let access = self
+                    .bridge(network)
+                    .map(|(name, _)| Element::Inner(name, through));
                 self.desired.setup.elements.extend(access);
             }
         }
@@ -285,11 +398,17 @@ impl Plan<'_> {
                 let targets = self.targets(service, it.network, Some(it.target));
                 self.frontend(Frontend::Port(protocol, port), *id, service.sticky, targets);
                 if view.loopback_ports.contains(&(protocol, port)) {
-                    self.desired.setup.elements.insert(Element::LoopbackPort(protocol, port));
+                    self.desired
+                        .setup
+                        .elements
+                        .insert(Element::LoopbackPort(protocol, port));
                 }
             }
             let published = service.ports.iter().filter(is_published_here);
-            self.desired.setup.elements.extend(source_limits::of_published_ports(view, published));
+            self.desired
+                .setup
+                .elements
+                .extend(source_limits::of_published_ports(view, published));
             for task in &service.tasks {
                 let addresses = task.addresses.values().copied().filter_map(ipv4);
                 let is_responsive = !view.unresponsive.contains(&task.node);
@@ -357,7 +476,12 @@ impl Plan<'_> {
     }
 
     fn sysctls(&mut self) {
-        let bridges = self.view.map.segments.keys().filter_map(|it| self.bridge(*it));
+        let bridges = self
+            .view
+            .map
+            .segments
+            .keys()
+            .filter_map(|it| self.bridge(*it));
         let bridges: Vec<String> = bridges.map(|(name, _)| name).collect();
         let tunnels = self.desired.setup.tunnels.keys();
         let tunnels: Vec<String> = tunnels.map(|it| it.device().to_owned()).collect();
@@ -367,7 +491,11 @@ impl Plan<'_> {
         // Replies may take another device than requests, so strict filtering (1) must be off. Loose
         // filtering (2) drops clients to which only the node that they have connected to has a
         // route, as in a VPN. The kernel uses the higher of a device's value and the one for all.
-        let tunnel_rp_filter = if self.host.has_strict_rp_filter { "2" } else { "0" };
+        let tunnel_rp_filter = if self.host.has_strict_rp_filter {
+            "2"
+        } else {
+            "0"
+        };
         let mut set = |key: String, value: &str| {
             self.desired.setup.sysctls.insert(key, value.to_owned());
         };
@@ -383,7 +511,10 @@ impl Plan<'_> {
             set(format!("net/ipv6/conf/{device}/disable_ipv6"), "1");
         }
         for tunnel in &tunnels {
-            set(format!("net/ipv4/conf/{tunnel}/rp_filter"), tunnel_rp_filter);
+            set(
+                format!("net/ipv4/conf/{tunnel}/rp_filter"),
+                tunnel_rp_filter,
+            );
         }
         for bridge in &bridges {
             set(format!("net/ipv4/conf/{bridge}/rp_filter"), "2");

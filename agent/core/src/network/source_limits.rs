@@ -15,12 +15,17 @@ pub(super) fn of_published_ports<'a>(
     ports: impl Iterator<Item = &'a PublishedPort>,
 ) -> Vec<Element> {
     let own = view.map.peers.get(&view.own);
-    let own_addresses = own.iter().flat_map(|it| it.other_addresses.iter().chain([&it.address]));
+    let own_addresses = own
+        .iter()
+        .flat_map(|it| it.other_addresses.iter().chain([&it.address]));
 
     let mut elements = Vec::new();
     for ((protocol, port), sources) in sources_by(ports, |it| it.published) {
         elements.push(Element::LimitedPort(protocol, port));
-        if own_addresses.clone().any(|own| sources.iter().any(|it| it.contains(*own))) {
+        if own_addresses
+            .clone()
+            .any(|own| sources.iter().any(|it| it.contains(*own)))
+        {
             elements.push(Element::OpenToContainers(protocol, port));
         }
         let sources = without_nested(sources).into_iter();
@@ -44,7 +49,12 @@ pub(super) fn of_local_task(
     for ((protocol, port), mut sources) in sources_by(ports.iter(), |it| it.target) {
         sources.extend(tunnels.clone().map(Subnet::single));
         let sources = without_nested(sources).into_iter();
-        let element = |source| Element::LimitedTarget { task, protocol, port, source };
+        let element = |source| Element::LimitedTarget {
+            task,
+            protocol,
+            port,
+            source,
+        };
         elements.extend(sources.map(element));
     }
     elements
@@ -57,8 +67,14 @@ fn sources_by<'a>(
 ) -> BTreeMap<(Protocol, u16), BTreeSet<Subnet>> {
     let mut sources = BTreeMap::<_, BTreeSet<Subnet>>::new();
     for port in ports.filter(|it| !it.allowed_sources.is_empty()) {
-        let ipv4 = port.allowed_sources.iter().filter(|it| it.first().is_ipv4());
-        sources.entry((port.protocol, number(port))).or_default().extend(ipv4);
+        let ipv4 = port
+            .allowed_sources
+            .iter()
+            .filter(|it| it.first().is_ipv4());
+        sources
+            .entry((port.protocol, number(port)))
+            .or_default()
+            .extend(ipv4);
     }
     sources
 }

@@ -43,7 +43,11 @@ impl Tunnel {
     /// The tunnel that an inner address belongs to.
     pub fn to(inner: Ipv4Addr) -> Tunnel {
         let is_encrypted = inner.octets()[..2] == ENCRYPTED_TUNNEL_PREFIX;
-        if is_encrypted { Tunnel::Encrypted } else { Tunnel::Plain }
+        if is_encrypted {
+            Tunnel::Encrypted
+        } else {
+            Tunnel::Plain
+        }
     }
 }
 

@@ -48,18 +48,30 @@ pub struct Datagram {
 
 impl Datagram {
     pub fn write(&self) -> Vec<u8> {
-        let mut bytes = vec![VERSION, if self.is_restarting { FLAG_RESTARTING } else { 0 }];
+        let mut bytes = vec![
+            VERSION,
+            if self.is_restarting {
+                FLAG_RESTARTING
+            } else {
+                0
+            },
+        ];
         bytes.extend(self.from.0.to_be_bytes());
         bytes.extend(self.to.0.to_be_bytes());
         write_nonce(&mut bytes, &self.nonce);
         write_list(&mut bytes, &self.echoed, NONCES_MAX, write_nonce);
         write_list(&mut bytes, &self.ended, TASKS_MAX, write_task);
         write_list(&mut bytes, &self.acknowledged, TASKS_MAX, write_task);
-        write_list(&mut bytes, &self.failure_reports, FAILURE_REPORTS_MAX, |bytes, it| {
-            for number in [it.node, it.reporter, it.age_millis] {
-                bytes.extend(number.to_be_bytes());
-            }
-        });
+        write_list(
+            &mut bytes,
+            &self.failure_reports,
+            FAILURE_REPORTS_MAX,
+            |bytes, it| {
+                for number in [it.node, it.reporter, it.age_millis] {
+                    bytes.extend(number.to_be_bytes());
+                }
+            },
+        );
         bytes
     }
 
@@ -80,7 +92,11 @@ impl Datagram {
             acknowledged: read_list(bytes, |it| read_u64(it).map(TaskId))?,
             failure_reports: read_list(bytes, |it| {
                 let (node, reporter) = (read_u16(it)?, read_u16(it)?);
-                Some(FailureReport { node, reporter, age_millis: read_u16(it)? })
+                Some(FailureReport {
+                    node,
+                    reporter,
+                    age_millis: read_u16(it)?,
+                })
             })?,
         })
     }
@@ -116,7 +132,10 @@ fn read_u16(bytes: &mut &[u8]) -> Option<u16> {
 }
 
 fn read_nonce(bytes: &mut &[u8]) -> Option<Nonce> {
-    Some(Nonce { incarnation: read_u64(bytes)?, at: BootTime(read_u64(bytes)?) })
+    Some(Nonce {
+        incarnation: read_u64(bytes)?,
+        at: BootTime(read_u64(bytes)?),
+    })
 }
 
 fn read_list<T>(bytes: &mut &[u8], read: fn(&mut &[u8]) -> Option<T>) -> Option<Vec<T>> {
@@ -129,9 +148,16 @@ mod tests {
     use super::*;
 
     fn longest() -> Datagram {
-        let nonce = |number| Nonce { incarnation: number, at: BootTime(number + 1) };
+        let nonce = |number| Nonce {
+            incarnation: number,
+            at: BootTime(number + 1),
+        };
         let tasks = |first: u64| (first..first + TASKS_MAX as u64).map(TaskId).collect();
-        let report = |node| FailureReport { node, reporter: node + 1, age_millis: 500 };
+        let report = |node| FailureReport {
+            node,
+            reporter: node + 1,
+            age_millis: 500,
+        };
         Datagram {
             from: NodeId(1),
             to: NodeId(2),
@@ -162,7 +188,11 @@ mod tests {
     fn damaged_datagrams_and_other_versions_are_rejected() {
         let bytes = longest().write();
         for length in 0..bytes.len() {
-            assert_eq!(Datagram::read(&bytes[..length]), None, "truncated to {length} bytes");
+            assert_eq!(
+                Datagram::read(&bytes[..length]),
+                None,
+                "truncated to {length} bytes"
+            );
         }
         let other = [&[VERSION + 1], &bytes[1..]].concat();
         assert_eq!(Datagram::read(&other), None);
@@ -171,9 +201,16 @@ mod tests {
     /// Nodes of different versions exchange datagrams during an upgrade.
     #[test]
     fn format_of_version_1_is_stable() {
-        let failure_reports = vec![FailureReport { node: 7, reporter: 8, age_millis: 9 }];
+        let failure_reports = vec![FailureReport {
+            node: 7,
+            reporter: 8,
+            age_millis: 9,
+        }];
         let (ended, acknowledged) = (vec![TaskId(5)], vec![TaskId(6)]);
-        let nonce = |incarnation, at| Nonce { incarnation, at: BootTime(at) };
+        let nonce = |incarnation, at| Nonce {
+            incarnation,
+            at: BootTime(at),
+        };
         let (from, to, echoed) = (NodeId(1), NodeId(2), vec![nonce(10, 11)]);
         let nonce = nonce(3, 4);
         let datagram = Datagram {

@@ -41,13 +41,19 @@ impl EndedTasks {
         now: BootTime,
     ) {
         for task in tasks {
-            self.ended.entry(*task).or_insert(Ended { announced_by, received_at: now, version });
+            self.ended.entry(*task).or_insert(Ended {
+                announced_by,
+                received_at: now,
+                version,
+            });
         }
     }
 
     /// A node must not take the tasks of others out of load balancing.
     pub(super) fn may_announce(&self, node: NodeId, task: TaskId) -> bool {
-        self.nodes.get(&task).map_or(self.ended.len() < UNKNOWN_MAX, |it| *it == node)
+        self.nodes
+            .get(&task)
+            .map_or(self.ended.len() < UNKNOWN_MAX, |it| *it == node)
     }
 
     pub(super) fn update_map(&mut self, map: &NetworkMap, now: BootTime) {
@@ -56,14 +62,19 @@ impl EndedTasks {
         let serving: BTreeSet<TaskId> = tasks.filter(|it| it.serves).map(|it| it.id).collect();
         self.ended.retain(|task, it| {
             // The task may have been announced before the map showed its node.
-            let is_forged = it.announced_by.zip(self.nodes.get(task)).is_some_and(|(a, b)| a != *b);
+            let is_forged = it
+                .announced_by
+                .zip(self.nodes.get(task))
+                .is_some_and(|(a, b)| a != *b);
             !is_forged && (serving.contains(task) || it.received_at + MAP_IS_BEHIND > now)
         });
     }
 
     /// Whether this node's kernel no longer routes to the task.
     pub(super) fn is_applied(&self, task: TaskId) -> bool {
-        self.ended.get(&task).is_none_or(|it| it.version <= self.applied_version)
+        self.ended
+            .get(&task)
+            .is_none_or(|it| it.version <= self.applied_version)
     }
 
     /// Removes and returns the tasks that all nodes have acknowledged, or that have waited too
@@ -76,13 +87,19 @@ impl EndedTasks {
         let is_finished = |task: TaskId, since: BootTime| {
             since + ACKNOWLEDGE_TIMEOUT <= now || self.is_applied(task) && is_acknowledged(task)
         };
-        let finished = self.waiting.iter().filter(|(task, since)| is_finished(**task, **since));
+        let finished = self
+            .waiting
+            .iter()
+            .filter(|(task, since)| is_finished(**task, **since));
         let finished: Vec<TaskId> = finished.map(|(task, _)| *task).collect();
         self.waiting.retain(|it, _| !finished.contains(it));
         finished
     }
 
     pub(super) fn next_timeout_at(&self) -> Option<BootTime> {
-        self.waiting.values().min().map(|it| *it + ACKNOWLEDGE_TIMEOUT)
+        self.waiting
+            .values()
+            .min()
+            .map(|it| *it + ACKNOWLEDGE_TIMEOUT)
     }
 }

@@ -32,7 +32,8 @@ impl FailureReports {
     }
 
     pub(super) fn remove_expired(&mut self, now: BootTime) {
-        self.reports.retain(|_, reported| *reported + LIFETIME > now);
+        self.reports
+            .retain(|_, reported| *reported + LIFETIME > now);
     }
 
     pub(super) fn reporters(&self, node: u16) -> usize {
@@ -43,10 +44,16 @@ impl FailureReports {
     pub(super) fn to_send(&self, receiver: u16, now: BootTime) -> Vec<FailureReport> {
         let report = |(&(node, reporter), reported): (&(u16, u16), &BootTime)| {
             let age_millis = u16::try_from(reported.until(now).as_millis()).unwrap_or(u16::MAX);
-            FailureReport { node, reporter, age_millis: age_millis.saturating_add(HOP_AGE_MILLIS) }
+            FailureReport {
+                node,
+                reporter,
+                age_millis: age_millis.saturating_add(HOP_AGE_MILLIS),
+            }
         };
-        let reports =
-            self.reports.range((receiver, 0)..).chain(self.reports.range(..(receiver, 0)));
+        let reports = self
+            .reports
+            .range((receiver, 0)..)
+            .chain(self.reports.range(..(receiver, 0)));
         reports.map(report).take(FAILURE_REPORTS_MAX).collect()
     }
 }

@@ -35,16 +35,24 @@ impl HeartbeatSchedule {
     }
 
     pub(super) fn hurry(&mut self, now: BootTime) {
-        self.next = self.next.map(|it| it.min(now.max(self.last + URGENT_AFTER)));
+        self.next = self
+            .next
+            .map(|it| it.min(now.max(self.last + URGENT_AFTER)));
     }
 
     pub(super) fn record_sent(&mut self, now: BootTime, is_leader: bool) {
-        let period = if is_leader { PERIOD } else { PERIOD_WITHOUT_LEADER };
+        let period = if is_leader {
+            PERIOD
+        } else {
+            PERIOD_WITHOUT_LEADER
+        };
         (self.last, self.next) = (now, self.next.map(|_| now + period));
     }
 
     /// Returns true once for each delay.
     pub(super) fn was_delayed(&mut self, now: BootTime) -> bool {
-        self.expected.take().is_some_and(|at| at + DELAY_TOLERATED < now)
+        self.expected
+            .take()
+            .is_some_and(|at| at + DELAY_TOLERATED < now)
     }
 }

@@ -118,7 +118,10 @@ impl PeerState {
 
     /// Nonces that prove to the other node that this one is alive.
     pub(super) fn nonces_to_echo(&self) -> Vec<Nonce> {
-        [self.verified, self.unverified].into_iter().filter(|it| *it != Nonce::default()).collect()
+        [self.verified, self.unverified]
+            .into_iter()
+            .filter(|it| *it != Nonce::default())
+            .collect()
     }
 
     /// This node was delayed and may not have read the other node's heartbeats yet.
@@ -136,16 +139,21 @@ impl PeerState {
 
     pub(super) fn timeout_at(&self) -> Option<BootTime> {
         match self.liveness {
-            Liveness::Alive(at) => {
-                self.probes.timeout_at(at).into_iter().chain([at + TIMEOUT]).min()
-            }
+            Liveness::Alive(at) => self
+                .probes
+                .timeout_at(at)
+                .into_iter()
+                .chain([at + TIMEOUT])
+                .min(),
             Liveness::Restarting(until) => Some(until),
             Liveness::Unknown | Liveness::Unresponsive => None,
         }
     }
 
     pub(super) fn next_probe_at(&self) -> Option<BootTime> {
-        let Liveness::Alive(at) = self.liveness else { return None };
+        let Liveness::Alive(at) = self.liveness else {
+            return None;
+        };
         self.probes.next_at(at)
     }
 
@@ -159,7 +167,10 @@ impl PeerState {
     }
 
     pub(super) fn is_probed(&self) -> bool {
-        matches!((self.liveness, self.probes), (Liveness::Alive(_), Probes::Unanswered { .. }))
+        matches!(
+            (self.liveness, self.probes),
+            (Liveness::Alive(_), Probes::Unanswered { .. })
+        )
     }
 
     pub(super) fn probe_answered(&mut self) {
@@ -201,7 +212,12 @@ impl PeerState {
     }
 
     pub(super) fn ended_to_send(&mut self, now: BootTime) -> Vec<TaskId> {
-        let tasks: Vec<TaskId> = self.unacknowledged.iter().copied().take(TASKS_MAX).collect();
+        let tasks: Vec<TaskId> = self
+            .unacknowledged
+            .iter()
+            .copied()
+            .take(TASKS_MAX)
+            .collect();
         if !tasks.is_empty() {
             self.last_sent = Some(now);
             self.attempts += 1;
@@ -222,7 +238,11 @@ impl PeerState {
         &mut self,
         is_applied: impl Fn(TaskId) -> bool,
     ) -> Vec<TaskId> {
-        let ready = self.to_acknowledge.iter().copied().filter(|it| is_applied(*it));
+        let ready = self
+            .to_acknowledge
+            .iter()
+            .copied()
+            .filter(|it| is_applied(*it));
         let ready: Vec<TaskId> = ready.take(TASKS_MAX).collect();
         self.to_acknowledge.retain(|it| !ready.contains(it));
         ready

@@ -65,11 +65,17 @@ pub(super) enum PortCheck {
 
 impl Entry {
     pub(super) fn new(task: TaskId, is_uncertain: bool) -> Entry {
-        Entry { task, is_uncertain, ..Entry::default() }
+        Entry {
+            task,
+            is_uncertain,
+            ..Entry::default()
+        }
     }
 
     pub(super) fn has_ended(&self) -> bool {
-        self.observed.as_ref().is_some_and(|it| it.state.is_terminal())
+        self.observed
+            .as_ref()
+            .is_some_and(|it| it.state.is_terminal())
     }
 
     pub(super) fn is_running(&self) -> bool {
@@ -91,7 +97,9 @@ impl Entry {
     }
 
     pub(super) fn is_at_most_one(&self) -> bool {
-        self.assignment.as_ref().is_some_and(|it| it.spec.at_most_one)
+        self.assignment
+            .as_ref()
+            .is_some_and(|it| it.spec.at_most_one)
     }
 
     /// Whether the container was created and nothing is in progress.
@@ -103,8 +111,14 @@ impl Entry {
     /// State of the image. With the pull policy `always`, a local image counts as missing.
     pub(super) fn image(&self) -> ImageStatus {
         let is_outdated = self.image == ImageStatus::Untried
-            && self.container_spec().is_some_and(ContainerSpec::always_pulls);
-        if is_outdated { ImageStatus::Missing } else { self.image }
+            && self
+                .container_spec()
+                .is_some_and(ContainerSpec::always_pulls);
+        if is_outdated {
+            ImageStatus::Missing
+        } else {
+            self.image
+        }
     }
 
     fn container_spec(&self) -> Option<&ContainerSpec> {
@@ -127,7 +141,10 @@ impl Entry {
         });
         has_changed.then(|| {
             self.observed = Some(observation.clone());
-            Action::Report(TaskReport { task: self.task, observation })
+            Action::Report(TaskReport {
+                task: self.task,
+                observation,
+            })
         })
     }
 
@@ -135,13 +152,21 @@ impl Entry {
     pub(super) fn own_stop_reason(&self, goal: TaskGoal) -> Option<EndReason> {
         let is_stopping = self.busy == Some(OperationKind::Stop) && self.is_running();
         let reason = Some(&self.stop_reason).filter(|it| **it != EndReason::Stopped);
-        reason.filter(|_| is_stopping && goal == Some(DesiredState::Running)).cloned()
+        reason
+            .filter(|_| is_stopping && goal == Some(DesiredState::Running))
+            .cloned()
     }
 
     /// Reports a message without changing the state.
     pub(super) fn report_message(&mut self, message: String) -> Option<Action> {
-        let state = self.observed.as_ref().map_or(TaskState::Accepted, |it| it.state);
-        self.advance(Observation { message, ..Observation::of(state) })
+        let state = self
+            .observed
+            .as_ref()
+            .map_or(TaskState::Accepted, |it| it.state);
+        self.advance(Observation {
+            message,
+            ..Observation::of(state)
+        })
     }
 
     /// Marks the operation as in progress. `end` is the end reason if it is a stop.
@@ -199,7 +224,11 @@ impl Entry {
     pub(super) fn handle_event(&mut self, event: ContainerEvent, interrupted: bool) {
         use ContainerEventKind::{Checked, Died, KilledByWatchdog, Removed, Started};
         let ContainerEvent { id, kind, .. } = event;
-        if self.container.id().is_some_and(|container| *container != id) {
+        if self
+            .container
+            .id()
+            .is_some_and(|container| *container != id)
+        {
             return;
         }
         self.container = match (&self.container, kind) {
@@ -279,7 +308,10 @@ impl Entry {
         let ContainerStatus::Running(id, Health::Starting(startup)) = &self.container else {
             return None;
         };
-        let was_running = self.observed.as_ref().is_some_and(|it| it.state >= TaskState::Running);
+        let was_running = self
+            .observed
+            .as_ref()
+            .is_some_and(|it| it.state >= TaskState::Running);
         if self.probing.is_some() || was_running {
             return None;
         }
@@ -287,14 +319,25 @@ impl Entry {
             startup.probe_after(self.assignment.as_ref()?.spec.container.health.as_ref())?;
         self.probes += 1;
         self.probing = Some(self.probes);
-        Some(Probe { task: self.task, id: id.clone(), number: self.probes, after })
+        Some(Probe {
+            task: self.task,
+            id: id.clone(),
+            number: self.probes,
+            after,
+        })
     }
 
     /// Corrects the state of a running task that has no health check and can get connections.
     pub(super) fn check_port(&mut self, observation: &mut Observation) -> Option<Action> {
-        let ContainerStatus::Running(id, Health::Unchecked) = &self.container else { return None };
-        let Assignment { target_ports, addresses, was_running, .. } =
-            &**self.assignment.as_ref()?;
+        let ContainerStatus::Running(id, Health::Unchecked) = &self.container else {
+            return None;
+        };
+        let Assignment {
+            target_ports,
+            addresses,
+            was_running,
+            ..
+        } = &**self.assignment.as_ref()?;
         if *was_running || target_ports.is_empty() && addresses.is_empty() {
             return None;
         }
@@ -313,7 +356,9 @@ impl Entry {
 
     /// Adds the ports on which the task listens, if later tasks of its service need them.
     pub(super) fn watch_ports(&mut self, observation: &mut Observation) -> Option<Action> {
-        let ContainerStatus::Running(id, Health::Unchecked) = &self.container else { return None };
+        let ContainerStatus::Running(id, Health::Unchecked) = &self.container else {
+            return None;
+        };
         let assignment = self.assignment.as_ref()?;
         let is_serving =
             observation.state == TaskState::Running && assignment.desired == DesiredState::Running;
@@ -338,7 +383,11 @@ impl Entry {
     pub(super) fn ports_watched(&mut self, ports: Option<ListeningPorts>) {
         if ports != self.watch.ports {
             let changes = self.watch.changes.saturating_add(1);
-            self.watch = PortWatch { ports, changes, has_begun: false };
+            self.watch = PortWatch {
+                ports,
+                changes,
+                has_begun: false,
+            };
         }
     }
 
@@ -410,14 +459,23 @@ impl Entry {
             }
         };
         let assignment = self.assignment.as_ref()?;
-        let is_desired = matches!(assignment.desired, DesiredState::Ready | DesiredState::Running);
+        let is_desired = matches!(
+            assignment.desired,
+            DesiredState::Ready | DesiredState::Running
+        );
         let failure = reason(failure, assignment);
-        is_desired.then(|| self.advance(Observation::failed(state, failure))).flatten()
+        is_desired
+            .then(|| self.advance(Observation::failed(state, failure)))
+            .flatten()
     }
 }
 
 fn end_reason(exit: Exit, interrupted: bool) -> EndReason {
-    if interrupted { EndReason::MachineRestarted } else { EndReason::Exited(exit) }
+    if interrupted {
+        EndReason::MachineRestarted
+    } else {
+        EndReason::Exited(exit)
+    }
 }
 
 fn operation_of(outcome: &Outcome) -> OperationKind {
@@ -440,23 +498,30 @@ fn reason(failure: OperationFailure, assignment: &Assignment) -> Failure {
                 None => "not on this node, and both `--pull` and `--image-share` are `never`",
                 Some(_) => "the engine does not have the image although the pull succeeded",
             };
-            Failure::NoSuchImage { image, detail: detail.to_owned() }
+            Failure::NoSuchImage {
+                image,
+                detail: detail.to_owned(),
+            }
         }
         OperationFailure::NoSuchImage { detail } => Failure::NoSuchImage { image, detail },
-        OperationFailure::RegistryUnreachable { detail } => {
-            Failure::RegistryUnreachable { image, detail, tries: 0 }
-        }
-        OperationFailure::ImageCopyFailed { detail } => {
-            Failure::ImageCopyFailed { image, detail, tries: 0 }
-        }
+        OperationFailure::RegistryUnreachable { detail } => Failure::RegistryUnreachable {
+            image,
+            detail,
+            tries: 0,
+        },
+        OperationFailure::ImageCopyFailed { detail } => Failure::ImageCopyFailed {
+            image,
+            detail,
+            tries: 0,
+        },
         OperationFailure::BindSourceMissing { path } => Failure::BindSourceMissing { path },
         OperationFailure::Refused { .. }
         | OperationFailure::EngineUnreachable { .. }
         | OperationFailure::NameTaken
         | OperationFailure::AlreadyExited
         | OperationFailure::NoLease
-        | OperationFailure::NoSuchContainer => {
-            Failure::EngineRefused { detail: failure.to_string() }
-        }
+        | OperationFailure::NoSuchContainer => Failure::EngineRefused {
+            detail: failure.to_string(),
+        },
     }
 }

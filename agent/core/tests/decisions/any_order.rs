@@ -102,7 +102,10 @@ impl World {
         }
         let before = self.operations.insert(task, operation);
         // A task may be dropped while its image is being pulled.
-        assert!(matches!(before, None | Some(Operation::Pull(_))), "two operations on {task}");
+        assert!(
+            matches!(before, None | Some(Operation::Pull(_))),
+            "two operations on {task}"
+        );
     }
 
     fn begin_probe(&mut self, probe: Probe) {
@@ -112,14 +115,25 @@ impl World {
             Some(&DesiredState::Running),
             "{task} probed needlessly"
         );
-        assert!(self.reported.get(&task) < Some(&TaskState::Running), "{task} probed needlessly");
-        assert_eq!(self.probes.insert(task, probe), None, "two probes of {task}");
+        assert!(
+            self.reported.get(&task) < Some(&TaskState::Running),
+            "{task} probed needlessly"
+        );
+        assert_eq!(
+            self.probes.insert(task, probe),
+            None,
+            "two probes of {task}"
+        );
     }
 
     fn report(&mut self, report: TaskReport) {
         let state = report.observation.state;
         let is_early = state == TaskState::Running && !self.healthy.contains(&report.task);
-        assert!(!is_early, "{} is reported as running before it is healthy", report.task);
+        assert!(
+            !is_early,
+            "{} is reported as running before it is healthy",
+            report.task
+        );
         if let Some(Failure::Unhealthy { .. }) = report.observation.failure {
             let desired = self.desired.get(&report.task);
             assert_eq!(
@@ -130,8 +144,14 @@ impl World {
         }
         let before = self.reported.insert(report.task, state);
         let has_new_message = before == Some(state) && !report.observation.message.is_empty();
-        assert!(before < Some(state) || has_new_message, "{before:?} then {state}");
-        assert!(before.is_none_or(|it| !it.is_terminal()), "{before:?} then {state}");
+        assert!(
+            before < Some(state) || has_new_message,
+            "{before:?} then {state}"
+        );
+        assert!(
+            before.is_none_or(|it| !it.is_terminal()),
+            "{before:?} then {state}"
+        );
     }
 
     fn push_event(&mut self, task: TaskId, kind: ContainerEventKind) {
@@ -216,20 +236,32 @@ impl World {
             None => self.desired.remove(&task),
         };
         self.assigned.insert(task);
-        let put =
-            desired.map(|it| crate::worker_script::assignment(task, it)).into_iter().collect();
-        let remove = if desired.is_none() { vec![task] } else { Vec::new() };
+        let put = desired
+            .map(|it| crate::worker_script::assignment(task, it))
+            .into_iter()
+            .collect();
+        let remove = if desired.is_none() {
+            vec![task]
+        } else {
+            Vec::new()
+        };
         self.handle(Input::Assignments(AssignmentSet::Changes { put, remove }));
     }
 
     fn finish_operation(&mut self) {
         let task = self.random_task();
-        let Some(operation) = self.operations.remove(&task) else { return };
+        let Some(operation) = self.operations.remove(&task) else {
+            return;
+        };
         let result = self.random.below(10);
         // The operation may succeed although its answer is lost.
         let is_done = result != 0;
         let outcome = self.carry_out(task, operation, is_done);
-        let outcome = if result <= 1 { lose_answer(outcome) } else { outcome };
+        let outcome = if result <= 1 {
+            lose_answer(outcome)
+        } else {
+            outcome
+        };
         self.handle(Input::Finished { task, outcome });
     }
 
@@ -291,7 +323,9 @@ impl World {
         let startup_probes = match self.random.below(3) {
             0 => return Health::Unchecked,
             1 => StartupProbes::Engine,
-            _ => StartupProbes::Agent { interval: Duration::from_secs(30) },
+            _ => StartupProbes::Agent {
+                interval: Duration::from_secs(30),
+            },
         };
         Health::Starting(StartupHealth {
             startup_probes,
@@ -310,15 +344,23 @@ impl World {
     /// The engine's own check.
     fn run_health_check(&mut self) {
         let task = self.random_task();
-        let Some(Phase::Running(before)) = self.containers.get(&task).cloned() else { return };
-        let unhealthy = Health::Unhealthy { detail: "refused".to_owned() };
+        let Some(Phase::Running(before)) = self.containers.get(&task).cloned() else {
+            return;
+        };
+        let unhealthy = Health::Unhealthy {
+            detail: "refused".to_owned(),
+        };
         let after = match (before, self.random.below(4)) {
             (Health::Unchecked, _) | (_, 0) => return,
             (Health::Starting(startup), 1) => {
                 // The engine sends no event for failures below the limit.
-                let startup =
-                    StartupHealth { failures: 1, output: "refused".to_owned(), ..startup };
-                self.containers.insert(task, Phase::Running(Health::Starting(startup)));
+                let startup = StartupHealth {
+                    failures: 1,
+                    output: "refused".to_owned(),
+                    ..startup
+                };
+                self.containers
+                    .insert(task, Phase::Running(Health::Starting(startup)));
                 return;
             }
             (Health::Healthy | Health::Starting(_), 2) => unhealthy,
@@ -336,8 +378,12 @@ impl World {
     /// A probe of the agent ends, possibly after the state has changed.
     fn finish_probe(&mut self) {
         let task = self.random_task();
-        let Some(Probe { number, .. }) = self.probes.remove(&task) else { return };
-        let unreachable = OperationFailure::EngineUnreachable { detail: String::new() };
+        let Some(Probe { number, .. }) = self.probes.remove(&task) else {
+            return;
+        };
+        let unreachable = OperationFailure::EngineUnreachable {
+            detail: String::new(),
+        };
         let found = match (self.containers.get(&task), self.random.below(3)) {
             (Some(Phase::Running(Health::Starting(_))), 0) => {
                 self.healthy.insert(task);
@@ -346,11 +392,18 @@ impl World {
             (Some(Phase::Running(health)), 0 | 1) => Ok(health.clone()),
             (Some(_) | None, _) => Err(unreachable),
         };
-        self.handle(Input::Probed { task, number, found });
+        self.handle(Input::Probed {
+            task,
+            number,
+            found,
+        });
     }
 
     fn die(&mut self, task: TaskId, code: i64) {
-        let exit = Exit { code, out_of_memory: false };
+        let exit = Exit {
+            code,
+            out_of_memory: false,
+        };
         self.containers.insert(task, Phase::Exited(exit));
         self.push_event(task, ContainerEventKind::Died(exit));
     }
@@ -410,7 +463,9 @@ impl World {
 
     /// If the engine checks rarely, the agent probes.
     fn runs_or_is_probed(&self, task: TaskId, phase: Option<&Phase>) {
-        let Some(Phase::Running(health)) = phase else { panic!("{phase:?}") };
+        let Some(Phase::Running(health)) = phase else {
+            panic!("{phase:?}")
+        };
         let runs = self.reported.get(&task) == Some(&TaskState::Running);
         match health {
             Health::Unchecked | Health::Healthy => assert!(runs),
@@ -424,7 +479,9 @@ impl World {
 }
 
 fn lose_answer(outcome: Outcome) -> Outcome {
-    let unreachable = OperationFailure::EngineUnreachable { detail: String::new() };
+    let unreachable = OperationFailure::EngineUnreachable {
+        detail: String::new(),
+    };
     match outcome {
         Outcome::Pulled(_) => Outcome::Pulled(Err(unreachable)),
         Outcome::Created(_) => Outcome::Created(Err(unreachable)),

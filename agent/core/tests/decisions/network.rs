@@ -21,7 +21,10 @@ const SERVICE: ServiceId = ServiceId(1);
 
 /// Two nodes, and a service with a task on each, seen from the first.
 fn view() -> LocalView {
-    let mut view = LocalView { own: NodeId(1), ..LocalView::default() };
+    let mut view = LocalView {
+        own: NodeId(1),
+        ..LocalView::default()
+    };
     for number in 1..=2_u8 {
         let (address, inner) = ([192, 168, 0, number].into(), [10, 9, 0, number].into());
         let public_key = Some(PublicKey([number; 32]));
@@ -51,8 +54,10 @@ fn view() -> LocalView {
         blocks: [1, 2].map(block).into(),
     };
     view.map.segments.insert(NETWORK, Arc::new(segment));
-    let endpoint =
-        MappedEndpoint { virtual_ip: Some([10, 1, 15, 1].into()), ..MappedEndpoint::default() };
+    let endpoint = MappedEndpoint {
+        virtual_ip: Some([10, 1, 15, 1].into()),
+        ..MappedEndpoint::default()
+    };
     let service = MappedService {
         name: "web".parse().expect("a name"),
         endpoints: [(NETWORK, endpoint)].into(),
@@ -101,7 +106,10 @@ impl DerefMut for Scene {
 }
 
 fn create_bridge(scene: &mut Scene) {
-    let bridge = Bridge { device: 7, mac: MacAddress([2; 6]) };
+    let bridge = Bridge {
+        device: 7,
+        mac: MacAddress([2; 6]),
+    };
     scene.host.bridges.insert(bridge_name(NETWORK), bridge);
 }
 
@@ -121,8 +129,11 @@ type Step = (&'static str, fn(&mut Scene));
 
 /// Runs the steps and compares the resulting kernel changes.
 fn check(steps: &[Step], expected: Expect) {
-    let host =
-        HostNetwork { tunnel_mtu: 1450, has_bridge_netfilter: true, ..HostNetwork::default() };
+    let host = HostNetwork {
+        tunnel_mtu: 1450,
+        has_bridge_netfilter: true,
+        ..HostNetwork::default()
+    };
     let mut scene = Scene { view: view(), host };
     let (mut actual, mut output) = (ActualNetworkState::default(), String::new());
     let mut wireguard = None;
@@ -143,7 +154,11 @@ fn check(steps: &[Step], expected: Expect) {
             output.push_str(&format!("    WireGuard: {:?}\n", peers.collect::<Vec<_>>()));
         }
         actual.record(changes, desired.clone());
-        assert_eq!(actual.changes_to(&desired), Changes::default(), "{name}: no changes remain");
+        assert_eq!(
+            actual.changes_to(&desired),
+            Changes::default(),
+            "{name}: no changes remain"
+        );
     }
     expected.assert_eq(&output);
 }
@@ -151,7 +166,11 @@ fn check(steps: &[Step], expected: Expect) {
 fn show(output: &mut String, changes: &Changes) {
     let mut line = |text: String| output.push_str(&format!("    {text}\n"));
     for (tunnel, change) in &changes.tunnels {
-        let encrypted = if *tunnel == Tunnel::Encrypted { "encrypted " } else { "" };
+        let encrypted = if *tunnel == Tunnel::Encrypted {
+            "encrypted "
+        } else {
+            ""
+        };
         line(match change {
             TunnelChange::Create(it) => {
                 format!("{encrypted}tunnel from {}, MTU {}", it.local, it.mtu)
@@ -162,15 +181,33 @@ fn show(output: &mut String, changes: &Changes) {
     if !changes.sysctls.is_empty() {
         line(format!("{} sysctls", changes.sysctls.len()));
     }
-    changes.entries.put.iter().for_each(|it| line(format!("+ {it:?}")));
-    changes.entries.remove.iter().for_each(|it| line(format!("- {it:?}")));
-    changes.elements.put.iter().for_each(|it| line(format!("+ {it:?}")));
-    changes.elements.remove.iter().for_each(|it| line(format!("- {it:?}")));
+    changes
+        .entries
+        .put
+        .iter()
+        .for_each(|it| line(format!("+ {it:?}")));
+    changes
+        .entries
+        .remove
+        .iter()
+        .for_each(|it| line(format!("- {it:?}")));
+    changes
+        .elements
+        .put
+        .iter()
+        .for_each(|it| line(format!("+ {it:?}")));
+    changes
+        .elements
+        .remove
+        .iter()
+        .for_each(|it| line(format!("- {it:?}")));
     for (frontend, slots) in &changes.frontends {
         let mut shares = BTreeMap::<String, usize>::new();
         for target in slots.iter().flatten() {
             let port = target.port.map_or(String::new(), |it| format!(":{it}"));
-            *shares.entry(format!("{}{port}", target.address)).or_default() += 1;
+            *shares
+                .entry(format!("{}{port}", target.address))
+                .or_default() += 1;
         }
         let frontend = match frontend {
             Frontend::Address(address) => address.to_string(),
@@ -178,7 +215,10 @@ fn show(output: &mut String, changes: &Changes) {
         };
         line(format!("{frontend} routes to {shares:?}"));
     }
-    changes.stale_connections.iter().for_each(|it| line(format!("delete conntrack {it:?}")));
+    changes
+        .stale_connections
+        .iter()
+        .for_each(|it| line(format!("delete conntrack {it:?}")));
 }
 
 #[test]
@@ -188,7 +228,9 @@ fn nodes_and_networks_are_added_and_removed() {
             ("joined the cluster", |_| {}),
             ("created the bridge", create_bridge),
             ("published a port", publish_port),
-            ("other node removed", |it| it.map.peers.retain(|id, _| *id == NodeId(1))),
+            ("other node removed", |it| {
+                it.map.peers.retain(|id, _| *id == NodeId(1))
+            }),
             ("last network removed", |it| it.map.segments.clear()),
         ],
         expect![[r#"
@@ -254,7 +296,9 @@ fn connections_go_to_serving_tasks() {
                 create_bridge(it);
                 publish_port(it);
             }),
-            ("a task stops serving", |it| service(it).tasks[1].serves = false),
+            ("a task stops serving", |it| {
+                service(it).tasks[1].serves = false
+            }),
             ("the task is removed", |it| drop(service(it).tasks.pop())),
             ("no task serves", |it| {
                 it.ended.insert(TaskId(1));
@@ -266,7 +310,9 @@ fn connections_go_to_serving_tasks() {
                 it.unavailable.clear();
                 service(it).tasks.push(task(2));
             }),
-            ("sticky sessions are enabled", |it| service(it).sticky = true),
+            ("sticky sessions are enabled", |it| {
+                service(it).sticky = true
+            }),
             ("another program listens on localhost", |it| {
                 it.loopback_ports.insert((Protocol::Tcp, 8080));
             }),
@@ -313,7 +359,9 @@ fn connections_to_a_lost_node_are_cut() {
             ("the node is unresponsive", |it| {
                 it.unresponsive.insert(NodeId(2));
             }),
-            ("the managers mark it as down", |it| service(it).tasks[1].serves = false),
+            ("the managers mark it as down", |it| {
+                service(it).tasks[1].serves = false
+            }),
             ("the node responds again", |it| {
                 it.unresponsive.clear();
                 service(it).tasks[1].serves = true;

@@ -10,7 +10,11 @@ fn check(nodes: u64, script: &str, observations: Expect) {
 
 #[test]
 fn dead_node_is_detected_within_a_second_and_recovers() {
-    check(3, "off 3; run 2000", expect!["3 is unresponsive: 1 2 after 527 to 527 ms"]);
+    check(
+        3,
+        "off 3; run 2000",
+        expect!["3 is unresponsive: 1 2 after 527 to 527 ms"],
+    );
     check(
         3,
         "off 3; run 9000; on 3; run 1000",
@@ -18,7 +22,11 @@ fn dead_node_is_detected_within_a_second_and_recovers() {
             3 is unresponsive: 1 2 after 527 to 527 ms
             3 is unresponsive, cleared: 1 2 after 9292 to 9292 ms"#]],
     );
-    check(2, "off 1; run 2000", expect!["1 is unresponsive: 2 after 527 to 527 ms"]);
+    check(
+        2,
+        "off 1; run 2000",
+        expect!["1 is unresponsive: 2 after 527 to 527 ms"],
+    );
 }
 
 #[test]
@@ -48,7 +56,10 @@ fn large_clusters_spread_failure_reports() {
 fn a_node_refutes_false_reports_of_its_failure() {
     let mut world = World::new(20, 1);
     let at_first = world.play("lie 1 12; run 1000");
-    assert!(at_first.contains("12 is unresponsive, cleared"), "{at_first}");
+    assert!(
+        at_first.contains("12 is unresponsive, cleared"),
+        "{at_first}"
+    );
     let later = world.play("run 40000");
     assert!(!later.contains("unresponsive"), "{later}");
 }
@@ -118,7 +129,11 @@ fn restarted_node_uses_reports_of_others() {
 fn announced_and_quick_restarts_are_tolerated() {
     check(3, "stop 2; run 5000; on 2; run 3000", expect![""]);
     check(3, "kill 2; run 500; on 2; run 3000", expect![""]);
-    check(3, "stop 2; run 40000", expect!["2 is unresponsive: 1 3 after 30001 to 30002 ms"]);
+    check(
+        3,
+        "stop 2; run 40000",
+        expect!["2 is unresponsive: 1 3 after 30001 to 30002 ms"],
+    );
 }
 
 #[test]
@@ -131,7 +146,11 @@ fn replayed_datagrams_have_no_effect() {
     );
     // A replay does not harm a running node either, with or without a restart in between.
     check(3, &format!("run 1000; {replay} run 1"), expect![""]);
-    check(3, &format!("run 1000; off 3; on 3; {replay} run 1"), expect![""]);
+    check(
+        3,
+        &format!("run 1000; off 3; on 3; {replay} run 1"),
+        expect![""],
+    );
 }
 
 #[test]
@@ -231,7 +250,10 @@ fn a_node_cannot_announce_the_end_of_another_node_s_task() {
     let known = World::new(3, 7).play("end 2 100; run 100");
     assert!(known.contains("100 has ended: 2 after"), "{known}");
     let early = World::new(3, 7).play("serving; end 2 100; run 100; serving 100; run 100");
-    assert!(early.contains("100 has ended, cleared: 1 3 after"), "{early}");
+    assert!(
+        early.contains("100 has ended, cleared: 1 3 after"),
+        "{early}"
+    );
 }
 
 #[test]
@@ -240,7 +262,10 @@ fn many_ended_tasks_need_several_datagrams() {
     let mut world = World::new(3, 7);
     let observations = world.play(&format!("end 1 {}; run 900", tasks.join(" ")));
     assert_eq!(
-        observations.lines().filter(|it| it.contains("removed from load balancing")).count(),
+        observations
+            .lines()
+            .filter(|it| it.contains("removed from load balancing"))
+            .count(),
         100
     );
 }
@@ -253,8 +278,10 @@ fn lost_heartbeats_are_tolerated() {
         for seed in 0..5 {
             let mut world = World::new(5, seed);
             let observations = world.play(&format!("loss {loss}; run 60000"));
-            unresponsive +=
-                observations.lines().filter(|it| it.contains("is unresponsive:")).count();
+            unresponsive += observations
+                .lines()
+                .filter(|it| it.contains("is unresponsive:"))
+                .count();
         }
         assert!(unresponsive <= most, "{unresponsive} at {loss} %");
     }

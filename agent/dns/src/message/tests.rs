@@ -19,13 +19,20 @@ fn damaged_queries_are_handled() {
             let place = below(query.len());
             query[place] = below(256) as u8;
         }
-        query.truncate(if round % 4 == 0 { below(query.len()) } else { query.len() });
+        query.truncate(if round % 4 == 0 {
+            below(query.len())
+        } else {
+            query.len()
+        });
         let client = IpAddr::from([127, 0, 0, 1]);
         match reply(&index, client, &query, Transport::Udp, 0) {
             Reply::Send(reply) => {
                 let is_response = query[2] & 0x80 != 0;
                 assert!(!is_response && reply[..2] == query[..2], "{query:?}");
-                assert!(Message::from_slice(&reply).is_ok_and(|it| it.header().qr()), "{query:?}");
+                assert!(
+                    Message::from_slice(&reply).is_ok_and(|it| it.header().qr()),
+                    "{query:?}"
+                );
                 answered += 1;
             }
             Reply::Forward => panic!("queries of the host are never forwarded: {query:?}"),
@@ -47,7 +54,16 @@ fn many_questions_get_a_short_answer() {
     let client = IpAddr::from([127, 0, 0, 1]);
     let reply = reply(&NameIndex::default(), client, &query, Transport::Udp, 0);
 
-    let Reply::Send(answer) = reply else { panic!("{reply:?}") };
-    assert!(answer.len() <= usize::from(DATAGRAM_BYTES), "{} bytes", answer.len());
-    assert_eq!(Message::from_slice(&answer).unwrap().header().rcode(), Rcode::FORMERR);
+    let Reply::Send(answer) = reply else {
+        panic!("{reply:?}")
+    };
+    assert!(
+        answer.len() <= usize::from(DATAGRAM_BYTES),
+        "{} bytes",
+        answer.len()
+    );
+    assert_eq!(
+        Message::from_slice(&answer).unwrap().header().rcode(),
+        Rcode::FORMERR
+    );
 }

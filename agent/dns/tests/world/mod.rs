@@ -45,7 +45,11 @@ pub(crate) fn view(tasks_per_service: u32) -> LocalView {
                 [(NETWORK, [127, 1, number << 4 | high, low].into())].into()
             },
         };
-        let endpoint = MappedEndpoint { virtual_ip, aliases, links: BTreeMap::new() };
+        let endpoint = MappedEndpoint {
+            virtual_ip,
+            aliases,
+            links: BTreeMap::new(),
+        };
         let service = MappedService {
             name: name.parse().expect("a name"),
             endpoints: [(NETWORK, endpoint)].into(),
@@ -64,7 +68,11 @@ pub(crate) fn view(tasks_per_service: u32) -> LocalView {
         services: [web, db].into(),
         ..NetworkMap::default()
     };
-    LocalView { own: NodeId(1), map, ..LocalView::default() }
+    LocalView {
+        own: NodeId(1),
+        map,
+        ..LocalView::default()
+    }
 }
 
 pub(crate) fn query(id: u16, name: &str, kind: Rtype, accepted_bytes: Option<u16>) -> Vec<u8> {

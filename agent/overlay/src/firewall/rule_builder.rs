@@ -94,7 +94,8 @@ impl RuleBuilder {
     }
 
     pub(super) fn masked(self, field: Field, value: u32, mask: u32) -> RuleBuilder {
-        self.mask(field, mask).compare(NFT_CMP_EQ, &value.to_ne_bytes())
+        self.mask(field, mask)
+            .compare(NFT_CMP_EQ, &value.to_ne_bytes())
     }
 
     fn mask(self, field: Field, bits: u32) -> RuleBuilder {
@@ -111,14 +112,18 @@ impl RuleBuilder {
     }
 
     fn set_register(self, register: i32, value: &[u8]) -> RuleBuilder {
-        self.with_all("immediate", |it| it.numbers(1, &[register]).constant(2, value))
+        self.with_all("immediate", |it| {
+            it.numbers(1, &[register]).constant(2, value)
+        })
     }
 
     /// Loads fields into consecutive registers and returns the next free register.
     fn load(self, fields: &[Field]) -> (RuleBuilder, i32) {
-        fields.iter().fold((self, FIRST), |(rule, register), field| {
-            (rule.load_field(*field, register), register + field.words())
-        })
+        fields
+            .iter()
+            .fold((self, FIRST), |(rule, register), field| {
+                (rule.load_field(*field, register), register + field.words())
+            })
     }
 
     pub(super) fn in_set(self, fields: &[Field], set: &str) -> RuleBuilder {
@@ -128,8 +133,11 @@ impl RuleBuilder {
 
     pub(super) fn not_in_set(self, fields: &[Field], set: &str) -> RuleBuilder {
         let rule = self.load(fields).0;
-        let lookup =
-            |it: Attributes| it.put(1, set).numbers(2, &[FIRST]).numbers(5, &[NFT_LOOKUP_F_INV]);
+        let lookup = |it: Attributes| {
+            it.put(1, set)
+                .numbers(2, &[FIRST])
+                .numbers(5, &[NFT_LOOKUP_F_INV])
+        };
         rule.with_all("lookup", lookup)
     }
 
@@ -142,7 +150,9 @@ impl RuleBuilder {
     /// Matches if the fields are not in the set yet, and adds them.
     pub(super) fn add_to_set(self, fields: &[Field], set: &str) -> RuleBuilder {
         let rule = self.not_in_set(fields, set);
-        rule.with_all("dynset", |it| it.put(1, set).numbers(3, &[NFT_DYNSET_OP_ADD, FIRST]))
+        rule.with_all("dynset", |it| {
+            it.put(1, set).numbers(3, &[NFT_DYNSET_OP_ADD, FIRST])
+        })
     }
 
     /// Looks up the target of the connection's slot in `map`.
@@ -159,7 +169,8 @@ impl RuleBuilder {
             SlotSelection::BySource => {
                 const SEED: i32 = 0;
                 let source = slot + 1;
-                rule.load_field(Field::SOURCE, source).with("hash", &[source, slot, 4, SLOTS, SEED])
+                rule.load_field(Field::SOURCE, source)
+                    .with("hash", &[source, slot, 4, SLOTS, SEED])
             }
         };
         rule.look_up(map)
@@ -176,7 +187,8 @@ impl RuleBuilder {
     pub(super) fn mark_connection(self, mark: u32) -> RuleBuilder {
         // A register behind the looked-up target.
         let register = FIRST + 8;
-        self.set_register(register, &mark.to_ne_bytes()).store_mark(register)
+        self.set_register(register, &mark.to_ne_bytes())
+            .store_mark(register)
     }
 
     pub(super) fn mark_connection_by(self, field: Field, map: &str) -> RuleBuilder {
@@ -187,15 +199,23 @@ impl RuleBuilder {
     pub(super) fn set_original_zone(self, field: Field) -> RuleBuilder {
         const NFT_CT_ZONE: i32 = 17;
         let rule = self.load(&[field]).0;
-        rule.with_all("ct", |it| it.numbers(2, &[NFT_CT_ZONE]).put(3, [0]).numbers(4, &[FIRST]))
+        rule.with_all("ct", |it| {
+            it.numbers(2, &[NFT_CT_ZONE])
+                .put(3, [0])
+                .numbers(4, &[FIRST])
+        })
     }
 
     fn store_mark(self, register: i32) -> RuleBuilder {
-        self.with_all("ct", |it| it.numbers(2, &[NFT_CT_MARK]).numbers(4, &[register]))
+        self.with_all("ct", |it| {
+            it.numbers(2, &[NFT_CT_MARK]).numbers(4, &[register])
+        })
     }
 
     pub(super) fn mark_packet_as_connection(self) -> RuleBuilder {
-        self.load(&[Field::Connection(NFT_CT_MARK)]).0.store_meta(NFT_META_MARK)
+        self.load(&[Field::Connection(NFT_CT_MARK)])
+            .0
+            .store_meta(NFT_META_MARK)
     }
 
     pub(super) fn set_meta(self, key: i32, value: &[u8]) -> RuleBuilder {
@@ -216,7 +236,8 @@ impl RuleBuilder {
     }
 
     pub(super) fn redirect(self, port: u16) -> RuleBuilder {
-        self.set_register(FIRST, &port.to_be_bytes()).with("redir", &[FIRST])
+        self.set_register(FIRST, &port.to_be_bytes())
+            .with("redir", &[FIRST])
     }
 
     /// Replaces the source address by this node's.
@@ -236,8 +257,10 @@ impl RuleBuilder {
     /// With the ICMP error "port unreachable".
     pub(super) fn reject(self) -> RuleBuilder {
         const PORT_UNREACHABLE: u8 = 3;
-        let reject =
-            |it: Attributes| it.numbers(1, &[NFT_REJECT_ICMP_UNREACH]).put(2, [PORT_UNREACHABLE]);
+        let reject = |it: Attributes| {
+            it.numbers(1, &[NFT_REJECT_ICMP_UNREACH])
+                .put(2, [PORT_UNREACHABLE])
+        };
         self.with_all("reject", reject)
     }
 
@@ -256,7 +279,8 @@ impl RuleBuilder {
     fn verdict(self, code: i32, chain: Option<&str>) -> RuleBuilder {
         let verdict = |it: Attributes| it.numbers(1, &[code]).put_some(2, chain);
         self.with_all("immediate", |it| {
-            it.numbers(1, &[NFT_REG_VERDICT]).nest(2, |it| it.nest(2, verdict))
+            it.numbers(1, &[NFT_REG_VERDICT])
+                .nest(2, |it| it.nest(2, verdict))
         })
     }
 }

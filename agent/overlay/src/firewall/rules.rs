@@ -94,14 +94,32 @@ pub(super) fn tables(
 /// The priorities place skep's chains before Docker's. Chains must be defined before rules jump to
 /// them.
 fn chains(has_zones: bool) -> Vec<Chain> {
-    let filter = |point, priority| Some(Hook { kind: "filter", point, priority });
-    let nat = |point, priority| Some(Hook { kind: "nat", point, priority });
+    let filter = |point, priority| {
+        Some(Hook {
+            kind: "filter",
+            point,
+            priority,
+        })
+    };
+    let nat = |point, priority| {
+        Some(Hook {
+            kind: "nat",
+            point,
+            priority,
+        })
+    };
     let chain = |name, hook, rules| Chain { name, hook, rules };
-    let unencrypted = rule().not(INPUT, BRIDGES).not(INPUT, &device(Tunnel::Encrypted.device()));
+    let unencrypted = rule()
+        .not(INPUT, BRIDGES)
+        .not(INPUT, &device(Tunnel::Encrypted.device()));
     vec![
         chain("tunnelled", None, plain_tunnel()),
         chain("datagrams", None, incoming_udp()),
-        chain("first", filter(NF_INET_PRE_ROUTING, -310), prerouting(has_zones)),
+        chain(
+            "first",
+            filter(NF_INET_PRE_ROUTING, -310),
+            prerouting(has_zones),
+        ),
         chain("sent", filter(NF_INET_LOCAL_OUT, -310), output()),
         chain("answers", filter(NF_INET_PRE_ROUTING, -160), replies()),
         chain("check_source", None, check_source()),
@@ -111,18 +129,29 @@ fn chains(has_zones: bool) -> Vec<Chain> {
         chain("from_containers", None, from_containers()),
         chain("from_nodes", None, from_nodes()),
         // From outside, containers are only reachable through published ports.
-        chain("from_outside", None, vec![has_dnat().accept(), rule().drop()]),
+        chain(
+            "from_outside",
+            None,
+            vec![has_dnat().accept(), rule().drop()],
+        ),
         chain("pass", filter(NF_INET_FORWARD, -10), forward()),
         // The DNS server only answers containers and the host itself.
         chain(
             "names",
             None,
-            vec![from(BRIDGES).accept(), from(&device("lo")).accept(), rule().drop()],
+            vec![
+                from(BRIDGES).accept(),
+                from(&device("lo")).accept(),
+                rule().drop(),
+            ],
         ),
         chain(
             "refuse",
             None,
-            vec![rule().is(PROTOCOL, &[TCP]).reject_with_reset(), rule().reject()],
+            vec![
+                rule().is(PROTOCOL, &[TCP]).reject_with_reset(),
+                rule().reject(),
+            ],
         ),
         chain("arrive", filter(NF_INET_LOCAL_IN, -10), input()),
         chain("led", None, snat_after_dnat()),
@@ -134,11 +163,19 @@ fn chains(has_zones: bool) -> Vec<Chain> {
 /// rules, so a client of a virtual IP would see an unknown sender. Therefore the host routes their
 /// packets.
 fn bridge_chains() -> Vec<Chain> {
-    let hook = Hook { kind: "filter", point: NF_INET_PRE_ROUTING, priority: -300 };
+    let hook = Hook {
+        kind: "filter",
+        point: NF_INET_PRE_ROUTING,
+        priority: -300,
+    };
     let rule = rule().is(Field::Meta(NFT_META_PROTOCOL), &IPV4);
     let rule = rule.is(Field::Meta(NFT_META_PKTTYPE), &[OTHER_HOST]);
     let rules = vec![rule.redirect_to_host(DESTINATION, "gateways")];
-    vec![Chain { name: "route", hook: Some(hook), rules }]
+    vec![Chain {
+        name: "route",
+        hook: Some(hook),
+        rules,
+    }]
 }
 
 fn rule() -> RuleBuilder {
@@ -159,7 +196,8 @@ fn has_dnat() -> RuleBuilder {
 }
 
 fn is_to_port(rule: RuleBuilder, protocol: u8, port: u16) -> RuleBuilder {
-    rule.is(PROTOCOL, &[protocol]).is(DESTINATION_PORT, &port.to_be_bytes())
+    rule.is(PROTOCOL, &[protocol])
+        .is(DESTINATION_PORT, &port.to_be_bytes())
 }
 
 /// A device name as the kernel compares it, with all 16 bytes.
@@ -174,7 +212,9 @@ pub(super) fn device(name: &str) -> Vec<u8> {
 fn output() -> Vec<RuleBuilder> {
     let encrypted = || is_to_port(rule(), UDP, Tunnel::Encrypted.port());
     vec![
-        is_to_port(rule(), UDP, Tunnel::Plain.port()).do_not_track().accept(),
+        is_to_port(rule(), UDP, Tunnel::Plain.port())
+            .do_not_track()
+            .accept(),
         encrypted().not(OUTPUT, &device(WIREGUARD_DEVICE)).drop(),
         encrypted().do_not_track(),
     ]
@@ -187,22 +227,32 @@ fn prerouting(has_zones: bool) -> Vec<RuleBuilder> {
         // The kernel's own check is not enough. Replies need `route_localnet`, which turns it off
         // for containers. And Docker forwards ports that are bound to 127.0.0.1 before that check,
         // also for other machines.
-        rule().is(DESTINATION_FIRST_BYTE, &[LOOPBACK]).not(INPUT, &device("lo")).drop(),
+        rule()
+            .is(DESTINATION_FIRST_BYTE, &[LOOPBACK])
+            .not(INPUT, &device("lo"))
+            .drop(),
     ];
-    rules.into_iter().chain(has_zones.then(zone_per_node)).collect()
+    rules
+        .into_iter()
+        .chain(has_zones.then(zone_per_node))
+        .collect()
 }
 
 /// A client may use the same source port for two nodes, which both choose the same task. With a
 /// conntrack zone for each node, the kernel sees two connections, and changes the port of one.
 pub(super) fn zone_per_node() -> RuleBuilder {
-    from(TUNNELS).not_in_set(&[SOURCE], "pool").set_original_zone(SOURCE_NODE)
+    from(TUNNELS)
+        .not_in_set(&[SOURCE], "pool")
+        .set_original_zone(SOURCE_NODE)
 }
 
 fn incoming_udp() -> Vec<RuleBuilder> {
     let to = |tunnel: Tunnel| rule().is(DESTINATION_PORT, &tunnel.port().to_be_bytes());
     vec![
         to(Tunnel::Plain).jump("tunnelled"),
-        to(Tunnel::Encrypted).not(INPUT, &device(WIREGUARD_DEVICE)).drop(),
+        to(Tunnel::Encrypted)
+            .not(INPUT, &device(WIREGUARD_DEVICE))
+            .drop(),
         to(Tunnel::Encrypted).do_not_track(),
     ]
 }
@@ -223,7 +273,11 @@ fn plain_tunnel() -> Vec<RuleBuilder> {
         is_member().do_not_track().accept(),
         // With Ethernet and Wi-Fi on one network, both devices answer ARP requests for both
         // addresses. So packets may arrive on the device that the route does not use.
-        rule().in_set(&[DEVICE], "uplinks").in_set(&[SOURCE], "members").do_not_track().accept(),
+        rule()
+            .in_set(&[DEVICE], "uplinks")
+            .in_set(&[SOURCE], "members")
+            .do_not_track()
+            .accept(),
         rule().not(INPUT, &device("lo")).drop(),
     ]
 }
@@ -231,7 +285,10 @@ fn plain_tunnel() -> Vec<RuleBuilder> {
 fn replies() -> Vec<RuleBuilder> {
     // The first reply already ended the connection: it was refused.
     let is_refused = DST_NAT | DYING;
-    let client = [Field::Original(NFT_CT_SRC_IP), Field::Original(NFT_CT_PROTO_SRC)];
+    let client = [
+        Field::Original(NFT_CT_SRC_IP),
+        Field::Original(NFT_CT_PROTO_SRC),
+    ];
     let is_reply = |rule: RuleBuilder| rule.is(DIRECTION, &REPLY);
     let is_refusal = rule().masked(STATUS, is_refused, is_refused);
     let is_refusal = is_refusal.is(PROTOCOL, &[TCP]).is(TCP_FLAGS, &[RST_ACK]);
@@ -241,7 +298,10 @@ fn replies() -> Vec<RuleBuilder> {
         // A task that refuses connections may have just stopped. The first refusal is dropped, so
         // that the client retries after a second and gets another task. A second refusal is passed
         // on. Resets of established connections are passed on at once.
-        is_reply(is_refusal).in_set(&[SOURCE], "pool").add_to_set(&client, "refused").drop(),
+        is_reply(is_refusal)
+            .in_set(&[SOURCE], "pool")
+            .add_to_set(&client, "refused")
+            .drop(),
         // Connections that came in through another node must return through it: the client only
         // knows that node's address.
         is_reply(came_through_other_node.is(INPUT, BRIDGES)).mark_packet_as_connection(),
@@ -254,7 +314,9 @@ fn dnat() -> Vec<RuleBuilder> {
         // Only queries to a gateway address: the host's own address may belong to a name server for
         // the local network.
         let rule = is_dns_query(protocol).is(DESTINATION_TYPE, &LOCAL);
-        let rule = rule.in_set(&[DESTINATION], "pool").not_in_set(&[DESTINATION], "virtual_ips");
+        let rule = rule
+            .in_set(&[DESTINATION], "pool")
+            .not_in_set(&[DESTINATION], "virtual_ips");
         rule.redirect(DNS_PORT)
     };
     // For external containers, only queries to the engine's name servers are redirected: such a
@@ -264,7 +326,9 @@ fn dnat() -> Vec<RuleBuilder> {
         rule.in_set(&[DESTINATION], "resolvers").redirect(DNS_PORT)
     };
     let mut rules = vec![
-        from(TUNNELS).not_in_set(&[SOURCE], "pool").mark_connection_by(SOURCE_MAC, "origins"),
+        from(TUNNELS)
+            .not_in_set(&[SOURCE], "pool")
+            .mark_connection_by(SOURCE_MAC, "origins"),
         redirect_dns(UDP),
         redirect_dns(TCP),
         redirect_external_dns(UDP),
@@ -282,38 +346,58 @@ fn check_source() -> Vec<RuleBuilder> {
     let client = [PROTOCOL, DESTINATION_PORT, SOURCE];
     vec![
         from(BRIDGES).not_in_set(&PORT, "open_to_containers").drop(),
-        rule().not(INPUT, BRIDGES).not_in_set(&client, "allowed_sources").drop(),
+        rule()
+            .not(INPUT, BRIDGES)
+            .not_in_set(&client, "allowed_sources")
+            .drop(),
     ]
 }
 
 fn is_to_this_node(rule: RuleBuilder) -> RuleBuilder {
-    rule.is(DESTINATION_TYPE, &LOCAL).not_in_set(&[DESTINATION], "virtual_ips")
+    rule.is(DESTINATION_TYPE, &LOCAL)
+        .not_in_set(&[DESTINATION], "virtual_ips")
 }
 
 fn dnat_of_host() -> Vec<RuleBuilder> {
-    to_virtual_ips(rule).into_iter().chain([loopback_ports()]).chain(to_published_ports()).collect()
+    to_virtual_ips(rule)
+        .into_iter()
+        .chain([loopback_ports()])
+        .chain(to_published_ports())
+        .collect()
 }
 
 /// Ports of `localhost` where another program of the host listens are left alone.
 fn loopback_ports() -> RuleBuilder {
-    rule().is(DESTINATION_FIRST_BYTE, &[LOOPBACK]).in_set(&PORT, "private_ports").accept()
+    rule()
+        .is(DESTINATION_FIRST_BYTE, &[LOOPBACK])
+        .in_set(&PORT, "private_ports")
+        .accept()
 }
 
 fn to_virtual_ips(begin: impl Fn() -> RuleBuilder) -> [RuleBuilder; 2] {
     let dnat = |set, selection| {
         let rule = begin().in_set(&[DESTINATION], set);
-        rule.select_target(&[DESTINATION], selection, "tasks").dnat(false)
+        rule.select_target(&[DESTINATION], selection, "tasks")
+            .dnat(false)
     };
-    [dnat("sticky", SlotSelection::BySource), dnat("virtual_ips", SlotSelection::Random)]
+    [
+        dnat("sticky", SlotSelection::BySource),
+        dnat("virtual_ips", SlotSelection::Random),
+    ]
 }
 
 fn to_published_ports() -> [RuleBuilder; 2] {
     let dnat = |rule: RuleBuilder, selection| {
         let rule = is_to_this_node(rule);
-        rule.select_target(&PORT, selection, "ports").mark_connection(LOCAL_INGRESS_MARK).dnat(true)
+        rule.select_target(&PORT, selection, "ports")
+            .mark_connection(LOCAL_INGRESS_MARK)
+            .dnat(true)
     };
     [
-        dnat(rule().in_set(&PORT, "sticky_ports"), SlotSelection::BySource),
+        dnat(
+            rule().in_set(&PORT, "sticky_ports"),
+            SlotSelection::BySource,
+        ),
         dnat(rule(), SlotSelection::Random),
     ]
 }
@@ -322,8 +406,14 @@ fn to_published_ports() -> [RuleBuilder; 2] {
 /// packet can claim to belong to a connection. From outside, they are only reachable through
 /// published ports.
 fn forward() -> Vec<RuleBuilder> {
-    let is_return = rule().masked(Field::Meta(NFT_META_MARK), INGRESS_NODE_MARK, INGRESS_NODE_MASK);
-    let to_encrypted = rule().in_set(&[DESTINATION], "encrypted").masked(STATUS, 0, DST_NAT);
+    let is_return = rule().masked(
+        Field::Meta(NFT_META_MARK),
+        INGRESS_NODE_MARK,
+        INGRESS_NODE_MASK,
+    );
+    let to_encrypted = rule()
+        .in_set(&[DESTINATION], "encrypted")
+        .masked(STATUS, 0, DST_NAT);
     vec![
         // The reply is already routed. Without this, the VXLAN packet around it would inherit the
         // mark and be routed in a loop.
@@ -343,10 +433,16 @@ fn from_containers() -> Vec<RuleBuilder> {
         rule().in_set(&[INPUT, DESTINATION], "homes").accept(),
         rule().in_set(&[INPUT], "internal").drop(),
         // These connections would have the node's address, and use up its limits.
-        is_to_port(rule(), TCP, ports::MANAGER).in_set(&[DESTINATION], "members").drop(),
-        is_to_port(rule(), TCP, ports::IMAGES).in_set(&[DESTINATION], "members").drop(),
+        is_to_port(rule(), TCP, ports::MANAGER)
+            .in_set(&[DESTINATION], "members")
+            .drop(),
+        is_to_port(rule(), TCP, ports::IMAGES)
+            .in_set(&[DESTINATION], "members")
+            .drop(),
         // Published ports are also reachable from other networks.
-        has_dnat().not_in_set(&[ORIGINAL_DESTINATION], "virtual_ips").accept(),
+        has_dnat()
+            .not_in_set(&[ORIGINAL_DESTINATION], "virtual_ips")
+            .accept(),
         rule().in_set(&[DESTINATION], "pool").drop(),
         to(TUNNELS).drop(),
         rule().accept(),
@@ -361,9 +457,14 @@ fn from_nodes() -> Vec<RuleBuilder> {
         rule().in_set(&[OUTPUT], "internal").drop(),
         // For nodes that are not on this network, and for machines on the local network that forge
         // a tunnel packet with their own address inside.
-        rule().in_set(&[DESTINATION, PROTOCOL, DESTINATION_PORT], "published").accept(),
         rule()
-            .in_set(&[DESTINATION, PROTOCOL, DESTINATION_PORT, SOURCE], "limited_targets")
+            .in_set(&[DESTINATION, PROTOCOL, DESTINATION_PORT], "published")
+            .accept(),
+        rule()
+            .in_set(
+                &[DESTINATION, PROTOCOL, DESTINATION_PORT, SOURCE],
+                "limited_targets",
+            )
             .accept(),
         rule().drop(),
     ]
@@ -371,7 +472,9 @@ fn from_nodes() -> Vec<RuleBuilder> {
 
 fn input() -> Vec<RuleBuilder> {
     vec![
-        rule().any_of(STATE, ESTABLISHED_OR_RELATED | UNTRACKED).accept(),
+        rule()
+            .any_of(STATE, ESTABLISHED_OR_RELATED | UNTRACKED)
+            .accept(),
         is_to_port(rule(), UDP, DNS_PORT).jump("names"),
         is_to_port(rule(), TCP, DNS_PORT).jump("names"),
         // Packets to frontends only get here if no task serves: otherwise they were forwarded.
@@ -391,7 +494,9 @@ fn input() -> Vec<RuleBuilder> {
 }
 
 fn snat() -> Vec<RuleBuilder> {
-    let to_outside = rule().in_set(&[SOURCE], "pool").not_in_set(&[DESTINATION], "pool");
+    let to_outside = rule()
+        .in_set(&[SOURCE], "pool")
+        .not_in_set(&[DESTINATION], "pool");
     vec![
         has_dnat().is(OUTPUT, BRIDGES).jump("led"),
         has_dnat().is(OUTPUT, TUNNELS).jump("led"),
@@ -404,7 +509,9 @@ fn snat_after_dnat() -> Vec<RuleBuilder> {
     vec![
         rule().in_set(&[SOURCE, DESTINATION], "own").masquerade(),
         rule().in_set(&[SOURCE], "virtual_ips").masquerade(),
-        rule().in_set(&[ORIGINAL_DESTINATION], "virtual_ips").accept(),
+        rule()
+            .in_set(&[ORIGINAL_DESTINATION], "virtual_ips")
+            .accept(),
         rule().is(SOURCE_FIRST_BYTE, &[LOOPBACK]).masquerade(),
         rule().in_set(&[SOURCE], "pool").masquerade(),
         // The task may run on the client's node, which drops packets from its own addresses.

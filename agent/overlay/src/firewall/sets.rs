@@ -46,7 +46,13 @@ pub(super) enum ParsedElement {
 }
 
 fn set(name: &'static str, key: &'static [Type]) -> Set {
-    Set { name, key, value: &[], has_ranges: false, cache: None }
+    Set {
+        name,
+        key,
+        value: &[],
+        has_ranges: false,
+        cache: None,
+    }
 }
 
 fn of(
@@ -54,11 +60,18 @@ fn of(
     decode: impl Fn(&SetElement) -> Option<Element> + Send + Sync + 'static,
 ) -> KernelSet {
     let decode = Box::new(move |it: &SetElement| decode(it).map(ParsedElement::Element));
-    KernelSet { family: Family::Ip, set, decode }
+    KernelSet {
+        family: Family::Ip,
+        set,
+        decode,
+    }
 }
 
 fn subnets(name: &'static str, element: fn(Subnet) -> Element) -> KernelSet {
-    let set = Set { has_ranges: true, ..set(name, &[IPV4]) };
+    let set = Set {
+        has_ranges: true,
+        ..set(name, &[IPV4])
+    };
     of(set, move |it| subnet(it, 0).map(element))
 }
 
@@ -86,46 +99,86 @@ pub(super) fn all() -> Vec<KernelSet> {
         of(set("inners", &[DEVICE, IPV4]), |it| {
             Some(Element::Inner(text(&it.key)?, address(it.key.get(16..)?)?))
         }),
-        of(Set { has_ranges: true, ..set("homes", &[DEVICE, IPV4]) }, |it| {
-            Some(Element::BridgeSubnet(text(&it.key)?, subnet(it, 16)?))
+        of(
+            Set {
+                has_ranges: true,
+                ..set("homes", &[DEVICE, IPV4])
+            },
+            |it| Some(Element::BridgeSubnet(text(&it.key)?, subnet(it, 16)?)),
+        ),
+        of(set("internal", &[DEVICE]), |it| {
+            text(&it.key).map(Element::Internal)
         }),
-        of(set("internal", &[DEVICE]), |it| text(&it.key).map(Element::Internal)),
         subnets("guests", Element::ExternalContainers),
         addresses("resolvers", Element::NameServer),
-        of(set("own", &[IPV4, IPV4]), |it| address(&it.key).map(Element::LocalTask)),
-        of(Set { value: &[MARK], ..set("origins", &[MAC]) }, |it| {
-            let mark = u32::from_ne_bytes(bytes_at(it.value.as_ref()?, 0)?);
-            Some(Element::Origin(mac(&it.key)?, (mark & 0xffff) as u16))
+        of(set("own", &[IPV4, IPV4]), |it| {
+            address(&it.key).map(Element::LocalTask)
         }),
+        of(
+            Set {
+                value: &[MARK],
+                ..set("origins", &[MAC])
+            },
+            |it| {
+                let mark = u32::from_ne_bytes(bytes_at(it.value.as_ref()?, 0)?);
+                Some(Element::Origin(mac(&it.key)?, (mark & 0xffff) as u16))
+            },
+        ),
         of(set("published", &[IPV4, PROTOCOL, PORT]), |it| {
             let (protocol, port) = port_of(it.key.get(4..)?)?;
             Some(Element::PublishedTarget(address(&it.key)?, protocol, port))
         }),
         of(
-            Set { has_ranges: true, ..set("limited_targets", &[IPV4, PROTOCOL, PORT, IPV4]) },
+            Set {
+                has_ranges: true,
+                ..set("limited_targets", &[IPV4, PROTOCOL, PORT, IPV4])
+            },
             |it| {
                 let task = address(&it.key)?;
                 let (protocol, port) = port_of(it.key.get(4..)?)?;
-                Some(Element::LimitedTarget { task, protocol, port, source: subnet(it, 12)? })
+                Some(Element::LimitedTarget {
+                    task,
+                    protocol,
+                    port,
+                    source: subnet(it, 12)?,
+                })
             },
         ),
         ports("limited_ports", Element::LimitedPort),
-        of(Set { has_ranges: true, ..set("allowed_sources", &[PROTOCOL, PORT, IPV4]) }, |it| {
-            let (protocol, port) = port_of(&it.key)?;
-            Some(Element::AllowedSource(protocol, port, subnet(it, 8)?))
-        }),
+        of(
+            Set {
+                has_ranges: true,
+                ..set("allowed_sources", &[PROTOCOL, PORT, IPV4])
+            },
+            |it| {
+                let (protocol, port) = port_of(&it.key)?;
+                Some(Element::AllowedSource(protocol, port, subnet(it, 8)?))
+            },
+        ),
         ports("open_to_containers", Element::OpenToContainers),
         addresses("sticky", |it| Element::Sticky(Frontend::Address(it))),
-        ports("sticky_ports", |protocol, it| Element::Sticky(Frontend::Port(protocol, it))),
+        ports("sticky_ports", |protocol, it| {
+            Element::Sticky(Frontend::Port(protocol, it))
+        }),
         addresses("held", |it| Element::Dropped(Frontend::Address(it))),
-        ports("held_ports", |protocol, it| Element::Dropped(Frontend::Port(protocol, it))),
+        ports("held_ports", |protocol, it| {
+            Element::Dropped(Frontend::Port(protocol, it))
+        }),
         ports("refused_ports", Element::Rejected),
         ports("private_ports", Element::LoopbackPort),
     ];
-    let gateways = Set { value: &[MAC], has_ranges: true, ..set("gateways", &[IPV4]) };
-    let gateways =
-        of(gateways, |it| Some(Element::Gateway(subnet(it, 0)?, mac(it.value.as_ref()?)?)));
-    all.push(KernelSet { family: Family::Bridge, ..gateways });
+    let gateways = Set {
+        value: &[MAC],
+        has_ranges: true,
+        ..set("gateways", &[IPV4])
+    };
+    let gateways = of(gateways, |it| {
+        Some(Element::Gateway(subnet(it, 0)?, mac(it.value.as_ref()?)?))
+    });
+    all.push(KernelSet {
+        family: Family::Bridge,
+        ..gateways
+    });
     all.extend(caches());
     all.extend(slots());
     all
@@ -134,7 +187,13 @@ pub(super) fn all() -> Vec<KernelSet> {
 /// Sets that the kernel fills.
 fn caches() -> [KernelSet; 2] {
     let cache = |name, key, lifetime| {
-        of(Set { cache: Some((lifetime, CACHED_MAX)), ..set(name, key) }, |_| None)
+        of(
+            Set {
+                cache: Some((lifetime, CACHED_MAX)),
+                ..set(name, key)
+            },
+            |_| None,
+        )
     };
     [
         // Clients whose first attempt was refused.
@@ -149,19 +208,31 @@ fn slots() -> [KernelSet; 2] {
     [
         KernelSet {
             family: Family::Ip,
-            set: Set { value: &[IPV4], ..set("tasks", &[IPV4, MARK]) },
+            set: Set {
+                value: &[IPV4],
+                ..set("tasks", &[IPV4, MARK])
+            },
             decode: Box::new(|it| {
-                let target = Target { address: address(it.value.as_ref()?)?, port: None };
+                let target = Target {
+                    address: address(it.value.as_ref()?)?,
+                    port: None,
+                };
                 let frontend = Frontend::Address(address(&it.key)?);
                 Some(ParsedElement::Slot(frontend, number(&it.key, 4)?, target))
             }),
         },
         KernelSet {
             family: Family::Ip,
-            set: Set { value: &[IPV4, PORT], ..set("ports", &[PROTOCOL, PORT, MARK]) },
+            set: Set {
+                value: &[IPV4, PORT],
+                ..set("ports", &[PROTOCOL, PORT, MARK])
+            },
             decode: Box::new(|it| {
                 let (value, (protocol, published)) = (it.value.as_ref()?, port_of(&it.key)?);
-                let target = Target { address: address(value)?, port: Some(port_at(value, 4)?) };
+                let target = Target {
+                    address: address(value)?,
+                    port: Some(port_at(value, 4)?),
+                };
                 let frontend = Frontend::Port(protocol, published);
                 Some(ParsedElement::Slot(frontend, number(&it.key, 8)?, target))
             }),
@@ -179,21 +250,32 @@ pub(super) fn encode(element: &Element) -> (&'static str, SetElement) {
         Element::Member(address) => ("members", ipv4(address)),
         Element::OtherAddress(address) => ("other_addresses", ipv4(address)),
         Element::Uplink(device) => ("uplinks", key(device.to_ne_bytes())),
-        Element::Inner(bridge, address) => {
-            ("inners", key([rules::device(bridge), ipv4(address).key].concat()))
-        }
+        Element::Inner(bridge, address) => (
+            "inners",
+            key([rules::device(bridge), ipv4(address).key].concat()),
+        ),
         Element::BridgeSubnet(bridge, subnet) => ("homes", range(&rules::device(bridge), *subnet)),
         Element::Internal(bridge) => ("internal", key(rules::device(bridge))),
         Element::ExternalContainers(subnet) => ("guests", range(&[], *subnet)),
         Element::NameServer(address) => ("resolvers", ipv4(address)),
-        Element::Gateway(subnet, mac) => {
-            ("gateways", SetElement { value: Some(mac.0.to_vec()), ..range(&[], *subnet) })
-        }
+        Element::Gateway(subnet, mac) => (
+            "gateways",
+            SetElement {
+                value: Some(mac.0.to_vec()),
+                ..range(&[], *subnet)
+            },
+        ),
         Element::LocalTask(address) => ("own", key([address.octets(); 2].as_flattened())),
-        Element::PublishedTarget(address, protocol, it) => {
-            ("published", key([ipv4(address).key, port(*protocol, *it).key].concat()))
-        }
-        Element::LimitedTarget { task, protocol, port: number, source } => {
+        Element::PublishedTarget(address, protocol, it) => (
+            "published",
+            key([ipv4(address).key, port(*protocol, *it).key].concat()),
+        ),
+        Element::LimitedTarget {
+            task,
+            protocol,
+            port: number,
+            source,
+        } => {
             let target = [ipv4(task).key, port(*protocol, *number).key].concat();
             ("limited_targets", range(&target, *source))
         }
@@ -204,7 +286,13 @@ pub(super) fn encode(element: &Element) -> (&'static str, SetElement) {
         Element::OpenToContainers(protocol, it) => ("open_to_containers", port(*protocol, *it)),
         Element::Origin(mac, number) => {
             let mark = INGRESS_NODE_MARK | u32::from(*number);
-            ("origins", SetElement { value: Some(mark.to_ne_bytes().to_vec()), ..key(mac.0) })
+            (
+                "origins",
+                SetElement {
+                    value: Some(mark.to_ne_bytes().to_vec()),
+                    ..key(mac.0)
+                },
+            )
         }
         Element::Sticky(Frontend::Address(address)) => ("sticky", ipv4(address)),
         Element::Sticky(Frontend::Port(protocol, it)) => ("sticky_ports", port(*protocol, *it)),
@@ -226,15 +314,29 @@ pub(super) fn encode_slot(
         Frontend::Address(virtual_ip) => ("tasks", key(virtual_ip.octets()), address.to_vec()),
         Frontend::Port(protocol, number) => {
             let target_port = padded(target.port.unwrap_or(number));
-            ("ports", port(protocol, number), [address, target_port].concat())
+            (
+                "ports",
+                port(protocol, number),
+                [address, target_port].concat(),
+            )
         }
     };
     element.key.extend(slot);
-    (map, SetElement { value: Some(value), ..element })
+    (
+        map,
+        SetElement {
+            value: Some(value),
+            ..element
+        },
+    )
 }
 
 fn key(key: impl Into<Vec<u8>>) -> SetElement {
-    SetElement { key: key.into(), end: None, value: None }
+    SetElement {
+        key: key.into(),
+        end: None,
+        value: None,
+    }
 }
 
 /// All addresses of a subnet, after the other fields of the key.
@@ -242,10 +344,16 @@ fn range(fields: &[u8], subnet: Subnet) -> SetElement {
     let IpAddr::V4(first) = subnet.first() else {
         unreachable!("the plan contains only IPv4 networks")
     };
-    let host_bits = u32::MAX.checked_shr(subnet.prefix_bits().into()).unwrap_or(0);
+    let host_bits = u32::MAX
+        .checked_shr(subnet.prefix_bits().into())
+        .unwrap_or(0);
     let last = Ipv4Addr::from(u32::from(first) | host_bits);
     let [first, last] = [first, last].map(|it| [fields, &it.octets()].concat());
-    SetElement { key: first, end: Some(last), value: None }
+    SetElement {
+        key: first,
+        end: Some(last),
+        value: None,
+    }
 }
 
 fn port(protocol: Protocol, number: u16) -> SetElement {
@@ -292,7 +400,10 @@ fn text(bytes: &[u8]) -> Option<String> {
 fn port_of(key: &[u8]) -> Option<(Protocol, u16)> {
     let number = *key.first()?;
     let mut protocols = [Protocol::Tcp, Protocol::Udp, Protocol::Sctp].into_iter();
-    Some((protocols.find(|it| protocol_number(*it) == number)?, port_at(key, 4)?))
+    Some((
+        protocols.find(|it| protocol_number(*it) == number)?,
+        port_at(key, 4)?,
+    ))
 }
 
 fn port_at(bytes: &[u8], at: usize) -> Option<u16> {

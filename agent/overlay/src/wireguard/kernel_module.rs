@@ -18,12 +18,17 @@ pub(super) async fn apply(
     config: &WireGuardConfig,
     private_key: &StaticSecret,
 ) -> Result<(), KernelError> {
-    let wireguard = WireGuard::open(device).await.of("open a netlink socket for WireGuard")?;
+    let wireguard = WireGuard::open(device)
+        .await
+        .of("open a netlink socket for WireGuard")?;
     let (public_key, actual) = wireguard.read().await.of("read the WireGuard device")?;
     // A new private key resets all sessions, and so does setting the same key again.
     let is_new_key = public_key != Some(config.public_key.0);
     let private_key = is_new_key.then(|| private_key.to_bytes());
-    match wireguard.set_port_and_key(WIREGUARD_PORT, private_key).await {
+    match wireguard
+        .set_port_and_key(WIREGUARD_PORT, private_key)
+        .await
+    {
         Err(error) if error.errno == Errno::EADDRINUSE => {
             return Err(KernelError::WireGuardPort(ErrorKind::AddrInUse.into()));
         }
@@ -37,10 +42,16 @@ pub(super) async fn apply(
     let (kept, new): (Vec<Peer>, Vec<Peer>) =
         desired.partition(|it| !is_new_key && actual.contains(it));
     for peer in actual.iter().filter(|it| !kept.contains(it)) {
-        wireguard.remove_peer(peer).await.of("remove a WireGuard peer")?;
+        wireguard
+            .remove_peer(peer)
+            .await
+            .of("remove a WireGuard peer")?;
     }
     for keepalive in [KEEPALIVE_SECONDS, 0] {
-        wireguard.put_peers(&new, keepalive).await.of("add WireGuard peers")?;
+        wireguard
+            .put_peers(&new, keepalive)
+            .await
+            .of("add WireGuard peers")?;
     }
     Ok(())
 }

@@ -41,11 +41,19 @@ impl UserspaceWireGuard {
                 tracing::warn!(%error, "userspace WireGuard failed; it will be restarted soon");
             }
         };
-        let thread = std::thread::Builder::new().name("wireguard".to_owned()).spawn(run);
+        let thread = std::thread::Builder::new()
+            .name("wireguard".to_owned())
+            .spawn(run);
         let thread = thread.map_err(KernelError::WireGuardPort)?;
         // Without a result, the thread has ended, and is restarted soon.
-        is_open.await.unwrap_or(Ok(())).map_err(KernelError::NoWireGuard)?;
-        Ok(UserspaceWireGuard { config, thread: Some(thread) })
+        is_open
+            .await
+            .unwrap_or(Ok(()))
+            .map_err(KernelError::NoWireGuard)?;
+        Ok(UserspaceWireGuard {
+            config,
+            thread: Some(thread),
+        })
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -53,7 +61,8 @@ impl UserspaceWireGuard {
     }
 
     pub(super) fn apply(&self, config: &WireGuardConfig, private_key: StaticSecret) {
-        self.config.send_replace(Some((config.clone(), private_key)));
+        self.config
+            .send_replace(Some((config.clone(), private_key)));
     }
 }
 
@@ -74,18 +83,24 @@ fn run(
     opened: oneshot::Sender<tokio_tun::Result<()>>,
 ) -> io::Result<()> {
     socket.set_nonblocking(true)?;
-    Builder::new_current_thread().enable_all().build()?.block_on(async {
-        let device = Tun::builder().name(WIREGUARD_DEVICE).persist().build();
-        let (device, result) = match device {
-            Ok(mut devices) => (devices.pop(), Ok(())),
-            Err(error) => (None, Err(error)),
-        };
-        // The agent may have stopped waiting.
-        drop(opened.send(result));
-        let Some(device) = device else { return Ok(()) };
-        let packet_loop = PacketLoop { device, socket: UdpSocket::from_std(socket)? };
-        packet_loop.run(config).await
-    })
+    Builder::new_current_thread()
+        .enable_all()
+        .build()?
+        .block_on(async {
+            let device = Tun::builder().name(WIREGUARD_DEVICE).persist().build();
+            let (device, result) = match device {
+                Ok(mut devices) => (devices.pop(), Ok(())),
+                Err(error) => (None, Err(error)),
+            };
+            // The agent may have stopped waiting.
+            drop(opened.send(result));
+            let Some(device) = device else { return Ok(()) };
+            let packet_loop = PacketLoop {
+                device,
+                socket: UdpSocket::from_std(socket)?,
+            };
+            packet_loop.run(config).await
+        })
 }
 
 struct PacketLoop {
@@ -98,7 +113,9 @@ impl PacketLoop {
         let mut packet = vec![0; PACKET_BYTES_MAX];
         // `try_send_to` only works after tokio has seen the socket as writable.
         self.socket.writable().await?;
-        let Some((desired, key)) = next_config(&mut config).await else { return Ok(()) };
+        let Some((desired, key)) = next_config(&mut config).await else {
+            return Ok(());
+        };
         let mut peers = PeerTunnels::new(&desired, &key);
         peers.apply(&desired, &key, &self.socket);
         let mut next_timer = Instant::now();

@@ -72,59 +72,111 @@ pub(crate) enum BridgeNetfilter {
 
 impl Machine {
     fn new(number: u8, space: Netns) -> Machine {
-        let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
+        let runtime = Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .expect("a runtime");
         let directory = tempfile::tempdir().expect("a directory");
         let open = || {
-            runtime
-                .block_on(KernelNetwork::open(&directory.path().join("settings"), keys(&directory)))
+            runtime.block_on(KernelNetwork::open(
+                &directory.path().join("settings"),
+                keys(&directory),
+            ))
         };
         let kernel = space.run(open).expect("a kernel");
-        let view = LocalView { own: NodeId(number.into()), ..LocalView::default() };
-        Machine { before: BTreeSet::new(), number, view, kernel, directory, runtime, space }
+        let view = LocalView {
+            own: NodeId(number.into()),
+            ..LocalView::default()
+        };
+        Machine {
+            before: BTreeSet::new(),
+            number,
+            view,
+            kernel,
+            directory,
+            runtime,
+            space,
+        }
     }
 
     /// The machine's WireGuard public key.
     fn public_key(&self) -> PublicKey {
-        keys(&self.directory).current_public_key().expect("it can be stored")
+        keys(&self.directory)
+            .current_public_key()
+            .expect("it can be stored")
     }
 
     /// Simulates a restart of the agent.
     pub(crate) fn restart(&mut self) {
         let path = self.directory.path().join("settings");
-        let open = || self.runtime.block_on(KernelNetwork::open(&path, keys(&self.directory)));
+        let open = || {
+            self.runtime
+                .block_on(KernelNetwork::open(&path, keys(&self.directory)))
+        };
         self.kernel = self.space.run(open).expect("a kernel");
     }
 
     pub(crate) fn program(&mut self) {
-        let Machine { kernel, runtime, view, space, .. } = self;
+        let Machine {
+            kernel,
+            runtime,
+            view,
+            space,
+            ..
+        } = self;
         // The agent awaits this future on any thread, so it must be `Send`.
         fn assert_send<T: Send>(future: T) -> T {
             future
         }
         let program = || runtime.block_on(assert_send(kernel.program(view)));
-        space.run(program).expect("the kernel accepts the configuration");
-        assert!(kernel.encryption_error().is_none(), "{:?}", kernel.encryption_error());
+        space
+            .run(program)
+            .expect("the kernel accepts the configuration");
+        assert!(
+            kernel.encryption_error().is_none(),
+            "{:?}",
+            kernel.encryption_error()
+        );
     }
 
     pub(crate) fn repair(&mut self) {
-        let Machine { kernel, runtime, view, space, .. } = self;
+        let Machine {
+            kernel,
+            runtime,
+            view,
+            space,
+            ..
+        } = self;
         let repair = || runtime.block_on(kernel.repair(view));
-        space.run(repair).expect("the kernel accepts the configuration");
+        space
+            .run(repair)
+            .expect("the kernel accepts the configuration");
     }
 
     pub(crate) fn clear(&mut self) {
-        let Machine { kernel, runtime, space, .. } = self;
+        let Machine {
+            kernel,
+            runtime,
+            space,
+            ..
+        } = self;
         let clear = || runtime.block_on(kernel.clear());
         space.run(clear).expect("it can be cleared");
     }
 
     pub(crate) fn forget_closed_connections(&self, task: Ipv4Addr) {
-        let forget = || self.runtime.block_on(overlay::forget_closed_connections(task));
+        let forget = || {
+            self.runtime
+                .block_on(overlay::forget_closed_connections(task))
+        };
         self.space.run(forget).expect("the kernel has conntrack");
     }
 
     pub(crate) fn connection_count(&self) -> usize {
-        let count = run(&self.space, &["cat", "/proc/sys/net/netfilter/nf_conntrack_count"]);
+        let count = run(
+            &self.space,
+            &["cat", "/proc/sys/net/netfilter/nf_conntrack_count"],
+        );
         count.trim().parse().expect("a number")
     }
 
@@ -136,16 +188,26 @@ impl Machine {
                       do bridge fdb show dev $it; done; nft -s list ruleset; \
                       iptables-save | sed 's/^#.*//;s/\\[.*//'; cd /proc/sys/net; grep -r . \
                       ipv4/ip_forward ipv4/conf ipv4/neigh";
-        run(&self.space, &["sh", "-c", script]).lines().map(str::to_owned).collect()
+        run(&self.space, &["sh", "-c", script])
+            .lines()
+            .map(str::to_owned)
+            .collect()
     }
 }
 
 impl Lab {
     pub(crate) fn new(name: &str, bridge_netfilter: BridgeNetfilter) -> Lab {
         namespace::delete_all(&format!("{PREFIX}-{name}-"));
-        let mut lab = Lab { name: name.to_owned(), machines: Vec::new(), spaces: BTreeMap::new() };
+        let mut lab = Lab {
+            name: name.to_owned(),
+            machines: Vec::new(),
+            spaces: BTreeMap::new(),
+        };
         lab.space("switch");
-        ip(&lab.spaces["switch"], "link add br0 type bridge\nlink set br0 up");
+        ip(
+            &lab.spaces["switch"],
+            "link add br0 type bridge\nlink set br0 up",
+        );
         for number in 1..=MACHINES {
             let space = lab.connected_space(&format!("m{number}"), number);
             machine(&space, bridge_netfilter);
@@ -174,7 +236,10 @@ impl Lab {
 
     /// Sets the allowed sources of all published ports.
     pub(crate) fn allow_only(&mut self, sources: &[&str]) {
-        let sources: Vec<Subnet> = sources.iter().map(|it| it.parse().expect("a subnet")).collect();
+        let sources: Vec<Subnet> = sources
+            .iter()
+            .map(|it| it.parse().expect("a subnet"))
+            .collect();
         for machine in &mut self.machines {
             let services = machine.view.map.services.values_mut();
             for port in services.flat_map(|it| &mut Arc::make_mut(it).ports) {
@@ -189,7 +254,10 @@ impl Lab {
         let namespace = self.namespace(at);
         let port = format!("second-{at}");
         let switch = &self.spaces["switch"];
-        ip(switch, &format!("link add {port} type veth peer name eth1 netns {namespace}"));
+        ip(
+            switch,
+            &format!("link add {port} type veth peer name eth1 netns {namespace}"),
+        );
         ip(switch, &format!("link set {port} master br0 up"));
         ip(self.at(at), &format!("addr add {address}/24 dev eth1"));
         ip(self.at(at), "link set eth1 up");
@@ -201,9 +269,14 @@ impl Lab {
             device.contains("state UP") && port.contains("state forwarding")
         };
         let polls = std::iter::repeat_with(|| std::thread::sleep(Duration::from_millis(20)));
-        assert!(polls.take(500).any(|()| is_forwarding()), "{port} does not forward packets");
+        assert!(
+            polls.take(500).any(|()| is_forwarding()),
+            "{port} does not forward packets"
+        );
 
-        let Some(number) = at.strip_prefix('m') else { return };
+        let Some(number) = at.strip_prefix('m') else {
+            return;
+        };
         let node = NodeId(number.parse().expect("a number"));
         for machine in &mut self.machines {
             let peer = machine.view.map.peers.get_mut(&node).expect("it exists");
@@ -219,8 +292,11 @@ impl Lab {
     /// Renews a machine's key, as after 30 days.
     pub(crate) fn renew_key(&mut self, number: u8) {
         let machine = self.machine(number);
-        let file = std::fs::File::options().write(true).open(machine.directory.path().join("keys"));
-        file.and_then(|it| it.set_modified(SystemTime::UNIX_EPOCH)).expect("the file is writable");
+        let file = std::fs::File::options()
+            .write(true)
+            .open(machine.directory.path().join("keys"));
+        file.and_then(|it| it.set_modified(SystemTime::UNIX_EPOCH))
+            .expect("the file is writable");
         let new = Some(machine.public_key());
         for machine in &mut self.machines {
             let peer = machine.view.map.peers.get_mut(&NodeId(number.into()));
@@ -235,7 +311,10 @@ impl Lab {
 
     /// The namespace of a machine (`m1`), a container or the client.
     pub(crate) fn at(&self, name: &str) -> &Netns {
-        let machine = self.machines.iter().find(|it| name == format!("m{}", it.number));
+        let machine = self
+            .machines
+            .iter()
+            .find(|it| name == format!("m{}", it.number));
         machine.map_or_else(|| &self.spaces[name], |it| &it.space)
     }
 
@@ -259,7 +338,9 @@ impl Lab {
     pub(crate) fn ask(&self, from: &str, protocol: Protocol, to: &str) -> String {
         let to = to.parse().expect("an address with a port");
         let answer = self.at(from).run(|| servers::ask(protocol, to));
-        let Some((name, client)) = answer.split_once(' ') else { return answer };
+        let Some((name, client)) = answer.split_once(' ') else {
+            return answer;
+        };
         format!("{name} sees {}", self.name_of(client))
     }
 
@@ -294,9 +375,12 @@ impl Lab {
             (99, _) => format!("m{last} tunnel"),
             (_, 0) if last == 1 => "gateway".to_owned(),
             _ => {
-                let container = CONTAINERS.iter().enumerate().find(|(index, (_, machine, _))| {
-                    container_address(network - 60, *machine, *index) == address
-                });
+                let container = CONTAINERS
+                    .iter()
+                    .enumerate()
+                    .find(|(index, (_, machine, _))| {
+                        container_address(network - 60, *machine, *index) == address
+                    });
                 container.map_or_else(|| address.to_string(), |(_, (name, ..))| (*name).to_owned())
             }
         }
@@ -323,7 +407,10 @@ impl Lab {
                  master br0 up"
             ),
         );
-        ip(&space, &format!("addr add 10.98.0.{number}/24 dev eth0\nlink set eth0 up"));
+        ip(
+            &space,
+            &format!("addr add 10.98.0.{number}/24 dev eth0\nlink set eth0 up"),
+        );
         space
     }
 
@@ -343,7 +430,10 @@ impl Lab {
     fn container(&mut self, name: &str, machine: u8, networks: &[u8]) {
         self.space(name);
         let namespace = self.namespace(name);
-        let index = CONTAINERS.iter().position(|it| it.0 == name).expect("it is in the list");
+        let index = CONTAINERS
+            .iter()
+            .position(|it| it.0 == name)
+            .expect("it is in the list");
         for (number, network) in networks.iter().enumerate() {
             let (port, bridge) = (format!("{name}-{network}"), bridge_name(id(*network)));
             ip(
@@ -364,7 +454,10 @@ impl Lab {
                 ),
             );
             if number == 0 && *network != 3 {
-                ip(space, &format!("route add default via 10.{}.0.1", 60 + network));
+                ip(
+                    space,
+                    &format!("route add default via 10.{}.0.1", 60 + network),
+                );
             }
         }
         servers::serve(name, &self.spaces[name], any(PORT));
@@ -393,7 +486,11 @@ fn any(port: u16) -> SocketAddr {
 
 /// Adds iptables rules like Docker's, which drop all other packets.
 fn machine(space: &Netns, bridge_netfilter: BridgeNetfilter) {
-    let value = if bridge_netfilter == BridgeNetfilter::On { "1" } else { "0" };
+    let value = if bridge_netfilter == BridgeNetfilter::On {
+        "1"
+    } else {
+        "0"
+    };
     let rules = "*filter\n:INPUT DROP [0:0]\n:FORWARD DROP [0:0]\n:OUTPUT ACCEPT \
                  [0:0]\n:DOCKER-USER - [0:0]\n-A INPUT -i lo -j ACCEPT\n-A INPUT -m conntrack \
                  --ctstate ESTABLISHED,RELATED -j ACCEPT\n-A INPUT -p icmp -j ACCEPT\n-A FORWARD \
@@ -408,7 +505,9 @@ fn machine(space: &Netns, bridge_netfilter: BridgeNetfilter) {
 
 /// The machines that have containers on a network.
 fn machines_of(network: u8) -> BTreeSet<u8> {
-    let here = CONTAINERS.iter().filter(|(.., networks)| networks.contains(&network));
+    let here = CONTAINERS
+        .iter()
+        .filter(|(.., networks)| networks.contains(&network));
     here.map(|(_, machine, _)| *machine).collect()
 }
 
@@ -449,8 +548,12 @@ fn map(machines: &[Machine]) -> NetworkMap {
     let subnet = |text: String| text.parse::<Subnet>().expect("a subnet");
     let segment = |network: u8| {
         let second = 60 + network;
-        let block =
-            |machine| (subnet(format!("10.{second}.{machine}.0/24")), NodeId(machine as u64));
+        let block = |machine| {
+            (
+                subnet(format!("10.{second}.{machine}.0/24")),
+                NodeId(machine as u64),
+            )
+        };
         let segment = Segment {
             name: format!("net{network}").parse().expect("a name"),
             subnet: subnet(format!("10.{second}.0.0/20")),
@@ -480,7 +583,10 @@ fn map(machines: &[Machine]) -> NetworkMap {
             name: name.parse().expect("a name"),
             endpoints: [(
                 id(network),
-                MappedEndpoint { virtual_ip: Some(address), ..MappedEndpoint::default() },
+                MappedEndpoint {
+                    virtual_ip: Some(address),
+                    ..MappedEndpoint::default()
+                },
             )]
             .into(),
             ports: published_ports
@@ -502,13 +608,20 @@ fn map(machines: &[Machine]) -> NetworkMap {
 }
 
 fn tasks(service: &str, network: u8) -> Vec<MappedTask> {
-    let all = CONTAINERS.iter().enumerate().filter(|(_, (name, ..))| name.starts_with(service));
+    let all = CONTAINERS
+        .iter()
+        .enumerate()
+        .filter(|(_, (name, ..))| name.starts_with(service));
     let task = |(index, (_, machine, _)): (usize, &(&str, u8, &[u8]))| MappedTask {
         id: TaskId(index as u64),
         slot: Slot::Replica(index as u32 + 1),
         node: NodeId((*machine).into()),
         serves: true,
-        addresses: [(id(network), container_address(network, *machine, index).into())].into(),
+        addresses: [(
+            id(network),
+            container_address(network, *machine, index).into(),
+        )]
+        .into(),
     };
     all.map(task).collect()
 }
@@ -516,8 +629,14 @@ fn tasks(service: &str, network: u8) -> Vec<MappedTask> {
 /// Runs commands of `ip`, one per line.
 fn ip(space: &Netns, commands: &str) {
     let write = || {
-        let mut ip = Command::new("ip").args(["-batch", "-"]).stdin(Stdio::piped()).spawn()?;
-        ip.stdin.take().expect("it reads commands").write_all(commands.as_bytes())?;
+        let mut ip = Command::new("ip")
+            .args(["-batch", "-"])
+            .stdin(Stdio::piped())
+            .spawn()?;
+        ip.stdin
+            .take()
+            .expect("it reads commands")
+            .write_all(commands.as_bytes())?;
         ip.wait()
     };
     let ended = space.run(write).expect("`ip` runs");

@@ -25,7 +25,11 @@ impl Netns {
 
 /// Deletes namespaces, also those of a killed test run.
 pub(crate) fn delete_all(prefix: &str) {
-    for name in std::fs::read_dir("/run/netns").into_iter().flatten().flatten() {
+    for name in std::fs::read_dir("/run/netns")
+        .into_iter()
+        .flatten()
+        .flatten()
+    {
         let name = name.file_name().into_string().expect("names are UTF-8");
         if name.starts_with(prefix) {
             ip_netns(&["delete", &name]);
@@ -34,6 +38,10 @@ pub(crate) fn delete_all(prefix: &str) {
 }
 
 fn ip_netns(arguments: &[&str]) {
-    let ended = Command::new("ip").arg("netns").args(arguments).status().expect("`ip` runs");
+    let ended = Command::new("ip")
+        .arg("netns")
+        .args(arguments)
+        .status()
+        .expect("`ip` runs");
     assert!(ended.success(), "ip netns {arguments:?}");
 }

@@ -13,7 +13,12 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs until the test ends.
 pub(super) fn serve(name: &str, space: &Netns, at: SocketAddr) {
-    let bind = || (TcpListener::bind(at).expect("a port"), UdpSocket::bind(at).expect("a port"));
+    let bind = || {
+        (
+            TcpListener::bind(at).expect("a port"),
+            UdpSocket::bind(at).expect("a port"),
+        )
+    };
     let (listener, socket) = space.run(bind);
     let answer = |name: &str, client: SocketAddr| format!("{name} {}", client.ip());
     let own = name.to_owned();

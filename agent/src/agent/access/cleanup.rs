@@ -31,7 +31,9 @@ impl Resource {
     }
 
     fn parse(file_name: &str) -> Option<Resource> {
-        let (kind, id) = file_name.split_once('.').map(|(kind, id)| (kind, id.to_owned()))?;
+        let (kind, id) = file_name
+            .split_once('.')
+            .map(|(kind, id)| (kind, id.to_owned()))?;
         match kind {
             "exec" => Some(Resource::Process(Process::Exec(id))),
             "main" => Some(Resource::Process(Process::Main(ContainerId(id)))),
@@ -82,14 +84,18 @@ impl Drop for InUse<'_> {
 
 impl Cleanup {
     pub(super) fn start(scope: &Scope, docker: Docker, folder: PathBuf) -> Cleanup {
-        let cleanup = Cleanup { folder, in_use: watch::Sender::default() };
+        let cleanup = Cleanup {
+            folder,
+            in_use: watch::Sender::default(),
+        };
         scope.spawn_until_cancelled("cleanup", OnFailure::Log, cleanup.clone().run(docker));
         cleanup
     }
 
     pub(super) fn register(&self, resource: Resource) -> Result<InUse<'_>, String> {
         let file = self.folder.join(resource.file_name());
-        self.in_use.send_if_modified(|it| it.insert(resource.clone()));
+        self.in_use
+            .send_if_modified(|it| it.insert(resource.clone()));
         let in_use = InUse(self, resource);
         let written =
             std::fs::create_dir_all(&self.folder).and_then(|()| std::fs::write(&file, ""));
@@ -100,14 +106,23 @@ impl Cleanup {
 
     pub(super) async fn wait_for(&self, resource: Resource) {
         // `self` has a sender, so this cannot fail.
-        drop(self.in_use.subscribe().wait_for(|it| it.contains(&resource)).await);
+        drop(
+            self.in_use
+                .subscribe()
+                .wait_for(|it| it.contains(&resource))
+                .await,
+        );
     }
 
     async fn run(self, docker: Docker) {
         let mut changes = self.in_use.subscribe();
         loop {
             let mut has_failed = false;
-            for file in std::fs::read_dir(&self.folder).into_iter().flatten().flatten() {
+            for file in std::fs::read_dir(&self.folder)
+                .into_iter()
+                .flatten()
+                .flatten()
+            {
                 let resource = file.file_name().to_str().and_then(Resource::parse);
                 let Some(unused) = resource.filter(|it| !self.in_use.borrow().contains(it)) else {
                     continue;

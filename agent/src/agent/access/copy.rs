@@ -60,8 +60,15 @@ impl Access {
         output: Output<'_>,
     ) -> Outcome {
         let is_directory = self.docker.is_directory(id, path).await?;
-        let parent = Path::new(path).parent().and_then(Path::to_str).filter(|it| !it.is_empty());
-        let directory = if is_directory { path } else { parent.unwrap_or("/") };
+        let parent = Path::new(path)
+            .parent()
+            .and_then(Path::to_str)
+            .filter(|it| !it.is_empty());
+        let directory = if is_directory {
+            path
+        } else {
+            parent.unwrap_or("/")
+        };
         output.send(Of::Started(Started { is_directory })).await?;
         let (pieces, archive) = mpsc::channel(PIECES_MAX);
         let receive = async move {
@@ -71,7 +78,9 @@ impl Access {
             }
             Ok(())
         };
-        let upload = self.docker.upload(id, directory, ReceiverStream::new(archive));
+        let upload = self
+            .docker
+            .upload(id, directory, ReceiverStream::new(archive));
         tokio::try_join!(receive, upload).map(drop)
     }
 }

@@ -27,11 +27,16 @@ pub(super) async fn connect(process: i32, addresses: Vec<IpAddr>, port: u32) -> 
         stream.set_nodelay(true)?;
         TcpStream::from_std(stream)
     };
-    connected.await.map_err(|error| format!("cannot connect to port {port} of the task: {error}"))
+    connected
+        .await
+        .map_err(|error| format!("cannot connect to port {port} of the task: {error}"))
 }
 
 fn connect_inside(process: i32, others: Vec<IpAddr>, port: u16) -> io::Result<std::net::TcpStream> {
-    setns(std::fs::File::open(format!("/proc/{process}/ns/net"))?, CloneFlags::CLONE_NEWNET)?;
+    setns(
+        std::fs::File::open(format!("/proc/{process}/ns/net"))?,
+        CloneFlags::CLONE_NEWNET,
+    )?;
     let connect =
         |ip: IpAddr| std::net::TcpStream::connect_timeout(&(ip, port).into(), CONNECT_LIMIT);
     let mut others = others.into_iter().chain([Ipv6Addr::LOCALHOST.into()]);

@@ -29,7 +29,9 @@ impl Access {
         let in_use = self.cleanup.register(Resource::Process(process.clone()))?;
         let attached = self.docker.attach(&process).await?;
         // As with Docker, a command that exits by itself may leave processes in the background.
-        self.relay(&process, attached, input, output).await.inspect(|_| in_use.keep())
+        self.relay(&process, attached, input, output)
+            .await
+            .inspect(|_| in_use.keep())
     }
 
     pub(super) async fn attach(

@@ -17,14 +17,19 @@ const FOLDER_MODE: u32 = 0o700;
 const RAMFS_MAGIC: u32 = 0x8584_58f6;
 
 pub(super) fn tasks(root: &Path) -> BTreeSet<TaskId> {
-    let Ok(entries) = std::fs::read_dir(root) else { return BTreeSet::new() };
+    let Ok(entries) = std::fs::read_dir(root) else {
+        return BTreeSet::new();
+    };
     let names = entries.filter_map(|it| it.ok()?.file_name().into_string().ok());
     names.filter_map(|it| it.parse().ok()).collect()
 }
 
 pub(super) fn make(root: &Path, task: TaskId) -> io::Result<PathBuf> {
     let folder = root.join(task.to_string());
-    DirBuilder::new().recursive(true).mode(FOLDER_MODE).create(&folder)?;
+    DirBuilder::new()
+        .recursive(true)
+        .mode(FOLDER_MODE)
+        .create(&folder)?;
     // The umask or an older version may have set other permissions.
     std::fs::set_permissions(root, Permissions::from_mode(FOLDER_MODE))?;
     Ok(folder)
@@ -38,7 +43,10 @@ pub(super) fn remove(root: &Path, task: TaskId) -> io::Result<()> {
 
 /// Mounts a tmpfs at `root` if it is on a disk. `/run` is a tmpfs only under some init systems.
 pub(super) fn ensure_in_memory(root: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(FOLDER_MODE).create(root)?;
+    DirBuilder::new()
+        .recursive(true)
+        .mode(FOLDER_MODE)
+        .create(root)?;
     if is_in_memory(root)? {
         return Ok(());
     }
@@ -49,7 +57,13 @@ pub(super) fn ensure_in_memory(root: &Path) -> io::Result<()> {
     }
     // Executable, because a config may be a script.
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    Ok(mount(Some("skep"), root, Some("tmpfs"), flags, Some("mode=700"))?)
+    Ok(mount(
+        Some("skep"),
+        root,
+        Some("tmpfs"),
+        flags,
+        Some("mode=700"),
+    )?)
 }
 
 /// The id of a process's first mount, which differs between mount namespaces. `/proc/PID/ns/mnt`
@@ -76,7 +90,11 @@ pub(super) fn is_in_memory(folder: &Path) -> io::Result<bool> {
 
 /// No other user can read the file before its owner and mode are set.
 pub(super) fn write(path: &Path, content: &[u8], config_ref: &ConfigRef) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)?;
     file.write_all(content)?;
     let fails =
         |what: String| move |it: io::Error| io::Error::new(it.kind(), format!("{what}: {it}"));

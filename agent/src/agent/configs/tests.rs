@@ -21,7 +21,10 @@ fn name(text: &str) -> Name {
 
 fn assignment(config_refs: Vec<ConfigRef>) -> Assignment {
     let image = "box:1".parse().expect("an image");
-    let container = ContainerSpec { config_refs, ..ContainerSpec::of_image(image) };
+    let container = ContainerSpec {
+        config_refs,
+        ..ContainerSpec::of_image(image)
+    };
     Assignment {
         task: TASK,
         service: ServiceId(1),
@@ -50,34 +53,61 @@ fn sent() -> Sent {
     let key = SecretsKey::new(&secret).expect("a good key");
     let clear = runtime::clock::random_bytes::<64>().to_vec();
     let (config, password) = (name("app.conf"), name("password"));
-    let sealed = key.content(ConfigKind::Secret, &password, &clear).expect("it is small");
+    let sealed = key
+        .content(ConfigKind::Secret, &password, &clear)
+        .expect("it is small");
     let put = vec![
         DeliveredConfig {
             file: ConfigId(1),
             name: config.clone(),
             content: ConfigContent::Config(b"listen".to_vec().into()),
         },
-        DeliveredConfig { file: ConfigId(2), name: password.clone(), content: sealed },
+        DeliveredConfig {
+            file: ConfigId(2),
+            name: password.clone(),
+            content: sealed,
+        },
     ];
     // Every process may set its own user as the owner.
-    let (uid, gid) = (nix::unistd::geteuid().as_raw(), nix::unistd::getegid().as_raw());
-    let own = |config_ref: ConfigRef| ConfigRef { uid, gid, ..config_ref };
+    let (uid, gid) = (
+        nix::unistd::geteuid().as_raw(),
+        nix::unistd::getegid().as_raw(),
+    );
+    let own = |config_ref: ConfigRef| ConfigRef {
+        uid,
+        gid,
+        ..config_ref
+    };
     let config_refs = vec![
         own(ConfigRef {
             target: "/etc/app".to_owned(),
             ..ConfigRef::of(ConfigId(1), ConfigKind::Config, config)
         }),
-        own(ConfigRef { mode: 0o400, ..ConfigRef::of(ConfigId(2), ConfigKind::Secret, password) }),
+        own(ConfigRef {
+            mode: 0o400,
+            ..ConfigRef::of(ConfigId(2), ConfigKind::Secret, password)
+        }),
     ];
-    let set = ConfigSet { extent: Extent::Complete, key: Some(secret), put };
-    Sent { set, config_refs, clear }
+    let set = ConfigSet {
+        extent: Extent::Complete,
+        key: Some(secret),
+        put,
+    };
+    Sent {
+        set,
+        config_refs,
+        clear,
+    }
 }
 
 fn write_files(configs: &mut ConfigStore, assignment: Assignment) -> Result<Assignment, String> {
     let assignment = Arc::new(assignment);
-    let config_mounts =
-        configs.mounts_for(&Operation::Create(Arc::clone(&assignment))).expect("it has configs");
-    config_mounts.write_files(&assignment).map_err(|it| it.to_string())
+    let config_mounts = configs
+        .mounts_for(&Operation::Create(Arc::clone(&assignment)))
+        .expect("it has configs");
+    config_mounts
+        .write_files(&assignment)
+        .map_err(|it| it.to_string())
 }
 
 fn refused(detail: &str, written: Result<Assignment, String>) {
@@ -87,21 +117,38 @@ fn refused(detail: &str, written: Result<Assignment, String>) {
 
 #[test]
 fn configs_are_written_as_specified_and_removed_with_their_task() {
-    let (run_dir, Sent { set, config_refs, clear }) = (in_memory(), sent());
+    let (
+        run_dir,
+        Sent {
+            set,
+            config_refs,
+            clear,
+        },
+    ) = (in_memory(), sent());
     let mut configs = ConfigStore::open(run_dir.path());
     configs.update(set);
-    assert!(configs.mounts_for(&Operation::Create(Arc::new(assignment(Vec::new())))).is_none());
+    assert!(
+        configs
+            .mounts_for(&Operation::Create(Arc::new(assignment(Vec::new()))))
+            .is_none()
+    );
     // Twice, as when the first attempt was followed by an image pull.
     write_files(&mut configs, assignment(config_refs.clone())).expect("it can be written");
     let written = write_files(&mut configs, assignment(config_refs)).expect("it can be written");
     let folder = run_dir.path().join("files").join(TASK.to_string());
-    let expected = [("/etc/app", 0o444, &b"listen"[..]), ("/run/secrets/password", 0o400, &clear)];
+    let expected = [
+        ("/etc/app", 0o444, &b"listen"[..]),
+        ("/run/secrets/password", 0o400, &clear),
+    ];
     let mounts = &written.spec.container.mounts;
     assert_eq!(mounts.len(), expected.len());
     for (number, (mount, (target, mode, content))) in mounts.iter().zip(expected).enumerate() {
         let path = folder.join(number.to_string());
         let source = MountSource::Bind(BindMount::of_path(path.display().to_string()));
-        assert_eq!((mount.target.as_str(), mount.access), (target, Access::ReadOnly));
+        assert_eq!(
+            (mount.target.as_str(), mount.access),
+            (target, Access::ReadOnly)
+        );
         assert_eq!(mount.source, source);
         let metadata = std::fs::metadata(&path).expect("it is there");
         assert_eq!(metadata.permissions().mode() & 0o7777, mode, "{target}");
@@ -109,7 +156,10 @@ fn configs_are_written_as_specified_and_removed_with_their_task() {
         assert_eq!(std::fs::read(&path).expect("it is there"), content);
     }
     for folder in [folder.parent().expect("it has one"), &folder] {
-        let mode = std::fs::metadata(folder).expect("it is there").permissions().mode();
+        let mode = std::fs::metadata(folder)
+            .expect("it is there")
+            .permissions()
+            .mode();
         assert_eq!(mode & 0o777, 0o700, "{}", folder.display());
     }
     configs.retain(|task| task == TASK);
@@ -126,18 +176,25 @@ fn configs_are_written_as_specified_and_removed_with_their_task() {
 fn missing_configs_and_keys_are_reported_and_leave_no_files() {
     let run_dir = in_memory();
     let mut configs = ConfigStore::open(run_dir.path());
-    let Sent { set, config_refs, .. } = sent();
+    let Sent {
+        set, config_refs, ..
+    } = sent();
     refused(
         "config app.conf: no manager has sent it",
         write_files(&mut configs, assignment(config_refs)),
     );
     configs.update(ConfigSet { key: None, ..set });
-    let Sent { set, config_refs, .. } = sent();
+    let Sent {
+        set, config_refs, ..
+    } = sent();
     refused(
         "secret password: no manager",
         write_files(&mut configs, assignment(config_refs.clone())),
     );
-    let other = ConfigSet { key: Some(new_secrets_key()), ..set.clone() };
+    let other = ConfigSet {
+        key: Some(new_secrets_key()),
+        ..set.clone()
+    };
     configs.update(other);
     refused(
         "secret password: it was encrypted",
@@ -147,8 +204,14 @@ fn missing_configs_and_keys_are_reported_and_leave_no_files() {
     configs.update(set.clone());
     write_files(&mut configs, assignment(config_refs.clone())).expect("all is there");
     // The managers remove the secret.
-    let extent = Extent::Changes { remove: vec![ConfigId(2)] };
-    configs.update(ConfigSet { extent, key: None, put: Vec::new() });
+    let extent = Extent::Changes {
+        remove: vec![ConfigId(2)],
+    };
+    configs.update(ConfigSet {
+        extent,
+        key: None,
+        put: Vec::new(),
+    });
     assert_eq!(configs.key, None, "without secrets, no key is kept");
     refused(
         "secret password: no manager has sent it",
@@ -158,10 +221,15 @@ fn missing_configs_and_keys_are_reported_and_leave_no_files() {
 
 #[test]
 fn secrets_are_never_written_to_a_disk() {
-    let Sent { set, config_refs, .. } = sent();
+    let Sent {
+        set, config_refs, ..
+    } = sent();
     let run_dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("it can be made");
     let is_in_memory = |path: &Path| folder::is_in_memory(path).expect("it is there");
-    assert!(!is_in_memory(run_dir.path()), "this test needs the repository on a disk");
+    assert!(
+        !is_in_memory(run_dir.path()),
+        "this test needs the repository on a disk"
+    );
     let root = run_dir.path().join("files");
     let mut configs = ConfigStore::open(run_dir.path());
     configs.update(set);
@@ -171,5 +239,8 @@ fn secrets_are_never_written_to_a_disk() {
         Err(error) => assert!(error.contains("--run-dir on a tmpfs"), "{error}"),
     }
     configs.retain(|_| false);
-    assert!(!is_in_memory(&root), "the tmpfs is unmounted with the last task");
+    assert!(
+        !is_in_memory(&root),
+        "the tmpfs is unmounted with the last task"
+    );
 }

@@ -32,10 +32,18 @@ pub(super) async fn all(probes: &[Ping]) -> io::Result<Vec<Option<Duration>>> {
     let mut bytes = vec![0; PACKET_BYTES_MAX];
     for _ in 0..ROUNDS {
         let sent = Instant::now();
-        for (number, probe) in probes.iter().enumerate().filter(|(it, _)| times[*it].is_none()) {
+        for (number, probe) in probes
+            .iter()
+            .enumerate()
+            .filter(|(it, _)| times[*it].is_none())
+        {
             let packet = echo_request(id, number, probe.bytes);
             // A packet that is too large or has no route counts as one without a reply.
-            drop(socket.send_to(&packet, SocketAddr::from((probe.to, 0))).await);
+            drop(
+                socket
+                    .send_to(&packet, SocketAddr::from((probe.to, 0)))
+                    .await,
+            );
         }
         while times.iter().any(Option::is_none) {
             let received = socket.recv_from(&mut bytes);
@@ -44,7 +52,9 @@ pub(super) async fn all(probes: &[Ping]) -> io::Result<Vec<Option<Duration>>> {
             };
             let (length, from) = received?;
             if let Some(number) = reply_number(&bytes[..length], id)
-                && probes.get(number).is_some_and(|it| IpAddr::V4(it.to) == from.ip())
+                && probes
+                    .get(number)
+                    .is_some_and(|it| IpAddr::V4(it.to) == from.ip())
             {
                 times[number].get_or_insert(sent.elapsed());
             }
@@ -71,8 +81,9 @@ fn reply_number(packet: &[u8], id: [u8; 2]) -> Option<usize> {
 }
 
 fn checksum(packet: &[u8]) -> u16 {
-    let words =
-        packet.chunks(2).map(|it| u32::from(it[0]) << 8 | u32::from(*it.get(1).unwrap_or(&0)));
+    let words = packet
+        .chunks(2)
+        .map(|it| u32::from(it[0]) << 8 | u32::from(*it.get(1).unwrap_or(&0)));
     let mut sum: u32 = words.sum();
     while sum > 0xffff {
         sum = (sum & 0xffff) + (sum >> 16);
@@ -86,9 +97,16 @@ mod tests {
 
     #[tokio::test]
     async fn loopback_replies_unless_a_packet_is_too_large() {
-        let probe = |to: [u8; 4], bytes| Ping { to: to.into(), bytes };
+        let probe = |to: [u8; 4], bytes| Ping {
+            to: to.into(),
+            bytes,
+        };
         let too_large = probe([127, 0, 0, 1], 70_000);
-        let probes = [probe([127, 0, 0, 1], 64), probe([127, 0, 0, 9], 9_001), too_large];
+        let probes = [
+            probe([127, 0, 0, 1], 64),
+            probe([127, 0, 0, 9], 9_001),
+            too_large,
+        ];
         let times = all(&probes).await.expect("raw sockets need root");
         let answered: Vec<bool> = times.iter().map(Option::is_some).collect();
         assert_eq!(answered, [true, true, false]);

@@ -37,12 +37,21 @@ impl Stream {
     ) -> Result<Stream, SessionEnd> {
         let (to_manager, queue) = mpsc::channel(QUEUE_MAX);
         // The manager answers the call only once it has read the hello.
-        let hello = to_manager.send(message(agent_message::Of::Hello(hello))).await;
+        let hello = to_manager
+            .send(message(agent_message::Of::Hello(hello)))
+            .await;
         hello.expect("the receiver is used below");
         let mut client =
             DispatcherClient::new(channel).max_decoding_message_size(ASSIGNMENTS_BYTES_MAX);
-        let answer = client.session(ReceiverStream::new(queue)).await.map_err(refusal)?;
-        Ok(Stream { manager: manager.to_owned(), to_manager, incoming: answer.into_inner() })
+        let answer = client
+            .session(ReceiverStream::new(queue))
+            .await
+            .map_err(refusal)?;
+        Ok(Stream {
+            manager: manager.to_owned(),
+            to_manager,
+            incoming: answer.into_inner(),
+        })
     }
 
     fn has_room(&self) -> bool {
@@ -88,7 +97,14 @@ struct Heartbeat {
 impl Heartbeat {
     fn begin(now: Instant) -> Heartbeat {
         let (period, sent) = (HEARTBEAT_PERIOD, VecDeque::new());
-        Heartbeat { leader: None, number: 0, period, next: now, last_answer: now, sent }
+        Heartbeat {
+            leader: None,
+            number: 0,
+            period,
+            next: now,
+            last_answer: now,
+            sent,
+        }
     }
 
     fn send(&mut self) -> u64 {
@@ -104,7 +120,10 @@ impl Heartbeat {
     fn answered(&mut self, number: u64, now: Instant) -> Option<BootTime> {
         self.last_answer = now;
         self.sent.retain(|(it, _)| *it >= number);
-        self.sent.front().filter(|(it, _)| *it == number).map(|(_, at)| *at)
+        self.sent
+            .front()
+            .filter(|(it, _)| *it == number)
+            .map(|(_, at)| *at)
     }
 
     /// One missing answer is enough if the leader's node sends no heartbeats to this one either.
@@ -138,7 +157,10 @@ impl Session {
         // A new leader needs the load of the node now.
         let node = self.loads.borrow_and_update().node;
         if node.is_some() {
-            stream.send(agent_message::Of::Loads(v1::Loads { node, ..Default::default() }));
+            stream.send(agent_message::Of::Loads(v1::Loads {
+                node,
+                ..Default::default()
+            }));
         }
         let mut heartbeat = Heartbeat::begin(Instant::now());
         while !heartbeat.is_leader_lost(&self.unresponsive_peers.borrow()) {
@@ -196,7 +218,9 @@ impl Session {
     fn send_changes(&mut self, stream: &Stream) {
         let node_report = self.node_report.borrow();
         let reported = self.reported.as_ref();
-        let Some(now) = node_report.as_ref().filter(|it| reported != Some(*it)) else { return };
+        let Some(now) = node_report.as_ref().filter(|it| reported != Some(*it)) else {
+            return;
+        };
         let is_reported = |same: fn(&NodeReport, &NodeReport) -> bool| {
             reported.is_some_and(|before| same(before, now))
         };
@@ -214,8 +238,12 @@ impl Session {
     fn send_heartbeat(&mut self, stream: &Stream, heartbeat: &mut Heartbeat) {
         let number = heartbeat.send();
         let engine_failure = self.health.borrow_and_update().to_string();
-        let silent_peers =
-            self.unresponsive_peers.borrow_and_update().iter().map(|it| it.0).collect();
+        let silent_peers = self
+            .unresponsive_peers
+            .borrow_and_update()
+            .iter()
+            .map(|it| it.0)
+            .collect();
         stream.send(agent_message::Of::Heartbeat(v1::Heartbeat {
             number,
             wall_millis: runtime::clock::wall().0,
@@ -238,7 +266,11 @@ impl Session {
         let Some(event) = event else { return Ok(()) };
         let is_removed = matches!(event, SessionEvent::NodeRemoved);
         let sent = self.events.send(event).await;
-        if is_removed || sent.is_err() { Err(SessionEnd::Final) } else { Ok(()) }
+        if is_removed || sent.is_err() {
+            Err(SessionEnd::Final)
+        } else {
+            Ok(())
+        }
     }
 
     fn read(
@@ -249,7 +281,9 @@ impl Session {
     ) -> Result<Option<SessionEvent>, Malformed> {
         use manager_message::Of;
         // `None`: a newer manager has sent a message that this agent does not support.
-        let Some(of) = message.of else { return Ok(None) };
+        let Some(of) = message.of else {
+            return Ok(None);
+        };
         Ok(Some(match of {
             Of::Welcome(welcome) => {
                 heartbeat.period = Duration::from_millis(welcome.heartbeat_period_millis.max(1));
@@ -287,14 +321,19 @@ impl Session {
                 SessionEvent::VolumesToRemove(volumes.names.into_iter().collect())
             }
             Of::InspectPaths(paths) => {
-                self.inspected_paths.send_replace(paths.words.into_iter().collect());
+                self.inspected_paths
+                    .send_replace(paths.words.into_iter().collect());
                 return Ok(None);
             }
             Of::ScaledServices(scaled) => SessionEvent::ScaledServices(scaled.try_into()?),
             Of::TaskReportsCommitted(number) => SessionEvent::ReportsAcknowledged(number),
             Of::OpenStream(v1::OpenStream { id, request }) => {
                 let manager = manager.to_owned();
-                SessionEvent::StreamRequested(StreamRequest { manager, id, request })
+                SessionEvent::StreamRequested(StreamRequest {
+                    manager,
+                    id,
+                    request,
+                })
             }
             Of::Removed(v1::Empty {}) => SessionEvent::NodeRemoved,
         }))
@@ -308,7 +347,8 @@ impl Session {
         if !wire.managers.is_empty() {
             self.membership.managers = wire.managers;
         }
-        self.manager_selector.set_managers(&self.membership.managers);
+        self.manager_selector
+            .set_managers(&self.membership.managers);
         Ok(SessionEvent::Membership(self.membership.clone()))
     }
 }
@@ -318,7 +358,10 @@ fn message(of: agent_message::Of) -> v1::AgentMessage {
 }
 
 fn refusal(status: Status) -> SessionEnd {
-    let leader = status.metadata().get(LEADER).and_then(|it| it.to_str().ok());
+    let leader = status
+        .metadata()
+        .get(LEADER)
+        .and_then(|it| it.to_str().ok());
     if status.code() == tonic::Code::PermissionDenied {
         return SessionEnd::Denied(status.message().to_owned());
     }
@@ -334,7 +377,10 @@ fn task_reports(batch: ReportBatch) -> agent_message::Of {
         observed: Some(v1::Observation::from(&it.observation)),
     };
     let reports = batch.reports.iter().map(report).collect();
-    agent_message::Of::TaskReports(v1::TaskReports { number: batch.number, reports })
+    agent_message::Of::TaskReports(v1::TaskReports {
+        number: batch.number,
+        reports,
+    })
 }
 
 pub(super) fn images(node_report: &NodeReport) -> v1::Images {
@@ -343,5 +389,7 @@ pub(super) fn images(node_report: &NodeReport) -> v1::Images {
 
 pub(super) fn volumes(node_report: &NodeReport) -> Option<v1::Volumes> {
     let names = node_report.volumes.as_ref()?;
-    Some(v1::Volumes { names: limits::list(names.iter().cloned()) })
+    Some(v1::Volumes {
+        names: limits::list(names.iter().cloned()),
+    })
 }

@@ -35,7 +35,9 @@ pub(super) async fn name_volumes(
         let mounts = &mut Arc::make_mut(&mut named.spec).container.mounts;
         if let MountSource::Volume(volume) = &mut mount_at(mounts, target).source {
             volume.name = Some(name(assignment, target));
-            volume.labels.insert(LABEL.to_owned(), assignment.slot_name());
+            volume
+                .labels
+                .insert(LABEL.to_owned(), assignment.slot_name());
         }
     }
     Ok(named)
@@ -43,10 +45,16 @@ pub(super) async fn name_volumes(
 
 /// Adds an anonymous volume if there is no mount at this path.
 fn mount_at<'a>(mounts: &'a mut Vec<Mount>, target: &str) -> &'a mut Mount {
-    let found = mounts.iter().position(|it| it.target.trim_end_matches('/') == target);
+    let found = mounts
+        .iter()
+        .position(|it| it.target.trim_end_matches('/') == target);
     let position = found.unwrap_or_else(|| {
         let source = MountSource::Volume(VolumeMount::default());
-        mounts.push(Mount { target: target.to_owned(), access: Access::ReadWrite, source });
+        mounts.push(Mount {
+            target: target.to_owned(),
+            access: Access::ReadWrite,
+            source,
+        });
         mounts.len() - 1
     });
     &mut mounts[position]
@@ -78,7 +86,8 @@ impl Docker {
 
         for volume in unused.volumes.into_iter().flatten() {
             let removed = client.remove_volume(&volume.name, None::<RemoveVolumeOptions>);
-            self.quickly(Box::pin(async { allow_missing(removed.await) })).await?;
+            self.quickly(Box::pin(async { allow_missing(removed.await) }))
+                .await?;
         }
         Ok(())
     }

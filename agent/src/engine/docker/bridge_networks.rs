@@ -23,8 +23,10 @@ const GATEWAY_MODE: &str = "com.docker.network.bridge.gateway_mode_ipv4";
 const RESOLVER_OPTIONS: [&str; 3] = ["timeout:5", "attempts:5", "timeout:1"];
 /// Since this version, the engine drops packets from other nodes to a container, unless the gateway
 /// mode allows them.
-const API_VERSION_GATEWAY_MODES: ClientVersion =
-    ClientVersion { major_version: 1, minor_version: 48 };
+const API_VERSION_GATEWAY_MODES: ClientVersion = ClientVersion {
+    major_version: 1,
+    minor_version: 48,
+};
 
 pub(super) async fn list(client: &Docker, owner: Owner) -> Result<Vec<ExistingNetwork>, Error> {
     let filters = HashMap::from([("label", owner_filter(owner))]);
@@ -53,24 +55,36 @@ pub(super) async fn create(
 ) -> Result<ExistingNetwork, Error> {
     let mut request = request(client.client_version(), owner, network, segment);
     let existing = client.list_networks(None::<ListNetworksOptions>).await?;
-    if existing.iter().any(|it| it.name.as_ref() == Some(&request.name)) {
+    if existing
+        .iter()
+        .any(|it| it.name.as_ref() == Some(&request.name))
+    {
         request.name = format!("{}.{network}", request.name);
     }
     let name = request.name.clone();
     remove_conflicting(client, owner, segment.subnet, &existing).await;
     client.create_network(request).await?;
-    Ok(ExistingNetwork { network, name, is_outdated: false })
+    Ok(ExistingNetwork {
+        network,
+        name,
+        is_outdated: false,
+    })
 }
 
 /// Removes the networks of previous memberships that overlap with the new subnet. The engine keeps
 /// the ones that containers still use.
 async fn remove_conflicting(client: &Docker, owner: Owner, subnet: Subnet, existing: &[Network]) {
     let is_in_the_way = |it: &&Network| {
-        let Some(labels) = it.labels.as_ref().filter(|it| it.contains_key(NETWORK_LABEL)) else {
+        let Some(labels) = it
+            .labels
+            .as_ref()
+            .filter(|it| it.contains_key(NETWORK_LABEL))
+        else {
             return false;
         };
-        let is_ours =
-            owner_labels(owner).iter().all(|(name, value)| labels.get(*name) == Some(value));
+        let is_ours = owner_labels(owner)
+            .iter()
+            .all(|(name, value)| labels.get(*name) == Some(value));
         let parts = it.ipam.iter().flat_map(|it| &it.config).flatten();
         let mut subnets = parts.filter_map(|it| it.subnet.as_ref()?.parse::<Subnet>().ok());
         !is_ours && subnets.any(|it| it.overlaps(subnet))
@@ -92,11 +106,18 @@ fn request(
     network: NetworkId,
     segment: &Segment,
 ) -> NetworkCreateRequest {
-    let mtu_default = if segment.encrypted { MTU_ENCRYPTED } else { MTU_DEFAULT };
+    let mtu_default = if segment.encrypted {
+        MTU_ENCRYPTED
+    } else {
+        MTU_DEFAULT
+    };
     let option = |name: &str, value: &str| (format!("com.docker.network.{name}"), value.to_owned());
     let mut options = HashMap::from([
         option("bridge.name", &bridge_name(network)),
-        option("driver.mtu", &segment.mtu.unwrap_or(mtu_default).to_string()),
+        option(
+            "driver.mtu",
+            &segment.mtu.unwrap_or(mtu_default).to_string(),
+        ),
         // It would hide the client's address from tasks on other nodes. The agent has its own
         // rules for that.
         option("bridge.enable_ip_masquerade", "false"),
@@ -104,8 +125,9 @@ fn request(
     if version >= API_VERSION_GATEWAY_MODES {
         options.insert(GATEWAY_MODE.to_owned(), "nat-unprotected".to_owned());
     }
-    let mut labels: HashMap<String, String> =
-        owner_labels(owner).map(|(label, value)| (label.to_owned(), value)).into();
+    let mut labels: HashMap<String, String> = owner_labels(owner)
+        .map(|(label, value)| (label.to_owned(), value))
+        .into();
     labels.insert(NETWORK_LABEL.to_owned(), network.to_string());
     NetworkCreateRequest {
         name: segment.name.to_string(),
@@ -115,7 +137,9 @@ fn request(
             config: Some(vec![IpamConfig {
                 subnet: Some(segment.subnet.to_string()),
                 // Always set: the engine cannot change it if the network becomes attachable.
-                ip_range: segment.reserved_external_range(owner.node).map(|it| it.to_string()),
+                ip_range: segment
+                    .reserved_external_range(owner.node)
+                    .map(|it| it.to_string()),
                 gateway: Some(segment.gateway.to_string()),
                 ..IpamConfig::default()
             }]),
@@ -130,7 +154,9 @@ fn request(
 /// Sets the first network. Old engines accept only one for a new container, so the others are
 /// connected before its start.
 pub(super) fn attach(body: &mut ContainerCreateBody, attachments: &NetworkAttachments) {
-    let Some(first) = attachments.networks.first() else { return };
+    let Some(first) = attachments.networks.first() else {
+        return;
+    };
     let host = body.host_config.get_or_insert_with(HostConfig::default);
     host.network_mode = Some(first.name.clone());
     if let Some(server) = attachments.name_server {
@@ -146,15 +172,28 @@ pub(super) fn attach(body: &mut ContainerCreateBody, attachments: &NetworkAttach
         }
     }
     let endpoints = HashMap::from([(first.name.clone(), endpoint(first))]);
-    body.networking_config = Some(NetworkingConfig { endpoints_config: Some(endpoints) });
+    body.networking_config = Some(NetworkingConfig {
+        endpoints_config: Some(endpoints),
+    });
 }
 
 fn endpoint(attachment: &NetworkAttachment) -> EndpointSettings {
     let (mut ipv4_address, mut ipv6_address) = (None, None);
-    let address = if attachment.address.is_ipv4() { &mut ipv4_address } else { &mut ipv6_address };
+    let address = if attachment.address.is_ipv4() {
+        &mut ipv4_address
+    } else {
+        &mut ipv6_address
+    };
     *address = Some(attachment.address.to_string());
-    let fixed = EndpointIpamConfig { ipv4_address, ipv6_address, ..EndpointIpamConfig::default() };
-    EndpointSettings { ipam_config: Some(fixed), ..EndpointSettings::default() }
+    let fixed = EndpointIpamConfig {
+        ipv4_address,
+        ipv6_address,
+        ..EndpointIpamConfig::default()
+    };
+    EndpointSettings {
+        ipam_config: Some(fixed),
+        ..EndpointSettings::default()
+    }
 }
 
 pub(super) async fn connect_networks(

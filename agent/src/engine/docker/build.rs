@@ -19,8 +19,10 @@ use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 
 /// With the containerd image store, BuildKit reads an uploaded context only since Docker 28.
-const BUILDKIT_WITH_CONTAINERD: ClientVersion =
-    ClientVersion { major_version: 1, minor_version: 48 };
+const BUILDKIT_WITH_CONTAINERD: ClientVersion = ClientVersion {
+    major_version: 1,
+    minor_version: 48,
+};
 
 impl Docker {
     /// Builds an image from a tar archive, and returns its ID or why the build has failed. Dropping
@@ -33,8 +35,10 @@ impl Docker {
     ) -> Result<String, String> {
         let client = self.client().await.map_err(|error| error.to_string())?;
         let version = client.client_version();
-        let info =
-            self.quickly(Box::pin(client.info())).await.map_err(|error| error.to_string())?;
+        let info = self
+            .quickly(Box::pin(client.info()))
+            .await
+            .map_err(|error| error.to_string())?;
         let has_buildkit = !has_containerd_store(&info) || version >= BUILDKIT_WITH_CONTAINERD;
         let path: PathAndQuery = format!("/build?{}", query(options, has_buildkit)?)
             .parse()
@@ -46,7 +50,9 @@ impl Docker {
             let body = body.lock().unwrap_or_else(PoisonError::into_inner).take();
             let (mut parts, _) = export.into_parts();
             parts.method = Method::POST;
-            parts.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-tar"));
+            parts
+                .headers
+                .insert(CONTENT_TYPE, HeaderValue::from_static("application/x-tar"));
             let mut uri = parts.uri.clone().into_parts();
             uri.path_and_query = Some(path.clone());
             parts.uri = Uri::from_parts(uri).unwrap_or(parts.uri);
@@ -76,13 +82,18 @@ fn query(options: &v1::BuildOptions, has_buildkit: bool) -> Result<String, Strin
     let json = |map| serde_json::to_string(map).map_err(|error| error.to_string());
     let (arguments, labels) = (json(&options.arguments)?, json(&options.labels)?);
     let platform = options.platform.clone().map(Platform::try_from).transpose();
-    let platform = platform.map_err(|error| error.to_string())?.map(|it| it.to_string());
+    let platform = platform
+        .map_err(|error| error.to_string())?
+        .map(|it| it.to_string());
     // BuildKit has no memory limits. Both builders remove the containers of the build steps.
     let has_limit = options.memory_bytes > 0;
     let memory = has_limit.then(|| options.memory_bytes.to_string());
     let flag = |it: bool| if it { "1" } else { "" };
     let single: [(&str, &str); 12] = [
-        ("version", if has_limit || !has_buildkit { "1" } else { "2" }),
+        (
+            "version",
+            if has_limit || !has_buildkit { "1" } else { "2" },
+        ),
         ("dockerfile", &options.dockerfile),
         ("buildargs", &arguments),
         ("labels", &labels),
@@ -97,7 +108,11 @@ fn query(options: &v1::BuildOptions, has_buildkit: bool) -> Result<String, Strin
     ];
     let tags = options.tags.iter().map(|it| ("t", it.as_str()));
     let mut query = String::new();
-    for (name, value) in single.into_iter().chain(tags).filter(|(_, value)| !value.is_empty()) {
+    for (name, value) in single
+        .into_iter()
+        .chain(tags)
+        .filter(|(_, value)| !value.is_empty())
+    {
         let separator = if query.is_empty() { "" } else { "&" };
         query += &format!("{separator}{name}=");
         for byte in value.bytes() {

@@ -21,7 +21,10 @@ const STACK_LABEL: &str = "com.docker.stack.namespace";
 
 pub(super) fn api_version(text: &str) -> Option<ClientVersion> {
     let (major, minor) = text.split_once('.')?;
-    Some(ClientVersion { major_version: major.parse().ok()?, minor_version: minor.parse().ok()? })
+    Some(ClientVersion {
+        major_version: major.parse().ok()?,
+        minor_version: minor.parse().ok()?,
+    })
 }
 
 pub(super) fn with_version(mut request: BollardRequest, version: ClientVersion) -> BollardRequest {
@@ -51,11 +54,17 @@ pub(super) fn with_readable_login(mut request: BollardRequest) -> BollardRequest
 }
 
 pub(super) fn owner_labels(owner: Owner) -> [(&'static str, String); 2] {
-    [(NODE_LABEL, owner.node.to_string()), (CLUSTER_LABEL, owner.cluster.to_string())]
+    [
+        (NODE_LABEL, owner.node.to_string()),
+        (CLUSTER_LABEL, owner.cluster.to_string()),
+    ]
 }
 
 pub(super) fn owner_filter(owner: Owner) -> Vec<String> {
-    owner_labels(owner).iter().map(|(label, value)| format!("{label}={value}")).collect()
+    owner_labels(owner)
+        .iter()
+        .map(|(label, value)| format!("{label}={value}"))
+        .collect()
 }
 
 /// Converts a listed container if it belongs to a task. The label is not sufficient: an image that
@@ -72,9 +81,10 @@ pub(super) fn listed_container(summary: &ContainerSummary) -> Option<ListedConta
         State::RUNNING | State::PAUSED | State::RESTARTING | State::STOPPING => {
             Phase::Running(health_from_status(status))
         }
-        State::EXITED | State::DEAD => {
-            Phase::Exited(Exit { code: exit_code(status), out_of_memory: false })
-        }
+        State::EXITED | State::DEAD => Phase::Exited(Exit {
+            code: exit_code(status),
+            out_of_memory: false,
+        }),
         // It is gone in a moment.
         State::REMOVING => return None,
         State::EMPTY => return None,
@@ -93,7 +103,9 @@ pub(super) fn task_of<'a>(
 
 /// `Exited (137) 3 minutes ago`
 fn exit_code(status: &str) -> i64 {
-    let code = status.split_once('(').and_then(|(_, rest)| rest.split_once(')'));
+    let code = status
+        .split_once('(')
+        .and_then(|(_, rest)| rest.split_once(')'));
     code.and_then(|(code, _)| code.parse().ok()).unwrap_or(-1)
 }
 

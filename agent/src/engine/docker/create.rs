@@ -23,7 +23,9 @@ pub(super) async fn create(
     }
     for folder in convert::folders_to_create(spec) {
         run_blocking(|| std::fs::create_dir_all(&folder)).map_err(|error| {
-            OperationFailure::Refused { detail: format!("cannot create folder {folder}: {error}") }
+            OperationFailure::Refused {
+                detail: format!("cannot create folder {folder}: {error}"),
+            }
         })?;
     }
     let mut options = CreateContainerOptionsBuilder::new().name(&assignment.container_name());
@@ -34,7 +36,10 @@ pub(super) async fn create(
     body.image = Some(image.to_owned());
     bridge_networks::attach(&mut body, attachments);
     let start_intervals = StartIntervals::of(client);
-    body.healthcheck = spec.health.as_ref().map(|it| health_config(it, start_intervals));
+    body.healthcheck = spec
+        .health
+        .as_ref()
+        .map(|it| health_config(it, start_intervals));
     if has_empty_arguments(spec) {
         body.entrypoint = Some(entrypoint(client, spec, image).await?);
     }

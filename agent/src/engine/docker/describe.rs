@@ -11,7 +11,10 @@ const NANOS_PER_CPU: u64 = 1_000_000_000;
 pub(super) fn description(info: &SystemInfo, version: &SystemVersion) -> NodeDescription {
     let number = |it: Option<i64>| it.and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
     let os = info.os_type.as_deref().unwrap_or(std::env::consts::OS);
-    let machine = info.architecture.as_deref().unwrap_or(std::env::consts::ARCH);
+    let machine = info
+        .architecture
+        .as_deref()
+        .unwrap_or(std::env::consts::ARCH);
     // 32-bit Raspberry Pi OS has a 64-bit kernel, but its engine needs 32-bit images.
     let is_32_bit = machine == "aarch64" && version.arch.as_deref() == Some("arm");
     let machine = if is_32_bit { "armv7l" } else { machine };
@@ -55,7 +58,9 @@ fn unsupported_limits(info: &SystemInfo) -> Vec<UnsupportedLimit> {
         (info.cpu_cfs_quota, UnsupportedLimit::CpuLimit),
         (info.pids_limit, UnsupportedLimit::PidsLimit),
     ];
-    let unsupported = limits.into_iter().filter(|(supported, _)| *supported == Some(false));
+    let unsupported = limits
+        .into_iter()
+        .filter(|(supported, _)| *supported == Some(false));
     unsupported.map(|(_, limit)| limit).collect()
 }
 
@@ -95,9 +100,18 @@ mod tests {
         let description = description(&info, &version);
         assert_eq!(description.platform.to_string(), "linux/arm/v7");
         assert_eq!(description.resources.cpu_nanos, 4 * NANOS_PER_CPU);
-        assert_eq!(description.engine.labels.get("zone").map(String::as_str), Some("west"));
-        assert_eq!(description.engine.labels.get("ssd").map(String::as_str), Some(""));
-        assert_eq!(description.engine.unsupported_limits, [UnsupportedLimit::MemoryLimit]);
+        assert_eq!(
+            description.engine.labels.get("zone").map(String::as_str),
+            Some("west")
+        );
+        assert_eq!(
+            description.engine.labels.get("ssd").map(String::as_str),
+            Some("")
+        );
+        assert_eq!(
+            description.engine.unsupported_limits,
+            [UnsupportedLimit::MemoryLimit]
+        );
         assert_eq!(description.engine.version, "20.10.24");
         assert_eq!(description.generic, [("gpu".to_owned(), 2)].into());
     }

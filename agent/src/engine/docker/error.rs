@@ -21,17 +21,19 @@ pub(super) fn engine_error(address: &str, error: &Error) -> EngineError {
     let address = address.to_owned();
     match error {
         Error::SocketNotFoundError(_) => EngineError::Absent { address },
-        Error::DockerResponseServerError { message, .. } => {
-            EngineError::Refused { detail: shortened(message) }
-        }
-        Error::RequestTimeoutError => {
-            EngineError::Unresponsive { detail: "no answer in time".to_owned() }
-        }
+        Error::DockerResponseServerError { message, .. } => EngineError::Refused {
+            detail: shortened(message),
+        },
+        Error::RequestTimeoutError => EngineError::Unresponsive {
+            detail: "no answer in time".to_owned(),
+        },
         other => match io_kind(other) {
             Some(ErrorKind::NotFound) => EngineError::Absent { address },
             Some(ErrorKind::ConnectionRefused) => EngineError::NotRunning { address },
             Some(ErrorKind::PermissionDenied) => EngineError::Forbidden { address },
-            _ => EngineError::Unresponsive { detail: shortened(&with_causes(other)) },
+            _ => EngineError::Unresponsive {
+                detail: shortened(&with_causes(other)),
+            },
         },
     }
 }
@@ -58,8 +60,14 @@ fn with_causes(error: &Error) -> String {
 }
 
 pub(super) fn operation_failure(context: Context, error: &Error) -> OperationFailure {
-    let Error::DockerResponseServerError { status_code, message } = error else {
-        return OperationFailure::EngineUnreachable { detail: shortened(&with_causes(error)) };
+    let Error::DockerResponseServerError {
+        status_code,
+        message,
+    } = error
+    else {
+        return OperationFailure::EngineUnreachable {
+            detail: shortened(&with_causes(error)),
+        };
     };
     if let Some(path) = missing_bind_source(message) {
         return OperationFailure::BindSourceMissing { path };
@@ -75,14 +83,18 @@ pub(super) fn operation_failure(context: Context, error: &Error) -> OperationFai
         (Context::Remove | Context::Other, 404) if message.contains("No such container") => {
             OperationFailure::NoSuchContainer
         }
-        _ => OperationFailure::Refused { detail: shortened(&without_mount_options(message)) },
+        _ => OperationFailure::Refused {
+            detail: shortened(&without_mount_options(message)),
+        },
     }
 }
 
 /// The engine repeats the options of a volume that it cannot mount, and they may contain a
 /// password. Read-only operators can see the errors of tasks.
 fn without_mount_options(message: &str) -> String {
-    let Some((before, rest)) = message.split_once(", data: ") else { return message.to_owned() };
+    let Some((before, rest)) = message.split_once(", data: ") else {
+        return message.to_owned();
+    };
     match rest.rsplit_once(": ") {
         Some((_, cause)) => format!("{before}: {cause}"),
         None => before.to_owned(),
@@ -100,7 +112,12 @@ fn is_missing_image(message: &str) -> bool {
 fn missing_bind_source(message: &str) -> Option<String> {
     const WORDS: &str = "bind source path does not exist";
     let (_, rest) = message.split_once(WORDS)?;
-    Some(rest.trim_start_matches(':').trim().trim_end_matches(['\n', '"']).to_owned())
+    Some(
+        rest.trim_start_matches(':')
+            .trim()
+            .trim_end_matches(['\n', '"'])
+            .to_owned(),
+    )
 }
 
 /// Why a registry does not provide an image.
@@ -124,15 +141,33 @@ impl RegistryError {
             (RateLimited, has("toomanyrequests|too many requests")),
             (Unreachable, has("no such host|server misbehaving")),
             (Untrusted, has("x509: |tls: |http response to https client")),
-            (Denied, has("unauthorized|no basic auth|forbidden|authentication required")),
+            (
+                Denied,
+                has("unauthorized|no basic auth|forbidden|authentication required"),
+            ),
             (Denied, has("denied") && !has("permission denied")),
-            (NotFound, has("manifest unknown|not found|no matching manifest")),
-            (Unreachable, has("connection refused|connection reset|no route to host|dial tcp|eof")),
-            (Unreachable, has("network is unreachable|timeout|timed out|deadline exceeded")),
-            (Unreachable, has("temporary failure|service unavailable|bad gateway")),
+            (
+                NotFound,
+                has("manifest unknown|not found|no matching manifest"),
+            ),
+            (
+                Unreachable,
+                has("connection refused|connection reset|no route to host|dial tcp|eof"),
+            ),
+            (
+                Unreachable,
+                has("network is unreachable|timeout|timed out|deadline exceeded"),
+            ),
+            (
+                Unreachable,
+                has("temporary failure|service unavailable|bad gateway"),
+            ),
             (Unreachable, has("context canceled")),
         ];
-        kinds.into_iter().find(|(_, is_it)| *is_it).map(|(kind, _)| kind)
+        kinds
+            .into_iter()
+            .find(|(_, is_it)| *is_it)
+            .map(|(kind, _)| kind)
     }
 
     /// The cause and the remedy.
@@ -179,10 +214,15 @@ impl RegistryError {
 /// Converts the error of an image pull. Its message shows whether the registry was reached.
 pub(super) fn pull_failure(registry: &Registry, error: &Error) -> OperationFailure {
     let (status_code, message) = match error {
-        Error::DockerResponseServerError { status_code, message } => (*status_code, message),
+        Error::DockerResponseServerError {
+            status_code,
+            message,
+        } => (*status_code, message),
         Error::DockerStreamError { error } => (0, error),
         other => {
-            return OperationFailure::EngineUnreachable { detail: shortened(&with_causes(other)) };
+            return OperationFailure::EngineUnreachable {
+                detail: shortened(&with_causes(other)),
+            };
         }
     };
     let by_status = || match status_code {
@@ -193,10 +233,12 @@ pub(super) fn pull_failure(registry: &Registry, error: &Error) -> OperationFailu
     match RegistryError::of(message).or_else(by_status) {
         Some(kind) => kind.failure(registry, message),
         // Like an unreachable registry, this is tried again at growing intervals.
-        None if message.contains("no space left") => {
-            OperationFailure::RegistryUnreachable { detail: shortened(message) }
-        }
-        None => OperationFailure::Refused { detail: shortened(message) },
+        None if message.contains("no space left") => OperationFailure::RegistryUnreachable {
+            detail: shortened(message),
+        },
+        None => OperationFailure::Refused {
+            detail: shortened(message),
+        },
     }
 }
 
@@ -214,17 +256,25 @@ mod tests {
     use super::*;
 
     fn server(status_code: u16, message: &str) -> Error {
-        Error::DockerResponseServerError { status_code, message: message.to_owned() }
+        Error::DockerResponseServerError {
+            status_code,
+            message: message.to_owned(),
+        }
     }
 
     #[test]
     fn a_failed_mount_does_not_show_its_options() {
         let mount = "failed to mount local volume: mount //nas/x:/var/lib/docker/volumes/x/_data";
-        let error =
-            server(500, &format!("{mount}, data: username=ann,password=a: b: host is down"));
+        let error = server(
+            500,
+            &format!("{mount}, data: username=ann,password=a: b: host is down"),
+        );
 
         let detail = format!("{mount}: host is down");
-        assert_eq!(operation_failure(Context::Other, &error), OperationFailure::Refused { detail });
+        assert_eq!(
+            operation_failure(Context::Other, &error),
+            OperationFailure::Refused { detail }
+        );
     }
 
     #[test]
@@ -236,16 +286,32 @@ mod tests {
                 "manifest for redis:nope not found: manifest unknown: manifest unknown",
                 NotFound,
             ),
-            (404, "no matching manifest for linux/arm/v7 in the manifest list entries", NotFound),
+            (
+                404,
+                "no matching manifest for linux/arm/v7 in the manifest list entries",
+                NotFound,
+            ),
             (
                 404,
                 "pull access denied for nope, repository does not exist or may require 'docker login'",
                 Denied,
             ),
             (500, "unauthorized: authentication required", Denied),
-            (500, "Get \"https://rasp1:5000/v2/a/manifests/1\": no basic auth credentials", Denied),
-            (500, "Head \"https://ghcr.io/v2/a/b/manifests/1\": denied", Denied),
-            (500, "toomanyrequests: You have reached your pull rate limit", RateLimited),
+            (
+                500,
+                "Get \"https://rasp1:5000/v2/a/manifests/1\": no basic auth credentials",
+                Denied,
+            ),
+            (
+                500,
+                "Head \"https://ghcr.io/v2/a/b/manifests/1\": denied",
+                Denied,
+            ),
+            (
+                500,
+                "toomanyrequests: You have reached your pull rate limit",
+                RateLimited,
+            ),
             (
                 500,
                 "Get \"https://rasp1:5000/v2/\": http: server gave HTTP response to HTTPS client",
@@ -284,7 +350,10 @@ mod tests {
         }
         let disk = server(500, "write /var/lib/docker/tmp/x: no space left on device");
         let failure = pull_failure(&registry, &disk);
-        assert!(matches!(failure, OperationFailure::RegistryUnreachable { .. }), "{failure:?}");
+        assert!(
+            matches!(failure, OperationFailure::RegistryUnreachable { .. }),
+            "{failure:?}"
+        );
     }
 
     #[test]
@@ -292,12 +361,19 @@ mod tests {
         let bind =
             "invalid mount config for type \"bind\": bind source path does not exist: /data/x";
         let cases = [
-            (Context::Create, 404, "No such image: redis:7", OperationFailure::ImageMissing),
+            (
+                Context::Create,
+                404,
+                "No such image: redis:7",
+                OperationFailure::ImageMissing,
+            ),
             (
                 Context::Create,
                 400,
                 bind,
-                OperationFailure::BindSourceMissing { path: "/data/x".to_owned() },
+                OperationFailure::BindSourceMissing {
+                    path: "/data/x".to_owned(),
+                },
             ),
             (
                 Context::Create,
@@ -305,7 +381,12 @@ mod tests {
                 "Conflict. The container name \"/web.1.x\" is already in use by container \"y\".",
                 OperationFailure::NameTaken,
             ),
-            (Context::Other, 404, "No such container: abc", OperationFailure::NoSuchContainer),
+            (
+                Context::Other,
+                404,
+                "No such container: abc",
+                OperationFailure::NoSuchContainer,
+            ),
             (
                 Context::Remove,
                 409,
@@ -322,7 +403,11 @@ mod tests {
             ),
         ];
         for (context, status, words, expected) in cases {
-            assert_eq!(operation_failure(context, &server(status, words)), expected, "{words}");
+            assert_eq!(
+                operation_failure(context, &server(status, words)),
+                expected,
+                "{words}"
+            );
         }
     }
 

@@ -30,13 +30,20 @@ pub(super) async fn watch(
     owner: Owner,
     events: mpsc::Sender<EngineEvent>,
 ) -> EngineError {
-    let since = (runtime::clock::wall().0 / 1_000).saturating_sub(OVERLAP_SECONDS).to_string();
+    let since = (runtime::clock::wall().0 / 1_000)
+        .saturating_sub(OVERLAP_SECONDS)
+        .to_string();
     // Subscribe only to what is handled below: each run of a health check causes three more events,
     // which would wake up an idle board. The engine matches these names as prefixes.
     let actions = [&CONTAINER_EVENTS[..], &IMAGE_EVENTS, &VOLUME_EVENTS[..1]].concat();
-    let filters =
-        HashMap::from([("type", vec!["container", "image", "volume"]), ("event", actions)]);
-    let options = EventsOptionsBuilder::new().since(&since).filters(&filters).build();
+    let filters = HashMap::from([
+        ("type", vec!["container", "image", "volume"]),
+        ("event", actions),
+    ]);
+    let options = EventsOptionsBuilder::new()
+        .since(&since)
+        .filters(&filters)
+        .build();
     let ours = convert::owner_labels(owner);
     // Some events need a request to inspect the container. These requests run concurrently, and the
     // events stay in order.
@@ -63,7 +70,9 @@ pub(super) async fn watch(
             Err(error) => return engine.error(error),
         }
     }
-    EngineError::Unresponsive { detail: "its event stream has ended".to_owned() }
+    EngineError::Unresponsive {
+        detail: "its event stream has ended".to_owned(),
+    }
 }
 
 async fn convert_event(
@@ -73,13 +82,15 @@ async fn convert_event(
 ) -> Result<Option<EngineEvent>, Error> {
     let action = message.action.unwrap_or_default();
     Ok(match (message.typ, message.actor) {
-        (Some(Type::IMAGE), _) => IMAGE_EVENTS.contains(&&*action).then_some(EngineEvent::Images),
-        (Some(Type::VOLUME), _) => {
-            VOLUME_EVENTS.contains(&&*action).then_some(EngineEvent::Volumes)
-        }
-        (Some(Type::CONTAINER), Some(actor)) => {
-            container_event(client, ours, &action, actor).await?.map(EngineEvent::Container)
-        }
+        (Some(Type::IMAGE), _) => IMAGE_EVENTS
+            .contains(&&*action)
+            .then_some(EngineEvent::Images),
+        (Some(Type::VOLUME), _) => VOLUME_EVENTS
+            .contains(&&*action)
+            .then_some(EngineEvent::Volumes),
+        (Some(Type::CONTAINER), Some(actor)) => container_event(client, ours, &action, actor)
+            .await?
+            .map(EngineEvent::Container),
         // The subscription has no other types.
         _ => None,
     })
@@ -92,7 +103,9 @@ async fn container_event(
     actor: EventActor,
 ) -> Result<Option<ContainerEvent>, Error> {
     let attributes = actor.attributes.unwrap_or_default();
-    let is_ours = ours.iter().all(|(label, value)| attributes.get(*label) == Some(value));
+    let is_ours = ours
+        .iter()
+        .all(|(label, value)| attributes.get(*label) == Some(value));
     let name = attributes.get("name").map(String::as_str);
     let (true, Some(task), Some(id)) = (is_ours, task_of(&attributes, name.into_iter()), actor.id)
     else {
@@ -105,17 +118,26 @@ async fn container_event(
         "health_status: healthy" => ContainerEventKind::Checked(Health::Healthy),
         // Not every engine includes the output of the check, so inspect the container.
         "health_status: unhealthy" => {
-            let reported = Health::Unhealthy { detail: String::new() };
+            let reported = Health::Unhealthy {
+                detail: String::new(),
+            };
             ContainerEventKind::Checked(confirmed_health(client, &id, reported).await?)
         }
         "destroy" => ContainerEventKind::Removed,
         "die" => {
-            let code = attributes.get("exitCode").and_then(|it| it.parse().ok()).unwrap_or(-1);
+            let code = attributes
+                .get("exitCode")
+                .and_then(|it| it.parse().ok())
+                .unwrap_or(-1);
             ContainerEventKind::Died(confirmed_exit(client, &id, code).await?)
         }
         _ => return Ok(None),
     };
-    Ok(Some(ContainerEvent { task, id: ContainerId(id), kind }))
+    Ok(Some(ContainerEvent {
+        task,
+        id: ContainerId(id),
+        kind,
+    }))
 }
 
 /// Inspects the container to find out whether it was out of memory. An engine that shuts down stops
@@ -124,15 +146,23 @@ async fn container_event(
 async fn confirmed_exit(client: &Docker, id: &str, code: i64) -> Result<Exit, Error> {
     for _ in 0..OOM_CHECKS_MAX {
         let inspected = health_checks::inspect(client, id).await;
-        let Some(inspected) = health_checks::if_possible(inspected)? else { break };
+        let Some(inspected) = health_checks::if_possible(inspected)? else {
+            break;
+        };
         let has_memory_limit = inspected.host_config.and_then(|it| it.memory) > Some(0);
         let out_of_memory = inspected.state.and_then(|it| it.oom_killed) == Some(true);
         if code != EXIT_CODE_KILLED || out_of_memory || !has_memory_limit {
-            return Ok(Exit { code, out_of_memory: out_of_memory && code == EXIT_CODE_KILLED });
+            return Ok(Exit {
+                code,
+                out_of_memory: out_of_memory && code == EXIT_CODE_KILLED,
+            });
         }
         tokio::time::sleep(OOM_CHECK_PERIOD).await;
     }
-    Ok(Exit { code, out_of_memory: false })
+    Ok(Exit {
+        code,
+        out_of_memory: false,
+    })
 }
 
 /// The current health, or the reported one if the container cannot be inspected. If the health has

@@ -11,8 +11,10 @@ use common::container::{HealthCheck, ProbeCommand};
 use std::time::Duration;
 
 /// Docker Engine 25.
-const API_VERSION_START_INTERVALS: ClientVersion =
-    ClientVersion { major_version: 1, minor_version: 44 };
+const API_VERSION_START_INTERVALS: ClientVersion = ClientVersion {
+    major_version: 1,
+    minor_version: 44,
+};
 const INSPECT_LIMIT: Duration = Duration::from_secs(10);
 /// The engine's defaults for values that are missing or zero.
 const RETRIES_DEFAULT: u64 = 3;
@@ -40,21 +42,26 @@ impl StartIntervals {
 pub(super) fn health_config(check: &HealthCheck, start_intervals: StartIntervals) -> HealthConfig {
     let probe = match check {
         HealthCheck::Disabled => {
-            return HealthConfig { test: Some(vec!["NONE".to_owned()]), ..HealthConfig::default() };
+            return HealthConfig {
+                test: Some(vec!["NONE".to_owned()]),
+                ..HealthConfig::default()
+            };
         }
         HealthCheck::Enabled(probe) => probe,
     };
     let test = probe.test.as_ref().map(|test| match test {
-        ProbeCommand::Exec(arguments) => {
-            std::iter::once("CMD".to_owned()).chain(arguments.iter().cloned()).collect()
-        }
+        ProbeCommand::Exec(arguments) => std::iter::once("CMD".to_owned())
+            .chain(arguments.iter().cloned())
+            .collect(),
         ProbeCommand::Shell(line) => vec!["CMD-SHELL".to_owned(), line.clone()],
     });
     HealthConfig {
         test,
         interval: probe.interval.map(nanoseconds),
         timeout: probe.timeout.map(nanoseconds),
-        retries: probe.retries.map(|it| i64::try_from(it).unwrap_or(i64::MAX)),
+        retries: probe
+            .retries
+            .map(|it| i64::try_from(it).unwrap_or(i64::MAX)),
         start_period: probe.start_period.map(nanoseconds),
         start_interval: match start_intervals {
             StartIntervals::Supported => probe.start_interval.map(nanoseconds),
@@ -65,7 +72,11 @@ pub(super) fn health_config(check: &HealthCheck, start_intervals: StartIntervals
 
 /// Docker rejects durations below a millisecond, except zero, which means its default.
 fn nanoseconds(duration: Duration) -> i64 {
-    let least = if duration.is_zero() { Duration::ZERO } else { Duration::from_millis(1) };
+    let least = if duration.is_zero() {
+        Duration::ZERO
+    } else {
+        Duration::from_millis(1)
+    };
     i64::try_from(duration.max(least).as_nanos()).unwrap_or(i64::MAX)
 }
 
@@ -94,7 +105,10 @@ pub(super) fn check_of(inspected: &ContainerInspectResponse) -> Option<Check> {
         // The engine ignores all other kinds.
         _ => return None,
     };
-    let positive = |it: Option<i64>| it.and_then(|it| u64::try_from(it).ok()).filter(|it| *it > 0);
+    let positive = |it: Option<i64>| {
+        it.and_then(|it| u64::try_from(it).ok())
+            .filter(|it| *it > 0)
+    };
     let duration = |it| positive(it).map(Duration::from_nanos);
     Some(Check {
         command,
@@ -109,15 +123,29 @@ pub(super) fn health_of(
     inspected: &ContainerInspectResponse,
     start_intervals: StartIntervals,
 ) -> Health {
-    let Some(check) = check_of(inspected) else { return Health::Unchecked };
-    let health = inspected.state.as_ref().and_then(|it| it.health.clone()).unwrap_or_default();
-    let DockerHealth { status, failing_streak, log } = health;
-    let failures = failing_streak.and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
+    let Some(check) = check_of(inspected) else {
+        return Health::Unchecked;
+    };
+    let health = inspected
+        .state
+        .as_ref()
+        .and_then(|it| it.health.clone())
+        .unwrap_or_default();
+    let DockerHealth {
+        status,
+        failing_streak,
+        log,
+    } = health;
+    let failures = failing_streak
+        .and_then(|it| u64::try_from(it).ok())
+        .unwrap_or(0);
     let last = log.as_ref().and_then(|it| it.last());
     match status {
         Some(Status::HEALTHY) => return Health::Healthy,
         Some(Status::UNHEALTHY) if failures >= check.retries => {
-            return Health::Unhealthy { detail: last.map(failure_output).unwrap_or_default() };
+            return Health::Unhealthy {
+                detail: last.map(failure_output).unwrap_or_default(),
+            };
         }
         // The engine also reports a container as unhealthy while it is paused or stopping, without
         // running the check. In that case the last check counts.
@@ -133,15 +161,18 @@ pub(super) fn health_of(
         startup_probes: match start_intervals {
             // Without a start period, the engine waits a whole interval before the first check.
             StartIntervals::Supported if check.has_start_period => StartupProbes::Engine,
-            StartIntervals::Supported | StartIntervals::Unsupported => {
-                StartupProbes::Agent { interval: check.interval }
-            }
+            StartIntervals::Supported | StartIntervals::Unsupported => StartupProbes::Agent {
+                interval: check.interval,
+            },
         },
     })
 }
 
 fn failure_output(result: &HealthcheckResult) -> String {
-    failure_message(result.output.as_deref().unwrap_or_default(), result.exit_code)
+    failure_message(
+        result.output.as_deref().unwrap_or_default(),
+        result.exit_code,
+    )
 }
 
 /// The last line of the output, because it usually contains the error. The lines before are often
@@ -161,7 +192,9 @@ pub(super) fn health_from_status(status: &str) -> Health {
     if ends_with("(healthy)") {
         Health::Healthy
     } else if ends_with("(unhealthy)") {
-        Health::Unhealthy { detail: String::new() }
+        Health::Unhealthy {
+            detail: String::new(),
+        }
     } else if ends_with("(health: starting)") || ends_with("(Paused)") {
         // For a paused container, a list does not show whether it has a check.
         unknown()
@@ -190,7 +223,10 @@ pub(super) fn if_possible<T>(inspected: Result<T, Error>) -> Result<Option<T>, E
 }
 
 pub(super) async fn inspect_health(client: &Docker, id: &str) -> Result<Health, Error> {
-    Ok(health_of(&inspect(client, id).await?, StartIntervals::of(client)))
+    Ok(health_of(
+        &inspect(client, id).await?,
+        StartIntervals::of(client),
+    ))
 }
 
 pub(super) async fn inspect(client: &Docker, id: &str) -> Result<ContainerInspectResponse, Error> {

@@ -49,27 +49,48 @@ impl Docker {
     /// Adds the tags that a version lacks.
     pub(crate) async fn local_name(&self, image: &ImageRef) -> EngineResult<Option<String>> {
         let given = image.as_given().to_owned();
-        let Some(tag) = image.digest_tag() else { return Ok(Some(given)) };
+        let Some(tag) = image.digest_tag() else {
+            return Ok(Some(given));
+        };
         let client = self.client().await?;
         if self.lacks_digest_tag(image).await? {
             // Docker Engine 26 does not list a pulled image whose layer files it lacks.
-            let pulled = self.quickly(inspect(&client, image.full())).await?.and_then(|it| it.id);
-            let Some(id) = self.local_id(image.full()).await?.or(pulled) else { return Ok(None) };
-            self.quickly(Box::pin(add_tags(&client, &id, image))).await?;
+            let pulled = self
+                .quickly(inspect(&client, image.full()))
+                .await?
+                .and_then(|it| it.id);
+            let Some(id) = self.local_id(image.full()).await?.or(pulled) else {
+                return Ok(None);
+            };
+            self.quickly(Box::pin(add_tags(&client, &id, image)))
+                .await?;
         }
         // `docker ps` shows this name without the digest.
         let is_pulled = self.quickly(inspect(&client, &given)).await?.is_some();
-        Ok(Some(if is_pulled { given } else { tag.full().to_owned() }))
+        Ok(Some(if is_pulled {
+            given
+        } else {
+            tag.full().to_owned()
+        }))
     }
 
     pub(crate) async fn lacks_digest_tag(&self, image: &ImageRef) -> EngineResult<bool> {
-        let Some(tag) = image.digest_tag() else { return Ok(false) };
-        Ok(self.quickly(inspect(&self.client().await?, tag.full())).await?.is_none())
+        let Some(tag) = image.digest_tag() else {
+            return Ok(false);
+        };
+        Ok(self
+            .quickly(inspect(&self.client().await?, tag.full()))
+            .await?
+            .is_none())
     }
 
     /// The engine's ID for a reference with a digest, in full form. Other names stay the same.
     pub(super) async fn local_id(&self, name: &str) -> EngineResult<Option<String>> {
-        match name.parse::<ImageRef>().ok().filter(|it| it.digest().is_some()) {
+        match name
+            .parse::<ImageRef>()
+            .ok()
+            .filter(|it| it.digest().is_some())
+        {
             Some(image) => Ok(self.find_image(&image).await?.map(|(id, _)| id)),
             None => Ok(Some(name.to_owned())),
         }
@@ -78,9 +99,13 @@ impl Docker {
     /// Makes this version the one that its tag means, and gives it a tag of its own: the containerd
     /// store deletes an image when a build takes its last tag.
     pub(crate) async fn move_tag(&self, name: &ImageRef) -> EngineResult<Option<NodeImage>> {
-        let Some((id, image)) = self.find_image(name).await? else { return Ok(None) };
+        let Some((id, image)) = self.find_image(name).await? else {
+            return Ok(None);
+        };
         let client = self.client().await?;
-        let own_tag = name.with_digest(&image.version).and_then(|it| it.digest_tag());
+        let own_tag = name
+            .with_digest(&image.version)
+            .and_then(|it| it.digest_tag());
         for tag in name.without_digest().iter().chain(&own_tag) {
             self.quickly(add_tag(&client, &id, tag)).await?;
         }
@@ -95,12 +120,15 @@ pub(super) async fn inspect(
     name: &str,
 ) -> Result<Option<ImageInspect>, Error> {
     match Box::pin(client.inspect_image(name)).await {
-        Err(Error::DockerResponseServerError { status_code: 404, .. }) => Ok(None),
+        Err(Error::DockerResponseServerError {
+            status_code: 404, ..
+        }) => Ok(None),
         // The containerd store runs an image without its layer files, if it has the same layers
         // with another compression. Docker Engine 28 describes it with an invalid, empty answer.
-        Err(Error::JsonDataError { .. }) => {
-            Ok(Some(ImageInspect { id: Some(name.to_owned()), ..ImageInspect::default() }))
-        }
+        Err(Error::JsonDataError { .. }) => Ok(Some(ImageInspect {
+            id: Some(name.to_owned()),
+            ..ImageInspect::default()
+        })),
         image => image.map(Some),
     }
 }
@@ -116,7 +144,9 @@ pub(super) async fn add_tags(
         add_tag(client, id, &tag).await?;
         if let Some(name) = &name
             && let Some(tagged) = inspect(client, name.full()).await?
-            && inspect(client, id).await?.is_none_or(|it| it.created <= tagged.created)
+            && inspect(client, id)
+                .await?
+                .is_none_or(|it| it.created <= tagged.created)
         {
             return Ok(());
         }
@@ -128,7 +158,12 @@ pub(super) async fn add_tags(
 }
 
 async fn add_tag(client: &bollard::Docker, id: &str, name: &ImageRef) -> Result<(), Error> {
-    let Some((repository, tag)) = name.repository_and_tag() else { return Ok(()) };
-    let options = TagImageOptionsBuilder::new().repo(repository).tag(tag).build();
+    let Some((repository, tag)) = name.repository_and_tag() else {
+        return Ok(());
+    };
+    let options = TagImageOptionsBuilder::new()
+        .repo(repository)
+        .tag(tag)
+        .build();
     client.tag_image(id, Some(options)).await
 }

@@ -40,19 +40,31 @@ fn add_config(text: &mut String, config: &ImageConfig) {
         add_health_check(text, health);
     }
     let labels: BTreeMap<_, _> = config.labels.iter().flatten().collect();
-    add_list(text, "labels", labels.iter().map(|(name, value)| format!("{name}={value}")));
+    add_list(
+        text,
+        "labels",
+        labels.iter().map(|(name, value)| format!("{name}={value}")),
+    );
 }
 
 /// Without the start interval, which engines before version 25 do not return.
 fn add_health_check(text: &mut String, health: &HealthConfig) {
-    add_list(text, "health check", health.test.clone().unwrap_or_default());
+    add_list(
+        text,
+        "health check",
+        health.test.clone().unwrap_or_default(),
+    );
     for (name, number) in [
         ("interval", health.interval),
         ("timeout", health.timeout),
         ("retries", health.retries),
         ("start period", health.start_period),
     ] {
-        add_list(text, name, number.filter(|it| *it != 0).map(|it| it.to_string()));
+        add_list(
+            text,
+            name,
+            number.filter(|it| *it != 0).map(|it| it.to_string()),
+        );
     }
 }
 
@@ -77,7 +89,10 @@ mod tests {
         ImageInspect {
             os: Some("linux".to_owned()),
             architecture: Some("arm64".to_owned()),
-            root_fs: Some(ImageInspectRootFs { typ: "layers".to_owned(), layers }),
+            root_fs: Some(ImageInspectRootFs {
+                typ: "layers".to_owned(),
+                layers,
+            }),
             config: Some(config),
             ..ImageInspect::default()
         }
@@ -89,7 +104,11 @@ mod tests {
 
     #[test]
     fn the_version_does_not_depend_on_the_image_store() {
-        let config = ImageConfig { cmd: words("run"), env: words("A=1 B=2"), ..Default::default() };
+        let config = ImageConfig {
+            cmd: words("run"),
+            env: words("A=1 B=2"),
+            ..Default::default()
+        };
         let classic = ImageInspect {
             id: Some("sha256:0a".to_owned()),
             created: Some("2026-01-01T00:00:00Z".to_owned()),
@@ -98,16 +117,23 @@ mod tests {
                 user: Some(String::new()),
                 exposed_ports: words("80/tcp 443/tcp"),
                 labels: Some(
-                    [("a", "1"), ("b", "2")].map(|(k, v)| (k.to_owned(), v.to_owned())).into(),
+                    [("a", "1"), ("b", "2")]
+                        .map(|(k, v)| (k.to_owned(), v.to_owned()))
+                        .into(),
                 ),
-                healthcheck: Some(HealthConfig { interval: Some(0), ..HealthConfig::default() }),
+                healthcheck: Some(HealthConfig {
+                    interval: Some(0),
+                    ..HealthConfig::default()
+                }),
                 ..config.clone()
             })
         };
         let containerd = image(ImageConfig {
             exposed_ports: words("443/tcp 80/tcp"),
             labels: Some(
-                [("b", "2"), ("a", "1")].map(|(k, v)| (k.to_owned(), v.to_owned())).into(),
+                [("b", "2"), ("a", "1")]
+                    .map(|(k, v)| (k.to_owned(), v.to_owned()))
+                    .into(),
             ),
             ..config.clone()
         });
@@ -118,12 +144,30 @@ mod tests {
     fn the_version_depends_on_all_settings_for_containers() {
         let plain = version(&image(ImageConfig::default()));
         let changed = [
-            image(ImageConfig { cmd: words("a"), ..Default::default() }),
-            image(ImageConfig { entrypoint: words("a"), ..Default::default() }),
-            image(ImageConfig { env: words("a"), ..Default::default() }),
-            image(ImageConfig { stop_signal: Some("a".to_owned()), ..Default::default() }),
-            ImageInspect { architecture: Some("arm".to_owned()), ..image(ImageConfig::default()) },
-            ImageInspect { root_fs: None, ..image(ImageConfig::default()) },
+            image(ImageConfig {
+                cmd: words("a"),
+                ..Default::default()
+            }),
+            image(ImageConfig {
+                entrypoint: words("a"),
+                ..Default::default()
+            }),
+            image(ImageConfig {
+                env: words("a"),
+                ..Default::default()
+            }),
+            image(ImageConfig {
+                stop_signal: Some("a".to_owned()),
+                ..Default::default()
+            }),
+            ImageInspect {
+                architecture: Some("arm".to_owned()),
+                ..image(ImageConfig::default())
+            },
+            ImageInspect {
+                root_fs: None,
+                ..image(ImageConfig::default())
+            },
         ];
         let mut versions: Vec<_> = changed.iter().map(version).chain([plain]).collect();
         versions.sort();

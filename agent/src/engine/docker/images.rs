@@ -21,7 +21,9 @@ const CONTAINERD_STORE: &str = "io.containerd.snapshotter.v1";
 impl Docker {
     /// `name`: a reference in full form or an ID.
     pub(crate) async fn stored_image(&self, name: &str) -> EngineResult<Option<v1::StoredImage>> {
-        let Some(name) = Box::pin(self.local_id(name)).await? else { return Ok(None) };
+        let Some(name) = Box::pin(self.local_id(name)).await? else {
+            return Ok(None);
+        };
         let client = self.client().await?;
         self.quickly(Box::pin(describe(&client, &name))).await
     }
@@ -29,11 +31,15 @@ impl Docker {
     /// The layers of each image, the base layer first.
     pub(crate) async fn stored_layers(&self) -> EngineResult<Vec<Vec<Digest>>> {
         let client = self.client().await?;
-        let images = self.quickly(client.list_images(None::<ListImagesOptions>)).await?;
+        let images = self
+            .quickly(client.list_images(None::<ListImagesOptions>))
+            .await?;
         let mut stored = Vec::new();
         for image in images {
             // An image may have been removed since.
-            let Ok(image) = self.quickly(client.inspect_image(&image.id)).await else { continue };
+            let Ok(image) = self.quickly(client.inspect_image(&image.id)).await else {
+                continue;
+            };
             let layers = image.root_fs.and_then(|it| it.layers).unwrap_or_default();
             stored.push(layers.iter().map_while(|it| it.parse().ok()).collect());
         }
@@ -46,7 +52,11 @@ impl Docker {
         let exported = client.export_image(id);
         tokio::pin!(exported);
         while let Some(piece) = exported.next().await {
-            if pieces.send(piece.map_err(|error| self.error(error))?).await.is_err() {
+            if pieces
+                .send(piece.map_err(|error| self.error(error))?)
+                .await
+                .is_err()
+            {
                 break;
             }
         }
@@ -94,19 +104,31 @@ impl Docker {
 }
 
 pub(super) fn has_containerd_store(info: &SystemInfo) -> bool {
-    info.driver_status.iter().flatten().flatten().any(|it| it == CONTAINERD_STORE)
+    info.driver_status
+        .iter()
+        .flatten()
+        .flatten()
+        .any(|it| it == CONTAINERD_STORE)
 }
 
 async fn describe(client: &bollard::Docker, name: &str) -> Result<Option<v1::StoredImage>, Error> {
-    let Some(image) = inspect(client, name).await? else { return Ok(None) };
+    let Some(image) = inspect(client, name).await? else {
+        return Ok(None);
+    };
     let info = client.info().await?;
     // Without the sizes, only the check for free space is less exact.
     let history = client.image_history(name).await.unwrap_or_default();
-    let sizes = history.iter().rev().filter_map(|it| u64::try_from(it.size).ok());
+    let sizes = history
+        .iter()
+        .rev()
+        .filter_map(|it| u64::try_from(it.size).ok());
     Ok(Some(v1::StoredImage {
         id: image.id.unwrap_or_default(),
         layers: image.root_fs.and_then(|it| it.layers).unwrap_or_default(),
-        bytes: image.size.and_then(|it| u64::try_from(it).ok()).unwrap_or_default(),
+        bytes: image
+            .size
+            .and_then(|it| u64::try_from(it).ok())
+            .unwrap_or_default(),
         engine: info.server_version.clone().unwrap_or_default(),
         has_containerd_store: has_containerd_store(&info),
         layer_bytes: sizes.filter(|it| *it > 0).collect(),
@@ -137,7 +159,10 @@ async fn load(
         };
         let answer = text.trim();
         let name = answer.strip_prefix("Loaded image ID: ");
-        loaded.extend(name.or(answer.strip_prefix("Loaded image: ")).map(str::to_owned));
+        loaded.extend(
+            name.or(answer.strip_prefix("Loaded image: "))
+                .map(str::to_owned),
+        );
         // With the containerd image store, this follows a reported success.
         if text.contains("Error unpacking image") {
             failure = Some(text.trim().to_owned());
@@ -157,9 +182,13 @@ async fn load(
 
 /// The engine may have had an equal image before, under a name.
 async fn remove_unnamed(client: &bollard::Docker, id: &str) {
-    let Ok(image) = client.inspect_image(id).await else { return };
+    let Ok(image) = client.inspect_image(id).await else {
+        return;
+    };
     if image.repo_tags.unwrap_or_default().is_empty() {
-        let removed = client.remove_image(id, None::<RemoveImageOptions>, None).await;
+        let removed = client
+            .remove_image(id, None::<RemoveImageOptions>, None)
+            .await;
         if let Err(error) = allow_missing(removed.map(drop)) {
             tracing::warn!(%error, image = id, "cannot remove a damaged image");
         }

@@ -22,16 +22,23 @@ impl Docker {
     /// All images, by the engine's ID. Inspects an image again only if its tags have changed.
     pub(crate) async fn inventory(&self) -> EngineResult<BTreeMap<String, NodeImage>> {
         let client = self.client().await?;
-        let listed = self.quickly(client.list_images(None::<ListImagesOptions>)).await?;
+        let listed = self
+            .quickly(client.list_images(None::<ListImagesOptions>))
+            .await?;
         let mut inspected = self.inspected_images.lock().await;
-        inspected
-            .retain(|id, (tags, _)| listed.iter().any(|it| (&it.id, &it.repo_tags) == (id, tags)));
+        inspected.retain(|id, (tags, _)| {
+            listed
+                .iter()
+                .any(|it| (&it.id, &it.repo_tags) == (id, tags))
+        });
         // Missing layer files may have arrived since.
         inspected.retain(|id, (_, image)| image.version != *id);
         let mut images = BTreeMap::new();
         for summary in &listed {
             if !inspected.contains_key(&summary.id) {
-                let found = self.quickly(Box::pin(inspect(&client, &summary.id))).await?;
+                let found = self
+                    .quickly(Box::pin(inspect(&client, &summary.id)))
+                    .await?;
                 let tags = summary.repo_tags.clone();
                 inspected.extend(found.map(|it| (summary.id.clone(), (tags, it))));
             }
@@ -48,7 +55,11 @@ impl Docker {
         &self,
         image: &ImageRef,
     ) -> EngineResult<Option<(String, NodeImage)>> {
-        Ok(self.inventory().await?.into_iter().find(|(_, it)| it.is(image)))
+        Ok(self
+            .inventory()
+            .await?
+            .into_iter()
+            .find(|(_, it)| it.is(image)))
     }
 
     /// The IDs of the images that containers use, even stopped ones.
@@ -56,7 +67,10 @@ impl Docker {
         let client = self.client().await?;
         let all = ListContainersOptionsBuilder::new().all(true).build();
         let containers = self.quickly(client.list_containers(Some(all))).await?;
-        Ok(containers.into_iter().filter_map(|it| it.image_id).collect())
+        Ok(containers
+            .into_iter()
+            .filter_map(|it| it.image_id)
+            .collect())
     }
 
     /// Removes a name of an image, and the image with its last name. `name` can be an ID.
@@ -65,7 +79,10 @@ impl Docker {
         let options = RemoveImageOptionsBuilder::new().force(force).build();
         // Without a time limit: a slow disk needs minutes for a large image.
         match client.remove_image(name, Some(options), None).await {
-            Ok(_) | Err(Error::DockerResponseServerError { status_code: 404, .. }) => Ok(()),
+            Ok(_)
+            | Err(Error::DockerResponseServerError {
+                status_code: 404, ..
+            }) => Ok(()),
             Err(error) => Err(self.error(error)),
         }
     }
@@ -82,7 +99,9 @@ impl Docker {
     /// For display. Asking the engine for its folder takes longer than all the rest of a status.
     pub(crate) async fn free_space_in_known_folder(&self) -> EngineResult<FreeSpace> {
         let known = self.data_root.lock().await.clone();
-        let Some(folder) = known else { return self.free_space().await };
+        let Some(folder) = known else {
+            return self.free_space().await;
+        };
         FreeSpace::of(folder)
     }
 
@@ -98,7 +117,9 @@ impl Docker {
             ..Default::default()
         };
         let client = self.client().await?;
-        self.quickly(Box::pin(client.create_volume(request))).await.map(drop)
+        self.quickly(Box::pin(client.create_volume(request)))
+            .await
+            .map(drop)
     }
 }
 
@@ -113,27 +134,49 @@ pub(crate) struct FreeSpace {
 impl FreeSpace {
     pub(crate) fn of(folder: PathBuf) -> EngineResult<FreeSpace> {
         let disk = rustix::fs::statvfs(&folder).map_err(|error| EngineError::Refused {
-            detail: format!("cannot read the free space of {}: {error}", folder.display()),
+            detail: format!(
+                "cannot read the free space of {}: {error}",
+                folder.display()
+            ),
         })?;
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-        Ok(FreeSpace { bytes: bytes(disk.f_bavail), total_bytes: bytes(disk.f_blocks), folder })
+        Ok(FreeSpace {
+            bytes: bytes(disk.f_bavail),
+            total_bytes: bytes(disk.f_blocks),
+            folder,
+        })
     }
 }
 
 /// The properties that are not in the list. `None`: the image does not exist.
 async fn inspect(client: &bollard::Docker, id: &str) -> Result<Option<NodeImage>, Error> {
-    let Some(image) = image_digests::inspect(client, id).await? else { return Ok(None) };
+    let Some(image) = image_digests::inspect(client, id).await? else {
+        return Ok(None);
+    };
     // Without a description, the image has no platform, so no node tries to copy it.
-    let version = if image.os.is_some() { version(&image).to_string() } else { id.to_owned() };
+    let version = if image.os.is_some() {
+        version(&image).to_string()
+    } else {
+        id.to_owned()
+    };
     let platform = Platform {
         os: image.os.unwrap_or_default(),
         arch: image.architecture.unwrap_or_default(),
         variant: image.variant.filter(|it| !it.is_empty()),
     };
-    let tagged = image.metadata.and_then(|it| parse_time(&it.last_tag_time?)).unwrap_or_default();
+    let tagged = image
+        .metadata
+        .and_then(|it| parse_time(&it.last_tag_time?))
+        .unwrap_or_default();
     let mut volumes = image.config.and_then(|it| it.volumes).unwrap_or_default();
     volumes.sort();
-    Ok(Some(NodeImage { version, platform, tagged, volumes, ..NodeImage::default() }))
+    Ok(Some(NodeImage {
+        version,
+        platform,
+        tagged,
+        volumes,
+        ..NodeImage::default()
+    }))
 }
 
 /// `2026-03-01T12:00:00.123456789Z`
@@ -141,7 +184,9 @@ fn parse_time(text: &str) -> Option<WallTime> {
     let seconds = u64::try_from(parse_rfc3339(text)?).ok()?;
     let fraction = text.split_once('.').map_or("", |(_, it)| it).chars();
     let fraction: String = fraction.take_while(char::is_ascii_digit).collect();
-    Some(WallTime(seconds * 1_000 + format!("{fraction:0<3.3}").parse::<u64>().ok()?))
+    Some(WallTime(
+        seconds * 1_000 + format!("{fraction:0<3.3}").parse::<u64>().ok()?,
+    ))
 }
 
 fn with_summary(image: &NodeImage, summary: &ImageSummary) -> NodeImage {
@@ -157,10 +202,16 @@ fn with_summary(image: &NodeImage, summary: &ImageSummary) -> NodeImage {
         image.add_name(&name);
     }
     // A tag for the digest shows that a deployment has found it in a registry.
-    let has_id =
-        |names: &[String]| names.iter().any(|it| it.replace('-', ":").ends_with(&summary.id));
+    let has_id = |names: &[String]| {
+        names
+            .iter()
+            .any(|it| it.replace('-', ":").ends_with(&summary.id))
+    };
     let is_unconfirmed = has_id(&summary.repo_digests) && !has_id(&summary.repo_tags);
-    NodeImage { unconfirmed_digest: is_unconfirmed.then(|| summary.id.clone()), ..image }
+    NodeImage {
+        unconfirmed_digest: is_unconfirmed.then(|| summary.id.clone()),
+        ..image
+    }
 }
 
 #[cfg(test)]
@@ -176,7 +227,10 @@ mod tests {
             size: 10,
             ..ImageSummary::default()
         };
-        let inspected = NodeImage { version: "sha256:01".to_owned(), ..NodeImage::default() };
+        let inspected = NodeImage {
+            version: "sha256:01".to_owned(),
+            ..NodeImage::default()
+        };
         let image = with_summary(&inspected, &summary);
         let expected = [
             "docker.io/library/redis:7",

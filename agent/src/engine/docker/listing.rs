@@ -24,7 +24,10 @@ pub(super) async fn with_labels(
     let filters = HashMap::from([("label", labels)]);
     client
         .list_containers(Some(
-            ListContainersOptionsBuilder::new().all(true).filters(&filters).build(),
+            ListContainersOptionsBuilder::new()
+                .all(true)
+                .filters(&filters)
+                .build(),
         ))
         .await
 }
@@ -66,7 +69,9 @@ impl Docker {
         if !self.has_leftovers.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let mut all = self.quickly(with_labels(client, vec![TASK_LABEL.to_owned()])).await?;
+        let mut all = self
+            .quickly(with_labels(client, vec![TASK_LABEL.to_owned()]))
+            .await?;
         let [(label, node), _] = owner_labels(owner);
         all.retain(|it| it.labels.as_ref().and_then(|it| it.get(label)) != Some(&node));
         let remove = |ListedContainer { id, .. }| async move {
@@ -77,7 +82,11 @@ impl Docker {
             Ok(())
         };
         let leftovers: Vec<_> = all.iter().filter_map(listed_container).collect();
-        within(OPERATION_LIMIT, try_join_all(leftovers.into_iter().map(remove))).await?;
+        within(
+            OPERATION_LIMIT,
+            try_join_all(leftovers.into_iter().map(remove)),
+        )
+        .await?;
         self.has_leftovers.store(false, Ordering::Relaxed);
         Ok(())
     }

@@ -18,18 +18,34 @@ pub(super) fn credentials(registry: &Registry, login: &RegistryCredentials) -> D
     // With the containerd image store, the engine sends the credentials only to this registry.
     let serveraddress = Some(registry.server_address().to_owned());
     if login.user == IDENTITY_TOKEN_USER {
-        return DockerCredentials { identitytoken: password, serveraddress, ..Default::default() };
+        return DockerCredentials {
+            identitytoken: password,
+            serveraddress,
+            ..Default::default()
+        };
     }
     let username = Some(login.user.clone());
-    DockerCredentials { username, password, serveraddress, ..Default::default() }
+    DockerCredentials {
+        username,
+        password,
+        serveraddress,
+        ..Default::default()
+    }
 }
 
 impl Docker {
     /// Asks the registry whether the credentials are valid. Returns why the check has failed.
     pub(crate) async fn check_login(&self, request: v1::CheckLoginRequest) -> Result<(), String> {
-        let v1::CheckLoginRequest { registry, user, password } = request;
+        let v1::CheckLoginRequest {
+            registry,
+            user,
+            password,
+        } = request;
         let registry: Registry = registry.parse().map_err(|it: BadRegistry| it.to_string())?;
-        let login = RegistryCredentials { user, password: Secret::new(password) };
+        let login = RegistryCredentials {
+            user,
+            password: Secret::new(password),
+        };
         let body = serde_json::to_vec(&credentials(&registry, &login));
         let body = body.map_err(|error| error.to_string())?;
         let answer = tokio::time::timeout(CHECK_LIMIT, authenticate(self.socket(), &body)).await;
@@ -43,7 +59,10 @@ impl Docker {
 async fn authenticate(socket: &Path, body: &[u8]) -> io::Result<String> {
     let mut stream = UnixStream::connect(socket).await?;
     // With HTTP 1.0, the answer ends with the connection.
-    let headers = format!("Content-Type: application/json\r\nContent-Length: {}", body.len());
+    let headers = format!(
+        "Content-Type: application/json\r\nContent-Length: {}",
+        body.len()
+    );
     let head = format!("POST /auth HTTP/1.0\r\nHost: docker\r\n{headers}\r\n\r\n");
     stream.write_all(head.as_bytes()).await?;
     stream.write_all(body).await?;
@@ -78,10 +97,26 @@ mod tests {
         let ok = "HTTP/1.0 200 OK\r\nApi-Version: 1.41\r\n\r\n{\"Status\":\"Login Succeeded\"}";
         assert_eq!(read_answer(&registry, ok), Ok(()));
         for (status, message, expected) in [
-            ("401 Unauthorized", "login attempt failed", "wrong user name or password"),
-            ("500 Error", "unauthorized: incorrect username", "wrong user name or password"),
-            ("500 Error", "dial tcp: no such host", "cannot reach ghcr.io"),
-            ("500 Error", "out of luck", "does not accept the login: out of luck"),
+            (
+                "401 Unauthorized",
+                "login attempt failed",
+                "wrong user name or password",
+            ),
+            (
+                "500 Error",
+                "unauthorized: incorrect username",
+                "wrong user name or password",
+            ),
+            (
+                "500 Error",
+                "dial tcp: no such host",
+                "cannot reach ghcr.io",
+            ),
+            (
+                "500 Error",
+                "out of luck",
+                "does not accept the login: out of luck",
+            ),
         ] {
             let answer = format!("HTTP/1.0 {status}\r\n\r\n{{\"message\":\"{message}\"}}");
             let error = read_answer(&registry, &answer).unwrap_err();

@@ -23,7 +23,11 @@ pub(super) async fn read(
         .timestamps(true)
         .since(seconds(query.since_seconds))
         .until(seconds(query.until_seconds))
-        .tail(&query.tail.map_or_else(|| "all".to_owned(), |it| it.to_string()))
+        .tail(
+            &query
+                .tail
+                .map_or_else(|| "all".to_owned(), |it| it.to_string()),
+        )
         .build();
     let pieces = client.logs(&container.0, Some(options));
     tokio::pin!(pieces);
@@ -90,7 +94,9 @@ impl Joiner {
 
 /// `2026-11-21T10:00:00.123456789Z text`
 fn split_time(bytes: &[u8]) -> (&str, &[u8]) {
-    let Some(space) = bytes.iter().position(|it| *it == b' ') else { return ("", bytes) };
+    let Some(space) = bytes.iter().position(|it| *it == b' ') else {
+        return ("", bytes);
+    };
     match std::str::from_utf8(&bytes[..space]) {
         Ok(time) if time.contains('T') && time.starts_with(|it: char| it.is_ascii_digit()) => {
             (time, &bytes[space + 1..])
@@ -105,18 +111,28 @@ mod tests {
 
     fn join(pieces: Vec<LogOutput>) -> Vec<(LogStream, String, String)> {
         let mut joiner = Joiner::default();
-        let mut lines: Vec<LogLine> = pieces.into_iter().filter_map(|it| joiner.take(it)).collect();
+        let mut lines: Vec<LogLine> = pieces
+            .into_iter()
+            .filter_map(|it| joiner.take(it))
+            .collect();
         lines.extend(joiner.rest());
         let text = |line: Vec<u8>| String::from_utf8(line).unwrap();
-        lines.into_iter().map(|it| (it.stream, it.timestamp, text(it.line))).collect()
+        lines
+            .into_iter()
+            .map(|it| (it.stream, it.timestamp, text(it.line)))
+            .collect()
     }
 
     fn out(text: &str) -> LogOutput {
-        LogOutput::StdOut { message: text.to_owned().into() }
+        LogOutput::StdOut {
+            message: text.to_owned().into(),
+        }
     }
 
     fn err(text: &str) -> LogOutput {
-        LogOutput::StdErr { message: text.to_owned().into() }
+        LogOutput::StdErr {
+            message: text.to_owned().into(),
+        }
     }
 
     #[test]
@@ -126,7 +142,9 @@ mod tests {
             out("2026-01-01T00:00:02Z tw"),
             err("2026-01-01T00:00:03Z oops\n"),
             out("2026-01-01T00:00:04Z o\n"),
-            LogOutput::Console { message: "2026-01-01T00:00:05Z tty\r\n".into() },
+            LogOutput::Console {
+                message: "2026-01-01T00:00:05Z tty\r\n".into(),
+            },
             out("2026-01-01T00:00:06Z \n"),
             out("2026-01-01T00:00:07Z no end"),
         ]);

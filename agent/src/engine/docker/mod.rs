@@ -48,7 +48,10 @@ use std::{path::Path, sync::Arc, time::Duration};
 use tokio::sync::{Mutex, mpsc};
 
 /// Docker Engine 19.03, the oldest one that supports our requests to create containers.
-const API_VERSION_MIN: ClientVersion = ClientVersion { major_version: 1, minor_version: 40 };
+const API_VERSION_MIN: ClientVersion = ClientVersion {
+    major_version: 1,
+    minor_version: 40,
+};
 /// An engine that takes longer counts as unresponsive. The limit for stopping is in
 /// `agent::operations`, because it depends on the grace period.
 const QUICK_LIMIT: Duration = Duration::from_secs(10);
@@ -74,7 +77,11 @@ pub struct Docker {
 
 impl Docker {
     pub(crate) fn socket(&self) -> &Path {
-        Path::new(self.address.strip_prefix("unix://").unwrap_or(&self.address))
+        Path::new(
+            self.address
+                .strip_prefix("unix://")
+                .unwrap_or(&self.address),
+        )
     }
 
     /// Does not connect yet: the engine may start later.
@@ -92,7 +99,10 @@ impl Docker {
 
     /// For the only daemon that uses this engine: removes the tasks of earlier memberships.
     pub fn exclusive(address: &str) -> Docker {
-        Docker { has_leftovers: Arc::new(true.into()), ..Docker::new(address) }
+        Docker {
+            has_leftovers: Arc::new(true.into()),
+            ..Docker::new(address)
+        }
     }
 
     async fn client(&self) -> EngineResult<bollard::Docker> {
@@ -107,7 +117,9 @@ impl Docker {
     /// Uses the newest API version that both sides support.
     async fn connect(&self) -> EngineResult<bollard::Docker> {
         if !self.socket().is_absolute() {
-            return Err(EngineError::BadAddress { address: self.address.clone() });
+            return Err(EngineError::BadAddress {
+                address: self.address.clone(),
+            });
         }
         let client_of = |version: &ClientVersion| {
             bollard::Docker::connect_with_unix(&self.address, CALL_LIMIT_SECONDS, version)
@@ -115,13 +127,25 @@ impl Docker {
         };
         let client = client_of(API_DEFAULT_VERSION)?;
         let version = client.version().await.map_err(|error| self.error(error))?;
-        let api = version.api_version.as_deref().and_then(convert::api_version);
-        let api = api.filter(|it| *it >= API_VERSION_MIN).ok_or_else(|| EngineError::TooOld {
-            version: version.version.clone().unwrap_or_else(|| "of an unknown version".to_owned()),
-        })?;
+        let api = version
+            .api_version
+            .as_deref()
+            .and_then(convert::api_version);
+        let api = api
+            .filter(|it| *it >= API_VERSION_MIN)
+            .ok_or_else(|| EngineError::TooOld {
+                version: version
+                    .version
+                    .clone()
+                    .unwrap_or_else(|| "of an unknown version".to_owned()),
+            })?;
         // bollard sends paths without an API version. A newer engine would then use its own newest
         // version.
-        let agreed = if api < *API_DEFAULT_VERSION { api } else { *API_DEFAULT_VERSION };
+        let agreed = if api < *API_DEFAULT_VERSION {
+            api
+        } else {
+            *API_DEFAULT_VERSION
+        };
         let client = client_of(&agreed)?;
         Ok(client.with_request_modifier(move |request| {
             convert::with_readable_login(convert::with_version(request, agreed))
@@ -133,12 +157,17 @@ impl Docker {
     }
 
     async fn quickly<T>(&self, request: impl Future<Output = Result<T, Error>>) -> EngineResult<T> {
-        within(QUICK_LIMIT, async { request.await.map_err(|error| self.error(error)) }).await
+        within(QUICK_LIMIT, async {
+            request.await.map_err(|error| self.error(error))
+        })
+        .await
     }
 
     async fn client_for_task(&self) -> OperationResult<bollard::Docker> {
         let client = self.client().await;
-        client.map_err(|error| OperationFailure::EngineUnreachable { detail: error.to_string() })
+        client.map_err(|error| OperationFailure::EngineUnreachable {
+            detail: error.to_string(),
+        })
     }
 
     fn failure(&self, context: Context) -> impl Fn(Error) -> OperationFailure {
@@ -166,35 +195,47 @@ impl Docker {
         segment: &Segment,
     ) -> EngineResult<ExistingNetwork> {
         let client = self.client().await?;
-        self.quickly(bridge_networks::create(&client, owner, network, segment)).await
+        self.quickly(bridge_networks::create(&client, owner, network, segment))
+            .await
     }
 
     /// Succeeds if the network does not exist. Fails if it is in use.
     pub(crate) async fn remove_network(&self, name: &str) -> EngineResult {
         let client = self.client().await?;
-        self.quickly(async { allow_missing(client.remove_network(name).await) }).await
+        self.quickly(async { allow_missing(client.remove_network(name).await) })
+            .await
     }
 
     pub(crate) async fn process(&self, container: &ContainerId) -> Option<i32> {
         let client = self.client().await.ok()?;
         let inspected = health_checks::inspect(&client, &container.0).await.ok()?;
-        inspected.state?.pid.and_then(|it| i32::try_from(it).ok()).filter(|it| *it > 0)
+        inspected
+            .state?
+            .pid
+            .and_then(|it| i32::try_from(it).ok())
+            .filter(|it| *it > 0)
     }
 }
 
 /// Succeeds if there is nothing to remove.
 fn allow_missing(removed: Result<(), Error>) -> Result<(), Error> {
     match removed {
-        Err(Error::DockerResponseServerError { status_code: 404, .. }) => Ok(()),
+        Err(Error::DockerResponseServerError {
+            status_code: 404, ..
+        }) => Ok(()),
         removed => removed,
     }
 }
 
 async fn within_operation<T>(call: impl Future<Output = OperationResult<T>>) -> OperationResult<T> {
-    tokio::time::timeout(OPERATION_LIMIT, call).await.unwrap_or_else(|_| {
-        let seconds = OPERATION_LIMIT.as_secs();
-        Err(OperationFailure::EngineUnreachable { detail: format!("no answer within {seconds} s") })
-    })
+    tokio::time::timeout(OPERATION_LIMIT, call)
+        .await
+        .unwrap_or_else(|_| {
+            let seconds = OPERATION_LIMIT.as_secs();
+            Err(OperationFailure::EngineUnreachable {
+                detail: format!("no answer within {seconds} s"),
+            })
+        })
 }
 
 impl ContainerEngine for Docker {
@@ -203,7 +244,12 @@ impl ContainerEngine for Docker {
     }
 
     async fn ping(&self) -> EngineResult {
-        self.client().await?.ping().await.map(drop).map_err(|error| self.error(error))
+        self.client()
+            .await?
+            .ping()
+            .await
+            .map(drop)
+            .map_err(|error| self.error(error))
     }
 
     async fn describe(&self) -> EngineResult<NodeDescription> {
@@ -230,21 +276,27 @@ impl ContainerEngine for Docker {
     async fn remove_volume(&self, name: &str) -> EngineResult {
         let client = self.client().await?;
         let none = None::<bollard::query_parameters::RemoveVolumeOptions>;
-        self.quickly(async { allow_missing(client.remove_volume(name, none).await) }).await
+        self.quickly(async { allow_missing(client.remove_volume(name, none).await) })
+            .await
     }
 
     async fn list(&self, owner: Owner) -> EngineResult<Vec<ListedContainer>> {
         let client = self.client().await?;
         Box::pin(self.remove_leftovers(&client, owner)).await?;
         let list = self
-            .quickly(Box::pin(listing::with_labels(&client, convert::owner_filter(owner))))
+            .quickly(Box::pin(listing::with_labels(
+                &client,
+                convert::owner_filter(owner),
+            )))
             .await?;
         let mut containers: Vec<ListedContainer> =
             list.iter().filter_map(convert::listed_container).collect();
         Box::pin(listing::add_details(&client, &mut containers)).await;
 
         // If a user has removed the last container, no later removal finds its volumes.
-        if self.had_containers.swap(!containers.is_empty(), Ordering::Relaxed)
+        if self
+            .had_containers
+            .swap(!containers.is_empty(), Ordering::Relaxed)
             && containers.is_empty()
         {
             Box::pin(self.remove_unused_anonymous_volumes(&client)).await;
@@ -279,7 +331,9 @@ impl ContainerEngine for Docker {
         let client = self.client_for_task().await?;
         let image = Box::pin(self.local_name(&assignment.spec.container.image)).await;
         let image = image
-            .map_err(|error| OperationFailure::EngineUnreachable { detail: error.to_string() })?
+            .map_err(|error| OperationFailure::EngineUnreachable {
+                detail: error.to_string(),
+            })?
             .ok_or(OperationFailure::ImageMissing)?;
 
         self.had_containers.store(true, Ordering::Relaxed);
@@ -310,7 +364,9 @@ impl ContainerEngine for Docker {
             if state.and_then(|it| it.status) == Some(ContainerStateStatusEnum::EXITED) {
                 return Err(OperationFailure::AlreadyExited);
             }
-            let started = client.start_container(&container.0, None::<StartContainerOptions>).await;
+            let started = client
+                .start_container(&container.0, None::<StartContainerOptions>)
+                .await;
             started.map_err(self.failure(Context::Other))?;
             // The container is running now, so an error below must not count as a failed start.
             let health = health_checks::inspect_health(&client, &container.0).await;
@@ -326,7 +382,9 @@ impl ContainerEngine for Docker {
 
     async fn probe(&self, container: &ContainerId) -> OperationResult<Health> {
         let client = self.client_for_task().await?;
-        probe::probe(&client, &container.0).await.map_err(self.failure(Context::Other))
+        probe::probe(&client, &container.0)
+            .await
+            .map_err(self.failure(Context::Other))
     }
 
     async fn stop(&self, container: &ContainerId, grace: Option<Duration>) -> OperationResult {
@@ -363,6 +421,8 @@ impl ContainerEngine for Docker {
         lines: mpsc::Sender<LogLine>,
     ) -> EngineResult {
         let client = self.client().await?;
-        logs::read(&client, container, query, lines).await.map_err(|error| self.error(error))
+        logs::read(&client, container, query, lines)
+            .await
+            .map_err(|error| self.error(error))
     }
 }

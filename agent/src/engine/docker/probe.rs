@@ -18,7 +18,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 pub(super) async fn probe(client: &Docker, id: &str) -> Result<Health, Error> {
     let inspected = health_checks::inspect(client, id).await?;
     let found = health_checks::health_of(&inspected, StartIntervals::of(client));
-    let Health::Starting(mut startup) = found else { return Ok(found) };
+    let Health::Starting(mut startup) = found else {
+        return Ok(found);
+    };
     let (Some(check), true) = (health_checks::check_of(&inspected), is_running(&inspected)) else {
         return Ok(Health::Starting(startup));
     };

@@ -66,7 +66,10 @@ async fn attach_terminal(socket: &Path, id: &ContainerId) -> io::Result<Attached
     }
     let output = ReaderStream::with_capacity(output, READ_BYTES);
     let output = output.map(|it| it.map(|data| Of::Data(data.into())).map_err(lost));
-    Ok(Attached { output: output.boxed(), input: Box::pin(input) })
+    Ok(Attached {
+        output: output.boxed(),
+        input: Box::pin(input),
+    })
 }
 
 impl Docker {
@@ -92,7 +95,11 @@ impl Docker {
             user: exec.user,
             working_dir: exec.workdir,
         };
-        let created = self.client_for_user().await?.create_exec(&id.0, options).await;
+        let created = self
+            .client_for_user()
+            .await?
+            .create_exec(&id.0, options)
+            .await;
         Ok(Process::Exec(created.map_err(message)?.id))
     }
 
@@ -107,18 +114,30 @@ impl Docker {
                     tty: false,
                     output_capacity: Some(READ_BYTES),
                 };
-                match client.start_exec(id, Some(options)).await.map_err(message)? {
+                match client
+                    .start_exec(id, Some(options))
+                    .await
+                    .map_err(message)?
+                {
                     StartExecResults::Attached { output, input } => (output, input),
                     StartExecResults::Detached => unreachable!("the request does not detach"),
                 }
             }
             Process::Main(id) => {
-                let config = health_checks::inspect(&client, &id.0).await.map_err(message)?.config;
+                let config = health_checks::inspect(&client, &id.0)
+                    .await
+                    .map_err(message)?
+                    .config;
                 if config.is_some_and(|it| it.tty == Some(true)) {
                     return attach_terminal(self.socket(), id).await.map_err(lost);
                 }
-                let options = AttachContainerOptionsBuilder::new().stream(true).stdin(true);
-                let options = options.stdout(true).stderr(true).detach_keys(UNUSED_DETACH_KEYS);
+                let options = AttachContainerOptionsBuilder::new()
+                    .stream(true)
+                    .stdin(true);
+                let options = options
+                    .stdout(true)
+                    .stderr(true)
+                    .detach_keys(UNUSED_DETACH_KEYS);
                 let attached = client.attach_container(&id.0, Some(options.build())).await;
                 let AttachContainerResults { output, input } = attached.map_err(message)?;
                 (output, input)
@@ -130,7 +149,10 @@ impl Docker {
             | LogOutput::Console { message }
             | LogOutput::StdIn { message } => Of::Data(message.into()),
         };
-        Ok(Attached { output: output.map(move |it| it.map(frame).map_err(message)).boxed(), input })
+        Ok(Attached {
+            output: output.map(move |it| it.map(frame).map_err(message)).boxed(),
+            input,
+        })
     }
 
     pub(crate) async fn resize(
@@ -141,10 +163,21 @@ impl Docker {
         let client = self.client_for_user().await?;
         let resized = match process {
             Process::Exec(id) => {
-                client.resize_exec(id, ResizeExecOptions { height: rows, width: columns }).await
+                client
+                    .resize_exec(
+                        id,
+                        ResizeExecOptions {
+                            height: rows,
+                            width: columns,
+                        },
+                    )
+                    .await
             }
             Process::Main(id) => {
-                let size = ResizeContainerTTYOptions { h: rows.into(), w: columns.into() };
+                let size = ResizeContainerTTYOptions {
+                    h: rows.into(),
+                    w: columns.into(),
+                };
                 client.resize_container_tty(&id.0, size).await
             }
         };
@@ -163,7 +196,10 @@ impl Docker {
         };
         // bollard reports exit codes as errors.
         drop(client.wait_container(id, None).next().await);
-        let state = health_checks::inspect(&client, id).await.map_err(message)?.state;
+        let state = health_checks::inspect(&client, id)
+            .await
+            .map_err(message)?
+            .state;
         let state = state.unwrap_or_default();
         match state.error.filter(|it| !it.is_empty()) {
             Some(error) => Err(shortened(&error)),
@@ -180,9 +216,13 @@ impl Docker {
             Ok(found) => {
                 // Its children may outlive it.
                 let leader = found.pid.filter(|it| *it > 0);
-                let leader = leader.and_then(|it| i32::try_from(it).ok()).map(Pid::from_raw);
+                let leader = leader
+                    .and_then(|it| i32::try_from(it).ok())
+                    .map(Pid::from_raw);
                 let container = found.container_id.filter(|it| !it.is_empty());
-                Ok(leader.zip(container).map(|(leader, container)| Session { leader, container }))
+                Ok(leader
+                    .zip(container)
+                    .map(|(leader, container)| Session { leader, container }))
             }
             Err(Error::DockerResponseServerError { .. }) => Ok(None),
             Err(error) => Err(message(error)),
@@ -197,8 +237,15 @@ impl Docker {
                 Ok(())
             }
             Process::Main(id) => {
-                let options = KillContainerOptionsBuilder::new().signal(signal.as_str()).build();
-                match self.client_for_user().await?.kill_container(&id.0, Some(options)).await {
+                let options = KillContainerOptionsBuilder::new()
+                    .signal(signal.as_str())
+                    .build();
+                match self
+                    .client_for_user()
+                    .await?
+                    .kill_container(&id.0, Some(options))
+                    .await
+                {
                     Ok(()) | Err(Error::DockerResponseServerError { .. }) => Ok(()),
                     Err(error) => Err(message(error)),
                 }
@@ -217,8 +264,14 @@ pub(crate) struct Session {
 impl Session {
     pub(crate) fn signal(&self, signal: Signal) {
         for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
-            let pid = entry.file_name().to_str().and_then(|it| it.parse().ok()).map(Pid::from_raw);
-            let Some(pid) = pid.filter(|it| getsid(Some(*it)) == Ok(self.leader)) else { continue };
+            let pid = entry
+                .file_name()
+                .to_str()
+                .and_then(|it| it.parse().ok())
+                .map(Pid::from_raw);
+            let Some(pid) = pid.filter(|it| getsid(Some(*it)) == Ok(self.leader)) else {
+                continue;
+            };
             // If the engine is in another PID namespace, the ID means another process.
             let groups = std::fs::read_to_string(entry.path().join("cgroup"));
             if groups.is_ok_and(|it| it.contains(&self.container)) {

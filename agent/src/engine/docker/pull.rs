@@ -57,7 +57,10 @@ pub(super) async fn pull(
             last_report = last_progress;
             // If the channel is full, the next report replaces this one.
             let message = meter.message(image);
-            drop(reports.try_send(PullProgress { image: image.full().to_owned(), message }));
+            drop(reports.try_send(PullProgress {
+                image: image.full().to_owned(),
+                message,
+            }));
         }
     }
 }
@@ -171,7 +174,11 @@ mod tests {
         let mut meter = Meter::default();
         let mib = 1 << 20;
         let steps = [
-            (step("7", "Pulling from library/redis", None), true, "pulling redis:7"),
+            (
+                step("7", "Pulling from library/redis", None),
+                true,
+                "pulling redis:7",
+            ),
             (step("a", "Pulling fs layer", None), true, "pulling redis:7"),
             (
                 step("a", "Downloading", Some((mib, 20 * mib))),
@@ -188,9 +195,21 @@ mod tests {
                 true,
                 "pulling redis:7 (5 of 30 MiB)",
             ),
-            (step("b", "Retrying in 5 seconds", None), false, "pulling redis:7 (5 of 30 MiB)"),
-            (step("b", "Retrying in 4 seconds", None), false, "pulling redis:7 (5 of 30 MiB)"),
-            (step("a", "Download complete", None), true, "pulling redis:7 (24 of 30 MiB)"),
+            (
+                step("b", "Retrying in 5 seconds", None),
+                false,
+                "pulling redis:7 (5 of 30 MiB)",
+            ),
+            (
+                step("b", "Retrying in 4 seconds", None),
+                false,
+                "pulling redis:7 (5 of 30 MiB)",
+            ),
+            (
+                step("a", "Download complete", None),
+                true,
+                "pulling redis:7 (24 of 30 MiB)",
+            ),
         ];
         for (step, is_new, message) in steps {
             assert_eq!(meter.take(&step), is_new, "{step:?}");

@@ -23,10 +23,13 @@ impl Docker {
         published: &[u16],
         of_other_tasks: ListeningPorts,
     ) -> Option<String> {
-        let inspected = health_checks::inspect(&self.client().await.ok()?, &id.0).await.ok()?;
+        let inspected = health_checks::inspect(&self.client().await.ok()?, &id.0)
+            .await
+            .ok()?;
         let exposed = inspected.config?.exposed_ports.into_iter().flatten();
-        let exposed: Vec<u16> =
-            exposed.filter_map(|it| it.strip_suffix("/tcp")?.parse().ok()).collect();
+        let exposed: Vec<u16> = exposed
+            .filter_map(|it| it.strip_suffix("/tcp")?.parse().ok())
+            .collect();
         let expected = ExpectedPorts::new(published, &exposed, of_other_tasks)?;
         let process = inspected.state?.pid?;
 
@@ -48,7 +51,9 @@ impl Docker {
         id: &ContainerId,
         known: Option<&ListeningPorts>,
     ) -> Option<ListeningPorts> {
-        let inspected = health_checks::inspect(&self.client().await.ok()?, &id.0).await.ok()?;
+        let inspected = health_checks::inspect(&self.client().await.ok()?, &id.0)
+            .await
+            .ok()?;
         let process = inspected.state?.pid?;
 
         let started = Instant::now();
@@ -76,8 +81,13 @@ fn read_listeners(process: i64) -> Option<String> {
 /// The kernel lists listening sockets first. The rest of the table can take seconds to read if the
 /// container has many connections.
 fn listeners(table: impl Read) -> String {
-    let rows = BufReader::with_capacity(READ_BYTES, table).lines().skip(1).map_while(Result::ok);
-    rows.take_while(|it| is_listener(it)).map(|it| it + "\n").collect()
+    let rows = BufReader::with_capacity(READ_BYTES, table)
+        .lines()
+        .skip(1)
+        .map_while(Result::ok);
+    rows.take_while(|it| is_listener(it))
+        .map(|it| it + "\n")
+        .collect()
 }
 
 #[cfg(test)]

@@ -20,17 +20,27 @@ pub struct Check {
 
 impl Default for Check {
     fn default() -> Check {
-        Check { result: Ok(()), interval: INTERVAL_DEFAULT }
+        Check {
+            result: Ok(()),
+            interval: INTERVAL_DEFAULT,
+        }
     }
 }
 
 impl FakeContainer {
     /// Called after the start of the container. Returns its initial health.
     pub(super) fn begin_checks(&mut self) -> Health {
-        let Some(interval) = self.check_interval else { return Health::Unchecked };
+        let Some(interval) = self.check_interval else {
+            return Health::Unchecked;
+        };
         self.next_check = Some(Instant::now() + interval);
         let (startup_probes, output) = (StartupProbes::Agent { interval }, String::new());
-        Health::Starting(StartupHealth { failures: 0, failures_max: 1, output, startup_probes })
+        Health::Starting(StartupHealth {
+            failures: 0,
+            failures_max: 1,
+            output,
+            startup_probes,
+        })
     }
 }
 
@@ -46,7 +56,9 @@ impl State {
     }
 
     fn check_result(&self, container: &FakeContainer) -> Result<(), String> {
-        self.checks.get(&container.image).map_or(Ok(()), |it| it.result.clone())
+        self.checks
+            .get(&container.image)
+            .map_or(Ok(()), |it| it.result.clone())
     }
 }
 
@@ -61,7 +73,9 @@ impl FakeEngine {
             let result = state.check_result(state.containers.get(id)?);
             let container = state.containers.get_mut(id)?;
             container.next_check = container.check_interval.map(|it| Instant::now() + it);
-            let Phase::Running(before) = &mut container.phase else { return None };
+            let Phase::Running(before) = &mut container.phase else {
+                return None;
+            };
             let found = match result {
                 Ok(()) => Health::Healthy,
                 Err(detail) => Health::Unhealthy { detail },
@@ -77,7 +91,9 @@ impl FakeEngine {
     pub(super) fn probe_health(&self, id: &ContainerId) -> Option<Health> {
         let state = self.state();
         let container = state.containers.get(id)?;
-        let Phase::Running(health) = container.phase.clone() else { return None };
+        let Phase::Running(health) = container.phase.clone() else {
+            return None;
+        };
         Some(match (health, state.check_result(container)) {
             (Health::Starting(_), Ok(())) => Health::Healthy,
             (Health::Starting(startup), Err(output)) => {

@@ -25,15 +25,16 @@ impl FakeEngine {
         let awake = power.wait_for(|it| *it != Power::Hanging).await;
         match awake.map(|it| *it) {
             Ok(Power::On) => Ok(()),
-            Ok(Power::Off | Power::Hanging) | Err(_) => {
-                Err(EngineError::NotRunning { address: "the fake engine".to_owned() })
-            }
+            Ok(Power::Off | Power::Hanging) | Err(_) => Err(EngineError::NotRunning {
+                address: "the fake engine".to_owned(),
+            }),
         }
     }
 
     async fn record_call(&self, call: Call, on: String, takes: Duration) -> OperationResult {
-        let unreachable =
-            |error: EngineError| OperationFailure::EngineUnreachable { detail: error.to_string() };
+        let unreachable = |error: EngineError| OperationFailure::EngineUnreachable {
+            detail: error.to_string(),
+        };
         self.check_power().await.map_err(unreachable)?;
         tokio::time::sleep(takes).await;
         self.check_power().await.map_err(unreachable)?;
@@ -48,7 +49,10 @@ impl FakeEngine {
     }
 
     fn name_of(&self, id: &ContainerId) -> String {
-        self.state().containers.get(id).map_or_else(|| id.to_string(), |it| it.name.clone())
+        self.state()
+            .containers
+            .get(id)
+            .map_or_else(|| id.to_string(), |it| it.name.clone())
     }
 
     pub(super) fn update_container(
@@ -62,7 +66,11 @@ impl FakeEngine {
         });
         let (task, kind) = changed.ok_or(OperationFailure::NoSuchContainer)?;
         if let Some(kind) = kind {
-            self.send(EngineEvent::Container(ContainerEvent { task, id: id.clone(), kind }));
+            self.send(EngineEvent::Container(ContainerEvent {
+                task,
+                id: id.clone(),
+                kind,
+            }));
         }
         Ok(())
     }
@@ -70,8 +78,12 @@ impl FakeEngine {
     fn next_scheduled_event(&self) -> Option<(Instant, ContainerId, ScheduledEvent)> {
         let state = self.state();
         let scheduled = state.containers.iter().flat_map(|(id, it)| {
-            let end = it.ends.map(|(at, code)| (at, id.clone(), ScheduledEvent::End { code }));
-            let check = it.next_check.map(|at| (at, id.clone(), ScheduledEvent::Check));
+            let end = it
+                .ends
+                .map(|(at, code)| (at, id.clone(), ScheduledEvent::End { code }));
+            let check = it
+                .next_check
+                .map(|at| (at, id.clone(), ScheduledEvent::Check));
             [end, check]
         });
         scheduled.flatten().min()
@@ -105,14 +117,24 @@ impl ContainerEngine for FakeEngine {
             api_version: "1.41".to_owned(),
             ..Engine::default()
         };
-        let resources = Resources { cpu_nanos: 4_000_000_000, memory_bytes: 1 << 30 };
-        Ok(NodeDescription { engine, resources, ..host::description() })
+        let resources = Resources {
+            cpu_nanos: 4_000_000_000,
+            memory_bytes: 1 << 30,
+        };
+        Ok(NodeDescription {
+            engine,
+            resources,
+            ..host::description()
+        })
     }
 
     async fn images(&self) -> EngineResult<Vec<NodeImage>> {
         self.check_power().await?;
         let platform = host::description().platform;
-        let image = |it: &String| NodeImage { platform: platform.clone(), ..NodeImage::named(it) };
+        let image = |it: &String| NodeImage {
+            platform: platform.clone(),
+            ..NodeImage::named(it)
+        };
         Ok(self.state().images.iter().map(image).collect())
     }
 
@@ -143,8 +165,9 @@ impl ContainerEngine for FakeEngine {
     async fn watch(&self, _owner: Owner, events: mpsc::Sender<EngineEvent>) -> EngineError {
         let mut received = self.events.subscribe();
         let (mut power, mut changes) = (self.power.subscribe(), self.changes.subscribe());
-        let ended =
-            || EngineError::Unresponsive { detail: "its event stream has ended".to_owned() };
+        let ended = || EngineError::Unresponsive {
+            detail: "its event stream has ended".to_owned(),
+        };
         loop {
             let next = self.next_scheduled_event();
             tokio::select! {
@@ -179,24 +202,30 @@ impl ContainerEngine for FakeEngine {
         progress: mpsc::Sender<PullProgress>,
     ) -> OperationResult {
         let image = &request.image;
-        self.record_call(Call::Pull, image.full().to_owned(), Duration::ZERO).await?;
+        self.record_call(Call::Pull, image.full().to_owned(), Duration::ZERO)
+            .await?;
         let registry = self.state().registry.get(image.full()).copied();
         match registry {
             Some(Registry::Available { after }) => {
                 let message = format!("pulling {image} (0 of 1 MiB)");
                 // If the channel is full, the report is dropped.
-                drop(progress.try_send(PullProgress { image: image.full().to_owned(), message }));
+                drop(progress.try_send(PullProgress {
+                    image: image.full().to_owned(),
+                    message,
+                }));
                 tokio::time::sleep(after).await;
                 self.add_image(image.full());
                 Ok(())
             }
             Some(Registry::Unresponsive { timeout }) => {
                 tokio::time::sleep(timeout).await;
-                Err(OperationFailure::RegistryUnreachable { detail: "no progress".to_owned() })
+                Err(OperationFailure::RegistryUnreachable {
+                    detail: "no progress".to_owned(),
+                })
             }
-            Some(Registry::NotFound) | None => {
-                Err(OperationFailure::NoSuchImage { detail: "manifest unknown".to_owned() })
-            }
+            Some(Registry::NotFound) | None => Err(OperationFailure::NoSuchImage {
+                detail: "manifest unknown".to_owned(),
+            }),
         }
     }
 
@@ -207,7 +236,8 @@ impl ContainerEngine for FakeEngine {
         _: &NetworkAttachments,
     ) -> OperationResult<ContainerId> {
         let name = assignment.container_name();
-        self.record_call(Call::Create, name.clone(), self.delays().create).await?;
+        self.record_call(Call::Create, name.clone(), self.delays().create)
+            .await?;
         let image = assignment.spec.container.image.full().to_owned();
         self.change(|state| {
             if !state.images.contains(&image) {
@@ -245,13 +275,18 @@ impl ContainerEngine for FakeEngine {
     }
 
     async fn start(&self, id: &ContainerId) -> OperationResult<Health> {
-        self.record_call(Call::Start, self.name_of(id), self.delays().start).await?;
+        self.record_call(Call::Start, self.name_of(id), self.delays().start)
+            .await?;
         let mut health = Health::Unchecked;
         self.update_container(id, |state| {
             let container = state.containers.get_mut(id)?;
             health = container.begin_checks();
             container.phase = Phase::Running(health.clone());
-            let behaviour = state.behaviours.get(&container.image).copied().unwrap_or_default();
+            let behaviour = state
+                .behaviours
+                .get(&container.image)
+                .copied()
+                .unwrap_or_default();
             container.ends = match behaviour {
                 Behaviour::Runs => None,
                 Behaviour::Ends { after, exit_code } => Some((Instant::now() + after, exit_code)),
@@ -262,18 +297,25 @@ impl ContainerEngine for FakeEngine {
     }
 
     async fn probe(&self, id: &ContainerId) -> OperationResult<Health> {
-        self.record_call(Call::Probe, self.name_of(id), Duration::ZERO).await?;
-        self.probe_health(id).ok_or(OperationFailure::NoSuchContainer)
+        self.record_call(Call::Probe, self.name_of(id), Duration::ZERO)
+            .await?;
+        self.probe_health(id)
+            .ok_or(OperationFailure::NoSuchContainer)
     }
 
     async fn stop(&self, id: &ContainerId, _: Option<Duration>) -> OperationResult {
-        self.record_call(Call::Stop, self.name_of(id), self.delays().stop).await?;
-        let exit = Exit { code: 143, out_of_memory: false };
+        self.record_call(Call::Stop, self.name_of(id), self.delays().stop)
+            .await?;
+        let exit = Exit {
+            code: 143,
+            out_of_memory: false,
+        };
         self.update_container(id, |state| state.containers.get_mut(id)?.exit(exit))
     }
 
     async fn remove(&self, id: &ContainerId) -> OperationResult {
-        self.record_call(Call::Remove, self.name_of(id), Duration::ZERO).await?;
+        self.record_call(Call::Remove, self.name_of(id), Duration::ZERO)
+            .await?;
         self.update_container(id, |state| {
             state.containers.remove(id);
             Some(ContainerEventKind::Removed)
@@ -291,8 +333,14 @@ impl ContainerEngine for FakeEngine {
         let mut changes = self.changes.subscribe();
         let mut sent = 0;
         loop {
-            let log = self.state().containers.get(id).map(|it| (it.log.clone(), it.is_running()));
-            let Some((log, is_running)) = log else { return Ok(()) };
+            let log = self
+                .state()
+                .containers
+                .get(id)
+                .map(|it| (it.log.clone(), it.is_running()));
+            let Some((log, is_running)) = log else {
+                return Ok(());
+            };
             for line in log.into_iter().skip(sent) {
                 sent += 1;
                 if lines.send(line).await.is_err() {

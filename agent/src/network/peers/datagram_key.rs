@@ -21,7 +21,10 @@ impl fmt::Debug for DatagramKey {
 impl DatagramKey {
     pub(super) fn new(key: &Secret) -> DatagramKey {
         let root = hmac::Key::new(hmac::HMAC_SHA256, key.reveal());
-        DatagramKey(hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&root, PURPOSE).as_ref()))
+        DatagramKey(hmac::Key::new(
+            hmac::HMAC_SHA256,
+            hmac::sign(&root, PURPOSE).as_ref(),
+        ))
     }
 
     pub(super) fn sign(&self, datagram: &Datagram) -> Vec<u8> {
@@ -34,7 +37,10 @@ impl DatagramKey {
     /// `None`: the signature is wrong, or this node does not support the datagram's version.
     pub(super) fn verify(&self, bytes: &[u8]) -> Option<Datagram> {
         let (content, signature) = bytes.split_last_chunk::<SIGNATURE_BYTES>()?;
-        self.signature(content).matches(signature).then(|| Datagram::read(content)).flatten()
+        self.signature(content)
+            .matches(signature)
+            .then(|| Datagram::read(content))
+            .flatten()
     }
 
     fn signature(&self, bytes: &[u8]) -> Secret {

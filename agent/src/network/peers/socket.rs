@@ -21,7 +21,12 @@ pub(super) struct PeerSocket {
 
 impl PeerSocket {
     pub(super) fn new(port: u16) -> PeerSocket {
-        PeerSocket { port, address: None, socket: None, retry_at: None }
+        PeerSocket {
+            port,
+            address: None,
+            socket: None,
+            retry_at: None,
+        }
     }
 
     pub(super) fn port(&self) -> u16 {

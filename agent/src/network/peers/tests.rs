@@ -49,11 +49,19 @@ fn map(nodes: u8, key: u8) -> NetworkMap {
         sticky: false,
         listening_ports: None,
         name_servers: Vec::new(),
-        tasks: vec![MappedTask { id: TASK, slot, node, serves: true, addresses }],
+        tasks: vec![MappedTask {
+            id: TASK,
+            slot,
+            node,
+            serves: true,
+            addresses,
+        }],
     };
     NetworkMap {
         key: Some(Secret::new(vec![key; 32])),
-        peers: (1..=nodes).map(|it| (NodeId(it.into()), peer(it))).collect(),
+        peers: (1..=nodes)
+            .map(|it| (NodeId(it.into()), peer(it)))
+            .collect(),
         segments: BTreeMap::from([(NetworkId(1), Arc::new(segment))]),
         services: BTreeMap::from([(ServiceId(1), Arc::new(service))]),
     }
@@ -68,7 +76,10 @@ struct FakeNode {
 
 impl FakeNode {
     fn start_of(nodes: u8, node: u64, port: u16, key: u8) -> FakeNode {
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build();
         let runtime = runtime.expect("threads can be started");
         let (map, maps) = watch::channel(Arc::new(map(nodes, key)));
         let peers = {
@@ -87,7 +98,11 @@ impl FakeNode {
                 Ok::<(), std::convert::Infallible>(())
             });
         });
-        FakeNode { runtime, peers, _map: map }
+        FakeNode {
+            runtime,
+            peers,
+            _map: map,
+        }
     }
 
     fn start(node: u64, port: u16, key: u8) -> FakeNode {
@@ -118,7 +133,8 @@ fn ended_tasks_are_announced_and_failed_nodes_detected() {
     let port = free_port();
     let [one, two, three] = [1, 2, 3].map(|it| FakeNode::start(it, port, 7));
     for (node, task) in [(&one, TASK), (&two, TaskId(101))] {
-        node.runtime.block_on(node.peers.remove_from_load_balancing(vec![task]));
+        node.runtime
+            .block_on(node.peers.remove_from_load_balancing(vec![task]));
         for other in [&one, &two, &three] {
             other.wait_until("the task has ended", |it| it.ended.contains(&task));
         }
@@ -126,7 +142,9 @@ fn ended_tasks_are_announced_and_failed_nodes_detected() {
     // The third node has received datagrams of both. They accept it as alive after its second
     // datagram, which repeats the nonces of their replies.
     for task in [102, 103].map(TaskId) {
-        three.runtime.block_on(three.peers.remove_from_load_balancing(vec![task]));
+        three
+            .runtime
+            .block_on(three.peers.remove_from_load_balancing(vec![task]));
     }
     three.runtime.shutdown_background();
     for node in [&one, &two] {
@@ -146,9 +164,12 @@ fn datagrams_without_the_key_are_ignored() {
     let port = free_port();
     let [one, two] = [1, 2].map(|it| FakeNode::start(it, port, 7));
     let stranger = FakeNode::start(3, port, 8);
-    stranger.runtime.block_on(stranger.peers.remove_from_load_balancing(vec![TASK]));
+    stranger
+        .runtime
+        .block_on(stranger.peers.remove_from_load_balancing(vec![TASK]));
     // When this later datagram has arrived, the stranger's has arrived, too.
-    two.runtime.block_on(two.peers.remove_from_load_balancing(vec![TaskId(101)]));
+    two.runtime
+        .block_on(two.peers.remove_from_load_balancing(vec![TaskId(101)]));
     one.wait_until("the task has ended", |it| it.ended.contains(&TaskId(101)));
     assert!(!one.peers.observations().borrow().ended.contains(&TASK));
 }

@@ -38,7 +38,9 @@ pub struct BadCertificate {
 
 impl BadCertificate {
     fn new(detail: impl ToString) -> BadCertificate {
-        BadCertificate { detail: detail.to_string() }
+        BadCertificate {
+            detail: detail.to_string(),
+        }
     }
 }
 
@@ -75,9 +77,20 @@ impl<'a> Certificate<'a> {
     /// `None`: it is not the certificate of an operator.
     pub(crate) fn operator(&self) -> Option<(OperatorId, ClusterId)> {
         let subject = self.0.subject();
-        one(subject.iter_organizational_unit(), "role").ok().filter(|it| *it == OPERATOR_UNIT)?;
-        let operator = one(subject.iter_common_name(), "operator").ok()?.parse().ok()?;
-        Some((operator, one(subject.iter_organization(), "cluster").ok()?.parse().ok()?))
+        one(subject.iter_organizational_unit(), "role")
+            .ok()
+            .filter(|it| *it == OPERATOR_UNIT)?;
+        let operator = one(subject.iter_common_name(), "operator")
+            .ok()?
+            .parse()
+            .ok()?;
+        Some((
+            operator,
+            one(subject.iter_organization(), "cluster")
+                .ok()?
+                .parse()
+                .ok()?,
+        ))
     }
 
     pub(crate) fn not_before(&self) -> WallTime {

@@ -37,8 +37,10 @@ pub async fn answer_queries(cluster: ClusterId, port: u16) -> io::Result<()> {
 /// Returns possible addresses of managers. `known`: their last addresses, for the port numbers.
 pub async fn search(cluster: ClusterId, known: &[String]) -> BTreeSet<SocketAddr> {
     let known = known.iter().filter_map(|it| it.parse::<SocketAddr>().ok());
-    let ports: BTreeSet<u16> =
-        known.filter(|it| !it.ip().is_loopback()).map(|it| it.port()).collect();
+    let ports: BTreeSet<u16> = known
+        .filter(|it| !it.ip().is_loopback())
+        .map(|it| it.port())
+        .collect();
     let mut found = BTreeSet::new();
     if !ports.is_empty()
         && let Ok(Err(error)) =

@@ -83,7 +83,10 @@ pub(super) fn tls_error(address: &str, source: io::Error, expect: Expect) -> Con
     match source.get_ref().and_then(|it| it.downcast_ref::<Error>()) {
         Some(Error::InvalidCertificate(error)) => certificate_error(address, error, expect),
         Some(Error::AlertReceived(alert)) => alert_error(address, *alert),
-        Some(other) => ConnectError::NotSkep { address, detail: other.to_string() },
+        Some(other) => ConnectError::NotSkep {
+            address,
+            detail: other.to_string(),
+        },
         None => ConnectError::Broken { address, source },
     }
 }
@@ -98,7 +101,10 @@ fn certificate_error(address: String, error: &CertificateError, expect: Expect) 
         },
         UnknownIssuer | BadSignature => ConnectError::OtherCluster(address),
         Other(other) if other.0.is::<ForeignAuthority>() => ConnectError::OtherToken(address),
-        other => ConnectError::NotSkep { address, detail: other.to_string() },
+        other => ConnectError::NotSkep {
+            address,
+            detail: other.to_string(),
+        },
     }
 }
 
@@ -111,9 +117,13 @@ fn alert_error(address: String, alert: AlertDescription) -> ConnectError {
         | AlertDescription::CertificateUnknown
         | AlertDescription::UnknownCA
         | AlertDescription::AccessDenied
-        | AlertDescription::DecryptError => {
-            ConnectError::CertificateRejected { address, alert: format!("{alert:?}") }
-        }
-        other => ConnectError::NotSkep { address, detail: format!("{other:?}") },
+        | AlertDescription::DecryptError => ConnectError::CertificateRejected {
+            address,
+            alert: format!("{alert:?}"),
+        },
+        other => ConnectError::NotSkep {
+            address,
+            detail: format!("{other:?}"),
+        },
     }
 }

@@ -50,16 +50,23 @@ pub fn serve(
 pub fn response(status: StatusCode, content_type: &'static str, text: String) -> Response<Body> {
     let mut response = Response::new(Body::new(text));
     *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     // Clients without a login must not keep their connections.
     if status.is_client_error() {
-        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        response
+            .headers_mut()
+            .insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     response
 }
 
 async fn accept(scope: Scope, listener: TcpListener, tls: Option<TlsAcceptor>, handler: Handler) {
-    let (all, of_address) = (Quota::new(CONNECTIONS_MAX), Quota::new(CONNECTIONS_PER_ADDRESS_MAX));
+    let (all, of_address) = (
+        Quota::new(CONNECTIONS_MAX),
+        Quota::new(CONNECTIONS_PER_ADDRESS_MAX),
+    );
     loop {
         let Ok((stream, client)) = listener.accept().await else {
             tokio::time::sleep(ACCEPT_RETRY).await;
@@ -93,7 +100,9 @@ async fn connect(
     // The connection also works without these options.
     drop(stream.set_nodelay(true));
     drop(socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED_LIMIT)));
-    let Some(tls) = tls else { return answer(Box::new(stream), handler).await };
+    let Some(tls) = tls else {
+        return answer(Box::new(stream), handler).await;
+    };
     if let Ok(Ok(stream)) = tokio::time::timeout(REQUEST_LIMIT, tls.accept(stream)).await {
         answer(Box::new(stream), handler).await;
     }
@@ -109,9 +118,12 @@ async fn answer(stream: Box<dyn Stream>, handler: Handler) {
         async { Ok::<_, Infallible>(response.await) }
     });
     let mut server = http1::Builder::new();
-    server.timer(TokioTimer::new()).header_read_timeout(REQUEST_LIMIT);
-    let served =
-        server.max_buf_size(BUFFER_BYTES_MAX).serve_connection(TokioIo::new(stream), service);
+    server
+        .timer(TokioTimer::new())
+        .header_read_timeout(REQUEST_LIMIT);
+    let served = server
+        .max_buf_size(BUFFER_BYTES_MAX)
+        .serve_connection(TokioIo::new(stream), service);
     if let Err(error) = served.await {
         tracing::debug!(%error, "an HTTP connection has failed");
     }

@@ -21,18 +21,25 @@ impl Link {
     /// `None`: no interface has the address, as after the loss of a DHCP lease, or behind NAT.
     pub fn with_address(address: IpAddr) -> Option<Link> {
         let found = nix::ifaddrs::getifaddrs().ok()?.find(|interface| {
-            let own = interface.address.and_then(|it| Some(it.as_sockaddr_in()?.ip()));
+            let own = interface
+                .address
+                .and_then(|it| Some(it.as_sockaddr_in()?.ip()));
             own.is_some_and(|it| it == address)
         })?;
 
         let has_carrier = found.flags.contains(InterfaceFlags::IFF_RUNNING);
-        Some(Link { interface: found.interface_name, has_carrier })
+        Some(Link {
+            interface: found.interface_name,
+            has_carrier,
+        })
     }
 
     /// False if the link has no default route.
     pub async fn gateway_answers(&self) -> bool {
         let routes = std::fs::read_to_string(ROUTES).unwrap_or_default();
-        let Some(gateway) = default_gateway(&routes, &self.interface) else { return false };
+        let Some(gateway) = default_gateway(&routes, &self.interface) else {
+            return false;
+        };
 
         match tokio::time::timeout(PROBE_LIMIT, TcpStream::connect((gateway, PROBE_PORT))).await {
             Ok(Ok(_)) => true,
@@ -46,7 +53,9 @@ impl Link {
 fn default_gateway(routes: &str, interface: &str) -> Option<Ipv4Addr> {
     routes.lines().find_map(|line| {
         let fields: Vec<&str> = line.split_whitespace().collect();
-        let [name, "00000000", gateway, ..] = fields[..] else { return None };
+        let [name, "00000000", gateway, ..] = fields[..] else {
+            return None;
+        };
 
         let gateway = Ipv4Addr::from(u32::from_str_radix(gateway, 16).ok()?.to_ne_bytes());
         (name == interface && !gateway.is_unspecified()).then_some(gateway)
@@ -64,7 +73,10 @@ mod tests {
                       eth0 00000000 0101A8C0 0003\n\
                       tun0 00000000 00000000 0001\n";
 
-        assert_eq!(default_gateway(routes, "eth0"), Some(Ipv4Addr::new(192, 168, 1, 1)));
+        assert_eq!(
+            default_gateway(routes, "eth0"),
+            Some(Ipv4Addr::new(192, 168, 1, 1))
+        );
         assert_eq!(default_gateway(routes, "tun0"), None);
         assert_eq!(default_gateway(routes, "lo"), None);
     }

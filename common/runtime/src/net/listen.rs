@@ -67,7 +67,11 @@ pub struct Client {
 
 impl Client {
     pub fn of(request: &tonic::Extensions) -> &Client {
-        static UNKNOWN: Client = Client { caller: Caller::Unknown, address: None, user: None };
+        static UNKNOWN: Client = Client {
+            caller: Caller::Unknown,
+            address: None,
+            user: None,
+        };
         request.get().unwrap_or(&UNKNOWN)
     }
 }
@@ -148,7 +152,9 @@ async fn accept_tls(
         if slot.is_none() && !is_node(peer.ip().to_canonical()) {
             continue;
         }
-        let Some(permit) = addresses.acquire(peer.ip()) else { continue };
+        let Some(permit) = addresses.acquire(peer.ip()) else {
+            continue;
+        };
         let (server, ready) = (credentials.server(), ready.clone());
         let (token, limits) = (scope.token(), limits.clone());
         scope.spawn("tls handshake", OnFailure::Log, async move {
@@ -181,7 +187,9 @@ async fn handshake(
     let stream = TlsAcceptor::from(server.config()).accept(stream).await?;
     let certificates = stream.get_ref().1.peer_certificates();
     let caller = caller(certificates, crate::clock::wall()).map_err(io::Error::other)?;
-    let trust = certificates.and_then(<[_]>::first).map(|it| (server, it.clone()));
+    let trust = certificates
+        .and_then(<[_]>::first)
+        .map(|it| (server, it.clone()));
     let address = stream.get_ref().0.peer_addr()?.ip().to_canonical();
     let (permit, anonymous) = if let Some(member) = caller.member() {
         (limits.of_node.acquire(member.node), None)
@@ -189,13 +197,33 @@ async fn handshake(
         (limits.of_operator.acquire(operator), None)
     } else {
         let time = Box::pin(tokio::time::sleep(ANONYMOUS_LIMIT));
-        let slot = limits.anonymous.acquire(()).ok_or(io::ErrorKind::QuotaExceeded)?;
+        let slot = limits
+            .anonymous
+            .acquire(())
+            .ok_or(io::ErrorKind::QuotaExceeded)?;
         let permit = limits.anonymous_of_address.acquire(address);
-        (permit, Some(Allowance { bytes: ANONYMOUS_BYTES_MAX, time, _slot: slot }))
+        (
+            permit,
+            Some(Allowance {
+                bytes: ANONYMOUS_BYTES_MAX,
+                time,
+                _slot: slot,
+            }),
+        )
     };
     let permit = permit.ok_or(io::ErrorKind::QuotaExceeded)?;
-    let client = Client { caller, address: Some(address), user: None };
-    Ok(Connection { stream, client, _permit: Some(permit), anonymous, trust })
+    let client = Client {
+        caller,
+        address: Some(address),
+        user: None,
+    };
+    Ok(Connection {
+        stream,
+        client,
+        _permit: Some(permit),
+        anonymous,
+        trust,
+    })
 }
 
 /// Waits for the next connection. Logs the first of several consecutive errors.
@@ -220,9 +248,16 @@ where
 pub fn unix_incoming(
     path: &Path,
 ) -> Result<impl Stream<Item = io::Result<UnixConnection>> + use<>, ListenError> {
-    let files = |source| ListenError::Files { path: path.to_owned(), source };
+    let files = |source| ListenError::Files {
+        path: path.to_owned(),
+        source,
+    };
     if let Some(folder) = path.parent() {
-        DirBuilder::new().recursive(true).mode(0o755).create(folder).map_err(files)?;
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o755)
+            .create(folder)
+            .map_err(files)?;
     }
     match std::fs::symlink_metadata(path) {
         Ok(found) if !found.file_type().is_socket() => {
@@ -240,7 +275,11 @@ pub fn unix_incoming(
         let user = stream.peer_cred().ok().map(super::users::login_user);
         let connection = Connection {
             stream,
-            client: Client { caller: Caller::Local, address: None, user },
+            client: Client {
+                caller: Caller::Local,
+                address: None,
+                user,
+            },
             _permit: None,
             anonymous: None,
             trust: None,
@@ -250,7 +289,10 @@ pub fn unix_incoming(
 }
 
 fn remove_stale(path: &Path) -> Result<(), ListenError> {
-    let files = |source| ListenError::Files { path: path.to_owned(), source };
+    let files = |source| ListenError::Files {
+        path: path.to_owned(),
+        source,
+    };
     match std::os::unix::net::UnixStream::connect(path) {
         Ok(_) => Err(ListenError::InUse(path.to_owned())),
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
@@ -271,7 +313,11 @@ struct SocketFile {
 impl SocketFile {
     fn new(path: &Path) -> io::Result<SocketFile> {
         let metadata = std::fs::symlink_metadata(path)?;
-        Ok(SocketFile { path: path.to_owned(), device: metadata.dev(), inode: metadata.ino() })
+        Ok(SocketFile {
+            path: path.to_owned(),
+            device: metadata.dev(),
+            inode: metadata.ino(),
+        })
     }
 }
 
@@ -299,7 +345,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for Connection<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.trust.as_mut().is_some_and(|(server, client)| server.has_lost_trust_in(client)) {
+        if self
+            .trust
+            .as_mut()
+            .is_some_and(|(server, client)| server.has_lost_trust_in(client))
+        {
             return Poll::Ready(Err(io::ErrorKind::PermissionDenied.into()));
         }
         let before = buffer.filled().len();

@@ -28,18 +28,29 @@ pub struct Permit(Arc<Mutex<Instant>>);
 
 impl<K: Ord> Quota<K> {
     pub fn new(permits_max: usize) -> Quota<K> {
-        let clients = Clients { full_at: BTreeMap::new(), sweep_at: 0 };
-        Quota { permits_max, clients: Arc::new(Mutex::new(clients)) }
+        let clients = Clients {
+            full_at: BTreeMap::new(),
+            sweep_at: 0,
+        };
+        Quota {
+            permits_max,
+            clients: Arc::new(Mutex::new(clients)),
+        }
     }
 
     /// `None`: the client has all its permits already.
     pub fn acquire(&self, client: K) -> Option<Permit> {
         let (mut clients, now) = (lock(&self.clients), Instant::now());
         if clients.full_at.len() >= clients.sweep_at {
-            clients.full_at.retain(|_, it| Arc::strong_count(it) > 1 || *lock(it) > now);
+            clients
+                .full_at
+                .retain(|_, it| Arc::strong_count(it) > 1 || *lock(it) > now);
             clients.sweep_at = 2 * clients.full_at.len();
         }
-        let shared = clients.full_at.entry(client).or_insert_with(|| Arc::new(Mutex::new(now)));
+        let shared = clients
+            .full_at
+            .entry(client)
+            .or_insert_with(|| Arc::new(Mutex::new(now)));
         (Arc::strong_count(shared) <= self.permits_max).then(|| Permit(Arc::clone(shared)))
     }
 }
@@ -72,11 +83,17 @@ mod tests {
     async fn each_client_has_its_own_limits() {
         let (quota, started) = (Quota::new(2), Instant::now());
         assert_eq!(
-            [1, 1, 1, 2].map(|it| quota.acquire(it)).map(|it| it.is_some()),
+            [1, 1, 1, 2]
+                .map(|it| quota.acquire(it))
+                .map(|it| it.is_some()),
             [true, true, false, true]
         );
         for client in [1; 25].into_iter().chain([2; 20]) {
-            quota.acquire(client).unwrap().throttle(Duration::from_secs(1)).await;
+            quota
+                .acquire(client)
+                .unwrap()
+                .throttle(Duration::from_secs(1))
+                .await;
         }
         assert_eq!(started.elapsed().as_secs(), 5);
     }

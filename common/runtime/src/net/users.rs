@@ -7,7 +7,10 @@ use tokio::net::unix::UCred;
 pub(super) fn login_user(peer: UCred) -> u32 {
     let read = |process| std::fs::read_to_string(format!("/proc/{process}/loginuid")).ok();
     let login = peer.pid().filter(|_| peer.uid() == 0).and_then(read);
-    login.and_then(|it| it.parse().ok()).filter(|it| *it != u32::MAX).unwrap_or(peer.uid())
+    login
+        .and_then(|it| it.parse().ok())
+        .filter(|it| *it != u32::MAX)
+        .unwrap_or(peer.uid())
 }
 
 /// The number, if the user has no name.

@@ -87,8 +87,14 @@ impl FakeDisk {
                 apply(&mut records, write);
             }
         }
-        let inner = Inner { synced: records.clone(), current: records, ..Inner::default() };
-        FakeDisk { inner: Arc::new(Mutex::new(inner)) }
+        let inner = Inner {
+            synced: records.clone(),
+            current: records,
+            ..Inner::default()
+        };
+        FakeDisk {
+            inner: Arc::new(Mutex::new(inner)),
+        }
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
@@ -101,14 +107,20 @@ impl Inner {
     fn check(&self) -> Result<(), StoreError> {
         let folder = PathBuf::from("/fake");
         let done = self.counts.writes + self.counts.syncs;
-        let fault = self.fault.filter(|(after, _)| done >= *after).map(|(_, fault)| fault);
+        let fault = self
+            .fault
+            .filter(|(after, _)| done >= *after)
+            .map(|(_, fault)| fault);
         let cause = match fault {
             None => return Ok(()),
             Some(Fault::Full) => return Err(StoreError::Full { folder }),
             Some(Fault::Broken) => io::Error::from_raw_os_error(5),
             Some(Fault::PowerCut) => io::Error::other("the power is cut"),
         };
-        Err(StoreError::Io { folder, cause: Arc::new(cause) })
+        Err(StoreError::Io {
+            folder,
+            cause: Arc::new(cause),
+        })
     }
 }
 
@@ -137,7 +149,10 @@ impl Disk for FakeDisk {
         inner.counts.writes += 1;
         for write in batch {
             if let Write::Put { value, .. } = write {
-                assert!(value.len() <= VALUE_BYTES_MAX, "a value is too large: {write:?}");
+                assert!(
+                    value.len() <= VALUE_BYTES_MAX,
+                    "a value is too large: {write:?}"
+                );
             }
             apply(&mut inner.current, write);
         }
@@ -158,7 +173,9 @@ impl Disk for FakeDisk {
         let inner = &mut *self.inner();
         inner.counts.syncs += 1;
         for batch in inner.unsynced.drain(..covered) {
-            batch.iter().for_each(|write| apply(&mut inner.synced, write));
+            batch
+                .iter()
+                .for_each(|write| apply(&mut inner.synced, write));
         }
         Ok(())
     }
@@ -174,7 +191,10 @@ impl Disk for FakeDisk {
         let records = of_tree
             .take_while(|((of, key), _)| *of == tree && is_in(keys, key))
             .take(limit)
-            .map(|((_, key), value)| Record { key: key.clone(), value: value.clone() });
+            .map(|((_, key), value)| Record {
+                key: key.clone(),
+                value: value.clone(),
+            });
         Ok(records.collect())
     }
 }

@@ -36,8 +36,11 @@ const STEP_KEYS_MAX: usize = 8;
 const LOCK_LIMIT: Duration = Duration::from_secs(3);
 const LOCK_RETRY_PERIOD: Duration = Duration::from_millis(10);
 const TIMER_SLACK_NANOS: c_ulong = 1_000_000_000;
-const FILE_BYTES_MAX: Option<u64> =
-    if cfg!(target_pointer_width = "32") { Some(2 << 30) } else { None };
+const FILE_BYTES_MAX: Option<u64> = if cfg!(target_pointer_width = "32") {
+    Some(2 << 30)
+} else {
+    None
+};
 
 #[derive(Debug)]
 pub struct SledDisk {
@@ -57,32 +60,55 @@ impl SledDisk {
     /// Opens or creates the database. Reads it completely, to detect damage at once.
     pub fn open(folder: &Path) -> Result<SledDisk, StoreError> {
         let fails = |error| io_error(folder, error);
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(fails)?;
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(folder)
+            .map_err(fails)?;
         remove_incomplete_files(folder).map_err(fails)?;
         let database = open_when_unlocked(folder)?;
-        call_sled(folder, || database.iter().try_for_each(|record| record.map(drop)))?;
+        call_sled(folder, || {
+            database.iter().try_for_each(|record| record.map(drop))
+        })?;
         call_sled(folder, || database.flush())?;
         sync_new_files(folder).map_err(fails)?;
         let file = File::open(folder.join("db")).map_err(fails)?;
         let folder = folder.to_owned();
         let synced_end = AtomicI64::new(written_end(&database));
-        Ok(SledDisk { folder, database, file, file_bytes_max: FILE_BYTES_MAX, synced_end })
+        Ok(SledDisk {
+            folder,
+            database,
+            file,
+            file_bytes_max: FILE_BYTES_MAX,
+            synced_end,
+        })
     }
 
     #[cfg(test)]
     pub(super) fn with_file_bytes_max(self, file_bytes_max: u64) -> SledDisk {
-        SledDisk { file_bytes_max: Some(file_bytes_max), ..self }
+        SledDisk {
+            file_bytes_max: Some(file_bytes_max),
+            ..self
+        }
     }
 
     fn check_size(&self) -> Result<(), StoreError> {
         let Some(bytes_max) = self.file_bytes_max else {
             return Ok(());
         };
-        let bytes = self.file.metadata().map_err(|it| io_error(&self.folder, it))?.len();
+        let bytes = self
+            .file
+            .metadata()
+            .map_err(|it| io_error(&self.folder, it))?
+            .len();
         if bytes < bytes_max {
             return Ok(());
         }
-        Err(StoreError::TooLarge { folder: self.folder.clone(), bytes, bytes_max })
+        Err(StoreError::TooLarge {
+            folder: self.folder.clone(),
+            bytes,
+            bytes_max,
+        })
     }
 
     fn apply(&self, step: Step<'_>) -> Result<(), StoreError> {
@@ -102,7 +128,13 @@ impl SledDisk {
 
     fn delete_range(&self, range: &Range<Vec<u8>>) -> Result<(), StoreError> {
         loop {
-            let found = || self.database.range(range.clone()).keys().take(STEP_KEYS_MAX).collect();
+            let found = || {
+                self.database
+                    .range(range.clone())
+                    .keys()
+                    .take(STEP_KEYS_MAX)
+                    .collect()
+            };
             let keys: Vec<sled::IVec> = call_sled(&self.folder, found)?;
             if keys.is_empty() {
                 return Ok(());
@@ -114,7 +146,11 @@ impl SledDisk {
     fn limit_unsynced(&self) -> Result<(), StoreError> {
         call_sled(&self.folder, || self.database.flush())?;
         let unsynced = written_end(&self.database) - self.synced_end.load(Ordering::Acquire);
-        if unsynced < UNSYNCED_BYTES_MAX { Ok(()) } else { self.sync() }
+        if unsynced < UNSYNCED_BYTES_MAX {
+            Ok(())
+        } else {
+            self.sync()
+        }
     }
 }
 
@@ -125,7 +161,10 @@ impl Disk for SledDisk {
         for write in batch {
             match write {
                 Write::Put { tree, key, value } => {
-                    assert!(value.len() <= VALUE_BYTES_MAX, "a value is too large: {write:?}");
+                    assert!(
+                        value.len() <= VALUE_BYTES_MAX,
+                        "a value is too large: {write:?}"
+                    );
                     step.insert(disk_key(*tree, key), Some(value));
                 }
                 Write::Delete { tree, key } => {
@@ -147,9 +186,15 @@ impl Disk for SledDisk {
     fn sync(&self) -> Result<(), StoreError> {
         call_sled(&self.folder, || self.database.flush())?;
         let end = written_end(&self.database);
-        self.file.sync_data().map_err(|error| io_error(&self.folder, error))?;
+        self.file
+            .sync_data()
+            .map_err(|error| io_error(&self.folder, error))?;
         let synced_end = self.synced_end.swap(end, Ordering::AcqRel);
-        debug_assert!(end - synced_end < SEGMENT_BYTES, "{} bytes at once", end - synced_end);
+        debug_assert!(
+            end - synced_end < SEGMENT_BYTES,
+            "{} bytes at once",
+            end - synced_end
+        );
         Ok(())
     }
 
@@ -166,7 +211,10 @@ impl Disk for SledDisk {
             let records = self.database.range(disk_range(tree, keys)).take(limit);
             let own = records.map(|it| {
                 let (key, value) = it?;
-                Ok(Record { key: key[1..].to_vec(), value: value.to_vec() })
+                Ok(Record {
+                    key: key[1..].to_vec(),
+                    value: value.to_vec(),
+                })
             });
             own.collect()
         })
@@ -174,7 +222,10 @@ impl Disk for SledDisk {
 }
 
 fn open_when_unlocked(folder: &Path) -> Result<sled::Db, StoreError> {
-    let config = sled::Config::new().path(folder).cache_capacity(CACHE_BYTES).flush_every_ms(None);
+    let config = sled::Config::new()
+        .path(folder)
+        .cache_capacity(CACHE_BYTES)
+        .flush_every_ms(None);
     let start = Instant::now();
     loop {
         match with_timer_slack(|| call_sled(folder, || config.open())) {
@@ -201,7 +252,10 @@ fn disk_key(tree: Tree, key: &[u8]) -> Vec<u8> {
 }
 
 fn disk_range(tree: Tree, keys: &KeyRange) -> Range<Vec<u8>> {
-    let to = keys.to.as_ref().map_or_else(|| vec![tree.prefix() + 1], |to| disk_key(tree, to));
+    let to = keys
+        .to
+        .as_ref()
+        .map_or_else(|| vec![tree.prefix() + 1], |to| disk_key(tree, to));
     disk_key(tree, &keys.from)..to
 }
 
@@ -220,7 +274,9 @@ fn remove_incomplete_files(folder: &Path) -> io::Result<()> {
 
 /// The settings file has lines of text, followed by a 4-byte checksum.
 fn is_complete(settings: &[u8]) -> bool {
-    settings.split_last_chunk::<4>().is_some_and(|(lines, _)| lines.ends_with(b"\n"))
+    settings
+        .split_last_chunk::<4>()
+        .is_some_and(|(lines, _)| lines.ends_with(b"\n"))
 }
 
 /// Syncs new files and their directories, so that they survive a crash right after the first start.
@@ -239,7 +295,9 @@ fn sync_new_files(folder: &Path) -> io::Result<()> {
 /// work.
 fn with_timer_slack<T>(start_threads: impl FnOnce() -> T) -> T {
     use nix::sys::prctl::{get_timerslack, set_timerslack};
-    let previous = get_timerslack().ok().and_then(|it| c_ulong::try_from(it).ok());
+    let previous = get_timerslack()
+        .ok()
+        .and_then(|it| c_ulong::try_from(it).ok());
     let is_changed = previous.is_some() && set_timerslack(TIMER_SLACK_NANOS).is_ok();
     let result = start_threads();
     if let Some(previous) = previous.filter(|_| is_changed)
@@ -267,12 +325,21 @@ fn io_error(folder: &Path, error: io::Error) -> StoreError {
     if error.to_string().contains("could not acquire lock") {
         return StoreError::InUse { folder };
     }
-    if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
+    if matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    ) {
         return StoreError::Full { folder };
     }
-    StoreError::Io { folder, cause: Arc::new(error) }
+    StoreError::Io {
+        folder,
+        cause: Arc::new(error),
+    }
 }
 
 fn damaged(folder: &Path, detail: String) -> StoreError {
-    StoreError::Damaged { folder: folder.to_owned(), detail }
+    StoreError::Damaged {
+        folder: folder.to_owned(),
+        detail,
+    }
 }

@@ -8,25 +8,40 @@ use tokio::task::JoinSet;
 const TREE: Tree = Tree::RaftLog;
 
 fn put(key: &str, value: &str) -> Write {
-    Write::Put { tree: TREE, key: key.into(), value: value.into() }
+    Write::Put {
+        tree: TREE,
+        key: key.into(),
+        value: value.into(),
+    }
 }
 
 fn delete(key: &str) -> Write {
-    Write::Delete { tree: TREE, key: key.into() }
+    Write::Delete {
+        tree: TREE,
+        key: key.into(),
+    }
 }
 
 fn delete_range(from: &str, to: Option<&str>) -> Write {
-    Write::DeleteRange { tree: TREE, keys: range(from, to) }
+    Write::DeleteRange {
+        tree: TREE,
+        keys: range(from, to),
+    }
 }
 
 fn range(from: &str, to: Option<&str>) -> KeyRange {
-    KeyRange { from: from.into(), to: to.map(Into::into) }
+    KeyRange {
+        from: from.into(),
+        to: to.map(Into::into),
+    }
 }
 
 fn listing(disk: &dyn Disk, keys: &KeyRange, limit: usize) -> String {
     let records = disk.scan(TREE, keys, limit).unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
-    let lines = records.into_iter().map(|it| format!("{}={}", text(it.key), text(it.value)));
+    let lines = records
+        .into_iter()
+        .map(|it| format!("{}={}", text(it.key), text(it.value)));
     lines.collect::<Vec<_>>().join(" ")
 }
 
@@ -39,24 +54,48 @@ fn with_both_disks(test: impl Fn(&dyn Disk)) {
 #[test]
 fn batches_take_effect_in_order() {
     let batches: [(Vec<Write>, &str); 7] = [
-        (vec![put("a", "1"), put("b", "2"), put("c", "3")], "a=1 b=2 c=3"),
-        (vec![put("a", "4"), delete("a"), put("a", "5")], "a=5 b=2 c=3"),
-        (vec![put("d", "6"), delete("d"), delete("never")], "a=5 b=2 c=3"),
-        (vec![put("bb", "7"), delete_range("b", Some("c"))], "a=5 c=3"),
+        (
+            vec![put("a", "1"), put("b", "2"), put("c", "3")],
+            "a=1 b=2 c=3",
+        ),
+        (
+            vec![put("a", "4"), delete("a"), put("a", "5")],
+            "a=5 b=2 c=3",
+        ),
+        (
+            vec![put("d", "6"), delete("d"), delete("never")],
+            "a=5 b=2 c=3",
+        ),
+        (
+            vec![put("bb", "7"), delete_range("b", Some("c"))],
+            "a=5 c=3",
+        ),
         (vec![delete_range("c", None), put("d", "8")], "a=5 d=8"),
         (vec![delete_range("z", Some("a"))], "a=5 d=8"),
         (vec![], "a=5 d=8"),
     ];
     with_both_disks(|disk| {
         let other_trees = [
-            Write::Put { tree: Tree::RaftSnapshot, key: b"z".to_vec(), value: vec![1] },
-            Write::Put { tree: Tree::RaftState, key: vec![], value: vec![2] },
+            Write::Put {
+                tree: Tree::RaftSnapshot,
+                key: b"z".to_vec(),
+                value: vec![1],
+            },
+            Write::Put {
+                tree: Tree::RaftState,
+                key: vec![],
+                value: vec![2],
+            },
         ];
         disk.write(&other_trees).unwrap();
         for (batch, expected) in &batches {
             disk.write(batch).unwrap();
             disk.sync().unwrap();
-            assert_eq!(listing(disk, &KeyRange::all(), 99), *expected, "{disk:?} {batch:?}");
+            assert_eq!(
+                listing(disk, &KeyRange::all(), 99),
+                *expected,
+                "{disk:?} {batch:?}"
+            );
         }
         assert_eq!(disk.get(Tree::RaftSnapshot, b"z").unwrap(), Some(vec![1]));
         assert_eq!(disk.get(Tree::RaftState, b"").unwrap(), Some(vec![2]));
@@ -68,7 +107,11 @@ fn long_batches_take_effect_in_order() {
     let names: Vec<String> = (10..90).map(|number| format!("k{number}")).collect();
     with_both_disks(|disk| {
         let mut batch: Vec<Write> = names.iter().map(|name| put(name, "1")).collect();
-        batch.extend([put("k50", "2"), delete_range("k12", Some("k88")), put("k50", "3")]);
+        batch.extend([
+            put("k50", "2"),
+            delete_range("k12", Some("k88")),
+            put("k50", "3"),
+        ]);
         disk.write(&batch).unwrap();
         disk.sync().unwrap();
         let listed = listing(disk, &KeyRange::all(), 99);
@@ -87,7 +130,8 @@ fn scans_respect_range_and_limit() {
         (range("c", Some("a")), 99, ""),
     ];
     with_both_disks(|disk| {
-        disk.write(&[put("a", "1"), put("b", "2"), put("c", "3")]).unwrap();
+        disk.write(&[put("a", "1"), put("b", "2"), put("c", "3")])
+            .unwrap();
         for (keys, limit, expected) in &cases {
             assert_eq!(listing(disk, keys, *limit), *expected, "{disk:?} {keys:?}");
         }
@@ -130,7 +174,11 @@ fn a_power_cut_while_opening_does_no_damage() {
     for (name, content) in incomplete_files {
         std::fs::write(folder.path().join(name), content).unwrap();
         let disk = SledDisk::open(folder.path()).unwrap();
-        assert_eq!(listing(&disk, &KeyRange::all(), 99), "a=1", "{name}: {content:?}");
+        assert_eq!(
+            listing(&disk, &KeyRange::all(), 99),
+            "a=1",
+            "{name}: {content:?}"
+        );
         assert_eq!(std::fs::read(folder.path().join("conf")).unwrap(), settings);
     }
 }
@@ -138,9 +186,14 @@ fn a_power_cut_while_opening_does_no_damage() {
 #[test]
 fn a_database_cannot_grow_beyond_its_limit() {
     let folder = tempfile::tempdir().unwrap();
-    let disk = SledDisk::open(folder.path()).unwrap().with_file_bytes_max(1);
+    let disk = SledDisk::open(folder.path())
+        .unwrap()
+        .with_file_bytes_max(1);
     let error = disk.write(&[put("a", "1")]).unwrap_err();
-    assert!(matches!(error, StoreError::TooLarge { bytes_max: 1, .. }), "{error}");
+    assert!(
+        matches!(error, StoreError::TooLarge { bytes_max: 1, .. }),
+        "{error}"
+    );
     assert_eq!(listing(&disk, &KeyRange::all(), 99), "");
 }
 
@@ -158,7 +211,12 @@ fn the_largest_values_are_in_the_synced_file() {
         disk.write(&writes.collect::<Vec<_>>()).unwrap();
         disk.sync().unwrap();
     }
-    assert_eq!(std::fs::read_dir(folder.path().join("blobs")).unwrap().count(), 0);
+    assert_eq!(
+        std::fs::read_dir(folder.path().join("blobs"))
+            .unwrap()
+            .count(),
+        0
+    );
 }
 
 #[test]
@@ -175,8 +233,11 @@ fn a_crash_loses_only_unsynced_writes() {
             seen.insert((format!("{loss:?}"), found));
         }
     }
-    let tails: Vec<&str> =
-        seen.iter().filter(|(loss, _)| loss == "Tail").map(|(_, it)| it.as_str()).collect();
+    let tails: Vec<&str> = seen
+        .iter()
+        .filter(|(loss, _)| loss == "Tail")
+        .map(|(_, it)| it.as_str())
+        .collect();
     assert_eq!(tails, ["a=1", "a=1 b=2", "a=1 b=2 c=3", "b=2 c=3"]);
     assert_eq!(seen.len() - tails.len(), 8, "{seen:?}");
 }
@@ -200,14 +261,20 @@ async fn concurrent_writes_share_a_sync() {
     }
     thread.stop().await.unwrap();
     let found = disk.crashed(0, Loss::Tail);
-    assert_eq!(found.scan(TREE, &KeyRange::all(), 9_999).unwrap().len(), 1_000);
+    assert_eq!(
+        found.scan(TREE, &KeyRange::all(), 9_999).unwrap().len(),
+        1_000
+    );
     let syncs = disk.counts().syncs;
     assert!((1..=20).contains(&syncs), "{syncs} syncs for 1000 writes");
 }
 
 #[tokio::test]
 async fn after_a_failure_nothing_more_is_written() {
-    let faults = [(Fault::Full, "is full: free some space"), (Fault::Broken, "kernel's log")];
+    let faults = [
+        (Fault::Full, "is full: free some space"),
+        (Fault::Broken, "kernel's log"),
+    ];
     for (operations, (fault, expected)) in (0..4).flat_map(|it| faults.map(|fault| (it, fault))) {
         let disk = FakeDisk::new();
         let (store, thread) = store_over(&disk);
@@ -237,11 +304,17 @@ async fn stopping_writes_the_queue_and_rejects_later_writes() {
             result.unwrap();
             order.lock().unwrap().push(number);
         });
-        store.submit(vec![put(&number.to_string(), "x")], done).await.unwrap();
+        store
+            .submit(vec![put(&number.to_string(), "x")], done)
+            .await
+            .unwrap();
     }
     thread.stop().await.unwrap();
     assert_eq!(*order.lock().unwrap(), (0..50).collect::<Vec<_>>());
-    assert!(matches!(store.write(vec![put("late", "x")]).await, Err(StoreError::Stopped)));
+    assert!(matches!(
+        store.write(vec![put("late", "x")]).await,
+        Err(StoreError::Stopped)
+    ));
     let counts = disk.counts();
     assert_eq!(counts.writes, counts.syncs);
 }
@@ -251,8 +324,14 @@ async fn a_value_can_be_read_only_under_its_own_key() {
     let disk = FakeDisk::new();
     let (store, thread) = store_over(&disk);
     let write = store.put(TREE, b"a".to_vec(), &7_u32).unwrap();
-    let Write::Put { value, .. } = write.clone() else { unreachable!("put makes a put") };
-    let moved = Write::Put { tree: TREE, key: b"b".to_vec(), value };
+    let Write::Put { value, .. } = write.clone() else {
+        unreachable!("put makes a put")
+    };
+    let moved = Write::Put {
+        tree: TREE,
+        key: b"b".to_vec(),
+        value,
+    };
     store.write(vec![write, moved]).await.unwrap();
     assert_eq!(store.read::<u32>(TREE, b"a").unwrap(), Some(7));
     assert_eq!(store.read::<u32>(TREE, b"never").unwrap(), None);

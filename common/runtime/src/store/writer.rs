@@ -16,7 +16,10 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 pub type WriteCallback = Box<dyn FnOnce(Result<(), StoreError>) + Send>;
 
 enum Job {
-    Write { writes: Vec<Write>, done: WriteCallback },
+    Write {
+        writes: Vec<Write>,
+        done: WriteCallback,
+    },
     Stop,
 }
 
@@ -37,7 +40,11 @@ impl Writer {
                 run(disk.as_ref(), jobs);
             })
             .map_err(|error| StoreError::NoThread(Arc::new(error)))?;
-        let thread = WriterThread { queue: queue.clone(), ended, handle };
+        let thread = WriterThread {
+            queue: queue.clone(),
+            ended,
+            handle,
+        };
         Ok((Writer { queue }, thread))
     }
 
@@ -126,7 +133,11 @@ fn gather(first: Job, jobs: &mut mpsc::Receiver<Job>) -> Group {
             // Rejects later jobs. Those in the queue are still written.
             Job::Stop => jobs.close(),
         }
-        next = if group.bytes < BATCH_BYTES_MAX { jobs.try_recv().ok() } else { None };
+        next = if group.bytes < BATCH_BYTES_MAX {
+            jobs.try_recv().ok()
+        } else {
+            None
+        };
     }
     group
 }

@@ -20,7 +20,11 @@ async fn panics() -> Result<(), String> {
 }
 
 fn failed(scope: &'static str, how: FailureCause) -> TaskFailed {
-    TaskFailed { scope, task: "worker", how }
+    TaskFailed {
+        scope,
+        task: "worker",
+        how,
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -76,7 +80,10 @@ async fn remaining_tasks_are_aborted_and_reported() {
             let _held = held;
             pending::<Result<(), Infallible>>().await
         });
-        assert_eq!(scope.stop(GRACE).await, Err(failed("child", FailureCause::Aborted)));
+        assert_eq!(
+            scope.stop(GRACE).await,
+            Err(failed("child", FailureCause::Aborted))
+        );
         assert!(dropped.await.is_err(), "the task was not dropped");
         assert_eq!(root.stop(GRACE).await, Ok(()));
     }
@@ -92,7 +99,10 @@ async fn stopping_a_scope_stops_all_scopes_below_it() {
         pending::<Result<(), Infallible>>().await
     });
     drop(deep);
-    assert_eq!(root.stop(GRACE).await, Err(failed("deep", FailureCause::Aborted)));
+    assert_eq!(
+        root.stop(GRACE).await,
+        Err(failed("deep", FailureCause::Aborted))
+    );
     assert_eq!(is_dropped.recv().await, None);
 }
 

@@ -67,7 +67,9 @@ impl ServerCertVerifier for ServerVerifier {
         let roots = roots(self.authorities(intermediates)?)?;
         let verifier =
             WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&self.provider));
-        let verifier = verifier.build().map_err(|error| Error::General(error.to_string()))?;
+        let verifier = verifier
+            .build()
+            .map_err(|error| Error::General(error.to_string()))?;
         let now = lenient_time(now, end_entity)?;
         verifier.verify_server_cert(end_entity, &[], server_name, ocsp_response, now)
     }
@@ -92,7 +94,9 @@ impl ServerCertVerifier for ServerVerifier {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
+        self.provider
+            .signature_verification_algorithms
+            .supported_schemes()
     }
 }
 
@@ -161,7 +165,8 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.webpki.verify_tls13_signature(message, certificate, signature)
+        self.webpki
+            .verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -172,7 +177,10 @@ impl ClientCertVerifier for ClientVerifier {
 /// The SHA-256 digest of a certificate. Join tokens contain the digest of the CA certificate.
 pub fn digest_of(certificate: &CertificateDer<'_>) -> [u8; 32] {
     let digest = digest(&SHA256, certificate);
-    digest.as_ref().try_into().expect("SHA-256 digests have 32 bytes")
+    digest
+        .as_ref()
+        .try_into()
+        .expect("SHA-256 digests have 32 bytes")
 }
 
 /// Identifies the client by the certificate that was verified in the handshake.
@@ -180,20 +188,32 @@ pub(crate) fn caller(
     certificates: Option<&[CertificateDer<'_>]>,
     now: WallTime,
 ) -> Result<Caller, Error> {
-    let Some([end_entity, ..]) = certificates else { return Ok(Caller::Unknown) };
+    let Some([end_entity, ..]) = certificates else {
+        return Ok(Caller::Unknown);
+    };
     let certificate = read(end_entity)?;
     let has_expired = certificate.not_after() < now;
     if let Some((operator, _)) = certificate.operator() {
-        return Ok(if has_expired { Caller::Unknown } else { Caller::Operator(operator) });
+        return Ok(if has_expired {
+            Caller::Unknown
+        } else {
+            Caller::Operator(operator)
+        });
     }
     let member = member(end_entity)?;
-    Ok(if has_expired { Caller::Expired(member) } else { Caller::Member(member) })
+    Ok(if has_expired {
+        Caller::Expired(member)
+    } else {
+        Caller::Member(member)
+    })
 }
 
 fn member(certificate: &CertificateDer<'_>) -> Result<Member, Error> {
-    Certificate::read(certificate).and_then(|it| it.member()).map_err(|error| {
-        Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(error))))
-    })
+    Certificate::read(certificate)
+        .and_then(|it| it.member())
+        .map_err(|error| {
+            Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(error))))
+        })
 }
 
 fn read<'a>(certificate: &'a CertificateDer<'a>) -> Result<Certificate<'a>, Error> {
@@ -202,7 +222,9 @@ fn read<'a>(certificate: &'a CertificateDer<'a>) -> Result<Certificate<'a>, Erro
 
 fn roots(authorities: &[CertificateDer<'_>]) -> Result<Arc<RootCertStore>, Error> {
     let mut roots = RootCertStore::empty();
-    authorities.iter().try_for_each(|it| roots.add(it.clone()))?;
+    authorities
+        .iter()
+        .try_for_each(|it| roots.add(it.clone()))?;
     Ok(Arc::new(roots))
 }
 

@@ -1,9 +1,16 @@
 //! Tests of TLS connections, certificates and the daemon's socket, on loopback.
 
-#![expect(clippy::unwrap_used, reason = "the line of the panic shows what failed")]
+#![expect(
+    clippy::unwrap_used,
+    reason = "the line of the panic shows what failed"
+)]
 
 #[path = "../../../../manager/src/ca.rs"]
-#[expect(unreachable_pub, dead_code, reason = "the manager uses all of it as a public module")]
+#[expect(
+    unreachable_pub,
+    dead_code,
+    reason = "the manager uses all of it as a public module"
+)]
 mod ca;
 mod connections;
 mod identities;

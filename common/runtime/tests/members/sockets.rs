@@ -15,7 +15,9 @@ fn serve(scope: &Scope, socket: &Path) {
     let token = scope.token();
     scope.spawn("socket", OnFailure::StopScope, async move {
         let server = runtime::net::server().add_service(LocalServer::new(CallerService));
-        server.serve_with_incoming_shutdown(incoming, token.cancelled()).await
+        server
+            .serve_with_incoming_shutdown(incoming, token.cancelled())
+            .await
     });
 }
 
@@ -27,10 +29,20 @@ async fn only_the_owner_can_connect_and_only_one_daemon_can_listen() {
     let scope = Scope::root("test");
     serve(&scope, &socket);
     let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
-    assert_eq!((mode(&socket), mode(socket.parent().unwrap())), (0o600, 0o755));
+    assert_eq!(
+        (mode(&socket), mode(socket.parent().unwrap())),
+        (0o600, 0o755)
+    );
     assert_eq!(outcome(connect_local(&socket).await).await, "local");
-    assert_eq!(variant_name(&unix_incoming(&socket).err().unwrap()), "InUse");
-    assert_eq!(outcome(connect_local(&socket).await).await, "local", "the first still listens");
+    assert_eq!(
+        variant_name(&unix_incoming(&socket).err().unwrap()),
+        "InUse"
+    );
+    assert_eq!(
+        outcome(connect_local(&socket).await).await,
+        "local",
+        "the first still listens"
+    );
     assert_eq!(scope.stop(GRACE).await, Ok(()));
     assert!(!socket.exists(), "the socket file still exists");
 }
@@ -47,7 +59,10 @@ async fn only_the_socket_of_a_killed_daemon_is_replaced() {
 
     let other_file = folder.path().join("other-file");
     std::fs::write(&other_file, "data").unwrap();
-    assert_eq!(variant_name(&unix_incoming(&other_file).err().unwrap()), "NotASocket");
+    assert_eq!(
+        variant_name(&unix_incoming(&other_file).err().unwrap()),
+        "NotASocket"
+    );
     assert_eq!(std::fs::read_to_string(&other_file).unwrap(), "data");
 
     // The socket of another daemon at the same path must remain.

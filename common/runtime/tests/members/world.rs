@@ -35,7 +35,10 @@ pub(crate) struct TestCluster {
 impl TestCluster {
     pub(crate) fn new(id: u64, now: WallTime) -> TestCluster {
         let id = ClusterId(id);
-        TestCluster { id, authority: ca::make_authority(id, now).unwrap() }
+        TestCluster {
+            id,
+            authority: ca::make_authority(id, now).unwrap(),
+        }
     }
 
     pub(crate) fn digest(&self) -> [u8; 32] {
@@ -43,7 +46,15 @@ impl TestCluster {
     }
 
     pub(crate) fn identity(&self, node: u64, role: Role, now: WallTime) -> Identity {
-        self.identity_for(Subject { node: NodeId(node), cluster: self.id, role, serial: 0 }, now)
+        self.identity_for(
+            Subject {
+                node: NodeId(node),
+                cluster: self.id,
+                role,
+                serial: 0,
+            },
+            now,
+        )
     }
 
     pub(crate) fn identity_for(&self, subject: Subject, now: WallTime) -> Identity {
@@ -122,7 +133,10 @@ impl Local for CallerService {
                 format!("expired {} of {}", member.node.0, member.cluster.0)
             }
         };
-        Ok(Response::new(v1::StatusResponse { name, ..v1::StatusResponse::default() }))
+        Ok(Response::new(v1::StatusResponse {
+            name,
+            ..v1::StatusResponse::default()
+        }))
     }
 }
 
@@ -134,7 +148,9 @@ pub(crate) async fn serve(scope: &Scope, credentials: &Credentials) -> SocketAdd
     let server = runtime::net::server().add_service(LocalServer::new(CallerService));
     let token = scope.token();
     scope.spawn("server", OnFailure::StopScope, async move {
-        server.serve_with_incoming_shutdown(incoming, token.cancelled()).await
+        server
+            .serve_with_incoming_shutdown(incoming, token.cancelled())
+            .await
     });
     address
 }
@@ -157,5 +173,9 @@ pub(crate) fn variant_name(error: &(impl std::fmt::Debug + std::fmt::Display)) -
     let text = error.to_string();
     assert!(text.len() > 20, "the message has no remedy: {text}");
     let debug = format!("{error:?}");
-    debug.split(|it: char| !it.is_alphanumeric()).next().unwrap_or_default().to_owned()
+    debug
+        .split(|it: char| !it.is_alphanumeric())
+        .next()
+        .unwrap_or_default()
+        .to_owned()
 }

@@ -34,13 +34,21 @@ pub(crate) struct Cp {
 
 /// A local path with a colon must begin with `./` or `/`.
 fn split_remote(text: &str) -> Option<(&str, &str)> {
-    text.split_once(':').filter(|(name, _)| !name.contains('/') && !name.starts_with('.'))
+    text.split_once(':')
+        .filter(|(name, _)| !name.contains('/') && !name.starts_with('.'))
 }
 
 pub(super) async fn run(target: &Target, given: Cp) -> Result<(), CliError> {
-    let progress = if given.quiet { ProgressBar::hidden() } else { ProgressBar::no_length() };
+    let progress = if given.quiet {
+        ProgressBar::hidden()
+    } else {
+        ProgressBar::no_length()
+    };
     progress.set_style(ProgressStyle::with_template("Copied {bytes}").expect("it is valid"));
-    let copied = match (split_remote(&given.source), split_remote(&given.destination)) {
+    let copied = match (
+        split_remote(&given.source),
+        split_remote(&given.destination),
+    ) {
         (Some((name, path)), None) => {
             let operation =
                 Operation::Download(if path.is_empty() { "/" } else { path }.to_owned());
@@ -51,7 +59,9 @@ pub(super) async fn run(target: &Target, given: Cp) -> Result<(), CliError> {
         (None, Some((name, path))) => {
             if given.source != "-" {
                 let source = Path::new(&given.source);
-                source.symlink_metadata().map_err(|error| CliError::unreadable(source, &error))?;
+                source
+                    .symlink_metadata()
+                    .map_err(|error| CliError::unreadable(source, &error))?;
             }
             let operation = Operation::Upload(path.to_owned());
             let stream =
@@ -68,13 +78,16 @@ pub(super) async fn run(target: &Target, given: Cp) -> Result<(), CliError> {
     match copied {
         Ok(()) if progress.is_hidden() => Ok(()),
         Ok(()) => {
-            out::note(&format!("Copied {} to {destination}", display_bytes(progress.position())));
+            out::note(&format!(
+                "Copied {} to {destination}",
+                display_bytes(progress.position())
+            ));
             Ok(())
         }
         Err(error @ CliError::OutputClosed) => Err(error),
-        Err(error) => {
-            Err(CliError::Failed(format!("cannot copy {source} to {destination}: {error}")))
-        }
+        Err(error) => Err(CliError::Failed(format!(
+            "cannot copy {source} to {destination}: {error}"
+        ))),
     }
 }
 
@@ -88,19 +101,32 @@ async fn find(target: &Target, name: &str, given: &Cp) -> Result<StreamTarget, C
     let volumes = crate::volume::find(target, Vec::new()).await?;
     let mut named = volumes.into_iter().filter(crate::volume::is_named);
     let Some(mut volume) = named.find(|it| it.name == name) else {
-        return Err(CliError::Failed(format!("no such service, task or volume: {name}")));
+        return Err(CliError::Failed(format!(
+            "no such service, task or volume: {name}"
+        )));
     };
-    volume.holders.retain(|it| it.state() == volume_holder::State::Kept);
+    volume
+        .holders
+        .retain(|it| it.state() == volume_holder::State::Kept);
     let is_meant = |it: &&v1::VolumeHolder| match &given.node {
         Some(node) => it.node_name == *node,
         None => it.is_home || volume.holders.len() == 1,
     };
     let Some(holder) = volume.holders.iter().find(is_meant) else {
-        let nodes: Vec<&str> = volume.holders.iter().map(|it| it.node_name.as_str()).collect();
+        let nodes: Vec<&str> = volume
+            .holders
+            .iter()
+            .map(|it| it.node_name.as_str())
+            .collect();
         let nodes = nodes.join(", ");
-        return Err(CliError::Usage(format!("choose a node that has {name} with --node: {nodes}")));
+        return Err(CliError::Usage(format!(
+            "choose a node that has {name} with --node: {nodes}"
+        )));
     };
-    Ok(StreamTarget::Volume(task_request::Volume { name: name.to_owned(), node: holder.node }))
+    Ok(StreamTarget::Volume(task_request::Volume {
+        name: name.to_owned(),
+        node: holder.node,
+    }))
 }
 
 fn failed(error: impl ToString) -> CliError {
@@ -131,7 +157,9 @@ async fn download(
     };
     let received: Result<(), CliError> = received.await;
     drop(writer);
-    let Some(unpacked) = unpacked else { return received };
+    let Some(unpacked) = unpacked else {
+        return received;
+    };
     let unpacked = unpacked.await.map_err(failed)?;
     received.and(unpacked.map_err(failed))
 }
@@ -156,7 +184,9 @@ async fn upload(
         let name = archive::name_in_archive(source, destination, is_directory).map_err(failed)?;
         let ((reader, writer), source) = (io::pipe().map_err(failed)?, source.to_owned());
         std::thread::spawn(move || input.send_all(progress.wrap_read(reader)));
-        Some(spawn_blocking(move || archive::pack(Path::new(&source), &name, writer)))
+        Some(spawn_blocking(move || {
+            archive::pack(Path::new(&source), &name, writer)
+        }))
     };
     let result = stream.next().await.map(drop);
     drop(stream);

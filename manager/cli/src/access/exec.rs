@@ -10,7 +10,11 @@ use futures_util::{StreamExt as _, stream};
 use proto::v1::task_request;
 use std::io::IsTerminal as _;
 
-const SHELL: [&str; 3] = ["sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"];
+const SHELL: [&str; 3] = [
+    "sh",
+    "-c",
+    "command -v bash >/dev/null && exec bash; exec sh",
+];
 const TASKS_AT_ONCE: usize = 16;
 /// A longer line is printed in parts.
 const LINE_BYTES_MAX: usize = 64 << 10;
@@ -37,7 +41,10 @@ pub(crate) struct Exec {
 pub(super) async fn run(target: &Target, mut given: Exec) -> Result<(), CliError> {
     if given.command.is_empty() {
         given.command = SHELL.map(str::to_owned).into();
-        given.terminal = TerminalFlags { interactive: true, tty: std::io::stdin().is_terminal() };
+        given.terminal = TerminalFlags {
+            interactive: true,
+            tty: std::io::stdin().is_terminal(),
+        };
     }
     given.terminal.check()?;
     let exec = Operation::Exec(task_request::Exec {
@@ -59,7 +66,11 @@ pub(super) async fn run(target: &Target, mut given: Exec) -> Result<(), CliError
 
 async fn run_in_all(target: &Target, tasks: &[TaskView], exec: &Operation) -> Result<(), CliError> {
     let name = |it: &TaskView| format!("{}@{}", it.name(), it.node_name);
-    let width = tasks.iter().map(|it| name(it).len()).max().unwrap_or_default();
+    let width = tasks
+        .iter()
+        .map(|it| name(it).len())
+        .max()
+        .unwrap_or_default();
     let run = async |task: &TaskView| {
         let result =
             run_with_prefix(target, task, exec, &format!("{:width$} | ", name(task))).await;
@@ -93,10 +104,21 @@ async fn run_with_prefix(
     prefix: &str,
 ) -> Result<(), CliError> {
     let mut stream = TaskStream::open(target, StreamTarget::Task(task.id.0), exec.clone()).await?;
-    let (mut stdout, mut stderr) =
-        (Lines { prefix, rest: Vec::new() }, Lines { prefix, rest: Vec::new() });
+    let (mut stdout, mut stderr) = (
+        Lines {
+            prefix,
+            rest: Vec::new(),
+        },
+        Lines {
+            prefix,
+            rest: Vec::new(),
+        },
+    );
     let code = stream
-        .until_exit(|it| out::write(stdout.push(it)), |it| out::to_stderr(&stderr.push(it)))
+        .until_exit(
+            |it| out::write(stdout.push(it)),
+            |it| out::to_stderr(&stderr.push(it)),
+        )
         .await?;
     out::write(stdout.finish())?;
     out::to_stderr(&stderr.finish());
@@ -124,9 +146,12 @@ impl Lines<'_> {
     fn finish(&mut self) -> Vec<u8> {
         match std::mem::take(&mut self.rest) {
             empty if empty.is_empty() => empty,
-            line => {
-                [self.prefix.as_bytes(), line.strip_suffix(b"\n").unwrap_or(&line), b"\n"].concat()
-            }
+            line => [
+                self.prefix.as_bytes(),
+                line.strip_suffix(b"\n").unwrap_or(&line),
+                b"\n",
+            ]
+            .concat(),
         }
     }
 }
@@ -137,7 +162,10 @@ mod tests {
 
     #[test]
     fn only_whole_lines_are_printed() {
-        let mut lines = Lines { prefix: "> ", rest: Vec::new() };
+        let mut lines = Lines {
+            prefix: "> ",
+            rest: Vec::new(),
+        };
         assert_eq!(lines.push(b"one\n\ntw"), b"> one\n> \n");
         assert_eq!(lines.push(b"o\nthree"), b"> two\n");
         assert_eq!([lines.finish(), lines.finish()], [&b"> three\n"[..], b""]);

@@ -30,7 +30,10 @@ pub(crate) struct Forward {
 
 fn parse_ports(text: &str) -> Result<(u16, u16), &'static str> {
     let (local, remote) = text.split_once(':').unwrap_or((text, text));
-    let ports = local.parse().ok().zip(remote.parse().ok().filter(|it| *it > 0));
+    let ports = local
+        .parse()
+        .ok()
+        .zip(remote.parse().ok().filter(|it| *it > 0));
     ports.ok_or("expected a port such as 5432, or two such as 8080:80")
 }
 
@@ -44,17 +47,26 @@ pub(super) async fn run(target: &Target, given: Forward) -> Result<(), CliError>
                 "cannot listen on port {local} ({error}): use LOCAL:{remote} with another port"
             ))
         };
-        let listener = TcpListener::bind((given.address, local)).await.map_err(failed)?;
+        let listener = TcpListener::bind((given.address, local))
+            .await
+            .map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
-        out::line(&format!("Forwarding {address} to port {remote} of {}", given.task))?;
-        listeners.push(Box::pin(stream::unfold(listener, move |it| accept(it, remote))));
+        out::line(&format!(
+            "Forwarding {address} to port {remote} of {}",
+            given.task
+        ))?;
+        listeners.push(Box::pin(stream::unfold(listener, move |it| {
+            accept(it, remote)
+        })));
     }
     let forward = async |(connection, port)| {
         if let Err(error) = Box::pin(relay(target, &given.task, connection, port)).await {
             out::warning(&error.to_string());
         }
     };
-    stream::select_all(listeners).for_each_concurrent(CONNECTIONS_MAX, forward).await;
+    stream::select_all(listeners)
+        .for_each_concurrent(CONNECTIONS_MAX, forward)
+        .await;
     Ok(())
 }
 

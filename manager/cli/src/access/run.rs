@@ -41,7 +41,9 @@ pub(super) async fn run(target: &Target, given: Run) -> Result<(), CliError> {
     let is_started = stream.is_ok();
     let result = async { terminal::attach(stream?, given.terminal).await }.await;
     if given.rm || !is_started {
-        let request = v1::RemoveServicesRequest { services: vec![id.clone()] };
+        let request = v1::RemoveServicesRequest {
+            services: vec![id.clone()],
+        };
         let removed =
             async { Ok::<_, CliError>(target.control().await?.remove_services(request).await?) };
         if let Err(error) = removed.await {
@@ -53,14 +55,25 @@ pub(super) async fn run(target: &Target, given: Run) -> Result<(), CliError> {
 
 async fn create(target: &Target, given: &Run) -> Result<ServiceId, CliError> {
     let like = match &given.flags.like {
-        Some(name) => Some(service::find_one(target, name.clone()).await?.0.service.spec.task),
+        Some(name) => Some(
+            service::find_one(target, name.clone())
+                .await?
+                .0
+                .service
+                .spec
+                .task,
+        ),
         None => None,
     };
     let mut spec = given.flags.spec(like.as_deref(), runtime::clock::seed())?;
     let container = &mut Arc::make_mut(&mut spec.task).container;
     (container.stdin_open, container.tty) = (given.terminal.interactive, given.terminal.tty);
     // The same version as the service's tasks.
-    let resolve = if like.is_some() { ResolveImage::Never } else { ResolveImage::Always };
+    let resolve = if like.is_some() {
+        ResolveImage::Never
+    } else {
+        ResolveImage::Always
+    };
     let request = v1::CreateServiceRequest {
         spec: Some(v1::ServiceSpec::from(&spec)),
         resolve_image: v1::ResolveImage::from(resolve).into(),
@@ -87,7 +100,9 @@ async fn wait_for_container(target: &Target, service: &str) -> Result<TaskId, Cl
         let Some(task) = tasks.first() else { continue };
         let is_retried = task.failure.as_ref().is_some_and(Failure::is_missing_image);
         // All nodes have tried to get the image.
-        let failed_pull = tasks.get(1).filter(|_| task.remark.contains("without the image"));
+        let failed_pull = tasks
+            .get(1)
+            .filter(|_| task.remark.contains("without the image"));
         if task.state == TaskState::Starting {
             return Ok(task.id);
         } else if let Some(rejected) = failed_pull.filter(|_| task.node.is_none()) {

@@ -21,7 +21,9 @@ pub(super) struct TerminalFlags {
 impl TerminalFlags {
     pub(super) fn check(self) -> Result<(), CliError> {
         if self.interactive && self.tty && !io::stdin().is_terminal() {
-            return Err(CliError::Usage("the input is not a terminal: leave out -t".to_owned()));
+            return Err(CliError::Usage(
+                "the input is not a terminal: leave out -t".to_owned(),
+            ));
         }
         Ok(())
     }
@@ -48,14 +50,21 @@ pub(super) async fn attach(mut stream: TaskStream, flags: TerminalFlags) -> Resu
 
 async fn send_size(input: &Input) {
     if let Some((rows, columns)) = console::Term::stdout().size_checked() {
-        let size = TerminalSize { rows: rows.into(), columns: columns.into() };
+        let size = TerminalSize {
+            rows: rows.into(),
+            columns: columns.into(),
+        };
         input.send(Of::Resize(size)).await;
     }
 }
 
 /// A second SIGINT or SIGTERM disconnects, which kills a process that has ignored the first.
 async fn forward_signals(input: &Input, flags: TerminalFlags) -> Result<(), CliError> {
-    let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::window_change()];
+    let kinds = [
+        SignalKind::interrupt(),
+        SignalKind::terminate(),
+        SignalKind::window_change(),
+    ];
     let [Ok(mut interrupt), Ok(mut terminate), Ok(mut resize)] = kinds.map(signal) else {
         return Err(CliError::Failed("cannot handle signals".to_owned()));
     };
@@ -69,7 +78,10 @@ async fn forward_signals(input: &Input, flags: TerminalFlags) -> Result<(), CliE
                 continue;
             }
         };
-        let is_sent = input.frames.try_send(Of::Signal(signal as i32).into()).is_ok();
+        let is_sent = input
+            .frames
+            .try_send(Of::Signal(signal as i32).into())
+            .is_ok();
         if std::mem::replace(&mut is_signalled, true) || !is_sent {
             return CliError::of_process(128 + signal as i32);
         }

@@ -47,7 +47,16 @@ mod tests {
         for (text, full) in cases {
             assert_eq!(parse_manager(text), Ok(full.to_owned()));
         }
-        for text in ["", ":7373", "a:", "a:0", "a:70000", "a b", "http://a:1", "[x]:1"] {
+        for text in [
+            "",
+            ":7373",
+            "a:",
+            "a:0",
+            "a:70000",
+            "a b",
+            "http://a:1",
+            "[x]:1",
+        ] {
             assert!(parse_manager(text).is_err(), "{text}");
         }
     }

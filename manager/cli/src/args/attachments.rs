@@ -45,7 +45,8 @@ impl NetworkUpdateFlags {
                 task.container.network = ContainerNetwork::Engine;
             }
             let is_id = |it: &Attachment| it.network.is_some_and(|it| it.to_string() == *name);
-            task.networks.retain(|known, it| known != name && !is_id(it));
+            task.networks
+                .retain(|known, it| known != name && !is_id(it));
         }
         attach(task, &self.networks_added)
     }
@@ -82,7 +83,10 @@ fn parse_network(text: &str) -> Result<NetworkArg, Invalid> {
     let name = options.take("name", any)?.filter(|it| !it.is_empty());
     let attachment = Attachment {
         aliases: options.take_all("alias", any)?,
-        driver_options: options.take_all("driver-opt", parse_label)?.into_iter().collect(),
+        driver_options: options
+            .take_all("driver-opt", parse_label)?
+            .into_iter()
+            .collect(),
         ..Attachment::default()
     };
     options.finish(": expected name, alias or driver-opt")?;
@@ -101,7 +105,10 @@ mod tests {
 
     #[test]
     fn short_and_long_forms() {
-        let network = |name: &str, attachment| NetworkArg { name: name.to_owned(), attachment };
+        let network = |name: &str, attachment| NetworkArg {
+            name: name.to_owned(),
+            attachment,
+        };
         let full = Attachment {
             aliases: vec!["db".to_owned(), "sql".to_owned()],
             driver_options: [("a".to_owned(), "b=c".to_owned())].into(),
@@ -110,7 +117,10 @@ mod tests {
         for (text, expected) in [
             ("back", network("back", Attachment::default())),
             ("name=back", network("back", Attachment::default())),
-            ("name=back,alias=db,alias=sql,driver-opt=a=b=c", network("back", full)),
+            (
+                "name=back,alias=db,alias=sql,driver-opt=a=b=c",
+                network("back", full),
+            ),
             ("host", network("host", Attachment::default())),
         ] {
             assert_eq!(parse_network(text), Ok(expected), "{text}");

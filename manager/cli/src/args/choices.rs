@@ -66,7 +66,9 @@ pub(crate) fn parse_switch(text: &str) -> Result<bool, Invalid> {
 /// `data=strict`, `/mnt/nas=shared`
 pub(super) fn parse_volume_policy(text: &str) -> Result<(String, VolumePolicy), Invalid> {
     let is_source = |it: &str| is_volume_name(it) || it.starts_with('/') || has_placeholders(it);
-    let pair = text.rsplit_once('=').filter(|(source, _)| is_source(source));
+    let pair = text
+        .rsplit_once('=')
+        .filter(|(source, _)| is_source(source));
     let policy = pair.and_then(|(_, word)| choice(VolumePolicy::VALUES)(word).ok());
     match (pair, policy) {
         (Some((name, _)), Some(policy)) => Ok((name.to_owned(), policy)),
@@ -88,7 +90,10 @@ mod tests {
         assert!(parse_switch("yes").is_err());
         assert_eq!(choice(AVAILABILITIES)("drain"), Ok(Availability::Drain));
         assert_eq!(choice(ROLES)("manager"), Ok(Role::Manager));
-        assert_eq!(choice(RestartCondition::VALUES)("none"), Ok(RestartCondition::Never));
+        assert_eq!(
+            choice(RestartCondition::VALUES)("none"),
+            Ok(RestartCondition::Never)
+        );
         assert_eq!(
             parse_volume_policy("data=preferred"),
             Ok(("data".to_owned(), VolumePolicy::Preferred))

@@ -54,7 +54,9 @@ impl ConfigRefUpdateFlags {
                 ConfigKind::Secret => &self.secrets_removed,
                 ConfigKind::Config => &self.configs_removed,
             };
-            !removed.iter().any(|given| *given == it.name.as_str() || *given == it.file.to_string())
+            !removed
+                .iter()
+                .any(|given| *given == it.name.as_str() || *given == it.file.to_string())
         });
         config_refs.extend_from_slice(&self.secrets_added);
         config_refs.extend_from_slice(&self.configs_added);
@@ -74,12 +76,22 @@ fn parse_config_ref(kind: ConfigKind, text: &str) -> Result<ConfigRef, Invalid> 
     let Some(name) = name else {
         return invalid("the source is missing: expected NAME or source=NAME,target=…");
     };
-    Ok(ConfigRef { file: ConfigId::default(), kind, name, target, uid, gid, mode })
+    Ok(ConfigRef {
+        file: ConfigId::default(),
+        kind,
+        name,
+        target,
+        uid,
+        gid,
+        mode,
+    })
 }
 
 /// Only numbers: user names are defined by the image, which skep does not read.
 fn parse_owner(value: &str) -> Result<u32, Invalid> {
-    value.parse().or_else(|_| invalid(format!("`{value}` is not a number such as 1000")))
+    value
+        .parse()
+        .or_else(|_| invalid(format!("`{value}` is not a number such as 1000")))
 }
 
 #[cfg(test)]
@@ -90,11 +102,20 @@ mod tests {
     fn short_and_long_forms() {
         let name = "db".parse().expect("a name");
         let plain = ConfigRef::of(ConfigId::default(), ConfigKind::Secret, name);
-        let plain = ConfigRef { target: String::new(), ..plain };
+        let plain = ConfigRef {
+            target: String::new(),
+            ..plain
+        };
         let cases = [
             ("db", plain.clone()),
             ("source=db", plain.clone()),
-            ("src=db,target=pw", ConfigRef { target: "pw".to_owned(), ..plain.clone() }),
+            (
+                "src=db,target=pw",
+                ConfigRef {
+                    target: "pw".to_owned(),
+                    ..plain.clone()
+                },
+            ),
             (
                 "source=db,\"target=/a,b\",uid=1000,gid=5,mode=0400",
                 ConfigRef {
@@ -105,11 +126,27 @@ mod tests {
                     ..plain.clone()
                 },
             ),
-            ("source=db,mode=440", ConfigRef { mode: 0o440, ..plain.clone() }),
-            ("source=db,mode=0o440", ConfigRef { mode: 0o440, ..plain }),
+            (
+                "source=db,mode=440",
+                ConfigRef {
+                    mode: 0o440,
+                    ..plain.clone()
+                },
+            ),
+            (
+                "source=db,mode=0o440",
+                ConfigRef {
+                    mode: 0o440,
+                    ..plain
+                },
+            ),
         ];
         for (text, expected) in cases {
-            assert_eq!(parse_config_ref(ConfigKind::Secret, text), Ok(expected), "{text}");
+            assert_eq!(
+                parse_config_ref(ConfigKind::Secret, text),
+                Ok(expected),
+                "{text}"
+            );
         }
     }
 
@@ -127,7 +164,9 @@ mod tests {
             ("source=a,mode=4755", "mode: `4755`"),
             ("source=a,dst=b", "unknown option `dst`"),
         ] {
-            let error = parse_config_ref(ConfigKind::Secret, text).expect_err(text).to_string();
+            let error = parse_config_ref(ConfigKind::Secret, text)
+                .expect_err(text)
+                .to_string();
             assert!(error.contains(words), "{text}: {error}");
         }
     }

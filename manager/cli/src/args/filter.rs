@@ -147,14 +147,21 @@ fn desired_state(text: &str) -> Result<DockerDesiredState, Invalid> {
 }
 
 fn label(text: &str) -> Result<LabelFilter, Invalid> {
-    let (name, value) = text.split_once('=').map_or((text, None), |(it, value)| (it, Some(value)));
-    Ok(LabelFilter { name: name.to_owned(), value: value.map(str::to_owned) })
+    let (name, value) = text
+        .split_once('=')
+        .map_or((text, None), |(it, value)| (it, Some(value)));
+    Ok(LabelFilter {
+        name: name.to_owned(),
+        value: value.map(str::to_owned),
+    })
 }
 
 /// As in Docker, filters with the same key are alternatives, and every key must match.
 pub(crate) fn passes<F>(filters: &[F], matches: impl Fn(&F) -> bool) -> bool {
     let same_key = |a: &F, b: &F| std::mem::discriminant(a) == std::mem::discriminant(b);
-    filters.iter().all(|filter| filters.iter().any(|it| same_key(it, filter) && matches(it)))
+    filters
+        .iter()
+        .all(|filter| filters.iter().any(|it| same_key(it, filter) && matches(it)))
 }
 
 #[cfg(test)]
@@ -163,8 +170,14 @@ mod tests {
 
     #[test]
     fn valid_and_invalid_filters() {
-        assert_eq!("mode=global".parse(), Ok(ServiceFilter::Mode(ModeKind::Global)));
-        let label = LabelFilter { name: "a".to_owned(), value: Some("b=c".to_owned()) };
+        assert_eq!(
+            "mode=global".parse(),
+            Ok(ServiceFilter::Mode(ModeKind::Global))
+        );
+        let label = LabelFilter {
+            name: "a".to_owned(),
+            value: Some("b=c".to_owned()),
+        };
         assert_eq!("label=a=b=c".parse(), Ok(ServiceFilter::Label(label)));
         let running = TaskFilter::Desired(DockerDesiredState::Running);
         assert_eq!("desired-state=running".parse(), Ok(running));
@@ -180,7 +193,10 @@ mod tests {
     #[test]
     fn filters_with_the_same_key_are_alternatives() {
         let filters = |texts: &[&str]| -> Vec<TaskFilter> {
-            texts.iter().map(|it| it.parse().expect("a filter")).collect()
+            texts
+                .iter()
+                .map(|it| it.parse().expect("a filter"))
+                .collect()
         };
         let matches = |it: &TaskFilter| *it == TaskFilter::Id("1".to_owned());
         for (texts, expected) in [

@@ -44,7 +44,10 @@ impl FromStr for ListFormat {
             return text.parse().map(ListFormat::Plain).or_else(unknown);
         }
         let parse = |text: &str| {
-            let text = text.trim_matches(' ').replace("\\t", "\t").replace("\\n", "\n");
+            let text = text
+                .trim_matches(' ')
+                .replace("\\t", "\t")
+                .replace("\\n", "\n");
             Template::parse(&text).map_err(Invalid)
         };
         match text.strip_prefix("table") {
@@ -65,9 +68,9 @@ impl FromStr for InspectFormat {
     fn from_str(text: &str) -> Result<InspectFormat, Invalid> {
         match text {
             "json" => Ok(InspectFormat::Json),
-            _ if text.contains("{{") => {
-                Template::parse(text).map(InspectFormat::Lines).map_err(Invalid)
-            }
+            _ if text.contains("{{") => Template::parse(text)
+                .map(InspectFormat::Lines)
+                .map_err(Invalid),
             _ => invalid("expected json or a template such as {{.Spec.Name}}"),
         }
     }

@@ -28,7 +28,10 @@ const NOT_GLOBAL: &str = "requires --mode replicated: a global service has one t
 
 /// Completes the flags of `service create` and `service update` by the kind of their values.
 pub(super) fn complete(flag: Arg) -> Arg {
-    let value = flag.get_value_names().and_then(|it| it.first()).map(|it| it.as_str());
+    let value = flag
+        .get_value_names()
+        .and_then(|it| it.first())
+        .map(|it| it.as_str());
     match value {
         // `--init`, `--init=true` or `--init=false`
         Some("BOOL") => flag
@@ -69,7 +72,10 @@ impl ReplicaFlags {
         }
         match &mut spec.mode {
             Mode::Replicated { replicas } => set(replicas, &self.replicas),
-            Mode::ReplicatedJob { completions, concurrent_max } => {
+            Mode::ReplicatedJob {
+                completions,
+                concurrent_max,
+            } => {
                 set(completions, &self.replicas);
                 set(concurrent_max, &self.max_concurrent);
             }
@@ -143,15 +149,21 @@ impl RunFlags {
     }
 
     pub(super) fn resolve_image(&self) -> ResolveImage {
-        if self.no_resolve_image { ResolveImage::Never } else { ResolveImage::Always }
+        if self.no_resolve_image {
+            ResolveImage::Never
+        } else {
+            ResolveImage::Always
+        }
     }
 
     pub(super) fn apply(&self, container: &mut ContainerSpec) -> Result<(), Invalid> {
         if let Some(line) = &self.entrypoint {
             container.entrypoint = words("entrypoint", line)?;
         }
-        if let Some(path) =
-            self.workdir.as_ref().filter(|it| !it.is_empty() && !it.starts_with('/'))
+        if let Some(path) = self
+            .workdir
+            .as_ref()
+            .filter(|it| !it.is_empty() && !it.starts_with('/'))
         {
             return invalid(format!("--workdir: `{path}` is not an absolute path"));
         }
@@ -212,7 +224,8 @@ impl ResourceFlags {
         set_option(&mut task.pids_max, &self.limit_pids);
         set(&mut task.reservations.cpu_nanos, &self.reserve_cpu);
         set(&mut task.reservations.memory_bytes, &self.reserve_memory);
-        task.volume_policies.extend(self.volume_policies.iter().cloned());
+        task.volume_policies
+            .extend(self.volume_policies.iter().cloned());
     }
 }
 
@@ -332,7 +345,10 @@ impl LogFlags {
     fn apply(&self, logging: &mut Option<Logging>) {
         if let Some(driver) = &self.log_driver {
             let driver = Some(driver.clone()).filter(|it| !it.is_empty());
-            *logging = driver.map(|it| Logging { driver: Some(it), ..Logging::default() });
+            *logging = driver.map(|it| Logging {
+                driver: Some(it),
+                ..Logging::default()
+            });
         }
         if !self.log_options.is_empty() {
             let logging = logging.get_or_insert_default();

@@ -60,7 +60,11 @@ mod tests {
             ("2006-01-01T00:00:00Z", 1_136_073_600),
         ];
         for (text, seconds) in cases {
-            assert_eq!(text.parse::<Moment>().map(|it| it.seconds(now)), Ok(seconds), "{text}");
+            assert_eq!(
+                text.parse::<Moment>().map(|it| it.seconds(now)),
+                Ok(seconds),
+                "{text}"
+            );
         }
         for text in ["", "yesterday", "2006-13-01T00:00:00Z", "5.x"] {
             assert!(text.parse::<Moment>().is_err(), "{text}");

@@ -12,7 +12,9 @@ const NO_IMAGES: &str = "image mounts are not supported: copy the files into a v
 
 pub(super) fn parse_mount(text: &str) -> Result<Mount, Invalid> {
     let mut options = Options::parse(text)?;
-    let kind = options.take("type", any)?.map_or("volume".to_owned(), |it| it.to_ascii_lowercase());
+    let kind = options
+        .take("type", any)?
+        .map_or("volume".to_owned(), |it| it.to_ascii_lowercase());
     let source = options.take("source|src", any)?;
     let target = options.take("target|dst|destination", any)?;
     let is_read_only = options.take_flag("readonly|ro")?;
@@ -28,7 +30,11 @@ pub(super) fn parse_mount(text: &str) -> Result<Mount, Invalid> {
         }),
         ("tmpfs", Some(_)) => return invalid("type=tmpfs takes no source"),
         ("image", _) => return invalid(NO_IMAGES),
-        (_, _) => return invalid(format!("unknown type `{kind}`: expected bind, volume or tmpfs")),
+        (_, _) => {
+            return invalid(format!(
+                "unknown type `{kind}`: expected bind, volume or tmpfs"
+            ));
+        }
     };
     for other in ["bind", "volume", "tmpfs"] {
         if other != kind && options.has_prefix(&format!("{other}-")) {
@@ -36,9 +42,17 @@ pub(super) fn parse_mount(text: &str) -> Result<Mount, Invalid> {
         }
     }
     options.finish("")?;
-    let access = if is_read_only { Access::ReadOnly } else { Access::ReadWrite };
+    let access = if is_read_only {
+        Access::ReadOnly
+    } else {
+        Access::ReadWrite
+    };
     match target {
-        Some(target) if target.starts_with('/') => Ok(Mount { target, access, source }),
+        Some(target) if target.starts_with('/') => Ok(Mount {
+            target,
+            access,
+            source,
+        }),
         Some(target) => invalid(format!("the target `{target}` is not an absolute path")),
         None => invalid("the target is missing"),
     }
@@ -60,22 +74,38 @@ fn bind(options: &mut Options, source: Option<String>) -> Result<BindMount, Inva
     let recursion = options.take("bind-recursive", choice(Recursion::VALUES))?;
     Ok(BindMount {
         path,
-        missing: if is_created { MissingPath::Create } else { MissingPath::Reject },
+        missing: if is_created {
+            MissingPath::Create
+        } else {
+            MissingPath::Reject
+        },
         propagation: options.take("bind-propagation", choice(Propagation::VALUES))?,
-        recursion: if is_flat { Recursion::Disabled } else { recursion.unwrap_or_default() },
+        recursion: if is_flat {
+            Recursion::Disabled
+        } else {
+            recursion.unwrap_or_default()
+        },
         is_relative: false,
     })
 }
 
 fn volume(options: &mut Options, name: Option<String>) -> Result<VolumeMount, Invalid> {
     if let Some(path) = name.as_ref().filter(|it| it.contains('/')) {
-        return invalid(format!("`{path}` is not a volume name (use type=bind for a path)"));
+        return invalid(format!(
+            "`{path}` is not a volume name (use type=bind for a path)"
+        ));
     }
     Ok(VolumeMount {
         name: name.filter(|it| !it.is_empty()),
         driver: options.take("volume-driver", any)?,
-        options: options.take_all("volume-opt", parse_label)?.into_iter().collect(),
-        labels: options.take_all("volume-label", parse_label)?.into_iter().collect(),
+        options: options
+            .take_all("volume-opt", parse_label)?
+            .into_iter()
+            .collect(),
+        labels: options
+            .take_all("volume-label", parse_label)?
+            .into_iter()
+            .collect(),
         nocopy: options.take_flag("volume-nocopy")?,
         subpath: options.take("volume-subpath", any)?,
     })
@@ -87,18 +117,28 @@ mod tests {
 
     fn volume(name: Option<&str>) -> MountSource {
         let name = name.map(str::to_owned);
-        MountSource::Volume(VolumeMount { name, ..VolumeMount::default() })
+        MountSource::Volume(VolumeMount {
+            name,
+            ..VolumeMount::default()
+        })
     }
 
     fn at(target: &str, source: MountSource) -> Mount {
-        Mount { target: target.to_owned(), access: Access::ReadWrite, source }
+        Mount {
+            target: target.to_owned(),
+            access: Access::ReadWrite,
+            source,
+        }
     }
 
     #[test]
     fn valid_mounts() {
         let bind = || MountSource::Bind(BindMount::of_path("/srv"));
         let pairs = |pairs: &[(&str, &str)]| {
-            pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+            pairs
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+                .collect()
         };
         let nfs = MountSource::Volume(VolumeMount {
             name: Some("v".to_owned()),
@@ -134,16 +174,23 @@ mod tests {
             ("type=bind,source=/srv,target=/d", at("/d", bind())),
             ("source=v,target=/d", at("/d", volume(Some("v")))),
             ("target=/d,volume-nocopy=false", at("/d", volume(None))),
-            ("dst=/d,volume-nocopy,volume-subpath=a/b,volume-label=kept=yes,volume-label=x", {
-                at("/d", part)
-            }),
+            (
+                "dst=/d,volume-nocopy,volume-subpath=a/b,volume-label=kept=yes,volume-label=x",
+                { at("/d", part) },
+            ),
             (
                 "type=bind,src=/srv,dst=/d,bind-propagation=rshared,bind-recursive=writable,\
                  bind-create-src",
                 at("/d", made),
             ),
-            ("type=bind,src=/srv,dst=/d,bind-nonrecursive", at("/d", flat)),
-            ("type=tmpfs,dst=/t,tmpfs-size=1m,tmpfs-mode=1777", at("/t", tmpfs(&[]))),
+            (
+                "type=bind,src=/srv,dst=/d,bind-nonrecursive",
+                at("/d", flat),
+            ),
+            (
+                "type=tmpfs,dst=/t,tmpfs-size=1m,tmpfs-mode=1777",
+                at("/t", tmpfs(&[])),
+            ),
             (
                 "type=tmpfs,dst=/t,tmpfs-size=1m,tmpfs-mode=1777,tmpfs-opt=noexec,\
                  tmpfs-opt=uid=7",
@@ -171,12 +218,30 @@ mod tests {
             ("type=bind,target=/d", "type=bind requires a source"),
             ("type=volume", "the target is missing"),
             ("target=d", "the target `d` is not an absolute path"),
-            ("type=npipe,target=/d", "unknown type `npipe`: expected bind, volume or tmpfs"),
-            ("type=tmpfs,source=x,target=/d", "type=tmpfs takes no source"),
-            ("type=bind,source=/s,target=/d,tmpfs-size=1", "tmpfs-… options require type=tmpfs"),
-            ("source=/s,target=/d", "`/s` is not a volume name (use type=bind for a path)"),
-            ("target=/d,bind-propagation=shared", "bind-… options require type=bind"),
-            ("type=tmpfs,target=/d,volume-nocopy", "volume-… options require type=volume"),
+            (
+                "type=npipe,target=/d",
+                "unknown type `npipe`: expected bind, volume or tmpfs",
+            ),
+            (
+                "type=tmpfs,source=x,target=/d",
+                "type=tmpfs takes no source",
+            ),
+            (
+                "type=bind,source=/s,target=/d,tmpfs-size=1",
+                "tmpfs-… options require type=tmpfs",
+            ),
+            (
+                "source=/s,target=/d",
+                "`/s` is not a volume name (use type=bind for a path)",
+            ),
+            (
+                "target=/d,bind-propagation=shared",
+                "bind-… options require type=bind",
+            ),
+            (
+                "type=tmpfs,target=/d,volume-nocopy",
+                "volume-… options require type=volume",
+            ),
             (
                 "target=/d,volume-nocopy=x",
                 "invalid value `x` for volume-nocopy: expected true or false",
@@ -186,7 +251,10 @@ mod tests {
                 "bind-recursive: expected enabled, disabled, writable or readonly",
             ),
             ("type=image,source=s,target=/d", NO_IMAGES),
-            ("target=/d,volume-label==x", "volume-label: expected NAME=VALUE"),
+            (
+                "target=/d,volume-label==x",
+                "volume-label: expected NAME=VALUE",
+            ),
             ("target=/d,colour=red", "unknown option `colour`"),
             (
                 "type=tmpfs,target=/d,tmpfs-mode=9",

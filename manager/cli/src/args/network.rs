@@ -65,7 +65,8 @@ impl CreateNetwork {
             ..NetworkSpec::new(self.name)
         };
         let options = self.options.into_iter().collect();
-        spec.set_options(options).map_err(|it| Invalid(it.to_string()))?;
+        spec.set_options(options)
+            .map_err(|it| Invalid(it.to_string()))?;
         Ok(spec)
     }
 
@@ -100,9 +101,14 @@ fn pool_of<'a>(
     address: IpAddr,
     value: &dyn Display,
 ) -> Result<&'a mut AddressPool, Invalid> {
-    pools.iter_mut().find(|it| it.subnet.contains(address)).ok_or_else(|| {
-        Invalid(format!("--{flag} {value} is outside all subnets: add a --subnet that contains it"))
-    })
+    pools
+        .iter_mut()
+        .find(|it| it.subnet.contains(address))
+        .ok_or_else(|| {
+            Invalid(format!(
+                "--{flag} {value} is outside all subnets: add a --subnet that contains it"
+            ))
+        })
 }
 
 fn set_once<T>(flag: &str, subnet: Subnet, field: &mut Option<T>, value: T) -> Result<(), Invalid> {
@@ -165,14 +171,23 @@ mod tests {
     #[test]
     fn invalid_networks() {
         for (line, words) in [
-            ("--gateway 10.1.0.1 back", "--gateway 10.1.0.1 is outside all subnets"),
+            (
+                "--gateway 10.1.0.1 back",
+                "--gateway 10.1.0.1 is outside all subnets",
+            ),
             (
                 "--subnet 10.1.0.0/16 --gateway 10.1.0.1 --gateway 10.1.0.2 back",
                 "--gateway is given twice for the subnet 10.1.0.0/16",
             ),
-            ("--subnet 10.1.0.0 back", "`10.1.0.0` is not a subnet such as 10.1.0.0/16"),
+            (
+                "--subnet 10.1.0.0 back",
+                "`10.1.0.0` is not a subnet such as 10.1.0.0/16",
+            ),
             ("-d macvlan back", "overlay"),
-            ("-o encrypted=maybe back", "`encrypted` must be true or false"),
+            (
+                "-o encrypted=maybe back",
+                "`encrypted` must be true or false",
+            ),
             ("--aux-address 10.1.0.1 back", "expected NAME=ADDRESS"),
             ("--scope local back", "swarm"),
         ] {

@@ -30,7 +30,11 @@ pub(crate) struct OneOffFlags {
     #[arg(long = "constraint", value_name = "CONSTRAINT")]
     constraints: Vec<Constraint>,
     /// Image, optionally followed by a command and its arguments; with --like, omit the image
-    #[arg(required_unless_present = "like", trailing_var_arg = true, value_name = "IMAGE")]
+    #[arg(
+        required_unless_present = "like",
+        trailing_var_arg = true,
+        value_name = "IMAGE"
+    )]
     words: Vec<String>,
     #[command(flatten)]
     config_refs: ConfigRefFlags,
@@ -48,8 +52,13 @@ impl OneOffFlags {
         let (mut task, command) = match (like, &self.words[..]) {
             (Some(like), command) => (like.for_one_off(), command),
             (None, [image, command @ ..]) => {
-                let image = image.parse().map_err(|it: BadImage| Invalid(it.to_string()))?;
-                (TaskSpec::of_container(ContainerSpec::of_image(image)).for_one_off(), command)
+                let image = image
+                    .parse()
+                    .map_err(|it: BadImage| Invalid(it.to_string()))?;
+                (
+                    TaskSpec::of_container(ContainerSpec::of_image(image)).for_one_off(),
+                    command,
+                )
             }
             (None, []) => unreachable!("clap requires an image"),
         };
@@ -70,10 +79,20 @@ impl OneOffFlags {
         container.workdir = self.process.workdir.clone().or(container.workdir.take());
         container.mounts.extend(self.mounts.iter().cloned());
         container.config_refs.extend(self.config_refs.requested());
-        let name = self.name.clone().unwrap_or_else(|| super::random_name::random_name(random));
-        let mut spec =
-            ServiceSpec::new(name, Mode::ReplicatedJob { completions: 1, concurrent_max: 0 }, task);
-        spec.labels.insert(ONE_OFF_LABEL.to_owned(), "true".to_owned());
+        let name = self
+            .name
+            .clone()
+            .unwrap_or_else(|| super::random_name::random_name(random));
+        let mut spec = ServiceSpec::new(
+            name,
+            Mode::ReplicatedJob {
+                completions: 1,
+                concurrent_max: 0,
+            },
+            task,
+        );
+        spec.labels
+            .insert(ONE_OFF_LABEL.to_owned(), "true".to_owned());
         Ok(spec)
     }
 }

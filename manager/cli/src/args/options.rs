@@ -18,7 +18,9 @@ impl Options {
         let mut is_quoted = false;
         let mut characters = text.chars().peekable();
         while let Some(character) = characters.next() {
-            let option = options.last_mut().expect("there is always at least one option");
+            let option = options
+                .last_mut()
+                .expect("there is always at least one option");
             match character {
                 '"' if is_quoted && characters.peek() == Some(&'"') => {
                     characters.next();
@@ -77,14 +79,18 @@ impl Options {
 
     /// Reads an option such as `readonly`, `readonly=true` or `readonly=false`.
     pub(super) fn take_flag(&mut self, names: &str) -> Result<bool, Invalid> {
-        match self.0.extract_if(.., |(key, _)| is_named(names, key)).last() {
+        match self
+            .0
+            .extract_if(.., |(key, _)| is_named(names, key))
+            .last()
+        {
             None => Ok(false),
             Some((key, value)) => match value.as_deref() {
                 None | Some("true" | "1") => Ok(true),
                 Some("false" | "0") => Ok(false),
-                Some(other) => {
-                    invalid(format!("invalid value `{other}` for {key}: expected true or false"))
-                }
+                Some(other) => invalid(format!(
+                    "invalid value `{other}` for {key}: expected true or false"
+                )),
             },
         }
     }
@@ -115,6 +121,8 @@ pub(super) fn any(text: &str) -> Result<String, Invalid> {
 /// Always octal, while Docker parses `444` as a decimal number, which is never intended.
 pub(super) fn parse_file_mode(text: &str, mode_max: u32) -> Result<u32, Invalid> {
     let digits = text.strip_prefix("0o").unwrap_or(text);
-    let mode = u32::from_str_radix(digits, 8).ok().filter(|it| *it <= mode_max);
+    let mode = u32::from_str_radix(digits, 8)
+        .ok()
+        .filter(|it| *it <= mode_max);
     mode.ok_or_else(|| Invalid(format!("`{text}` is not a file mode such as 0440")))
 }

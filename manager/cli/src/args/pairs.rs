@@ -17,7 +17,9 @@ pub(crate) enum EnvVar {
 
 /// Splits at `=`. The value is optional.
 fn split(text: &str) -> Result<(String, Option<String>), Invalid> {
-    let (name, value) = text.split_once('=').map_or((text, None), |(name, it)| (name, Some(it)));
+    let (name, value) = text
+        .split_once('=')
+        .map_or((text, None), |(name, it)| (name, Some(it)));
     if name.is_empty() {
         return invalid("expected NAME=VALUE");
     }
@@ -69,7 +71,10 @@ pub(crate) fn environment<'a>(
             None => pairs.push((name, value)),
         }
     }
-    pairs.into_iter().map(|(name, value)| format!("{name}={value}")).collect()
+    pairs
+        .into_iter()
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect()
 }
 
 #[cfg(test)]
@@ -104,6 +109,9 @@ mod tests {
     #[test]
     fn errors_contain_the_line_number() {
         let result = parse_env_file("A=1\n\nA B=2").map_err(|it| it.to_string());
-        assert_eq!(result, Err("line 3: the name `A B` contains a space".to_owned()));
+        assert_eq!(
+            result,
+            Err("line 3: the name `A B` contains a space".to_owned())
+        );
     }
 }

@@ -69,11 +69,15 @@ impl PublishUpdateFlags {
             (selection.target, selection.protocol) == (port.target, port.protocol)
                 && (selection.published.is_none() || selection.published == port.published)
         };
-        spec.ports.retain(|port| !self.ports_removed.iter().any(|it| is_selected(port, it)));
+        spec.ports
+            .retain(|port| !self.ports_removed.iter().any(|it| is_selected(port, it)));
         for port in self.ports_added.iter().flat_map(|it| &it.0) {
             // New allowed sources replace the old ones. To remove the limit, remove the port first.
             let is_replaced = |old: &Port| {
-                *old == Port { allowed_sources: old.allowed_sources.clone(), ..port.clone() }
+                *old == Port {
+                    allowed_sources: old.allowed_sources.clone(),
+                    ..port.clone()
+                }
             };
             let old = spec.ports.iter_mut().find(|it| is_replaced(it));
             if let Some(old) = old.filter(|_| !port.allowed_sources.is_empty()) {
@@ -87,7 +91,12 @@ impl PublishUpdateFlags {
 }
 
 fn parse_publish(text: &str) -> Result<Published, Invalid> {
-    if text.contains('=') { long(text) } else { short(text) }.map(Published)
+    if text.contains('=') {
+        long(text)
+    } else {
+        short(text)
+    }
+    .map(Published)
 }
 
 fn parse_single(text: &str) -> Result<Port, Invalid> {
@@ -118,15 +127,23 @@ fn long(text: &str) -> Result<Vec<Port>, Invalid> {
     let mut options = Options::parse(text)?;
     let published = options.take("published", any)?.filter(|it| !it.is_empty());
     let target = options.take("target", any)?;
-    let protocol = options.take("protocol", parse_protocol)?.unwrap_or(Protocol::Tcp);
+    let protocol = options
+        .take("protocol", parse_protocol)?
+        .unwrap_or(Protocol::Tcp);
     let modes = choice(&[("host", PortMode::Host), ("ingress", PortMode::Ingress)]);
     let mode = options.take("mode", modes)?.unwrap_or(PortMode::Ingress);
     let allowed_sources = options.take_all("allow-from", Subnet::parse_subnet_or_address)?;
     options.finish(": expected published, target, protocol, mode or allow-from")?;
 
-    let Some(target) = target else { return invalid("target=PORT is missing") };
+    let Some(target) = target else {
+        return invalid("target=PORT is missing");
+    };
     let ports = pair_up(published.as_deref(), &target, protocol)?;
-    let complete = |port| Port { mode, allowed_sources: allowed_sources.clone(), ..port };
+    let complete = |port| Port {
+        mode,
+        allowed_sources: allowed_sources.clone(),
+        ..port
+    };
     Ok(ports.into_iter().map(complete).collect())
 }
 
@@ -144,7 +161,9 @@ fn pair_up(
     if let Some((from, to)) = published
         && to - from != last - first
     {
-        return invalid(format!("port ranges {from}-{to} and {first}-{last} differ in length"));
+        return invalid(format!(
+            "port ranges {from}-{to} and {first}-{last} differ in length"
+        ));
     }
     if last - first >= RANGE_MAX {
         return invalid(format!(
@@ -167,7 +186,9 @@ fn range(text: &str) -> Result<(u16, u16), Invalid> {
     let number = |it: &str| it.parse::<u16>().ok().filter(|it| *it > 0);
     match (number(first), number(last)) {
         (Some(first), Some(last)) if first <= last => Ok((first, last)),
-        (_, _) => invalid(format!("`{text}` is not a port from 1 to 65535: {EXPECTED}")),
+        (_, _) => invalid(format!(
+            "`{text}` is not a port from 1 to 65535: {EXPECTED}"
+        )),
     }
 }
 
@@ -188,18 +209,33 @@ mod tests {
 
     #[test]
     fn short_and_long_forms() {
-        let host = Port { mode: PortMode::Host, ..port(8080, 80) };
-        let udp = Port { protocol: Protocol::Udp, ..port(53, 53) };
+        let host = Port {
+            mode: PortMode::Host,
+            ..port(8080, 80)
+        };
+        let udp = Port {
+            protocol: Protocol::Udp,
+            ..port(53, 53)
+        };
         let sources = ["10.0.0.0/8", "192.168.1.5/32"].map(|it| it.parse().unwrap());
-        let limited = Port { allowed_sources: sources.into(), ..port(0, 80) };
+        let limited = Port {
+            allowed_sources: sources.into(),
+            ..port(0, 80)
+        };
         for (text, expected) in [
-            ("target=80,allow-from=10.0.0.0/8,allow-from=192.168.1.5", vec![limited]),
+            (
+                "target=80,allow-from=10.0.0.0/8,allow-from=192.168.1.5",
+                vec![limited],
+            ),
             ("8080:80", vec![port(8080, 80)]),
             ("80", vec![port(0, 80)]),
             ("53:53/UDP", vec![udp]),
             ("8080-8081:80-81", vec![port(8080, 80), port(8081, 81)]),
             ("published=8080,target=80", vec![port(8080, 80)]),
-            ("target=80,published=8080,protocol=tcp,mode=host", vec![host]),
+            (
+                "target=80,published=8080,protocol=tcp,mode=host",
+                vec![host],
+            ),
             ("target=80,published=", vec![port(0, 80)]),
             ("65535:65535", vec![port(65535, 65535)]),
         ] {

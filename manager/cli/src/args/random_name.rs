@@ -25,7 +25,8 @@ const NOUNS: [&str; 64] = [
 pub(crate) fn random_name(random: u64) -> Name {
     let pick = |words: &[&'static str; 64], shift: u32| words[(random >> shift & 63) as usize];
     let text = format!("{}_{}", pick(&ADJECTIVES, 0), pick(&NOUNS, 6));
-    text.parse().expect("letters and an underscore are a valid name")
+    text.parse()
+        .expect("letters and an underscore are a valid name")
 }
 
 #[cfg(test)]

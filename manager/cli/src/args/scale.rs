@@ -16,7 +16,10 @@ impl FromStr for Scale {
         match text.split_once('=') {
             Some((service, replicas)) if !service.is_empty() => {
                 let replicas = (replicas != "auto").then(|| parse_replicas(replicas));
-                Ok(Scale { service: service.to_owned(), replicas: replicas.transpose()? })
+                Ok(Scale {
+                    service: service.to_owned(),
+                    replicas: replicas.transpose()?,
+                })
             }
             Some(_) | None => invalid("expected SERVICE=REPLICAS, such as web=3"),
         }
@@ -30,7 +33,8 @@ pub(super) fn parse_replicas(text: &str) -> Result<u32, Invalid> {
             "`{text}` is a relative change: expected the new number of replicas, such as 3"
         ));
     }
-    text.parse().or_else(|_| invalid(format!("`{text}` is not a number of replicas")))
+    text.parse()
+        .or_else(|_| invalid(format!("`{text}` is not a number of replicas")))
 }
 
 #[cfg(test)]
@@ -39,7 +43,10 @@ mod tests {
 
     #[test]
     fn scales() {
-        let web = Scale { service: "web".to_owned(), replicas: Some(0) };
+        let web = Scale {
+            service: "web".to_owned(),
+            replicas: Some(0),
+        };
         assert_eq!("web=0".parse(), Ok(web));
         for text in ["web", "=3", "web=", "web=3x", "web=4294967296"] {
             assert!(text.parse::<Scale>().is_err(), "{text}");

@@ -131,14 +131,21 @@ impl CreateFlags {
     }
 
     pub(crate) fn spec(&self, context: &CreateContext<'_>) -> Result<ServiceSpec, Invalid> {
-        let (image, args) =
-            self.image_and_command.split_first().expect("clap requires at least one value");
-        let image: ImageRef = image.parse().map_err(|it: BadImage| Invalid(it.to_string()))?;
+        let (image, args) = self
+            .image_and_command
+            .split_first()
+            .expect("clap requires at least one value");
+        let image: ImageRef = image
+            .parse()
+            .map_err(|it: BadImage| Invalid(it.to_string()))?;
         let task = TaskSpec::of_container(ContainerSpec::of_image(image));
         let mode = match self.mode {
             ModeKind::Replicated => Mode::Replicated { replicas: 1 },
             ModeKind::Global => Mode::Global,
-            ModeKind::ReplicatedJob => Mode::ReplicatedJob { completions: 1, concurrent_max: 0 },
+            ModeKind::ReplicatedJob => Mode::ReplicatedJob {
+                completions: 1,
+                concurrent_max: 0,
+            },
             ModeKind::GlobalJob => Mode::GlobalJob,
         };
         let random_name = || super::random_name::random_name(context.random);
@@ -149,7 +156,8 @@ impl CreateFlags {
             // As with cron, the next run is the next attempt.
             Arc::make_mut(&mut spec.task).restart.condition = RestartCondition::Never;
         }
-        self.replicas.apply(&mut spec, &self.replicas_max_per_node)?;
+        self.replicas
+            .apply(&mut spec, &self.replicas_max_per_node)?;
         self.publish.apply(&mut spec);
         self.policies.apply(&mut spec)?;
         spec.labels = self.labels.iter().cloned().collect();
@@ -174,7 +182,11 @@ impl CreateFlags {
         container.mounts.clone_from(&self.mounts);
         container.config_refs = self.config_refs.requested();
         for (host, address) in &self.hosts {
-            container.extra_hosts.entry(host.clone()).or_default().push(*address);
+            container
+                .extra_hosts
+                .entry(host.clone())
+                .or_default()
+                .push(*address);
         }
         container.dns.servers.clone_from(&self.dns_servers);
         container.dns.options.clone_from(&self.dns_options);
@@ -183,7 +195,10 @@ impl CreateFlags {
         container.kernel.sysctls = self.sysctls.iter().cloned().collect();
         container.kernel.ulimits = self.ulimits.iter().cloned().collect();
         container.kernel.devices.clone_from(&self.devices);
-        container.kernel.security_options.clone_from(&self.security_options);
+        container
+            .kernel
+            .security_options
+            .clone_from(&self.security_options);
     }
 }
 

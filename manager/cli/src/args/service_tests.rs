@@ -26,8 +26,15 @@ fn describe(line: &str) -> Result<Value, String> {
         [_, ..] => parse_env_file(ENV_FILE).expect("a valid file"),
     };
     let variable = |name: &str| (name == "HOME").then(|| "/root".to_owned());
-    let context = CreateContext { env_files: &env_files, variable: &variable, random: 0 };
-    let spec = command.flags.spec(&context).map_err(|error| error.to_string())?;
+    let context = CreateContext {
+        env_files: &env_files,
+        variable: &variable,
+        random: 0,
+    };
+    let spec = command
+        .flags
+        .spec(&context)
+        .map_err(|error| error.to_string())?;
     Ok(serde_json::to_value(spec).expect("a spec can be serialized"))
 }
 
@@ -42,7 +49,10 @@ fn check(line: &str, expected: Expect) {
     };
     let minimal = flat("redis").expect("a valid line");
     let found = match flat(line) {
-        Ok(lines) => lines.into_iter().filter(|it| !minimal.contains(it)).collect(),
+        Ok(lines) => lines
+            .into_iter()
+            .filter(|it| !minimal.contains(it))
+            .collect(),
         Err(error) => vec![error],
     };
     expected.assert_eq(&found.join("\n"));
@@ -95,7 +105,10 @@ fn common_flags() {
             task.restart.delay.secs = 90
             task.restart.window.nanos = 500000000"#]],
     );
-    check("--restart-max-attempts 0 --replicas-max-per-node 0 redis", expect![[r#""#]]);
+    check(
+        "--restart-max-attempts 0 --replicas-max-per-node 0 redis",
+        expect![[r#""#]],
+    );
     check(
         "--constraint 'node.role == worker' --replicas-max-per-node 2 redis",
         expect![[r#"
@@ -155,7 +168,10 @@ fn other_flags_of_docker_service_create() {
             task.container.health.Enabled.timeout.nanos = 0
             task.container.health.Enabled.timeout.secs = 2"#]],
     );
-    check("--no-healthcheck redis", expect![[r#"task.container.health = "Disabled""#]]);
+    check(
+        "--no-healthcheck redis",
+        expect![[r#"task.container.health = "Disabled""#]],
+    );
     check(
         "--log-driver local --log-opt max-size=1m redis",
         expect![[r#"
@@ -230,7 +246,9 @@ fn flags_of_docker_run() {
 fn mounts() {
     let spec = describe("--mount type=bind,src=/a,dst=/b --mount dst=/c redis");
     let spec = spec.expect("a valid line");
-    let mounts = spec["task"]["container"]["mounts"].as_array().expect("mounts");
+    let mounts = spec["task"]["container"]["mounts"]
+        .as_array()
+        .expect("mounts");
     let targets: Vec<Option<&str>> = mounts.iter().map(|it| it["target"].as_str()).collect();
     assert_eq!(targets, [Some("/b"), Some("/c")]);
 }
@@ -314,9 +332,11 @@ fn networks_and_ports() {
 #[test]
 fn one_writer_on_shared_storage_is_at_most_one_by_default() {
     let nas = "--mount type=bind,src=/mnt/nas,dst=/data --volume-policy /mnt/nas=shared";
-    for (flags, is_at_most_one) in
-        [("", true), ("--at-most-one=false", false), ("--replicas 2", false)]
-    {
+    for (flags, is_at_most_one) in [
+        ("", true),
+        ("--at-most-one=false", false),
+        ("--replicas 2", false),
+    ] {
         let spec = describe(&format!("{nas} {flags} redis")).expect("a valid line");
         assert_eq!(spec["task"]["at_most_one"], is_at_most_one, "{flags}");
     }

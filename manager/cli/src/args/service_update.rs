@@ -64,7 +64,11 @@ impl UpdateFlags {
     /// Without `--image` or `--pull always`, the service keeps its version.
     pub(crate) fn resolve_image(&self) -> ResolveImage {
         let is_requested = self.image.is_some() || self.run.pulls_always();
-        if is_requested { self.run.resolve_image() } else { ResolveImage::Never }
+        if is_requested {
+            self.run.resolve_image()
+        } else {
+            ResolveImage::Never
+        }
     }
 
     /// The new spec. `variable` looks up a variable of the current environment.
@@ -74,7 +78,8 @@ impl UpdateFlags {
         variable: &dyn Fn(&str) -> Option<String>,
     ) -> Result<ServiceSpec, Invalid> {
         let mut spec = current.clone();
-        self.replicas.apply(&mut spec, &self.replicas_max_per_node)?;
+        self.replicas
+            .apply(&mut spec, &self.replicas_max_per_node)?;
         lists::set_pairs(&mut spec.labels, &self.labels_removed, &self.labels_added);
         self.publish.apply(&mut spec);
         self.policies.apply(&mut spec)?;
@@ -86,8 +91,10 @@ impl UpdateFlags {
         let container = &mut task.container;
         if let Some(image) = &self.image {
             container.image = image.clone();
-        } else if let Some(tag) =
-            container.image.without_digest().filter(|_| self.run.pulls_always())
+        } else if let Some(tag) = container
+            .image
+            .without_digest()
+            .filter(|_| self.run.pulls_always())
         {
             container.image = tag;
         }
@@ -98,7 +105,8 @@ impl UpdateFlags {
         self.kernel.apply(&mut container.kernel);
         self.lists.container(container, variable)?;
         self.config_refs.apply(&mut container.config_refs);
-        self.policies.apply_default_of_at_most_one(&mut spec, Some(current));
+        self.policies
+            .apply_default_of_at_most_one(&mut spec, Some(current));
         Ok(spec)
     }
 }
@@ -112,7 +120,11 @@ fn for_update(flag: Arg) -> Arg {
         None => complete(flag),
     };
     let is_change = !flag.is_positional() && flag.get_id() != "rollback";
-    if is_change { flag.conflicts_with("rollback") } else { flag }
+    if is_change {
+        flag.conflicts_with("rollback")
+    } else {
+        flag
+    }
 }
 
 #[cfg(test)]

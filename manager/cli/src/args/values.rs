@@ -23,7 +23,9 @@ pub(super) type Host = (String, HostAddress);
 /// `NAME:ADDRESS`; an IPv6 address contains colons too.
 pub(super) fn parse_host(text: &str) -> Result<Host, Invalid> {
     let is_name = |it: &str| !it.is_empty() && !it.contains(char::is_whitespace);
-    let parts = text.split_once([':', '=']).filter(|(name, _)| is_name(name));
+    let parts = text
+        .split_once([':', '='])
+        .filter(|(name, _)| is_name(name));
     parts
         .and_then(|(name, address)| Some((name.to_owned(), parse_host_address(address)?)))
         .ok_or_else(|| bad(text, "NAME:ADDRESS or NAME:host-gateway"))
@@ -33,7 +35,10 @@ fn parse_host_address(text: &str) -> Option<HostAddress> {
     if text == "host-gateway" {
         return Some(HostAddress::HostGateway);
     }
-    let bare = text.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(text);
+    let bare = text
+        .strip_prefix('[')
+        .and_then(|it| it.strip_suffix(']'))
+        .unwrap_or(text);
     bare.parse().ok().map(HostAddress::Ip)
 }
 
@@ -53,7 +58,10 @@ pub(super) type NamedUlimit = (String, Ulimit);
 pub(super) fn parse_ulimit(text: &str) -> Result<NamedUlimit, Invalid> {
     let limits = |it: &str| {
         let (soft, hard) = it.split_once(':').unwrap_or((it, it));
-        Some(Ulimit { soft: soft.parse().ok()?, hard: hard.parse().ok()? })
+        Some(Ulimit {
+            soft: soft.parse().ok()?,
+            hard: hard.parse().ok()?,
+        })
     };
     parse_pair(text, limits).ok_or_else(|| bad(text, "NAME=SOFT[:HARD] such as nofile=1024:2048"))
 }
@@ -81,13 +89,19 @@ pub(super) fn parse_device(text: &str) -> Result<Device, Invalid> {
         return Err(bad(text, "/dev/ON_NODE[:/dev/IN_CONTAINER][:rwm]"));
     }
     let [source, target, permissions] = [source, target, permissions].map(str::to_owned);
-    Ok(Device { source, target, permissions })
+    Ok(Device {
+        source,
+        target,
+        permissions,
+    })
 }
 
 /// `spread=node.labels.zone`; returns the label.
 pub(super) fn parse_preference(text: &str) -> Result<String, Invalid> {
     let label = text.strip_prefix("spread=").filter(|label| {
-        let name = label.strip_prefix("node.labels.").or(label.strip_prefix("engine.labels."));
+        let name = label
+            .strip_prefix("node.labels.")
+            .or(label.strip_prefix("engine.labels."));
         name.is_some_and(|it| !it.is_empty())
     });
     label
@@ -107,7 +121,11 @@ mod tests {
 
     fn check<T: Debug>(parse: fn(&str) -> Result<T, Invalid>, good: &[(&str, &str)], bad: &[&str]) {
         for (text, expected) in good {
-            assert_eq!(format!("{:?}", parse(text).expect(text)), *expected, "{text}");
+            assert_eq!(
+                format!("{:?}", parse(text).expect(text)),
+                *expected,
+                "{text}"
+            );
         }
         for text in bad {
             let error = parse(text).expect_err(text).to_string();
@@ -126,11 +144,22 @@ mod tests {
                 ("db=10.0.0.1", r#"("db", Ip(10.0.0.1))"#),
                 ("host:host-gateway", r#"("host", HostGateway)"#),
             ],
-            &["", "db", "db:", ":10.0.0.1", "d b:10.0.0.1", "db:10.0.0", "db:other"],
+            &[
+                "",
+                "db",
+                "db:",
+                ":10.0.0.1",
+                "d b:10.0.0.1",
+                "db:10.0.0",
+                "db:other",
+            ],
         );
         check(
             parse_host_pattern,
-            &[("db", r#"("db", None)"#), ("db:10.0.0.1", r#"("db", Some(Ip(10.0.0.1)))"#)],
+            &[
+                ("db", r#"("db", None)"#),
+                ("db:10.0.0.1", r#"("db", Some(Ip(10.0.0.1)))"#),
+            ],
             &["", "db:x"],
         );
     }
@@ -146,8 +175,16 @@ mod tests {
             ],
             &["", "nofile", "nofile=", "=1", "nofile=1:", "nofile=1:2:3"],
         );
-        check(parse_sysctl, &[("a.b=c=d", r#"("a.b", "c=d")"#)], &["", "a.b", "=c"]);
-        check(parse_ratio, &[("0", "Ratio(0)"), ("0.25", "Ratio(250000)")], &["", "2", "-1", "x"]);
+        check(
+            parse_sysctl,
+            &[("a.b=c=d", r#"("a.b", "c=d")"#)],
+            &["", "a.b", "=c"],
+        );
+        check(
+            parse_ratio,
+            &[("0", "Ratio(0)"), ("0.25", "Ratio(250000)")],
+            &["", "2", "-1", "x"],
+        );
     }
 
     #[test]
@@ -163,9 +200,19 @@ mod tests {
                 ("/dev/a", device("/dev/a", "/dev/a", "rwm").as_str()),
                 ("/dev/a:/dev/b", device("/dev/a", "/dev/b", "rwm").as_str()),
                 ("/dev/a:r", device("/dev/a", "/dev/a", "r").as_str()),
-                ("/dev/a:/dev/b:rw", device("/dev/a", "/dev/b", "rw").as_str()),
+                (
+                    "/dev/a:/dev/b:rw",
+                    device("/dev/a", "/dev/b", "rw").as_str(),
+                ),
             ],
-            &["", "a", "/dev/a:x", "/dev/a:/dev/b:x", "/dev/a:/dev/b:r:w", ":/dev/b"],
+            &[
+                "",
+                "a",
+                "/dev/a:x",
+                "/dev/a:/dev/b:x",
+                "/dev/a:/dev/b:r:w",
+                ":/dev/b",
+            ],
         );
     }
 
@@ -174,7 +221,13 @@ mod tests {
         check(
             parse_preference,
             &[("spread=node.labels.zone", r#""node.labels.zone""#)],
-            &["", "spread", "spread=zone", "spread=node.labels.", "pack=node.labels.zone"],
+            &[
+                "",
+                "spread",
+                "spread=zone",
+                "spread=node.labels.",
+                "pack=node.labels.zone",
+            ],
         );
     }
 }

@@ -61,7 +61,11 @@ impl Context {
                 let text = fs::read(&path).map_err(|it| CliError::unreadable(&path, &it))?;
                 let mut rules = path.clone().into_os_string();
                 rules.push(".dockerignore");
-                (name_in(directory, &path), text, read_rules(Path::new(&rules))?)
+                (
+                    name_in(directory, &path),
+                    text,
+                    read_rules(Path::new(&rules))?,
+                )
             }
         };
         let rules = match rules {
@@ -72,7 +76,12 @@ impl Context {
         list(directory, Path::new(""), &rules, &mut files)?;
         files.retain(|(path, _)| path.as_os_str() != dockerfile.as_str());
         let directory = directory.to_owned();
-        Ok(Context { directory, dockerfile, dockerfile_text: text, files })
+        Ok(Context {
+            directory,
+            dockerfile,
+            dockerfile_text: text,
+            files,
+        })
     }
 
     /// Sends the archive. Returns early if the receiver is dropped.
@@ -80,11 +89,21 @@ impl Context {
         &self,
         to: mpsc::Sender<v1::BuildImageRequest>,
     ) -> Result<(), CliError> {
-        let mut archive = Archive { piece: Vec::new(), to };
+        let mut archive = Archive {
+            piece: Vec::new(),
+            to,
+        };
         // First, because BuildKit recognizes an archive by a simple header at its start.
         let bytes = self.dockerfile_text.len() as u64;
         let (path, kind) = (self.dockerfile.as_bytes(), Kind::File { bytes });
-        archive.write(&tar::header(&Entry { path, kind, mode: 0o644, modified: 0 })).await;
+        archive
+            .write(&tar::header(&Entry {
+                path,
+                kind,
+                mode: 0o644,
+                modified: 0,
+            }))
+            .await;
         archive.write(&self.dockerfile_text).await;
         archive.pad(bytes).await;
         for (path, metadata) in &self.files {
@@ -137,7 +156,9 @@ fn list(
         if is_ignored && !rules.has_exception_in(&name) {
             continue;
         }
-        let metadata = entry.metadata().map_err(|it| CliError::unreadable(&entry.path(), &it))?;
+        let metadata = entry
+            .metadata()
+            .map_err(|it| CliError::unreadable(&entry.path(), &it))?;
         let is_directory = metadata.is_dir();
         if !is_ignored {
             files.push((path.clone(), metadata));
@@ -184,27 +205,45 @@ impl Archive {
         on_disk: &Path,
         metadata: &Metadata,
     ) -> std::io::Result<()> {
-        let target = if metadata.is_symlink() { fs::read_link(on_disk)? } else { PathBuf::new() };
+        let target = if metadata.is_symlink() {
+            fs::read_link(on_disk)?
+        } else {
+            PathBuf::new()
+        };
         let kind = if metadata.is_dir() {
             Kind::Directory
         } else if metadata.is_symlink() {
-            Kind::SymbolicLink { target: target.as_os_str().as_bytes() }
+            Kind::SymbolicLink {
+                target: target.as_os_str().as_bytes(),
+            }
         } else if metadata.is_file() {
-            Kind::File { bytes: metadata.len() }
+            Kind::File {
+                bytes: metadata.len(),
+            }
         } else {
             // Sockets and devices are not part of an image.
             return Ok(());
         };
         let modified = u64::try_from(metadata.mtime()).unwrap_or_default();
         let path = path.as_os_str().as_bytes();
-        self.write(&tar::header(&Entry { path, kind, mode: metadata.mode(), modified })).await;
-        let Kind::File { bytes } = kind else { return Ok(()) };
+        self.write(&tar::header(&Entry {
+            path,
+            kind,
+            mode: metadata.mode(),
+            modified,
+        }))
+        .await;
+        let Kind::File { bytes } = kind else {
+            return Ok(());
+        };
         let mut file = File::open(on_disk)?.take(bytes);
         let (mut buffer, mut left) = (vec![0; PIECE_BYTES], bytes);
         while left > 0 {
             let length = file.read(&mut buffer)?;
             if length == 0 {
-                return Err(std::io::Error::other("the file has changed during the build"));
+                return Err(std::io::Error::other(
+                    "the file has changed during the build",
+                ));
             }
             left -= length as u64;
             self.write(&buffer[..length]).await;
@@ -221,17 +260,32 @@ mod tests {
     #[test]
     fn ignored_files_are_not_listed() {
         let directory = std::env::temp_dir().join(format!("skep-context-{}", std::process::id()));
-        for path in ["src/a", "src/b", "target/c", "docs/d", "docs/e", "Dockerfile"] {
+        for path in [
+            "src/a",
+            "src/b",
+            "target/c",
+            "docs/d",
+            "docs/e",
+            "Dockerfile",
+        ] {
             let path = directory.join(path);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, "text").unwrap();
         }
-        fs::write(directory.join(".dockerignore"), "target\nsrc/b\ndocs\n!docs/e\n").unwrap();
+        fs::write(
+            directory.join(".dockerignore"),
+            "target\nsrc/b\ndocs\n!docs/e\n",
+        )
+        .unwrap();
         let context = Context::open(&directory, Dockerfile::File(None));
         fs::remove_dir_all(&directory).unwrap();
         let context = context.unwrap();
         assert_eq!(context.dockerfile, "Dockerfile");
-        let paths: Vec<&str> = context.files.iter().map(|it| it.0.to_str().unwrap()).collect();
+        let paths: Vec<&str> = context
+            .files
+            .iter()
+            .map(|it| it.0.to_str().unwrap())
+            .collect();
         assert_eq!(paths, [".dockerignore", "docs/e", "src", "src/a"]);
     }
 }

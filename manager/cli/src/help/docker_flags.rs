@@ -7,8 +7,9 @@ use expect_test::expect_file;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-const GROUPS: [&str; 8] =
-    ["swarm", "node", "service", "stack", "config", "secret", "network", "volume"];
+const GROUPS: [&str; 8] = [
+    "swarm", "node", "service", "stack", "config", "secret", "network", "volume",
+];
 const INTRODUCTION: &str = "\
 # Docker's commands and flags in skep
 
@@ -20,30 +21,74 @@ const KUBERNETES: &str = "absent: only for Kubernetes; Docker has removed it too
 
 /// What cannot be derived from skep's own flags: (commands, flags or none, text).
 const DIFFERENCES: &[(&str, &str, &str)] = &[
-    ("network connect,network disconnect", "", "better: for a whole service, on any node"),
-    ("network disconnect", "--force", "differs: ignores that the service is not connected"),
-    ("network create", "--ipv6", "absent: tasks have only IPv4 addresses; it is accepted"),
+    (
+        "network connect,network disconnect",
+        "",
+        "better: for a whole service, on any node",
+    ),
+    (
+        "network disconnect",
+        "--force",
+        "differs: ignores that the service is not connected",
+    ),
+    (
+        "network create",
+        "--ipv6",
+        "absent: tasks have only IPv4 addresses; it is accepted",
+    ),
     ("network create", "--driver", "differs: only `overlay`"),
-    ("network prune", "--filter", "differs: the keys of `network ls`, without `until`"),
-    ("node ps,service ps,stack ps", "", "better: shows why a task is pending, never truncated"),
-    ("service logs", "", "better: several services, merged by time"),
+    (
+        "network prune",
+        "--filter",
+        "differs: the keys of `network ls`, without `until`",
+    ),
+    (
+        "node ps,service ps,stack ps",
+        "",
+        "better: shows why a task is pending, never truncated",
+    ),
+    (
+        "service logs",
+        "",
+        "better: several services, merged by time",
+    ),
     ("service rollback", "", "better: `--to` any of ten versions"),
     (
         "service create,service update,stack deploy",
         "--with-registry-auth",
         "better: also for later pulls",
     ),
-    ("stack deploy", "", "better: builds images, `depends_on`, changed configs, `.env`"),
-    ("stack deploy,stack rm", "--detach", "differs: the default is to wait"),
+    (
+        "stack deploy",
+        "",
+        "better: builds images, `depends_on`, changed configs, `.env`",
+    ),
+    (
+        "stack deploy,stack rm",
+        "--detach",
+        "differs: the default is to wait",
+    ),
     (
         "stack deploy,stack ls,stack ps,stack rm,stack services",
         "--orchestrator --kubeconfig --namespace --all-namespaces",
         KUBERNETES,
     ),
-    ("swarm ca", "--quiet", "differs: accepted; the progress is one line for each step"),
+    (
+        "swarm ca",
+        "--quiet",
+        "differs: accepted; the progress is one line for each step",
+    ),
     ("volume create", "", "better: on any node, with `--node`"),
-    ("volume create", "--driver --opt", "differs: network volumes belong in the service's mount"),
-    ("volume ls,volume inspect,volume rm,volume prune", "", "better: for all nodes"),
+    (
+        "volume create",
+        "--driver --opt",
+        "differs: network volumes belong in the service's mount",
+    ),
+    (
+        "volume ls,volume inspect,volume rm,volume prune",
+        "",
+        "better: for all nodes",
+    ),
     ("volume ls", "--cluster", CSI),
     ("volume update", "", CSI),
     ("volume update", "--availability", CSI),
@@ -60,7 +105,10 @@ fn every_flag_of_docker_has_a_row() {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let clients =
         std::env::split_paths(&path).filter_map(|it| it.join("docker").canonicalize().ok());
-    clients.collect::<BTreeSet<_>>().iter().for_each(|it| read_help(it, &mut flags));
+    clients
+        .collect::<BTreeSet<_>>()
+        .iter()
+        .for_each(|it| read_help(it, &mut flags));
     assert!(flags.len() > 50, "{flags:?}");
     let mut skep = crate::command();
     skep.build();
@@ -71,12 +119,18 @@ fn every_flag_of_docker_has_a_row() {
             let state = state(&skep, command, flag, *short);
             missing.extend(state.is_none().then(|| format!("{command} {flag}")));
             let short = short.map(|it| format!("`-{it}`, ")).unwrap_or_default();
-            let name =
-                if flag.is_empty() { "command".to_owned() } else { format!("{short}`{flag}`") };
+            let name = if flag.is_empty() {
+                "command".to_owned()
+            } else {
+                format!("{short}`{flag}`")
+            };
             text += &format!("| {name} | {} |\n", state.unwrap_or_default());
         }
     }
-    assert!(missing.is_empty(), "add these, or the reason why not: {missing:#?}");
+    assert!(
+        missing.is_empty(),
+        "add these, or the reason why not: {missing:#?}"
+    );
     file.assert_eq(&text);
 }
 
@@ -85,13 +139,20 @@ fn state(skep: &Command, command: &str, flag: &str, short: Option<char>) -> Opti
         commands.split(',').any(|it| it == command) && flags.split(' ').any(|it| it == flag)
     });
     let difference = difference.map(|(.., text)| (*text).to_owned());
-    if difference.as_ref().is_some_and(|it| it.starts_with("absent")) {
+    if difference
+        .as_ref()
+        .is_some_and(|it| it.starts_with("absent"))
+    {
         return difference;
     }
-    let found = command.split(' ').try_fold(skep, |it, name| it.find_subcommand(name))?;
+    let found = command
+        .split(' ')
+        .try_fold(skep, |it, name| it.find_subcommand(name))?;
     if let Some(long) = flag.strip_prefix("--") {
         let has_alias = |it: &clap::Arg| it.get_all_aliases().is_some_and(|it| it.contains(&long));
-        let own = found.get_arguments().find(|it| it.get_long() == Some(long) || has_alias(it))?;
+        let own = found
+            .get_arguments()
+            .find(|it| it.get_long() == Some(long) || has_alias(it))?;
         if own.get_help_heading() == Some(REJECTED) {
             return Some(format!("absent: {}", own.get_help()?));
         }
@@ -105,8 +166,9 @@ fn state(skep: &Command, command: &str, flag: &str, short: Option<char>) -> Opti
 fn read_rows(text: &str) -> Flags {
     let mut flags = Flags::new();
     for section in text.split("\n## docker ").skip(1) {
-        let command =
-            flags.entry(section.lines().next().unwrap_or_default().to_owned()).or_default();
+        let command = flags
+            .entry(section.lines().next().unwrap_or_default().to_owned())
+            .or_default();
         command.insert(String::new(), None);
         let cells = section
             .lines()
@@ -121,7 +183,11 @@ fn read_help(docker: &Path, flags: &mut Flags) {
     let help = |words: &[&str]| {
         let mut command = std::process::Command::new(docker);
         // With an engine, the client hides what that engine does not support.
-        let output = command.env("DOCKER_HOST", "unix:///none").args(words).arg("--help").output();
+        let output = command
+            .env("DOCKER_HOST", "unix:///none")
+            .args(words)
+            .arg("--help")
+            .output();
         String::from_utf8(output.expect("docker runs").stdout).expect("the help is text")
     };
     for group in GROUPS {
@@ -132,8 +198,9 @@ fn read_help(docker: &Path, flags: &mut Flags) {
             of_command.insert(String::new(), None);
             let text = help(&[group, command]);
             // Descriptions continue on lines with more indentation.
-            let lines =
-                text.lines().filter(|it| it.starts_with("  -") || it.starts_with("      --"));
+            let lines = text
+                .lines()
+                .filter(|it| it.starts_with("  -") || it.starts_with("      --"));
             of_command.extend(lines.filter_map(read_flag));
         }
     }

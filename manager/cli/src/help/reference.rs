@@ -40,7 +40,10 @@ struct Reference {
 impl Reference {
     /// Adds a section for the command, or for each of its subcommands.
     fn add(&mut self, command: &mut Command, title: &str, indent: &str) {
-        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        let about = command
+            .get_about()
+            .map(ToString::to_string)
+            .unwrap_or_default();
         if command.has_subcommands() {
             self.contents += &format!("{indent}- `{title}`: {about}\n");
             let visible = |it: &&mut Command| !it.is_hide_set() && it.get_name() != "help";
@@ -54,7 +57,10 @@ impl Reference {
         self.contents += &format!("{indent}- [`{title}`](#{anchor}): {about}\n");
         let usage = command.render_usage().to_string();
         let usage = usage.trim_start_matches("Usage: ");
-        let long = command.get_long_about().map(ToString::to_string).unwrap_or_default();
+        let long = command
+            .get_long_about()
+            .map(ToString::to_string)
+            .unwrap_or_default();
         let details = long.strip_prefix(&about).unwrap_or_default();
         self.sections += &format!("\n## {title}\n\n{about}.{details}\n\n```\n{usage}\n```\n");
         self.sections += &tables(command);
@@ -70,7 +76,11 @@ fn tables(command: &Command) -> String {
     let is_listed =
         |it: &&Arg| !it.is_hide_set() && !["help", "version"].contains(&it.get_id().as_str());
     for argument in command.get_arguments().filter(is_listed) {
-        let default = if argument.is_positional() { "Arguments" } else { "Options" };
+        let default = if argument.is_positional() {
+            "Arguments"
+        } else {
+            "Options"
+        };
         let heading = argument.get_help_heading().unwrap_or(default);
         let row = row(argument);
         match tables.iter_mut().find(|(it, _)| *it == heading) {
@@ -84,14 +94,22 @@ fn tables(command: &Command) -> String {
         "Options" => 1,
         _ => 2,
     });
-    tables.iter().map(|(heading, rows)| format!("\n| {heading} | |\n|---|---|\n{rows}")).collect()
+    tables
+        .iter()
+        .map(|(heading, rows)| format!("\n| {heading} | |\n|---|---|\n{rows}"))
+        .collect()
 }
 
 fn row(argument: &Arg) -> String {
-    let short = argument.get_short().filter(|_| argument.get_long().is_some());
+    let short = argument
+        .get_short()
+        .filter(|_| argument.get_long().is_some());
     let short = short.map(|it| format!("`-{it}`, ")).unwrap_or_default();
     let name = argument.to_string().replace('|', "\\|");
-    let mut help = argument.get_help().map(ToString::to_string).unwrap_or_default();
+    let mut help = argument
+        .get_help()
+        .map(ToString::to_string)
+        .unwrap_or_default();
     let values = argument.get_possible_values();
     if !values.is_empty() && !argument.is_hide_possible_values_set() {
         let values: Vec<&str> = values.iter().map(|it| it.get_name()).collect();
@@ -107,7 +125,10 @@ fn row(argument: &Arg) -> String {
     if let Some(variable) = argument.get_env() {
         help += &format!(" [environment variable: {}]", variable.display());
     }
-    format!("| {short}`{name}` | {} |\n", help.replace('|', "\\|").replace('\n', " "))
+    format!(
+        "| {short}`{name}` | {} |\n",
+        help.replace('|', "\\|").replace('\n', " ")
+    )
 }
 
 /// Puts the indented lines into code blocks.

@@ -50,8 +50,10 @@ pub(super) async fn push(
     archive.platform = platform.or(archive.platform);
     let (pieces, queue) = mpsc::channel(PIECES_MAX);
     let mut control = target.control().await?;
-    let (sent, pushed) =
-        tokio::join!(archive.send(source, pieces), control.push_image(ReceiverStream::new(queue)));
+    let (sent, pushed) = tokio::join!(
+        archive.send(source, pieces),
+        control.push_image(ReceiverStream::new(queue))
+    );
     // The daemon's error is only a consequence if the archive is incomplete.
     sent?;
     Ok(pushed?.into_inner())
@@ -62,7 +64,12 @@ impl Archive {
         let input = std::io::stdin().as_fd().try_clone_to_owned();
         let input = input.map_err(|it| CliError::unreadable(Path::new("-"), &it))?;
         let content = Box::new(File::from_std(input.into()));
-        Ok(Archive { content, bytes: None, platform: None, export: None })
+        Ok(Archive {
+            content,
+            bytes: None,
+            platform: None,
+            export: None,
+        })
     }
 
     fn file(path: &Path) -> Result<Archive, CliError> {
@@ -71,7 +78,12 @@ impl Archive {
         let bytes = Some(file.metadata().map_err(unreadable)?.len());
         let platform = platform_of(&mut file);
         file.seek(SeekFrom::Start(0)).map_err(unreadable)?;
-        Ok(Archive { content: Box::new(File::from_std(file)), bytes, platform, export: None })
+        Ok(Archive {
+            content: Box::new(File::from_std(file)),
+            bytes,
+            platform,
+            export: None,
+        })
     }
 
     /// Exports an image from Docker Engine on this machine.
@@ -82,10 +94,16 @@ impl Archive {
             .args(["image", "inspect", "--format", format, name])
             .output()
             .await;
-        let Output { status, stdout, stderr } = inspect.map_err(failed)?;
+        let Output {
+            status,
+            stdout,
+            stderr,
+        } = inspect.map_err(failed)?;
         if !status.success() {
             let reason = String::from_utf8_lossy(&stderr).trim().to_owned();
-            return Err(CliError::Failed(format!("this machine has no image {name}: {reason}")));
+            return Err(CliError::Failed(format!(
+                "this machine has no image {name}: {reason}"
+            )));
         }
         let inspected = String::from_utf8_lossy(&stdout);
         let (bytes, platform) = inspected.trim().split_once(' ').unwrap_or_default();
@@ -126,17 +144,29 @@ impl Archive {
             content.truncate(count);
             let platform = self.platform.take().map(|it| v1::Platform::from(&it));
             let bytes = self.bytes.unwrap_or_default();
-            if pieces.send(v1::PushImageRequest { platform, content, bytes }).await.is_err() {
+            if pieces
+                .send(v1::PushImageRequest {
+                    platform,
+                    content,
+                    bytes,
+                })
+                .await
+                .is_err()
+            {
                 return Ok(());
             }
             sent_bytes += count as u64;
             progress.set_message(progress_message(source, sent_bytes, self.bytes));
         }
         progress.finish_and_clear();
-        let Some(export) = &mut self.export else { return Ok(()) };
+        let Some(export) = &mut self.export else {
+            return Ok(());
+        };
         match export.wait().await {
             Ok(status) if status.success() => Ok(()),
-            Ok(status) => Err(CliError::Failed(format!("`docker save {source}` failed: {status}"))),
+            Ok(status) => Err(CliError::Failed(format!(
+                "`docker save {source}` failed: {status}"
+            ))),
             Err(error) => Err(CliError::Failed(format!("cannot run `docker`: {error}"))),
         }
     }
@@ -182,11 +212,16 @@ fn read_file(archive: &mut (impl Read + Seek), name: &str) -> Option<Vec<u8>> {
         let bytes = u64::from_str_radix(text(124, 136)?.trim(), 8).ok()?;
         if text(0, 100)? == name {
             let mut content = Vec::new();
-            archive.take(bytes.min(SMALL_FILE_MAX)).read_to_end(&mut content).ok()?;
+            archive
+                .take(bytes.min(SMALL_FILE_MAX))
+                .read_to_end(&mut content)
+                .ok()?;
             return Some(content);
         }
         let padded = bytes.next_multiple_of(TAR_BLOCK as u64);
-        archive.seek(SeekFrom::Current(i64::try_from(padded).ok()?)).ok()?;
+        archive
+            .seek(SeekFrom::Current(i64::try_from(padded).ok()?))
+            .ok()?;
     }
 }
 
@@ -199,7 +234,12 @@ mod tests {
     fn file(name: &str, content: &str) -> Vec<u8> {
         let bytes = content.len() as u64;
         let (path, kind) = (name.as_bytes(), Kind::File { bytes });
-        let mut file = tar::header(&Entry { path, kind, mode: 0o644, modified: 0 });
+        let mut file = tar::header(&Entry {
+            path,
+            kind,
+            mode: 0o644,
+            modified: 0,
+        });
         file.extend(content.as_bytes());
         file.resize(file.len() + tar::padding(bytes), 0);
         file
@@ -216,7 +256,10 @@ mod tests {
             tar::END.to_vec(),
         ];
         let platform = platform_of(&mut Cursor::new(files.concat()));
-        assert_eq!(platform.map(|it| it.to_string()).as_deref(), Some("linux/arm/v7"));
+        assert_eq!(
+            platform.map(|it| it.to_string()).as_deref(),
+            Some("linux/arm/v7")
+        );
         assert_eq!(platform_of(&mut Cursor::new(files[0].clone())), None);
     }
 }

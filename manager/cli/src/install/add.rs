@@ -26,7 +26,9 @@ pub(crate) struct Add {
 }
 
 fn parse_destination(text: &str) -> Result<Destination, &'static str> {
-    text.trim_start_matches("ssh://").parse().map_err(|_| "expected USER@HOST, such as pi@rasp2")
+    text.trim_start_matches("ssh://")
+        .parse()
+        .map_err(|_| "expected USER@HOST, such as pi@rasp2")
 }
 
 struct Step<'a> {
@@ -37,18 +39,32 @@ struct Step<'a> {
 }
 
 pub(super) async fn run(target: &Target, given: Add) -> Result<(), CliError> {
-    let request =
-        v1::GetJoinTokenRequest { role: v1::Role::from(given.role).into(), rotate: false };
+    let request = v1::GetJoinTokenRequest {
+        role: v1::Role::from(given.role).into(),
+        rotate: false,
+    };
     let join = warn_if_stale(target.control().await?.get_join_token(request).await?);
     let steps = plan(&given).await?;
     out::confirm(given.yes)?;
-    for Step { destination, name, source, program } in steps {
+    for Step {
+        destination,
+        name,
+        source,
+        program,
+    } in steps
+    {
         out::line(&format!("{name}: installing and joining"))?;
         let before = crate::node::find(target, Vec::new()).await?.0;
-        let then = format!("SKEP_TOKEN='{}' {program} join '{}'", join.token, join.address);
+        let then = format!(
+            "SKEP_TOKEN='{}' {program} join '{}'",
+            join.token, join.address
+        );
         install(destination, &source, &then).await?;
         let after = crate::node::find(target, Vec::new()).await?.0;
-        for node in after.iter().filter(|it| before.iter().all(|old| old.id != it.id)) {
+        for node in after
+            .iter()
+            .filter(|it| before.iter().all(|old| old.id != it.id))
+        {
             upgrade::wait_until_healthy(target, node, None).await?;
             out::line(&format!("{}: ready", node.name))?;
         }
@@ -59,13 +75,24 @@ pub(super) async fn run(target: &Target, given: Add) -> Result<(), CliError> {
 /// Looks at all machines, and prints what would change on each.
 async fn plan(given: &Add) -> Result<Vec<Step<'_>>, CliError> {
     let (mut steps, mut obstacles) = (Vec::new(), Vec::new());
-    let programs: &[&str] =
-        if given.role == Role::Manager { &["skep"] } else { &["skep", "skep-agent"] };
+    let programs: &[&str] = if given.role == Role::Manager {
+        &["skep"]
+    } else {
+        &["skep", "skep-agent"]
+    };
     for destination in &given.machines {
         let machine = probe(destination).await?;
         let name = crate::render::one_line(machine.fact("name"));
-        obstacles.extend(machine.obstacles_to_joining().iter().map(|it| format!("{name}: {it}")));
-        machine.warnings().iter().for_each(|it| out::warning(&format!("{name}: {it}")));
+        obstacles.extend(
+            machine
+                .obstacles_to_joining()
+                .iter()
+                .map(|it| format!("{name}: {it}")),
+        );
+        machine
+            .warnings()
+            .iter()
+            .for_each(|it| out::warning(&format!("{name}: {it}")));
         let source = match &given.packages[..] {
             [] => own_program(&machine).map(|it| (it, "skep")),
             all => choose_package(all, programs, &machine).map(|it| (it.path.clone(), it.program)),
@@ -74,7 +101,11 @@ async fn plan(given: &Add) -> Result<Vec<Step<'_>>, CliError> {
         else {
             continue;
         };
-        let engine = if machine.has("engine") { "" } else { "Docker Engine (apt) and " };
+        let engine = if machine.has("engine") {
+            ""
+        } else {
+            "Docker Engine (apt) and "
+        };
         out::line(&format!(
             "{name} ({}, Linux {}): install {engine}{}, start {program}.service, join as a {}",
             machine.architecture(),
@@ -82,7 +113,12 @@ async fn plan(given: &Add) -> Result<Vec<Step<'_>>, CliError> {
             source.display(),
             given.role
         ))?;
-        steps.push(Step { destination, name, source, program });
+        steps.push(Step {
+            destination,
+            name,
+            source,
+            program,
+        });
     }
     check(&obstacles).map(|()| steps)
 }

@@ -17,11 +17,17 @@ pub(super) struct Machine {
 impl Machine {
     /// Ignores what login scripts print.
     pub(super) fn read(output: &str, now: WallTime) -> Machine {
-        let facts = output.lines().filter_map(|it| it.strip_prefix("fact ")?.split_once(' '));
-        let facts: BTreeMap<_, _> =
-            facts.map(|(name, it)| (name.to_owned(), it.to_owned())).collect();
+        let facts = output
+            .lines()
+            .filter_map(|it| it.strip_prefix("fact ")?.split_once(' '));
+        let facts: BTreeMap<_, _> = facts
+            .map(|(name, it)| (name.to_owned(), it.to_owned()))
+            .collect();
         let seconds = facts.get("seconds").and_then(|it| it.parse::<u64>().ok());
-        Machine { clock_offset_seconds: seconds.map_or(0, |it| it.abs_diff(now.0 / 1000)), facts }
+        Machine {
+            clock_offset_seconds: seconds.map_or(0, |it| it.abs_diff(now.0 / 1000)),
+            facts,
+        }
     }
 
     pub(super) fn fact(&self, name: &str) -> &str {
@@ -39,7 +45,10 @@ impl Machine {
     /// What makes any installation impossible.
     pub(super) fn obstacles(&self) -> Vec<&'static str> {
         select([
-            (!self.has("root"), "log in as root, or as a user with sudo without a password"),
+            (
+                !self.has("root"),
+                "log in as root, or as a user with sudo without a password",
+            ),
             (!self.has("systemd"), "it does not run systemd"),
             (
                 self.fact("machine") == "armv6l",
@@ -52,27 +61,41 @@ impl Machine {
         let is_member = self.has("member");
         let has_skep = self.has("skep") || self.has("skep-agent");
         let more = select([
-            (is_member, "it is a member of a cluster already: `sudo skep leave` there ends that"),
+            (
+                is_member,
+                "it is a member of a cluster already: `sudo skep leave` there ends that",
+            ),
             (
                 self.has("ports-in-use") && !has_skep,
                 "another program uses one of the ports 7373 to 7376 (see `sudo ss -lntup` there)",
             ),
-            (!self.has("engine") && !self.has("dpkg"), "install Docker Engine there first"),
+            (
+                !self.has("engine") && !self.has("dpkg"),
+                "install Docker Engine there first",
+            ),
         ]);
         [self.obstacles(), more].concat()
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {
-        let mut numbers =
-            self.fact("kernel").split(['.', '-', '+']).map(|it| it.parse().unwrap_or(0));
+        let mut numbers = self
+            .fact("kernel")
+            .split(['.', '-', '+'])
+            .map(|it| it.parse().unwrap_or(0));
         let kernel = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
         let offset = self.clock_offset_seconds;
         select([
             (
                 kernel < KERNEL_MIN,
-                format!("networks may not work with Linux {}: upgrade it", self.fact("kernel")),
+                format!(
+                    "networks may not work with Linux {}: upgrade it",
+                    self.fact("kernel")
+                ),
             ),
-            (!self.has("memory-cgroup"), common::node::UnsupportedLimit::MemoryLimit.to_string()),
+            (
+                !self.has("memory-cgroup"),
+                common::node::UnsupportedLimit::MemoryLimit.to_string(),
+            ),
             (
                 offset > CLOCK_OFFSET_SECONDS_MAX,
                 format!("its clock differs by {offset} s: run `sudo timedatectl set-ntp on` there"),
@@ -92,7 +115,9 @@ pub(super) fn debian_architecture(name: &str) -> &str {
 }
 
 fn select<T, const N: usize>(all: [(bool, T); N]) -> Vec<T> {
-    all.into_iter().filter_map(|(applies, it)| applies.then_some(it)).collect()
+    all.into_iter()
+        .filter_map(|(applies, it)| applies.then_some(it))
+        .collect()
 }
 
 #[cfg(test)]
@@ -112,13 +137,25 @@ mod tests {
             ("Welcome", "fact machine armv6l", "ARMv7"),
             ("Welcome", "fact member yes", "skep leave"),
             ("Welcome", "fact ports-in-use yes", "7373"),
-            ("fact kernel 6.6.31+rpt", "fact kernel 4.19.0", "Linux 4.19.0"),
+            (
+                "fact kernel 6.6.31+rpt",
+                "fact kernel 4.19.0",
+                "Linux 4.19.0",
+            ),
             ("fact seconds 1000", "fact seconds 5", "995 s"),
         ] {
             let machine = Machine::read(&GOOD.replace(removed, added), WallTime(1_000_000));
             let mut found = machine.warnings();
-            found.extend(machine.obstacles_to_joining().into_iter().map(str::to_owned));
-            assert!(matches!(&found[..], [only] if only.contains(expected)), "{found:?}");
+            found.extend(
+                machine
+                    .obstacles_to_joining()
+                    .into_iter()
+                    .map(str::to_owned),
+            );
+            assert!(
+                matches!(&found[..], [only] if only.contains(expected)),
+                "{found:?}"
+            );
             assert_eq!(machine.architecture(), "arm64");
         }
     }

@@ -48,7 +48,10 @@ pub(super) async fn run(target: &Target, given: Upgrade) -> Result<(), CliError>
         out::line(&format!("{}: installing", step.node.name))?;
         if let Err(error) = upgrade(target, step).await {
             let nodes = |steps: &[Step<'_>]| {
-                steps.iter().map(|it| format!(" --node {}", it.node.name)).collect::<String>()
+                steps
+                    .iter()
+                    .map(|it| format!(" --node {}", it.node.name))
+                    .collect::<String>()
             };
             out::note(&format!(
                 "The upgrade has stopped at {}.\nTo go back: skep upgrade{} PREVIOUS-PACKAGE...\n\
@@ -68,18 +71,31 @@ async fn plan<'a>(target: &Target, given: &'a Upgrade) -> Result<Vec<Step<'a>>, 
     let (mut nodes, _) = node::find(target, given.nodes.clone()).await?;
     let mut obstacles = Vec::new();
     if given.nodes.is_empty() {
-        obstacles.extend(nodes.iter().filter_map(|it| Some(format!("{} {}", it.name, fault(it)?))));
+        obstacles.extend(
+            nodes
+                .iter()
+                .filter_map(|it| Some(format!("{} {}", it.name, fault(it)?))),
+        );
         check(&obstacles)?;
     }
     // A broken manager comes first: the quorum may depend on the others.
-    nodes
-        .sort_by_key(|it| (fault(it).is_none(), it.spec.role, it.manager == ManagerStatus::Leader));
+    nodes.sort_by_key(|it| {
+        (
+            fault(it).is_none(),
+            it.spec.role,
+            it.manager == ManagerStatus::Leader,
+        )
+    });
     let mut steps = Vec::new();
     for node in nodes {
         let destination = destination(target, given.ssh_user.as_deref(), &node)?;
         let (machine, name) = (probe(&destination).await?, &node.name);
         obstacles.extend(machine.obstacles().iter().map(|it| format!("{name}: {it}")));
-        let program = if machine.has("skep-agent") { "skep-agent" } else { "skep" };
+        let program = if machine.has("skep-agent") {
+            "skep-agent"
+        } else {
+            "skep"
+        };
         match choose_package(&given.packages, &[program], &machine) {
             Ok(package) => {
                 let (old, new) = (&node.description.program_version, &package.version);
@@ -87,7 +103,11 @@ async fn plan<'a>(target: &Target, given: &'a Upgrade) -> Result<Vec<Step<'a>>, 
                     "{name} ({}, {destination}): {program} {old} -> {new}",
                     node.spec.role
                 ))?;
-                steps.push(Step { node, destination, package });
+                steps.push(Step {
+                    node,
+                    destination,
+                    package,
+                });
             }
             Err(obstacle) => obstacles.push(format!("{name}: {obstacle}")),
         }
@@ -100,7 +120,12 @@ fn destination(
     user: Option<&str>,
     node: &NodeView,
 ) -> Result<Destination, CliError> {
-    let invalid = || CliError::Usage(format!("no SSH address for {}: check --ssh-user", node.name));
+    let invalid = || {
+        CliError::Usage(format!(
+            "no SSH address for {}: check --ssh-user",
+            node.name
+        ))
+    };
     let address: SocketAddr = node.address.parse().map_err(|_| invalid())?;
     let like = match (user, target.address()) {
         (Some(user), _) => format!("{user}@host").parse().map_err(|_| invalid())?,
@@ -113,23 +138,36 @@ fn destination(
 }
 
 async fn upgrade(target: &Target, step: &Step<'_>) -> Result<(), CliError> {
-    let Step { node, destination, package } = step;
+    let Step {
+        node,
+        destination,
+        package,
+    } = step;
     if node.spec.role == Role::Manager && fault(node).is_none() {
         // The quorum depends on the others while this one restarts.
         let others = current_nodes(target).await?.into_iter();
         let mut others = others.filter(|it| it.spec.role == Role::Manager && it.id != node.id);
         if let Some(problem) = others.find_map(|it| Some(format!("{} {}", it.name, fault(&it)?))) {
-            return Err(CliError::Failed(format!("{problem}: repair or demote it first")));
+            return Err(CliError::Failed(format!(
+                "{problem}: repair or demote it first"
+            )));
         }
     }
     install(destination, &package.path, "").await?;
-    let version = package.version.rsplit_once('-').map_or(&*package.version, |(it, _)| it);
+    let version = package
+        .version
+        .rsplit_once('-')
+        .map_or(&*package.version, |(it, _)| it);
     wait_until_healthy(target, node, Some(version)).await
 }
 
 /// A manager without a quorum would report itself as healthy.
 async fn current_nodes(target: &Target) -> Result<Vec<NodeView>, CliError> {
-    let response = target.control().await?.list_nodes(v1::ListNodesRequest::default()).await?;
+    let response = target
+        .control()
+        .await?
+        .list_nodes(v1::ListNodesRequest::default())
+        .await?;
     if response.metadata().contains_key(STALE) {
         return Err(CliError::Failed("the managers have no leader".to_owned()));
     }
@@ -137,7 +175,10 @@ async fn current_nodes(target: &Target) -> Result<Vec<NodeView>, CliError> {
 }
 
 fn fault(node: &NodeView) -> Option<&'static str> {
-    let votes = matches!(node.manager, ManagerStatus::Leader | ManagerStatus::Reachable);
+    let votes = matches!(
+        node.manager,
+        ManagerStatus::Leader | ManagerStatus::Reachable
+    );
     if node.spec.role == Role::Manager && !votes {
         Some("is not reachable as a manager (with autolock, run `skep unlock` there)")
     } else if node.state != State::Ready || node.is_connected == Some(false) {

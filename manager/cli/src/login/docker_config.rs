@@ -38,7 +38,9 @@ struct HelperAnswer {
 pub(super) fn find(registry: &Registry) -> Result<Option<RegistryCredentials>, CliError> {
     let folder = std::env::var_os("DOCKER_CONFIG").map(PathBuf::from);
     let home = || Some(PathBuf::from(std::env::var_os("HOME")?).join(".docker"));
-    let Some(folder) = folder.or_else(home) else { return Ok(None) };
+    let Some(folder) = folder.or_else(home) else {
+        return Ok(None);
+    };
     let path = folder.join("config.json");
     let text = match std::fs::read(&path) {
         Ok(text) => text,
@@ -56,7 +58,10 @@ pub(super) fn find(registry: &Registry) -> Result<Option<RegistryCredentials>, C
 /// The value for a registry. Docker writes some registries as URLs.
 fn value_for<'a, T>(values: &'a BTreeMap<String, T>, registry: &Registry) -> Option<&'a T> {
     let is_it = |server: &str| server.parse::<Registry>().is_ok_and(|it| it == *registry);
-    values.iter().find(|(server, _)| is_it(server)).map(|(_, value)| value)
+    values
+        .iter()
+        .find(|(server, _)| is_it(server))
+        .map(|(_, value)| value)
 }
 
 impl DockerConfig {
@@ -66,15 +71,24 @@ impl DockerConfig {
     }
 
     fn stored(&self, registry: &Registry) -> Option<RegistryCredentials> {
-        let StoredLogin { auth, identitytoken } = value_for(&self.auths, registry)?;
+        let StoredLogin {
+            auth,
+            identitytoken,
+        } = value_for(&self.auths, registry)?;
         if !identitytoken.is_empty() {
             let password = Secret::new(identitytoken.clone().into_bytes());
-            return Some(RegistryCredentials { user: IDENTITY_TOKEN_USER.to_owned(), password });
+            return Some(RegistryCredentials {
+                user: IDENTITY_TOKEN_USER.to_owned(),
+                password,
+            });
         }
         let decoded = String::from_utf8(BASE64_STANDARD.decode(auth).ok()?).ok()?;
         let (user, password) = decoded.split_once(':')?;
         let password = Secret::new(password.as_bytes().to_vec());
-        Some(RegistryCredentials { user: user.to_owned(), password })
+        Some(RegistryCredentials {
+            user: user.to_owned(),
+            password,
+        })
     }
 }
 
@@ -86,18 +100,29 @@ fn ask_helper(helper: &str, registry: &Registry) -> Result<Option<RegistryCreden
         let reason = String::from_utf8_lossy(&output.stdout);
         // All helpers print this text.
         let is_missing = reason.contains("credentials not found");
-        return if is_missing { Ok(None) } else { Err(failed(reason.trim())) };
+        return if is_missing {
+            Ok(None)
+        } else {
+            Err(failed(reason.trim()))
+        };
     }
     let answer: HelperAnswer =
         serde_json::from_slice(&output.stdout).map_err(|error| failed(&error.to_string()))?;
-    let HelperAnswer { username: user, secret } = answer;
+    let HelperAnswer {
+        username: user,
+        secret,
+    } = answer;
     let password = Secret::new(secret.into_bytes());
     Ok(Some(RegistryCredentials { user, password }).filter(|it| !it.password.reveal().is_empty()))
 }
 
 fn run(program: &str, registry: &Registry) -> io::Result<Output> {
     let mut command = Command::new(program);
-    let mut child = command.arg("get").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    let mut child = command
+        .arg("get")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()?;
     if let Some(mut stdin) = child.stdin.take() {
         stdin.write_all(registry.server_address().as_bytes())?;
     }
@@ -130,10 +155,17 @@ mod tests {
                 user: user.to_owned(),
                 password: Secret::new(password.as_bytes().to_vec()),
             });
-            assert_eq!(config.stored(&registry.parse().unwrap()), expected, "{registry}");
+            assert_eq!(
+                config.stored(&registry.parse().unwrap()),
+                expected,
+                "{registry}"
+            );
         }
         let [special, other] = ["gcr.io", "ghcr.io"].map(|it| it.parse().unwrap());
-        assert_eq!((config.helper(&special), config.helper(&other)), (Some("gcloud"), None));
+        assert_eq!(
+            (config.helper(&special), config.helper(&other)),
+            (Some("gcloud"), None)
+        );
         config.creds_store = "pass".to_owned();
         assert_eq!(
             (config.helper(&special), config.helper(&other)),

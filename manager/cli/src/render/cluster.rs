@@ -32,7 +32,9 @@ pub(crate) fn joined(role: Role, name: &str) -> String {
 pub(crate) fn versions(client: &str, daemon: Option<&str>, format: Format) -> String {
     match format {
         Format::Table => {
-            let daemon = daemon.map(|it| format!("Daemon:  {it}\n")).unwrap_or_default();
+            let daemon = daemon
+                .map(|it| format!("Daemon:  {it}\n"))
+                .unwrap_or_default();
             format!("Client:  {client}\n{daemon}")
         }
         Format::Json => {

@@ -30,7 +30,11 @@ pub(crate) fn superseded(configs: &[ConfigView]) -> BTreeSet<ConfigId> {
         *entry = (*entry).max((config.version, config.id));
     }
     let current: BTreeSet<ConfigId> = newest.into_values().map(|(_, id)| id).collect();
-    configs.iter().map(|it| it.id).filter(|it| !current.contains(it)).collect()
+    configs
+        .iter()
+        .map(|it| it.id)
+        .filter(|it| !current.contains(it))
+        .collect()
 }
 
 /// `old` are the superseded versions.
@@ -40,11 +44,20 @@ pub(crate) fn list(
     now: Stamp,
 ) -> List {
     let ago = |since: Stamp| format!("{} ago", display_age(since.age(now)));
-    let (driver, key) = if kind == ConfigKind::Secret { ("DRIVER", "Driver") } else { ("", "") };
+    let (driver, key) = if kind == ConfigKind::Secret {
+        ("DRIVER", "Driver")
+    } else {
+        ("", "")
+    };
     let columns: &[Column<'_, ConfigView>] = &[
         ("ID", "ID", &|it| it.id.to_string().into()),
         ("NAME", "", &|it| {
-            format!("{}{}", it.name, if old.contains(&it.id) { " (old)" } else { "" }).into()
+            format!(
+                "{}{}",
+                it.name,
+                if old.contains(&it.id) { " (old)" } else { "" }
+            )
+            .into()
         }),
         ("", "Name", &|it| it.name.as_str().into()),
         (driver, key, &|_| "".into()),
@@ -60,7 +73,13 @@ fn config_object(config: &ConfigView) -> Object {
     let spec = object(&[
         ("Name", &config.name.as_str()),
         ("Labels", &Some(config.labels.clone())),
-        ("Data", &config.content.as_ref().map(|it| BASE64_STANDARD.encode(it.bytes()))),
+        (
+            "Data",
+            &config
+                .content
+                .as_ref()
+                .map(|it| BASE64_STANDARD.encode(it.bytes())),
+        ),
     ]);
     object(&[
         ("ID", &config.id.to_string()),
@@ -77,14 +96,23 @@ pub(crate) fn inspect(configs: &[ConfigView]) -> Inspected {
 }
 
 pub(crate) fn pretty(config: &ConfigView) -> String {
-    let labels = config.labels.iter().map(|(name, value)| format!(" - {name}={value}\n"));
+    let labels = config
+        .labels
+        .iter()
+        .map(|(name, value)| format!(" - {name}={value}\n"));
     let (created, updated) = (rfc3339(config.created.wall), rfc3339(config.updated.wall));
     let content = config.content.as_ref();
     let content = content.map(|it| format!("{}\n", String::from_utf8_lossy(it.bytes())));
     page(&[
-        ("", format!("ID:\t\t\t{}\nName:\t\t\t{}\n", config.id, config.name)),
+        (
+            "",
+            format!("ID:\t\t\t{}\nName:\t\t\t{}\n", config.id, config.name),
+        ),
         ("Labels", labels.collect()),
-        ("", format!("Created at:\t\t{created}\nUpdated at:\t\t{updated}\n")),
+        (
+            "",
+            format!("Created at:\t\t{created}\nUpdated at:\t\t{updated}\n"),
+        ),
         ("Data", content.unwrap_or_default()),
     ])
 }
@@ -97,7 +125,10 @@ mod tests {
     use expect_test::expect;
 
     fn at(seconds: u64) -> Stamp {
-        Stamp { at: Timestamp(seconds * 1_000), wall: WallTime(seconds * 1_000) }
+        Stamp {
+            at: Timestamp(seconds * 1_000),
+            wall: WallTime(seconds * 1_000),
+        }
     }
 
     fn view(kind: ConfigKind, name: &str, content: Option<&[u8]>) -> ConfigView {
@@ -191,9 +222,12 @@ mod tests {
 
     #[test]
     fn filters() {
-        for (text, expected) in
-            [("name=app", true), ("name=pp", false), ("label=env", true), ("id=2", false)]
-        {
+        for (text, expected) in [
+            ("name=app", true),
+            ("name=pp", false),
+            ("label=env", true),
+            ("id=2", false),
+        ] {
             let filters = [text.parse().expect("a filter")];
             let config = view(ConfigKind::Config, "app.conf", None);
             assert_eq!(matches(&config, &filters), expected, "{text}");

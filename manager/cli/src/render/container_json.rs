@@ -8,8 +8,16 @@ use common::container::*;
 pub(super) fn container(it: &ContainerSpec) -> Object {
     let pull_policy = Some(it.pull_policy).filter(|it| *it != PullPolicy::default());
     let image_share = Some(it.image_share).filter(|it| *it != ImageShare::default());
-    let Dns { servers, search, options } = &it.dns;
-    let dns = object(&[("Nameservers", servers), ("Search", search), ("Options", options)]);
+    let Dns {
+        servers,
+        search,
+        options,
+    } = &it.dns;
+    let dns = object(&[
+        ("Nameservers", servers),
+        ("Search", search),
+        ("Options", options),
+    ]);
     let kernel = &it.kernel;
     object(&[
         ("Image", &it.image.as_given()),
@@ -41,7 +49,10 @@ pub(super) fn container(it: &ContainerSpec) -> Object {
         ("Sysctls", &kernel.sysctls),
         ("CapabilityAdd", &kernel.capabilities_added),
         ("CapabilityDrop", &kernel.capabilities_dropped),
-        ("Ulimits", &kernel.ulimits.iter().map(ulimit).collect::<Vec<_>>()),
+        (
+            "Ulimits",
+            &kernel.ulimits.iter().map(ulimit).collect::<Vec<_>>(),
+        ),
         ("OomScoreAdj", &kernel.oom_score_adjustment),
         // Options that Docker services do not have, with the keys of `docker inspect CONTAINER`.
         ("HostConfig", &host_config(it)),
@@ -79,9 +90,9 @@ fn test(probe: &Probe) -> Vec<&str> {
     match &probe.test {
         None => Vec::new(),
         Some(ProbeCommand::Shell(line)) => vec!["CMD-SHELL", line],
-        Some(ProbeCommand::Exec(words)) => {
-            std::iter::once("CMD").chain(words.iter().map(String::as_str)).collect()
-        }
+        Some(ProbeCommand::Exec(words)) => std::iter::once("CMD")
+            .chain(words.iter().map(String::as_str))
+            .collect(),
     }
 }
 
@@ -107,8 +118,14 @@ fn bind(bind: &BindMount) -> Object {
         ("Propagation", &bind.propagation.map(Propagation::as_str)),
         ("CreateMountpoint", &(bind.missing == MissingPath::Create)),
         ("NonRecursive", &(bind.recursion == Recursion::Disabled)),
-        ("ReadOnlyNonRecursive", &(bind.recursion == Recursion::Writable)),
-        ("ReadOnlyForceRecursive", &(bind.recursion == Recursion::ReadOnly)),
+        (
+            "ReadOnlyNonRecursive",
+            &(bind.recursion == Recursion::Writable),
+        ),
+        (
+            "ReadOnlyForceRecursive",
+            &(bind.recursion == Recursion::ReadOnly),
+        ),
     ])
 }
 
@@ -116,14 +133,20 @@ fn volume(volume: &VolumeMount) -> Object {
     object(&[
         ("NoCopy", &volume.nocopy),
         ("Labels", &volume.labels),
-        ("DriverConfig", &object(&[("Name", &volume.driver), ("Options", &volume.options)])),
+        (
+            "DriverConfig",
+            &object(&[("Name", &volume.driver), ("Options", &volume.options)]),
+        ),
         ("Subpath", &volume.subpath),
     ])
 }
 
 fn tmpfs(tmpfs: &TmpfsMount) -> Object {
     // Each option is `[NAME]` or `[NAME, VALUE]`.
-    let options = tmpfs.options.iter().map(|it| it.splitn(2, '=').collect::<Vec<_>>());
+    let options = tmpfs
+        .options
+        .iter()
+        .map(|it| it.splitn(2, '=').collect::<Vec<_>>());
     object(&[
         ("SizeBytes", &tmpfs.size_bytes),
         ("Mode", &tmpfs.mode),
@@ -145,13 +168,26 @@ fn host_config(container: &ContainerSpec) -> Object {
     object(&[
         ("Privileged", &kernel.privileged),
         ("SecurityOpt", &kernel.security_options),
-        ("Devices", &kernel.devices.iter().map(device).collect::<Vec<_>>()),
-        ("DeviceRequests", &kernel.device_requests.iter().map(device_request).collect::<Vec<_>>()),
+        (
+            "Devices",
+            &kernel.devices.iter().map(device).collect::<Vec<_>>(),
+        ),
+        (
+            "DeviceRequests",
+            &kernel
+                .device_requests
+                .iter()
+                .map(device_request)
+                .collect::<Vec<_>>(),
+        ),
         ("DeviceCgroupRules", &kernel.device_cgroup_rules),
         ("PidMode", &kernel.pid.map(PidNamespace::as_str)),
         ("IpcMode", &kernel.ipc.map(IpcNamespace::as_str)),
         ("UTSMode", &kernel.uts.map(UtsNamespace::as_str)),
-        ("UsernsMode", &kernel.user_namespace.map(UserNamespace::as_str)),
+        (
+            "UsernsMode",
+            &kernel.user_namespace.map(UserNamespace::as_str),
+        ),
         ("CgroupnsMode", &kernel.cgroup.map(CgroupNamespace::as_str)),
         ("CgroupParent", &kernel.cgroup_parent),
         ("Runtime", &kernel.runtime),
@@ -196,7 +232,11 @@ fn device_request(request: &DeviceRequest) -> Object {
 
 /// The references to either configs or secrets.
 fn of_kind(config_refs: &[ConfigRef], kind: ConfigKind) -> Vec<Object> {
-    config_refs.iter().filter(|it| it.kind == kind).map(config_ref).collect()
+    config_refs
+        .iter()
+        .filter(|it| it.kind == kind)
+        .map(config_ref)
+        .collect()
 }
 
 fn config_ref(it: &ConfigRef) -> Object {
@@ -210,7 +250,11 @@ fn config_ref(it: &ConfigRef) -> Object {
         ("GID", &it.gid.to_string()),
         ("Mode", &it.mode),
     ]);
-    object(&[("File", &file), (id, &it.file.to_string()), (name, &it.name.as_str())])
+    object(&[
+        ("File", &file),
+        (id, &it.file.to_string()),
+        (name, &it.name.as_str()),
+    ])
 }
 
 #[cfg(test)]

@@ -11,7 +11,13 @@ use common::event::{ClusterEvent, ObjectKind};
 const PRINTED_MAX: usize = 1_000;
 
 pub(crate) fn matches(event: &ClusterEvent, filters: &[EventFilter]) -> bool {
-    let ClusterEvent { kind, name, author, detail, .. } = event;
+    let ClusterEvent {
+        kind,
+        name,
+        author,
+        detail,
+        ..
+    } = event;
     let is_task = *kind == ObjectKind::Task;
     passes(filters, |filter| match filter {
         EventFilter::Kind(it) => kind == it,
@@ -27,7 +33,9 @@ pub(crate) fn matches(event: &ClusterEvent, filters: &[EventFilter]) -> bool {
 
 pub(crate) fn list(events: &[ClusterEvent]) -> List {
     let columns: &[Column<'_, ClusterEvent>] = &[
-        ("TIME", "", &|it| format!("{:.19}Z", rfc3339(it.stamp.wall)).into()),
+        ("TIME", "", &|it| {
+            format!("{:.19}Z", rfc3339(it.stamp.wall)).into()
+        }),
         ("", "Time", &|it| rfc3339(it.stamp.wall).into()),
         ("TYPE", "Type", &|it| it.kind.as_str().into()),
         ("ACTION", "Action", &|it| it.action.as_str().into()),
@@ -50,5 +58,9 @@ pub(crate) fn continuation(
     printed.drain(..printed.len().saturating_sub(PRINTED_MAX));
     let lines_before = list(printed).render(format)?.lines().count();
     printed.extend(new);
-    Ok(list(printed).render(format)?.split_inclusive('\n').skip(lines_before).collect())
+    Ok(list(printed)
+        .render(format)?
+        .split_inclusive('\n')
+        .skip(lines_before)
+        .collect())
 }

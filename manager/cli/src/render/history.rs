@@ -14,20 +14,43 @@ type Row<'a> = (u32, Stamp, &'a ServiceSpec, &'a str, String);
 
 /// The current version first.
 pub(crate) fn list(service: &Service, now: Stamp) -> List {
-    let current = (service.number, service.renewed, &service.spec, &*service.author, note(service));
+    let current = (
+        service.number,
+        service.renewed,
+        &service.spec,
+        &*service.author,
+        note(service),
+    );
     let previous = service.history.iter().rev();
-    let failed = |has_failed| if has_failed { "failed".to_owned() } else { String::new() };
-    let previous =
-        previous.map(|it| (it.number, it.since, &*it.spec, &*it.author, failed(it.has_failed)));
+    let failed = |has_failed| {
+        if has_failed {
+            "failed".to_owned()
+        } else {
+            String::new()
+        }
+    };
+    let previous = previous.map(|it| {
+        (
+            it.number,
+            it.since,
+            &*it.spec,
+            &*it.author,
+            failed(it.has_failed),
+        )
+    });
     let rows: Vec<Row<'_>> = std::iter::once(current).chain(previous).collect();
     let columns: &[Column<'_, Row<'_>>] = &[
         ("VERSION", "Version", &|(number, ..)| (*number).into()),
-        ("SINCE", "", &|(_, since, ..)| format!("{} ago", display_age(since.age(now))).into()),
+        ("SINCE", "", &|(_, since, ..)| {
+            format!("{} ago", display_age(since.age(now))).into()
+        }),
         ("", "Since", &|(_, since, ..)| rfc3339(since.wall).into()),
         ("IMAGE", "", &|(.., spec, _, _)| {
             display_version(spec.task.container.image.as_given()).into()
         }),
-        ("", "Image", &|(.., spec, _, _)| spec.task.container.image.as_given().into()),
+        ("", "Image", &|(.., spec, _, _)| {
+            spec.task.container.image.as_given().into()
+        }),
         ("USER", "User", &|(.., author, _)| (*author).into()),
         ("NOTE", "Note", &|(.., note)| note.as_str().into()),
     ];
@@ -35,7 +58,9 @@ pub(crate) fn list(service: &Service, now: Stamp) -> List {
 }
 
 fn note(service: &Service) -> String {
-    let Some(update) = &service.update else { return "present".to_owned() };
+    let Some(update) = &service.update else {
+        return "present".to_owned();
+    };
     let state = match update.state {
         UpdateState::Updating => "being rolled out",
         UpdateState::Paused => "paused",
@@ -44,7 +69,10 @@ fn note(service: &Service) -> String {
         UpdateState::RollbackPaused => "rollback paused",
         UpdateState::RolledBack => "rolled back to",
     };
-    update.trouble.as_ref().map_or(state.to_owned(), |it| format!("{state}: {it}"))
+    update
+        .trouble
+        .as_ref()
+        .map_or(state.to_owned(), |it| format!("{state}: {it}"))
 }
 
 /// The current version first.
@@ -61,7 +89,9 @@ pub(crate) fn of_stack(history: &v1::ListStackVersionsResponse) -> List {
         ("", "Since", &|(it, _)| rfc3339(stamp(it.since).wall).into()),
         ("USER", "User", &|(it, _)| it.author.as_str().into()),
         ("SERVICES", "Services", &|(it, _)| it.services.len().into()),
-        ("CHANGES", "Changes", &|(it, previous)| changes(it, *previous).into()),
+        ("CHANGES", "Changes", &|(it, previous)| {
+            changes(it, *previous).into()
+        }),
     ];
     List::new(&rows, columns)
 }
@@ -79,7 +109,12 @@ fn changes(version: &v1::StackVersion, previous: Option<&v1::StackVersion>) -> S
     let is_in = |all: &[v1::ServiceSpec], name: &str| all.iter().any(|it| it.name == name);
     let changed = version.services.iter().filter(|it| !old.contains(it));
     let changed = changed.map(|it| (if is_in(old, &it.name) { '~' } else { '+' }, it));
-    let removed = old.iter().filter(|it| !is_in(&version.services, &it.name)).map(|it| ('-', it));
-    let all = changed.chain(removed).map(|(sign, it)| format!("{sign}{}", it.name));
+    let removed = old
+        .iter()
+        .filter(|it| !is_in(&version.services, &it.name))
+        .map(|it| ('-', it));
+    let all = changed
+        .chain(removed)
+        .map(|(sign, it)| format!("{sign}{}", it.name));
     all.collect::<Vec<_>>().join(" ")
 }

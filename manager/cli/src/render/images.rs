@@ -45,16 +45,25 @@ pub(crate) fn version(view: &ImageView, width: Width) -> String {
 pub(crate) fn list(images: &[ImageView], now: Stamp, width: Width) -> List {
     let age = |it: &ImageView| {
         // Only the wall clock is known.
-        let created = Stamp { at: Timestamp(u64::MAX), wall: it.image.created };
+        let created = Stamp {
+            at: Timestamp(u64::MAX),
+            wall: it.image.created,
+        };
         format!("{} ago", display_age(created.age(now)))
     };
     let columns: &[Column<'_, ImageView>] = &[
         ("IMAGE", "Image", &|it| names(it).into()),
-        ("", "Repository", &|it| repository_and_tag(it)[0].as_str().into()),
+        ("", "Repository", &|it| {
+            repository_and_tag(it)[0].as_str().into()
+        }),
         ("", "Tag", &|it| repository_and_tag(it)[1].as_str().into()),
         ("IMAGE ID", "ID", &|it| version(it, width).into()),
-        ("PLATFORM", "Platform", &|it| it.image.platform.to_string().into()),
-        ("SIZE", "Size", &|it| display_bytes(it.image.bytes).to_string().into()),
+        ("PLATFORM", "Platform", &|it| {
+            it.image.platform.to_string().into()
+        }),
+        ("SIZE", "Size", &|it| {
+            display_bytes(it.image.bytes).to_string().into()
+        }),
         ("NODES", "", &|it| match it.nodes.len() {
             0..=NODES_SHOWN_MAX => it.nodes.join(", ").into(),
             count => format!("{count} nodes").into(),
@@ -77,17 +86,30 @@ fn names(view: &ImageView) -> String {
     let mut names: BTreeSet<String> = view.image.tags().map(|it| display_image(it)).collect();
     if names.is_empty() {
         // A newer version has the tag now.
-        let repositories = view.image.references.iter().filter_map(|it| it.split_once('@'));
+        let repositories = view
+            .image
+            .references
+            .iter()
+            .filter_map(|it| it.split_once('@'));
         let name = |it: &str| display_image(it).trim_end_matches(":latest").to_owned();
         names.extend(repositories.map(|(it, _)| format!("{}:<none>", name(it))));
     }
-    if names.is_empty() { "<none>".to_owned() } else { Vec::from_iter(names).join(", ") }
+    if names.is_empty() {
+        "<none>".to_owned()
+    } else {
+        Vec::from_iter(names).join(", ")
+    }
 }
 
 /// `web, db (rollback)`
 fn users(view: &ImageView) -> String {
     let rollbacks = view.rollbacks.iter().map(|it| format!("{it} (rollback)"));
-    view.services.iter().cloned().chain(rollbacks).collect::<Vec<_>>().join(", ")
+    view.services
+        .iter()
+        .cloned()
+        .chain(rollbacks)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 pub(crate) fn inspect(images: &[ImageView]) -> Inspected {
@@ -95,9 +117,17 @@ pub(crate) fn inspect(images: &[ImageView]) -> Inspected {
 }
 
 fn image(view: &ImageView) -> Object {
-    let ImageView { image, nodes, services, rollbacks } = view;
-    let (tags, others): (Vec<String>, Vec<String>) =
-        image.references.iter().cloned().partition(|it| !it.contains('@'));
+    let ImageView {
+        image,
+        nodes,
+        services,
+        rollbacks,
+    } = view;
+    let (tags, others): (Vec<String>, Vec<String>) = image
+        .references
+        .iter()
+        .cloned()
+        .partition(|it| !it.contains('@'));
     object(&[
         ("ID", &image.version),
         ("RepoTags", &Some(tags)),
@@ -116,7 +146,9 @@ fn image(view: &ImageView) -> Object {
 /// One line for each image and node, after `image rm`.
 pub(crate) fn removed(nodes: &[RemovedImages]) -> Vec<String> {
     let removed = nodes.iter().flat_map(|node| {
-        node.removed.iter().map(|it| format!("{}: removed {}", node.node_name, display_image(it)))
+        node.removed
+            .iter()
+            .map(|it| format!("{}: removed {}", node.node_name, display_image(it)))
     });
     removed.collect()
 }
@@ -124,13 +156,19 @@ pub(crate) fn removed(nodes: &[RemovedImages]) -> Vec<String> {
 /// The space that `image prune` has freed on each node.
 pub(crate) fn pruned(nodes: &[RemovedImages]) -> String {
     let header: Vec<String> = ["NODE", "FREED", "IMAGES"].map(str::to_owned).into();
-    let rows = nodes.iter().filter(|it| !it.removed.is_empty()).map(|node| {
-        let images: Vec<String> = node.removed.iter().map(|it| display_image(it)).collect();
-        let freed = display_bytes(node.freed_bytes).to_string();
-        vec![node.node_name.clone(), freed, images.join(", ")]
-    });
+    let rows = nodes
+        .iter()
+        .filter(|it| !it.removed.is_empty())
+        .map(|node| {
+            let images: Vec<String> = node.removed.iter().map(|it| display_image(it)).collect();
+            let freed = display_bytes(node.freed_bytes).to_string();
+            vec![node.node_name.clone(), freed, images.join(", ")]
+        });
     let total = display_bytes(nodes.iter().map(|it| it.freed_bytes).sum());
-    format!("{}Total reclaimed space: {total}\n", table(std::iter::once(header).chain(rows)))
+    format!(
+        "{}Total reclaimed space: {total}\n",
+        table(std::iter::once(header).chain(rows))
+    )
 }
 
 #[cfg(test)]
@@ -173,17 +211,33 @@ mod tests {
 
     #[test]
     fn ls() {
-        let now = Stamp { at: Timestamp(0), wall: WallTime(3_601_000) };
+        let now = Stamp {
+            at: Timestamp(0),
+            wall: WallTime(3_601_000),
+        };
         let text = list(&sample(), now, Width::Truncated).table();
         let lines: Vec<Vec<&str>> = text
             .lines()
-            .map(|it| it.split("   ").map(str::trim).filter(|it| !it.is_empty()).collect())
+            .map(|it| {
+                it.split("   ")
+                    .map(str::trim)
+                    .filter(|it| !it.is_empty())
+                    .collect()
+            })
             .collect();
         assert_eq!(
             lines[0],
-            ["IMAGE", "IMAGE ID", "PLATFORM", "SIZE", "NODES", "USED BY", "CREATED"]
+            [
+                "IMAGE", "IMAGE ID", "PLATFORM", "SIZE", "NODES", "USED BY", "CREATED"
+            ]
         );
-        let first = ["web:2, web:latest", "5e5e5e5e5e5e", "linux/arm/v7", "80MiB", "rasp1, rasp2"];
+        let first = [
+            "web:2, web:latest",
+            "5e5e5e5e5e5e",
+            "linux/arm/v7",
+            "80MiB",
+            "rasp1, rasp2",
+        ];
         assert_eq!(lines[1][..5], first);
         assert_eq!(lines[1][5], "shop_web, test_web (rollback)");
         assert!(lines[1][6].ends_with(" ago"), "{text}");
@@ -226,6 +280,9 @@ mod tests {
             Total reclaimed space: 81MiB
         "#]]
         .assert_eq(&pruned(&nodes));
-        assert_eq!(removed(&nodes), ["rasp1: removed web:1", "rasp2: removed db:1"]);
+        assert_eq!(
+            removed(&nodes),
+            ["rasp1: removed web:1", "rasp2: removed db:1"]
+        );
     }
 }

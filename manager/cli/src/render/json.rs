@@ -22,7 +22,12 @@ pub(super) enum Json {
 
 /// Leaves out `None`, `false`, and empty lists and objects. `Some` keeps them.
 pub(super) fn object(table: &[(&'static str, &dyn ToJson)]) -> Object {
-    Object(table.iter().filter_map(|(key, it)| Some((*key, it.shown()?))).collect())
+    Object(
+        table
+            .iter()
+            .filter_map(|(key, it)| Some((*key, it.shown()?)))
+            .collect(),
+    )
 }
 
 impl Json {
@@ -34,9 +39,10 @@ impl Json {
             // An empty list disables the image's value.
             Json::List(list) if list.is_empty() => return Some("(none)".to_owned()),
             Json::List(list) => list.iter().map(Json::text).collect(),
-            Json::Map(map) => {
-                map.iter().map(|(name, it)| Some(format!("{name}={}", it.text()?))).collect()
-            }
+            Json::Map(map) => map
+                .iter()
+                .map(|(name, it)| Some(format!("{name}={}", it.text()?)))
+                .collect(),
             Json::Object(_) => None,
         };
         words.map(|it| it.join(" "))
@@ -45,7 +51,10 @@ impl Json {
 
 /// Renders each value with `line(name, value)`, except values that `object` leaves out.
 pub(super) fn lines(table: &[(&str, &dyn ToJson)], line: fn(&str, &str) -> String) -> String {
-    table.iter().filter_map(|(name, it)| Some(line(name, &it.shown()?.text()?))).collect()
+    table
+        .iter()
+        .filter_map(|(name, it)| Some(line(name, &it.shown()?.text()?)))
+        .collect()
 }
 
 /// Joins sections of lines. A heading is left out if it is empty, or if no line follows.
@@ -132,6 +141,10 @@ impl<T: ToJson> ToJson for Vec<T> {
 
 impl<T: ToJson> ToJson for BTreeMap<String, T> {
     fn json(&self) -> Json {
-        Json::Map(self.iter().map(|(key, it)| (key.clone(), it.json())).collect())
+        Json::Map(
+            self.iter()
+                .map(|(key, it)| (key.clone(), it.json()))
+                .collect(),
+        )
     }
 }

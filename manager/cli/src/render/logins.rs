@@ -10,7 +10,9 @@ pub(crate) fn list(logins: &[LoginView], now: Stamp) -> List {
     let columns: &[Column<'_, LoginView>] = &[
         ("REGISTRY", "Registry", &|it| it.registry.as_str().into()),
         ("USER", "User", &|it| it.user.as_str().into()),
-        ("SINCE", "Since", &|it| format!("{} ago", display_age(age(it))).into()),
+        ("SINCE", "Since", &|it| {
+            format!("{} ago", display_age(age(it))).into()
+        }),
     ];
     List::new(logins, columns)
 }

@@ -40,9 +40,17 @@ pub(crate) fn line(chunk: &LogChunk, style: LineStyle) -> Vec<u8> {
         bytes.extend_from_slice(chunk.timestamp.as_bytes());
         bytes.push(b' ');
     }
-    let (service, task, node) = (ServiceId(chunk.service), TaskId(chunk.task), NodeId(chunk.node));
+    let (service, task, node) = (
+        ServiceId(chunk.service),
+        TaskId(chunk.task),
+        NodeId(chunk.node),
+    );
     if !style.is_raw {
-        let id = if style.has_task_ids { format!(".{task}") } else { String::new() };
+        let id = if style.has_task_ids {
+            format!(".{task}")
+        } else {
+            String::new()
+        };
         let slot = chunk.task_name.rsplit('.').next().unwrap_or_default();
         let source = match style.has_names {
             true => format!("{}{id}@{}    | ", chunk.task_name, chunk.node_name),
@@ -63,7 +71,11 @@ pub(crate) fn line(chunk: &LogChunk, style: LineStyle) -> Vec<u8> {
 /// A message of the managers, such as the reason why a task's log is missing.
 pub(crate) fn notice(chunk: &LogChunk) -> String {
     let text = super::one_line(&String::from_utf8_lossy(&chunk.line));
-    if chunk.task_name.is_empty() { text } else { format!("{}: {text}", chunk.task_name) }
+    if chunk.task_name.is_empty() {
+        text
+    } else {
+        format!("{}: {text}", chunk.task_name)
+    }
 }
 
 #[cfg(test)]
@@ -93,7 +105,10 @@ mod tests {
             has_names: true,
         };
         let cases = [
-            (style(false, false, true), "web.1.0000000000001@rasp1    | hi\n"),
+            (
+                style(false, false, true),
+                "web.1.0000000000001@rasp1    | hi\n",
+            ),
             (style(false, false, false), "web.1@rasp1    | hi\n"),
             (
                 style(false, true, true),
@@ -101,7 +116,10 @@ mod tests {
             ),
             (style(true, false, true), "hi\n"),
             (
-                LineStyle { has_names: false, ..style(false, false, false) },
+                LineStyle {
+                    has_names: false,
+                    ..style(false, false, false)
+                },
                 "0000000000002.1@0000000000003    | hi\n",
             ),
             (style(true, true, true), "2026-03-01T12:00:00.1Z hi\n"),

@@ -42,24 +42,37 @@ use std::io::Write;
 use tabwriter::TabWriter;
 
 fn table(rows: impl Iterator<Item = Vec<String>>) -> String {
-    let line = |row: Vec<String>| row.iter().map(|it| one_line(it)).collect::<Vec<_>>().join("\t");
+    let line = |row: Vec<String>| {
+        row.iter()
+            .map(|it| one_line(it))
+            .collect::<Vec<_>>()
+            .join("\t")
+    };
     let text = align(&rows.map(|row| line(row) + "\n").collect::<String>());
     // An empty last column leaves trailing spaces.
-    text.lines().map(|line| format!("{}\n", line.trim_end())).collect()
+    text.lines()
+        .map(|line| format!("{}\n", line.trim_end()))
+        .collect()
 }
 
 /// Aligns at the tabs like Docker: three spaces between columns, and a minimum width of ten.
 fn align(text: &str) -> String {
     let mut writer = TabWriter::new(Vec::new()).minwidth(7).padding(3);
-    writer.write_all(text.as_bytes()).expect("writing to a vector cannot fail");
-    let bytes = writer.into_inner().expect("flushing to a vector cannot fail");
+    writer
+        .write_all(text.as_bytes())
+        .expect("writing to a vector cannot fail");
+    let bytes = writer
+        .into_inner()
+        .expect("flushing to a vector cannot fail");
     String::from_utf8(bytes).expect("padding keeps UTF-8 valid")
 }
 
 /// Replaces control characters: messages of other programs may contain line breaks or terminal
 /// sequences.
 pub(super) fn one_line(text: &str) -> String {
-    text.chars().map(|it| if it.is_control() { ' ' } else { it }).collect()
+    text.chars()
+        .map(|it| if it.is_control() { ' ' } else { it })
+        .collect()
 }
 
 /// Breaks the text between words, if it is wider than the terminal. Later lines are indented as far
@@ -90,7 +103,10 @@ fn json_lines(objects: impl Iterator<Item = Value>) -> String {
 
 /// `a=b,c=d`, as in Docker's lists.
 fn display_labels(labels: &BTreeMap<String, String>) -> String {
-    let pairs: Vec<String> = labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let pairs: Vec<String> = labels
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
     pairs.join(",")
 }
 
@@ -102,11 +118,18 @@ fn display_image(given: &str) -> String {
     };
     if let Some((tagged, _)) = given.split_once('@') {
         let last = tagged.rsplit('/').next().unwrap_or(tagged);
-        return if last.contains(':') { tagged.to_owned() } else { given.to_owned() };
+        return if last.contains(':') {
+            tagged.to_owned()
+        } else {
+            given.to_owned()
+        };
     }
     let full = image.full();
     let familiar = full.strip_prefix("docker.io/library/");
-    familiar.or_else(|| full.strip_prefix("docker.io/")).unwrap_or(full).to_owned()
+    familiar
+        .or_else(|| full.strip_prefix("docker.io/"))
+        .unwrap_or(full)
+        .to_owned()
 }
 
 /// Like [`display_image`], with a short digest: `app:1@5e0b9e41d6a3`.
@@ -127,13 +150,19 @@ mod tests {
     #[test]
     fn tables_are_aligned_like_docker_s() {
         let table = |rows: &[&[&str]]| {
-            table(rows.iter().map(|row| row.iter().map(|it| (*it).to_owned()).collect()))
+            table(
+                rows.iter()
+                    .map(|row| row.iter().map(|it| (*it).to_owned()).collect()),
+            )
         };
         expect![[r#"
             ID        NAME                 PORTS
             a         long enough for it
         "#]]
-        .assert_eq(&table(&[&["ID", "NAME", "PORTS"], &["a", "long enough for it", ""]]));
+        .assert_eq(&table(&[
+            &["ID", "NAME", "PORTS"],
+            &["a", "long enough for it", ""],
+        ]));
         expect![[r#"
             ERROR
             a b c [31m

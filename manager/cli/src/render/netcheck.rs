@@ -23,13 +23,22 @@ pub(crate) fn connectivity(
                 .reports
                 .iter()
                 .flat_map(|from| from.peers.iter().map(|to| row(answer, from, to)));
-            let header =
-                ["FROM", "TO", "HEARTBEATS", "TUNNEL", "FULL-SIZE PACKETS", "ENCRYPTED TUNNEL"];
+            let header = [
+                "FROM",
+                "TO",
+                "HEARTBEATS",
+                "TUNNEL",
+                "FULL-SIZE PACKETS",
+                "ENCRYPTED TUNNEL",
+            ];
             let header = header.map(str::to_owned).to_vec();
             let mut text = table(std::iter::once(header).chain(rows));
             for report in answer.reports.iter().filter(|_| with_added) {
                 text.push_str(&format!("\nAdded by skep on {}:\n", report.node_name));
-                report.added.iter().for_each(|it| text.push_str(&format!("  {it}\n")));
+                report
+                    .added
+                    .iter()
+                    .for_each(|it| text.push_str(&format!("  {it}\n")));
             }
             text
         }
@@ -59,7 +68,14 @@ fn row(answer: &v1::CheckNetworksResponse, from: &NetworkReport, to: &PeerCheck)
     let tunnel = round_trip(to.tunnel_micros, has_tunnel);
     let encrypted = round_trip(to.encrypted_micros, has_encrypted);
     let (from, to) = (from.node_name.clone(), to.node_name.clone());
-    vec![from, to, heartbeats.to_owned(), tunnel, full_size.to_owned(), encrypted]
+    vec![
+        from,
+        to,
+        heartbeats.to_owned(),
+        tunnel,
+        full_size.to_owned(),
+        encrypted,
+    ]
 }
 
 fn object(report: &NetworkReport) -> serde_json::Value {
@@ -94,10 +110,17 @@ pub(crate) fn open_ports<'a>(services: impl Iterator<Item = &'a Service>) -> Opt
     let mut rows = Vec::new();
     for service in services {
         let open: Vec<Port> = service.ports().into_iter().filter(is_open).collect();
-        for (mode, nodes) in [(PortMode::Ingress, "all nodes"), (PortMode::Host, "its nodes")] {
+        for (mode, nodes) in [
+            (PortMode::Ingress, "all nodes"),
+            (PortMode::Host, "its nodes"),
+        ] {
             let ports = format_ports(&open, mode);
             if !ports.is_empty() {
-                rows.push(vec![format!("  {}", service.spec.name), nodes.to_owned(), ports]);
+                rows.push(vec![
+                    format!("  {}", service.spec.name),
+                    nodes.to_owned(),
+                    ports,
+                ]);
             }
         }
     }
@@ -131,7 +154,11 @@ pub(crate) fn problems(answer: &v1::CheckNetworksResponse) -> Vec<String> {
                 from.node_name, it.address, it.trouble
             )
         }));
-        problems.extend(from.peers.iter().flat_map(|to| peer_problems(answer, from, to)));
+        problems.extend(
+            from.peers
+                .iter()
+                .flat_map(|to| peer_problems(answer, from, to)),
+        );
     }
     problems
 }
@@ -176,7 +203,10 @@ fn peer_problems(
     }
     let has_encrypted = from.has_encrypted_tunnel && peer.has_encrypted_tunnel;
     if to.encrypted_micros.is_none() && has_encrypted {
-        problems.push(blocked(ports::WIREGUARD, "containers on encrypted networks"));
+        problems.push(blocked(
+            ports::WIREGUARD,
+            "containers on encrypted networks",
+        ));
     }
     problems
 }

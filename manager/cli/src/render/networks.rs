@@ -29,14 +29,22 @@ pub(crate) fn list(networks: &[NetworkView]) -> List {
     let columns: &[Column<'_, NetworkView>] = &[
         ("NETWORK ID", "ID", &|it| it.network.id.to_string().into()),
         ("NAME", "Name", &|it| it.network.spec.name.as_str().into()),
-        ("DRIVER", "Driver", &|it| it.network.spec.driver.as_str().into()),
+        ("DRIVER", "Driver", &|it| {
+            it.network.spec.driver.as_str().into()
+        }),
         ("SCOPE", "Scope", &|_| SCOPE.into()),
-        ("", "CreatedAt", &|it| rfc3339(it.network.created.wall).into()),
+        ("", "CreatedAt", &|it| {
+            rfc3339(it.network.created.wall).into()
+        }),
         // Docker prints booleans as strings here.
         ("", "IPv4", &|_| "true".into()),
         ("", "IPv6", &|it| it.network.spec.ipv6.to_string().into()),
-        ("", "Internal", &|it| it.network.spec.internal.to_string().into()),
-        ("", "Labels", &|it| display_labels(&it.network.spec.labels).into()),
+        ("", "Internal", &|it| {
+            it.network.spec.internal.to_string().into()
+        }),
+        ("", "Labels", &|it| {
+            display_labels(&it.network.spec.labels).into()
+        }),
     ];
     List::new(networks, columns)
 }
@@ -46,7 +54,9 @@ pub(crate) fn inspect(networks: &[NetworkView]) -> Inspected {
 }
 
 fn network(view: &NetworkView) -> Object {
-    let Network { id, created, spec, .. } = &view.network;
+    let Network {
+        id, created, spec, ..
+    } = &view.network;
     // Docker only has this key with `--verbose`, and with more details.
     let services = view.services.iter().map(|it| (it.clone(), object(&[])));
     let containers = view.attached_tasks.iter().map(|it| container(view, it));
@@ -76,7 +86,15 @@ fn pools(view: &NetworkView) -> Vec<Object> {
     if let Some((subnet, gateway)) = view.allocated {
         if pools.iter().all(|it| it.subnet != subnet) {
             let (range, taken) = (None, BTreeMap::new());
-            pools.insert(0, AddressPool { subnet, range, gateway: None, taken });
+            pools.insert(
+                0,
+                AddressPool {
+                    subnet,
+                    range,
+                    gateway: None,
+                    taken,
+                },
+            );
         }
         let allocated = pools.iter_mut().filter(|it| it.subnet == subnet);
         allocated.for_each(|it| it.gateway = Some(gateway));
@@ -95,9 +113,14 @@ fn pools(view: &NetworkView) -> Vec<Object> {
 /// Like Docker, appends the prefix length to the address. The key is the task's ID, because
 /// managers do not have container IDs.
 fn container(view: &NetworkView, it: &AttachedTask) -> (String, Object) {
-    let bits = view.allocated.map_or(32, |(subnet, _)| subnet.prefix_bits());
+    let bits = view
+        .allocated
+        .map_or(32, |(subnet, _)| subnet.prefix_bits());
     let address = format!("{}/{bits}", it.address);
-    (TaskId(it.task).to_string(), object(&[("Name", &it.name), ("IPv4Address", &address)]))
+    (
+        TaskId(it.task).to_string(),
+        object(&[("Name", &it.name), ("IPv4Address", &address)]),
+    )
 }
 
 #[cfg(test)]
@@ -121,14 +144,24 @@ mod tests {
             ..NetworkSpec::new("back".parse().expect("a name"))
         };
         let (created, updated) = (Stamp::default(), Stamp::default());
-        let network = Network { id: NetworkId(1), version: Version(7), created, updated, spec };
+        let network = Network {
+            id: NetworkId(1),
+            version: Version(7),
+            created,
+            updated,
+            spec,
+        };
         let subnet = "10.1.0.0/16".parse().expect("a subnet");
         let (task, name, address) = (5, "web.1".to_owned(), "10.1.0.7".to_owned());
         NetworkView {
             network,
             services: vec!["web".to_owned()],
             allocated: Some((subnet, [10, 1, 0, 1].into())),
-            attached_tasks: vec![AttachedTask { task, name, address }],
+            attached_tasks: vec![AttachedTask {
+                task,
+                name,
+                address,
+            }],
         }
     }
 

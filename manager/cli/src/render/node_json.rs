@@ -28,8 +28,14 @@ fn node(node: &NodeView) -> Object {
     };
     let status = object(&[
         ("State", &state),
-        ("Message", &Some(node.reason.as_str()).filter(|it| !it.is_empty())),
-        ("Addr", &node.address.rsplit_once(':').map_or("", |(host, _)| host)),
+        (
+            "Message",
+            &Some(node.reason.as_str()).filter(|it| !it.is_empty()),
+        ),
+        (
+            "Addr",
+            &node.address.rsplit_once(':').map_or("", |(host, _)| host),
+        ),
     ]);
     object(&[
         ("ID", &node.id.to_string()),
@@ -56,7 +62,10 @@ fn description(it: &NodeDescription) -> Object {
     let engine = object(&[
         ("EngineVersion", &it.engine.version),
         ("Labels", &Some(it.engine.labels.clone())),
-        ("WithoutEffect", &limits.map(ToString::to_string).collect::<Vec<_>>()),
+        (
+            "WithoutEffect",
+            &limits.map(ToString::to_string).collect::<Vec<_>>(),
+        ),
     ]);
     object(&[
         ("Hostname", &it.hostname),

@@ -25,14 +25,22 @@ pub(crate) fn matches(node: &NodeView, filters: &[NodeFilter]) -> bool {
 
 pub(crate) fn list(nodes: &[NodeView]) -> List {
     let columns: &[Column<'_, NodeView>] = &[
-        ("ID", "", &|it| format!("{}{}", it.id, if it.is_self { " *" } else { "" }).into()),
+        ("ID", "", &|it| {
+            format!("{}{}", it.id, if it.is_self { " *" } else { "" }).into()
+        }),
         ("", "ID", &|it| it.id.to_string().into()),
         ("", "Self", &|it| it.is_self.into()),
         ("HOSTNAME", "Hostname", &|it| it.name.as_str().into()),
         ("STATUS", "Status", &|it| format!("{:?}", it.state).into()),
-        ("AVAILABILITY", "Availability", &|it| format!("{:?}", it.spec.availability).into()),
-        ("MANAGER STATUS", "ManagerStatus", &|it| manager_status(it).unwrap_or_default().into()),
-        ("ENGINE VERSION", "EngineVersion", &|it| it.description.engine.version.as_str().into()),
+        ("AVAILABILITY", "Availability", &|it| {
+            format!("{:?}", it.spec.availability).into()
+        }),
+        ("MANAGER STATUS", "ManagerStatus", &|it| {
+            manager_status(it).unwrap_or_default().into()
+        }),
+        ("ENGINE VERSION", "EngineVersion", &|it| {
+            it.description.engine.version.as_str().into()
+        }),
     ];
     List::new(nodes, columns)
 }
@@ -44,14 +52,26 @@ fn manager_status(node: &NodeView) -> Option<String> {
 
 /// `NAME:` and its value in aligned columns, like Docker. Names below a heading start with a space.
 fn lines(table: &[(&str, &dyn ToJson)]) -> String {
-    json::lines(table, |name, value| format!("{:<24}{value}\n", format!("{name}:")))
+    json::lines(table, |name, value| {
+        format!("{:<24}{value}\n", format!("{name}:"))
+    })
 }
 
 pub(crate) fn pretty(node: &NodeView, now: Stamp) -> String {
-    let NodeDescription { hostname, platform, resources, generic, engine, program_version, .. } =
-        &node.description;
+    let NodeDescription {
+        hostname,
+        platform,
+        resources,
+        generic,
+        engine,
+        program_version,
+        ..
+    } = &node.description;
     let labels = |labels: &BTreeMap<String, String>| {
-        labels.iter().map(|(name, value)| format!(" - {name}={value}\n")).collect::<String>()
+        labels
+            .iter()
+            .map(|(name, value)| format!(" - {name}={value}\n"))
+            .collect::<String>()
     };
     let manager = manager_status(node)
         .map(|status| lines(&[(" Address", &node.address), (" Raft Status", &status)]));
@@ -61,18 +81,30 @@ pub(crate) fn pretty(node: &NodeView, now: Stamp) -> String {
     };
     let cpus = display_cpus(resources.cpu_nanos).to_string();
     let memory = display_bytes(resources.memory_bytes).to_string();
-    let generic = generic.iter().map(|(kind, amount)| lines(&[(&format!(" {kind}"), amount)]));
+    let generic = generic
+        .iter()
+        .map(|(kind, amount)| lines(&[(&format!(" {kind}"), amount)]));
     let limits = engine.unsupported_limits.iter().map(ToString::to_string);
     let warnings = limits.chain(node.obstacles.iter().cloned());
     page(&[
-        ("", lines(&[("ID", &node.id.to_string()), ("Name", &node.name), ("Hostname", hostname)])),
+        (
+            "",
+            lines(&[
+                ("ID", &node.id.to_string()),
+                ("Name", &node.name),
+                ("Hostname", hostname),
+            ]),
+        ),
         ("Labels", labels(&node.spec.labels)),
         ("", lines(&[("Joined at", &rfc3339(node.created.wall))])),
         ("Status", status(node, now)),
         ("Manager Status", manager.unwrap_or_default()),
         (
             "Platform",
-            lines(&[(" Operating System", &platform.os), (" Architecture", &architecture)]),
+            lines(&[
+                (" Operating System", &platform.os),
+                (" Architecture", &architecture),
+            ]),
         ),
         (
             "Resources",
@@ -82,19 +114,33 @@ pub(crate) fn pretty(node: &NodeView, now: Stamp) -> String {
         ("Engine Labels", labels(&engine.labels)),
         ("", warnings.map(|it| lines(&[("Warning", &it)])).collect()),
         ("", lines(&[("skep Version", program_version)])),
-        ("Images", node.images.iter().map(|it| format!(" - {it}\n")).collect()),
+        (
+            "Images",
+            node.images.iter().map(|it| format!(" - {it}\n")).collect(),
+        ),
     ])
 }
 
 fn status(node: &NodeView, now: Stamp) -> String {
     let age = display_age(node.since.age(now)).to_lowercase();
-    let clock = node.clock_offset_millis.map(|it| format!("{it:+} ms against the leader's"));
+    let clock = node
+        .clock_offset_millis
+        .map(|it| format!("{it:+} ms against the leader's"));
     lines(&[
         (" State", &format!("{:?} for {age}", node.state)),
-        (" Message", &(node.state == State::Down).then_some(node.reason.as_str())),
+        (
+            " Message",
+            &(node.state == State::Down).then_some(node.reason.as_str()),
+        ),
         (" Availability", &format!("{:?}", node.spec.availability)),
         (" Address", &node.address),
-        (" Down After", &node.spec.down_after.map(|it| display_duration(it).to_string())),
+        (
+            " Down After",
+            &node
+                .spec
+                .down_after
+                .map(|it| display_duration(it).to_string()),
+        ),
         (" Clock", &clock),
     ])
 }

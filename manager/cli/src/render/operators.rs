@@ -8,7 +8,9 @@ pub(crate) fn list(operators: &[OperatorView]) -> List {
     let created = |it: &OperatorView| it.created.map(Stamp::from).unwrap_or_default().wall;
     let columns: &[Column<'_, OperatorView>] = &[
         ("NAME", "Name", &|it| it.name.as_str().into()),
-        ("ACCESS", "Access", &|it| if it.is_read_only { "read-only" } else { "full" }.into()),
+        ("ACCESS", "Access", &|it| {
+            if it.is_read_only { "read-only" } else { "full" }.into()
+        }),
         ("CREATED", "CreatedAt", &|it| rfc3339(created(it)).into()),
     ];
     List::new(operators, columns)

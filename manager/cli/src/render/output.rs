@@ -21,32 +21,50 @@ impl List {
     pub(super) fn new<T>(items: &[T], columns: &[Column<'_, T>]) -> List {
         let row = |item| columns.iter().map(|(.., value)| value(item)).collect();
         List {
-            columns: columns.iter().map(|(heading, key, _)| (*heading, *key)).collect(),
+            columns: columns
+                .iter()
+                .map(|(heading, key, _)| (*heading, *key))
+                .collect(),
             rows: items.iter().map(row).collect(),
         }
     }
 
     pub(crate) fn render(&self, format: &ListFormat) -> Result<String, CliError> {
         let convert = |it| template::Value::deserialize(it).expect("it can hold any JSON");
-        let rows = self.rows.iter().map(|row| self.fields(row).map(|(key, it)| (key, convert(it))));
+        let rows = self
+            .rows
+            .iter()
+            .map(|row| self.fields(row).map(|(key, it)| (key, convert(it))));
         let rows = rows.map(template::Value::row);
         match format {
             ListFormat::Plain(Format::Table) => Ok(self.table()),
             ListFormat::Plain(Format::Json) => Ok(self.json()),
             ListFormat::Lines(template) => lines(template, rows),
-            ListFormat::Table(template) => {
-                Ok(align(&lines(template, std::iter::once(self.headings()).chain(rows))?))
-            }
+            ListFormat::Table(template) => Ok(align(&lines(
+                template,
+                std::iter::once(self.headings()).chain(rows),
+            )?)),
         }
     }
 
     pub(super) fn table(&self) -> String {
-        let cell = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let header = self.columns.iter().map(|(heading, _)| (*heading).to_owned()).collect();
+        let cell = |value: &Value| {
+            value
+                .as_str()
+                .map_or_else(|| value.to_string(), str::to_owned)
+        };
+        let header = self
+            .columns
+            .iter()
+            .map(|(heading, _)| (*heading).to_owned())
+            .collect();
         let rows = self.rows.iter().map(|row| row.iter().map(cell).collect());
         table(std::iter::once(header).chain(rows).map(|row: Vec<String>| {
             let cells = self.columns.iter().zip(row);
-            cells.filter(|((heading, _), _)| !heading.is_empty()).map(|(_, it)| it).collect()
+            cells
+                .filter(|((heading, _), _)| !heading.is_empty())
+                .map(|(_, it)| it)
+                .collect()
         }))
     }
 
@@ -62,16 +80,27 @@ impl List {
     }
 
     pub(super) fn hide(&mut self, heading: &str) {
-        self.columns.iter_mut().filter(|it| it.0 == heading).for_each(|it| it.0 = "");
+        self.columns
+            .iter_mut()
+            .filter(|it| it.0 == heading)
+            .for_each(|it| it.0 = "");
     }
 
     pub(super) fn json(&self) -> String {
-        let object = |row| self.fields(row).map(|(key, it)| (key, it.clone())).collect();
+        let object = |row| {
+            self.fields(row)
+                .map(|(key, it)| (key, it.clone()))
+                .collect()
+        };
         json_lines(self.rows.iter().map(Vec::as_slice).map(object))
     }
 
     fn fields<'a>(&'a self, row: &'a [Value]) -> impl Iterator<Item = (&'a str, &'a Value)> {
-        self.columns.iter().map(|(_, key)| *key).zip(row).filter(|(key, _)| !key.is_empty())
+        self.columns
+            .iter()
+            .map(|(_, key)| *key)
+            .zip(row)
+            .filter(|(key, _)| !key.is_empty())
     }
 
     fn headings(&self) -> template::Value {
@@ -95,12 +124,16 @@ impl Inspected {
         let mut bytes = Vec::new();
         let formatter = serde_json::ser::PrettyFormatter::with_indent(b"    ");
         let mut serializer = serde_json::Serializer::with_formatter(&mut bytes, formatter);
-        objects.serialize(&mut serializer).expect("all keys are strings");
+        objects
+            .serialize(&mut serializer)
+            .expect("all keys are strings");
         Inspected(String::from_utf8(bytes).expect("JSON is UTF-8"))
     }
 
     pub(crate) fn render(self, format: &InspectFormat) -> Result<String, CliError> {
-        let InspectFormat::Lines(template) = format else { return Ok(self.json()) };
+        let InspectFormat::Lines(template) = format else {
+            return Ok(self.json());
+        };
         let objects: Vec<_> = serde_json::from_str(&self.0).expect("it is an array");
         lines(template, objects.into_iter())
     }
@@ -115,5 +148,7 @@ fn lines(
     values: impl Iterator<Item = template::Value>,
 ) -> Result<String, CliError> {
     let lines = values.map(|it| Ok(template.render(&it)? + "\n"));
-    lines.collect::<Result<_, String>>().map_err(|it| CliError::Usage(format!("--format: {it}")))
+    lines
+        .collect::<Result<_, String>>()
+        .map_err(|it| CliError::Usage(format!("--format: {it}")))
 }

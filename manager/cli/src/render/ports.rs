@@ -12,7 +12,9 @@ pub(super) fn format_ports(ports: &[Port], mode: PortMode) -> String {
 
 fn follows(one: &Port, next: &Port) -> bool {
     let is_next_target = one.target.checked_add(1) == Some(next.target);
-    let is_next = one.published.is_some_and(|it| it.checked_add(1) == next.published);
+    let is_next = one
+        .published
+        .is_some_and(|it| it.checked_add(1) == next.published);
     let is_alike = one.protocol == next.protocol
         && one.host_ip == next.host_ip
         && one.allowed_sources == next.allowed_sources;
@@ -20,7 +22,9 @@ fn follows(one: &Port, next: &Port) -> bool {
 }
 
 fn range(ports: &[&Port]) -> String {
-    let [first, ..] = ports else { return String::new() };
+    let [first, ..] = ports else {
+        return String::new();
+    };
     let last = ports.last().unwrap_or(first);
     let numbers = |first: u16, last: u16| match first == last {
         true => first.to_string(),
@@ -38,8 +42,16 @@ fn range(ports: &[&Port]) -> String {
         None => format!("{target}/{protocol}"),
     };
 
-    let sources: Vec<String> = first.allowed_sources.iter().map(ToString::to_string).collect();
-    if sources.is_empty() { mapping } else { format!("{mapping} from {}", sources.join(" ")) }
+    let sources: Vec<String> = first
+        .allowed_sources
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    if sources.is_empty() {
+        mapping
+    } else {
+        format!("{mapping} from {}", sources.join(" "))
+    }
 }
 
 #[cfg(test)]
@@ -57,17 +69,41 @@ mod tests {
             host_ip: None,
             allowed_sources: Vec::new(),
         };
-        let udp = Port { protocol: Protocol::Udp, ..port(53, 53) };
-        let host = Port { mode: PortMode::Host, ..port(9, 9) };
-        let here = Port { host_ip: Some([127, 0, 0, 1].into()), ..port(82, 82) };
-        let limited = Port { allowed_sources: vec!["10.0.0.0/8".parse().unwrap()], ..port(82, 82) };
+        let udp = Port {
+            protocol: Protocol::Udp,
+            ..port(53, 53)
+        };
+        let host = Port {
+            mode: PortMode::Host,
+            ..port(9, 9)
+        };
+        let here = Port {
+            host_ip: Some([127, 0, 0, 1].into()),
+            ..port(82, 82)
+        };
+        let limited = Port {
+            allowed_sources: vec!["10.0.0.0/8".parse().unwrap()],
+            ..port(82, 82)
+        };
         for (ports, expected) in [
-            (vec![port(81, 81), limited], "*:81->81/tcp, *:82->82/tcp from 10.0.0.0/8"),
+            (
+                vec![port(81, 81), limited],
+                "*:81->81/tcp, *:82->82/tcp from 10.0.0.0/8",
+            ),
             (vec![], ""),
             (vec![port(8000, 80)], "*:8000->80/tcp"),
-            (vec![port(81, 81), udp.clone(), port(80, 80)], "*:80-81->80-81/tcp, *:53->53/udp"),
-            (vec![port(80, 80), port(81, 80)], "*:80->80/tcp, *:81->80/tcp"),
-            (vec![port(81, 81), here], "*:81->81/tcp, 127.0.0.1:82->82/tcp"),
+            (
+                vec![port(81, 81), udp.clone(), port(80, 80)],
+                "*:80-81->80-81/tcp, *:53->53/udp",
+            ),
+            (
+                vec![port(80, 80), port(81, 80)],
+                "*:80->80/tcp, *:81->80/tcp",
+            ),
+            (
+                vec![port(81, 81), here],
+                "*:81->81/tcp, 127.0.0.1:82->82/tcp",
+            ),
             (vec![port(0, 80), port(0, 81), host], "80/tcp, 81/tcp"),
             (vec![port(u16::MAX, u16::MAX)], "*:65535->65535/tcp"),
         ] {

@@ -38,28 +38,51 @@ pub(crate) fn lines(services: &[WatchedService]) -> Vec<Line> {
             (summary, services.iter().map(service_line).collect())
         }
     };
-    std::iter::once(Line { text: summary, detail: String::new() }).chain(lines).collect()
+    std::iter::once(Line {
+        text: summary,
+        detail: String::new(),
+    })
+    .chain(lines)
+    .collect()
 }
 
 /// What the drain waits for, and a line for each service whose tasks move.
 pub(crate) fn drain_lines(services: &[WatchedService], progress: &Progress) -> Vec<Line> {
     let summary = match progress {
-        Progress::Converged => Line { text: "drained".to_owned(), detail: String::new() },
-        Progress::Progressing { reason } | Progress::Failed { reason, .. } => {
-            Line { text: "draining".to_owned(), detail: reason.clone() }
-        }
+        Progress::Converged => Line {
+            text: "drained".to_owned(),
+            detail: String::new(),
+        },
+        Progress::Progressing { reason } | Progress::Failed { reason, .. } => Line {
+            text: "draining".to_owned(),
+            detail: reason.clone(),
+        },
     };
-    std::iter::once(summary).chain(services.iter().map(service_line)).collect()
+    std::iter::once(summary)
+        .chain(services.iter().map(service_line))
+        .collect()
 }
 
 fn count(status: &ServiceStatus) -> String {
-    let ServiceStatus { converged, desired, stopping, .. } = status;
-    let stopping = if *stopping == 0 { String::new() } else { format!(", {stopping} stopping") };
+    let ServiceStatus {
+        converged,
+        desired,
+        stopping,
+        ..
+    } = status;
+    let stopping = if *stopping == 0 {
+        String::new()
+    } else {
+        format!(", {stopping} stopping")
+    };
     format!("{converged} out of {desired} tasks{stopping}")
 }
 
 fn task_line(task: &TaskView) -> Line {
-    Line { text: task.summary(), detail: task.remark.clone() }
+    Line {
+        text: task.summary(),
+        detail: task.remark.clone(),
+    }
 }
 
 fn service_line(service: &WatchedService) -> Line {
@@ -67,7 +90,10 @@ fn service_line(service: &WatchedService) -> Line {
         Progress::Converged => String::new(),
         Progress::Progressing { reason } | Progress::Failed { reason, .. } => reason.clone(),
     };
-    Line { text: format!("{}: {}", service.name, count(&service.status)), detail }
+    Line {
+        text: format!("{}: {}", service.name, count(&service.status)),
+        detail,
+    }
 }
 
 /// Selects new messages for a file or a pipe. Without that, a task that fails repeatedly would
@@ -81,8 +107,13 @@ pub(crate) struct PrintedLines {
 
 impl PrintedLines {
     pub(crate) fn new_messages(&mut self, lines: &[Line], now: Instant) -> String {
-        self.earlier.extend(std::mem::take(&mut self.current).into_iter().map(|it| (it, now)));
-        self.earlier.retain(|_, replaced| now.duration_since(*replaced) < REPEAT_AFTER);
+        self.earlier.extend(
+            std::mem::take(&mut self.current)
+                .into_iter()
+                .map(|it| (it, now)),
+        );
+        self.earlier
+            .retain(|_, replaced| now.duration_since(*replaced) < REPEAT_AFTER);
         let mut new = String::new();
         for line in lines {
             // Numbers in the detail change all the time, as in `pulling redis (1 of 30 MiB)`.
@@ -112,7 +143,11 @@ mod tests {
             stopping: u32::from(progress == Progress::Converged),
             progress,
         };
-        WatchedService { name: name.to_owned(), status, tasks: history() }
+        WatchedService {
+            name: name.to_owned(),
+            status,
+            tasks: history(),
+        }
     }
 
     fn check(services: &[WatchedService], expected: Expect) {
@@ -156,17 +191,29 @@ mod tests {
         let start = Instant::now();
         let mut printed = PrintedLines::default();
         let mut print = |seconds, text: &str, detail: &str| {
-            let line = Line { text: text.to_owned(), detail: detail.to_owned() };
+            let line = Line {
+                text: text.to_owned(),
+                detail: detail.to_owned(),
+            };
             printed.new_messages(&[line], start + Duration::from_secs(seconds))
         };
-        assert_eq!(print(0, "web.1: preparing", "1 of 3 MiB"), "web.1: preparing: 1 of 3 MiB\n");
+        assert_eq!(
+            print(0, "web.1: preparing", "1 of 3 MiB"),
+            "web.1: preparing: 1 of 3 MiB\n"
+        );
         assert_eq!(print(1, "web.1: preparing", "2 of 3 MiB"), "");
-        assert_eq!(print(2, "web.1: rejected", "no disk"), "web.1: rejected: no disk\n");
+        assert_eq!(
+            print(2, "web.1: rejected", "no disk"),
+            "web.1: rejected: no disk\n"
+        );
         for seconds in (3..300).step_by(2) {
             assert_eq!(print(seconds, "web.1: preparing", "1 of 3 MiB"), "");
             assert_eq!(print(seconds + 1, "web.1: rejected", "no disk"), "");
         }
         assert_eq!(print(400, "web.1: running", ""), "web.1: running\n");
-        assert_eq!(print(500, "web.1: rejected", "no disk"), "web.1: rejected: no disk\n");
+        assert_eq!(
+            print(500, "web.1: rejected", "no disk"),
+            "web.1: rejected: no disk\n"
+        );
     }
 }

@@ -26,7 +26,10 @@ const START_SECONDS: u64 = 1_700_000_000;
 pub(crate) const NOW: Stamp = at(1_000);
 
 pub(crate) const fn at(seconds: u64) -> Stamp {
-    Stamp { at: Timestamp(seconds * 1000), wall: WallTime((START_SECONDS + seconds) * 1000) }
+    Stamp {
+        at: Timestamp(seconds * 1000),
+        wall: WallTime((START_SECONDS + seconds) * 1000),
+    }
 }
 
 fn words(text: &str) -> Vec<String> {
@@ -73,16 +76,29 @@ fn networks() -> BTreeMap<String, Attachment> {
         priority: 1,
         driver_options: labels("a", "b"),
     };
-    [("back".to_owned(), Attachment::default()), ("front".to_owned(), attachment)].into()
+    [
+        ("back".to_owned(), Attachment::default()),
+        ("front".to_owned(), attachment),
+    ]
+    .into()
 }
 
 pub(crate) fn plain_service() -> ServiceView {
     let container = ContainerSpec::of_image("redis".parse().expect("an image"));
-    service(1, "monitor", Mode::Global, TaskSpec::of_container(container))
+    service(
+        1,
+        "monitor",
+        Mode::Global,
+        TaskSpec::of_container(container),
+    )
 }
 
 pub(crate) fn full_service() -> ServiceView {
-    let mount = |target: &str, access, source| Mount { target: target.to_owned(), access, source };
+    let mount = |target: &str, access, source| Mount {
+        target: target.to_owned(),
+        access,
+        source,
+    };
     let mut container = ContainerSpec::of_image("ghcr.io/me/web:1@sha256:00".parse().expect("one"));
     container.entrypoint = Some(words("/bin/sh -c"));
     container.args = Some(vec!["echo hi".to_owned()]);
@@ -94,9 +110,16 @@ pub(crate) fn full_service() -> ServiceView {
     container.stop_signal = Some("SIGINT".to_owned());
     container.stop_grace = Duration::from_secs(3);
     container.init = Some(true);
-    let tmpfs = TmpfsMount { size_bytes: Some(9), ..TmpfsMount::default() };
+    let tmpfs = TmpfsMount {
+        size_bytes: Some(9),
+        ..TmpfsMount::default()
+    };
     container.mounts = vec![
-        mount("/b", Access::ReadOnly, MountSource::Bind(BindMount::of_path("/srv"))),
+        mount(
+            "/b",
+            Access::ReadOnly,
+            MountSource::Bind(BindMount::of_path("/srv")),
+        ),
         mount(
             "/v",
             Access::ReadWrite,
@@ -110,8 +133,14 @@ pub(crate) fn full_service() -> ServiceView {
         mount("/t", Access::ReadWrite, MountSource::Tmpfs(tmpfs)),
     ];
     let task = TaskSpec {
-        limits: Resources { cpu_nanos: 500_000_000, memory_bytes: 64 << 20 },
-        reservations: Resources { cpu_nanos: 0, memory_bytes: 32 << 20 },
+        limits: Resources {
+            cpu_nanos: 500_000_000,
+            memory_bytes: 64 << 20,
+        },
+        reservations: Resources {
+            cpu_nanos: 0,
+            memory_bytes: 32 << 20,
+        },
         generic: [("ssd".to_owned(), 1)].into(),
         restart: RestartPolicy {
             condition: RestartCondition::OnFailure,
@@ -140,8 +169,15 @@ pub(crate) fn odd_service() -> ServiceView {
     let here = Some([127, 0, 0, 1].into());
     let allowed_sources = vec!["192.168.1.0/24".parse().expect("a subnet")];
     spec.ports = vec![
-        Port { host_ip: here, published: None, ..port(53, PortMode::Host) },
-        Port { allowed_sources, ..port(8443, PortMode::Ingress) },
+        Port {
+            host_ip: here,
+            published: None,
+            ..port(53, PortMode::Host)
+        },
+        Port {
+            allowed_sources,
+            ..port(8443, PortMode::Ingress)
+        },
     ];
     let task = Arc::make_mut(&mut spec.task);
     task.spread = words("node.labels.zone engine.labels.rack");
@@ -158,12 +194,17 @@ pub(crate) fn odd_service() -> ServiceView {
     container.stdin_open = true;
     container.annotations = labels("e", "f");
     container.network = ContainerNetwork::Host;
-    container.logging =
-        Some(Logging { driver: Some("local".to_owned()), options: labels("max-size", "1m") });
+    container.logging = Some(Logging {
+        driver: Some("local".to_owned()),
+        options: labels("max-size", "1m"),
+    });
     container.dns.servers = vec![[10, 0, 0, 1].into()];
     container.dns.search = words("example.org");
     container.dns.options = words("ndots:2");
-    let addresses = vec![HostAddress::Ip([10, 0, 0, 2].into()), HostAddress::HostGateway];
+    let addresses = vec![
+        HostAddress::Ip([10, 0, 0, 2].into()),
+        HostAddress::HostGateway,
+    ];
     container.extra_hosts = [("db".to_owned(), addresses)].into();
     container.health = Some(HealthCheck::Enabled(Probe {
         test: Some(ProbeCommand::Exec(words("true --fast"))),
@@ -185,7 +226,10 @@ pub(crate) fn odd_service() -> ServiceView {
         subpath: Some("a/b".to_owned()),
         ..VolumeMount::default()
     };
-    let tmpfs = TmpfsMount { options: words("noexec uid=7"), ..TmpfsMount::default() };
+    let tmpfs = TmpfsMount {
+        options: words("noexec uid=7"),
+        ..TmpfsMount::default()
+    };
     let mount = |target: &str, source| Mount {
         target: target.to_owned(),
         access: Access::ReadWrite,
@@ -308,7 +352,10 @@ pub(crate) fn node(id: u64, name: &str) -> NodeView {
             subnets: Vec::new(),
             foreign_ports: [].into(),
             platform: Platform::from_machine("linux", "armv7l"),
-            resources: Resources { cpu_nanos: 4_000_000_000, memory_bytes: 1 << 30 },
+            resources: Resources {
+                cpu_nanos: 4_000_000_000,
+                memory_bytes: 1 << 30,
+            },
             generic: [("gpu".to_owned(), 2)].into(),
             engine: Engine {
                 version: "20.10.24".to_owned(),

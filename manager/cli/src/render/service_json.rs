@@ -29,14 +29,20 @@ fn service(view: &ServiceView) -> Object {
         ("DesiredTasks", &view.status.desired),
         ("CompletedTasks", &completed),
     ]);
-    let update = service.update.as_ref().map(|it| update_status(it, view.update_problem()));
+    let update = service
+        .update
+        .as_ref()
+        .map(|it| update_status(it, view.update_problem()));
     object(&[
         ("ID", &service.id.to_string()),
         ("Version", &version(service.version.0)),
         ("CreatedAt", &rfc3339(service.created.wall)),
         ("UpdatedAt", &rfc3339(service.updated.wall)),
         ("Spec", &spec(&service.spec)),
-        ("PreviousSpec", &service.history.last().map(|it| spec(&it.spec))),
+        (
+            "PreviousSpec",
+            &service.history.last().map(|it| spec(&it.spec)),
+        ),
         ("Endpoint", &endpoint(service)),
         ("UpdateStatus", &update),
         ("ServiceStatus", &status),
@@ -48,8 +54,14 @@ fn update_status(update: &Update, problem: Option<String>) -> Object {
     object(&[
         ("State", &update.state.as_str()),
         ("StartedAt", &rfc3339(update.started.wall)),
-        ("CompletedAt", &has_ended.then(|| rfc3339(update.since.wall))),
-        ("Message", &problem.unwrap_or_else(|| message(update.state).to_owned())),
+        (
+            "CompletedAt",
+            &has_ended.then(|| rfc3339(update.since.wall)),
+        ),
+        (
+            "Message",
+            &problem.unwrap_or_else(|| message(update.state).to_owned()),
+        ),
     ])
 }
 
@@ -74,9 +86,18 @@ fn spec(spec: &ServiceSpec) -> Object {
         ("UpdateConfig", &update_policy(&spec.update)),
         ("RollbackConfig", &update_policy(&spec.rollback)),
         ("EndpointSpec", &endpoint_spec(spec)),
-        ("Autoscale", &spec.autoscale.as_ref().map(|it| autoscale(it, object))),
-        ("Schedule", &spec.schedule.as_ref().map(|it| schedule(it, object))),
-        ("AutoUpdate", &spec.auto_update.as_ref().map(|it| auto_update(it, object))),
+        (
+            "Autoscale",
+            &spec.autoscale.as_ref().map(|it| autoscale(it, object)),
+        ),
+        (
+            "Schedule",
+            &spec.schedule.as_ref().map(|it| schedule(it, object)),
+        ),
+        (
+            "AutoUpdate",
+            &spec.auto_update.as_ref().map(|it| auto_update(it, object)),
+        ),
     ])
 }
 
@@ -89,8 +110,15 @@ fn mode(mode: Mode) -> Object {
     let (name, settings) = match mode {
         Mode::Replicated { replicas } => ("Replicated", object(&[("Replicas", &replicas)])),
         Mode::Global => ("Global", object(&[])),
-        Mode::ReplicatedJob { completions, concurrent_max } => {
-            let max = if concurrent_max == 0 { completions } else { concurrent_max };
+        Mode::ReplicatedJob {
+            completions,
+            concurrent_max,
+        } => {
+            let max = if concurrent_max == 0 {
+                completions
+            } else {
+                concurrent_max
+            };
             let numbers = object(&[("MaxConcurrent", &max), ("TotalCompletions", &completions)]);
             ("ReplicatedJob", numbers)
         }
@@ -106,7 +134,13 @@ fn task(task: &TaskSpec) -> Object {
     let log_driver = log_driver.map(|it| object(&[("Name", &it.driver), ("Options", &it.options)]));
     object(&[
         ("ContainerSpec", &container(&task.container)),
-        ("Resources", &Some(object(&[("Limits", &limits), ("Reservations", &reservations)]))),
+        (
+            "Resources",
+            &Some(object(&[
+                ("Limits", &limits),
+                ("Reservations", &reservations),
+            ])),
+        ),
         ("RestartPolicy", &restart_policy(&task.restart)),
         ("Placement", &Some(placement(task))),
         ("Networks", &networks(task)),
@@ -120,11 +154,15 @@ fn placement(task: &TaskSpec) -> Object {
     let constraints: Vec<String> = task.constraints.iter().map(ToString::to_string).collect();
     let preference = |it: &String| object(&[("Spread", &object(&[("SpreadDescriptor", it)]))]);
     let policies = task.volume_policies.iter();
-    let policies: BTreeMap<String, String> =
-        policies.map(|(name, it)| (name.clone(), it.as_str().to_owned())).collect();
+    let policies: BTreeMap<String, String> = policies
+        .map(|(name, it)| (name.clone(), it.as_str().to_owned()))
+        .collect();
     object(&[
         ("Constraints", &constraints),
-        ("Preferences", &task.spread.iter().map(preference).collect::<Vec<_>>()),
+        (
+            "Preferences",
+            &task.spread.iter().map(preference).collect::<Vec<_>>(),
+        ),
         ("MaxReplicas", &task.replicas_max_per_node),
         ("VolumePolicies", &policies),
     ])
@@ -157,7 +195,10 @@ fn endpoint(service: &Service) -> Object {
         virtual_ips.map(|(id, it)| object(&[("NetworkID", &id.to_string()), ("Addr", it)]));
     object(&[
         ("Spec", &endpoint_spec(&service.spec)),
-        ("Ports", &service.ports().iter().map(port).collect::<Vec<_>>()),
+        (
+            "Ports",
+            &service.ports().iter().map(port).collect::<Vec<_>>(),
+        ),
         ("VirtualIPs", &virtual_ips.collect::<Vec<_>>()),
     ])
 }
@@ -184,7 +225,10 @@ fn networks(task: &TaskSpec) -> Vec<Object> {
 
 /// The keys for addresses and links are skep's own.
 fn attachment((network, it): (&String, &Attachment)) -> Object {
-    let links = it.links.iter().map(|(alias, service)| format!("{service}:{alias}"));
+    let links = it
+        .links
+        .iter()
+        .map(|(alias, service)| format!("{service}:{alias}"));
     object(&[
         ("Target", network),
         ("Aliases", &it.aliases),
@@ -199,7 +243,10 @@ fn attachment((network, it): (&String, &Attachment)) -> Object {
 /// Resources of a node or a task.
 pub(super) fn resources(it: Resources, generic: &GenericResources, pids: Option<u64>) -> Object {
     let generic = generic.iter().map(|(kind, value)| {
-        object(&[("DiscreteResourceSpec", &object(&[("Kind", kind), ("Value", value)]))])
+        object(&[(
+            "DiscreteResourceSpec",
+            &object(&[("Kind", kind), ("Value", value)]),
+        )])
     });
     object(&[
         ("NanoCPUs", &Some(it.cpu_nanos).filter(|it| *it > 0)),
@@ -233,18 +280,33 @@ mod tests {
     #[test]
     fn problems_of_an_update_are_shown() {
         use UpdateState::{Paused, RollingBack, Updating};
-        let failure = Some(UpdateFailure::NoProgress { for_at_least: Duration::from_secs(600) });
+        let failure = Some(UpdateFailure::NoProgress {
+            for_at_least: Duration::from_secs(600),
+        });
         let stall = "no progress for 90 s; web.1: no suitable node: 2 down";
         for (state, trouble, reason, message) in [
             (Updating, None, "update in progress", "update in progress"),
             (Updating, None, stall, stall),
             (Paused, failure.clone(), "", "no progress for 600 s"),
-            (RollingBack, failure, stall, &format!("no progress for 600 s; {stall}")),
+            (
+                RollingBack,
+                failure,
+                stall,
+                &format!("no progress for 600 s; {stall}"),
+            ),
         ] {
             let (started, since) = (Stamp::default(), Stamp::default());
             let mut view = plain_service();
-            view.service.update = Some(Update { state, started, since, base: None, trouble });
-            view.status.progress = Progress::Progressing { reason: reason.to_owned() };
+            view.service.update = Some(Update {
+                state,
+                started,
+                since,
+                base: None,
+                trouble,
+            });
+            view.status.progress = Progress::Progressing {
+                reason: reason.to_owned(),
+            };
             let json: serde_json::Value =
                 inspect(&[view.clone()]).json().parse().expect("valid JSON");
             assert_eq!(json[0]["UpdateStatus"]["Message"], message);

@@ -30,30 +30,74 @@ fn duration(duration: Duration) -> String {
 pub(crate) fn pretty(view: &ServiceView) -> String {
     let (service, spec) = (&view.service, &view.service.spec);
     let (task, container) = (&spec.task, &spec.task.container);
-    let labels = spec.labels.iter().map(|(name, value)| format!(" {name}={value}\n"));
+    let labels = spec
+        .labels
+        .iter()
+        .map(|(name, value)| format!(" {name}={value}\n"));
     let running = format!("{} of {}", view.status.running, view.status.desired);
     let (update, rollback) = match spec.mode.is_job() {
         true => (String::new(), String::new()),
-        false => (policy("Update", &spec.update), policy("Rollback", &spec.rollback)),
+        false => (
+            policy("Update", &spec.update),
+            policy("Rollback", &spec.rollback),
+        ),
     };
-    let Dns { servers, search, options: dns_options } = &container.dns;
+    let Dns {
+        servers,
+        search,
+        options: dns_options,
+    } = &container.dns;
     let hosts = container_json::hosts(container);
     let hosts = hosts.iter().filter_map(|it| it.split_once(' '));
-    let Kernel { sysctls, ulimits, capabilities_added, capabilities_dropped, .. } =
-        &container.kernel;
+    let Kernel {
+        sysctls,
+        ulimits,
+        capabilities_added,
+        capabilities_dropped,
+        ..
+    } = &container.kernel;
     let log_driver = container.logging.as_ref();
     let log_driver =
         log_driver.map(|it| lines(&[(" Name", &it.driver), (" LogOpts", &it.options)]));
-    let ulimits = ulimits.iter().map(|(name, it)| format!(" {name}:\t{}:{}\n", it.soft, it.hard));
-    let generic = task.generic.iter().map(|(kind, amount)| format!(" {kind}:\t{amount}\n"));
+    let ulimits = ulimits
+        .iter()
+        .map(|(name, it)| format!(" {name}:\t{}:{}\n", it.soft, it.hard));
+    let generic = task
+        .generic
+        .iter()
+        .map(|(kind, amount)| format!(" {kind}:\t{amount}\n"));
     page(&[
-        ("", lines(&[("ID", &service.id.to_string()), ("Name", &spec.name.as_str())])),
+        (
+            "",
+            lines(&[
+                ("ID", &service.id.to_string()),
+                ("Name", &spec.name.as_str()),
+            ]),
+        ),
         ("Labels", labels.collect()),
         ("", mode(spec.mode)),
         ("", lines(&[("Running", &running)])),
-        ("Autoscale", spec.autoscale.iter().map(|it| autoscale(it, indented)).collect()),
-        ("Schedule", spec.schedule.iter().map(|it| schedule(it, indented)).collect()),
-        ("AutoUpdate", spec.auto_update.iter().map(|it| auto_update(it, indented)).collect()),
+        (
+            "Autoscale",
+            spec.autoscale
+                .iter()
+                .map(|it| autoscale(it, indented))
+                .collect(),
+        ),
+        (
+            "Schedule",
+            spec.schedule
+                .iter()
+                .map(|it| schedule(it, indented))
+                .collect(),
+        ),
+        (
+            "AutoUpdate",
+            spec.auto_update
+                .iter()
+                .map(|it| auto_update(it, indented))
+                .collect(),
+        ),
         ("UpdateStatus", update_status(view)),
         ("", lines(&[("At Most One", &task.at_most_one)])),
         ("Placement", placement(task)),
@@ -64,18 +108,36 @@ pub(crate) fn pretty(view: &ServiceView) -> String {
         ("Ports", service.ports().iter().map(port).collect()),
         (
             "DNSConfig",
-            lines(&[(" Nameservers", servers), (" Search", search), (" Options", dns_options)]),
+            lines(&[
+                (" Nameservers", servers),
+                (" Search", search),
+                (" Options", dns_options),
+            ]),
         ),
-        ("Hosts", hosts.map(|(address, host)| format!(" {host}:\t{address}\n")).collect()),
+        (
+            "Hosts",
+            hosts
+                .map(|(address, host)| format!(" {host}:\t{address}\n"))
+                .collect(),
+        ),
         ("Mounts", container.mounts.iter().map(mount).collect()),
         ("Secrets", config_refs(container, ConfigKind::Secret)),
         ("Configs", config_refs(container, ConfigKind::Config)),
-        ("Capabilities", lines(&[(" Add", capabilities_added), (" Drop", capabilities_dropped)])),
+        (
+            "Capabilities",
+            lines(&[
+                (" Add", capabilities_added),
+                (" Drop", capabilities_dropped),
+            ]),
+        ),
         ("", lines(&[("Sysctls", sysctls)])),
         ("Ulimits", ulimits.collect()),
         ("", kernel(&container.kernel)),
         ("Log Driver", log_driver.unwrap_or_default()),
-        ("Healthcheck", container.health.as_ref().map(health).unwrap_or_default()),
+        (
+            "Healthcheck",
+            container.health.as_ref().map(health).unwrap_or_default(),
+        ),
         ("Resources", resources(task)),
         ("Generic Resources", generic.collect()),
     ])
@@ -87,17 +149,25 @@ fn mode(mode: Mode) -> String {
             lines(&[("Service Mode", &"Replicated"), (" Replicas", &replicas)])
         }
         Mode::Global => lines(&[("Service Mode", &"Global")]),
-        Mode::ReplicatedJob { completions, concurrent_max } => lines(&[
+        Mode::ReplicatedJob {
+            completions,
+            concurrent_max,
+        } => lines(&[
             ("Service Mode", &"Replicated Job"),
             (" Completions", &completions),
-            (" Max Concurrent", &Some(concurrent_max).filter(|it| *it > 0)),
+            (
+                " Max Concurrent",
+                &Some(concurrent_max).filter(|it| *it > 0),
+            ),
         ]),
         Mode::GlobalJob => lines(&[("Service Mode", &"Global Job")]),
     }
 }
 
 fn update_status(view: &ServiceView) -> String {
-    let Some(update) = &view.service.update else { return String::new() };
+    let Some(update) = &view.service.update else {
+        return String::new();
+    };
     let has_ended = !update.state.is_under_way();
     lines(&[
         (" State", &update.state.as_str()),
@@ -121,10 +191,16 @@ fn placement(task: &TaskSpec) -> String {
 fn policy(name: &str, policy: &UpdatePolicy) -> String {
     lines(&[
         (" Parallelism", &policy.parallelism),
-        (" Delay", &Some(policy.delay).filter(|it| !it.is_zero()).map(duration)),
+        (
+            " Delay",
+            &Some(policy.delay).filter(|it| !it.is_zero()).map(duration),
+        ),
         (" On failure", &policy.on_failure.as_str()),
         (" Monitoring Period", &duration(policy.monitor)),
-        (" Max failure ratio", &policy.failure_ratio_max.share().to_string()),
+        (
+            " Max failure ratio",
+            &policy.failure_ratio_max.share().to_string(),
+        ),
         (&format!(" {name} order"), &policy.order.as_str()),
     ])
 }
@@ -140,10 +216,21 @@ fn options(container: &ContainerSpec) -> String {
     let options = container_json::container(container);
     let is_elsewhere = |key: &str| ELSEWHERE.split(' ').any(|it| it == key);
     let shown = options.0.iter().filter(|(key, _)| !is_elsewhere(key));
-    let mut shown: Vec<_> = shown.filter_map(|(key, it)| Some((*key, it.text()?))).collect();
-    shown.sort_by_key(|(key, _)| FIRST.split(' ').position(|it| it == *key).unwrap_or(usize::MAX));
+    let mut shown: Vec<_> = shown
+        .filter_map(|(key, it)| Some((*key, it.text()?)))
+        .collect();
+    shown.sort_by_key(|(key, _)| {
+        FIRST
+            .split(' ')
+            .position(|it| it == *key)
+            .unwrap_or(usize::MAX)
+    });
     let mut text = lines(&[(" Image", &display_version(container.image.as_given()))]);
-    text.extend(shown.iter().map(|(key, it)| format!(" {}:\t{it}\n", separate_words(key))));
+    text.extend(
+        shown
+            .iter()
+            .map(|(key, it)| format!(" {}:\t{it}\n", separate_words(key))),
+    );
     text
 }
 
@@ -197,7 +284,9 @@ fn mount(mount: &Mount) -> String {
 
 fn config_refs(container: &ContainerSpec, kind: ConfigKind) -> String {
     let of_kind = container.config_refs.iter().filter(|it| it.kind == kind);
-    of_kind.map(|it| format!(" Target:\t{}\n  Source:\t{}\n", it.path(), it.name)).collect()
+    of_kind
+        .map(|it| format!(" Target:\t{}\n  Source:\t{}\n", it.path(), it.name))
+        .collect()
 }
 
 fn kernel(kernel: &Kernel) -> String {
@@ -209,13 +298,18 @@ fn kernel(kernel: &Kernel) -> String {
         ("Devices", &devices.collect::<Vec<_>>()),
         ("PID Namespace", &kernel.pid.map(PidNamespace::as_str)),
         ("IPC Namespace", &kernel.ipc.map(IpcNamespace::as_str)),
-        ("Shared Memory", &kernel.shm_bytes.map(|it| display_bytes(it).to_string())),
+        (
+            "Shared Memory",
+            &kernel.shm_bytes.map(|it| display_bytes(it).to_string()),
+        ),
         ("OOM Score Adjustment", &kernel.oom_score_adjustment),
     ])
 }
 
 fn health(health: &HealthCheck) -> String {
-    let HealthCheck::Enabled(probe) = health else { return lines(&[(" Test", &"(none)")]) };
+    let HealthCheck::Enabled(probe) = health else {
+        return lines(&[(" Test", &"(none)")]);
+    };
     let test = probe.test.as_ref().map(|test| match test {
         ProbeCommand::Exec(words) => words.join(" "),
         ProbeCommand::Shell(line) => line.clone(),

@@ -34,18 +34,27 @@ pub(crate) fn list(services: &[ServiceView]) -> List {
         ("ID", "ID", &|it| it.service.id.to_string().into()),
         ("NAME", "Name", &|it| it.service.spec.name.as_str().into()),
         // Docker accepts `replicated-job`, but shows `replicated job`.
-        ("MODE", "Mode", &|it| mode_of(it).as_str().replace('-', " ").into()),
+        ("MODE", "Mode", &|it| {
+            mode_of(it).as_str().replace('-', " ").into()
+        }),
         ("REPLICAS", "Replicas", &|it| replicas(it).into()),
         ("IMAGE", "Image", &|it| {
             display_image(it.service.spec.task.container.image.as_given()).into()
         }),
-        ("PORTS", "Ports", &|it| format_ports(&it.service.ports(), PortMode::Ingress).into()),
+        ("PORTS", "Ports", &|it| {
+            format_ports(&it.service.ports(), PortMode::Ingress).into()
+        }),
     ];
     List::new(services, columns)
 }
 
 fn replicas(ServiceView { service, status }: &ServiceView) -> String {
-    let ServiceStatus { running, desired, completed, .. } = status;
+    let ServiceStatus {
+        running,
+        desired,
+        completed,
+        ..
+    } = status;
     let ServiceSpec { mode, task, .. } = &service.spec;
     if let Some(schedule) = &service.spec.schedule {
         return format!("{running}/{desired} ({})", schedule.cron);
@@ -69,7 +78,10 @@ mod tests {
     #[test]
     fn ls() {
         let mut job = full_service();
-        job.service.spec.mode = Mode::ReplicatedJob { completions: 5, concurrent_max: 2 };
+        job.service.spec.mode = Mode::ReplicatedJob {
+            completions: 5,
+            concurrent_max: 2,
+        };
         let services = [plain_service(), full_service(), job];
         expect_file!["expected/service_ls.txt"].assert_eq(&list(&services).table());
         expect_file!["expected/service_ls.json"].assert_eq(&list(&services).json());

@@ -23,8 +23,14 @@ const COMPOSE_KEYS: &[(&str, &str)] = &[
     ("mode.ReplicatedJob.completions", "deploy.replicas"),
     ("mode", "deploy.mode"),
     ("no_rebalance", "x-no-rebalance"),
-    ("rollback.failure_ratio_max", "deploy.rollback_config.max_failure_ratio"),
-    ("rollback.on_failure", "deploy.rollback_config.failure_action"),
+    (
+        "rollback.failure_ratio_max",
+        "deploy.rollback_config.max_failure_ratio",
+    ),
+    (
+        "rollback.on_failure",
+        "deploy.rollback_config.failure_action",
+    ),
     ("rollback", "deploy.rollback_config"),
     ("schedule.zone.name", "x-schedule.timezone"),
     ("schedule", "x-schedule"),
@@ -42,7 +48,10 @@ const COMPOSE_KEYS: &[(&str, &str)] = &[
     ("task.container.kernel.capabilities_added", "cap_add"),
     ("task.container.kernel.capabilities_dropped", "cap_drop"),
     ("task.container.kernel.cpu_set", "cpuset"),
-    ("task.container.kernel.oom_score_adjustment", "oom_score_adj"),
+    (
+        "task.container.kernel.oom_score_adjustment",
+        "oom_score_adj",
+    ),
     ("task.container.kernel.security_options", "security_opt"),
     ("task.container.kernel.shm_bytes", "shm_size"),
     ("task.container.kernel.storage_options", "storage_opt"),
@@ -51,17 +60,35 @@ const COMPOSE_KEYS: &[(&str, &str)] = &[
     ("task.container.network", "network_mode"),
     ("task.container.stop_grace", "stop_grace_period"),
     ("task.container.workdir", "working_dir"),
-    ("task.generic", "deploy.resources.reservations.generic_resources"),
+    (
+        "task.generic",
+        "deploy.resources.reservations.generic_resources",
+    ),
     ("task.limits.cpu_nanos", "deploy.resources.limits.cpus"),
     ("task.limits.memory_bytes", "deploy.resources.limits.memory"),
     ("task.pids_max", "deploy.resources.limits.pids"),
-    ("task.replicas_max_per_node", "deploy.placement.max_replicas_per_node"),
-    ("task.reservations.cpu_nanos", "deploy.resources.reservations.cpus"),
-    ("task.reservations.memory_bytes", "deploy.resources.reservations.memory"),
-    ("task.restart.attempts_max", "deploy.restart_policy.max_attempts"),
+    (
+        "task.replicas_max_per_node",
+        "deploy.placement.max_replicas_per_node",
+    ),
+    (
+        "task.reservations.cpu_nanos",
+        "deploy.resources.reservations.cpus",
+    ),
+    (
+        "task.reservations.memory_bytes",
+        "deploy.resources.reservations.memory",
+    ),
+    (
+        "task.restart.attempts_max",
+        "deploy.restart_policy.max_attempts",
+    ),
     ("task.restart", "deploy.restart_policy"),
     ("task.spread", "deploy.placement.preferences"),
-    ("update.failure_ratio_max", "deploy.update_config.max_failure_ratio"),
+    (
+        "update.failure_ratio_max",
+        "deploy.update_config.max_failure_ratio",
+    ),
     ("update.on_failure", "deploy.update_config.failure_action"),
     ("update", "deploy.update_config"),
 ];
@@ -97,7 +124,11 @@ impl Difference {
 
     /// `OLD -> NEW`
     pub(super) fn change(&self) -> String {
-        format!("{} -> {}", self.display(self.old.as_ref()), self.display(self.new.as_ref()))
+        format!(
+            "{} -> {}",
+            self.display(self.old.as_ref()),
+            self.display(self.new.as_ref())
+        )
     }
 
     fn display(&self, value: Option<&Value>) -> String {
@@ -107,7 +138,9 @@ impl Difference {
             (Some(_), Some(nanos)) if has_unit("cpu_nanos") => display_cpus(nanos).to_string(),
             (Some(_), Some(bytes)) if has_unit("_bytes") => display_bytes(bytes).to_string(),
             (Some(_), Some(millionths)) if has_unit("failure_ratio_max") => {
-                Ratio(u32::try_from(millionths).unwrap_or(u32::MAX)).share().to_string()
+                Ratio(u32::try_from(millionths).unwrap_or(u32::MAX))
+                    .share()
+                    .to_string()
             }
             (Some(Value::String(text)), _) => text.clone(),
             (Some(other), _) => other.to_string(),
@@ -119,11 +152,18 @@ impl Difference {
 /// The differences in the order of their fields' names.
 pub(super) fn differences<T: Serialize>(old: &T, new: &T) -> Vec<Difference> {
     let (mut before, mut after) = (fields(old), fields(new));
-    let paths: Vec<String> =
-        before.keys().chain(after.keys().filter(|it| !before.contains_key(*it))).cloned().collect();
+    let paths: Vec<String> = before
+        .keys()
+        .chain(after.keys().filter(|it| !before.contains_key(*it)))
+        .cloned()
+        .collect();
     let mut found: Vec<Difference> = paths
         .into_iter()
-        .map(|path| Difference { old: before.remove(&path), new: after.remove(&path), path })
+        .map(|path| Difference {
+            old: before.remove(&path),
+            new: after.remove(&path),
+            path,
+        })
         .filter(|it| it.old != it.new)
         .map(describe_reference)
         .collect();
@@ -147,7 +187,15 @@ fn describe_reference(it: Difference) -> Difference {
     } else if let Some(path) = it.path.strip_suffix(".network")
         && path.starts_with("task.networks.")
     {
-        (path, "network", if is_replaced { "another network" } else { "network" })
+        (
+            path,
+            "network",
+            if is_replaced {
+                "another network"
+            } else {
+                "network"
+            },
+        )
     } else {
         return it;
     };
@@ -167,13 +215,20 @@ fn fields<T: Serialize>(spec: &T) -> BTreeMap<String, Value> {
 
 fn flatten(path: &str, value: Value, fields: &mut BTreeMap<String, Value>) {
     if let Some(duration) = as_duration(&value) {
-        fields.insert(path.to_owned(), Value::String(display_duration(duration).to_string()));
+        fields.insert(
+            path.to_owned(),
+            Value::String(display_duration(duration).to_string()),
+        );
         return;
     }
     match value {
         Value::Object(map) => {
             for (key, value) in map {
-                let path = if path.is_empty() { key } else { format!("{path}.{key}") };
+                let path = if path.is_empty() {
+                    key
+                } else {
+                    format!("{path}.{key}")
+                };
                 flatten(&path, value, fields);
             }
         }
@@ -193,8 +248,11 @@ fn flatten_list(path: &str, items: Vec<Value>, fields: &mut BTreeMap<String, Val
                 Some((name.to_owned(), Value::String(value.to_owned())))
             }
             Value::Object(map) => {
-                let key = ["target", "name", "service"].iter().find_map(|it| map.get(*it));
-                key.and_then(Value::as_str).map(|it| (it.to_owned(), item.clone()))
+                let key = ["target", "name", "service"]
+                    .iter()
+                    .find_map(|it| map.get(*it));
+                key.and_then(Value::as_str)
+                    .map(|it| (it.to_owned(), item.clone()))
             }
             _ => None,
         };
@@ -228,12 +286,17 @@ mod tests {
     fn fields_have_the_names_of_compose_keys() {
         let mut old = full_service().service.spec;
         let password = |id| {
-            ConfigRef::of(ConfigId(id), ConfigKind::Secret, "password".parse().expect("a name"))
+            ConfigRef::of(
+                ConfigId(id),
+                ConfigKind::Secret,
+                "password".parse().expect("a name"),
+            )
         };
         Arc::make_mut(&mut old.task).container.config_refs = vec![password(1)];
         let mut new = old.clone();
         new.mode = Mode::Replicated { replicas: 5 };
-        new.labels.insert("c".to_owned(), "of the service".to_owned());
+        new.labels
+            .insert("c".to_owned(), "of the service".to_owned());
         new.update.failure_ratio_max = Ratio(250_000);
         new.ports[0].allowed_sources = vec!["10.0.0.0/8".parse().expect("a subnet")];
         let task = Arc::make_mut(&mut new.task);
@@ -241,7 +304,9 @@ mod tests {
         task.limits.memory_bytes *= 2;
         task.container.config_refs = vec![password(2)];
         task.container.kernel.privileged = true;
-        task.container.labels.insert("c".to_owned(), "of containers".to_owned());
+        task.container
+            .labels
+            .insert("c".to_owned(), "of containers".to_owned());
         let lines: Vec<String> = differences(&old, &new)
             .iter()
             .map(|it| format!("{}: {}", it.compose_key(), it.change()))

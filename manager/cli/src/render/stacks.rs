@@ -38,7 +38,9 @@ pub(crate) fn plan(services: &[ServicePlan], context: &PlanContext<'_>, format: 
 
 fn as_text(services: &[ServicePlan], context: &PlanContext<'_>) -> String {
     let new_configs = context.new_configs.iter();
-    let mut lines: Vec<String> = new_configs.map(|it| format!("  + {it}: new content")).collect();
+    let mut lines: Vec<String> = new_configs
+        .map(|it| format!("  + {it}: new content"))
+        .collect();
     for NetworkPlan { name, action } in context.networks {
         lines.push(match action {
             PlannedNetwork::Create { .. } => format!("  + {name}: network"),
@@ -49,7 +51,11 @@ fn as_text(services: &[ServicePlan], context: &PlanContext<'_>) -> String {
             }
         });
         let changes = network_differences(action);
-        lines.extend(changes.iter().map(|it| format!("      {}: {}", it.field(), it.change())));
+        lines.extend(
+            changes
+                .iter()
+                .map(|it| format!("      {}: {}", it.field(), it.change())),
+        );
     }
     lines.extend(services.iter().flat_map(service_lines));
     lines.push(summary(services));
@@ -82,18 +88,33 @@ fn service_lines(plan: &ServicePlan) -> Vec<String> {
     match &plan.action {
         PlannedAction::Create { spec } => {
             first += &format!(": {}", spec.task.container.image.as_given());
-            details.extend(spec.task.constraints.iter().map(|it| format!("constraint: {it}")));
+            details.extend(
+                spec.task
+                    .constraints
+                    .iter()
+                    .map(|it| format!("constraint: {it}")),
+            );
 
             if spec.ports.iter().any(|it| !it.allowed_sources.is_empty()) {
-                details.push(format!("ports: {}", format_ports(&spec.ports, PortMode::Ingress)));
+                details.push(format!(
+                    "ports: {}",
+                    format_ports(&spec.ports, PortMode::Ingress)
+                ));
             }
         }
         PlannedAction::Update { old, new, replaced } => {
             let changes = differences(old, new);
-            details
-                .extend(changes.iter().map(|it| format!("{}: {}", it.compose_key(), it.change())));
+            details.extend(
+                changes
+                    .iter()
+                    .map(|it| format!("{}: {}", it.compose_key(), it.change())),
+            );
             details.sort();
-            details.extend(replaced.iter().map(|it| format!("replaces {}", describe(it))));
+            details.extend(
+                replaced
+                    .iter()
+                    .map(|it| format!("replaces {}", describe(it))),
+            );
         }
         PlannedAction::Keep => {}
         PlannedAction::Remove { tasks } => {
@@ -104,26 +125,60 @@ fn service_lines(plan: &ServicePlan) -> Vec<String> {
         }
     }
     details.extend(plan.volumes.iter().map(ToString::to_string));
-    std::iter::once(first).chain(details.iter().map(|it| format!("      {it}"))).collect()
+    std::iter::once(first)
+        .chain(details.iter().map(|it| format!("      {it}")))
+        .collect()
 }
 
 fn describe(task: &ReplacedTask) -> String {
-    let on = if task.node_name.is_empty() { "" } else { " on " };
+    let on = if task.node_name.is_empty() {
+        ""
+    } else {
+        " on "
+    };
     format!("{}{on}{}", task.name, task.node_name)
 }
 
 fn summary(services: &[ServicePlan]) -> String {
-    let count = |word: &str| services.iter().filter(|it| names(&it.action).2 == word).count();
-    let words = ["to create", "to update", "to remove", "unchanged", "orphaned"];
+    let count = |word: &str| {
+        services
+            .iter()
+            .filter(|it| names(&it.action).2 == word)
+            .count()
+    };
+    let words = [
+        "to create",
+        "to update",
+        "to remove",
+        "unchanged",
+        "orphaned",
+    ];
     let replaced = services.iter().map(|it| {
-        if let PlannedAction::Update { replaced, .. } = &it.action { replaced.len() } else { 0 }
+        if let PlannedAction::Update { replaced, .. } = &it.action {
+            replaced.len()
+        } else {
+            0
+        }
     });
     let replaced: usize = replaced.sum();
-    let tasks = if replaced == 1 { "task to replace" } else { "tasks to replace" };
-    let counts = words.map(|word| (count(word), word)).into_iter().chain([(replaced, tasks)]);
+    let tasks = if replaced == 1 {
+        "task to replace"
+    } else {
+        "tasks to replace"
+    };
+    let counts = words
+        .map(|word| (count(word), word))
+        .into_iter()
+        .chain([(replaced, tasks)]);
     let counts = counts.filter(|(count, _)| *count > 0);
-    let parts: Vec<String> = counts.map(|(count, word)| format!("{count} {word}")).collect();
-    if parts.is_empty() { "no services".to_owned() } else { parts.join(", ") }
+    let parts: Vec<String> = counts
+        .map(|(count, word)| format!("{count} {word}"))
+        .collect();
+    if parts.is_empty() {
+        "no services".to_owned()
+    } else {
+        parts.join(", ")
+    }
 }
 
 fn as_json(plan: &ServicePlan) -> Value {
@@ -183,7 +238,8 @@ mod tests {
         task.container.image = "web:2".parse().expect("an image");
         task.container.env = vec!["A=2".to_owned(), "C=3".to_owned()];
         task.container.stop_grace = Duration::from_millis(1500);
-        new.labels.insert("com.docker.stack.image".to_owned(), "web:2".to_owned());
+        new.labels
+            .insert("com.docker.stack.image".to_owned(), "web:2".to_owned());
         let data = VolumeLocation {
             volume: "volume data".to_owned(),
             home: "rasp11".to_owned(),
@@ -200,9 +256,22 @@ mod tests {
             volumes: Vec::new(),
         };
         vec![
-            plan("api", PlannedAction::Create { spec: Box::new(old.clone()) }),
-            ServicePlan { volumes: vec![data], ..plan("db", PlannedAction::Keep) },
-            plan("old", PlannedAction::Remove { tasks: vec![task.clone()] }),
+            plan(
+                "api",
+                PlannedAction::Create {
+                    spec: Box::new(old.clone()),
+                },
+            ),
+            ServicePlan {
+                volumes: vec![data],
+                ..plan("db", PlannedAction::Keep)
+            },
+            plan(
+                "old",
+                PlannedAction::Remove {
+                    tasks: vec![task.clone()],
+                },
+            ),
             plan("odd", PlannedAction::Orphan),
             plan(
                 "web",
@@ -217,12 +286,25 @@ mod tests {
 
     fn networks() -> Vec<NetworkPlan> {
         let old = NetworkSpec::new("back".parse().expect("a name"));
-        let new = NetworkSpec { encrypted: true, attachable: true, ..old.clone() };
+        let new = NetworkSpec {
+            encrypted: true,
+            attachable: true,
+            ..old.clone()
+        };
         let [old, new] = [old, new].map(Box::new);
-        let plan = |name: &str, action| NetworkPlan { name: name.parse().expect("a name"), action };
+        let plan = |name: &str, action| NetworkPlan {
+            name: name.parse().expect("a name"),
+            action,
+        };
         vec![
             plan("back", PlannedNetwork::Create { spec: new.clone() }),
-            plan("front", PlannedNetwork::Replace { old: old.clone(), new: new.clone() }),
+            plan(
+                "front",
+                PlannedNetwork::Replace {
+                    old: old.clone(),
+                    new: new.clone(),
+                },
+            ),
             plan("side", PlannedNetwork::Update { old, new }),
             plan("deep", PlannedNetwork::Keep),
         ]
@@ -231,7 +313,10 @@ mod tests {
     #[test]
     fn plans_as_text() {
         let new_configs = ["app_conf".to_owned()];
-        let context = PlanContext { new_configs: &new_configs, networks: &networks() };
+        let context = PlanContext {
+            new_configs: &new_configs,
+            networks: &networks(),
+        };
         expect![[r#"
               + app_conf: new content
               + back: network
@@ -258,13 +343,19 @@ mod tests {
             1 to create, 1 to update, 1 to remove, 1 unchanged, 1 orphaned, 1 task to replace
         "#]]
         .assert_eq(&plan(&plans(), &context, Format::Table));
-        let nothing = PlanContext { new_configs: &[], networks: &[] };
+        let nothing = PlanContext {
+            new_configs: &[],
+            networks: &[],
+        };
         assert_eq!(plan(&[], &nothing, Format::Table), "no services\n");
     }
 
     #[test]
     fn plans_as_json() {
-        let context = PlanContext { new_configs: &[], networks: &networks()[..2] };
+        let context = PlanContext {
+            new_configs: &[],
+            networks: &networks()[..2],
+        };
         expect![[r#"
             {"Action":"leave","Changes":[],"Service":"odd","Tasks":[]}
             {"Action":"update","Changes":[{"Field":"env[A]","New":"2","Old":"1"},{"Field":"env[B]","New":null,"Old":"2"},{"Field":"env[C]","New":"3","Old":null},{"Field":"image","New":"web:2","Old":"ghcr.io/me/web:1@sha256:00"},{"Field":"stop_grace","New":"1.5s","Old":"3s"}],"Service":"web","Tasks":[{"ID":"0000000000001","Name":"web.1","Node":"rasp11"}]}
@@ -275,7 +366,10 @@ mod tests {
 
     #[test]
     fn stacks() {
-        let stacks = [v1::StackView { name: "shop".to_owned(), services: 5 }];
+        let stacks = [v1::StackView {
+            name: "shop".to_owned(),
+            services: 5,
+        }];
         expect![[r#"
             NAME      SERVICES
             shop      5

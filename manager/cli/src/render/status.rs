@@ -27,8 +27,12 @@ pub(crate) fn page(
     let line =
         |name: &str, it: Count, state| format!("{name:10}{} of {} {state}\n", it.healthy, it.total);
     [
-        if problems.is_empty() { "Nothing needs attention.\n" } else { "Needs attention:\n" }
-            .to_owned(),
+        if problems.is_empty() {
+            "Nothing needs attention.\n"
+        } else {
+            "Needs attention:\n"
+        }
+        .to_owned(),
         problems.iter().map(problem).collect::<String>() + "\n",
         line("Managers:", managers, "reachable"),
         line("Nodes:", nodes, "ready"),

@@ -35,7 +35,12 @@ pub(crate) fn matches(task: &TaskView, filters: &[TaskFilter]) -> bool {
 /// Sorts by slot, with the newest task of each slot first.
 pub(crate) fn sort_tasks(mut tasks: Vec<TaskView>) -> Vec<TaskView> {
     tasks.sort_by_cached_key(|it| {
-        (it.service_name.clone(), it.slot, Reverse(it.created.at), Reverse(it.id))
+        (
+            it.service_name.clone(),
+            it.slot,
+            Reverse(it.created.at),
+            Reverse(it.id),
+        )
     });
     tasks
 }
@@ -44,7 +49,11 @@ pub(crate) fn list(tasks: &[TaskView], now: Stamp, width: Width) -> List {
     let images: BTreeSet<&str> = tasks.iter().map(|it| it.image.as_str()).collect();
     let names: BTreeSet<String> = images.iter().map(|it| display_image(it)).collect();
     // Digests are only shown if a name has several.
-    let short_image = if names.len() < images.len() { display_version } else { display_image };
+    let short_image = if names.len() < images.len() {
+        display_version
+    } else {
+        display_image
+    };
     let previous = std::iter::once(None).chain(tasks.iter().map(Some));
     let tasks: Vec<(&TaskView, Option<&TaskView>)> = tasks.iter().zip(previous).collect();
     let columns: &[Column<'_, (&TaskView, Option<&TaskView>)>] = &[
@@ -59,15 +68,25 @@ pub(crate) fn list(tasks: &[TaskView], now: Stamp, width: Width) -> List {
             Width::Full => it.image.as_str().into(),
         }),
         ("NODE", "Node", &|(it, _)| it.node_name.as_str().into()),
-        ("DESIRED STATE", "DesiredState", &|(it, _)| it.docker_desired_state().as_str().into()),
-        ("CURRENT STATE", "CurrentState", &|(it, _)| current_state(it, now).into()),
-        ("ERROR", "", &|(it, _)| quoted(&it.remark, Width::Full).into()),
+        ("DESIRED STATE", "DesiredState", &|(it, _)| {
+            it.docker_desired_state().as_str().into()
+        }),
+        ("CURRENT STATE", "CurrentState", &|(it, _)| {
+            current_state(it, now).into()
+        }),
+        ("ERROR", "", &|(it, _)| {
+            quoted(&it.remark, Width::Full).into()
+        }),
         ("", "Error", &|(it, _)| quoted(&it.remark, width).into()),
         // A task that does not run publishes no ports.
-        ("PORTS", "Ports", &|(it, _)| match it.state == TaskState::Running {
-            true => format_ports(&it.host_ports, PortMode::Host).into(),
-            false => "".into(),
-        }),
+        (
+            "PORTS",
+            "Ports",
+            &|(it, _)| match it.state == TaskState::Running {
+                true => format_ports(&it.host_ports, PortMode::Host).into(),
+                false => "".into(),
+            },
+        ),
         ("HOME", "Home", &|(it, _)| it.home.as_str().into()),
     ];
 
@@ -85,7 +104,9 @@ pub(crate) fn for_terminal(mut list: List, tasks: &[TaskView], columns: usize) -
         return table;
     }
     list.hide("ERROR");
-    let table = list.narrowed(&["PORTS", "DESIRED STATE", "IMAGE", "ID", "HOME"], columns).table();
+    let table = list
+        .narrowed(&["PORTS", "DESIRED STATE", "IMAGE", "ID", "HOME"], columns)
+        .table();
     let remarks = std::iter::once("").chain(tasks.iter().map(|it| it.remark.as_str()));
     let row = |(line, remark): (&str, &str)| match remark {
         "" => format!("{line}\n"),
@@ -138,12 +159,21 @@ mod tests {
     fn desired_states_of_jobs_and_services() {
         use TaskState::{Complete, Failed, Running};
         let desired = |is_job, state| {
-            let task = TaskView { is_job, ..task(1, 1, state, 0) };
+            let task = TaskView {
+                is_job,
+                ..task(1, 1, state, 0)
+            };
             task.docker_desired_state().as_str()
         };
         let states = [Running, Complete, Failed];
-        assert_eq!(states.map(|it| desired(true, it)), ["Complete", "Complete", "Shutdown"]);
-        assert_eq!(states.map(|it| desired(false, it)), ["Running", "Shutdown", "Shutdown"]);
+        assert_eq!(
+            states.map(|it| desired(true, it)),
+            ["Complete", "Complete", "Shutdown"]
+        );
+        assert_eq!(
+            states.map(|it| desired(false, it)),
+            ["Running", "Shutdown", "Shutdown"]
+        );
     }
 
     #[test]

@@ -67,7 +67,9 @@ impl Screen {
     pub(crate) fn update(&mut self, mut nodes: Vec<NodeUsage>, elapsed: Duration) {
         let previous = std::mem::take(&mut self.totals);
         for task in nodes.iter_mut().flat_map(|it| &mut it.tasks) {
-            let Some(usage) = &mut task.usage else { continue };
+            let Some(usage) = &mut task.usage else {
+                continue;
+            };
             self.totals.insert(task.task, *usage);
             let before = previous.get(&task.task).copied().unwrap_or(*usage);
             for (bytes, before) in [
@@ -95,7 +97,10 @@ impl Screen {
             Order::Name => 0.0,
         };
         rows.sort_by(|a, b| amount(&b.usage).total_cmp(&amount(&a.usage)));
-        let selected = rows.iter().position(|it| it.target == self.selected).unwrap_or(0);
+        let selected = rows
+            .iter()
+            .position(|it| it.target == self.selected)
+            .unwrap_or(0);
         (rows, selected)
     }
 
@@ -105,7 +110,13 @@ impl Screen {
             let Some(row) = rows.get(selected).filter(|_| self.level != Level::Node) else {
                 return Action::Redraw;
             };
-            Action::Run(words.iter().chain([&&*row.target]).map(|it| (*it).to_owned()).collect())
+            Action::Run(
+                words
+                    .iter()
+                    .chain([&&*row.target])
+                    .map(|it| (*it).to_owned())
+                    .collect(),
+            )
         };
         let target = |position: usize| rows.get(position).map(|it| it.target.clone());
         match key {
@@ -119,7 +130,9 @@ impl Screen {
                 self.selected = target(selected.saturating_sub(1)).unwrap_or_default();
             }
             Key::Down | Key::Char('j') => {
-                self.selected = target(selected + 1).or(target(selected)).unwrap_or_default();
+                self.selected = target(selected + 1)
+                    .or(target(selected))
+                    .unwrap_or_default();
             }
             Key::Char('\t') if self.level == Level::Task => self.level = Level::Service,
             Key::Char('\t') if self.level == Level::Service => self.level = Level::Node,
@@ -156,7 +169,12 @@ impl Screen {
         let mut lines = vec![self.summary(), String::new()];
         lines.extend(
             silent
-                .chain(nodes.lines().filter(|_| self.level != Level::Node).map(str::to_owned))
+                .chain(
+                    nodes
+                        .lines()
+                        .filter(|_| self.level != Level::Node)
+                        .map(str::to_owned),
+                )
                 .take(height / 3),
         );
         lines.push(String::new());
@@ -186,8 +204,11 @@ impl Screen {
         let up = self.nodes.iter().filter(|it| it.failure.is_empty()).count();
         let tasks: usize = self.nodes.iter().map(|it| it.tasks.len()).sum();
         let order = format!("{:?}", self.order).to_lowercase();
-        let filter =
-            if self.filter.is_empty() { "" } else { &format!(", filter: {}", self.filter) };
+        let filter = if self.filter.is_empty() {
+            ""
+        } else {
+            &format!(", filter: {}", self.filter)
+        };
         let summary = format!(
             "{up} of {} nodes, {tasks} tasks, by {order}{filter}; I/O per second",
             self.nodes.len()
@@ -214,7 +235,14 @@ mod tests {
             }),
         };
         let (name, tasks) = ("rasp1".to_owned(), (1..=31).map(task).collect());
-        Screen { nodes: vec![NodeUsage { name, tasks, ..Default::default() }], ..Screen::new() }
+        Screen {
+            nodes: vec![NodeUsage {
+                name,
+                tasks,
+                ..Default::default()
+            }],
+            ..Screen::new()
+        }
     }
 
     #[test]
@@ -230,10 +258,14 @@ mod tests {
             (&"j".repeat(40), "web.1"),
         ] {
             let mut screen = screen();
-            keys.chars().for_each(|it| drop(screen.press(Key::Char(it))));
+            keys.chars()
+                .for_each(|it| drop(screen.press(Key::Char(it))));
             let lines = screen.lines(24, 80);
             let marked = lines.iter().find_map(|it| it.strip_prefix(REVERSED.0));
-            assert!(marked.is_some_and(|it| it.starts_with(selected)), "{keys:?}: {lines:#?}");
+            assert!(
+                marked.is_some_and(|it| it.starts_with(selected)),
+                "{keys:?}: {lines:#?}"
+            );
         }
     }
 
@@ -241,7 +273,10 @@ mod tests {
     fn traffic_is_shown_per_second() {
         let (mut screen, mut nodes) = (Screen::new(), screen().nodes);
         for sent_bytes in [1 << 30, (1 << 30) + 600] {
-            nodes[0].tasks[0].usage = Some(Usage { sent_bytes, ..Usage::default() });
+            nodes[0].tasks[0].usage = Some(Usage {
+                sent_bytes,
+                ..Usage::default()
+            });
             screen.update(nodes.clone(), Duration::from_secs(2));
         }
         screen.press(Key::Char('n'));

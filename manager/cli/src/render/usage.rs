@@ -54,27 +54,44 @@ pub(crate) fn rows(nodes: &[NodeUsage], level: Level) -> Vec<Row> {
             continue;
         }
         for task in &node.tasks {
-            let (service, slot) = (&task.service_name, task.slot.and_then(|it| it.try_into().ok()));
+            let (service, slot) = (
+                &task.service_name,
+                task.slot.and_then(|it| it.try_into().ok()),
+            );
             let (key, name, target) = match (level, slot) {
                 (Level::Service, _) => ((None, 0), service.clone(), service.clone()),
                 (_, slot) => {
-                    let part: &dyn std::fmt::Display =
-                        if let Some(Slot::Replica(number)) = &slot { number } else { &node.name };
+                    let part: &dyn std::fmt::Display = if let Some(Slot::Replica(number)) = &slot {
+                        number
+                    } else {
+                        &node.name
+                    };
                     let id = common::TaskId(task.task).to_string();
                     ((slot, task.task), format!("{service}.{part}"), id)
                 }
             };
-            let new = Row { name, target, node: node.name.clone(), ..Row::default() };
+            let new = Row {
+                name,
+                target,
+                node: node.name.clone(),
+                ..Row::default()
+            };
             rows.entry((service, key.0, key.1)).or_insert(new).add(task);
         }
     }
     let mut rows: Vec<Row> = rows.into_values().collect();
     for row in rows.iter_mut().filter(|_| level == Level::Service) {
         // Each task without a limit reports all the memory of its node.
-        let used = nodes.iter().filter(|it| it.tasks.iter().any(|it| it.service_name == row.name));
-        let memory = used.filter_map(|it| it.usage).map(|it| it.memory_limit_bytes);
-        row.usage.memory_limit_bytes =
-            row.usage.memory_limit_bytes.min(memory.fold(0, u64::saturating_add));
+        let used = nodes
+            .iter()
+            .filter(|it| it.tasks.iter().any(|it| it.service_name == row.name));
+        let memory = used
+            .filter_map(|it| it.usage)
+            .map(|it| it.memory_limit_bytes);
+        row.usage.memory_limit_bytes = row
+            .usage
+            .memory_limit_bytes
+            .min(memory.fold(0, u64::saturating_add));
     }
     rows
 }
@@ -82,13 +99,26 @@ pub(crate) fn rows(nodes: &[NodeUsage], level: Level) -> Vec<Row> {
 /// CPU and memory are those of the whole machine, network and disk traffic those of its tasks.
 fn of_node(node: &NodeUsage) -> Row {
     let disk = (node.disk_free_bytes, node.disk_bytes);
-    let mut row = Row { name: node.name.clone(), disk, ..Row::default() };
+    let mut row = Row {
+        name: node.name.clone(),
+        disk,
+        ..Row::default()
+    };
     node.tasks.iter().for_each(|it| row.add(it));
-    let Usage { cpu_percent, memory_bytes, memory_limit_bytes, .. } =
-        node.usage.unwrap_or_default();
+    let Usage {
+        cpu_percent,
+        memory_bytes,
+        memory_limit_bytes,
+        ..
+    } = node.usage.unwrap_or_default();
     let is_memory_unknown = false;
-    row.usage =
-        Usage { cpu_percent, memory_bytes, memory_limit_bytes, is_memory_unknown, ..row.usage };
+    row.usage = Usage {
+        cpu_percent,
+        memory_bytes,
+        memory_limit_bytes,
+        is_memory_unknown,
+        ..row.usage
+    };
     row
 }
 
@@ -105,13 +135,21 @@ fn size(bytes: u64) -> String {
 pub(crate) fn list(rows: &[Row], level: Level) -> List {
     let pair = |a: u64, b: u64| format!("{} / {}", size(a), size(b)).into();
     let share = |it: &Usage| 100.0 * it.memory_bytes as f64 / it.memory_limit_bytes.max(1) as f64;
-    let memory = |it: &Row, value| if it.usage.is_memory_unknown { "--".into() } else { value };
+    let memory = |it: &Row, value| {
+        if it.usage.is_memory_unknown {
+            "--".into()
+        } else {
+            value
+        }
+    };
     let place: Column<'_, Row> = match level {
         Level::Task => ("NODE", "Node", &|it| it.node.as_str().into()),
         Level::Service | Level::Node => ("TASKS", "Tasks", &|it| it.tasks.into()),
     };
     let last: Column<'_, Row> = match level {
-        Level::Node => ("DISK FREE / SIZE", "DiskFree", &|it| pair(it.disk.0, it.disk.1)),
+        Level::Node => ("DISK FREE / SIZE", "DiskFree", &|it| {
+            pair(it.disk.0, it.disk.1)
+        }),
         Level::Task | Level::Service => {
             ("PIDS", "PIDs", &|it| it.usage.processes.to_string().into())
         }
@@ -119,16 +157,26 @@ pub(crate) fn list(rows: &[Row], level: Level) -> List {
     let columns: &[Column<'_, Row>] = &[
         ("NAME", "Name", &|it| it.name.as_str().into()),
         place,
-        ("CPU %", "CPUPerc", &|it| format!("{:.2}%", it.usage.cpu_percent).into()),
+        ("CPU %", "CPUPerc", &|it| {
+            format!("{:.2}%", it.usage.cpu_percent).into()
+        }),
         ("MEM USAGE / LIMIT", "MemUsage", &|it| {
             memory(it, pair(it.usage.memory_bytes, it.usage.memory_limit_bytes))
         }),
-        ("MEM %", "MemPerc", &|it| memory(it, format!("{:.2}%", share(&it.usage)).into())),
-        ("", "MemBytes", &|it| {
-            (!it.usage.is_memory_unknown).then_some(it.usage.memory_bytes).into()
+        ("MEM %", "MemPerc", &|it| {
+            memory(it, format!("{:.2}%", share(&it.usage)).into())
         }),
-        ("NET I/O", "NetIO", &|it| pair(it.usage.received_bytes, it.usage.sent_bytes)),
-        ("BLOCK I/O", "BlockIO", &|it| pair(it.usage.read_bytes, it.usage.written_bytes)),
+        ("", "MemBytes", &|it| {
+            (!it.usage.is_memory_unknown)
+                .then_some(it.usage.memory_bytes)
+                .into()
+        }),
+        ("NET I/O", "NetIO", &|it| {
+            pair(it.usage.received_bytes, it.usage.sent_bytes)
+        }),
+        ("BLOCK I/O", "BlockIO", &|it| {
+            pair(it.usage.read_bytes, it.usage.written_bytes)
+        }),
         last,
     ];
     List::new(rows, columns)
@@ -141,6 +189,9 @@ mod tests {
     #[test]
     fn sizes_are_short() {
         let sizes = [0, 999, 1000, 1536, 150 << 20, 1000 << 20].map(size);
-        assert_eq!(sizes, ["0B", "999B", "1.0KiB", "1.5KiB", "150MiB", "1.0GiB"]);
+        assert_eq!(
+            sizes,
+            ["0B", "999B", "1.0KiB", "1.5KiB", "150MiB", "1.0GiB"]
+        );
     }
 }

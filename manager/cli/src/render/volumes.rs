@@ -40,8 +40,12 @@ pub(crate) fn list(volumes: &[VolumeView]) -> List {
     let columns: &[Column<'_, VolumeView>] = &[
         ("DRIVER", "Driver", &|it| driver(it).into()),
         ("VOLUME NAME", "Name", &|it| it.name.as_str().into()),
-        ("HOME", "Home", &|it| nodes(it, |holder| holder.is_home).into()),
-        ("OTHER COPIES", "Copies", &|it| nodes(it, |holder| !holder.is_home).into()),
+        ("HOME", "Home", &|it| {
+            nodes(it, |holder| holder.is_home).into()
+        }),
+        ("OTHER COPIES", "Copies", &|it| {
+            nodes(it, |holder| !holder.is_home).into()
+        }),
         ("", "Nodes", &|it| nodes(it, |_| true).into()),
         ("", "HomeReason", &|it| it.home_reason.as_str().into()),
         ("SERVICES", "", &|it| it.services.join(", ").into()),
@@ -106,7 +110,10 @@ fn volume(volume: &VolumeView) -> Object {
         ("Options", &Some(volume.options.clone())),
         ("Scope", &SCOPE),
         ("HomeReason", &volume.home_reason),
-        ("Holders", &Some(volume.holders.iter().map(holder).collect::<Vec<_>>())),
+        (
+            "Holders",
+            &Some(volume.holders.iter().map(holder).collect::<Vec<_>>()),
+        ),
         ("Services", &Some(volume.services.clone())),
     ])
 }
@@ -135,7 +142,10 @@ mod tests {
     use std::collections::BTreeMap;
 
     fn sample() -> Vec<VolumeView> {
-        let since = Some(v1::Stamp { at_millis: 0, wall_millis: 1_000 });
+        let since = Some(v1::Stamp {
+            at_millis: 0,
+            wall_millis: 1_000,
+        });
         let holder = |node, name: &str, state: State, is_home, node_down| VolumeHolder {
             node,
             node_name: name.to_owned(),
@@ -156,7 +166,10 @@ mod tests {
             services: vec!["shop_store".to_owned()],
         };
         vec![
-            volume("shop_data", vec![holder(1, "rasp11", State::Kept, true, true)]),
+            volume(
+                "shop_data",
+                vec![holder(1, "rasp11", State::Kept, true, true)],
+            ),
             volume(
                 "shop_cache",
                 vec![

@@ -22,7 +22,12 @@ pub(crate) fn text(
     if services.is_empty() {
         return "All services are in their desired state.\n".to_owned();
     }
-    let page = |Diagnosis { service, status, findings, volumes }: &Diagnosis| {
+    let page = |Diagnosis {
+                    service,
+                    status,
+                    findings,
+                    volumes,
+                }: &Diagnosis| {
         let state = match &status.progress {
             _ if !findings.is_empty() => "",
             Progress::Converged => ", as desired",
@@ -34,17 +39,30 @@ pub(crate) fn text(
             0 => format!("runs {} of {} tasks", status.running, status.desired),
             completed => format!("has completed {completed} of {} tasks", status.desired),
         };
-        let findings = findings.iter().map(|it| format!("\n{}", finding(it, logs, now, columns)));
-        let volumes = volumes.iter().map(|it| wrapped("  ", &it.to_string(), columns));
+        let findings = findings
+            .iter()
+            .map(|it| format!("\n{}", finding(it, logs, now, columns)));
+        let volumes = volumes
+            .iter()
+            .map(|it| wrapped("  ", &it.to_string(), columns));
 
         let summary = wrapped("", &format!("{service} {tasks}{state}."), columns);
-        std::iter::once(summary).chain(volumes).chain(findings).collect::<String>()
+        std::iter::once(summary)
+            .chain(volumes)
+            .chain(findings)
+            .collect::<String>()
     };
     services.iter().map(page).collect::<Vec<_>>().join("\n")
 }
 
 fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usize>) -> String {
-    let Finding { tasks, cause, nodes, failures, remedies } = finding;
+    let Finding {
+        tasks,
+        cause,
+        nodes,
+        failures,
+        remedies,
+    } = finding;
     let tasks = match tasks.len() {
         0 => String::new(),
         1..=TASK_NAMES_MAX => tasks.join(", ") + ": ",
@@ -57,7 +75,12 @@ fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usiz
     }
     for task in failures {
         let age = display_age(task.since.age(now)).to_lowercase();
-        let failure = format!("{age} ago, {} on {}: {}", task.name(), task.node_name, task.remark);
+        let failure = format!(
+            "{age} ago, {} on {}: {}",
+            task.name(),
+            task.node_name,
+            task.remark
+        );
         text += &wrapped("  - ", &failure, columns);
         let lines = logs.get(&task.id).into_iter().flatten();
         text.extend(lines.map(|it| format!("    | {}\n", one_line(it))));
@@ -69,8 +92,11 @@ fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usiz
 
 pub(crate) fn json(services: &[Diagnosis], logs: &LastLines) -> String {
     let failure = |it: &TaskView| {
-        let code =
-            if let Some(Failure::Exited { code, .. }) = it.failure { Some(code) } else { None };
+        let code = if let Some(Failure::Exited { code, .. }) = it.failure {
+            Some(code)
+        } else {
+            None
+        };
         json!({
             "ID": it.id.to_string(), "Name": it.name(), "Node": it.node_name,
             "Time": rfc3339(it.since.wall), "Error": it.remark, "ExitCode": code,

@@ -23,9 +23,19 @@ pub(super) struct Merger {
 
 impl Merger {
     pub(super) fn new(is_following: bool) -> Merger {
-        let (pause, wait) = if is_following { (200, 1_000) } else { (1_000, 30_000) };
+        let (pause, wait) = if is_following {
+            (200, 1_000)
+        } else {
+            (1_000, 30_000)
+        };
         let (pause_max, wait_max) = (Duration::from_millis(pause), Duration::from_millis(wait));
-        Merger { pause_max, wait_max, lines: Vec::new(), bytes: 0, arrived: None }
+        Merger {
+            pause_max,
+            wait_max,
+            lines: Vec::new(),
+            bytes: 0,
+            arrived: None,
+        }
     }
 
     pub(super) fn add(&mut self, line: LogChunk, now: Instant) {
@@ -53,7 +63,10 @@ impl Merger {
         }
         order.sort_unstable();
         let order: Vec<usize> = order.into_iter().map(|(_, position)| position).collect();
-        order.into_iter().map(|it| std::mem::take(&mut lines[it])).collect()
+        order
+            .into_iter()
+            .map(|it| std::mem::take(&mut lines[it]))
+            .collect()
     }
 }
 
@@ -62,7 +75,11 @@ mod tests {
     use super::*;
 
     fn line(task: u64, second: u32) -> LogChunk {
-        LogChunk { task, timestamp: format!("{second:02}"), ..LogChunk::default() }
+        LogChunk {
+            task,
+            timestamp: format!("{second:02}"),
+            ..LogChunk::default()
+        }
     }
 
     #[test]

@@ -43,26 +43,44 @@ impl BuildFlags {
             (false, true) => BuildMode::Never,
             (false, false) => BuildMode::Missing,
         };
-        if loaded.project.services.values().all(|it| it.build.is_none()) {
+        if loaded
+            .project
+            .services
+            .values()
+            .all(|it| it.build.is_none())
+        {
             return Ok(());
         }
-        let request = v1::ListImagesRequest { only_available: true, ..Default::default() };
+        let request = v1::ListImagesRequest {
+            only_available: true,
+            ..Default::default()
+        };
         let listed = target.control().await?.list_images(request).await?;
-        let images = warn_if_stale(listed).images.into_iter().flat_map(|it| it.image);
+        let images = warn_if_stale(listed)
+            .images
+            .into_iter()
+            .flat_map(|it| it.image);
         let existing: BTreeSet<String> = images.flat_map(|it| it.references).collect();
         let builds = compose::spec::builds(loaded, mode, &existing);
         for image in builds.pulled {
             let text = "is on no node, so the nodes pull it; `--build` builds it instead";
             out::note(&format!("Image {image} {text}"));
         }
-        let pending = builds.due.into_iter().map(|it| Ok((it, context(it.build)?)));
+        let pending = builds
+            .due
+            .into_iter()
+            .map(|it| Ok((it, context(it.build)?)));
         let mut pending = pending.collect::<Result<Vec<_>, CliError>>()?;
         let bases: Vec<ImageRef> = pending.iter().flat_map(base_images).collect();
         registry_auth.apply(target, bases.iter()).await?;
         while !pending.is_empty() {
             let (due, context) = pending.remove(next_build(&pending));
             let is_printed = verbosity == Verbosity::Progress;
-            let log = if is_printed { BuildLog::Complete } else { BuildLog::Hidden };
+            let log = if is_printed {
+                BuildLog::Complete
+            } else {
+                BuildLog::Hidden
+            };
             build::send(target, start(due, &self), &context, log).await?;
         }
         Ok(())
@@ -72,10 +90,15 @@ impl BuildFlags {
 /// The first build that is not `FROM` the image of another one.
 fn next_build(pending: &[(DueBuild<'_>, Context)]) -> usize {
     let is_pending = |base: &ImageRef| {
-        let mut tags = pending.iter().flat_map(|(it, _)| it.build.tags.iter().chain([it.image]));
+        let mut tags = pending
+            .iter()
+            .flat_map(|(it, _)| it.build.tags.iter().chain([it.image]));
         tags.any(|it| it.full() == base.full())
     };
-    pending.iter().position(|it| !base_images(it).iter().any(is_pending)).unwrap_or_default()
+    pending
+        .iter()
+        .position(|it| !base_images(it).iter().any(is_pending))
+        .unwrap_or_default()
 }
 
 fn base_images((DueBuild { build, .. }, context): &(DueBuild<'_>, Context)) -> BTreeSet<ImageRef> {
@@ -90,7 +113,14 @@ fn context(build: &Build) -> Result<Context, CliError> {
     Context::open(&build.context, dockerfile)
 }
 
-fn start(DueBuild { image, build, platform }: DueBuild<'_>, flags: &BuildFlags) -> v1::BuildStart {
+fn start(
+    DueBuild {
+        image,
+        build,
+        platform,
+    }: DueBuild<'_>,
+    flags: &BuildFlags,
+) -> v1::BuildStart {
     let tags = [image].into_iter().chain(&build.tags);
     let options = v1::BuildOptions {
         tags: tags.map(ToString::to_string).collect(),
@@ -106,7 +136,12 @@ fn start(DueBuild { image, build, platform }: DueBuild<'_>, flags: &BuildFlags) 
     let default = platform.filter(|_| build.platforms.is_empty());
     v1::BuildStart {
         options: Some(options),
-        platforms: build.platforms.iter().chain(default).map(v1::Platform::from).collect(),
+        platforms: build
+            .platforms
+            .iter()
+            .chain(default)
+            .map(v1::Platform::from)
+            .collect(),
         node: flags.build_on.clone().unwrap_or_default(),
     }
 }

@@ -14,8 +14,12 @@ use std::{collections::BTreeMap, str::FromStr};
 const NO_LOCAL_FILES: &str = "a Compose file from a URL cannot use files of this machine: \
     download it, read it, and deploy the copy";
 /// Not `compose.override.yml`: it usually has settings for development.
-const DEFAULT_FILES: [&str; 4] =
-    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+const DEFAULT_FILES: [&str; 4] = [
+    "compose.yaml",
+    "compose.yml",
+    "docker-compose.yml",
+    "docker-compose.yaml",
+];
 
 #[derive(Debug, Args)]
 pub(crate) struct ProjectFlags {
@@ -65,7 +69,10 @@ pub(super) fn is_named_by_download(flags: &ProjectFlags, stack: Option<&StackArg
     match stack {
         Some(StackArgument::Name(_)) => false,
         Some(StackArgument::Url(_)) => true,
-        None => flags.compose_file.iter().any(|it| it.to_str().is_some_and(is_url)),
+        None => flags
+            .compose_file
+            .iter()
+            .any(|it| it.to_str().is_some_and(is_url)),
     }
 }
 
@@ -76,9 +83,20 @@ pub(super) fn load(
 ) -> Result<Loaded, CliError> {
     let (request, files) = request(flags, stack, services)?;
     let loaded = compose::load(&request, &files).map_err(usage_error)?;
-    loaded.warnings.iter().for_each(|it| out::warning(&it.to_string()));
-    let Project { services, configs, secrets, .. } = &loaded.project;
-    let mut contents = configs.values().chain(secrets.values()).map(|it| &it.content);
+    loaded
+        .warnings
+        .iter()
+        .for_each(|it| out::warning(&it.to_string()));
+    let Project {
+        services,
+        configs,
+        secrets,
+        ..
+    } = &loaded.project;
+    let mut contents = configs
+        .values()
+        .chain(secrets.values())
+        .map(|it| &it.content);
     let uses_files = contents.any(|it| matches!(it, Some(Content::File(_))))
         || services.values().any(|it| it.build.is_some());
     if uses_files && !files.downloaded.is_empty() {
@@ -108,7 +126,10 @@ fn request(
     }
     if files.is_empty() {
         let directory = flags.project_directory.clone().unwrap_or_default();
-        let found = DEFAULT_FILES.iter().map(|it| directory.join(it)).find(|it| it.exists());
+        let found = DEFAULT_FILES
+            .iter()
+            .map(|it| directory.join(it))
+            .find(|it| it.exists());
         let missing = "there is no compose.yml in this directory: name a file with -c FILE";
         files.push(found.ok_or_else(|| CliError::Usage(missing.to_owned()))?);
     }
@@ -122,8 +143,16 @@ fn request(
         env_files: flags.env_files.clone(),
         profiles: flags.profiles.clone(),
         services: services.to_vec(),
-        stack: if let Some(StackArgument::Name(it)) = stack { Some(it.to_string()) } else { None },
-        strictness: if flags.strict { Strictness::Strict } else { Strictness::Lenient },
+        stack: if let Some(StackArgument::Name(it)) = stack {
+            Some(it.to_string())
+        } else {
+            None
+        },
+        strictness: if flags.strict {
+            Strictness::Strict
+        } else {
+            Strictness::Lenient
+        },
     };
     let downloaded = download(&mut request)?;
     if !downloaded.is_empty() && request.env_files.is_empty() {
@@ -140,13 +169,19 @@ fn request(
 fn download(request: &mut Request) -> Result<BTreeMap<PathBuf, Vec<u8>>, CliError> {
     let mut downloaded = BTreeMap::new();
     for (position, file) in request.files.iter_mut().enumerate() {
-        let Some(url) = file.to_str().filter(|it| is_url(it)).map(str::to_owned) else { continue };
+        let Some(url) = file.to_str().filter(|it| is_url(it)).map(str::to_owned) else {
+            continue;
+        };
         if downloaded.is_empty() {
             // Its author must not get the user's tokens.
             request.environment.clear();
         }
         let mut parts = url.split(['?', '#']).next().unwrap_or_default().rsplit('/');
-        let name = format!("{} (download {})", parts.next().unwrap_or_default(), position + 1);
+        let name = format!(
+            "{} (download {})",
+            parts.next().unwrap_or_default(),
+            position + 1
+        );
         let folder = parts.find(|it| !is_branch_or_version(it));
         if let Some(Ok(folder)) = folder.filter(|_| position == 0).map(str::parse::<Name>) {
             request
@@ -164,17 +199,23 @@ fn download(request: &mut Request) -> Result<BTreeMap<PathBuf, Vec<u8>>, CliErro
 fn is_branch_or_version(part: &str) -> bool {
     let usual = "main master HEAD latest raw blob refs heads tags releases download -";
     let is_hash = part.len() >= 7 && part.chars().all(|it| it.is_ascii_hexdigit());
-    let is_version = part.trim_start_matches('v').starts_with(|it: char| it.is_ascii_digit());
+    let is_version = part
+        .trim_start_matches('v')
+        .starts_with(|it: char| it.is_ascii_digit());
     usual.split(' ').any(|it| it == part) || is_hash || is_version
 }
 
 /// curl has the user's proxy settings and the system's certificates.
 fn curl(url: &str) -> Result<Vec<u8>, CliError> {
     let host = url.split('/').nth(2).unwrap_or_default();
-    let host =
-        host.rsplit_once(':').filter(|it| it.1.parse::<u16>().is_ok()).map_or(host, |it| it.0);
+    let host = host
+        .rsplit_once(':')
+        .filter(|it| it.1.parse::<u16>().is_ok())
+        .map_or(host, |it| it.0);
     if !url.starts_with("https://") && !["localhost", "127.0.0.1"].contains(&host) {
-        return Err(CliError::Usage(format!("{url} could be changed on its way: use https://")));
+        return Err(CliError::Usage(format!(
+            "{url} could be changed on its way: use https://"
+        )));
     }
     let mut curl = std::process::Command::new("curl");
     curl.args([
@@ -188,7 +229,9 @@ fn curl(url: &str) -> Result<Vec<u8>, CliError> {
         url,
     ]);
     let failed = |reason: &str| CliError::Failed(format!("cannot download {url}: {reason}"));
-    let output = curl.output().map_err(|it| failed(&format!("install curl ({it})")))?;
+    let output = curl
+        .output()
+        .map_err(|it| failed(&format!("install curl ({it})")))?;
     match output.status.success() {
         true => Ok(output.stdout),
         false => Err(failed(String::from_utf8_lossy(&output.stderr).trim())),
@@ -197,7 +240,10 @@ fn curl(url: &str) -> Result<Vec<u8>, CliError> {
 
 /// Prints the warnings first, because they may explain the errors.
 pub(super) fn usage_error(problems: Problems) -> CliError {
-    problems.warnings.iter().for_each(|it| out::warning(&it.to_string()));
+    problems
+        .warnings
+        .iter()
+        .for_each(|it| out::warning(&it.to_string()));
     CliError::Usage(problems.to_string())
 }
 
@@ -231,7 +277,10 @@ impl FileReader for LocalFiles {
 
 fn read(source: impl Read, bytes_max: usize) -> Result<Vec<u8>, FileError> {
     let mut bytes = Vec::new();
-    source.take(bytes_max as u64).read_to_end(&mut bytes).map_err(|it| error(&it))?;
+    source
+        .take(bytes_max as u64)
+        .read_to_end(&mut bytes)
+        .map_err(|it| error(&it))?;
     Ok(bytes)
 }
 

@@ -90,24 +90,41 @@ pub(super) async fn plan(target: &Target, given: Plan) -> Result<(), CliError> {
     let loaded = load(target, &given.flags)?;
     let deployment = Deployment::prepare(target, &given.flags, &loaded, DeployMode::Plan).await?;
     let plan = deployment.plan(target).await?;
-    plan.warnings.iter().chain(&plan.risks).for_each(|it| out::warning(it));
+    plan.warnings
+        .iter()
+        .chain(&plan.risks)
+        .for_each(|it| out::warning(it));
     out::write(plan.render(given.format))
 }
 
 pub(super) async fn deploy(target: &Target, given: Deploy) -> Result<(), CliError> {
-    let Deploy { flags, builds, confirm, waiting, registry_auth } = given;
+    let Deploy {
+        flags,
+        builds,
+        confirm,
+        waiting,
+        registry_auth,
+    } = given;
     let loaded = load(target, &flags)?;
     if compose_files::is_named_by_download(&flags.project, flags.stack.as_ref()) {
         confirm_existing_stack(target, &flags, &loaded, confirm).await?;
     }
 
-    builds.run(target, &loaded, &registry_auth, waiting.verbosity()).await?;
+    builds
+        .run(target, &loaded, &registry_auth, waiting.verbosity())
+        .await?;
     let deployment = Deployment::prepare(target, &flags, &loaded, DeployMode::Deploy).await?;
-    let images = deployment.spec.services.iter().map(|it| &it.task.container.image);
+    let images = deployment
+        .spec
+        .services
+        .iter()
+        .map(|it| &it.task.container.image);
     registry_auth.apply(target, images).await?;
 
     let send = async |is_confirmed| {
-        deployment.send(target, &deployment.spec, DeployMode::Deploy, is_confirmed).await
+        deployment
+            .send(target, &deployment.spec, DeployMode::Deploy, is_confirmed)
+            .await
     };
     let plan = if hooks::exist(&loaded.project) {
         // The user must be asked before a migration changes anything.
@@ -117,7 +134,11 @@ pub(super) async fn deploy(target: &Target, given: Deploy) -> Result<(), CliErro
             confirm.confirm(plan.risks.iter().map(String::as_str))?;
         }
         hooks::run(target, &deployment, &plan, &loaded.project, &waiting).await?;
-        if has_risks { send(true).await? } else { confirm.send(send).await? }
+        if has_risks {
+            send(true).await?
+        } else {
+            confirm.send(send).await?
+        }
     } else {
         confirm.send(send).await?
     };
@@ -155,10 +176,18 @@ pub(super) async fn roll_back(
     waiting: &WaitFlags,
 ) -> Result<(), CliError> {
     let send = async |is_confirmed| {
-        let request = v1::RollBackStackRequest { stack: stack.to_string(), to, is_confirmed };
-        Ok(warn_if_stale(target.control().await?.roll_back_stack(request).await?))
+        let request = v1::RollBackStackRequest {
+            stack: stack.to_string(),
+            to,
+            is_confirmed,
+        };
+        Ok(warn_if_stale(
+            target.control().await?.roll_back_stack(request).await?,
+        ))
     };
-    StackPlan::read(confirm.send(send).await?)?.follow(target, stack, waiting).await
+    StackPlan::read(confirm.send(send).await?)?
+        .follow(target, stack, waiting)
+        .await
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -191,8 +220,20 @@ impl StackPlan {
     }
 
     fn render(&self, format: Format) -> String {
-        let StackPlan { services, new_configs, networks, .. } = self;
-        stacks::plan(services, &stacks::PlanContext { new_configs, networks }, format)
+        let StackPlan {
+            services,
+            new_configs,
+            networks,
+            ..
+        } = self;
+        stacks::plan(
+            services,
+            &stacks::PlanContext {
+                new_configs,
+                networks,
+            },
+            format,
+        )
     }
 
     /// Prints the changes, and waits until they are complete.
@@ -213,7 +254,10 @@ impl StackPlan {
         let watched = WaitTarget {
             what: format!("Stack {stack}"),
             command: format!("skep stack ps {stack}"),
-            request: v1::WatchRequest { revisions: self.reached, ..Default::default() },
+            request: v1::WatchRequest {
+                revisions: self.reached,
+                ..Default::default()
+            },
         };
         wait_until_converged(target, &watched, waiting.verbosity(), waiting.limit()).await
     }
@@ -245,12 +289,32 @@ impl Deployment {
         let configs = read_configs(target, declared, mode).await?;
         let node = own_node(target).await?;
         let specs = compose::spec::services(loaded, node).map_err(compose_files::usage_error)?;
-        specs.warnings.iter().for_each(|it| out::warning(&it.to_string()));
-        let Specs { services, networks, .. } = specs;
-        let name = loaded.project.name.parse().expect("the loader has checked the name");
+        specs
+            .warnings
+            .iter()
+            .for_each(|it| out::warning(&it.to_string()));
+        let Specs {
+            services, networks, ..
+        } = specs;
+        let name = loaded
+            .project
+            .name
+            .parse()
+            .expect("the loader has checked the name");
         let (prune, is_partial) = (flags.prune, !flags.services.is_empty());
-        let spec = StackSpec { name, services, configs, networks, prune, is_partial, node };
-        Ok(Deployment { spec, resolve_image: flags.resolve_image })
+        let spec = StackSpec {
+            name,
+            services,
+            configs,
+            networks,
+            prune,
+            is_partial,
+            node,
+        };
+        Ok(Deployment {
+            spec,
+            resolve_image: flags.resolve_image,
+        })
     }
 
     async fn plan(&self, target: &Target) -> Result<StackPlan, CliError> {
@@ -288,7 +352,9 @@ async fn own_node(target: &Target) -> Result<Option<NodeId>, CliError> {
         Address::Ssh(_) | Address::Operator(_) => return Ok(None),
     }
 
-    let request = v1::ListNodesRequest { nodes: vec!["self".to_owned()] };
+    let request = v1::ListNodesRequest {
+        nodes: vec!["self".to_owned()],
+    };
     let answer = warn_if_stale(target.control().await?.list_nodes(request).await?);
     let node = answer.nodes.into_iter().next().and_then(|it| it.node);
     Ok(node.map(|it| NodeId(it.id)))
@@ -305,7 +371,13 @@ async fn read_configs(
     }
     let key = configs::sealing_key(target).await?;
     let (secrets, mut of_stack) = (configs::list(target, ConfigKind::Secret).await?, Vec::new());
-    for DeclaredConfig { kind, name, labels, content } in declared {
+    for DeclaredConfig {
+        kind,
+        name,
+        labels,
+        content,
+    } in declared
+    {
         let is_generated = content == Content::GeneratedPassword;
         if is_generated && secrets.iter().any(|it| it.name == name) {
             continue;
@@ -313,7 +385,11 @@ async fn read_configs(
         let config = configs::new_config(&key, kind, (name, labels), &read(kind, &content)?)?;
         if is_generated && mode == DeployMode::Deploy {
             // It does not belong to the stack: a database keeps its password after `stack rm`.
-            target.control().await?.create_config(v1::CreateConfigRequest::from(&config)).await?;
+            target
+                .control()
+                .await?
+                .create_config(v1::CreateConfigRequest::from(&config))
+                .await?;
             out::note(&format!("Generated the secret {}", config.name));
         } else {
             of_stack.push(config);
@@ -341,7 +417,9 @@ fn read(kind: ConfigKind, content: &Content) -> Result<Zeroizing<Vec<u8>>, CliEr
         Content::GeneratedPassword => {
             // Hexadecimal digits need no escaping in URLs and configuration files.
             let random = Zeroizing::new(runtime::clock::random_bytes::<16>());
-            Ok(Zeroizing::new(format!("{:032x}", u128::from_le_bytes(*random)).into_bytes()))
+            Ok(Zeroizing::new(
+                format!("{:032x}", u128::from_le_bytes(*random)).into_bytes(),
+            ))
         }
         Content::Environment { value, .. } | Content::Inline(value) => {
             Ok(Zeroizing::new(value.reveal().to_vec()))
@@ -358,7 +436,9 @@ mod tests {
         let web = ["web".to_owned()];
         assert!(check_prune(true, &[]).is_ok());
         assert!(check_prune(false, &web).is_ok());
-        let error = check_prune(true, &web).expect_err("only one service").to_string();
+        let error = check_prune(true, &web)
+            .expect_err("only one service")
+            .to_string();
         assert!(error.contains("omit --prune"), "{error}");
     }
 }

@@ -16,7 +16,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) fn exist(project: &Project) -> bool {
-    project.services.values().any(|it| it.before_update.is_some())
+    project
+        .services
+        .values()
+        .any(|it| it.before_update.is_some())
 }
 
 /// The finished jobs keep the new configs and networks. The deployment itself removes them.
@@ -39,7 +42,9 @@ pub(super) async fn run(
         out::line(&format!("Running {}", jobs.join(", ")))?;
     }
     // The user has confirmed the risks of the whole plan, of which this is a part.
-    deployment.send(target, &first, DeployMode::DeployResolved, true).await?;
+    deployment
+        .send(target, &first, DeployMode::DeployResolved, true)
+        .await?;
     let result = progress::wait_for_jobs(target, &jobs, waiting).await;
     if is_verbose || result.is_err() {
         service_logs::print(target, jobs.clone(), &LogFlags::default()).await?;
@@ -81,7 +86,10 @@ fn first_step(
             None => new_services.extend(is_new.then_some(service)),
         }
     }
-    let images: Vec<_> = services.iter().map(|it| it.task.container.image.clone()).collect();
+    let images: Vec<_> = services
+        .iter()
+        .map(|it| it.task.container.image.clone())
+        .collect();
     while let Some(position) = new_services.iter().position(|new| {
         let mut dependencies = services.iter().flat_map(|it| &it.depends_on);
         !images.contains(&new.task.container.image) || dependencies.any(|it| it.service == new.name)
@@ -92,7 +100,9 @@ fn first_step(
         // A port may still belong to a service that the second step changes.
         service.ports.retain(|_| !frees_ports(&plan.services));
         for it in &mut service.depends_on {
-            let Some(job) = postponed.get(&it.service) else { continue };
+            let Some(job) = postponed.get(&it.service) else {
+                continue;
+            };
             (it.service, it.condition) = (job.clone(), DependencyCondition::CompletedSuccessfully);
         }
     }
@@ -102,8 +112,19 @@ fn first_step(
             .iter()
             .any(|it| it.name == *name && matches!(it.action, PlannedNetwork::Replace { .. }))
     };
-    let networks = spec.networks.iter().filter(|it| !is_replaced(&it.name)).cloned().collect();
-    Ok(StackSpec { services, networks, is_partial: true, prune: false, ..spec.clone() })
+    let networks = spec
+        .networks
+        .iter()
+        .filter(|it| !is_replaced(&it.name))
+        .cloned()
+        .collect();
+    Ok(StackSpec {
+        services,
+        networks,
+        is_partial: true,
+        prune: false,
+        ..spec.clone()
+    })
 }
 
 fn frees_ports(plan: &[ServicePlan]) -> bool {
@@ -125,7 +146,14 @@ fn job(service: &ServiceSpec, command: Vec<String>) -> Result<ServiceSpec, CliEr
         labels: [(UPDATE_HOOK_LABEL.to_owned(), service.name.to_string())].into(),
         stack: service.stack.clone(),
         depends_on: service.depends_on.clone(),
-        ..ServiceSpec::new(name, Mode::ReplicatedJob { completions: 1, concurrent_max: 0 }, task)
+        ..ServiceSpec::new(
+            name,
+            Mode::ReplicatedJob {
+                completions: 1,
+                concurrent_max: 0,
+            },
+            task,
+        )
     })
 }
 
@@ -141,17 +169,31 @@ async fn remove_earlier_jobs(target: &Target, jobs: &[String]) -> Result<(), Cli
     }
 
     // A task may also be starting, or run on a node that does not respond.
-    let request = v1::ListTasksRequest { services: services.clone(), ..Default::default() };
+    let request = v1::ListTasksRequest {
+        services: services.clone(),
+        ..Default::default()
+    };
     let answer = target.control().await?.list_tasks(request).await?;
     let tasks: Vec<TaskView> = convert_all(answer.into_inner().tasks)?;
-    if let Some(task) = tasks.iter().find(|it| it.node.is_some() && !it.state.is_terminal()) {
-        let TaskView { service_name: name, node_name, .. } = task;
+    if let Some(task) = tasks
+        .iter()
+        .find(|it| it.node.is_some() && !it.state.is_terminal())
+    {
+        let TaskView {
+            service_name: name,
+            node_name,
+            ..
+        } = task;
         return Err(CliError::Failed(format!(
             "{name} of an earlier deployment may still run on {node_name}: wait, or \
              `skep service rm {name}`"
         )));
     }
 
-    target.control().await?.remove_services(v1::RemoveServicesRequest { services }).await?;
+    target
+        .control()
+        .await?
+        .remove_services(v1::RemoveServicesRequest { services })
+        .await?;
     Ok(())
 }

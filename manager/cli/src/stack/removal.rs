@@ -22,7 +22,10 @@ pub(super) async fn wait(
     let mut client = target.control().await?;
     let (started, mut printed) = (Instant::now(), Vec::new());
     loop {
-        let answer = client.list_tasks(v1::ListTasksRequest::default()).await?.into_inner();
+        let answer = client
+            .list_tasks(v1::ListTasksRequest::default())
+            .await?
+            .into_inner();
         let left = left(&removed, &convert_all(answer.tasks)?);
         if left.is_empty() {
             return Ok(());
@@ -37,7 +40,10 @@ pub(super) async fn wait(
         if verbosity == Verbosity::Progress && printed != left && is_late {
             let tasks = if left.len() == 1 { "task" } else { "tasks" };
             let names = left.join(", ");
-            out::line(&format!("Waiting for {} {tasks} to stop: {names}", left.len()))?;
+            out::line(&format!(
+                "Waiting for {} {tasks} to stop: {names}",
+                left.len()
+            ))?;
             printed = left;
         }
         tokio::time::sleep(POLL_INTERVAL).await;

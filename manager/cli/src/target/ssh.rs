@@ -13,8 +13,12 @@ use tonic::transport::Channel;
 const CONNECTED: &str = "skep is connected\n";
 /// `ssh` must survive Ctrl-C, so that the command can pass it on or clean up.
 const RUN_SSH: &str = "trap '' INT; exec ssh \"$@\"";
-const OPTIONS: [&str; 4] =
-    ["-T", "-oConnectTimeout=10", "-oServerAliveInterval=3", "-oServerAliveCountMax=3"];
+const OPTIONS: [&str; 4] = [
+    "-T",
+    "-oConnectTimeout=10",
+    "-oServerAliveInterval=3",
+    "-oServerAliveCountMax=3",
+];
 const SSH_FAILED: i32 = 255;
 const NO_SUCH_COMMAND: i32 = 127;
 
@@ -28,7 +32,9 @@ impl FromStr for Destination {
         let text = text.trim_end_matches('/');
         let is_allowed = |it: char| it.is_alphanumeric() || "@.-_:[]%".contains(it);
         let is_valid = !text.is_empty() && !text.starts_with('-') && text.chars().all(is_allowed);
-        is_valid.then(|| Destination(text.to_owned())).ok_or(BadAddress)
+        is_valid
+            .then(|| Destination(text.to_owned()))
+            .ok_or(BadAddress)
     }
 }
 
@@ -42,8 +48,15 @@ impl Destination {
     /// The same user and port on another machine.
     pub(crate) fn with_host(&self, host: std::net::IpAddr) -> Destination {
         let (user, rest) = self.0.split_at(self.0.rfind('@').map_or(0, |it| it + 1));
-        let port = rest.rfind(':').filter(|_| !rest.ends_with(']')).map_or("", |it| &rest[it..]);
-        let host = if host.is_ipv6() { format!("[{host}]") } else { host.to_string() };
+        let port = rest
+            .rfind(':')
+            .filter(|_| !rest.ends_with(']'))
+            .map_or("", |it| &rest[it..]);
+        let host = if host.is_ipv6() {
+            format!("[{host}]")
+        } else {
+            host.to_string()
+        };
         Destination(format!("{user}{host}{port}"))
     }
 
@@ -52,18 +65,29 @@ impl Destination {
         let failed = |error| CliError::Failed(format!("cannot run ssh: {error}"));
         let remote = format!("sh -c '{}'", script.replace('\'', r"'\''"));
         let mut ssh = Command::new("ssh");
-        ssh.args(OPTIONS).args([self.to_string(), remote]).kill_on_drop(true);
-        let mut ssh = ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map_err(failed)?;
+        ssh.args(OPTIONS)
+            .args([self.to_string(), remote])
+            .kill_on_drop(true);
+        let mut ssh = ssh
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .map_err(failed)?;
         let mut pipe = ssh.stdin.take().expect("it is a pipe");
         // If the script does not read, its exit code tells why.
         let write = async move { drop(pipe.write_all(input).await) };
-        let output = tokio::join!(write, ssh.wait_with_output()).1.map_err(failed)?;
+        let output = tokio::join!(write, ssh.wait_with_output())
+            .1
+            .map_err(failed)?;
         match output.status.code() {
             Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            code @ (Some(SSH_FAILED) | None) => {
-                Err(CliError::Failed(format!("cannot connect to {self}: {}", remedy(code))))
-            }
-            Some(_) => Err(CliError::Failed(format!("the command on {self} has failed"))),
+            code @ (Some(SSH_FAILED) | None) => Err(CliError::Failed(format!(
+                "cannot connect to {self}: {}",
+                remedy(code)
+            ))),
+            Some(_) => Err(CliError::Failed(format!(
+                "the command on {self} has failed"
+            ))),
         }
     }
 }
@@ -83,15 +107,28 @@ impl Tunnel {
              else exec skep dial-stdio; fi'"
         );
         let mut ssh = Command::new("sh");
-        ssh.args(["-c", RUN_SSH, "ssh"]).args(OPTIONS).args([&url, &remote]).kill_on_drop(true);
-        let mut ssh = ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map_err(failed)?;
-        let (input, output) = ssh.stdin.take().zip(ssh.stdout.take()).expect("both are pipes");
+        ssh.args(["-c", RUN_SSH, "ssh"])
+            .args(OPTIONS)
+            .args([&url, &remote])
+            .kill_on_drop(true);
+        let mut ssh = ssh
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .map_err(failed)?;
+        let (input, output) = ssh
+            .stdin
+            .take()
+            .zip(ssh.stdout.take())
+            .expect("both are pipes");
         let (mut output, mut line) = (BufReader::new(output), Vec::new());
         while !line.ends_with(CONNECTED.as_bytes()) {
             line.clear();
             if output.read_until(b'\n', &mut line).await.map_err(failed)? == 0 {
                 let remedy = remedy(ssh.wait().await.map_err(failed)?.code());
-                return Err(CliError::NoTunnel(format!("cannot connect to {url}: {remedy}")));
+                return Err(CliError::NoTunnel(format!(
+                    "cannot connect to {url}: {remedy}"
+                )));
             }
         }
         let channel = runtime::net::connect_tunnel(&url, tokio::io::join(output, input)).await?;
@@ -122,7 +159,10 @@ pub(crate) async fn dial_stdio(address: Address) -> Result<(), CliError> {
         Address::Ssh(_) | Address::Operator(_) => Path::new(DEFAULT_SOCKET),
     };
     let failed = |error: io::Error| CliError::Failed(format!("lost the connection: {error}"));
-    let mut daemon = runtime::net::connect_socket(socket).await?.into_std().map_err(failed)?;
+    let mut daemon = runtime::net::connect_socket(socket)
+        .await?
+        .into_std()
+        .map_err(failed)?;
     daemon.set_nonblocking(false).map_err(failed)?;
     let mut to_daemon = daemon.try_clone().map_err(failed)?;
     // A read cannot be cancelled, so the thread ends with the program.

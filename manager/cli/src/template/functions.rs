@@ -14,8 +14,13 @@ pub(super) fn call(name: &str, arguments: &[Value]) -> Outcome<Value> {
         let given: Vec<String> = arguments.iter().map(Value::to_string).collect();
         format!("wrong arguments for {name}: {given:?}")
     };
-    let count =
-        |value: &Value| value.to_string().parse::<u16>().map(usize::from).map_err(|_| wrong());
+    let count = |value: &Value| {
+        value
+            .to_string()
+            .parse::<u16>()
+            .map(usize::from)
+            .map_err(|_| wrong())
+    };
     let order = |one, other| compare(one, other).ok_or_else(wrong);
     Ok(match (name, arguments) {
         ("not", [value]) => Bool(!value.is_true()),
@@ -42,9 +47,11 @@ pub(super) fn call(name: &str, arguments: &[Value]) -> Outcome<Value> {
         ("pad", [Text(text), left, right]) => {
             Text(" ".repeat(count(left)?) + text + &" ".repeat(count(right)?))
         }
-        ("split", [Text(text), Text(separator)]) => {
-            List(text.split(separator).map(|it| Text(it.to_owned())).collect())
-        }
+        ("split", [Text(text), Text(separator)]) => List(
+            text.split(separator)
+                .map(|it| Text(it.to_owned()))
+                .collect(),
+        ),
         ("join", [List(list), Text(separator)]) => Text(join(list, separator)),
         ("join", [Missing, Text(_)]) => Text(String::new()),
         _ => return Err(wrong()),
@@ -65,13 +72,20 @@ fn compare(one: &Value, other: &Value) -> Option<Ordering> {
 }
 
 fn join(values: &[Value], separator: &str) -> String {
-    values.iter().map(Value::to_string).collect::<Vec<_>>().join(separator)
+    values
+        .iter()
+        .map(Value::to_string)
+        .collect::<Vec<_>>()
+        .join(separator)
 }
 
 /// With a space between two values if neither is a string.
 fn print(values: &[Value]) -> String {
     let is_text = |it: &Value| matches!(it, Text(_) | Heading(_));
-    values.chunk_by(|one, next| !is_text(one) && !is_text(next)).map(|it| join(it, " ")).collect()
+    values
+        .chunk_by(|one, next| !is_text(one) && !is_text(next))
+        .map(|it| join(it, " "))
+        .collect()
 }
 
 fn title(text: &str) -> String {
@@ -80,7 +94,9 @@ fn title(text: &str) -> String {
         let first = characters.next().into_iter().flat_map(char::to_uppercase);
         first.chain(characters).collect::<String>()
     };
-    text.split_inclusive(|it: char| !it.is_alphanumeric() && it != '_').map(capitalize).collect()
+    text.split_inclusive(|it: char| !it.is_alphanumeric() && it != '_')
+        .map(capitalize)
+        .collect()
 }
 
 /// Supports `%s`, `%v`, `%d`, `%t` and `%q`, with a width and a maximum length.

@@ -53,7 +53,10 @@ enum Stop {
 }
 
 pub(super) fn parse(text: &str) -> Outcome<Vec<Element>> {
-    let mut parser = Parser { rest: text, depth: 0 };
+    let mut parser = Parser {
+        rest: text,
+        depth: 0,
+    };
     match parser.elements()? {
         (elements, Stop::EndOfText) => Ok(elements),
         (_, Stop::End | Stop::Else) => Err("{{end}} or {{else}} without a beginning".to_owned()),
@@ -73,8 +76,14 @@ impl<'a> Parser<'a> {
         let mut elements = Vec::new();
         while let Some((text, action)) = self.rest.split_once("{{") {
             let trimmed = action.strip_prefix("- ");
-            elements
-                .push(Element::Text(if trimmed.is_some() { text.trim_end() } else { text }.into()));
+            elements.push(Element::Text(
+                if trimmed.is_some() {
+                    text.trim_end()
+                } else {
+                    text
+                }
+                .into(),
+            ));
             self.rest = trimmed.unwrap_or(action);
             if self.take("/*") {
                 self.rest = self.rest.split_once("*/").ok_or("*/ is missing")?.1;
@@ -116,14 +125,24 @@ impl<'a> Parser<'a> {
         };
         self.depth -= 1;
 
-        let block = Block { pipeline, body, otherwise };
-        if stop == Stop::End { Ok(block) } else { Err("{{end}} is missing".to_owned()) }
+        let block = Block {
+            pipeline,
+            body,
+            otherwise,
+        };
+        if stop == Stop::End {
+            Ok(block)
+        } else {
+            Err("{{end}} is missing".to_owned())
+        }
     }
 
     fn descend(&mut self) -> Outcome<()> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err(format!("the template is nested more than {DEPTH_MAX} levels deep"));
+            return Err(format!(
+                "the template is nested more than {DEPTH_MAX} levels deep"
+            ));
         }
         Ok(())
     }
@@ -150,11 +169,19 @@ impl<'a> Parser<'a> {
         }
         let mut commands = Vec::new();
         while commands.is_empty() || self.take("|") {
-            let head = self.operand()?.ok_or("a value is missing between {{ and }}")?;
+            let head = self
+                .operand()?
+                .ok_or("a value is missing between {{ and }}")?;
             let arguments = std::iter::from_fn(|| self.operand().transpose());
-            commands.push(Command { head, arguments: arguments.collect::<Outcome<_>>()? });
+            commands.push(Command {
+                head,
+                arguments: arguments.collect::<Outcome<_>>()?,
+            });
         }
-        Ok(Pipeline { variables, commands })
+        Ok(Pipeline {
+            variables,
+            commands,
+        })
     }
 
     /// `None` at the end of a command.
@@ -192,11 +219,14 @@ impl<'a> Parser<'a> {
         if word.is_empty() {
             return Err(format!("unexpected text: {}", self.rest));
         }
-        serde_json::from_str(&word).map(Operand::Literal).or_else(|_| {
-            let function = functions::NAMES.iter().find(|it| **it == word);
-            let unknown = || format!("unknown function {word}: names of fields begin with a dot");
-            function.map(|it| Operand::Function(it)).ok_or_else(unknown)
-        })
+        serde_json::from_str(&word)
+            .map(Operand::Literal)
+            .or_else(|_| {
+                let function = functions::NAMES.iter().find(|it| **it == word);
+                let unknown =
+                    || format!("unknown function {word}: names of fields begin with a dot");
+                function.map(|it| Operand::Function(it)).ok_or_else(unknown)
+            })
     }
 
     fn quoted(&mut self, quote: char) -> Outcome<String> {
@@ -217,7 +247,9 @@ impl<'a> Parser<'a> {
     }
 
     fn word(&mut self) -> &'a str {
-        let end = self.rest.find(|it: char| !it.is_alphanumeric() && it != '_');
+        let end = self
+            .rest
+            .find(|it: char| !it.is_alphanumeric() && it != '_');
         let word;
         (word, self.rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
         word
@@ -225,11 +257,18 @@ impl<'a> Parser<'a> {
 
     /// Skips spaces and the symbol, if it is next.
     fn take(&mut self, symbol: &str) -> bool {
-        self.rest.trim_start().strip_prefix(symbol).inspect(|rest| self.rest = rest).is_some()
+        self.rest
+            .trim_start()
+            .strip_prefix(symbol)
+            .inspect(|rest| self.rest = rest)
+            .is_some()
     }
 
     fn take_keyword(&mut self, keyword: &str) -> bool {
-        let mut ahead = Parser { rest: self.rest.trim_start(), ..*self };
+        let mut ahead = Parser {
+            rest: self.rest.trim_start(),
+            ..*self
+        };
         (ahead.word() == keyword).then(|| *self = ahead).is_some()
     }
 }

@@ -29,7 +29,10 @@ pub(crate) struct Entries(Vec<(String, Value)>);
 
 impl Entries {
     fn get(&self, key: &str) -> Option<&Value> {
-        self.0.iter().find(|(it, _)| it == key).map(|(_, value)| value)
+        self.0
+            .iter()
+            .find(|(it, _)| it == key)
+            .map(|(_, value)| value)
     }
 }
 
@@ -64,7 +67,9 @@ impl Value {
             let last_part = key.rsplit('.').next().unwrap_or(key);
             return Ok(Value::Heading(last_part.replace(['-', '_'], " ")));
         };
-        let found = labels.split(',').find_map(|it| it.strip_prefix(key)?.strip_prefix('='));
+        let found = labels
+            .split(',')
+            .find_map(|it| it.strip_prefix(key)?.strip_prefix('='));
         Ok(Value::Text(found.unwrap_or_default().to_owned()))
     }
 
@@ -81,12 +86,15 @@ impl Value {
     pub(super) fn into_entries(self) -> Outcome<Vec<(Value, Value)>> {
         match self {
             Value::Missing => Ok(Vec::new()),
-            Value::List(list) => {
-                Ok((0_usize..).map(|it| Value::Number(it.into())).zip(list).collect())
-            }
-            Value::Object(entries) | Value::Row(entries) => {
-                Ok(entries.0.into_iter().map(|(key, it)| (Value::Text(key), it)).collect())
-            }
+            Value::List(list) => Ok((0_usize..)
+                .map(|it| Value::Number(it.into()))
+                .zip(list)
+                .collect()),
+            Value::Object(entries) | Value::Row(entries) => Ok(entries
+                .0
+                .into_iter()
+                .map(|(key, it)| (Value::Text(key), it))
+                .collect()),
             other => Err(format!("{other} is not a list")),
         }
     }
@@ -112,7 +120,14 @@ impl fmt::Display for Value {
             Value::Number(number) => write!(out, "{number}"),
             Value::Text(text) | Value::Heading(text) => write!(out, "{text}"),
             Value::List(list) => {
-                write!(out, "[{}]", list.iter().map(Value::to_string).collect::<Vec<_>>().join(" "))
+                write!(
+                    out,
+                    "[{}]",
+                    list.iter()
+                        .map(Value::to_string)
+                        .collect::<Vec<_>>()
+                        .join(" ")
+                )
             }
             Value::Object(entries) | Value::Row(entries) => {
                 let entries = entries.0.iter().map(|(key, it)| format!("{key}:{it}"));

@@ -23,16 +23,26 @@ pub(super) fn schedule(fields: &Fields<'_>) -> Option<Schedule> {
     let default = Schedule::new(required(fields, "cron")?.parsed::<Cron>("cron")?);
     Some(Schedule {
         zone: zone(fields),
-        overlap: fields.choice("overlap", Overlap::VALUES).unwrap_or(default.overlap),
-        missed: fields.choice("missed", MissedRuns::VALUES).unwrap_or(default.missed),
+        overlap: fields
+            .choice("overlap", Overlap::VALUES)
+            .unwrap_or(default.overlap),
+        missed: fields
+            .choice("missed", MissedRuns::VALUES)
+            .unwrap_or(default.missed),
         keep: fields.number("keep").unwrap_or(default.keep),
         ..default
     })
 }
 
 pub(super) fn auto_update(fields: &Fields<'_>) -> Option<AutoUpdate> {
-    let follow = fields.choice("follow", Follow::VALUES).unwrap_or(Follow::Tag);
-    Some(AutoUpdate { at: required(fields, "at")?.parsed("at")?, zone: zone(fields), follow })
+    let follow = fields
+        .choice("follow", Follow::VALUES)
+        .unwrap_or(Follow::Tag);
+    Some(AutoUpdate {
+        at: required(fields, "at")?.parsed("at")?,
+        zone: zone(fields),
+        follow,
+    })
 }
 
 fn zone(fields: &Fields<'_>) -> TimeZone {

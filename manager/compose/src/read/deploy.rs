@@ -16,16 +16,40 @@ pub(super) fn task(
 ) -> TaskSpec {
     let placement = deploy.section("placement");
     let resources = deploy.section("resources");
-    let (limits, reserved) = (resources.section("limits"), resources.section("reservations"));
-    let cpus = either(service, "cpus", &limits, "deploy.resources.limits.cpus", Fields::cpus);
+    let (limits, reserved) = (
+        resources.section("limits"),
+        resources.section("reservations"),
+    );
+    let cpus = either(
+        service,
+        "cpus",
+        &limits,
+        "deploy.resources.limits.cpus",
+        Fields::cpus,
+    );
     let memory = "deploy.resources.limits.memory";
     let memory = either(service, "mem_limit", &limits, memory, Fields::bytes);
     let reserved_memory = "deploy.resources.reservations.memory";
-    let reserved_memory =
-        either(service, "mem_reservation", &reserved, reserved_memory, Fields::bytes);
-    let pids_max = either(service, "pids_limit", &limits, "deploy.resources.limits.pids", pids);
-    let devices = reserved.items("devices").filter_map(|it| device_request(&it, &[]));
-    let gpus = service.items("gpus").filter_map(|it| device_request(&it, &["gpu"]));
+    let reserved_memory = either(
+        service,
+        "mem_reservation",
+        &reserved,
+        reserved_memory,
+        Fields::bytes,
+    );
+    let pids_max = either(
+        service,
+        "pids_limit",
+        &limits,
+        "deploy.resources.limits.pids",
+        pids,
+    );
+    let devices = reserved
+        .items("devices")
+        .filter_map(|it| device_request(&it, &[]));
+    let gpus = service
+        .items("gpus")
+        .filter_map(|it| device_request(&it, &["gpu"]));
     container.kernel.device_requests = devices.chain(gpus).collect();
     TaskSpec {
         limits: Resources {
@@ -44,9 +68,16 @@ pub(super) fn task(
         constraints: placement.parsed_list("constraints", |text| {
             text.parse().map_err(|bad: BadConstraint| bad.to_string())
         }),
-        replicas_max_per_node: placement.number("max_replicas_per_node").filter(|most| *most > 0),
-        spread: placement.items("preferences").filter_map(|it| spread(&it)).collect(),
-        pids_max: pids_max.and_then(|it| u64::try_from(it).ok()).filter(|it| *it > 0),
+        replicas_max_per_node: placement
+            .number("max_replicas_per_node")
+            .filter(|most| *most > 0),
+        spread: placement
+            .items("preferences")
+            .filter_map(|it| spread(&it))
+            .collect(),
+        pids_max: pids_max
+            .and_then(|it| u64::try_from(it).ok())
+            .filter(|it| *it > 0),
         volume_policies: super::mounts::policies_of_paths(service),
         ..TaskSpec::of_container(container)
     }
@@ -58,17 +89,29 @@ pub(super) fn mode(service: &Fields<'_>, deploy: &Fields<'_>) -> Mode {
     let modes = [
         ("replicated", Mode::Replicated { replicas: number }),
         ("global", Mode::Global),
-        ("replicated-job", Mode::ReplicatedJob { completions: number, concurrent_max: 0 }),
+        (
+            "replicated-job",
+            Mode::ReplicatedJob {
+                completions: number,
+                concurrent_max: 0,
+            },
+        ),
         ("global-job", Mode::GlobalJob),
     ];
     let mode = deploy.choice("mode", &modes).unwrap_or(modes[0].1);
     if mode.is_per_node() && replicas.is_some() {
-        let at = deploy.node("replicas").map_or(service.at("scale"), |it| it.at);
+        let at = deploy
+            .node("replicas")
+            .map_or(service.at("scale"), |it| it.at);
         let text = "`replicas` is not allowed in global mode, which runs one task per node";
         let hint = "remove `replicas` or use `mode: replicated`";
         service.report.error(Fault::new(at, text).hint(hint));
     }
-    if service.node("x-schedule").is_some() { mode.as_job() } else { mode }
+    if service.node("x-schedule").is_some() {
+        mode.as_job()
+    } else {
+        mode
+    }
 }
 
 /// Reads an older key of the service and the newer key at `path`, which `newer` contains. If both
@@ -84,7 +127,9 @@ fn either<'a, T: PartialEq>(
     let (old, new) = (read(service, key), read(newer, newer_key));
     if old.is_some() && new.is_some() && old != new {
         let text = format!("`{key}` and `{path}` have different values");
-        service.report.error(Fault::new(service.at(key), text).hint(format!("remove `{key}`")));
+        service
+            .report
+            .error(Fault::new(service.at(key), text).hint(format!("remove `{key}`")));
     }
     new.or(old)
 }
@@ -102,7 +147,9 @@ fn spread(fields: &Fields<'_>) -> Option<String> {
         fields.report.warn(Fault::new(at, text));
     } else {
         let fault = Fault::new(at, format!("cannot spread tasks over {}", quote(&label)));
-        fields.report.error(fault.hint("use node.labels.NAME or engine.labels.NAME"));
+        fields
+            .report
+            .error(fault.hint("use node.labels.NAME or engine.labels.NAME"));
     }
     None
 }
@@ -144,7 +191,9 @@ fn device_request(fields: &Fields<'_>, implied: &[&str]) -> Option<DeviceRequest
     let choice = match (count, ids.is_empty()) {
         (Some(_), false) => {
             let text = "`count` and `device_ids` cannot be used together";
-            fields.report.error(Fault::new(fields.at, text).hint("remove one of them"));
+            fields
+                .report
+                .error(Fault::new(fields.at, text).hint("remove one of them"));
             return None;
         }
         (None, false) => DeviceChoice::Ids(ids),
@@ -152,7 +201,12 @@ fn device_request(fields: &Fields<'_>, implied: &[&str]) -> Option<DeviceRequest
         (Some(_), true) => DeviceChoice::Count(fields.number("count")?),
     };
     let options = fields.pairs("options");
-    Some(DeviceRequest { capabilities, driver: fields.non_empty_text("driver"), choice, options })
+    Some(DeviceRequest {
+        capabilities,
+        driver: fields.non_empty_text("driver"),
+        choice,
+        options,
+    })
 }
 
 /// `deploy.restart_policy` overrides `restart`. Files that are also used with Docker Compose have
@@ -160,14 +214,27 @@ fn device_request(fields: &Fields<'_>, implied: &[&str]) -> Option<DeviceRequest
 fn restart_policy(service: &Fields<'_>, deploy: &Fields<'_>, mode: Mode) -> RestartPolicy {
     let default = RestartPolicy::default();
     // A job that has completed successfully must not restart.
-    let condition = if mode.is_job() { RestartCondition::OnFailure } else { default.condition };
+    let condition = if mode.is_job() {
+        RestartCondition::OnFailure
+    } else {
+        default.condition
+    };
     // As with cron, the next run is the next attempt.
     let is_scheduled = service.node("x-schedule").is_some();
-    let condition = if is_scheduled { RestartCondition::Never } else { condition };
-    let default = RestartPolicy { condition, ..default };
+    let condition = if is_scheduled {
+        RestartCondition::Never
+    } else {
+        condition
+    };
+    let default = RestartPolicy {
+        condition,
+        ..default
+    };
     // Always parsed, to report its errors.
     let restart = restart(service, &default);
-    let Some(fields) = deploy.object("restart_policy") else { return restart.unwrap_or(default) };
+    let Some(fields) = deploy.object("restart_policy") else {
+        return restart.unwrap_or(default);
+    };
     // The values of `restart` are often used here as well.
     let aliases = [
         ("no", RestartCondition::Never),
@@ -176,7 +243,9 @@ fn restart_policy(service: &Fields<'_>, deploy: &Fields<'_>, mode: Mode) -> Rest
     ];
     let conditions = [RestartCondition::VALUES, &aliases].concat();
     let policy = RestartPolicy {
-        condition: fields.choice("condition", &conditions).unwrap_or(default.condition),
+        condition: fields
+            .choice("condition", &conditions)
+            .unwrap_or(default.condition),
         delay: fields.duration_or("delay", default.delay),
         attempts_max: fields.number("max_attempts"),
         window: fields.duration_or("window", default.window),
@@ -186,7 +255,9 @@ fn restart_policy(service: &Fields<'_>, deploy: &Fields<'_>, mode: Mode) -> Rest
             || restart.attempts_max.is_some() && restart.attempts_max != policy.attempts_max)
     {
         let text = "`restart` is ignored: `deploy.restart_policy` overrides it";
-        service.report.warn(Fault::new(service.at("restart"), text).hint("remove one of them"));
+        service
+            .report
+            .warn(Fault::new(service.at("restart"), text).hint("remove one of them"));
     }
     policy
 }
@@ -200,7 +271,9 @@ fn restart(service: &Fields<'_>, default: &RestartPolicy) -> Option<RestartPolic
         "always" | "unless-stopped" => (RestartCondition::Any, None),
         "on-failure" => (RestartCondition::OnFailure, None),
         other => {
-            let attempts = other.strip_prefix("on-failure:").and_then(|it| it.parse().ok());
+            let attempts = other
+                .strip_prefix("on-failure:")
+                .and_then(|it| it.parse().ok());
             if attempts.is_none() {
                 let expected = "one of no, always, unless-stopped, on-failure, on-failure:COUNT";
                 service.wrong(service.node("restart")?, "restart", expected);
@@ -208,7 +281,11 @@ fn restart(service: &Fields<'_>, default: &RestartPolicy) -> Option<RestartPolic
             (RestartCondition::OnFailure, attempts)
         }
     };
-    Some(RestartPolicy { condition, attempts_max, ..default.clone() })
+    Some(RestartPolicy {
+        condition,
+        attempts_max,
+        ..default.clone()
+    })
 }
 
 pub(super) fn update(fields: &Fields<'_>) -> UpdatePolicy {
@@ -220,12 +297,16 @@ pub(super) fn update(fields: &Fields<'_>) -> UpdatePolicy {
     // A larger number means all replicas anyway.
     let parallelism = |it: u64| u32::try_from(it).unwrap_or(u32::MAX);
     UpdatePolicy {
-        parallelism: fields.number("parallelism").map_or(default.parallelism, parallelism),
+        parallelism: fields
+            .number("parallelism")
+            .map_or(default.parallelism, parallelism),
         delay: fields.duration_or("delay", default.delay),
         on_failure: on_failure.unwrap_or(default.on_failure),
         monitor: fields.duration_or("monitor", default.monitor),
         failure_ratio_max: ratio.unwrap_or(default.failure_ratio_max),
-        order: fields.choice("order", UpdateOrder::VALUES).unwrap_or(default.order),
+        order: fields
+            .choice("order", UpdateOrder::VALUES)
+            .unwrap_or(default.order),
         progress_deadline: default.progress_deadline,
     }
 }

@@ -28,7 +28,13 @@ pub(super) struct Fields<'a> {
 
 impl<'a> Fields<'a> {
     pub(super) fn top(tree: &'a YamlNode, sources: &'a Sources, report: &'a Report) -> Fields<'a> {
-        Fields { at: tree.at, map: tree.as_map().unwrap_or(&EMPTY), object: &TOP, sources, report }
+        Fields {
+            at: tree.at,
+            map: tree.as_map().unwrap_or(&EMPTY),
+            object: &TOP,
+            sources,
+            report,
+        }
     }
 
     /// Reports an error if the node is not a mapping. An empty node counts as an empty mapping.
@@ -42,14 +48,22 @@ impl<'a> Fields<'a> {
                 return None;
             }
         };
-        Some(Fields { at: node.at, map, object, ..*self })
+        Some(Fields {
+            at: node.at,
+            map,
+            object,
+            ..*self
+        })
     }
 
     fn object_of(&self, key: &str) -> &'static Object {
         match self.object.key(key) {
             Some(Key::Mapping(object) | Key::Named(object) | Key::List(object)) => object,
             other => {
-                unreachable!("`{key}` of {} is read as an object: {other:?}", self.object.name)
+                unreachable!(
+                    "`{key}` of {} is read as an object: {other:?}",
+                    self.object.name
+                )
             }
         }
     }
@@ -57,8 +71,14 @@ impl<'a> Fields<'a> {
     /// The value of a key. `None` if the key is missing or has no value.
     pub(super) fn node(&self, key: &str) -> Option<&'a YamlNode> {
         let name = self.object.name;
-        debug_assert!(self.object.key(key).is_some(), "the schema has no `{key}` in {name}");
-        self.map.get(key).map(|it| &it.node).filter(|it| !it.is_null())
+        debug_assert!(
+            self.object.key(key).is_some(),
+            "the schema has no `{key}` in {name}"
+        );
+        self.map
+            .get(key)
+            .map(|it| &it.node)
+            .filter(|it| !it.is_null())
     }
 
     /// The position of a value, or of the whole mapping.
@@ -79,7 +99,10 @@ impl<'a> Fields<'a> {
     /// Reports a value of the wrong type or outside its range.
     pub(super) fn wrong(&self, node: &YamlNode, key: &str, expected: &str) {
         let given = node.as_text().map_or_else(|| node.kind().to_owned(), quote);
-        self.report.error(Fault::new(node.at, format!("`{key}` must be {expected}, not {given}")));
+        self.report.error(Fault::new(
+            node.at,
+            format!("`{key}` must be {expected}, not {given}"),
+        ));
     }
 
     /// Reports a value for which `parse` returns `None`.
@@ -108,7 +131,11 @@ impl<'a> Fields<'a> {
 
     pub(super) fn flag(&self, key: &'static str) -> Option<bool> {
         let is_flag = matches!(self.object.key(key), Some(Key::Flag));
-        debug_assert!(is_flag, "`{key}` of {} is no flag in the schema", self.object.name);
+        debug_assert!(
+            is_flag,
+            "`{key}` of {} is no flag in the schema",
+            self.object.name
+        );
         self.value(key, "true or false", parse_bool)
     }
 
@@ -123,7 +150,9 @@ impl<'a> Fields<'a> {
     }
 
     pub(super) fn number<T: FromStr>(&self, key: &'static str) -> Option<T> {
-        self.value(key, "a whole number in the allowed range", |text| text.parse().ok())
+        self.value(key, "a whole number in the allowed range", |text| {
+            text.parse().ok()
+        })
     }
 
     pub(super) fn parsed<T>(&self, key: &'static str) -> Option<T>
@@ -131,12 +160,14 @@ impl<'a> Fields<'a> {
         T: FromStr<Err: Display>,
     {
         let parsed = self.non_empty_text(key)?.parse::<T>();
-        self.report.ok(parsed.map_err(|bad| Fault::new(self.at(key), bad.to_string())))
+        self.report
+            .ok(parsed.map_err(|bad| Fault::new(self.at(key), bad.to_string())))
     }
 
     pub(super) fn address(&self, key: &'static str) -> Option<IpAddr> {
         let parsed = parse_address(&self.non_empty_text(key)?);
-        self.report.ok(parsed.map_err(|bad| Fault::new(self.at(key), format!("`{key}`: {bad}"))))
+        self.report
+            .ok(parsed.map_err(|bad| Fault::new(self.at(key), format!("`{key}`: {bad}"))))
     }
 
     fn quantity<T>(
@@ -169,7 +200,10 @@ impl<'a> Fields<'a> {
     pub(super) fn choice<T: Clone>(&self, key: &'static str, known: &[(&str, T)]) -> Option<T> {
         let names: Vec<&str> = known.iter().map(|(name, _)| *name).collect();
         self.value(key, &format!("one of {}", names.join(", ")), |text| {
-            known.iter().find(|(name, _)| *name == text).map(|(_, value)| value.clone())
+            known
+                .iter()
+                .find(|(name, _)| *name == text)
+                .map(|(_, value)| value.clone())
         })
     }
 
@@ -193,7 +227,9 @@ impl<'a> Fields<'a> {
     }
 
     fn list(&self, key: &'static str) -> &'a [YamlNode] {
-        let Some(node) = self.node(key) else { return &[] };
+        let Some(node) = self.node(key) else {
+            return &[];
+        };
         node.as_list().unwrap_or_else(|| {
             self.wrong(node, key, "a list");
             &[]
@@ -201,7 +237,9 @@ impl<'a> Fields<'a> {
     }
 
     pub(super) fn map(&self, key: &'static str, expected: &str) -> &'a Map {
-        let Some(node) = self.node(key) else { return &EMPTY };
+        let Some(node) = self.node(key) else {
+            return &EMPTY;
+        };
         node.as_map().unwrap_or_else(|| {
             self.wrong(node, key, expected);
             &EMPTY
@@ -220,9 +258,13 @@ impl<'a> Fields<'a> {
     ) -> Vec<T> {
         let read = |item: &YamlNode| {
             let parsed = item.as_text().map(&parse).unwrap_or_else(|| {
-                Err(format!("an item of `{key}` must be a single value, not {}", item.kind()))
+                Err(format!(
+                    "an item of `{key}` must be a single value, not {}",
+                    item.kind()
+                ))
             });
-            self.report.ok(parsed.map_err(|reason| Fault::new(item.at, reason)))
+            self.report
+                .ok(parsed.map_err(|reason| Fault::new(item.at, reason)))
         };
         self.list(key).iter().filter_map(read).collect()
     }
@@ -238,7 +280,10 @@ impl<'a> Fields<'a> {
                 None
             }
         };
-        self.map(key, "a mapping of names to values").iter().filter_map(read).collect()
+        self.map(key, "a mapping of names to values")
+            .iter()
+            .filter_map(read)
+            .collect()
     }
 
     /// The mapping under a key.
@@ -253,13 +298,19 @@ impl<'a> Fields<'a> {
 
     /// A mapping without entries, as if the key had no value.
     pub(super) fn empty(&self, key: &'static str) -> Fields<'a> {
-        Fields { map: &EMPTY, object: self.object_of(key), ..*self }
+        Fields {
+            map: &EMPTY,
+            object: self.object_of(key),
+            ..*self
+        }
     }
 
     /// The mappings in the list under a key.
     pub(super) fn items(&self, key: &'static str) -> impl Iterator<Item = Fields<'a>> {
         let object = self.object_of(key);
-        self.list(key).iter().filter_map(move |item| self.below(item, object))
+        self.list(key)
+            .iter()
+            .filter_map(move |item| self.below(item, object))
     }
 
     /// Reads a mapping whose keys are names chosen by the user, such as `services`.
@@ -270,14 +321,24 @@ impl<'a> Fields<'a> {
     ) -> BTreeMap<String, T> {
         let read = |(name, entry): (&String, &'a Entry)| {
             let fields = self.below(&entry.node, self.object_of(key))?;
-            Some((name.clone(), read(name, &Fields { at: entry.at, ..fields })?))
+            Some((
+                name.clone(),
+                read(
+                    name,
+                    &Fields {
+                        at: entry.at,
+                        ..fields
+                    },
+                )?,
+            ))
         };
         self.map(key, "a mapping").iter().filter_map(read).collect()
     }
 }
 
 pub(super) fn parse_address(text: &str) -> Result<IpAddr, String> {
-    text.parse().map_err(|_| format!("{} is not an IP address", quote(text)))
+    text.parse()
+        .map_err(|_| format!("{} is not an IP address", quote(text)))
 }
 
 /// Whether the mode is plausible. `440` in decimal is 0670, which is probably a mistake for 0440.
@@ -285,7 +346,9 @@ fn is_usual(mode: u32) -> bool {
     let (owner, group, others) = (mode >> 6, mode >> 3 & 7, mode & 7);
     let is_readable_if_writable = |it: u32| it & 2 == 0 || it & 4 != 0;
     mode <= 0o777
-        && [owner, group, others].into_iter().all(is_readable_if_writable)
+        && [owner, group, others]
+            .into_iter()
+            .all(is_readable_if_writable)
         && group & !owner == 0
         && others & !group == 0
 }

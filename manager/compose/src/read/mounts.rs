@@ -11,7 +11,9 @@ use std::collections::BTreeMap;
 
 pub(super) fn mounts(fields: &Fields<'_>) -> Vec<Mount> {
     let volumes = fields.items("volumes").filter_map(|it| mount(&it));
-    volumes.chain(fields.parsed_list("tmpfs", parse_tmpfs)).collect()
+    volumes
+        .chain(fields.parsed_list("tmpfs", parse_tmpfs))
+        .collect()
 }
 
 /// The `x-volume-policy` of bind mounts and devices, by their paths on the node.
@@ -20,7 +22,9 @@ pub(super) fn policies_of_paths(service: &Fields<'_>) -> BTreeMap<String, Volume
         let policy = options.choice("x-volume-policy", VolumePolicy::VALUES)?;
         Some((mount.non_empty_text("source")?, policy))
     };
-    let binds = service.items("volumes").filter_map(|it| entry(&it, &it.section("bind")));
+    let binds = service
+        .items("volumes")
+        .filter_map(|it| entry(&it, &it.section("bind")));
     let devices = service.items("devices").filter_map(|it| entry(&it, &it));
     binds.chain(devices).collect()
 }
@@ -38,17 +42,28 @@ fn mount(fields: &Fields<'_>) -> Option<Mount> {
     match &target {
         Some(target) if target.starts_with('/') => {}
         Some(target) => {
-            fields.error(format!("the mount target {} is not an absolute path", quote(target)));
+            fields.error(format!(
+                "the mount target {} is not an absolute path",
+                quote(target)
+            ));
         }
         None => fields.error("a mount needs a `target`"),
     }
     let source = fields.choice("type", &types)?(fields)?;
     let access = access(fields.is_set("read_only"));
-    Some(Mount { target: target?, access, source })
+    Some(Mount {
+        target: target?,
+        access,
+        source,
+    })
 }
 
 fn access(is_read_only: bool) -> Access {
-    if is_read_only { Access::ReadOnly } else { Access::ReadWrite }
+    if is_read_only {
+        Access::ReadOnly
+    } else {
+        Access::ReadWrite
+    }
 }
 
 fn bind(fields: &Fields<'_>) -> Option<MountSource> {
@@ -59,9 +74,18 @@ fn bind(fields: &Fields<'_>) -> Option<MountSource> {
     let options = fields.section("bind");
     let is_relative = options.is_set("x-this-node");
     let create = options.flag("create_host_path").unwrap_or(true);
-    let missing = if create { MissingPath::Create } else { MissingPath::Reject };
+    let missing = if create {
+        MissingPath::Create
+    } else {
+        MissingPath::Reject
+    };
     let propagation = options.choice("propagation", Propagation::VALUES);
-    let bind = BindMount { missing, propagation, is_relative, ..BindMount::of_path(source) };
+    let bind = BindMount {
+        missing,
+        propagation,
+        is_relative,
+        ..BindMount::of_path(source)
+    };
     Some(MountSource::Bind(bind))
 }
 
@@ -73,14 +97,23 @@ fn volume(fields: &Fields<'_>) -> Option<MountSource> {
         fields.error("`subpath` needs a named volume: add its name as `source`");
         return None;
     }
-    let volume = VolumeMount { name, nocopy, subpath, ..VolumeMount::default() };
+    let volume = VolumeMount {
+        name,
+        nocopy,
+        subpath,
+        ..VolumeMount::default()
+    };
     Some(MountSource::Volume(volume))
 }
 
 fn tmpfs(fields: &Fields<'_>) -> Option<MountSource> {
     let options = fields.section("tmpfs");
     let (size_bytes, mode) = (options.bytes("size"), options.mode("mode"));
-    let tmpfs = TmpfsMount { size_bytes, mode, options: Vec::new() };
+    let tmpfs = TmpfsMount {
+        size_bytes,
+        mode,
+        options: Vec::new(),
+    };
     Some(MountSource::Tmpfs(tmpfs))
 }
 
@@ -107,5 +140,9 @@ fn parse_tmpfs(text: &str) -> Result<Mount, String> {
         }
     }
     let (target, access) = (target.to_owned(), access(is_read_only));
-    Ok(Mount { target, access, source: MountSource::Tmpfs(tmpfs) })
+    Ok(Mount {
+        target,
+        access,
+        source: MountSource::Tmpfs(tmpfs),
+    })
 }

@@ -30,7 +30,9 @@ pub(super) fn network(fields: &Fields<'_>) -> ServiceNetwork {
     };
     if standalone.is_some() && !networks.is_empty() {
         let text = "`network_mode` and `networks` cannot be used together";
-        fields.report.error(Fault::new(at, text).hint("remove one of them"));
+        fields
+            .report
+            .error(Fault::new(at, text).hint("remove one of them"));
     }
     if networks.is_empty() {
         networks.insert("default".to_owned(), Attachment::default());
@@ -50,9 +52,15 @@ fn attachment(fields: &Fields<'_>) -> Attachment {
 fn parse_link(text: &str) -> Result<Link, String> {
     let (service, alias) = text.split_once(':').unwrap_or((text, text));
     if service.is_empty() || alias.is_empty() {
-        return Err(format!("{} is not a valid link: write SERVICE or SERVICE:ALIAS", quote(text)));
+        return Err(format!(
+            "{} is not a valid link: write SERVICE or SERVICE:ALIAS",
+            quote(text)
+        ));
     }
-    Ok(Link { service: service.to_owned(), alias: alias.to_owned() })
+    Ok(Link {
+        service: service.to_owned(),
+        alias: alias.to_owned(),
+    })
 }
 
 pub(super) fn port(fields: &Fields<'_>) -> Option<Port> {
@@ -62,15 +70,23 @@ pub(super) fn port(fields: &Fields<'_>) -> Option<Port> {
     }
     let number = |key| {
         let port: u16 = fields.number(key)?;
-        fields.value(key, "a port from 1 to 65535", |_| (port > 0).then_some(port))
+        fields.value(key, "a port from 1 to 65535", |_| {
+            (port > 0).then_some(port)
+        })
     };
     // Docker treats an empty published port as a missing one.
-    let published = fields.node("published").filter(|it| it.as_text() != Some(""));
+    let published = fields
+        .node("published")
+        .filter(|it| it.as_text() != Some(""));
     let mut port = Port {
         target: number("target")?,
         published: published.and_then(|_| number("published")),
-        protocol: fields.choice("protocol", Protocol::VALUES).unwrap_or(Protocol::Tcp),
-        mode: fields.choice("mode", PortMode::VALUES).unwrap_or(PortMode::Ingress),
+        protocol: fields
+            .choice("protocol", Protocol::VALUES)
+            .unwrap_or(Protocol::Tcp),
+        mode: fields
+            .choice("mode", PortMode::VALUES)
+            .unwrap_or(PortMode::Ingress),
         host_ip: fields.address("host_ip"),
         allowed_sources: allowed_sources(fields),
     };
@@ -83,7 +99,9 @@ pub(super) fn port(fields: &Fields<'_>) -> Option<Port> {
              service"
         );
         let hint = "remove the IP address to publish the port on every node";
-        fields.report.warn(Fault::new(fields.at("host_ip"), text).hint(hint));
+        fields
+            .report
+            .warn(Fault::new(fields.at("host_ip"), text).hint(hint));
         port.mode = PortMode::Host;
     }
     Some(port)
@@ -93,13 +111,20 @@ fn allowed_sources(fields: &Fields<'_>) -> Vec<Subnet> {
     const KEY: &str = "x-allow-from";
 
     // An empty list reads as if it closed the port.
-    if fields.node(KEY).and_then(|it| it.as_list()).is_some_and(<[_]>::is_empty) {
+    if fields
+        .node(KEY)
+        .and_then(|it| it.as_list())
+        .is_some_and(<[_]>::is_empty)
+    {
         let fault = Fault::new(fields.at(KEY), format!("`{KEY}` is empty"));
-        fields.report.error(fault.hint("list the subnets, or remove the key to allow all clients"));
+        fields
+            .report
+            .error(fault.hint("list the subnets, or remove the key to allow all clients"));
     }
 
-    fields
-        .parsed_list(KEY, |text| Subnet::parse_subnet_or_address(text).map_err(|it| it.to_string()))
+    fields.parsed_list(KEY, |text| {
+        Subnet::parse_subnet_or_address(text).map_err(|it| it.to_string())
+    })
 }
 
 /// Parses `80` or `80-90/udp`.
@@ -109,8 +134,15 @@ pub(super) fn parse_exposed_port(text: &str) -> Result<ExposedPort, String> {
     let protocol = Protocol::VALUES.iter().find(|(name, _)| *name == protocol);
     match (first.parse::<u16>(), last.parse::<u16>(), protocol) {
         (Ok(first), Ok(last), Some((_, protocol))) if 0 < first && first <= last => {
-            Ok(ExposedPort { first, last, protocol: *protocol })
+            Ok(ExposedPort {
+                first,
+                last,
+                protocol: *protocol,
+            })
         }
-        (_, _, _) => Err(format!("{} is not a port such as 80 or 80-90/udp", quote(text))),
+        (_, _, _) => Err(format!(
+            "{} is not a port such as 80 or 80-90/udp",
+            quote(text)
+        )),
     }
 }

@@ -107,9 +107,14 @@ impl Fields<'_> {
     pub(super) fn command(&self, key: &'static str) -> Option<Vec<String>> {
         let node = self.node(key)?;
         match &node.value {
-            Value::Text(text) => self.report.ok(shell_words::split(&text.text).map_err(|reason| {
-                Fault::new(node.at, format!("`{key}`: {reason} in {}", quote(&text.text)))
-            })),
+            Value::Text(text) => self
+                .report
+                .ok(shell_words::split(&text.text).map_err(|reason| {
+                    Fault::new(
+                        node.at,
+                        format!("`{key}`: {reason} in {}", quote(&text.text)),
+                    )
+                })),
             Value::List(_) => Some(self.texts(key)),
             Value::Null | Value::Map(_) => {
                 self.wrong(node, key, "a string or a list of strings");
@@ -119,23 +124,37 @@ impl Fields<'_> {
     }
 
     fn environment(&self, key: &'static str) -> Vec<String> {
-        self.pairs(key).into_iter().map(|(name, value)| format!("{name}={value}")).collect()
+        self.pairs(key)
+            .into_iter()
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect()
     }
 
     fn extra_hosts(&self, key: &'static str) -> BTreeMap<String, Vec<HostAddress>> {
-        let hosts = self.map(key, "a list or mapping of hosts to IP addresses").iter();
+        let hosts = self
+            .map(key, "a list or mapping of hosts to IP addresses")
+            .iter();
         let addresses = hosts.map(|(host, entry)| {
-            let addresses = entry.node.as_list().unwrap_or_default().iter().filter_map(|item| {
-                let text = item.as_text().unwrap_or_default();
-                if text == "host-gateway" {
-                    return Some(HostAddress::HostGateway);
-                }
-                let address = text.trim_matches(['[', ']']).parse::<IpAddr>().map(HostAddress::Ip);
-                self.report.ok(address.map_err(|_| {
-                    let text = format!("{} is not an IP address or `host-gateway`", quote(text));
-                    Fault::new(item.at, text)
-                }))
-            });
+            let addresses = entry
+                .node
+                .as_list()
+                .unwrap_or_default()
+                .iter()
+                .filter_map(|item| {
+                    let text = item.as_text().unwrap_or_default();
+                    if text == "host-gateway" {
+                        return Some(HostAddress::HostGateway);
+                    }
+                    let address = text
+                        .trim_matches(['[', ']'])
+                        .parse::<IpAddr>()
+                        .map(HostAddress::Ip);
+                    self.report.ok(address.map_err(|_| {
+                        let text =
+                            format!("{} is not an IP address or `host-gateway`", quote(text));
+                        Fault::new(item.at, text)
+                    }))
+                });
             (host.clone(), addresses.collect())
         });
         addresses.collect()
@@ -162,7 +181,9 @@ impl Fields<'_> {
     {
         let number: T = self.number(key)?;
         let expected = format!("a number from {least} to {most}");
-        self.value(key, &expected, |_| (least..=most).contains(&number).then_some(number))
+        self.value(key, &expected, |_| {
+            (least..=most).contains(&number).then_some(number)
+        })
     }
 
     /// A number of microseconds, or a duration such as `50ms`.

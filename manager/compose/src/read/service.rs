@@ -14,10 +14,17 @@ use std::path::PathBuf;
 
 pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
     if let Err(bad) = name.parse::<common::Name>() {
-        fields.error(format!("{} is not a valid service name: {}", quote(name), bad.reason));
+        fields.error(format!(
+            "{} is not a valid service name: {}",
+            quote(name),
+            bad.reason
+        ));
     }
     let image: Option<ImageRef> = fields.parsed("image");
-    if fields.node("image").is_none_or(|it| it.as_text() == Some("")) {
+    if fields
+        .node("image")
+        .is_none_or(|it| it.as_text() == Some(""))
+    {
         fields.error(format!("service {} has no `image`", quote(name)));
     }
     // Only validated here: `select` has already applied the profiles.
@@ -32,20 +39,33 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
         task: deploy::task(fields, &deploy, mode, container),
         mode,
         labels: deploy.pairs("labels"),
-        endpoint: deploy.choice("endpoint_mode", EndpointMode::VALUES).unwrap_or_default(),
+        endpoint: deploy
+            .choice("endpoint_mode", EndpointMode::VALUES)
+            .unwrap_or_default(),
         update: deploy::update(&deploy.section("update_config")),
         rollback: deploy::update(&deploy.section("rollback_config")),
         at_most_one: fields.flag("x-at-most-one"),
         sticky: fields.is_set("x-sticky"),
         no_rebalance: fields.is_set("x-no-rebalance"),
-        autoscale: fields.object("x-scale").and_then(|it| automation::autoscale(&it)),
-        schedule: fields.object("x-schedule").and_then(|it| automation::schedule(&it)),
-        auto_update: fields.object("x-update").and_then(|it| automation::auto_update(&it)),
-        before_update: fields.command("x-before-update").filter(|it| !it.is_empty()),
+        autoscale: fields
+            .object("x-scale")
+            .and_then(|it| automation::autoscale(&it)),
+        schedule: fields
+            .object("x-schedule")
+            .and_then(|it| automation::schedule(&it)),
+        auto_update: fields
+            .object("x-update")
+            .and_then(|it| automation::auto_update(&it)),
+        before_update: fields
+            .command("x-before-update")
+            .filter(|it| !it.is_empty()),
         container_name: fields.non_empty_text("container_name"),
         depends_on: fields.each("depends_on", |_, it| Some(dependency(it))),
         network: network::network(fields),
-        ports: fields.items("ports").filter_map(|it| network::port(&it)).collect(),
+        ports: fields
+            .items("ports")
+            .filter_map(|it| network::port(&it))
+            .collect(),
         expose: fields.parsed_list("expose", network::parse_exposed_port),
         mounts: mounts::mounts(fields),
         configs: config_refs(fields, "configs"),
@@ -54,7 +74,9 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
     };
     if service.auto_update.is_some() && service.before_update.is_some() {
         let text = "`x-update` would start a new image without running `x-before-update`";
-        fields.report.error(Fault::new(fields.at("x-update"), text).hint("remove one of them"));
+        fields
+            .report
+            .error(Fault::new(fields.at("x-update"), text).hint("remove one of them"));
     }
     has_image.then_some(service)
 }
@@ -72,9 +94,12 @@ fn build(service: &Fields<'_>, fields: &Fields<'_>) -> Option<Build> {
         args: fields.pairs("args"),
         target: fields.non_empty_text("target"),
         labels: fields.pairs("labels"),
-        platforms: fields
-            .parsed_list("platforms", |it| it.parse().map_err(|it: BadPlatform| it.to_string())),
-        tags: fields.parsed_list("tags", |it| it.parse().map_err(|it: BadImage| it.to_string())),
+        platforms: fields.parsed_list("platforms", |it| {
+            it.parse().map_err(|it: BadPlatform| it.to_string())
+        }),
+        tags: fields.parsed_list("tags", |it| {
+            it.parse().map_err(|it: BadImage| it.to_string())
+        }),
         network: fields.non_empty_text("network"),
         no_cache: fields.is_set("no_cache"),
         pull: fields.is_set("pull"),
@@ -86,10 +111,14 @@ fn container(image: ImageRef, fields: &Fields<'_>) -> ContainerSpec {
     let mut container = ContainerSpec::of_image(image);
     options::read(fields, &mut container);
     container.health = fields.object("healthcheck").map(|it| health(&it));
-    container.logging = fields
-        .object("logging")
-        .map(|it| Logging { driver: it.non_empty_text("driver"), options: it.pairs("options") });
-    container.kernel.devices = fields.items("devices").filter_map(|it| device(&it)).collect();
+    container.logging = fields.object("logging").map(|it| Logging {
+        driver: it.non_empty_text("driver"),
+        options: it.pairs("options"),
+    });
+    container.kernel.devices = fields
+        .items("devices")
+        .filter_map(|it| device(&it))
+        .collect();
     container.kernel.ulimits = fields.each("ulimits", ulimit);
     container
 }
@@ -107,7 +136,9 @@ fn health(fields: &Fields<'_>) -> HealthCheck {
         _ => {
             let text = "`test` must start with CMD, CMD-SHELL or NONE";
             let hint = "for example [\"CMD-SHELL\", \"curl -f localhost\"]";
-            fields.report.error(Fault::new(fields.at("test"), text).hint(hint));
+            fields
+                .report
+                .error(Fault::new(fields.at("test"), text).hint(hint));
             None
         }
     };
@@ -120,7 +151,11 @@ fn health(fields: &Fields<'_>) -> HealthCheck {
         start_interval: fields.duration("start_interval"),
     };
     let is_off = fields.is_set("disable") || words == ["NONE"];
-    if is_off { HealthCheck::Disabled } else { HealthCheck::Enabled(probe) }
+    if is_off {
+        HealthCheck::Disabled
+    } else {
+        HealthCheck::Enabled(probe)
+    }
 }
 
 fn device(fields: &Fields<'_>) -> Option<Device> {
@@ -140,23 +175,35 @@ fn device(fields: &Fields<'_>) -> Option<Device> {
         return None;
     }
     Some(Device {
-        target: fields.non_empty_text("target").unwrap_or_else(|| source.clone()),
+        target: fields
+            .non_empty_text("target")
+            .unwrap_or_else(|| source.clone()),
         source,
-        permissions: fields.non_empty_text("permissions").unwrap_or_else(|| "rwm".to_owned()),
+        permissions: fields
+            .non_empty_text("permissions")
+            .unwrap_or_else(|| "rwm".to_owned()),
     })
 }
 
 /// A Container Device Interface name: `vendor.com/class=name`.
 fn is_cdi_name(source: &str) -> bool {
-    source.split_once('/').is_some_and(|(vendor, rest)| !vendor.is_empty() && rest.contains('='))
+    source
+        .split_once('/')
+        .is_some_and(|(vendor, rest)| !vendor.is_empty() && rest.contains('='))
 }
 
 fn ulimit(name: &str, fields: &Fields<'_>) -> Option<Ulimit> {
     if fields.node("soft").is_none() || fields.node("hard").is_none() {
-        fields.error(format!("ulimit {} needs a `soft` and a `hard` limit", quote(name)));
+        fields.error(format!(
+            "ulimit {} needs a `soft` and a `hard` limit",
+            quote(name)
+        ));
     }
     let (soft, hard) = (fields.number("soft"), fields.number("hard"));
-    Some(Ulimit { soft: soft?, hard: hard? })
+    Some(Ulimit {
+        soft: soft?,
+        hard: hard?,
+    })
 }
 
 fn dependency(fields: &Fields<'_>) -> Dependency {
@@ -168,7 +215,10 @@ fn dependency(fields: &Fields<'_>) -> Dependency {
 }
 
 fn config_refs(fields: &Fields<'_>, key: &'static str) -> Vec<ConfigRef> {
-    fields.items(key).filter_map(|it| config_ref(&it, key)).collect()
+    fields
+        .items(key)
+        .filter_map(|it| config_ref(&it, key))
+        .collect()
 }
 
 fn config_ref(fields: &Fields<'_>, key: &'static str) -> Option<ConfigRef> {
@@ -177,7 +227,11 @@ fn config_ref(fields: &Fields<'_>, key: &'static str) -> Option<ConfigRef> {
     }
     let source = fields.non_empty_text("source")?;
     // Configs are mounted at `/`. A secret's relative path starts at `/run/secrets`.
-    let default = if key == "configs" { format!("/{source}") } else { source.clone() };
+    let default = if key == "configs" {
+        format!("/{source}")
+    } else {
+        source.clone()
+    };
     Some(ConfigRef {
         target: fields.non_empty_text("target").unwrap_or(default),
         source,

@@ -28,13 +28,16 @@ pub(super) fn network(stack: &str, key: &str, fields: &Fields<'_>) -> Network {
 }
 
 fn pool(fields: &Fields<'_>) -> AddressPool {
-    let taken = fields.pairs("aux_addresses").into_iter().filter_map(|(name, text)| {
-        let address = text.parse::<IpAddr>().map_err(|_| {
-            let text = format!("{} is not an IP address", quote(&text));
-            Fault::new(fields.at("aux_addresses"), text)
+    let taken = fields
+        .pairs("aux_addresses")
+        .into_iter()
+        .filter_map(|(name, text)| {
+            let address = text.parse::<IpAddr>().map_err(|_| {
+                let text = format!("{} is not an IP address", quote(&text));
+                Fault::new(fields.at("aux_addresses"), text)
+            });
+            Some((name, fields.report.ok(address)?))
         });
-        Some((name, fields.report.ok(address)?))
-    });
     AddressPool {
         subnet: fields.parsed("subnet"),
         range: fields.parsed("ip_range"),
@@ -59,13 +62,20 @@ pub(super) fn config(stack: &str, key: &str, fields: &Fields<'_>) -> Option<Conf
         Owner::External { .. } => None,
         Owner::Stack { .. } => Some(content(key, fields)?),
     };
-    Some(ConfigDefinition { owner, labels: fields.pairs("labels"), content })
+    Some(ConfigDefinition {
+        owner,
+        labels: fields.pairs("labels"),
+        content,
+    })
 }
 
 fn content(key: &str, fields: &Fields<'_>) -> Option<Content> {
     let is_generated = fields.is_given("x-generate");
     let sources = ["file", "environment", "content"];
-    let count = sources.iter().filter(|it| fields.node(it).is_some()).count();
+    let count = sources
+        .iter()
+        .filter(|it| fields.node(it).is_some())
+        .count();
     if count + usize::from(is_generated) != 1 {
         let text = format!("{} needs exactly one source for its content", quote(key));
         let hint = "set `file`, `environment`, `content` or `external: true`";
@@ -83,10 +93,15 @@ fn content(key: &str, fields: &Fields<'_>) -> Option<Content> {
     }
     let variable = fields.non_empty_text("environment")?;
     let at = fields.at("environment");
-    let value = fields.sources.of(at).environment.get(&variable).ok_or_else(|| {
-        Fault::new(at, format!("variable {} is not set", quote(&variable)))
-            .hint(format!("it must hold the content of {}", quote(key)))
-    });
+    let value = fields
+        .sources
+        .of(at)
+        .environment
+        .get(&variable)
+        .ok_or_else(|| {
+            Fault::new(at, format!("variable {} is not set", quote(&variable)))
+                .hint(format!("it must hold the content of {}", quote(key)))
+        });
     let value = Secret::new(fields.report.ok(value)?.as_bytes().to_vec());
     Some(Content::Environment { variable, value })
 }
@@ -97,7 +112,10 @@ fn owner(stack: &str, key: &str, fields: &Fields<'_>) -> Owner {
     let (is_external, other_name) = match fields.node("external").map(|it| &it.value) {
         None => (Some(false), None),
         Some(Value::Text(text)) => (parse_bool(&text.text), None),
-        Some(Value::Map(_)) => (Some(true), fields.section("external").non_empty_text("name")),
+        Some(Value::Map(_)) => (
+            Some(true),
+            fields.section("external").non_empty_text("name"),
+        ),
         Some(Value::Null | Value::List(_)) => (None, None),
     };
     if is_external.is_none() {
@@ -106,9 +124,13 @@ fn owner(stack: &str, key: &str, fields: &Fields<'_>) -> Owner {
     }
     if is_external == Some(true) {
         check_external_keys(fields);
-        Owner::External { name: other_name.or(name).unwrap_or_else(|| key.to_owned()) }
+        Owner::External {
+            name: other_name.or(name).unwrap_or_else(|| key.to_owned()),
+        }
     } else {
-        Owner::Stack { name: name.unwrap_or_else(|| format!("{stack}_{key}")) }
+        Owner::Stack {
+            name: name.unwrap_or_else(|| format!("{stack}_{key}")),
+        }
     }
 }
 

@@ -5,7 +5,11 @@ use super::{Key, Object};
 use crate::read::OPTIONS;
 
 const fn object(name: &'static str) -> Object {
-    Object { name, keys: &[], options: &[] }
+    Object {
+        name,
+        keys: &[],
+        options: &[],
+    }
 }
 
 impl Object {
@@ -71,7 +75,10 @@ pub(super) static SERVICE: Object = Object {
     name: "a service",
     options: OPTIONS,
     keys: &[
-        ("image container_name profiles scale restart x-before-update", Value),
+        (
+            "image container_name profiles scale restart x-before-update",
+            Value,
+        ),
         ("cpus mem_limit mem_reservation pids_limit", Value),
         ("expose label_file links network_mode tmpfs", Value),
         ("x-at-most-one x-no-rebalance x-sticky", Flag),
@@ -96,20 +103,41 @@ pub(super) static SERVICE: Object = Object {
         ("blkio_config", Ignored("disk I/O limits are not supported")),
         ("cpu_count cpu_percent isolation", Ignored(WINDOWS)),
         ("credential_spec", Refused(WINDOWS)),
-        ("develop", Ignored("it only applies to `docker compose watch`")),
+        (
+            "develop",
+            Ignored("it only applies to `docker compose watch`"),
+        ),
         (
             "external_links",
             Refused("connect to containers outside the stack through an external network"),
         ),
         ("mac_address", Ignored(INTERFACES)),
         ("models", MODELS),
-        ("post_start pre_stop", Refused("run the command in the container's entrypoint")),
+        (
+            "post_start pre_stop",
+            Refused("run the command in the container's entrypoint"),
+        ),
         ("provider", Refused("skep runs containers only")),
-        ("pull_refresh_after", Ignored("images are checked only when the service is deployed")),
-        ("use_api_socket", Refused("bind-mount /var/run/docker.sock instead")),
-        ("volume_driver", Refused("set `driver` under the top-level `volumes`")),
-        ("volumes_from", Refused("list the volumes under `volumes` in both services")),
-        ("x-allow-from", Refused("set it in an item of `ports`, beside `target` and `published`")),
+        (
+            "pull_refresh_after",
+            Ignored("images are checked only when the service is deployed"),
+        ),
+        (
+            "use_api_socket",
+            Refused("bind-mount /var/run/docker.sock instead"),
+        ),
+        (
+            "volume_driver",
+            Refused("set `driver` under the top-level `volumes`"),
+        ),
+        (
+            "volumes_from",
+            Refused("list the volumes under `volumes` in both services"),
+        ),
+        (
+            "x-allow-from",
+            Refused("set it in an item of `ports`, beside `target` and `published`"),
+        ),
     ],
 };
 
@@ -122,12 +150,27 @@ static SCHEDULE: Object =
 static AUTO_UPDATE: Object = object("`x-update`").with(&[("at timezone follow", Value)]);
 
 static BUILD: Object = object("`build`").with(&[
-    ("context dockerfile dockerfile_inline args target labels platforms tags network", Value),
+    (
+        "context dockerfile dockerfile_inline args target labels platforms tags network",
+        Value,
+    ),
     ("no_cache pull", Flag),
-    ("additional_contexts", Ignored("copy the files into the context")),
-    ("cache_from cache_to", Ignored("each node has its own build cache")),
-    ("entitlements privileged", Ignored("builds have no additional privileges")),
-    ("extra_hosts shm_size ulimits", Ignored("image builds do not support it")),
+    (
+        "additional_contexts",
+        Ignored("copy the files into the context"),
+    ),
+    (
+        "cache_from cache_to",
+        Ignored("each node has its own build cache"),
+    ),
+    (
+        "entitlements privileged",
+        Ignored("builds have no additional privileges"),
+    ),
+    (
+        "extra_hosts shm_size ulimits",
+        Ignored("image builds do not support it"),
+    ),
     ("isolation", Ignored(WINDOWS)),
     ("provenance sbom", Ignored("images have no attestations")),
     ("secrets ssh", Ignored("builds have no access to secrets")),
@@ -139,7 +182,10 @@ static CONFIG_REF: Object =
 static DEPENDENCY: Object = object("a dependency").with(&[
     ("condition", Value),
     ("required", Flag),
-    ("restart", Ignored("a service does not restart with its dependencies")),
+    (
+        "restart",
+        Ignored("a service does not restart with its dependencies"),
+    ),
 ]);
 
 static DEVICE: Object =
@@ -151,7 +197,10 @@ static ENV_FILE: Object =
 static EXTENDS: Object = object("`extends`").with(&[("service file", Value)]);
 
 static HEALTHCHECK: Object = object("a health check").with(&[
-    ("test interval timeout retries start_period start_interval", Value),
+    (
+        "test interval timeout retries start_period start_interval",
+        Value,
+    ),
     ("disable", Flag),
 ]);
 
@@ -160,12 +209,18 @@ static LOGGING: Object = object("`logging`").with(&[("driver options", Value)]);
 static ATTACHMENT: Object = object("the network of a service").with(&[
     ("aliases ipv4_address priority", Value),
     ("ipv6_address", Ignored("tasks have IPv4 addresses only")),
-    ("driver_opts gw_priority interface_name link_local_ips mac_address", Ignored(INTERFACES)),
+    (
+        "driver_opts gw_priority interface_name link_local_ips mac_address",
+        Ignored(INTERFACES),
+    ),
 ]);
 
 static PORT: Object = object("a port").with(&[
     ("target published host_ip protocol mode x-allow-from", Value),
-    ("app_protocol", Ignored("traffic is forwarded unchanged for all protocols")),
+    (
+        "app_protocol",
+        Ignored("traffic is forwarded unchanged for all protocols"),
+    ),
     ("name", Ignored("it is only a description")),
 ]);
 
@@ -184,14 +239,20 @@ static MOUNT: Object = object("a mount").with(&[
 static BIND: Object = object("`bind`").with(&[
     ("propagation x-volume-policy", Value),
     ("create_host_path x-this-node", Flag),
-    ("recursive", Ignored("mounts below the directory are always included")),
+    (
+        "recursive",
+        Ignored("mounts below the directory are always included"),
+    ),
     ("selinux", Ignored("SELinux relabeling is not supported")),
 ]);
 
 static VOLUME_MOUNT: Object = object("`volume`").with(&[
     ("subpath", Value),
     ("nocopy", Flag),
-    ("labels", Ignored("set `labels` under the top-level `volumes`")),
+    (
+        "labels",
+        Ignored("set `labels` under the top-level `volumes`"),
+    ),
 ]);
 
 static TMPFS: Object = object("`tmpfs`").with(&[("size mode", Value)]);
@@ -204,13 +265,17 @@ pub(super) static DEPLOY: Object = object("`deploy`").with(&[
     ("update_config rollback_config", Mapping(&UPDATE)),
 ]);
 
-static PLACEMENT: Object = object("`placement`")
-    .with(&[("constraints max_replicas_per_node", Value), ("preferences", List(&PREFERENCE))]);
+static PLACEMENT: Object = object("`placement`").with(&[
+    ("constraints max_replicas_per_node", Value),
+    ("preferences", List(&PREFERENCE)),
+]);
 
 static PREFERENCE: Object = object("a placement preference").with(&[("spread", Value)]);
 
-static RESOURCES: Object = object("`resources`")
-    .with(&[("limits", Mapping(&LIMITS)), ("reservations", Mapping(&RESERVATIONS))]);
+static RESOURCES: Object = object("`resources`").with(&[
+    ("limits", Mapping(&LIMITS)),
+    ("reservations", Mapping(&RESERVATIONS)),
+]);
 
 static LIMITS: Object = object("`limits`").with(&[("cpus memory pids", Value)]);
 
@@ -231,5 +296,7 @@ static DEVICE_REQUEST: Object =
 static RESTART_POLICY: Object =
     object("`restart_policy`").with(&[("condition delay max_attempts window", Value)]);
 
-static UPDATE: Object = object("`update_config` or `rollback_config`")
-    .with(&[("parallelism delay failure_action monitor max_failure_ratio order", Value)]);
+static UPDATE: Object = object("`update_config` or `rollback_config`").with(&[(
+    "parallelism delay failure_action monitor max_failure_ratio order",
+    Value,
+)]);

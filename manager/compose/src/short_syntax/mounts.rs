@@ -33,8 +33,10 @@ fn read_volume(at: Position, given: &str) -> Result<YamlNode, String> {
     }
     let is_path = source.is_some_and(|it| it.starts_with(['/', '.', '~']));
     let text = |text: &str| YamlNode::quoted(at, text);
-    let mut entries =
-        vec![("type", text(if is_path { "bind" } else { "volume" })), ("target", text(target))];
+    let mut entries = vec![
+        ("type", text(if is_path { "bind" } else { "volume" })),
+        ("target", text(target)),
+    ];
     entries.extend(source.map(|source| ("source", text(source))));
     let (mut bind, mut volume) = (Vec::new(), Vec::new());
     // Always set, so that `rw` in a later file overrides `ro` in an earlier one.
@@ -89,7 +91,11 @@ pub(super) fn device(item: YamlNode) -> Result<YamlNode, Fault> {
         let hint = "write SOURCE[:TARGET[:PERMISSIONS]], for example /dev/ttyUSB0:/dev/modem:rw";
         return Err(Fault::new(item.at, text).hint(hint));
     }
-    let parts = [("source", source), ("target", target), ("permissions", permissions)];
+    let parts = [
+        ("source", source),
+        ("target", target),
+        ("permissions", permissions),
+    ];
     let entries = parts.map(|(key, text)| (key, YamlNode::quoted(item.at, text)));
     Ok(YamlNode::map_of(item.at, entries.into()))
 }

@@ -9,7 +9,9 @@ const EXPECTED: &str = "write [IP:][PUBLISHED:]TARGET[/tcp|udp|sctp] with ports 
 const PORTS_MAX: usize = 1024;
 
 pub(super) fn expand(node: &mut YamlNode, report: &Report) {
-    let Value::List(list) = &mut node.value else { return };
+    let Value::List(list) = &mut node.value else {
+        return;
+    };
     let mut ports = Vec::new();
     for item in std::mem::take(list) {
         let found = match &item.value {
@@ -26,8 +28,10 @@ pub(super) fn expand(node: &mut YamlNode, report: &Report) {
                 report.error(Fault::new(item.at, text));
                 break;
             }
-            Ok(found) => ports
-                .extend(found.into_iter().map(|it| YamlNode { merge_mode: item.merge_mode, ..it })),
+            Ok(found) => ports.extend(found.into_iter().map(|it| YamlNode {
+                merge_mode: item.merge_mode,
+                ..it
+            })),
             Err(fault) => report.error(fault),
         }
     }
@@ -38,7 +42,10 @@ fn short(at: Position, text: &str) -> Result<Vec<YamlNode>, Fault> {
     let invalid =
         || Fault::new(at, format!("{} is not a valid port mapping", quote(text))).hint(EXPECTED);
     let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    if !matches!(protocol.to_ascii_lowercase().as_str(), "tcp" | "udp" | "sctp") {
+    if !matches!(
+        protocol.to_ascii_lowercase().as_str(),
+        "tcp" | "udp" | "sctp"
+    ) {
         return Err(invalid());
     }
     let (left, target) = match ports.rsplit_once(':') {
@@ -59,7 +66,10 @@ fn short(at: Position, text: &str) -> Result<Vec<YamlNode>, Fault> {
         "" => None,
         given => Some(range(given).ok_or_else(invalid)?),
     };
-    let mut base = vec![("protocol", YamlNode::quoted(at, protocol.to_ascii_lowercase()))];
+    let mut base = vec![(
+        "protocol",
+        YamlNode::quoted(at, protocol.to_ascii_lowercase()),
+    )];
     if let Some(address) = address.filter(|it| !it.is_empty()) {
         address.parse::<std::net::IpAddr>().map_err(|_| invalid())?;
         base.push(("host_ip", YamlNode::quoted(at, address)));

@@ -47,7 +47,11 @@ pub fn builds<'a>(loaded: &'a Loaded, mode: BuildMode, existing: &BTreeSet<Strin
             BuildMode::Missing => build.is_always_due || is_missing && image.has_official_name(),
         };
         if is_due {
-            builds.due.push(DueBuild { image, build, platform });
+            builds.due.push(DueBuild {
+                image,
+                build,
+                platform,
+            });
         } else if is_missing {
             builds.pulled.push(image);
         }

@@ -28,9 +28,16 @@ pub fn configs(loaded: &Loaded) -> Result<Vec<DeclaredConfig>, Problems> {
         for (key, config) in configs {
             let path = [plural, key, "name"];
             let name = parse_name(loaded, &report, &path, kind.as_str(), config.owner.name());
-            let (Some(name), Some(content)) = (name, config.content.clone()) else { continue };
+            let (Some(name), Some(content)) = (name, config.content.clone()) else {
+                continue;
+            };
             let labels = stack_labels(loaded, &config.labels);
-            found.push(DeclaredConfig { kind, name, labels, content });
+            found.push(DeclaredConfig {
+                kind,
+                name,
+                labels,
+                content,
+            });
         }
     }
     // This step reports no warnings.

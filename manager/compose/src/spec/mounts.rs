@@ -11,20 +11,35 @@ use std::collections::BTreeMap;
 impl ServiceConverter<'_> {
     pub(super) fn mounts(&self) -> Vec<Mount> {
         let mounts = self.service.mounts.iter().enumerate();
-        mounts.map(|(index, mount)| self.mount(mount, &index.to_string())).collect()
+        mounts
+            .map(|(index, mount)| self.mount(mount, &index.to_string()))
+            .collect()
     }
 
     fn mount(&self, mount: &Mount, index: &str) -> Mount {
         let source = match &mount.source {
-            MountSource::Volume(VolumeMount { name: Some(key), nocopy, subpath, .. }) => {
+            MountSource::Volume(VolumeMount {
+                name: Some(key),
+                nocopy,
+                subpath,
+                ..
+            }) => {
                 let (nocopy, subpath) = (*nocopy, subpath.clone());
-                MountSource::Volume(VolumeMount { nocopy, subpath, ..self.volume(key) })
+                MountSource::Volume(VolumeMount {
+                    nocopy,
+                    subpath,
+                    ..self.volume(key)
+                })
             }
             MountSource::Bind(_) | MountSource::Volume(_) | MountSource::Tmpfs(_) => {
                 mount.source.clone()
             }
         };
-        if let MountSource::Bind(BindMount { path, is_relative: true, .. }) = &source
+        if let MountSource::Bind(BindMount {
+            path,
+            is_relative: true,
+            ..
+        }) = &source
             && self.node.is_none()
         {
             // No node is certain to have the path.
@@ -32,20 +47,28 @@ impl ServiceConverter<'_> {
             let text = format!("cannot mount {path}: this machine is not a node of the cluster");
             let hint = "deploy the file on a manager; or use a config for settings, and a named \
                         volume for data";
-            self.report.error(self.fault(&["volumes", index, "source"], text).hint(hint));
+            self.report
+                .error(self.fault(&["volumes", index, "source"], text).hint(hint));
         }
-        Mount { source, ..mount.clone() }
+        Mount {
+            source,
+            ..mount.clone()
+        }
     }
 
     /// Adds the `x-volume-policy` of each mounted volume that has one, by the volume's name in the
     /// cluster.
     pub(super) fn volume_policies(&self) -> BTreeMap<String, VolumePolicy> {
-        let mounted = self.service.mounts.iter().filter_map(|it| match &it.source {
-            MountSource::Volume(volume) => {
-                Some(&self.loaded.project.volumes[volume.name.as_ref()?])
-            }
-            MountSource::Bind(_) | MountSource::Tmpfs(_) => None,
-        });
+        let mounted = self
+            .service
+            .mounts
+            .iter()
+            .filter_map(|it| match &it.source {
+                MountSource::Volume(volume) => {
+                    Some(&self.loaded.project.volumes[volume.name.as_ref()?])
+                }
+                MountSource::Bind(_) | MountSource::Tmpfs(_) => None,
+            });
 
         let mut policies = self.service.task.volume_policies.clone();
         policies.extend(mounted.filter_map(|it| Some((it.owner.name().to_owned(), it.policy?))));
@@ -58,12 +81,16 @@ impl ServiceConverter<'_> {
         if !has_placeholders(name) && !is_volume_name(name) {
             let text = format!("{} is not a valid volume name", quote(name));
             let fault = fault(self.loaded, &["volumes", key, "name"], text);
-            self.report.error(fault.hint("use at least two letters, digits, `_`, `.` or `-`"));
+            self.report
+                .error(fault.hint("use at least two letters, digits, `_`, `.` or `-`"));
         }
 
         let name = Some(name.to_owned());
         match &volume.owner {
-            Owner::External { .. } => VolumeMount { name, ..VolumeMount::default() },
+            Owner::External { .. } => VolumeMount {
+                name,
+                ..VolumeMount::default()
+            },
             Owner::Stack { .. } => VolumeMount {
                 name,
                 driver: volume.driver.clone(),

@@ -52,10 +52,17 @@ impl ServiceConverter<'_> {
     /// By their names in the cluster.
     pub(super) fn networks(&self) -> BTreeMap<String, Attachment> {
         let attached = |(key, given): (&String, &Attachment)| {
-            (self.network_name(key).to_owned(), self.attachment(key, given))
+            (
+                self.network_name(key).to_owned(),
+                self.attachment(key, given),
+            )
         };
-        let all = attachments(self.service).into_iter().flatten().map(attached);
-        all.filter(|(name, _)| !NODE_NETWORKS.contains(&name.as_str())).collect()
+        let all = attachments(self.service)
+            .into_iter()
+            .flatten()
+            .map(attached);
+        all.filter(|(name, _)| !NODE_NETWORKS.contains(&name.as_str()))
+            .collect()
     }
 
     fn attachment(&self, network: &str, given: &Attachment) -> Attachment {
@@ -67,15 +74,25 @@ impl ServiceConverter<'_> {
                 aliases.push(alias.to_owned());
             }
         }
-        let links = self.links().iter().filter_map(|link| self.linked(network, link)).collect();
-        Attachment { aliases, links, ..given.clone() }
+        let links = self
+            .links()
+            .iter()
+            .filter_map(|link| self.linked(network, link))
+            .collect();
+        Attachment {
+            aliases,
+            links,
+            ..given.clone()
+        }
     }
 
     /// Two tasks cannot have the same IP address.
     fn reject_shared_address(&self, network: &str, given: &Attachment) {
         let tasks = match self.service.mode {
             Mode::Replicated { replicas: tasks }
-            | Mode::ReplicatedJob { completions: tasks, .. } => match tasks {
+            | Mode::ReplicatedJob {
+                completions: tasks, ..
+            } => match tasks {
                 0 | 1 => return,
                 _ => format!("{tasks} tasks"),
             },
@@ -98,12 +115,16 @@ impl ServiceConverter<'_> {
     }
 
     pub(super) fn links(&self) -> &[Link] {
-        let ServiceNetwork::Attached { links, .. } = &self.service.network else { return &[] };
+        let ServiceNetwork::Attached { links, .. } = &self.service.network else {
+            return &[];
+        };
         links
     }
 }
 
 fn attachments(service: &Service) -> Option<&Named<Attachment>> {
-    let ServiceNetwork::Attached { networks, .. } = &service.network else { return None };
+    let ServiceNetwork::Attached { networks, .. } = &service.network else {
+        return None;
+    };
     Some(networks)
 }

@@ -9,7 +9,13 @@ use common::network::{AddressPool, NetworkDriver, NetworkSpec};
 /// Converts the networks that services of the project use. Leaves out external networks.
 pub(super) fn networks(loaded: &Loaded, report: &Report) -> Vec<NetworkSpec> {
     let spec = |(key, network): (&String, &model::Network)| {
-        NetworkConverter { loaded, key, network, report }.spec()
+        NetworkConverter {
+            loaded,
+            key,
+            network,
+            report,
+        }
+        .spec()
     };
     loaded.project.networks.iter().filter_map(spec).collect()
 }
@@ -41,18 +47,28 @@ impl NetworkConverter<'_> {
             internal: network.internal,
             attachable: network.attachable,
             ipv6: network.ipv6.unwrap_or(false),
-            pools: network.pools.iter().filter_map(|it| self.pool(it)).collect(),
+            pools: network
+                .pools
+                .iter()
+                .filter_map(|it| self.pool(it))
+                .collect(),
             ..NetworkSpec::new(name)
         };
         if let Err(bad) = spec.set_options(network.driver_options.clone()) {
-            self.report.error(self.fault(&["driver_opts", "encrypted"], bad.to_string()));
+            self.report
+                .error(self.fault(&["driver_opts", "encrypted"], bad.to_string()));
         }
         Some(spec)
     }
 
     fn driver(&self) -> NetworkDriver {
-        let Some(given) = self.network.driver.as_deref() else { return NetworkDriver::default() };
-        if let Some((_, driver)) = NetworkDriver::VALUES.iter().find(|(word, _)| *word == given) {
+        let Some(given) = self.network.driver.as_deref() else {
+            return NetworkDriver::default();
+        };
+        if let Some((_, driver)) = NetworkDriver::VALUES
+            .iter()
+            .find(|(word, _)| *word == given)
+        {
             return *driver;
         }
         if given == "bridge" {
@@ -67,13 +83,23 @@ impl NetworkConverter<'_> {
     }
 
     fn pool(&self, pool: &model::AddressPool) -> Option<AddressPool> {
-        let model::AddressPool { subnet, range, gateway, taken } = pool;
+        let model::AddressPool {
+            subnet,
+            range,
+            gateway,
+            taken,
+        } = pool;
         if subnet.is_none() && (range.is_some() || gateway.is_some() || !taken.is_empty()) {
             let text = "`ipam.config` has addresses but no `subnet`";
             self.report.error(self.fault(&["ipam", "config"], text));
         }
         let (range, gateway, taken) = (*range, *gateway, taken.clone());
-        Some(AddressPool { subnet: (*subnet)?, range, gateway, taken })
+        Some(AddressPool {
+            subnet: (*subnet)?,
+            range,
+            gateway,
+            taken,
+        })
     }
 
     fn warn_about_ignored_keys(&self) {
@@ -93,6 +119,10 @@ impl NetworkConverter<'_> {
     }
 
     fn fault(&self, path: &[&str], text: impl Into<String>) -> Fault {
-        fault(self.loaded, &[&["networks", self.key][..], path].concat(), text)
+        fault(
+            self.loaded,
+            &[&["networks", self.key][..], path].concat(),
+            text,
+        )
     }
 }

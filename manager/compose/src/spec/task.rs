@@ -23,9 +23,13 @@ impl ServiceConverter<'_> {
 
     /// `start-first` runs the old and the new task at the same time.
     fn reject_start_first(&self) {
-        let policies =
-            [("update_config", &self.service.update), ("rollback_config", &self.service.rollback)];
-        for (key, policy) in policies.into_iter().filter(|_| self.service.at_most_one == Some(true))
+        let policies = [
+            ("update_config", &self.service.update),
+            ("rollback_config", &self.service.rollback),
+        ];
+        for (key, policy) in policies
+            .into_iter()
+            .filter(|_| self.service.at_most_one == Some(true))
         {
             if policy.order == UpdateOrder::StartFirst {
                 let text = "`start-first` runs two tasks at a time, which `x-at-most-one` forbids";
@@ -52,9 +56,12 @@ impl ServiceConverter<'_> {
             (ConfigKind::Secret, "secrets", &self.service.secrets),
         ];
         let config_refs = kinds.into_iter().flat_map(|(kind, plural, config_refs)| {
-            config_refs.iter().enumerate().filter_map(move |(index, config_ref)| {
-                self.config_ref(kind, config_ref, [plural, &index.to_string()])
-            })
+            config_refs
+                .iter()
+                .enumerate()
+                .filter_map(move |(index, config_ref)| {
+                    self.config_ref(kind, config_ref, [plural, &index.to_string()])
+                })
         });
         config_refs.collect()
     }

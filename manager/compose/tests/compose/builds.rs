@@ -17,7 +17,10 @@ fn short_and_long_form() {
   c: {build: {dockerfile_inline: FROM scratch}}
 ",
             ),
-            ("compose.more.yml", "services:\n  a: {build: {target: final, args: {X: 2}}}\n"),
+            (
+                "compose.more.yml",
+                "services:\n  a: {build: {target: final, args: {X: 2}}}\n",
+            ),
         ],
         expect![[r#"
             name: demo
@@ -61,7 +64,11 @@ fn a_deployment_builds_images_that_exist_nowhere() {
     let existing = ["docker.io/library/known:latest".to_owned()].into();
     for (mode, due, pulled) in [
         (BuildMode::Missing, "missing:latest me/always", "me/pushed"),
-        (BuildMode::Always, "known missing:latest me/always me/pushed", ""),
+        (
+            BuildMode::Always,
+            "known missing:latest me/always me/pushed",
+            "",
+        ),
         (BuildMode::Never, "", "missing:latest me/always me/pushed"),
     ] {
         let builds = compose::spec::builds(&loaded, mode, &existing);
@@ -70,6 +77,9 @@ fn a_deployment_builds_images_that_exist_nowhere() {
         let names: Vec<&str> = builds.pulled.iter().map(|it| it.as_given()).collect();
         assert_eq!(names.join(" "), pulled, "{mode:?}");
     }
-    let always = loaded.project.services["always"].build.as_ref().expect("it has `build`");
+    let always = loaded.project.services["always"]
+        .build
+        .as_ref()
+        .expect("it has `build`");
     assert_eq!(always.context, Path::new(DIRECTORY).join("always"));
 }

@@ -7,8 +7,14 @@ use std::path::PathBuf;
 #[test]
 fn variables_come_from_the_shell_and_from_files() {
     let files = [
-        ("compose.yml", "services: {web: {image: 'a:${TAG}', command: [$A, '${B:-b}', $$C, $D]}}"),
-        (".env", "# comment\nTAG=from-file\nA=\"x ${TAG}\" # comment\nexport B='$y'\n"),
+        (
+            "compose.yml",
+            "services: {web: {image: 'a:${TAG}', command: [$A, '${B:-b}', $$C, $D]}}",
+        ),
+        (
+            ".env",
+            "# comment\nTAG=from-file\nA=\"x ${TAG}\" # comment\nexport B='$y'\n",
+        ),
     ];
     check(
         &files,
@@ -25,7 +31,12 @@ fn variables_come_from_the_shell_and_from_files() {
             warning: compose.yml:1:67: variable `D` is not set; defaulting to a blank string
         "#]],
     );
-    let other = [files[0], files[1], ("one.env", "A=1\nB=2"), ("two.env", "B=3\nD=4")];
+    let other = [
+        files[0],
+        files[1],
+        ("one.env", "A=1\nB=2"),
+        ("two.env", "B=3\nD=4"),
+    ];
     let env_files = ["one.env", "two.env"].map(PathBuf::from);
     check_with(
         &other,
@@ -65,7 +76,10 @@ fn variables_of_a_service() {
     labels: [one=1, two]
 ",
             ),
-            ("a.env", "OWN=file\nTAG=file\nFILE=${OWN}-${TAG}\nMULTI=\"a\\nb\nc\"\nHOME\nUNSET\n"),
+            (
+                "a.env",
+                "OWN=file\nTAG=file\nFILE=${OWN}-${TAG}\nMULTI=\"a\\nb\nc\"\nHOME\nUNSET\n",
+            ),
             ("raw.env", "RAW='$x' # y\n"),
         ],
         expect![[r#"
@@ -431,8 +445,14 @@ networks: {inner: }
 ",
             ),
             ("sub/.env", "VERSION=1\nTAG=weaker"),
-            ("deep.yml", "services: {deep: {image: deep, configs: [c]}}\nconfigs: {c: {file: c}}"),
-            ("two/a.yml", "services: {cache: {image: c, volumes: ['./c:/c']}}"),
+            (
+                "deep.yml",
+                "services: {deep: {image: deep, configs: [c]}}\nconfigs: {c: {file: c}}",
+            ),
+            (
+                "two/a.yml",
+                "services: {cache: {image: c, volumes: ['./c:/c']}}",
+            ),
             ("two/b.yml", "services: {cache: {command: [x]}}"),
         ],
         expect![[r#"

@@ -142,16 +142,19 @@ fn mutate_line(random: &mut Random, text: &mut Vec<u8>) {
 fn run(bytes: &[u8]) {
     let mut files = MemoryFiles::of(&EXAMPLES);
     files.0.extend(MemoryFiles::of(&EVERYTHING_FILES).0);
-    files.0.insert(Path::new(DIRECTORY).join("compose.yml"), bytes.to_vec());
+    files
+        .0
+        .insert(Path::new(DIRECTORY).join("compose.yml"), bytes.to_vec());
     let mut request = request(&["compose.yml"]);
     match compose::load(&request, &files) {
         Ok(loaded) => {
             request.files = vec![PathBuf::from("printed.yml")];
             request.stack = None;
             for printed in [loaded.render(), loaded.render_json()] {
-                files
-                    .0
-                    .insert(Path::new(DIRECTORY).join("printed.yml"), printed.clone().into_bytes());
+                files.0.insert(
+                    Path::new(DIRECTORY).join("printed.yml"),
+                    printed.clone().into_bytes(),
+                );
                 match compose::load(&request, &files) {
                     Ok(again) => {
                         assert_eq!(again.project, loaded.project, "printed:\n{printed}");
@@ -166,8 +169,14 @@ fn run(bytes: &[u8]) {
         Err(problems) => {
             let text = problems.to_string();
             assert!(text.lines().count() <= 21, "{text}");
-            assert_eq!(text.lines().count(), problems.found.len() + problems.left_out.min(1));
-            assert!(text.lines().all(|it| it.chars().count() <= LINE_CHARS_MAX), "{text}");
+            assert_eq!(
+                text.lines().count(),
+                problems.found.len() + problems.left_out.min(1)
+            );
+            assert!(
+                text.lines().all(|it| it.chars().count() <= LINE_CHARS_MAX),
+                "{text}"
+            );
         }
     }
 }
@@ -178,7 +187,11 @@ fn mutated_examples_load_or_report_errors() {
         clippy::disallowed_methods,
         reason = "environment variables set the number of rounds and the seed"
     )]
-    let setting = |name| std::env::var(name).ok().and_then(|it| it.parse::<u64>().ok());
+    let setting = |name| {
+        std::env::var(name)
+            .ok()
+            .and_then(|it| it.parse::<u64>().ok())
+    };
     let rounds = setting("SKEP_COMPOSE_FUZZ_ROUNDS").unwrap_or(ROUNDS_DEFAULT);
     let seed = setting("SKEP_COMPOSE_FUZZ_SEED").unwrap_or(1);
     let everything = ("everything.yml", include_str!("../everything.yml"));

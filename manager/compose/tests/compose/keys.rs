@@ -25,7 +25,10 @@ fn keys() -> BTreeMap<String, Status> {
             Status::Supported
         }
     };
-    schema::keys().into_iter().map(|(path, key)| (path, status(key))).collect()
+    schema::keys()
+        .into_iter()
+        .map(|(path, key)| (path, status(key)))
+        .collect()
 }
 
 /// Keys below an ignored or refused key have the same status. A path can also end with `*` or `[]`.
@@ -33,7 +36,11 @@ fn status(keys: &BTreeMap<String, Status>, path: &str) -> Option<Status> {
     let is_below = |path: &str, key: &str| path.starts_with(&format!("{key}."));
     let unsupported =
         |(key, status): &(&String, &Status)| **status != Status::Supported && is_below(path, key);
-    let parent = || keys.keys().any(|key| is_below(key, path)).then_some(Status::Supported);
+    let parent = || {
+        keys.keys()
+            .any(|key| is_below(key, path))
+            .then_some(Status::Supported)
+    };
     let inherited = || keys.iter().find(unsupported).map(|(_, status)| *status);
     keys.get(path).copied().or_else(inherited).or_else(parent)
 }
@@ -41,10 +48,17 @@ fn status(keys: &BTreeMap<String, Status>, path: &str) -> Option<Status> {
 #[test]
 fn every_key_has_a_status() {
     let keys = keys();
-    let without: Vec<&str> = PATHS.lines().filter(|it| status(&keys, it).is_none()).collect();
+    let without: Vec<&str> = PATHS
+        .lines()
+        .filter(|it| status(&keys, it).is_none())
+        .collect();
     assert!(without.is_empty(), "keys without a status: {without:#?}");
     let count = |is: fn(Status) -> bool| {
-        PATHS.lines().filter_map(|it| status(&keys, it)).filter(|status| is(*status)).count()
+        PATHS
+            .lines()
+            .filter_map(|it| status(&keys, it))
+            .filter(|status| is(*status))
+            .count()
     };
     let supported = count(|it| it == Status::Supported);
     let refused = count(|it| matches!(it, Status::Refused(_)));
@@ -81,8 +95,14 @@ pub(crate) const EVERYTHING: &str = include_str!("../everything.yml");
 
 /// The other files that it refers to.
 pub(crate) const EVERYTHING_FILES: [(&str, &str); 6] = [
-    ("base.yml", "services: {base: {image: base, tty: true}, web: {image: other}}"),
-    ("sub/part.yml", "services: {part: {image: 'part:${PART}', volumes: [./x:/x]}}"),
+    (
+        "base.yml",
+        "services: {base: {image: base, tty: true}, web: {image: other}}",
+    ),
+    (
+        "sub/part.yml",
+        "services: {part: {image: 'part:${PART}', volumes: [./x:/x]}}",
+    ),
     ("a.env", "FROM=$TAG"),
     ("labels.env", "label.of=file"),
     ("part.env", "PART=1"),
@@ -95,7 +115,9 @@ pub(crate) fn load_everything(text: &str) -> Result<compose::Loaded, compose::Pr
     let mut request = request(&["compose.yml"]);
     request.profiles = vec!["some".to_owned()];
     request.stack = None;
-    request.environment.insert("COMPOSE_PROJECT_NAME".to_owned(), "other".to_owned());
+    request
+        .environment
+        .insert("COMPOSE_PROJECT_NAME".to_owned(), "other".to_owned());
     compose::load(&request, &MemoryFiles::of(&files))
 }
 
@@ -110,7 +132,9 @@ fn blocks(text: &str) -> Vec<(String, std::ops::Range<usize>)> {
     let mut path: Vec<(usize, String)> = Vec::new();
     let mut found = Vec::new();
     for (number, line) in lines.iter().enumerate() {
-        let Some((key, _)) = line.trim_start_matches([' ', '-']).split_once(':') else { continue };
+        let Some((key, _)) = line.trim_start_matches([' ', '-']).split_once(':') else {
+            continue;
+        };
         let depth = indent(line);
         let is_item = line.trim_start().starts_with("- ");
         path.retain(|(at, _)| *at < depth && !(is_item && *at + 2 > depth));
@@ -137,7 +161,10 @@ fn every_supported_key_has_an_effect() {
         if status != Status::Supported || path == "version" {
             continue;
         }
-        let mut tried = blocks.iter().filter(|(block, _)| matches(&path, block)).peekable();
+        let mut tried = blocks
+            .iter()
+            .filter(|(block, _)| matches(&path, block))
+            .peekable();
         if tried.peek().is_none() {
             missing.push(path.clone());
             continue;
@@ -160,13 +187,22 @@ fn every_supported_key_has_an_effect() {
             without_effect.push(path);
         }
     }
-    assert!(missing.is_empty(), "missing in everything.yml: {missing:#?}");
-    assert!(without_effect.is_empty(), "keys without an effect: {without_effect:#?}");
+    assert!(
+        missing.is_empty(),
+        "missing in everything.yml: {missing:#?}"
+    );
+    assert!(
+        without_effect.is_empty(),
+        "keys without an effect: {without_effect:#?}"
+    );
 }
 
 fn matches(path: &str, block: &str) -> bool {
     let (path, block): (Vec<&str>, Vec<&str>) =
         (path.split('.').collect(), block.split('.').collect());
     path.len() == block.len()
-        && path.iter().zip(block).all(|(it, other)| *it == "*" || *it == other)
+        && path
+            .iter()
+            .zip(block)
+            .all(|(it, other)| *it == "*" || *it == other)
 }

@@ -6,7 +6,11 @@ use std::path::{Path, PathBuf};
 /// (description, file, errors)
 const CASES: &[(&str, &str, &str)] = &[
     ("empty", "", "compose.yml: the file is empty"),
-    ("only a comment", "# nothing\n", "compose.yml: the file is empty"),
+    (
+        "only a comment",
+        "# nothing\n",
+        "compose.yml: the file is empty",
+    ),
     (
         "a list",
         "- a\n",
@@ -32,7 +36,11 @@ const CASES: &[(&str, &str, &str)] = &[
         "services: {a: b}",
         "compose.yml:1:15: a service must be a mapping, not a single value",
     ),
-    ("no image", "services: {a: {command: x}}", "compose.yml:1:12: service `a` has no `image`"),
+    (
+        "no image",
+        "services: {a: {command: x}}",
+        "compose.yml:1:12: service `a` has no `image`",
+    ),
     (
         "a bad image",
         "services: {a: {image: 'A B'}}",
@@ -444,13 +452,20 @@ fn each_file_has_its_error() {
         .filter(|(_, found, expected)| found != *expected)
         .map(|(case, found, _)| format!("{case}:\n{found}"))
         .collect();
-    assert!(wrong.is_empty(), "{} cases differ:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(
+        wrong.is_empty(),
+        "{} cases differ:\n{}",
+        wrong.len(),
+        wrong.join("\n")
+    );
     assert!(CASES.len() >= 50, "the table has lost cases");
 }
 
 #[test]
 fn the_number_of_errors_is_limited() {
-    let services: String = (0..100).map(|n| format!("  s{n:03}: {{command: a}}\n")).collect();
+    let services: String = (0..100)
+        .map(|n| format!("  s{n:03}: {{command: a}}\n"))
+        .collect();
     let text = problems(format!("services:\n{services}").as_bytes());
     assert_eq!(text.lines().count(), 21);
     assert_eq!(text.lines().last(), Some("and 80 more"));

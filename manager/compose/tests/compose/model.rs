@@ -14,12 +14,17 @@ fn check(show: fn(&Service) -> String, lines: &[&str], expected: Expect) {
             "services:\n  a:\n    image: a\n    {line}\nvolumes: {{data: }}\nnetworks: {{n: }}\n\
              configs: {{c: {{content: c}}}}\nsecrets: {{s: {{content: s}}}}\n"
         );
-        let outcome =
-            compose::load(&request(&["compose.yml"]), &MemoryFiles::of(&[("compose.yml", &file)]));
+        let outcome = compose::load(
+            &request(&["compose.yml"]),
+            &MemoryFiles::of(&[("compose.yml", &file)]),
+        );
         let shown = match outcome {
             Ok(loaded) => {
-                let warnings: String =
-                    loaded.warnings.iter().map(|it| format!("\n  warning: {it}")).collect();
+                let warnings: String = loaded
+                    .warnings
+                    .iter()
+                    .map(|it| format!("\n  warning: {it}"))
+                    .collect();
                 format!("{}{warnings}", show(&loaded.project.services["a"]))
             }
             Err(problems) => format!("error: {problems}"),
@@ -34,10 +39,20 @@ fn ports() {
     let show = |service: &Service| {
         let port = |it: &compose::model::Port| {
             let ip = it.host_ip.map(|ip| format!("{ip} ")).unwrap_or_default();
-            let published = it.published.map_or("any".to_owned(), |port| port.to_string());
-            format!("{ip}{published}:{} {:?} {:?}", it.target, it.protocol, it.mode)
+            let published = it
+                .published
+                .map_or("any".to_owned(), |port| port.to_string());
+            format!(
+                "{ip}{published}:{} {:?} {:?}",
+                it.target, it.protocol, it.mode
+            )
         };
-        service.ports.iter().map(port).collect::<Vec<_>>().join("; ")
+        service
+            .ports
+            .iter()
+            .map(port)
+            .collect::<Vec<_>>()
+            .join("; ")
     };
     check(
         show,
@@ -83,7 +98,12 @@ fn ports() {
 #[test]
 fn mounts() {
     let show = |service: &Service| {
-        service.mounts.iter().map(|it| format!("{it:?}")).collect::<Vec<_>>().join("\n  ")
+        service
+            .mounts
+            .iter()
+            .map(|it| format!("{it:?}"))
+            .collect::<Vec<_>>()
+            .join("\n  ")
     };
     check(
         show,
@@ -145,7 +165,10 @@ fn mounts() {
 fn commands_and_health() {
     let show = |it: &Service| {
         let container = &it.task.container;
-        format!("{:?} {:?} {:?}", container.entrypoint, container.args, container.health)
+        format!(
+            "{:?} {:?} {:?}",
+            container.entrypoint, container.args, container.health
+        )
     };
     check(
         show,
@@ -224,7 +247,10 @@ fn networks() {
 fn deployment() {
     let show = |it: &Service| {
         let task = &it.task;
-        format!("{:?} {:?} {:?} {:?}", it.mode, task.limits, task.pids_max, task.restart)
+        format!(
+            "{:?} {:?} {:?} {:?}",
+            it.mode, task.limits, task.pids_max, task.restart
+        )
     };
     check(
         show,
@@ -398,7 +424,13 @@ fn config_refs_and_file_modes() {
 #[test]
 fn other_keys() {
     let show = |it: &Service| {
-        let ContainerSpec { extra_hosts, dns, pull_policy, user, .. } = &it.task.container;
+        let ContainerSpec {
+            extra_hosts,
+            dns,
+            pull_policy,
+            user,
+            ..
+        } = &it.task.container;
         let dns = &dns.servers;
         format!(
             "{extra_hosts:?} {dns:?} {:?} {pull_policy:?} {user:?} {:?}",
@@ -463,12 +495,17 @@ fn other_keys() {
 #[test]
 fn locations_are_available_after_loading() {
     let text = "services:\n  a:\n    image: a\n    ports: [80]\n";
-    let loaded =
-        compose::load(&request(&["compose.yml"]), &MemoryFiles::of(&[("compose.yml", text)]))
-            .expect("the file is valid");
+    let loaded = compose::load(
+        &request(&["compose.yml"]),
+        &MemoryFiles::of(&[("compose.yml", text)]),
+    )
+    .expect("the file is valid");
     let location = |path: &[&str]| loaded.location(path).to_string();
     assert_eq!(location(&["services", "a", "ports"]), "compose.yml:4:5");
-    assert_eq!(location(&["services", "a", "deploy", "mode"]), "compose.yml:2:3");
+    assert_eq!(
+        location(&["services", "a", "deploy", "mode"]),
+        "compose.yml:2:3"
+    );
 }
 
 #[test]

@@ -139,7 +139,10 @@ fn selected_services() {
 
 #[test]
 fn stack_name() {
-    let file = ("compose.yml", "name: ${X:-own}\nservices: {a: {image: $COMPOSE_PROJECT_NAME}}");
+    let file = (
+        "compose.yml",
+        "name: ${X:-own}\nservices: {a: {image: $COMPOSE_PROJECT_NAME}}",
+    );
     check(
         &[file],
         expect![[r#"
@@ -198,7 +201,10 @@ fn stack_name() {
 
 #[test]
 fn strict_mode_turns_warnings_into_errors() {
-    let file = ("compose.yml", "services: {a: {image: a, attach: true, hostname: $GONE}}");
+    let file = (
+        "compose.yml",
+        "services: {a: {image: a, attach: true, hostname: $GONE}}",
+    );
     check(
         &[file],
         expect![[r#"
@@ -229,7 +235,10 @@ fn warnings_are_returned_with_errors() {
     let problems = outcome.expect_err("a service without an image");
     let shown =
         |it: &[compose::Problem]| -> Vec<String> { it.iter().map(ToString::to_string).collect() };
-    assert_eq!(shown(&problems.found), ["compose.yml:1:12: service `a` has no `image`"]);
+    assert_eq!(
+        shown(&problems.found),
+        ["compose.yml:1:12: service `a` has no `image`"]
+    );
     assert_eq!(
         shown(&problems.warnings),
         [
@@ -243,7 +252,10 @@ fn warnings_are_returned_with_errors() {
 #[test]
 fn env_files_with_unset_variables_cause_warnings() {
     let files = [
-        ("compose.yml", "services: {web: {image: a, env_file: b.env, command: $A}}"),
+        (
+            "compose.yml",
+            "services: {web: {image: a, env_file: b.env, command: $A}}",
+        ),
         (".env", "A='pa$word1'\n"),
         ("b.env", "B=pa$word2\nC='pa$word3'"),
     ];

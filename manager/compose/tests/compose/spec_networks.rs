@@ -141,7 +141,10 @@ fn network_specs() {
         "n: {external: true}",
         "n: {external: true, name: host}",
     ] {
-        found += &format!("{networks}\n{}", shown(specs(&loaded(&text(networks), |_| {}))));
+        found += &format!(
+            "{networks}\n{}",
+            shown(specs(&loaded(&text(networks), |_| {})))
+        );
     }
     expect_file!["../networks.specs"].assert_eq(&found);
     let text = "services: {a: {image: a, networks: [n], ports: ['80:80']}}\n\

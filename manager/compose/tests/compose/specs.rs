@@ -23,7 +23,11 @@ fn flatten(path: &str, value: &Value, lines: &mut Vec<String>) {
     match value {
         Value::Object(fields) if !fields.is_empty() => {
             for (key, value) in fields {
-                let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
+                let path = if path.is_empty() {
+                    key.clone()
+                } else {
+                    format!("{path}.{key}")
+                };
                 flatten(&path, value, lines);
             }
         }
@@ -38,7 +42,11 @@ fn flatten(path: &str, value: &Value, lines: &mut Vec<String>) {
 
 fn lines(spec: &ServiceSpec) -> Vec<String> {
     let mut lines = Vec::new();
-    flatten("", &serde_json::to_value(spec).expect("a spec converts to JSON"), &mut lines);
+    flatten(
+        "",
+        &serde_json::to_value(spec).expect("a spec converts to JSON"),
+        &mut lines,
+    );
     lines
 }
 
@@ -50,21 +58,35 @@ fn image_only(spec: &ServiceSpec) -> ServiceSpec {
 
 fn differences(spec: &ServiceSpec) -> Vec<String> {
     let plain = lines(&image_only(spec));
-    lines(spec).into_iter().filter(|line| !plain.contains(line)).collect()
+    lines(spec)
+        .into_iter()
+        .filter(|line| !plain.contains(line))
+        .collect()
 }
 
 fn network_differences(network: NetworkSpec) -> Vec<String> {
     let lines = |spec: &NetworkSpec| {
         let mut lines = Vec::new();
-        flatten("", &serde_json::to_value(spec).expect("a spec converts to JSON"), &mut lines);
+        flatten(
+            "",
+            &serde_json::to_value(spec).expect("a spec converts to JSON"),
+            &mut lines,
+        );
         lines
     };
     let plain = lines(&NetworkSpec::new(network.name.clone()));
-    lines(&network).into_iter().filter(|it| !plain.contains(it)).collect()
+    lines(&network)
+        .into_iter()
+        .filter(|it| !plain.contains(it))
+        .collect()
 }
 
 pub(super) fn shown(outcome: Result<Specs, Problems>) -> String {
-    let Specs { services, networks, warnings } = match outcome {
+    let Specs {
+        services,
+        networks,
+        warnings,
+    } = match outcome {
         Ok(specs) => specs,
         Err(problems) => return format!("{problems}\n"),
     };
@@ -123,8 +145,11 @@ fn may_be_default(line: &str) -> bool {
 fn every_key_reaches_the_spec() {
     let loaded = keys::load_everything(keys::EVERYTHING).expect("everything.yml loads");
     let specs = specs(&loaded).expect("the project is valid");
-    let web =
-        specs.services.iter().find(|it| it.name.as_str() == "all_web").expect("the service exists");
+    let web = specs
+        .services
+        .iter()
+        .find(|it| it.name.as_str() == "all_web")
+        .expect("the service exists");
     let full = lines(web);
     let lost: Vec<String> = lines(&image_only(web))
         .into_iter()
@@ -158,12 +183,19 @@ pub(super) fn check(cases: &[&str], expected: Expect) {
     let mut found = String::new();
     for case in cases {
         let lines: String = match with(case) {
-            Ok(Specs { services, warnings, .. }) => {
-                let lines = lines(&services[0]).into_iter().filter(|it| !plain.contains(it));
+            Ok(Specs {
+                services, warnings, ..
+            }) => {
+                let lines = lines(&services[0])
+                    .into_iter()
+                    .filter(|it| !plain.contains(it));
                 // Warnings without a location do not depend on the case.
                 let warnings = warnings.iter().filter(|it| it.at.is_some());
                 let warnings = warnings.map(|it| format!("warning: {it}"));
-                lines.chain(warnings).map(|it| format!("  {it}\n")).collect()
+                lines
+                    .chain(warnings)
+                    .map(|it| format!("  {it}\n"))
+                    .collect()
             }
             Err(problems) => format!("  error: {problems}\n"),
         };
@@ -244,7 +276,10 @@ fn one_writer_on_shared_storage_is_at_most_one_by_default() {
         ("volumes: ['nfs:/data:ro']", false),
         ("volumes: ['nfs:/data'], x-at-most-one: false", false),
         ("volumes: ['nfs:/data'], deploy: {replicas: 2}", false),
-        ("volumes: ['nfs:/data'], deploy: {update_config: {order: start-first}}", false),
+        (
+            "volumes: ['nfs:/data'], deploy: {update_config: {order: start-first}}",
+            false,
+        ),
     ] {
         let volumes = "volumes: {nfs: {driver_opts: {type: nfs, device: ':/export'}}}";
         let text = format!("services: {{a: {{image: a, {keys}}}}}\n{volumes}\n");
@@ -418,7 +453,9 @@ fn placeholders_are_kept_for_the_node() {
                    volumes: ['/srv/{{.Task.Slot}}:/s', 'v:/v']\nvolumes:\n  v:\n    \
                    name: 'data-{{.Task.Slot}}'\n";
     let plain = specs(&loaded(service, |_| {})).expect("the project is valid");
-    let lines = lines(&plain.services[0]).into_iter().filter(|it| it.contains("{{"));
+    let lines = lines(&plain.services[0])
+        .into_iter()
+        .filter(|it| it.contains("{{"));
     expect![[r#"
         task.container.env = ["ZONE={{index .Service.Labels \"zone\"}}"]
         task.container.hostname = "{{.Node.Hostname}}"

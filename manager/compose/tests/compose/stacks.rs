@@ -20,21 +20,30 @@ pub(crate) const EXAMPLES: [(&str, &str); 7] = [
 #[track_caller]
 fn survives_printing(name: &str, request: &Request, loaded: &Loaded) {
     let json: serde_json::Value = loaded.render_json().parse().expect("the output is JSON");
-    for (printed, text) in [("printed.yml", loaded.render()), ("printed.json", json.to_string())] {
+    for (printed, text) in [
+        ("printed.yml", loaded.render()),
+        ("printed.json", json.to_string()),
+    ] {
         let again = MemoryFiles::of(&[(printed, &text)]);
         let mut request = request.clone();
         request.files = vec![PathBuf::from(printed)];
         request.env_files = Vec::new();
         request.stack = None;
         let second = compose::load(&request, &again).expect("the printed project loads");
-        assert_eq!(second.project, loaded.project, "{name} differs from {printed}");
+        assert_eq!(
+            second.project, loaded.project,
+            "{name} differs from {printed}"
+        );
     }
 }
 
 pub(crate) fn load(name: &str) -> (Request, Result<Loaded, Problems>) {
     let mut request = request(&[name]);
     let variables = Path::new(name).with_extension("env");
-    if EXAMPLES.iter().any(|(name, _)| Path::new(name) == variables) {
+    if EXAMPLES
+        .iter()
+        .any(|(name, _)| Path::new(name) == variables)
+    {
         request.env_files.push(variables);
     }
     let outcome = compose::load(&request, &MemoryFiles::of(&EXAMPLES));
@@ -52,9 +61,15 @@ fn check(name: &str, expected: ExpectFile) {
 
 #[test]
 fn example_stacks() {
-    check("assignment.yml", expect_file!["../stacks/assignment.expected"]);
+    check(
+        "assignment.yml",
+        expect_file!["../stacks/assignment.expected"],
+    );
     check("counter.yml", expect_file!["../stacks/counter.expected"]);
-    check("monitoring.yml", expect_file!["../stacks/monitoring.expected"]);
+    check(
+        "monitoring.yml",
+        expect_file!["../stacks/monitoring.expected"],
+    );
     check("shop.yml", expect_file!["../stacks/shop.expected"]);
     check("survey.yml", expect_file!["../stacks/survey.expected"]);
     check("workshop.yml", expect_file!["../stacks/workshop.expected"]);
@@ -89,7 +104,10 @@ fn special_values_survive_printing() {
         let request = request(&["compose.yml"]);
         let loaded = compose::load(&request, &MemoryFiles::of(&[("compose.yml", &text)]));
         let loaded = loaded.unwrap_or_else(|problems| panic!("{value:?}: {problems}"));
-        assert_eq!(loaded.project.services["a"].task.container.env, [format!("E={value}")]);
+        assert_eq!(
+            loaded.project.services["a"].task.container.env,
+            [format!("E={value}")]
+        );
         survives_printing(value, &request, &loaded);
     }
 }
@@ -128,7 +146,10 @@ fn booleans_are_printed_as_true_or_false() {
     let json: serde_json::Value = loaded.render_json().parse().expect("the output is JSON");
     let service = &json["services"]["a"];
     let flags = [&service["init"], &service["tty"], &service["read_only"]];
-    assert_eq!(flags.map(serde_json::Value::as_bool), [Some(true), Some(true), Some(false)]);
+    assert_eq!(
+        flags.map(serde_json::Value::as_bool),
+        [Some(true), Some(true), Some(false)]
+    );
     // The value of an environment variable stays unchanged.
     assert_eq!(service["environment"]["D"], "True");
 }
@@ -139,5 +160,9 @@ fn a_reset_name_survives_printing() {
     let text = "services:\n  a:\n    image: a\n    volumes: [\"v:/v\"]\nvolumes:\n  v:\n    \
                 external:\n      name: !reset v\n";
     let loaded = compose::load(&request, &MemoryFiles::of(&[("compose.yml", text)]));
-    survives_printing("external name", &request, &loaded.expect("the project is valid"));
+    survives_printing(
+        "external name",
+        &request,
+        &loaded.expect("the project is valid"),
+    );
 }

@@ -20,8 +20,11 @@ impl FileReader for MemoryFiles {
 impl MemoryFiles {
     pub(crate) fn of(files: &[(&str, &str)]) -> MemoryFiles {
         let file = |(name, text): &(&str, &str)| {
-            let path =
-                if *name == "-" { PathBuf::from("-") } else { Path::new(DIRECTORY).join(name) };
+            let path = if *name == "-" {
+                PathBuf::from("-")
+            } else {
+                Path::new(DIRECTORY).join(name)
+            };
             (path, text.as_bytes().to_vec())
         };
         MemoryFiles(files.iter().map(file).collect())
@@ -29,12 +32,18 @@ impl MemoryFiles {
 }
 
 pub(crate) fn request(files: &[&str]) -> Request {
-    let variables = [("HOME", "/people/ann"), ("TAG", "7"), ("SHOP_DB_PASSWORD", "hush")];
+    let variables = [
+        ("HOME", "/people/ann"),
+        ("TAG", "7"),
+        ("SHOP_DB_PASSWORD", "hush"),
+    ];
     Request {
         files: files.iter().map(PathBuf::from).collect(),
         current_directory: PathBuf::from(DIRECTORY),
         project_directory: None,
-        environment: variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+        environment: variables
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into(),
         env_files: Vec::new(),
         profiles: Vec::new(),
         services: Vec::new(),
@@ -47,8 +56,11 @@ pub(crate) fn request(files: &[&str]) -> Request {
 pub(crate) fn shown(outcome: &Result<Loaded, Problems>) -> String {
     match outcome {
         Ok(loaded) => {
-            let warnings: String =
-                loaded.warnings.iter().map(|warning| format!("warning: {warning}\n")).collect();
+            let warnings: String = loaded
+                .warnings
+                .iter()
+                .map(|warning| format!("warning: {warning}\n"))
+                .collect();
             format!("{}{warnings}", loaded.render())
         }
         Err(problems) => format!("{problems}\n"),

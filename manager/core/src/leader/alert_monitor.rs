@@ -20,18 +20,34 @@ pub struct AlertMonitor {
 impl AlertMonitor {
     pub fn check(&mut self, view: ClusterView<'_>, problems: &[Problem]) -> Vec<AlertChange> {
         let (firing, now) = (&view.state.alerts().firing, view.now.at);
-        let problems: BTreeMap<Cause, &Problem> =
-            problems.iter().map(|it| ((it.kind, it.subject.clone()), it)).collect();
+        let problems: BTreeMap<Cause, &Problem> = problems
+            .iter()
+            .map(|it| ((it.kind, it.subject.clone()), it))
+            .collect();
         let new = problems.iter().filter(|(it, _)| !firing.contains_key(it));
-        let new = new.filter(|(it, _)| !is_explained(view, it)).filter_map(|(cause, it)| {
-            let (text, command) = (summary(it).to_owned(), it.command.clone());
-            let fire = AlertChange::Fire { cause: cause.clone(), text, command };
-            Some((cause, delays(cause.0)?.0, fire))
-        });
-        let gone = firing.keys().filter(|it| !is_unchanged(view, it, &problems));
+        let new = new
+            .filter(|(it, _)| !is_explained(view, it))
+            .filter_map(|(cause, it)| {
+                let (text, command) = (summary(it).to_owned(), it.command.clone());
+                let fire = AlertChange::Fire {
+                    cause: cause.clone(),
+                    text,
+                    command,
+                };
+                Some((cause, delays(cause.0)?.0, fire))
+            });
+        let gone = firing
+            .keys()
+            .filter(|it| !is_unchanged(view, it, &problems));
         let gone = gone.map(|cause| {
             let delay = delays(cause.0).unwrap_or_default().1;
-            (cause, delay, AlertChange::Resolve { cause: cause.clone() })
+            (
+                cause,
+                delay,
+                AlertChange::Resolve {
+                    cause: cause.clone(),
+                },
+            )
         });
         let before = std::mem::take(&mut self.differs_since);
         let due = new.chain(gone).filter(|(cause, delay, _)| {
@@ -41,7 +57,8 @@ impl AlertMonitor {
         });
         let due: Vec<_> = due.collect();
         // An alert that changes back needs its own delay.
-        self.differs_since.retain(|it, _| due.iter().all(|(cause, ..)| *cause != it));
+        self.differs_since
+            .retain(|it, _| due.iter().all(|(cause, ..)| *cause != it));
         due.into_iter().map(|(.., change)| change).collect()
     }
 }
@@ -68,13 +85,21 @@ fn delays(kind: ProblemKind) -> Option<(Duration, Duration)> {
 /// Without the reason: it can contain the output of a container, which must not leave the cluster.
 fn summary(problem: &Problem) -> &str {
     let has_reason = problem.kind.is_of_service() || problem.kind == ProblemKind::NodeDown;
-    problem.text.split_once(": ").filter(|_| has_reason).map_or(&problem.text, |(it, _)| it)
+    problem
+        .text
+        .split_once(": ")
+        .filter(|_| has_reason)
+        .map_or(&problem.text, |(it, _)| it)
 }
 
 /// A crash loop needs no second alert about its missing replicas.
 fn is_explained(view: ClusterView<'_>, (kind, subject): &Cause) -> bool {
     *kind == ProblemKind::ReplicasMissing
-        && view.state.alerts().firing.contains_key(&(ProblemKind::CrashLoop, subject.clone()))
+        && view
+            .state
+            .alerts()
+            .firing
+            .contains_key(&(ProblemKind::CrashLoop, subject.clone()))
 }
 
 /// Whether the problem of an alert still exists, or may exist for all that the leader has received.
@@ -90,9 +115,14 @@ fn is_unchanged(
     let is_unknown = node.is_some_and(|it| status::node(view, it).load.is_none_or(is_unknown));
     // The problem of a service can change its kind without an end.
     let of_service = [ProblemKind::CrashLoop, ProblemKind::ReplicasMissing];
-    let service = view.state.service_named(subject).filter(|_| of_service.contains(kind));
+    let service = view
+        .state
+        .service_named(subject)
+        .filter(|_| of_service.contains(kind));
     let is_still_broken = service.is_some_and(|service| {
-        let ServiceStatus { running, desired, .. } = status::service(view, service, Goal::Spec);
+        let ServiceStatus {
+            running, desired, ..
+        } = status::service(view, service, Goal::Spec);
         running < desired || problems.contains_key(&(ProblemKind::CrashLoop, subject.clone()))
     });
     problems.contains_key(cause) || is_unknown || is_still_broken

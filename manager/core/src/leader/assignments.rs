@@ -9,11 +9,21 @@ use common::{NodeId, ServiceId, TaskId};
 use std::sync::Arc;
 
 pub fn assigned_to(state: &State, node: NodeId) -> AssignedTasks {
-    AssignedTasks(state.tasks_on(node).map(|it| (it.id, desired(it))).collect())
+    AssignedTasks(
+        state
+            .tasks_on(node)
+            .map(|it| (it.id, desired(it)))
+            .collect(),
+    )
 }
 
 pub fn complete(state: &State, node: NodeId) -> AssignmentSet {
-    AssignmentSet::Complete(state.tasks_on(node).filter_map(|it| assignment(state, it)).collect())
+    AssignmentSet::Complete(
+        state
+            .tasks_on(node)
+            .filter_map(|it| assignment(state, it))
+            .collect(),
+    )
 }
 
 /// A task that may have changed since the last message to its node.
@@ -30,7 +40,11 @@ impl DirtyTask {
     /// `task`: `None` if it was removed.
     pub(super) fn new(id: TaskId, task: Option<&Arc<Task>>) -> DirtyTask {
         let service = task.map(|it| it.service).unwrap_or_default();
-        DirtyTask { id, service, desired: task.map(|it| desired(it)) }
+        DirtyTask {
+            id,
+            service,
+            desired: task.map(|it| desired(it)),
+        }
     }
 }
 
@@ -55,7 +69,11 @@ pub(super) fn difference(
 
 fn assignment(state: &State, task: &Task) -> Option<Assignment> {
     let service = state.service(task.service)?;
-    let ports = service.spec.ports.iter().filter(|it| it.protocol == Protocol::Tcp);
+    let ports = service
+        .spec
+        .ports
+        .iter()
+        .filter(|it| it.protocol == Protocol::Tcp);
     Some(Assignment {
         task: task.id,
         service: service.id,

@@ -66,20 +66,29 @@ pub fn choose(
 ) -> Result<Builders, BuildError> {
     if let Some(given) = &target.node {
         let builder = only_builder(lookup::node(state, given)?, &target.platforms)?;
-        return Ok(Builders { builders: vec![builder], warnings: Vec::new() });
+        return Ok(Builders {
+            builders: vec![builder],
+            warnings: Vec::new(),
+        });
     }
     let is_active = |it: &&Arc<Node>| {
         it.status.state == NodeState::Ready && it.spec.availability == Availability::Active
     };
     let nodes: Vec<&Arc<Node>> = state.nodes().filter(is_active).collect();
     let platforms: BTreeSet<Platform> = match target.platforms.is_empty() {
-        true => nodes.iter().map(|it| it.description.platform.normalized()).collect(),
+        true => nodes
+            .iter()
+            .map(|it| it.description.platform.normalized())
+            .collect(),
         false => target.platforms.iter().cloned().collect(),
     };
     // Prefers a node that has built the image before: its cache makes the build faster.
     let has_built = |node| {
         let mut built = reported.images(node).filter(|it| !it.is_copy);
-        target.image.as_ref().is_some_and(|image| built.any(|it| it.is(image)))
+        target
+            .image
+            .as_ref()
+            .is_some_and(|image| built.any(|it| it.is(image)))
     };
     // No user checks what an automatic update runs on all nodes, so a worker is the second choice.
     let prefers_managers = image_versions::is_taken_automatically(state, target.image.as_slice());
@@ -87,7 +96,13 @@ pub fn choose(
         let (load, memory) = (state.load(node.id), node.description.resources.memory_bytes);
         let memory_free = memory.saturating_sub(load.reserved.memory_bytes);
         let is_second_choice = prefers_managers && node.spec.role != Role::Manager;
-        (is_second_choice, !has_built(node.id), load.tasks, Reverse(memory_free), node.id)
+        (
+            is_second_choice,
+            !has_built(node.id),
+            load.tasks,
+            Reverse(memory_free),
+            node.id,
+        )
     };
     let mut chosen = Builders::default();
     let mut last_error = BuildError::NoNodes;
@@ -96,34 +111,51 @@ pub fn choose(
         // Images for two platforms cannot have the same name on one node.
         let is_free = |node: &&Arc<Node>| chosen.builders.iter().all(|it| it.node != node.id);
         let suited = nodes.iter().copied().filter(is_free);
-        let suited: Vec<&Arc<Node>> =
-            suited.filter(|it| it.description.platform.runs(&platform)).collect();
+        let suited: Vec<&Arc<Node>> = suited
+            .filter(|it| it.description.platform.runs(&platform))
+            .collect();
         let is_large = |it: &&&Arc<Node>| it.description.resources.memory_bytes >= MEMORY_BYTES_MIN;
         let is_foreign = |node: &Node| !is_native(&node.description.platform, &platform);
         let large = suited.iter().filter(is_large);
         if let Some(node) = large.min_by_key(|it| (is_foreign(it), order(it))) {
-            let platform = if is_foreign(node) { &platform } else { &node.description.platform };
+            let platform = if is_foreign(node) {
+                &platform
+            } else {
+                &node.description.platform
+            };
             chosen.builders.push(builder(node, platform.clone()));
             continue;
         }
         let small: Vec<&str> = suited.iter().map(|it| it.name.as_str()).collect();
         let error = match small.is_empty() {
-            true => BuildError::NoNode { platform: platform.clone() },
-            false => BuildError::SmallNodes { nodes: small.join(", ") },
+            true => BuildError::NoNode {
+                platform: platform.clone(),
+            },
+            false => BuildError::SmallNodes {
+                nodes: small.join(", "),
+            },
         };
         if !target.platforms.is_empty() {
             return Err(error);
         }
-        chosen.warnings.push(format!("the image is not built for {platform}: {error}"));
+        chosen
+            .warnings
+            .push(format!("the image is not built for {platform}: {error}"));
         last_error = error;
     }
     chosen.builders.reverse();
-    if chosen.builders.is_empty() { Err(last_error) } else { Ok(chosen) }
+    if chosen.builders.is_empty() {
+        Err(last_error)
+    } else {
+        Ok(chosen)
+    }
 }
 
 fn only_builder(node: &Node, platforms: &[Platform]) -> Result<Builder, BuildError> {
     if node.status.state.is_down() {
-        return Err(BuildError::NodeDown { node: node.name.to_string() });
+        return Err(BuildError::NodeDown {
+            node: node.name.to_string(),
+        });
     }
     match platforms {
         [] => Ok(builder(node, node.description.platform.clone())),
@@ -134,7 +166,12 @@ fn only_builder(node: &Node, platforms: &[Platform]) -> Result<Builder, BuildErr
 
 fn builder(node: &Node, platform: Platform) -> Builder {
     let is_emulated = !is_native(&node.description.platform, &platform);
-    Builder { node: node.id, node_name: node.name.to_string(), platform, is_emulated }
+    Builder {
+        node: node.id,
+        node_name: node.name.to_string(),
+        platform,
+        is_emulated,
+    }
 }
 
 /// Whether a node with the platform `own` builds for `wanted` by default. Some nodes also run

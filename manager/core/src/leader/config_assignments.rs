@@ -25,7 +25,11 @@ pub fn difference(state: &State, node: NodeId, sent: &mut SentConfigs) -> Option
     }
     let before = std::mem::replace(sent, needed);
     let remove = before.difference(sent).copied().collect();
-    Some(set(state, Extent::Changes { remove }, sent.difference(&before).copied()))
+    Some(set(
+        state,
+        Extent::Changes { remove },
+        sent.difference(&before).copied(),
+    ))
 }
 
 fn set(state: &State, extent: Extent, configs: impl Iterator<Item = ConfigId>) -> ConfigSet {
@@ -33,7 +37,11 @@ fn set(state: &State, extent: Extent, configs: impl Iterator<Item = ConfigId>) -
     let put: Vec<DeliveredConfig> = configs.map(|it| DeliveredConfig::from(&**it)).collect();
     let is_sealed = put.iter().any(|it| it.content.kind() == ConfigKind::Secret);
     let key = state.cluster().and_then(|it| it.secrets_key.clone());
-    ConfigSet { extent, key: key.filter(|_| is_sealed), put }
+    ConfigSet {
+        extent,
+        key: key.filter(|_| is_sealed),
+        put,
+    }
 }
 
 fn needed(state: &State, node: NodeId) -> BTreeSet<ConfigId> {
@@ -43,7 +51,10 @@ fn needed(state: &State, node: NodeId) -> BTreeSet<ConfigId> {
     let tasks = state.tasks_on(node).filter(|it| needs_configs(it));
     let specs = tasks.filter_map(|it| state.task_spec(it));
     let config_refs = specs.flat_map(|it| it.container.config_refs.iter());
-    config_refs.map(|it| it.file).filter(|it| state.config(*it).is_some()).collect()
+    config_refs
+        .map(|it| it.file)
+        .filter(|it| state.config(*it).is_some())
+        .collect()
 }
 
 /// A running task counts too: if its container is removed while the agent is not running, the

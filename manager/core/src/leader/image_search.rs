@@ -37,11 +37,19 @@ struct Pull {
 impl ImagePulls {
     /// Whether a node may pull the image now. It must call [`ImagePulls::end`] afterwards.
     pub fn begin(&mut self, node: NodeId, image: &PulledImage, now: Timestamp) -> bool {
-        self.0.retain(|_, it| it.ended.is_none_or(|at| now.since(at) < REFUSAL_MEMORY));
+        self.0
+            .retain(|_, it| it.ended.is_none_or(|at| now.since(at) < REFUSAL_MEMORY));
         if self.is_under_way(image, now) {
             return false;
         }
-        self.0.insert(image.clone(), Pull { node, ended: None, refusal: None });
+        self.0.insert(
+            image.clone(),
+            Pull {
+                node,
+                ended: None,
+                refusal: None,
+            },
+        );
         true
     }
 
@@ -56,7 +64,9 @@ impl ImagePulls {
     /// Why a node that has been waiting since `asked` cannot pull the image either.
     pub fn refusal(&self, image: &PulledImage, asked: Timestamp) -> Option<String> {
         let pull = self.0.get(image)?;
-        pull.refusal.clone().filter(|_| pull.ended.is_some_and(|at| at >= asked))
+        pull.refusal
+            .clone()
+            .filter(|_| pull.ended.is_some_and(|at| at >= asked))
     }
 
     /// Whether a node may report the image soon. `asked`: when another node began to wait for it.
@@ -88,14 +98,21 @@ impl Leader {
     ) -> Vec<(&Node, &NodeImage)> {
         let state = self.state();
         let own = state.node(node).map(|it| &it.description.platform);
-        let Some(wanted) = platform.or(own) else { return Vec::new() };
-        let sources = self.reported().image_sources(state.nodes().map(|it| &**it), image);
-        let mut sources: Vec<(&Node, &NodeImage)> =
-            sources.filter(|(source, it)| source.id != node && wanted.runs(&it.platform)).collect();
+        let Some(wanted) = platform.or(own) else {
+            return Vec::new();
+        };
+        let sources = self
+            .reported()
+            .image_sources(state.nodes().map(|it| &**it), image);
+        let mut sources: Vec<(&Node, &NodeImage)> = sources
+            .filter(|(source, it)| source.id != node && wanted.runs(&it.platform))
+            .collect();
         // An image for older processors is only the second choice.
         prefer(&mut sources, |it| it.platform.arch == wanted.arch);
         // If the digest is a version, other images do not have it, whatever their node reports.
-        prefer(&mut sources, |it| image.digest() == Some(it.version.as_str()));
+        prefer(&mut sources, |it| {
+            image.digest() == Some(it.version.as_str())
+        });
 
         // A copy can be checked against a version, but not against the digest of a registry. Any
         // worker can give that digest to another image, and wait for the next automatic update.
@@ -108,7 +125,10 @@ impl Leader {
     }
 
     fn has_automatic_updates(&self, image: &ImageRef) -> bool {
-        let mut updated = self.state().active_services().filter(|it| it.spec.auto_update.is_some());
+        let mut updated = self
+            .state()
+            .active_services()
+            .filter(|it| it.spec.auto_update.is_some());
         updated.any(|it| it.spec.task.container.image.full() == image.full())
     }
 
@@ -151,18 +171,31 @@ mod tests {
     #[test]
     fn a_64_bit_node_asks_the_registry_unless_another_one_has() {
         let platform = |it: &str| it.parse::<Platform>().unwrap();
-        let mut image = NodeImage { platform: platform("linux/arm/v7"), ..NodeImage::default() };
+        let mut image = NodeImage {
+            platform: platform("linux/arm/v7"),
+            ..NodeImage::default()
+        };
         image.add_name(&"redis@sha256:d7".parse().unwrap());
-        let (spec, address) = (NodeSpec::of_role(Role::Worker), ([10, 0, 0, 1], 7373).into());
-        let mut source =
-            Node::joining(NodeId(1), "a".parse().unwrap(), spec, (address, NodeKind::Full));
+        let (spec, address) = (
+            NodeSpec::of_role(Role::Worker),
+            ([10, 0, 0, 1], 7373).into(),
+        );
+        let mut source = Node::joining(
+            NodeId(1),
+            "a".parse().unwrap(),
+            spec,
+            (address, NodeKind::Full),
+        );
         for (of_source, wanted, expected) in [
             ("linux/arm/v7", "linux/arm64", true),
             ("linux/arm/v7", "linux/arm/v7", false),
             ("linux/arm64", "linux/arm64", false),
         ] {
             source.description.platform = platform(of_source);
-            assert_eq!(Leader::prefers_pull(&[(&source, &image)], &platform(wanted)), expected);
+            assert_eq!(
+                Leader::prefers_pull(&[(&source, &image)], &platform(wanted)),
+                expected
+            );
         }
     }
 
@@ -172,10 +205,19 @@ mod tests {
         let at = |seconds: u64| Timestamp(seconds * 1_000);
         assert!(pulls.begin(NODE, &image, at(0)));
         assert!(!pulls.begin(NODE, &image, at(1)));
-        let arm = Platform { arch: "arm64".to_owned(), ..Platform::default() };
-        assert!(pulls.begin(NODE, &(image.0.clone(), arm), at(1)), "it is another download");
+        let arm = Platform {
+            arch: "arm64".to_owned(),
+            ..Platform::default()
+        };
+        assert!(
+            pulls.begin(NODE, &(image.0.clone(), arm), at(1)),
+            "it is another download"
+        );
         pulls.end(NODE, &image, at(2));
-        assert!(!pulls.begin(NODE, &image, at(2)), "the node may report the image soon");
+        assert!(
+            !pulls.begin(NODE, &image, at(2)),
+            "the node may report the image soon"
+        );
         assert!(pulls.begin(NODE, &image, at(3)), "the pull has failed");
         assert!(!pulls.begin(NODE, &image, at(4)));
     }
@@ -186,17 +228,28 @@ mod tests {
         let at = |seconds: u64| Timestamp(seconds * 1_000);
         pulls.begin(NODE, &image, at(0));
         pulls.refuse(NODE, &image, "no such tag".to_owned());
-        pulls.refuse(NodeId(2), &image, "from a node that does not pull".to_owned());
+        pulls.refuse(
+            NodeId(2),
+            &image,
+            "from a node that does not pull".to_owned(),
+        );
         pulls.end(NODE, &image, at(2));
         assert_eq!(pulls.refusal(&image, at(1)).as_deref(), Some("no such tag"));
-        assert_eq!(pulls.refusal(&image, at(3)), None, "the tag may have been pushed");
+        assert_eq!(
+            pulls.refusal(&image, at(3)),
+            None,
+            "the tag may have been pushed"
+        );
     }
 
     #[test]
     fn a_node_that_must_not_pull_waits_for_others() {
         let (mut pulls, image) = (ImagePulls::default(), redis());
         let at = |seconds: u64| Timestamp(seconds * 1_000);
-        assert!(pulls.is_expected(&image, at(5), at(5)), "it may just have been built");
+        assert!(
+            pulls.is_expected(&image, at(5), at(5)),
+            "it may just have been built"
+        );
         assert!(!pulls.is_expected(&image, at(5), at(6)));
         pulls.begin(NODE, &image, at(6));
         assert!(pulls.is_expected(&image, at(5), at(60)));

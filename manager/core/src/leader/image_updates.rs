@@ -16,8 +16,11 @@ const PATCHES_AHEAD: u32 = 2;
 pub fn due(state: &State, now: WallTime) -> Vec<(Arc<Service>, AutomationChange)> {
     let due = state.active_services().filter_map(|service| {
         // A job is updated after its run.
-        let policy =
-            service.spec.auto_update.as_ref().filter(|_| !service.automation.is_running())?;
+        let policy = service
+            .spec
+            .auto_update
+            .as_ref()
+            .filter(|_| !service.automation.is_running())?;
         let next = policy.at.next(&policy.zone, now);
         // The planned time also differs after the clock was set back.
         let change = AutomationChange::PlanImageCheck { next };
@@ -29,16 +32,29 @@ pub fn due(state: &State, now: WallTime) -> Vec<(Arc<Service>, AutomationChange)
 /// A service is left alone while it changes, or waits for a user's decision.
 pub fn may_update(service: &Service, now: WallTime) -> bool {
     let is_busy = service.update.as_ref().map(|it| it.state);
-    service.automation.next_image_check.is_some_and(|it| it <= now)
+    service
+        .automation
+        .next_image_check
+        .is_some_and(|it| it <= now)
         && !is_busy.is_some_and(|it| it.is_under_way() || it.is_paused())
 }
 
 /// The tags with the next patch numbers, the highest first.
 pub fn next_patches(service: &Service, tag: &ImageRef) -> Vec<ImageRef> {
-    let follows = service.spec.auto_update.as_ref().is_some_and(|it| it.follow == Follow::Patch);
-    let Some((before, patch, after)) = tag.patch().filter(|_| follows) else { return Vec::new() };
-    let patches = (1..=PATCHES_AHEAD).rev().filter_map(|it| patch.checked_add(it));
-    patches.filter_map(|it| format!("{before}{it}{after}").parse().ok()).collect()
+    let follows = service
+        .spec
+        .auto_update
+        .as_ref()
+        .is_some_and(|it| it.follow == Follow::Patch);
+    let Some((before, patch, after)) = tag.patch().filter(|_| follows) else {
+        return Vec::new();
+    };
+    let patches = (1..=PATCHES_AHEAD)
+        .rev()
+        .filter_map(|it| patch.checked_add(it));
+    patches
+        .filter_map(|it| format!("{before}{it}{after}").parse().ok())
+        .collect()
 }
 
 pub fn is_newer(service: &Service, found: &ImageRef) -> bool {
@@ -47,10 +63,16 @@ pub fn is_newer(service: &Service, found: &ImageRef) -> bool {
 
 /// Whether the service had this version before, and a failure or a user has taken it back.
 pub fn was_rejected(service: &Service, found: &ImageRef) -> bool {
-    service.history.iter().any(|it| it.spec.task.container.image.digest() == found.digest())
+    service
+        .history
+        .iter()
+        .any(|it| it.spec.task.container.image.digest() == found.digest())
 }
 
 pub fn update(service: &Service, image: ImageRef) -> Option<AutomationChange> {
     let is_wanted = is_newer(service, &image) && !was_rejected(service, &image);
-    is_wanted.then_some(AutomationChange::UpdateImage { number: service.number, image })
+    is_wanted.then_some(AutomationChange::UpdateImage {
+        number: service.number,
+        image,
+    })
 }

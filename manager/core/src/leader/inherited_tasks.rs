@@ -26,16 +26,26 @@ impl InheritedTasks {
     pub(super) fn new(state: &State) -> InheritedTasks {
         let mut nodes: BTreeMap<NodeId, Vec<InheritedTask>> = BTreeMap::new();
         for task in state.tasks() {
-            let Some(node) = task.placement.node() else { continue };
+            let Some(node) = task.placement.node() else {
+                continue;
+            };
             let (id, desired, state) = (task.id, assignments::desired(task), task.status.state);
-            nodes.entry(node).or_default().push(InheritedTask { id, desired, state });
+            nodes
+                .entry(node)
+                .or_default()
+                .push(InheritedTask { id, desired, state });
         }
-        nodes.values_mut().for_each(|tasks| tasks.sort_unstable_by_key(|it| it.id));
+        nodes
+            .values_mut()
+            .for_each(|tasks| tasks.sort_unstable_by_key(|it| it.id));
         InheritedTasks(nodes)
     }
 
     pub(super) fn on_event(&mut self, event: Event) {
-        if let Event::TaskChanged { node: Some(node), .. } = event {
+        if let Event::TaskChanged {
+            node: Some(node), ..
+        } = event
+        {
             self.0.remove(&node);
         } else if event == Event::Resync {
             self.0.clear();
@@ -43,7 +53,13 @@ impl InheritedTasks {
     }
 
     pub(super) fn assigned_to(&self, node: NodeId) -> Option<AssignedTasks> {
-        Some(AssignedTasks(self.0.get(&node)?.iter().map(|it| (it.id, it.desired)).collect()))
+        Some(AssignedTasks(
+            self.0
+                .get(&node)?
+                .iter()
+                .map(|it| (it.id, it.desired))
+                .collect(),
+        ))
     }
 
     /// Whether the state has everything that this report says.

@@ -101,19 +101,26 @@ fn period_for(nodes: usize) -> Duration {
 /// Short for reliable nodes, longer for nodes that swap or have a bad Wi-Fi connection.
 fn down_after(period: Duration, allowance: Duration) -> Duration {
     let allowance = allowance.min(LATENESS_ALLOWANCE_MAX);
-    DOWN_AFTER_MIN.max(period * DOWN_AFTER_PERIODS).max(period + allowance)
+    DOWN_AFTER_MIN
+        .max(period * DOWN_AFTER_PERIODS)
+        .max(period + allowance)
 }
 
 /// The timeout if other nodes confirm that the node does not respond. An interrupted link affects
 /// all of them, so older lateness counts as much as recent lateness here.
 fn down_after_agreed(period: Duration, lateness: Duration) -> Duration {
     let allowance = (lateness * RECENT_LATENESS_HALVES / 2).min(LATENESS_ALLOWANCE_MAX);
-    DOWN_AFTER_AGREED.max(period * DOWN_AFTER_AGREED_PERIODS).max(period + allowance)
+    DOWN_AFTER_AGREED
+        .max(period * DOWN_AFTER_AGREED_PERIODS)
+        .max(period + allowance)
 }
 
 impl Watched {
     fn new(last_seen: Timestamp) -> Watched {
-        Watched { last_seen, ..Watched::default() }
+        Watched {
+            last_seen,
+            ..Watched::default()
+        }
     }
 
     fn record_lateness(&mut self, late: Duration, now: Timestamp) {
@@ -138,7 +145,11 @@ impl Watched {
     }
 
     fn timeout(&self, period: Duration) -> Duration {
-        let common_period = if self.is_own { HEARTBEAT_PERIOD } else { period };
+        let common_period = if self.is_own {
+            HEARTBEAT_PERIOD
+        } else {
+            period
+        };
         let reconnect_grace = common_period * RECONNECT_GRACE_PERIODS;
         match (self.down_after, self.connected) {
             (_, _) if self.restarting => RESTART_GRACE,
@@ -191,20 +202,29 @@ impl Watched {
         if self.last_seen + self.timeout(period) <= now {
             let overdue_since = *self.overdue_since.get_or_insert(now);
             if self.is_confirmed_by_peers || overdue_since + SECOND_CHECK_AFTER <= now {
-                return Some(DownReason::Silent { for_at_least: now.since(self.last_seen) });
+                return Some(DownReason::Silent {
+                    for_at_least: now.since(self.last_seen),
+                });
             }
         } else {
             self.overdue_since = None;
         }
         let failure = self.engine_failure.as_ref();
         let (_, detail) = failure.filter(|(since, _)| *since + ENGINE_DOWN_AFTER <= now)?;
-        Some(DownReason::EngineUnavailable { detail: detail.clone() })
+        Some(DownReason::EngineUnavailable {
+            detail: detail.clone(),
+        })
     }
 }
 
 impl Liveness {
     pub fn new(own: NodeId, now: Timestamp) -> Liveness {
-        Liveness { nodes: BTreeMap::new(), own, last_check: now, expected_check: now }
+        Liveness {
+            nodes: BTreeMap::new(),
+            own,
+            last_check: now,
+            expected_check: now,
+        }
     }
 
     pub fn heartbeat_period(&self, node: NodeId) -> Duration {
@@ -213,7 +233,13 @@ impl Liveness {
 
     fn periods(&self) -> impl Fn(NodeId) -> Duration + use<> {
         let (own, period) = (self.own, period_for(self.nodes.len()));
-        move |node| if node == own { period.max(OWN_HEARTBEAT_PERIOD) } else { period }
+        move |node| {
+            if node == own {
+                period.max(OWN_HEARTBEAT_PERIOD)
+            } else {
+                period
+            }
+        }
     }
 
     /// Monitors a node from now on, or changes its fixed timeout.
@@ -226,7 +252,10 @@ impl Liveness {
     /// However long the election took, its agent gets a moment to connect, unless other nodes
     /// confirm that it does not respond.
     pub fn set_last_heartbeat(&mut self, node: NodeId, last_heard: Timestamp) {
-        let earliest = self.last_check.0.saturating_sub(common::time::millis(DOWN_AFTER_AGREED));
+        let earliest = self
+            .last_check
+            .0
+            .saturating_sub(common::time::millis(DOWN_AFTER_AGREED));
         let last_heard = last_heard.max(Timestamp(earliest));
         if let Some(watched) = self.nodes.get_mut(&node) {
             (watched.last_seen, watched.connected, watched.may_be_late) = (last_heard, true, true);
@@ -266,7 +295,9 @@ impl Liveness {
 
     /// Whether the node was silent together with another one, whose last heartbeat was at `since`.
     pub fn was_silent(&self, node: NodeId, since: Timestamp, now: Timestamp) -> bool {
-        let Some(watched) = self.nodes.get(&node) else { return false };
+        let Some(watched) = self.nodes.get(&node) else {
+            return false;
+        };
         let period = self.heartbeat_period(node);
 
         watched.is_silent(period, now)
@@ -285,7 +316,9 @@ impl Liveness {
 
     pub fn on_heartbeat(&mut self, node: NodeId, engine_failure: &str, now: Timestamp) {
         let period = self.heartbeat_period(node);
-        let Some(watched) = self.nodes.get_mut(&node) else { return };
+        let Some(watched) = self.nodes.get_mut(&node) else {
+            return;
+        };
         watched.note_end_of_silence(period, now);
         // The time of a restart does not count as lateness.
         if watched.connected && !watched.restarting {
@@ -293,7 +326,10 @@ impl Liveness {
         }
         (watched.last_seen, watched.connected, watched.restarting) = (now, true, false);
         watched.may_be_late = watched.is_confirmed_by_peers;
-        let since = watched.engine_failure.take().map_or(now, |(since, _)| since);
+        let since = watched
+            .engine_failure
+            .take()
+            .map_or(now, |(since, _)| since);
         watched.engine_failure =
             (!engine_failure.is_empty()).then(|| (since, engine_failure.to_owned()));
     }
@@ -318,7 +354,10 @@ impl Liveness {
         let (mut up, mut witnesses) = (0, BTreeMap::<NodeId, usize>::new());
         for (_, witness) in self.nodes.iter().filter(|(id, it)| is_up(**id, it)) {
             up += 1;
-            witness.silent_peers.iter().for_each(|it| *witnesses.entry(*it).or_default() += 1);
+            witness
+                .silent_peers
+                .iter()
+                .for_each(|it| *witnesses.entry(*it).or_default() += 1);
         }
         let watchers_max = watch::watchers(self.nodes.len());
         for (id, watched) in &mut self.nodes {

@@ -34,7 +34,12 @@ pub enum Target {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
-    Subscribe { subscription: SubscriptionId, node: NodeId, tasks: Vec<TaskId>, query: Query },
+    Subscribe {
+        subscription: SubscriptionId,
+        node: NodeId,
+        tasks: Vec<TaskId>,
+        query: Query,
+    },
     // The node is down or disconnected.
     Missing(MissingLogs),
 }
@@ -130,7 +135,9 @@ impl LogReader {
         let tasks: BTreeMap<TaskId, &Arc<Task>> = tasks.map(|it| (it.id, it)).collect();
         self.forget_removed_tasks(tasks.len(), state);
         for task in tasks.into_values() {
-            let Some(node) = task.placement.node() else { continue };
+            let Some(node) = task.placement.node() else {
+                continue;
+            };
             match self.progress.get(&task.id) {
                 Some(TaskLogState::Subscribed | TaskLogState::Complete) => {}
                 Some(TaskLogState::Missing | TaskLogState::Interrupted) | None
@@ -138,7 +145,10 @@ impl LogReader {
                 {
                     // With `follow`, wait until the task runs: before, there may be no container.
                     if !self.query.follow || task.status.state >= TaskState::Running {
-                        wanted.entry((node, self.query_for(task.id))).or_default().push(task);
+                        wanted
+                            .entry((node, self.query_for(task.id)))
+                            .or_default()
+                            .push(task);
                     }
                 }
                 Some(TaskLogState::Missing) => {}
@@ -148,7 +158,9 @@ impl LogReader {
                 }
             }
         }
-        let missing = missing.into_iter().map(|(node, tasks)| MissingLogs { node, tasks });
+        let missing = missing
+            .into_iter()
+            .map(|(node, tasks)| MissingLogs { node, tasks });
         let mut out: Vec<Output> = missing.map(Output::Missing).collect();
         for ((node, query), tasks) in wanted {
             out.push(self.subscribe(node, query, &tasks, state));
@@ -160,11 +172,16 @@ impl LogReader {
     fn query_for(&self, task: TaskId) -> Query {
         match self.seen.get(&task).and_then(|it| parse_rfc3339(it)) {
             // The client has all earlier lines.
-            Some(since_seconds) => Query { tail: None, since_seconds, ..self.query },
+            Some(since_seconds) => Query {
+                tail: None,
+                since_seconds,
+                ..self.query
+            },
             // The task was created while the client was following.
-            None if self.is_started && !self.progress.contains_key(&task) => {
-                Query { tail: None, ..self.query }
-            }
+            None if self.is_started && !self.progress.contains_key(&task) => Query {
+                tail: None,
+                ..self.query
+            },
             None => self.query,
         }
     }
@@ -179,16 +196,38 @@ impl LogReader {
         let subscribed = |task: &&Arc<Task>| {
             let previous = self.progress.insert(task.id, TaskLogState::Subscribed);
             let is_reported = previous == Some(TaskLogState::Missing);
-            let (name, seen) = (lookup::slot_name(state, task), self.seen.get(&task.id).cloned());
-            (task.id, SubscribedTask { name, seen, is_reported })
+            let (name, seen) = (
+                lookup::slot_name(state, task),
+                self.seen.get(&task.id).cloned(),
+            );
+            (
+                task.id,
+                SubscribedTask {
+                    name,
+                    seen,
+                    is_reported,
+                },
+            )
         };
         let tasks: BTreeMap<TaskId, SubscribedTask> = tasks.iter().map(subscribed).collect();
         self.last_subscription += 1;
         let subscription = SubscriptionId(self.last_subscription);
         let task_ids = tasks.keys().copied().collect();
         let node_name = lookup::node_name(state, node);
-        self.subscriptions.insert(subscription, Subscription { node, node_name, tasks });
-        Output::Subscribe { subscription, node, tasks: task_ids, query }
+        self.subscriptions.insert(
+            subscription,
+            Subscription {
+                node,
+                node_name,
+                tasks,
+            },
+        );
+        Output::Subscribe {
+            subscription,
+            node,
+            tasks: task_ids,
+            query,
+        }
     }
 
     /// Returns the names for a line, or `None` if the client has the line already.
@@ -201,7 +240,11 @@ impl LogReader {
         let subscription = self.subscriptions.get(&subscription)?;
         let subscribed = subscription.tasks.get(&task)?;
         if !written.is_empty() {
-            if subscribed.seen.as_deref().is_some_and(|seen| written <= seen) {
+            if subscribed
+                .seen
+                .as_deref()
+                .is_some_and(|seen| written <= seen)
+            {
                 return None;
             }
             if self.query.follow {
@@ -210,7 +253,10 @@ impl LogReader {
                 seen.push_str(written);
             }
         }
-        Some(LineSource { task_name: &subscribed.name, node_name: &subscription.node_name })
+        Some(LineSource {
+            task_name: &subscribed.name,
+            node_name: &subscription.node_name,
+        })
     }
 
     /// With `follow`, the next update subscribes again to logs that are not complete.
@@ -237,9 +283,9 @@ impl LogReader {
     pub fn is_complete(&self, state: &State) -> bool {
         let has_ended = |target: &Target| match target {
             // The remaining tasks of a removed service have subscriptions.
-            Target::Service(service) => {
-                state.service(*service).is_none_or(|it| it.phase == ServicePhase::Removing)
-            }
+            Target::Service(service) => state
+                .service(*service)
+                .is_none_or(|it| it.phase == ServicePhase::Removing),
             Target::Task(task) => {
                 state.task(*task).is_none()
                     || self.progress.get(task) == Some(&TaskLogState::Complete)

@@ -27,7 +27,10 @@ impl Voters {
     /// Whether the other voters have a quorum without this one.
     pub fn has_majority_without(&self, voter: NodeId) -> bool {
         let others = self.voters.iter().filter(|it| **it != voter);
-        let answering = others.clone().filter(|it| self.answering.contains(it)).count();
+        let answering = others
+            .clone()
+            .filter(|it| self.answering.contains(it))
+            .count();
         answering * 2 > others.count()
     }
 }
@@ -49,7 +52,9 @@ pub fn is_change_pending(state: &State, raft: &Voters) -> bool {
 }
 
 fn is_manager(state: &State, id: NodeId) -> bool {
-    state.node(id).is_some_and(|it| it.spec.role == Role::Manager)
+    state
+        .node(id)
+        .is_some_and(|it| it.spec.role == Role::Manager)
 }
 
 /// The next membership change. Adding a learner is not among them: managers request that when they
@@ -105,12 +110,30 @@ mod tests {
         caught_up: &[u64],
     ) -> Option<MembershipChange> {
         let changes = (1..=5)
-            .map(|id| node(id, if managers.contains(&id) { Role::Manager } else { Role::Worker }))
+            .map(|id| {
+                node(
+                    id,
+                    if managers.contains(&id) {
+                        Role::Manager
+                    } else {
+                        Role::Worker
+                    },
+                )
+            })
             .collect();
         let mut state = State::default();
-        state.apply(Version(1), &Batch::new(Stamp::default(), Atomicity::AllOrNothing, changes));
+        state.apply(
+            Version(1),
+            &Batch::new(Stamp::default(), Atomicity::AllOrNothing, changes),
+        );
         let set = |ids: &[u64]| ids.iter().copied().map(NodeId).collect();
-        let lag = |id| if caught_up.contains(id) { LAG_MAX } else { LAG_MAX + 1 };
+        let lag = |id| {
+            if caught_up.contains(id) {
+                LAG_MAX
+            } else {
+                LAG_MAX + 1
+            }
+        };
         let raft = Voters {
             leader: NodeId(1),
             voters: set(voters),
@@ -134,14 +157,23 @@ mod tests {
             step(&[1, 2], &[1, 2, 3], &[], &[]),
             Some(MembershipChange::RemoveVoter(NodeId(3)))
         );
-        assert_eq!(step(&[2, 3], &[1, 2, 3], &[], &[]), Some(MembershipChange::TransferLeadership));
-        assert_eq!(step(&[1], &[1], &[4], &[4]), Some(MembershipChange::RemoveLearner(NodeId(4))));
+        assert_eq!(
+            step(&[2, 3], &[1, 2, 3], &[], &[]),
+            Some(MembershipChange::TransferLeadership)
+        );
+        assert_eq!(
+            step(&[1], &[1], &[4], &[4]),
+            Some(MembershipChange::RemoveLearner(NodeId(4)))
+        );
         assert_eq!(step(&[], &[1], &[], &[]), None);
     }
 
     #[test]
     fn an_interrupted_change_is_completed_first() {
-        let raft = Voters { is_joint: true, ..Voters::default() };
+        let raft = Voters {
+            is_joint: true,
+            ..Voters::default()
+        };
         assert_eq!(
             next_step(&State::default(), &raft),
             Some(MembershipChange::LeaveJointConsensus)
@@ -153,8 +185,15 @@ mod tests {
         let step = |answering: &[u64], managers: &[u64]| {
             step_while(answering, managers, &[1, 2, 3], &[], &[])
         };
-        assert_eq!(step(&[1, 2], &[1, 3]), None, "only 1 of the voters 1 and 3 would respond");
-        assert_eq!(step(&[1, 2], &[1, 2]), Some(MembershipChange::RemoveVoter(NodeId(3))));
+        assert_eq!(
+            step(&[1, 2], &[1, 3]),
+            None,
+            "only 1 of the voters 1 and 3 would respond"
+        );
+        assert_eq!(
+            step(&[1, 2], &[1, 2]),
+            Some(MembershipChange::RemoveVoter(NodeId(3)))
+        );
         assert_eq!(
             step(&[1, 2], &[1]),
             Some(MembershipChange::RemoveVoter(NodeId(3))),
@@ -171,9 +210,15 @@ mod tests {
         let nodes = batch(vec![node(1, Role::Manager), node(2, Role::Manager)]);
         assert_eq!(state.apply(Version(1), &nodes).refused, []);
         let spec = NodeSpec::of_role(Role::Worker);
-        let demote =
-            |id| Change::SetNodeSpec { node: NodeId(id), base: Version(1), spec: spec.clone() };
+        let demote = |id| Change::SetNodeSpec {
+            node: NodeId(id),
+            base: Version(1),
+            spec: spec.clone(),
+        };
         let applied = state.apply(Version(2), &batch(vec![demote(1), demote(2)]));
-        assert_eq!(applied.refused, [(1, crate::state::change::Conflict::LastManager)]);
+        assert_eq!(
+            applied.refused,
+            [(1, crate::state::change::Conflict::LastManager)]
+        );
     }
 }

@@ -111,9 +111,13 @@ impl Leader {
             return Vec::new();
         }
 
-        let silent = overdue.iter().filter(|(_, reason)| reason.is_without_heartbeats());
+        let silent = overdue
+            .iter()
+            .filter(|(_, reason)| reason.is_without_heartbeats());
         let silent: BTreeSet<NodeId> = silent.map(|(node, _)| *node).collect();
-        let Ok(fault) = self.network_fault(&silent, now) else { return Vec::new() };
+        let Ok(fault) = self.network_fault(&silent, now) else {
+            return Vec::new();
+        };
 
         if let Some(fault) = fault {
             for (_, reason) in overdue.iter_mut().filter(|(node, _)| silent.contains(node)) {
@@ -129,8 +133,12 @@ impl Leader {
         silent: &BTreeSet<NodeId>,
         now: Timestamp,
     ) -> Result<Option<NetworkFault>, Undecided> {
-        let last_contacts = silent.iter().filter_map(|it| self.liveness.last_contact(*it));
-        let Some(since) = last_contacts.min() else { return Ok(None) };
+        let last_contacts = silent
+            .iter()
+            .filter_map(|it| self.liveness.last_contact(*it));
+        let Some(since) = last_contacts.min() else {
+            return Ok(None);
+        };
 
         let is_affected = |node: &Node| match node.status.state.is_down() {
             true => {

@@ -47,7 +47,10 @@ impl NetworkMapBuilder {
     /// Without the peers if the agent has them already.
     pub fn complete(&self, known_peers: Option<u64>) -> MapUpdate {
         let complete = self.map.complete(known_peers == Some(self.peers_digest));
-        MapUpdate { peers_digest: Some(self.peers_digest), ..complete }
+        MapUpdate {
+            peers_digest: Some(self.peers_digest),
+            ..complete
+        }
     }
 
     pub(super) fn set_listening_ports(&mut self, task: &Task, ports: &ListeningPorts) {
@@ -63,7 +66,8 @@ impl NetworkMapBuilder {
                 // A new service may take the name of one that is being removed.
                 let name = state.service(service).map(|it| &it.spec.name);
                 let same_name = state.services().filter(|it| Some(&it.spec.name) == name);
-                self.services.extend(same_name.map(|it| it.id).chain([service]));
+                self.services
+                    .extend(same_name.map(|it| it.id).chain([service]));
             }
             Event::TaskChanged { service, task, .. } => {
                 self.services.insert(service);
@@ -104,10 +108,12 @@ impl NetworkMapBuilder {
             // A new task may have allocated another address block of a network to its node.
             if let Some(old) = self.map.services.get(id) {
                 self.segments.extend(old.endpoints.keys());
-                self.segments.extend(old.tasks.iter().flat_map(|it| it.addresses.keys()));
+                self.segments
+                    .extend(old.tasks.iter().flat_map(|it| it.addresses.keys()));
             }
             if let Some(new) = state.service(*id) {
-                self.segments.extend(networks::attachments(&new.spec.task).map(|(id, _)| id));
+                self.segments
+                    .extend(networks::attachments(&new.spec.task).map(|(id, _)| id));
             }
         }
         let services = edits(services, &self.map.services, |id| {
@@ -181,7 +187,11 @@ fn peer(state: &State, id: NodeId) -> Option<Peer> {
     let (inner, number) = state.overlay_node_address(id)?;
     let node = state.node(id)?;
     let address = node.address.ip();
-    let other_addresses = node.description.addresses.iter().filter(|it| **it != address);
+    let other_addresses = node
+        .description
+        .addresses
+        .iter()
+        .filter(|it| **it != address);
     Some(Peer {
         address,
         other_addresses: other_addresses.copied().collect(),
@@ -233,7 +243,11 @@ fn service(state: &State, service: &Service) -> Option<MappedService> {
         return None;
     }
     let endpoints = endpoints(service, &tasks);
-    let ports = if is_removing { Vec::new() } else { ports(state, service, &tasks) };
+    let ports = if is_removing {
+        Vec::new()
+    } else {
+        ports(state, service, &tasks)
+    };
     if endpoints.is_empty() && ports.is_empty() {
         return None;
     }
@@ -254,7 +268,13 @@ fn task(state: &State, task: &Task) -> Option<MappedTask> {
     let node = task.placement.node()?;
     let runs = task.status.state == TaskState::Running && task.desired == DesiredState::Running;
     let (id, slot, addresses) = (task.id, task.slot, task.addresses.clone());
-    Some(MappedTask { id, slot, node, serves: runs && state.is_up(node), addresses })
+    Some(MappedTask {
+        id,
+        slot,
+        node,
+        serves: runs && state.is_up(node),
+        addresses,
+    })
 }
 
 /// The endpoints on all networks of the current spec. During an update also those on networks of
@@ -279,22 +299,36 @@ fn endpoints(service: &Service, tasks: &[MappedTask]) -> BTreeMap<NetworkId, Map
             {
                 aliases.push(host_name.clone());
             }
-            endpoints.insert(network, MappedEndpoint { virtual_ip, aliases, links });
+            endpoints.insert(
+                network,
+                MappedEndpoint {
+                    virtual_ip,
+                    aliases,
+                    links,
+                },
+            );
         }
     }
     endpoints
 }
 
 fn ports(state: &State, service: &Service, tasks: &[MappedTask]) -> Vec<PublishedPort> {
-    let Some(network) = port_network(state, service, tasks) else { return Vec::new() };
-    let ports = service.ingress_ports().map(|(published, port)| PublishedPort {
-        published,
-        protocol: port.protocol,
-        target: port.target,
-        network,
-        allowed_sources: port.allowed_sources.clone(),
-    });
-    ports.collect::<BTreeSet<PublishedPort>>().into_iter().collect()
+    let Some(network) = port_network(state, service, tasks) else {
+        return Vec::new();
+    };
+    let ports = service
+        .ingress_ports()
+        .map(|(published, port)| PublishedPort {
+            published,
+            protocol: port.protocol,
+            target: port.target,
+            network,
+            allowed_sources: port.allowed_sources.clone(),
+        });
+    ports
+        .collect::<BTreeSet<PublishedPort>>()
+        .into_iter()
+        .collect()
 }
 
 /// The network through which published ports reach the tasks. While an update moves tasks to
@@ -305,10 +339,14 @@ fn port_network(state: &State, service: &Service, tasks: &[MappedTask]) -> Optio
         .collect();
     let of_tasks = tasks.iter().flat_map(|it| it.addresses.keys());
     let all: BTreeSet<NetworkId> = priorities.keys().chain(of_tasks).copied().collect();
-    let external =
-        all.into_iter().filter(|it| state.network(*it).is_some_and(|it| !it.spec.internal));
+    let external = all
+        .into_iter()
+        .filter(|it| state.network(*it).is_some_and(|it| !it.spec.internal));
     let serving = |network: &NetworkId| {
-        tasks.iter().filter(|it| it.serves && it.addresses.contains_key(network)).count()
+        tasks
+            .iter()
+            .filter(|it| it.serves && it.addresses.contains_key(network))
+            .count()
     };
     external.max_by_key(|it| (serving(it), priorities.get(it).copied(), *it))
 }

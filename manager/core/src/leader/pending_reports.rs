@@ -62,14 +62,22 @@ impl PendingReports {
     /// Keeps the later observation. States only advance, so that is the greater state, whatever
     /// order the reports arrive in.
     pub(super) fn observe(&mut self, task: TaskId, node: NodeId, observed: Observation) {
-        if self.observed.get(&task).is_none_or(|(_, known)| known.state < observed.state) {
+        if self
+            .observed
+            .get(&task)
+            .is_none_or(|(_, known)| known.state < observed.state)
+        {
             self.observed.insert(task, (node, observed));
         }
     }
 
     /// In this order, the state is read with fewer cache misses.
     pub(super) fn observed_by_service(&self) -> Vec<(TaskId, NodeId, &Observation)> {
-        let mut all: Vec<_> = self.observed.iter().map(|(id, (on, it))| (*id, *on, it)).collect();
+        let mut all: Vec<_> = self
+            .observed
+            .iter()
+            .map(|(id, (on, it))| (*id, *on, it))
+            .collect();
         all.sort_unstable_by_key(|(id, ..)| id.grouped_by_service());
         all
     }
@@ -110,7 +118,9 @@ impl Leader {
         reports: Vec<(TaskId, Observation)>,
         now: Stamp,
     ) {
-        let Some(node) = self.sessions.node(session) else { return };
+        let Some(node) = self.sessions.node(session) else {
+            return;
+        };
         for (task, observed) in reports {
             // An earlier report to this leader may have had a message, which this one ends.
             if self.sessions.inherited.has(node, task, &observed) && !self.reported.has_report(task)
@@ -118,7 +128,10 @@ impl Leader {
                 continue;
             }
             // A node may report only its own tasks.
-            let known = self.state.task(task).filter(|it| it.placement.node() == Some(node));
+            let known = self
+                .state
+                .task(task)
+                .filter(|it| it.placement.node() == Some(node));
             let Some(known) = known else { continue };
             if let Some(ports) = &observed.listening_ports {
                 self.sessions.map.set_listening_ports(known, ports);
@@ -170,7 +183,11 @@ fn transition(
             let has_failed = matches!(&status.state, NodeState::Down(it) if !it.is_orderly());
             let doublings = status.flaps.saturating_sub(FLAPS_FORGIVEN);
             let pause = doubled(STABLE_AFTER_MIN, STABLE_AFTER_MAX, doublings);
-            (NodeState::Ready, if has_failed { now + pause } else { now }, status.flaps)
+            (
+                NodeState::Ready,
+                if has_failed { now + pause } else { now },
+                status.flaps,
+            )
         }
     }
 }

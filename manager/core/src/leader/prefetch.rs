@@ -40,7 +40,10 @@ impl Prefetches {
     }
 
     fn is_due_for(&self, state: &State, service: &Service) -> bool {
-        service.update.as_ref().is_some_and(|it| it.state == UpdateState::Updating)
+        service
+            .update
+            .as_ref()
+            .is_some_and(|it| it.state == UpdateState::Updating)
             && service.spec.task.container.image_share != ImageShare::Never
             && self.0.get(&service.id) != Some(&service.template)
             && !nodes_with(state, service, |it| it.template == service.template).is_empty()
@@ -50,7 +53,9 @@ impl Prefetches {
 /// The nodes that have only tasks with a previous spec, and will probably get their replacements.
 fn waiting_nodes(state: &State, service: &Service) -> impl Iterator<Item = NodeId> {
     let has_same_constraints = |task: &Task| {
-        state.task_spec(task).is_some_and(|it| it.constraints == service.spec.task.constraints)
+        state
+            .task_spec(task)
+            .is_some_and(|it| it.constraints == service.spec.task.constraints)
     };
     let updated = nodes_with(state, service, |it| it.template == service.template);
     (&nodes_with(state, service, has_same_constraints) - &updated).into_iter()
@@ -61,9 +66,14 @@ fn nodes_with(
     service: &Service,
     is_meant: impl Fn(&Task) -> bool,
 ) -> BTreeSet<NodeId> {
-    let tasks =
-        state.tasks_of(service.id).map(Arc::as_ref).filter(|it| it.is_live() && is_meant(it));
-    tasks.filter_map(|it| it.placement.node()).filter(|it| state.is_up(*it)).collect()
+    let tasks = state
+        .tasks_of(service.id)
+        .map(Arc::as_ref)
+        .filter(|it| it.is_live() && is_meant(it));
+    tasks
+        .filter_map(|it| it.placement.node())
+        .filter(|it| state.is_up(*it))
+        .collect()
 }
 
 /// `None`: the node has the image, or no node has it for this processor.
@@ -74,7 +84,10 @@ fn copy(
     node: NodeId,
 ) -> Option<ImageCopy> {
     let container = &service.spec.task.container;
-    let wanted = container.platform.as_ref().unwrap_or(&state.node(node)?.description.platform);
+    let wanted = container
+        .platform
+        .as_ref()
+        .unwrap_or(&state.node(node)?.description.platform);
     let mut sources = reported.image_sources(state.nodes().map(|it| &**it), &container.image);
     let is_available =
         sources.any(|(_, it)| it.platform.arch == wanted.arch && wanted.runs(&it.platform));

@@ -19,7 +19,11 @@ pub(super) struct Rounds {
 impl Rounds {
     /// `None`: the next round may begin.
     pub(super) fn paused_until(&self, has_backlog: bool, now: Timestamp) -> Option<Timestamp> {
-        let pause = if has_backlog { PAUSE_WITH_BACKLOG } else { PAUSE };
+        let pause = if has_backlog {
+            PAUSE_WITH_BACKLOG
+        } else {
+            PAUSE
+        };
         Some(self.last + pause * self.hundreds_of_receivers).filter(|it| now < *it)
     }
 

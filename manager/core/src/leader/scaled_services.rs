@@ -14,8 +14,13 @@ pub(super) struct ScaledServices {
 
 impl ScaledServices {
     pub(super) fn new(state: &State) -> ScaledServices {
-        let services = state.services().filter_map(|it| Some((it.id, metrics(state, it.id)?)));
-        ScaledServices { services: services.collect(), has_changed: false }
+        let services = state
+            .services()
+            .filter_map(|it| Some((it.id, metrics(state, it.id)?)));
+        ScaledServices {
+            services: services.collect(),
+            has_changed: false,
+        }
     }
 
     pub(super) fn on_event(&mut self, state: &State, event: Event) {

@@ -222,17 +222,30 @@ impl Sessions {
             disconnect: DisconnectState::No,
         };
         let node_name = node.name.to_string();
-        self.send(id, AgentCommand::Welcome { node_name, heartbeat_period, membership });
+        self.send(
+            id,
+            AgentCommand::Welcome {
+                node_name,
+                heartbeat_period,
+                membership,
+            },
+        );
         self.send(id, AgentCommand::Configs(configs));
         if self.map.map().key.is_some() {
-            self.send(id, AgentCommand::NetworkMap(self.map.complete(digests.peers)));
+            self.send(
+                id,
+                AgentCommand::NetworkMap(self.map.complete(digests.peers)),
+            );
         }
         self.send(id, AgentCommand::Assignments(set));
         self.sessions.insert(id, session);
         self.by_node.insert(node.id, id);
         self.changed.entry(node.id).or_default();
         if !self.scaled.services.is_empty() {
-            self.send(id, AgentCommand::ScaledServices(self.scaled.services.clone()));
+            self.send(
+                id,
+                AgentCommand::ScaledServices(self.scaled.services.clone()),
+            );
         }
         if !self.inspected_paths.is_empty() {
             self.send(id, AgentCommand::InspectPaths(self.inspected_paths.clone()));
@@ -257,10 +270,19 @@ impl Sessions {
         node: NodeId,
         digest: Option<u64>,
     ) -> (AssignmentSet, AssignedTasks) {
-        let inherited = self.inherited.assigned_to(node).filter(|it| digest == Some(it.digest()));
+        let inherited = self
+            .inherited
+            .assigned_to(node)
+            .filter(|it| digest == Some(it.digest()));
         let sent = inherited.unwrap_or_else(|| assignments::assigned_to(state, node));
         match digest == Some(sent.digest()) {
-            true => (AssignmentSet::Changes { put: Vec::new(), remove: Vec::new() }, sent),
+            true => (
+                AssignmentSet::Changes {
+                    put: Vec::new(),
+                    remove: Vec::new(),
+                },
+                sent,
+            ),
             false => (assignments::complete(state, node), sent),
         }
     }
@@ -274,7 +296,11 @@ impl Sessions {
             let (node_name, membership) = (node.name.to_string(), session.membership.clone());
             self.send(
                 id,
-                AgentCommand::Welcome { node_name, heartbeat_period: period, membership },
+                AgentCommand::Welcome {
+                    node_name,
+                    heartbeat_period: period,
+                    membership,
+                },
             );
         }
     }
@@ -303,7 +329,9 @@ impl Sessions {
     }
 
     pub(super) fn is_disconnecting(&self, session: SessionId) -> bool {
-        self.sessions.get(&session).is_some_and(|it| it.disconnect != DisconnectState::No)
+        self.sessions
+            .get(&session)
+            .is_some_and(|it| it.disconnect != DisconnectState::No)
     }
 
     pub(super) fn remove_node(&mut self, node: NodeId) {
@@ -317,20 +345,40 @@ impl Sessions {
         self.map.on_event(state, event);
         self.scaled.on_event(state, event);
         self.inherited.on_event(event);
-        if matches!(event, Event::NodeChanged(_) | Event::ClusterChanged | Event::Resync) {
+        if matches!(
+            event,
+            Event::NodeChanged(_) | Event::ClusterChanged | Event::Resync
+        ) {
             (self.members_changed, self.memberships) = (true, None);
         }
-        if let Event::TaskChanged { node: Some(node), service, task } = event {
+        if let Event::TaskChanged {
+            node: Some(node),
+            service,
+            task,
+        } = event
+        {
             let task = DirtyTask::new(task, state.task_of(service, task));
             self.changed.entry(node).or_default().push(task);
         } else if matches!(event, Event::VolumesChanged | Event::Resync) {
-            for Session { node, sent_assignments, .. } in self.sessions.values() {
+            for Session {
+                node,
+                sent_assignments,
+                ..
+            } in self.sessions.values()
+            {
                 let tasks = self.changed.entry(*node).or_default();
                 if event == Event::Resync {
-                    let removed = sent_assignments.0.keys().filter(|it| state.task(**it).is_none());
+                    let removed = sent_assignments
+                        .0
+                        .keys()
+                        .filter(|it| state.task(**it).is_none());
                     tasks.clear();
                     tasks.extend(removed.map(|it| DirtyTask::new(*it, None)));
-                    tasks.extend(state.tasks_on(*node).map(|it| DirtyTask::new(it.id, Some(it))));
+                    tasks.extend(
+                        state
+                            .tasks_on(*node)
+                            .map(|it| DirtyTask::new(it.id, Some(it))),
+                    );
                 }
             }
         }
@@ -342,7 +390,9 @@ impl Sessions {
     }
 
     fn send_scaled_services(&mut self) {
-        let Some(services) = self.scaled.take_change() else { return };
+        let Some(services) = self.scaled.take_change() else {
+            return;
+        };
         for session in self.sessions.keys().copied() {
             let message = AgentCommand::ScaledServices(services.clone());
             self.out.push(Output::Send { session, message });
@@ -350,7 +400,9 @@ impl Sessions {
     }
 
     fn send_map(&mut self, state: &State) {
-        let Some(update) = self.map.update(state) else { return };
+        let Some(update) = self.map.update(state) else {
+            return;
+        };
         for session in self.sessions.keys().copied() {
             let message = AgentCommand::NetworkMap(update.clone());
             self.out.push(Output::Send { session, message });
@@ -366,7 +418,9 @@ impl Sessions {
 
     pub(super) fn proposal_started(&mut self) {
         for id in &self.unacknowledged {
-            let Some(session) = self.sessions.get_mut(id) else { continue };
+            let Some(session) = self.sessions.get_mut(id) else {
+                continue;
+            };
             session.in_proposal = session.received;
             if session.disconnect == DisconnectState::Announced {
                 session.disconnect = DisconnectState::InProposal;
@@ -377,15 +431,19 @@ impl Sessions {
     pub(super) fn proposal_committed(&mut self) {
         let mut done = Vec::new();
         self.unacknowledged.retain(|id| {
-            let Some(session) = self.sessions.get_mut(id) else { return false };
+            let Some(session) = self.sessions.get_mut(id) else {
+                return false;
+            };
             if session.in_proposal > session.acknowledged {
                 (session.acknowledged, session.is_ack_due) = (session.in_proposal, true);
                 self.changed.entry(session.node).or_default();
             }
             if session.disconnect == DisconnectState::InProposal {
-                self.out.extend(
-                    session.take_ack().map(|message| Output::Send { session: *id, message }),
-                );
+                self.out
+                    .extend(session.take_ack().map(|message| Output::Send {
+                        session: *id,
+                        message,
+                    }));
                 done.push(*id);
             }
             session.received > session.acknowledged || session.disconnect != DisconnectState::No
@@ -415,7 +473,8 @@ impl Sessions {
         if paused_until.is_none() {
             let before = self.out.len();
             self.send_round(state);
-            self.rounds.sent((self.out.len() - before).min(self.sessions.len()), now);
+            self.rounds
+                .sent((self.out.len() - before).min(self.sessions.len()), now);
         }
         paused_until
     }
@@ -424,8 +483,12 @@ impl Sessions {
         self.send_map(state);
         self.send_scaled_services();
         for (node, tasks) in std::mem::take(&mut self.changed) {
-            let Some(id) = self.of_node(node) else { continue };
-            let Some(session) = self.sessions.get_mut(&id) else { continue };
+            let Some(id) = self.of_node(node) else {
+                continue;
+            };
+            let Some(session) = self.sessions.get_mut(&id) else {
+                continue;
+            };
             let configs = config_assignments::difference(state, node, &mut session.sent_configs);
             let set = assignments::difference(state, tasks, &mut session.sent_assignments);
             let removals = volumes::volumes_to_remove(state, node);
@@ -439,17 +502,25 @@ impl Sessions {
                 set.map(AgentCommand::Assignments),
                 removals.map(AgentCommand::RemoveVolumes),
             ];
-            messages.into_iter().flatten().for_each(|it| self.send(id, it));
+            messages
+                .into_iter()
+                .flatten()
+                .for_each(|it| self.send(id, it));
         }
         if std::mem::take(&mut self.members_changed) {
             let of_role = self.memberships(state).clone();
             for (id, session) in &mut self.sessions {
-                let Some(node) = state.node(session.node) else { continue };
+                let Some(node) = state.node(session.node) else {
+                    continue;
+                };
                 let membership = &of_role[node.spec.role as usize];
                 if *membership != session.membership {
                     session.membership = membership.clone();
                     let message = AgentCommand::Membership(membership.clone());
-                    self.out.push(Output::Send { session: *id, message });
+                    self.out.push(Output::Send {
+                        session: *id,
+                        message,
+                    });
                 }
             }
         }
@@ -462,6 +533,9 @@ fn membership(state: &State, role: Role) -> Membership {
         managers: managers.map(|it| it.address).collect(),
         role,
         first_serial: state.ca_rotation().first_serial,
-        unlock_key: state.unlock_key().filter(|_| role == Role::Manager).cloned(),
+        unlock_key: state
+            .unlock_key()
+            .filter(|_| role == Role::Manager)
+            .cloned(),
     }
 }

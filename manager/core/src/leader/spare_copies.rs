@@ -51,7 +51,8 @@ impl SpareCopies {
         reported: &ReportedState,
         now: Timestamp,
     ) -> Option<ImageCopy> {
-        self.0.retain(|_, it| now.since(it.latest) < 2 * BACKOFF_MAX);
+        self.0
+            .retain(|_, it| now.since(it.latest) < 2 * BACKOFF_MAX);
         let mut checked = BTreeSet::new();
         let copy = state.active_services().find_map(|service| {
             let container = &service.spec.task.container;
@@ -59,14 +60,22 @@ impl SpareCopies {
                 && (now.since(service.updated.at) >= DEPLOYMENT_TIME
                     || is_deployed(state, service, now))
                 && checked.insert(container.image.full());
-            is_due.then(|| self.copy_of(&container.image, state, reported, now)).flatten()
+            is_due
+                .then(|| self.copy_of(&container.image, state, reported, now))
+                .flatten()
         })?;
         // Last, because it reads all tasks.
         if is_task_waiting(state, reported) {
             return None;
         }
-        let attempts = self.0.entry((copy.node, copy.image.full().to_owned())).or_default();
-        *attempts = Attempts { count: attempts.count + 1, latest: now };
+        let attempts = self
+            .0
+            .entry((copy.node, copy.image.full().to_owned()))
+            .or_default();
+        *attempts = Attempts {
+            count: attempts.count + 1,
+            latest: now,
+        };
         Some(copy)
     }
 
@@ -89,24 +98,38 @@ impl SpareCopies {
         }
         // There may be one version for each platform.
         let is_only = |it: &&&NodeImage| {
-            sources.iter().filter(|other| other.version == it.version).nth(1).is_none()
+            sources
+                .iter()
+                .filter(|other| other.version == it.version)
+                .nth(1)
+                .is_none()
         };
         sources.iter().filter(is_only).find_map(|it| {
             let is_suitable = |node: &Node| !has_image(node) && self.may_try(node.id, image, now);
             let node = state.least_busy_node(&it.platform, is_suitable)?;
-            Some(ImageCopy { node, image: image.clone(), platform: it.platform.clone() })
+            Some(ImageCopy {
+                node,
+                image: image.clone(),
+                platform: it.platform.clone(),
+            })
         })
     }
 
     fn may_try(&self, node: NodeId, image: &ImageRef, now: Timestamp) -> bool {
-        self.0.get(&(node, image.full().to_owned())).is_none_or(|it| {
-            now.since(it.latest) >= doubled(BACKOFF_FIRST, BACKOFF_MAX, it.count.saturating_sub(1))
-        })
+        self.0
+            .get(&(node, image.full().to_owned()))
+            .is_none_or(|it| {
+                now.since(it.latest)
+                    >= doubled(BACKOFF_FIRST, BACKOFF_MAX, it.count.saturating_sub(1))
+            })
     }
 }
 
 fn is_deployed(state: &State, service: &Service, now: Timestamp) -> bool {
-    let mut tasks = state.tasks_of(service.id).filter(|it| it.is_live()).peekable();
+    let mut tasks = state
+        .tasks_of(service.id)
+        .filter(|it| it.is_live())
+        .peekable();
     tasks.peek().is_some()
         && tasks.all(|it| {
             it.template == service.template && it.ran.is_some_and(|at| now.since(at) >= REPORT_TIME)
@@ -115,10 +138,13 @@ fn is_deployed(state: &State, service: &Service, now: Timestamp) -> bool {
 
 /// Whether a node gets an image for a task. Such copies are more important.
 fn is_task_waiting(state: &State, reported: &ReportedState) -> bool {
-    state.tasks().filter(|it| it.is_live() && it.status.state < TaskState::Running).any(|task| {
-        let node = task.placement.node().filter(|it| state.is_up(*it));
-        node.zip(state.task_spec(task)).is_some_and(|(node, spec)| {
-            reported.has_image(node, &spec.container.image) == Some(false)
+    state
+        .tasks()
+        .filter(|it| it.is_live() && it.status.state < TaskState::Running)
+        .any(|task| {
+            let node = task.placement.node().filter(|it| state.is_up(*it));
+            node.zip(state.task_spec(task)).is_some_and(|(node, spec)| {
+                reported.has_image(node, &spec.container.image) == Some(false)
+            })
         })
-    })
 }

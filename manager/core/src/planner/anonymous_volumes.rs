@@ -17,7 +17,8 @@ pub(crate) fn are_kept(service: &Service) -> bool {
 
 /// Their paths in the container. Those of the image are known once some node has the image.
 pub(crate) fn all<'a>(reported: &'a ReportedState, spec: &'a TaskSpec) -> BTreeSet<&'a str> {
-    spec.container.anonymous_volumes(reported.volumes_of_image(&spec.container.image))
+    spec.container
+        .anonymous_volumes(reported.volumes_of_image(&spec.container.image))
 }
 
 /// Those that outlive a task with this spec.
@@ -26,14 +27,22 @@ pub(crate) fn kept<'a>(
     service: &Service,
     spec: &'a TaskSpec,
 ) -> BTreeSet<&'a str> {
-    if are_kept(service) { all(reported, spec) } else { BTreeSet::new() }
+    if are_kept(service) {
+        all(reported, spec)
+    } else {
+        BTreeSet::new()
+    }
 }
 
 /// For each slot with anonymous volumes: the node of its last task.
 ///
 /// That task's spec counts, because no node may have the image of an update yet.
 pub(crate) fn nodes_by_slot(draft: &Draft<'_>, service: &Service) -> BTreeMap<Slot, NodeId> {
-    let mut specs = service.history.iter().map(|it| &it.spec.task).chain([&service.spec.task]);
+    let mut specs = service
+        .history
+        .iter()
+        .map(|it| &it.spec.task)
+        .chain([&service.spec.task]);
     if specs.all(|it| kept(draft.reported, service, it).is_empty()) {
         return BTreeMap::new();
     }
@@ -46,5 +55,8 @@ pub(crate) fn nodes_by_slot(draft: &Draft<'_>, service: &Service) -> BTreeMap<Sl
     };
     let mut tasks: Vec<&Task> = draft.tasks_of(service.id).filter(has_volumes).collect();
     tasks.sort_by_key(|it| it.ran);
-    tasks.iter().filter_map(|it| Some((it.slot, it.placement.node()?))).collect()
+    tasks
+        .iter()
+        .filter_map(|it| Some((it.slot, it.placement.node()?)))
+        .collect()
 }

@@ -32,7 +32,9 @@ pub(crate) fn hold_back(
     let mut started = BTreeSet::<Slot>::new();
     tasks.retain(|id| {
         // A prepared task does not start yet.
-        let task = draft.task(*id).filter(|it| it.desired != DesiredState::Ready);
+        let task = draft
+            .task(*id)
+            .filter(|it| it.desired != DesiredState::Ready);
         let Some(task) = task else { return true };
         let slot = task.slot;
         match start_delay(draft, service, task) {
@@ -55,7 +57,10 @@ pub(crate) fn start_delay(
     let spec = service.task_spec(task.template);
     let wait_for = |previous: &Task, until: Option<Timestamp>| {
         let node = previous.placement.node().and_then(|id| draft.node(id));
-        PendingReason::PreviousTask { node: node.map(|it| it.name.clone()), until }
+        PendingReason::PreviousTask {
+            node: node.map(|it| it.name.clone()),
+            until,
+        }
     };
     if let Some(previous) = running_migration(draft, service, task) {
         return Some(wait_for(previous, None));
@@ -64,11 +69,15 @@ pub(crate) fn start_delay(
         // A task with a fixed address waits as long as another task may still use the address.
         let holders = fixed_addresses(spec).flat_map(|it| draft.state.tasks_with_address(it));
         let holder = holders.filter(|it| *it != task.id).find_map(|it| {
-            draft.task(it).filter(|it| it.desired != DesiredState::Ready && draft.may_run(it))
+            draft
+                .task(it)
+                .filter(|it| it.desired != DesiredState::Ready && draft.may_run(it))
         });
         return holder.map(|it| wait_for(it, None));
     }
-    let own = draft.tasks_of(service.id).filter(|it| it.slot == task.slot && it.id != task.id);
+    let own = draft
+        .tasks_of(service.id)
+        .filter(|it| it.slot == task.slot && it.id != task.id);
     // A service that was removed and created again counts as the same one, even with a new name.
     let has_same_storage = |other: &Service| {
         let mut theirs = other.spec.task.written_shared_storage();
@@ -83,7 +92,9 @@ pub(crate) fn start_delay(
     let removed = draft.state.services().filter(is_same_service);
     let previous = own.chain(removed.flat_map(|it| draft.tasks_of(it.id)));
     let may_run = |end: &Option<Timestamp>| end.is_none_or(|at| at > draft.now.at);
-    let ends = previous.map(|it| (end(draft, it), it)).filter(|(end, _)| may_run(end));
+    let ends = previous
+        .map(|it| (end(draft, it), it))
+        .filter(|(end, _)| may_run(end));
     let (end, last) = ends.max_by_key(|(end, _)| (end.is_none(), *end))?;
     Some(wait_for(last, end))
 }
@@ -95,15 +106,22 @@ fn running_migration<'a>(draft: &'a Draft<'_>, service: &Service, task: &Task) -
         return None;
     }
 
-    let migrations = draft.state.services().filter(|it| it.spec.name == service.spec.name);
-    let mut others = migrations.flat_map(|it| draft.tasks_of(it.id)).filter(|it| it.id != task.id);
+    let migrations = draft
+        .state
+        .services()
+        .filter(|it| it.spec.name == service.spec.name);
+    let mut others = migrations
+        .flat_map(|it| draft.tasks_of(it.id))
+        .filter(|it| it.id != task.id);
     others.find(|it| it.placement.node().is_some() && !it.status.state.is_terminal())
 }
 
 /// When a task no longer runs: in the past if it has ended, or when the node's leases have expired.
 /// `None`: when the node reports it, because the node is up or the task runs without a lease.
 fn end(draft: &Draft<'_>, task: &Task) -> Option<Timestamp> {
-    let Some(node) = task.placement.node() else { return Some(Timestamp::default()) };
+    let Some(node) = task.placement.node() else {
+        return Some(Timestamp::default());
+    };
     let leases_end = draft.reported.leases_expire_at(node);
     if task.status.state == TaskState::Orphaned {
         return Some(leases_end.max(task.status.since.at + LEASE_WITH_MARGIN));

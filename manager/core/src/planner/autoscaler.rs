@@ -55,16 +55,24 @@ impl Autoscaler {
 
     pub(super) fn plan(&mut self, draft: &mut Draft<'_>) {
         for id in std::mem::take(&mut self.due) {
-            let service = draft.service(id).filter(|it| !it.automation.is_scaling_held);
+            let service = draft
+                .service(id)
+                .filter(|it| !it.automation.is_scaling_held);
             let scaled = service.and_then(|it| Some((it, it.spec.autoscale.as_ref()?)));
             let Some((service, policy)) = scaled else {
                 self.needed.remove(&id);
                 continue;
             };
-            let new = || Needed { at: BTreeMap::new(), checked_at: Timestamp::default() };
+            let new = || Needed {
+                at: BTreeMap::new(),
+                checked_at: Timestamp::default(),
+            };
             let needed = self.needed.entry(id).or_insert_with(new);
             if let Some(change) = decide(draft, service, policy, needed) {
-                draft.push(Change::Automate { service: id, change });
+                draft.push(Change::Automate {
+                    service: id,
+                    change,
+                });
             }
         }
     }
@@ -76,23 +84,44 @@ fn decide(
     policy: &Autoscale,
     needed: &mut Needed,
 ) -> Option<AutomationChange> {
-    let Mode::Replicated { replicas: from } = service.spec.mode else { return None };
+    let Mode::Replicated { replicas: from } = service.spec.mode else {
+        return None;
+    };
     let (now, automation) = (draft.now.at, &service.automation);
-    let scale = |to, wanted, reason| Some(AutomationChange::Scale { from, to, wanted, reason });
+    let scale = |to, wanted, reason| {
+        Some(AutomationChange::Scale {
+            from,
+            to,
+            wanted,
+            reason,
+        })
+    };
     let allowed = from.max(policy.min).min(policy.max);
     if allowed != from {
-        return scale(allowed, None, format!("the limits are {} to {}", policy.min, policy.max));
+        return scale(
+            allowed,
+            None,
+            format!("the limits are {} to {}", policy.min, policy.max),
+        );
     }
     let demand = demand(draft, service, policy);
-    let is_updating = service.update.as_ref().is_some_and(|it| it.state.is_under_way());
+    let is_updating = service
+        .update
+        .as_ref()
+        .is_some_and(|it| it.state.is_under_way());
     if is_updating
         || demand.tasks < placed(draft, service)
         || now.since(needed.checked_at) > SAMPLE_AGE_MAX
     {
         needed.at.insert(from, now);
     }
-    needed.at.insert(round_up(demand.replicas / (1.0 - TOLERANCE)).min(policy.max), now);
-    needed.at.retain(|_, at| now.since(*at) <= policy.down_delay);
+    needed.at.insert(
+        round_up(demand.replicas / (1.0 - TOLERANCE)).min(policy.max),
+        now,
+    );
+    needed
+        .at
+        .retain(|_, at| now.since(*at) <= policy.down_delay);
     needed.checked_at = now;
     let recently_needed = needed.at.keys().next_back().copied().unwrap_or(from);
 
@@ -112,7 +141,11 @@ fn decide(
         return scale(room, Some(wanted), reason).filter(|_| is_news);
     }
     if automation.replicas_wanted.is_some() && recently_needed <= from {
-        return scale(from, None, format!("{from} replicas are enough: {}", demand.figures));
+        return scale(
+            from,
+            None,
+            format!("{from} replicas are enough: {}", demand.figures),
+        );
     }
     let has_waited = now.since(automation.scaled_at) >= STEP_DOWN_EVERY.min(policy.down_delay);
     scale(from - 1, None, demand.figures)
@@ -125,7 +158,9 @@ fn round_up(replicas: f64) -> u32 {
 
 /// The slots with a task on a node that is up.
 fn placed(draft: &Draft<'_>, service: &Service) -> u32 {
-    let placed = draft.tasks_of(service.id).filter(|it| it.is_live() && draft.may_run(it));
+    let placed = draft
+        .tasks_of(service.id)
+        .filter(|it| it.is_live() && draft.may_run(it));
     u32::try_from(placed.map(|it| it.slot).collect::<BTreeSet<_>>().len()).unwrap_or(u32::MAX)
 }
 
@@ -161,11 +196,21 @@ fn demand(draft: &Draft<'_>, service: &Service, policy: &Autoscale) -> Demand {
         ("memory", "%", 100.0 * memory, policy.memory_percent),
         ("requests", "/s", f64::from(total.requests), policy.requests),
     ];
-    let demands = metrics.into_iter().filter_map(|(name, unit, total, target)| {
-        let (target, each) = (target?, total / f64::from(tasks.max(1)));
-        let figures = format!("{name} {each:.0}{unit} per task, target {target}{unit}");
-        Some(Demand { replicas: total / f64::from(target), tasks, figures })
-    });
+    let demands = metrics
+        .into_iter()
+        .filter_map(|(name, unit, total, target)| {
+            let (target, each) = (target?, total / f64::from(tasks.max(1)));
+            let figures = format!("{name} {each:.0}{unit} per task, target {target}{unit}");
+            Some(Demand {
+                replicas: total / f64::from(target),
+                tasks,
+                figures,
+            })
+        });
     let highest = demands.max_by(|a, b| a.replicas.total_cmp(&b.replicas));
-    highest.unwrap_or(Demand { replicas: 0.0, tasks: 0, figures: String::new() })
+    highest.unwrap_or(Demand {
+        replicas: 0.0,
+        tasks: 0,
+        figures: String::new(),
+    })
 }

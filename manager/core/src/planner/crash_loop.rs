@@ -26,11 +26,19 @@ pub(crate) fn next_start<'a>(
         let started = task.ran.unwrap_or(task.created.at);
         failed_at(task).is_some_and(|at| is_end_unknown || at.since(started) < STABLE_AFTER)
     };
-    let intervals = recent.windows(2).rev().map(|it| it[1].created.at.since(it[0].created.at));
-    let is_loop = recent.iter().all(|it| it.template == last.template && has_failed_soon(it))
+    let intervals = recent
+        .windows(2)
+        .rev()
+        .map(|it| it[1].created.at.since(it[0].created.at));
+    let is_loop = recent
+        .iter()
+        .all(|it| it.template == last.template && has_failed_soon(it))
         && intervals.clone().all(|it| it < 2 * INTERVAL_MAX);
     // Twice the last interval. The earlier ones count too, because an outage may have caused it.
-    let doubled = intervals.zip([2, 4, 8]).map(|(interval, factor)| interval * factor).min()?;
+    let doubled = intervals
+        .zip([2, 4, 8])
+        .map(|(interval, factor)| interval * factor)
+        .min()?;
     is_loop.then(|| last.created.at + doubled.min(INTERVAL_MAX))
 }
 
@@ -49,5 +57,9 @@ fn failed_at(task: &Task, node: &Node) -> Option<Timestamp> {
         && node.status.since.at > task.ran.unwrap_or(task.created.at)
         && node.spec.availability != Availability::Drain;
     let is_reported = task.status.state.is_terminal();
-    has_node_failed.then_some(if is_reported { task.status.since.at } else { node.status.since.at })
+    has_node_failed.then_some(if is_reported {
+        task.status.since.at
+    } else {
+        node.status.since.at
+    })
 }

@@ -27,11 +27,16 @@ pub(crate) fn hold_back(
         return;
     }
     let was_assigned = |it: &&Task| it.status.state >= TaskState::Assigned;
-    let started: BTreeSet<Slot> =
-        draft.tasks_of(service.id).filter(was_assigned).map(|it| it.slot).collect();
+    let started: BTreeSet<Slot> = draft
+        .tasks_of(service.id)
+        .filter(was_assigned)
+        .map(|it| it.slot)
+        .collect();
     tasks.retain(|id| {
         let task = draft.task(*id).filter(|it| !started.contains(&it.slot));
-        let Some(timeout_at) = task.map(|it| it.created.at + OPTIONAL_TIMEOUT) else { return true };
+        let Some(timeout_at) = task.map(|it| it.created.at + OPTIONAL_TIMEOUT) else {
+            return true;
+        };
         let is_timed_out = draft.now.at >= timeout_at;
         let unmet: Vec<String> = depends_on
             .iter()
@@ -43,14 +48,23 @@ pub(crate) fn hold_back(
         }
         let waits_for_optional = !is_timed_out && depends_on.iter().any(|it| !it.required);
         let (unmet, until) = (unmet.into(), waits_for_optional.then_some(timeout_at));
-        add_waiting(draft, waiting, *id, PendingReason::Dependencies { unmet, until });
+        add_waiting(
+            draft,
+            waiting,
+            *id,
+            PendingReason::Dependencies { unmet, until },
+        );
         false
     });
 }
 
 /// What the service waits for, such as `db to be healthy (its last task failed)`.
 fn unmet(draft: &Draft<'_>, dependency: &Dependency) -> Option<String> {
-    let Dependency { service, condition, required } = dependency;
+    let Dependency {
+        service,
+        condition,
+        required,
+    } = dependency;
     let what = match condition {
         DependencyCondition::Started => "run",
         DependencyCondition::Healthy => "be healthy",
@@ -77,16 +91,25 @@ fn unmet(draft: &Draft<'_>, dependency: &Dependency) -> Option<String> {
     if is_met {
         return None;
     }
-    let last = draft.tasks_of(found.id).max_by_key(|it| (it.created.at, it.id));
+    let last = draft
+        .tasks_of(found.id)
+        .max_by_key(|it| (it.created.at, it.id));
     let is_failing = last
         .is_some_and(|it| it.status.state.is_terminal() && it.status.state != TaskState::Complete);
-    let detail = if is_failing { " (its last task failed)" } else { "" };
+    let detail = if is_failing {
+        " (its last task failed)"
+    } else {
+        ""
+    };
     Some(format!("{service} to {what}{detail}"))
 }
 
 /// Whether another service that is being removed still needs this one.
 pub(crate) fn is_needed(draft: &Draft<'_>, service: &Service) -> bool {
-    let removing = draft.state.services().filter(|it| it.phase == ServicePhase::Removing);
+    let removing = draft
+        .state
+        .services()
+        .filter(|it| it.phase == ServicePhase::Removing);
     removing
         .filter(|it| depends(it, &service.spec.name))
         // Services that depend on each other are removed at the same time.
@@ -112,6 +135,11 @@ fn depends_transitively(state: &State, from: &Service, to: ServiceId) -> bool {
 
 /// Dependencies of the service that are being removed, too.
 pub(crate) fn removing_dependencies(state: &State, service: &Service) -> Vec<ServiceId> {
-    let removing = state.services().filter(|it| it.phase == ServicePhase::Removing);
-    removing.filter(|it| depends(service, &it.spec.name)).map(|it| it.id).collect()
+    let removing = state
+        .services()
+        .filter(|it| it.phase == ServicePhase::Removing);
+    removing
+        .filter(|it| depends(service, &it.spec.name))
+        .map(|it| it.id)
+        .collect()
 }

@@ -82,7 +82,12 @@ impl<'a> Draft<'a> {
     pub fn tasks_of(&self, service: ServiceId) -> impl Iterator<Item = &Task> {
         let created = self.created_of.get(&service).into_iter().flatten();
         // Both are ordered by ID.
-        let mut changed = self.changed_of.get(&service).into_iter().flatten().peekable();
+        let mut changed = self
+            .changed_of
+            .get(&service)
+            .into_iter()
+            .flatten()
+            .peekable();
         self.state
             .tasks_of(service)
             .filter_map(move |it| match changed.next_if_eq(&&it.id) {
@@ -93,11 +98,15 @@ impl<'a> Draft<'a> {
     }
 
     pub fn node(&self, id: NodeId) -> Option<&Node> {
-        self.nodes.get(&id).or_else(|| self.state.node(id).map(|it| &**it))
+        self.nodes
+            .get(&id)
+            .or_else(|| self.state.node(id).map(|it| &**it))
     }
 
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
-        self.state.nodes().map(|it| self.nodes.get(&it.id).unwrap_or(it))
+        self.state
+            .nodes()
+            .map(|it| self.nodes.get(&it.id).unwrap_or(it))
     }
 
     /// Whether the task has not ended and its node is up.
@@ -135,9 +144,13 @@ impl<'a> Draft<'a> {
     }
 
     fn update_load(&self, loads: &mut [(NodeId, Load)], task: Option<&Task>, add: bool) {
-        let Some(task) = task.filter(|it| it.is_live()) else { return };
+        let Some(task) = task.filter(|it| it.is_live()) else {
+            return;
+        };
         let node = task.placement.node();
-        let Ok(index) = loads.binary_search_by_key(&node, |(it, _)| Some(*it)) else { return };
+        let Ok(index) = loads.binary_search_by_key(&node, |(it, _)| Some(*it)) else {
+            return;
+        };
         let (_, load) = &mut loads[index];
         let reserved = self.state.reservation(task);
         if add {
@@ -153,10 +166,17 @@ impl<'a> Draft<'a> {
     pub fn unplaced(&self) -> BTreeMap<(ServiceId, Version), Vec<TaskId>> {
         let is_pending = |it: &&Task| it.placement == Placement::Unplaced && it.is_live();
         let old = self.state.unplaced().filter_map(|it| self.task(it.id));
-        let new = self.created_of.values().flatten().filter_map(|id| self.task(*id));
+        let new = self
+            .created_of
+            .values()
+            .flatten()
+            .filter_map(|id| self.task(*id));
         let mut unplaced: BTreeMap<(ServiceId, Version), Vec<TaskId>> = BTreeMap::new();
         for task in old.chain(new).filter(is_pending) {
-            unplaced.entry((task.service, task.template)).or_default().push(task.id);
+            unplaced
+                .entry((task.service, task.template))
+                .or_default()
+                .push(task.id);
         }
         unplaced
     }
@@ -185,12 +205,22 @@ impl<'a> Draft<'a> {
             template,
             placement: Placement::Unplaced,
             desired,
-            status: TaskStatus { state: TaskState::New, since: self.now, failure: None },
+            status: TaskStatus {
+                state: TaskState::New,
+                since: self.now,
+                failure: None,
+            },
             created: self.now,
             ran: None,
             addresses: BTreeMap::new(),
         };
-        self.tasks.insert(id, ChangedTask { stored: None, planned: Some(Box::new(task)) });
+        self.tasks.insert(
+            id,
+            ChangedTask {
+                stored: None,
+                planned: Some(Box::new(task)),
+            },
+        );
         self.created_of.entry(service.id).or_default().push(id);
         id
     }
@@ -219,12 +249,19 @@ impl<'a> Draft<'a> {
 
     /// Applies an agent's report, if the task is assigned to that node and the state is newer.
     pub fn observe(&mut self, id: TaskId, node: NodeId, report: &Observation) -> ObservationResult {
-        let placed = self.task(id).filter(|it| it.placement == Placement::OnNode(node));
-        let Some(task) = placed else { return ObservationResult::Unknown };
+        let placed = self
+            .task(id)
+            .filter(|it| it.placement == Placement::OnNode(node));
+        let Some(task) = placed else {
+            return ObservationResult::Unknown;
+        };
         if task.check_transition(report.state).is_err() {
             return ObservationResult::Stale;
         }
-        let failure = report.failure.clone().map(|it| images::with_attempt_count(self, task, it));
+        let failure = report
+            .failure
+            .clone()
+            .map(|it| images::with_attempt_count(self, task, it));
         let (service, state, now) = (task.service, report.state, self.now);
         self.change(id, |it| set_state(it, state, failure, now));
         ObservationResult::Accepted(service)
@@ -237,11 +274,18 @@ impl<'a> Draft<'a> {
         schedulable_at: Timestamp,
         flaps: u32,
     ) {
-        let Some(mut node) = self.node(id).cloned() else { return };
+        let Some(mut node) = self.node(id).cloned() else {
+            return;
+        };
         if node.status.state == state {
             return;
         }
-        node.status = NodeStatus { state, since: self.now, schedulable_at, flaps };
+        node.status = NodeStatus {
+            state,
+            since: self.now,
+            schedulable_at,
+            flaps,
+        };
         self.nodes.insert(id, node);
     }
 
@@ -253,14 +297,18 @@ impl<'a> Draft<'a> {
         kind: NodeKind,
         address: SocketAddr,
     ) {
-        let Some(mut node) = self.node(id).cloned() else { return };
+        let Some(mut node) = self.node(id).cloned() else {
+            return;
+        };
         node.description = description.clone();
         (node.kind, node.address) = (kind, address);
         self.nodes.insert(id, node);
     }
 
     pub(crate) fn home(&self, volume: &VolumeName) -> Option<NodeId> {
-        self.state.home(volume).or_else(|| self.new_homes.get(volume).copied())
+        self.state
+            .home(volume)
+            .or_else(|| self.new_homes.get(volume).copied())
     }
 
     /// This is no change of its own: the state machine derives the home from the placement.
@@ -311,7 +359,10 @@ impl<'a> Draft<'a> {
             if let Some(task) = stored {
                 self.changed_of.entry(task.service).or_default().insert(id);
             }
-            ChangedTask { stored, planned: stored.cloned().map(Box::new) }
+            ChangedTask {
+                stored,
+                planned: stored.cloned().map(Box::new),
+            }
         })
     }
 
@@ -348,14 +399,35 @@ pub enum ObservationResult {
 }
 
 fn push_node_changes(id: NodeId, old: &Node, new: Node, changes: &mut Vec<Change>) {
-    let Node { description, kind, address, status, .. } = new;
+    let Node {
+        description,
+        kind,
+        address,
+        status,
+        ..
+    } = new;
     if (&old.description, old.kind, old.address) != (&description, kind, address) {
         let description = Box::new(description);
-        changes.push(Change::DescribeNode { node: id, description, kind, address });
+        changes.push(Change::DescribeNode {
+            node: id,
+            description,
+            kind,
+            address,
+        });
     }
     if old.status.state != status.state {
-        let NodeStatus { state, schedulable_at, flaps, .. } = status;
-        changes.push(Change::SetNodeState { node: id, state, schedulable_at, flaps });
+        let NodeStatus {
+            state,
+            schedulable_at,
+            flaps,
+            ..
+        } = status;
+        changes.push(Change::SetNodeState {
+            node: id,
+            state,
+            schedulable_at,
+            flaps,
+        });
     }
 }
 
@@ -370,12 +442,22 @@ fn push_task_changes(old: &Task, new: &Task, changes: &mut Vec<Change>) {
             (TaskState::Orphaned, _) | (_, None) => Change::OrphanTask { task },
             (state, Some(node)) => {
                 let failure = new.status.failure.clone();
-                let observed = Observation { failure, ..Observation::of(state) };
-                Change::ObserveTask { task, node, observed }
+                let observed = Observation {
+                    failure,
+                    ..Observation::of(state)
+                };
+                Change::ObserveTask {
+                    task,
+                    node,
+                    observed,
+                }
             }
         });
     }
     if old.desired != new.desired {
-        changes.push(Change::RaiseDesired { task, desired: new.desired });
+        changes.push(Change::RaiseDesired {
+            task,
+            desired: new.desired,
+        });
     }
 }

@@ -36,7 +36,9 @@ pub(crate) fn evict(draft: &mut Draft<'_>, service: &Service) -> Option<Timestam
     let mut times = Vec::new();
 
     for task in draft.tasks_of(service.id) {
-        let Some(node) = task.placement.node() else { continue };
+        let Some(node) = task.placement.node() else {
+            continue;
+        };
         let node = draft.node(node);
 
         if let Some(node) = node.filter(|_| task.is_live()) {
@@ -68,7 +70,9 @@ pub(crate) fn evict(draft: &mut Draft<'_>, service: &Service) -> Option<Timestam
 }
 
 pub(crate) fn failover(draft: &Draft<'_>, service: &Service, task: &Task, node: &Node) -> Failover {
-    let NodeState::Down(reason) = &node.status.state else { return Failover::Never };
+    let NodeState::Down(reason) = &node.status.state else {
+        return Failover::Never;
+    };
     if !can_move(draft, service, task, node) || service.spec.is_update_hook() {
         return Failover::Never;
     }
@@ -120,7 +124,10 @@ fn must_leave(draft: &Draft<'_>, service: &Service, task: &Task, node: &Node) ->
 pub(crate) fn is_stuck(reported: &ReportedState, task: &Task, now: Timestamp) -> bool {
     task.status.state == TaskState::Assigned
         && now.since(task.status.since.at.max(reported.leader_since)) > STUCK_AFTER
-        && task.placement.node().is_some_and(|it| reported.is_up_to_date(it))
+        && task
+            .placement
+            .node()
+            .is_some_and(|it| reported.is_up_to_date(it))
         && reported.newer_than(task.id, TaskState::Accepted).is_none()
 }
 

@@ -14,17 +14,32 @@ const USED_PERCENT_MAX: u64 = 90;
 const MEASURED_AFTER: Duration = Duration::from_secs(30);
 
 pub(super) fn has_room(draft: &Draft<'_>, node: &Node, spec: &TaskSpec) -> bool {
-    let load = draft.reported.node_load(node.id).filter(|it| it.memory_total_bytes > 0);
-    let total = load.map_or(node.description.resources.memory_bytes, |it| it.memory_total_bytes);
+    let load = draft
+        .reported
+        .node_load(node.id)
+        .filter(|it| it.memory_total_bytes > 0);
+    let total = load.map_or(node.description.resources.memory_bytes, |it| {
+        it.memory_total_bytes
+    });
     let measured = load.map_or(0, |it| it.memory_bytes);
 
     let is_measured = |task: &Task| {
-        load.is_some() && task.ran.is_some_and(|at| draft.now.at.since(at) >= MEASURED_AFTER)
+        load.is_some()
+            && task
+                .ran
+                .is_some_and(|at| draft.now.at.since(at) >= MEASURED_AFTER)
     };
-    let others = draft.state.tasks_on(node.id).filter(|it| it.is_live() && !is_measured(it));
-    let others = others.filter_map(|it| draft.spec(it)).map(|it| estimate(it));
+    let others = draft
+        .state
+        .tasks_on(node.id)
+        .filter(|it| it.is_live() && !is_measured(it));
+    let others = others
+        .filter_map(|it| draft.spec(it))
+        .map(|it| estimate(it));
 
-    let needed = others.chain([estimate(spec)]).fold(measured, u64::saturating_add);
+    let needed = others
+        .chain([estimate(spec)])
+        .fold(measured, u64::saturating_add);
     needed <= total / 100 * USED_PERCENT_MAX
 }
 

@@ -52,15 +52,24 @@ pub(crate) fn orchestrate(
     }
     let slots = slot::slots(draft, service);
     let is_scheduled = service.spec.schedule.is_some();
-    let orchestrate_job = if is_scheduled { schedule::orchestrate } else { job::orchestrate };
+    let orchestrate_job = if is_scheduled {
+        schedule::orchestrate
+    } else {
+        job::orchestrate
+    };
     match service.spec.mode {
         Mode::Replicated { replicas } => {
             replicated::orchestrate(draft, service, slots, replicas as usize, budget)
         }
         Mode::Global => global::orchestrate(draft, service, slots, budget),
-        Mode::ReplicatedJob { completions, concurrent_max } => {
+        Mode::ReplicatedJob {
+            completions,
+            concurrent_max,
+        } => {
             let wanted: BTreeSet<Slot> = (1..=completions).map(Slot::Replica).collect();
-            raise_all(draft, service, DesiredState::Remove, |it| !wanted.contains(&it.slot));
+            raise_all(draft, service, DesiredState::Remove, |it| {
+                !wanted.contains(&it.slot)
+            });
             orchestrate_job(draft, service, (&slots, wanted), concurrent_max, budget)
         }
         Mode::GlobalJob => {
@@ -89,7 +98,10 @@ pub fn completed_slots(state: &State, service: &Service) -> usize {
         it.status.state == TaskState::Complete
             && it.desired <= DesiredState::Running
             && !service.is_of_earlier_run(it.created)
-            && service.spec.task.is_satisfied_by(service.task_spec(it.template))
+            && service
+                .spec
+                .task
+                .is_satisfied_by(service.task_spec(it.template))
     };
     // After a rollback, a slot runs again although an earlier task with this spec has completed.
     let live = state.tasks_of(service.id).filter(|it| it.is_live());
@@ -99,7 +111,10 @@ pub fn completed_slots(state: &State, service: &Service) -> usize {
 }
 
 pub(crate) fn global_services(state: &State) -> impl Iterator<Item = ServiceId> {
-    state.active_services().filter(|it| it.spec.mode.is_per_node()).map(|it| it.id)
+    state
+        .active_services()
+        .filter(|it| it.spec.mode.is_per_node())
+        .map(|it| it.id)
 }
 
 /// Raises the desired state of all matching tasks. A desired state is never lowered.
@@ -109,7 +124,11 @@ fn raise_all(
     desired: DesiredState,
     which: impl Fn(&Task) -> bool,
 ) {
-    let tasks = draft.tasks_of(service.id).filter(|it| it.desired < desired && which(it));
+    let tasks = draft
+        .tasks_of(service.id)
+        .filter(|it| it.desired < desired && which(it));
     let tasks: Vec<TaskId> = tasks.map(|it| it.id).collect();
-    tasks.into_iter().for_each(|it| draft.raise_desired(it, desired));
+    tasks
+        .into_iter()
+        .for_each(|it| draft.raise_desired(it, desired));
 }

@@ -55,9 +55,16 @@ impl Outage {
 
 /// Until when none of the node's tasks is replaced. `None`: the network is not suspected.
 pub(crate) fn waits_until(draft: &Draft<'_>, node: &Node) -> Option<Timestamp> {
-    let NodeState::Down(DownReason::Unreachable(fault)) = node.status.state else { return None };
+    let NodeState::Down(DownReason::Unreachable(fault)) = node.status.state else {
+        return None;
+    };
     let since = node.status.since.at;
-    let others = || draft.nodes().filter(|it| it.id != node.id).map(|it| &it.status);
+    let others = || {
+        draft
+            .nodes()
+            .filter(|it| it.id != node.id)
+            .map(|it| &it.status)
+    };
 
     let may_last = match fault {
         NetworkFault::NoCarrier | NetworkFault::NoGateway => true,
@@ -69,7 +76,9 @@ pub(crate) fn waits_until(draft: &Draft<'_>, node: &Node) -> Option<Timestamp> {
     let outage_end = if may_last { since + OUTAGE_WAIT } else { since };
 
     // Later returns do not count, or a node that comes and goes would prevent the failover.
-    let returns = others().filter(|it| it.state == NodeState::Ready).map(|it| it.since.at);
+    let returns = others()
+        .filter(|it| it.state == NodeState::Ready)
+        .map(|it| it.since.at);
     let returns = returns.filter(|at| *at <= since + OUTAGE_WAIT);
     let last_change = returns.fold(since.max(draft.reported.leader_since), Timestamp::max);
 
@@ -84,7 +93,12 @@ pub(crate) fn waiting_tasks<'a>(draft: &Draft<'a>, node: &Node) -> Vec<&'a Task>
         draft.task(task.id).is_some_and(Task::is_live)
             && matches!(failover, Some(Failover::AfterOutage | Failover::At(_)))
     };
-    draft.state.tasks_on(node.id).map(|it| &**it).filter(waits).collect()
+    draft
+        .state
+        .tasks_on(node.id)
+        .map(|it| &**it)
+        .filter(waits)
+        .collect()
 }
 
 /// Whether an earlier task of the slot was left on an unreachable node.
@@ -136,7 +150,10 @@ fn evict_where_there_is_room(draft: &mut Draft<'_>, due: Vec<&Task>) -> Replacem
 
     let mut groups: BTreeMap<(ServiceId, Version), Vec<&Task>> = BTreeMap::new();
     for task in due {
-        groups.entry((task.service, task.template)).or_default().push(task);
+        groups
+            .entry((task.service, task.template))
+            .or_default()
+            .push(task);
     }
 
     // The services with the fewest running tasks come first, and none takes all nodes.
@@ -150,13 +167,17 @@ fn evict_where_there_is_room(draft: &mut Draft<'_>, due: Vec<&Task>) -> Replacem
         if free_nodes.is_empty() {
             break;
         }
-        let Some(service) = draft.service(service) else { continue };
+        let Some(service) = draft.service(service) else {
+            continue;
+        };
 
         let group = TaskGroup::of(service, template);
         let volumes = homes::volumes(draft.state, service, group.spec, tasks[0].slot);
         let has_room = |node: &Node| {
             free_nodes.contains(&node.id)
-                && volumes.iter().all(|it| it.tie.allows(node.id, draft.home(&it.name)))
+                && volumes
+                    .iter()
+                    .all(|it| it.tie.allows(node.id, draft.home(&it.name)))
                 && memory::has_room(draft, node, group.spec)
         };
         let nodes = scheduler::best_nodes(draft, group, tasks.len().min(share), has_room);
@@ -183,6 +204,16 @@ fn nodes_without_recent_replacement(draft: &Draft<'_>) -> BTreeSet<NodeId> {
     let is_recent_replacement = |task: &Task| {
         draft.now.at.since(task.created.at) < STEP && replaced.contains(&(task.service, task.slot))
     };
-    let ready = draft.nodes().filter(|it| it.status.state == NodeState::Ready).map(|it| it.id);
-    ready.filter(|node| !draft.state.tasks_on(*node).any(|it| is_recent_replacement(it))).collect()
+    let ready = draft
+        .nodes()
+        .filter(|it| it.status.state == NodeState::Ready)
+        .map(|it| it.id);
+    ready
+        .filter(|node| {
+            !draft
+                .state
+                .tasks_on(*node)
+                .any(|it| is_recent_replacement(it))
+        })
+        .collect()
 }

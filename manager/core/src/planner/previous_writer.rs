@@ -18,7 +18,10 @@ pub(crate) fn start_delay(
     service: &Service,
     task: &Task,
 ) -> Option<PendingReason> {
-    let node = task.placement.node().filter(|it| nodes(draft, service, task).contains(it))?;
+    let node = task
+        .placement
+        .node()
+        .filter(|it| nodes(draft, service, task).contains(it))?;
     Some(PendingReason::PreviousTask {
         node: draft.node(node).map(|it| it.name.clone()),
         until: None,
@@ -52,11 +55,18 @@ pub(crate) fn nodes(draft: &Draft<'_>, service: &Service, task: &Task) -> BTreeS
     }
 
     // A removed service may wait for others before its tasks begin to stop.
-    let removed = state.services().filter(|it| it.phase == ServicePhase::Removing);
-    let of_removed = removed.filter(|it| it.id != service.id).flat_map(|it| draft.tasks_of(it.id));
+    let removed = state
+        .services()
+        .filter(|it| it.phase == ServicePhase::Removing);
+    let of_removed = removed
+        .filter(|it| it.id != service.id)
+        .flat_map(|it| draft.tasks_of(it.id));
     previous.extend(of_removed.filter(|it| !it.status.state.is_terminal() && writes_too(it)));
 
-    previous.iter().filter_map(|it| it.placement.node()).collect()
+    previous
+        .iter()
+        .filter_map(|it| it.placement.node())
+        .collect()
 }
 
 fn is_stopping(task: &Task) -> bool {

@@ -25,23 +25,35 @@ pub(crate) fn reap(draft: &mut Draft<'_>, service: &Service) -> Option<Timestamp
         .collect();
     let mut later: Option<Timestamp> = None;
     removable.retain(|id| {
-        let until = draft.task(*id).and_then(|it| at_most_one::keep_until(draft, it));
+        let until = draft
+            .task(*id)
+            .and_then(|it| at_most_one::keep_until(draft, it));
         later = [later, until].into_iter().flatten().min();
         until.is_none()
     });
     removable.into_iter().for_each(|it| draft.remove_task(it));
     let is_empty = draft.tasks_of(service.id).next().is_none();
     if service.phase == ServicePhase::Removing && is_empty {
-        draft.push(Change::DropService { service: service.id });
+        draft.push(Change::DropService {
+            service: service.id,
+        });
     }
     later
 }
 
 /// The oldest ended tasks of slots whose history exceeds the limit.
 fn surplus(draft: &Draft<'_>, service: &Service) -> Vec<TaskId> {
-    let history = draft.state.cluster().map_or(TASK_HISTORY_DEFAULT, |it| it.task_history);
+    let history = draft
+        .state
+        .cluster()
+        .map_or(TASK_HISTORY_DEFAULT, |it| it.task_history);
     // The restart policy counts attempts in the history, so keep at least as many as it allows.
-    let attempts = service.spec.task.restart.attempts_max.map_or(0, |it| it.saturating_add(1));
+    let attempts = service
+        .spec
+        .task
+        .restart
+        .attempts_max
+        .map_or(0, |it| it.saturating_add(1));
     // The tasks of a scheduled job stay for as long as their run is listed.
     let runs = service.spec.schedule.as_ref().map_or(1, |it| it.keep + 1);
     let first_run = service.automation.runs.iter().find_map(|it| it.started);
@@ -62,7 +74,11 @@ fn surplus(draft: &Draft<'_>, service: &Service) -> Vec<TaskId> {
             tasks.partition_point(|task| Some(task.created.at) < first_run.map(|it| it.at));
         let count = tasks.len().saturating_sub(limit).max(unlisted);
         surplus.extend(
-            tasks.iter().take(count).filter(|it| !images::excludes_node(draft, it)).map(|it| it.id),
+            tasks
+                .iter()
+                .take(count)
+                .filter(|it| !images::excludes_node(draft, it))
+                .map(|it| it.id),
         );
     }
     surplus

@@ -86,9 +86,14 @@ impl Rebalancer {
     pub(super) fn plan(&mut self, draft: &mut Draft<'_>) {
         let now = draft.now.at;
         if self.paused_until <= now {
-            self.due.extend(self.timers.extract_if(.., |_, at| *at <= now).map(|(id, _)| id));
+            self.due.extend(
+                self.timers
+                    .extract_if(.., |_, at| *at <= now)
+                    .map(|(id, _)| id),
+            );
             if std::mem::take(&mut self.are_all_due) {
-                self.due.extend(draft.state.active_services().map(|it| it.id));
+                self.due
+                    .extend(draft.state.active_services().map(|it| it.id));
             }
             self.check_services(draft);
         }
@@ -110,7 +115,9 @@ impl Rebalancer {
             }
             self.timers.remove(&id);
 
-            let service = draft.service(id).filter(|it| it.phase == ServicePhase::Active);
+            let service = draft
+                .service(id)
+                .filter(|it| it.phase == ServicePhase::Active);
             if let Some(service) = service {
                 checked += draft.state.task_count_of(id);
 
@@ -165,7 +172,10 @@ fn check_stateless(draft: &Draft<'_>, service: &Service) -> Result<(), Obstacle>
         Err(Obstacle::HasOwnAddress)
     } else if spec.sticky {
         Err(Obstacle::Sticky)
-    } else if draft.tasks_of(service.id).any(|it| was_ready_too_early(draft, service, it)) {
+    } else if draft
+        .tasks_of(service.id)
+        .any(|it| was_ready_too_early(draft, service, it))
+    {
         Err(Obstacle::StartsSlowly)
     } else {
         Ok(())
@@ -178,7 +188,10 @@ fn was_ready_too_early(draft: &Draft<'_>, service: &Service, task: &Task) -> boo
     let Some((report, _)) = draft.reported.newer_than(task.id, TaskState::Starting) else {
         return false;
     };
-    let listens = report.listening_ports.as_ref().is_some_and(|it| !it.tcp.is_empty());
+    let listens = report
+        .listening_ports
+        .as_ref()
+        .is_some_and(|it| !it.tcp.is_empty());
     let has_clients = listens || !service.spec.ports.is_empty();
 
     let is_running = task.is_live() && report.state == TaskState::Running;
@@ -217,8 +230,10 @@ pub(crate) fn starting_task(draft: &Draft<'_>, service: &Service) -> Option<Task
 
 /// Completes or cancels the move of one of the service's tasks. Returns when to check again.
 pub(super) fn continue_move(draft: &mut Draft<'_>, service: &Service) -> Option<Timestamp> {
-    let task_move =
-        service.automation.task_move.filter(|_| service.phase == ServicePhase::Active)?;
+    let task_move = service
+        .automation
+        .task_move
+        .filter(|_| service.phase == ServicePhase::Active)?;
     let now = draft.now.at;
 
     if starting_task(draft, service).is_none() {
@@ -226,7 +241,11 @@ pub(super) fn continue_move(draft: &mut Draft<'_>, service: &Service) -> Option<
     }
 
     let Some(new) = draft.task(task_move.new).cloned() else {
-        return end_move(draft, service, Some("the new task could not be created".to_owned()));
+        return end_move(
+            draft,
+            service,
+            Some("the new task could not be created".to_owned()),
+        );
     };
 
     let deadline = new.created.at + PROGRESS_DEADLINE_DEFAULT;
@@ -245,7 +264,11 @@ pub(super) fn continue_move(draft: &mut Draft<'_>, service: &Service) -> Option<
     }
 
     // The task may have failed without a report.
-    if !new.placement.node().is_some_and(|it| draft.reported.is_up_to_date(it)) {
+    if !new
+        .placement
+        .node()
+        .is_some_and(|it| draft.reported.is_up_to_date(it))
+    {
         return Some(now + UP_TO_DATE_POLL);
     }
 
@@ -262,7 +285,10 @@ fn failure_of(draft: &Draft<'_>, new: &Task, deadline: Timestamp) -> Option<Stri
         None => return None,
     };
     let node = lookup::node_name(draft.state, new.placement.node()?);
-    Some(format!("{} on {node}: {cause}", lookup::slot_name(draft.state, new)))
+    Some(format!(
+        "{} on {node}: {cause}",
+        lookup::slot_name(draft.state, new)
+    ))
 }
 
 fn end_move(
@@ -284,8 +310,9 @@ fn decide(draft: &mut Draft<'_>, service: &Service, checked: &mut usize) -> Deci
         return Decision::Nothing;
     }
 
-    let is_possible =
-        check_movable(draft, service).and_then(|()| check_running(draft, service)).is_ok();
+    let is_possible = check_movable(draft, service)
+        .and_then(|()| check_running(draft, service))
+        .is_ok();
     let is_stopping = |it: &Task| it.desired > DesiredState::Running && draft.may_run(it);
     if is_possible && draft.tasks_of(service.id).any(is_stopping) {
         return Decision::Nothing;
@@ -299,20 +326,27 @@ fn decide(draft: &mut Draft<'_>, service: &Service, checked: &mut usize) -> Deci
 
     if is_requested && matches!(decision, Decision::Nothing) {
         let change = AutomationChange::RequestRebalance(false);
-        draft.push(Change::Automate { service: service.id, change });
+        draft.push(Change::Automate {
+            service: service.id,
+            change,
+        });
     }
     decision
 }
 
 fn may_be_uneven(draft: &Draft<'_>, service: &Service) -> bool {
-    let shares_a_node = tasks_by_node(draft, service).values().any(|it| it.len() > 1);
+    let shares_a_node = tasks_by_node(draft, service)
+        .values()
+        .any(|it| it.len() > 1);
     shares_a_node || !service.spec.task.spread.is_empty()
 }
 
 fn choose_move(draft: &Draft<'_>, service: &Service) -> Decision {
     let mut retry_at: Option<Timestamp> = None;
     let accepts = |node: &Node| {
-        let Some(at) = earliest_move_to(draft, service, node) else { return false };
+        let Some(at) = earliest_move_to(draft, service, node) else {
+            return false;
+        };
         if at > draft.now.at {
             retry_at = Some(retry_at.map_or(at, |it| it.min(at)));
             return false;
@@ -321,7 +355,11 @@ fn choose_move(draft: &Draft<'_>, service: &Service) -> Decision {
     };
 
     let is_requested = service.automation.is_rebalance_requested;
-    let goal = if is_requested { Goal::EvenNodes } else { Goal::EvenService };
+    let goal = if is_requested {
+        Goal::EvenNodes
+    } else {
+        Goal::EvenService
+    };
     let group = TaskGroup::of(service, service.template);
 
     match Spread::of(draft, &draft.loads(), group, goal).next_move(accepts) {
@@ -336,7 +374,11 @@ fn earliest_move_to(draft: &Draft<'_>, service: &Service, node: &Node) -> Option
         return Some(node.status.schedulable_at);
     }
 
-    let changed_at = node.updated.at.max(service.updated.at).max(node.status.since.at);
+    let changed_at = node
+        .updated
+        .at
+        .max(service.updated.at)
+        .max(node.status.since.at);
     let has_failed_there = |it: &Task| {
         it.placement.node() == Some(node.id)
             && it.created.at >= changed_at
@@ -350,14 +392,20 @@ fn earliest_move_to(draft: &Draft<'_>, service: &Service, node: &Node) -> Option
         return None;
     }
 
-    let update_end = service.update.as_ref().map(|it| it.since.at).unwrap_or_default();
+    let update_end = service
+        .update
+        .as_ref()
+        .map(|it| it.since.at)
+        .unwrap_or_default();
     let quiet_since = changed_at.max(update_end).max(draft.reported.leader_since);
     Some(node.status.schedulable_at.max(quiet_since + STEADY_AFTER))
 }
 
 fn start_move(draft: &mut Draft<'_>, service: &Service, next: Move) {
     let tasks = tasks_by_node(draft, service);
-    let Some(old) = tasks.get(&next.from).and_then(|it| it.last()) else { return };
+    let Some(old) = tasks.get(&next.from).and_then(|it| it.last()) else {
+        return;
+    };
     let slot = old.slot;
     let old = old.id;
 
@@ -365,11 +413,17 @@ fn start_move(draft: &mut Draft<'_>, service: &Service, next: Move) {
     draft.place(new, next.to);
 
     let change = AutomationChange::StartMove(TaskMove { old, new });
-    draft.push(Change::Automate { service: service.id, change });
+    draft.push(Change::Automate {
+        service: service.id,
+        change,
+    });
 }
 
 fn is_any_task_moving(draft: &Draft<'_>) -> bool {
-    draft.state.active_services().any(|it| it.automation.task_move.is_some())
+    draft
+        .state
+        .active_services()
+        .any(|it| it.automation.task_move.is_some())
 }
 
 fn check_movable(draft: &Draft<'_>, service: &Service) -> Result<(), Obstacle> {
@@ -406,6 +460,8 @@ fn tasks_by_node<'a>(draft: &'a Draft<'_>, service: &Service) -> BTreeMap<NodeId
         }
     }
 
-    tasks.values_mut().for_each(|it| it.sort_by_key(|task| task.slot));
+    tasks
+        .values_mut()
+        .for_each(|it| it.sort_by_key(|task| task.slot));
     tasks
 }

@@ -40,14 +40,20 @@ fn names(image: &NodeImage) -> impl Iterator<Item = &String> {
 
 impl ReportedState {
     pub fn for_leader_since(leader_since: Timestamp) -> ReportedState {
-        ReportedState { leader_since, ..ReportedState::default() }
+        ReportedState {
+            leader_since,
+            ..ReportedState::default()
+        }
     }
 
     pub fn set_images(&mut self, node: NodeId, images: Vec<NodeImage>) {
         self.forget_images(node);
         for (position, image) in images.iter().enumerate() {
             for name in names(image) {
-                self.holders.entry(name.clone()).or_default().insert(node, position);
+                self.holders
+                    .entry(name.clone())
+                    .or_default()
+                    .insert(node, position);
             }
         }
         self.images.insert(node, images);
@@ -55,7 +61,9 @@ impl ReportedState {
 
     fn forget_images(&mut self, node: NodeId) {
         for name in self.images.remove(&node).iter().flatten().flat_map(names) {
-            let Some(holders) = self.holders.get_mut(name) else { continue };
+            let Some(holders) = self.holders.get_mut(name) else {
+                continue;
+            };
             holders.remove(&node);
             if holders.is_empty() {
                 self.holders.remove(name);
@@ -92,7 +100,12 @@ impl ReportedState {
         let holders = self.holders_of(image);
         move |node| {
             let images = self.images.get(&node)?;
-            Some(holders.iter().flatten().find_map(|it| images.get(*it.get(&node)?)))
+            Some(
+                holders
+                    .iter()
+                    .flatten()
+                    .find_map(|it| images.get(*it.get(&node)?)),
+            )
         }
     }
 
@@ -102,7 +115,10 @@ impl ReportedState {
         nodes: impl Iterator<Item = &'a Node>,
         image: &ImageRef,
     ) -> impl Iterator<Item = (&'a Node, &'a NodeImage)> {
-        let (nodes, find) = (nodes.filter(|it| !it.status.state.is_down()), self.finder(image));
+        let (nodes, find) = (
+            nodes.filter(|it| !it.status.state.is_down()),
+            self.finder(image),
+        );
         nodes.filter_map(move |it| Some((it, find(it.id)??)))
     }
 
@@ -126,7 +142,11 @@ impl ReportedState {
             return self.paths.get(&node)?.get(volume.source()).copied();
         }
         let exists = self.volumes_of(node)?.contains(volume.as_str());
-        Some(if exists { PathState::Content } else { PathState::Missing })
+        Some(if exists {
+            PathState::Content
+        } else {
+            PathState::Missing
+        })
     }
 
     /// Sets the volumes that pending tasks need. Reports about other paths are dropped, so that no
@@ -154,7 +174,10 @@ impl ReportedState {
 
     /// The paths that the nodes must inspect. They report their named volumes without a request.
     pub fn inspected_paths(&self) -> BTreeSet<String> {
-        let paths = self.inspected.keys().filter(|it| it.kind() != VolumeKind::Named);
+        let paths = self
+            .inspected
+            .keys()
+            .filter(|it| it.kind() != VolumeKind::Named);
         paths.map(|it| it.source().to_owned()).collect()
     }
 
@@ -193,7 +216,9 @@ impl ReportedState {
 
     /// The agent's last report, if it is newer than the `stored` state.
     pub fn newer_than(&self, task: TaskId, stored: TaskState) -> Option<&(Observation, Stamp)> {
-        self.latest.get(&task).filter(|(it, _)| it.state > stored && !stored.is_terminal())
+        self.latest
+            .get(&task)
+            .filter(|(it, _)| it.state > stored && !stored.is_terminal())
     }
 
     /// What the agent has reported together with this state.
@@ -218,7 +243,11 @@ impl ReportedState {
     }
 
     pub fn add_task_load(&mut self, task: TaskId, load: Load, now: Timestamp) {
-        let previous = self.task_loads.get(&task).map(|([_, it], _)| *it).unwrap_or_default();
+        let previous = self
+            .task_loads
+            .get(&task)
+            .map(|([_, it], _)| *it)
+            .unwrap_or_default();
         self.task_loads.insert(task, ([previous, load], now));
     }
 

@@ -27,7 +27,9 @@ pub(crate) fn decide(draft: &Draft<'_>, spec: &ServiceSpec, history: &[&Task]) -
 
 fn by_policy(spec: &ServiceSpec, history: &[&Task], now: Timestamp) -> Restart {
     let policy = &spec.task.restart;
-    let Some(last) = history.last() else { return Restart::Now };
+    let Some(last) = history.last() else {
+        return Restart::Now;
+    };
     // A scheduled run must not happen twice, unless its policy allows restarts.
     let is_single_attempt = spec.schedule.is_some() && policy.condition == RestartCondition::Never;
     if is_single_attempt && last.desired > DesiredState::Running && last.placement.node().is_some()
@@ -61,11 +63,18 @@ fn after_delay(policy: &RestartPolicy, history: &[&Task], last: &Task, now: Time
             && (policy.window == Duration::ZERO || now.since(task.status.since.at) <= policy.window)
     };
     let attempts = history.iter().filter(is_attempt).count();
-    if policy.attempts_max.is_some_and(|max| attempts > max as usize) {
+    if policy
+        .attempts_max
+        .is_some_and(|max| attempts > max as usize)
+    {
         return Restart::Never;
     }
     let at = last.status.since.at + policy.delay;
-    if at <= now { Restart::Now } else { Restart::At(at) }
+    if at <= now {
+        Restart::Now
+    } else {
+        Restart::At(at)
+    }
 }
 
 /// How a task ended that was supposed to run.

@@ -48,8 +48,15 @@ enum Stage {
 }
 
 pub(crate) fn policy(service: &Service) -> &UpdatePolicy {
-    let is_rollback = service.update.as_ref().is_some_and(|it| it.state.is_rollback());
-    if is_rollback { &service.spec.rollback } else { &service.spec.update }
+    let is_rollback = service
+        .update
+        .as_ref()
+        .is_some_and(|it| it.state.is_rollback());
+    if is_rollback {
+        &service.spec.rollback
+    } else {
+        &service.spec.update
+    }
 }
 
 /// With fixed addresses, the previous task must stop first: two tasks cannot have the same address.
@@ -62,10 +69,21 @@ pub(crate) fn order(service: &Service) -> UpdateOrder {
 
 /// While an update is paused, new slots get the version from before the update, if that still runs.
 pub(crate) fn new_slot_template(draft: &Draft<'_>, service: &Service) -> Version {
-    let base = service.update.as_ref().filter(|it| it.state.is_paused()).and_then(|it| it.base);
-    let base = service.history.iter().find(|it| Some(it.number) == base).map(|it| it.template);
-    let runs =
-        |base: &Version| draft.tasks_of(service.id).any(|it| it.template == *base && it.is_live());
+    let base = service
+        .update
+        .as_ref()
+        .filter(|it| it.state.is_paused())
+        .and_then(|it| it.base);
+    let base = service
+        .history
+        .iter()
+        .find(|it| Some(it.number) == base)
+        .map(|it| it.template);
+    let runs = |base: &Version| {
+        draft
+            .tasks_of(service.id)
+            .any(|it| it.template == *base && it.is_live())
+    };
     base.filter(runs).unwrap_or(service.template)
 }
 
@@ -83,7 +101,13 @@ pub(crate) fn reconcile_slots(
 ) -> ReconcileOutcome {
     let decision = outcome::on_failures(draft, service, slots, missing);
     let outcome = ReconcileOutcome::Done;
-    let mut reconciler = SlotReconciler { draft, service, decision, budget, outcome };
+    let mut reconciler = SlotReconciler {
+        draft,
+        service,
+        decision,
+        budget,
+        outcome,
+    };
     let stages: Vec<SlotStage<'_>> = slots
         .iter()
         .map(|(slot, view)| (*slot, view, reconciler.reconcile_slot(*slot, view)))
@@ -118,7 +142,11 @@ impl SlotReconciler<'_, '_> {
         let is_prepared = |it: &LiveTask| it.desired == DesiredState::Ready;
         let old = self.keep_one(view, |it| !it.is_current && !is_prepared(it));
         // A prepared task that no longer matches the spec never ran, so it can be removed.
-        for task in view.live.iter().filter(|it| !it.is_current && is_prepared(it)) {
+        for task in view
+            .live
+            .iter()
+            .filter(|it| !it.is_current && is_prepared(it))
+        {
             self.draft.raise_desired(task.id, DesiredState::Remove);
         }
         match (new, old) {
@@ -182,7 +210,8 @@ impl SlotReconciler<'_, '_> {
         let alike = view.live.iter().filter(|it| matches(it));
         let task_to_keep = slot::task_to_keep(alike.clone())?;
         for duplicate in alike.filter(|it| it.id != task_to_keep.id) {
-            self.draft.raise_desired(duplicate.id, DesiredState::Shutdown);
+            self.draft
+                .raise_desired(duplicate.id, DesiredState::Shutdown);
         }
         Some(task_to_keep)
     }
@@ -197,13 +226,24 @@ impl SlotReconciler<'_, '_> {
             return Stage::Waiting;
         }
         if new.state != TaskState::Running {
-            return if view.failed.is_some() { Stage::Failed } else { Stage::Switching };
+            return if view.failed.is_some() {
+                Stage::Failed
+            } else {
+                Stage::Switching
+            };
         }
         if let Some(old) = old {
             self.draft.raise_desired(old.id, DesiredState::Shutdown);
         }
-        let update = self.service.update.as_ref().filter(|it| new.created >= it.started.at);
-        match update.and(new.ran).map(|it| it + policy(self.service).delay) {
+        let update = self
+            .service
+            .update
+            .as_ref()
+            .filter(|it| new.created >= it.started.at);
+        match update
+            .and(new.ran)
+            .map(|it| it + policy(self.service).delay)
+        {
             Some(until) if until > self.draft.now.at => Stage::Delay(until),
             Some(_) | None => Stage::UpToDate,
         }
@@ -226,9 +266,15 @@ impl SlotReconciler<'_, '_> {
     /// Applies the restart policy. The new task gets the template of the last one, unless that has
     /// failed in an update that is paused now.
     fn restart(&mut self, slot: Slot, view: &SlotView) {
-        let is_paused = self.service.update.as_ref().is_some_and(|it| it.state.is_paused());
+        let is_paused = self
+            .service
+            .update
+            .as_ref()
+            .is_some_and(|it| it.state.is_paused());
         let template = match is_paused && view.last_is_current && view.failed.is_some() {
-            true => view.previous_template.unwrap_or(new_slot_template(self.draft, self.service)),
+            true => view
+                .previous_template
+                .unwrap_or(new_slot_template(self.draft, self.service)),
             false => view.last_template,
         };
         match view.restart {
@@ -244,7 +290,8 @@ impl SlotReconciler<'_, '_> {
             return;
         }
         self.budget -= 1;
-        self.draft.create_task_of(self.service, (slot, template), desired);
+        self.draft
+            .create_task_of(self.service, (slot, template), desired);
     }
 
     /// Updates up to `parallelism` slots at the same time, and prepares tasks for as many other

@@ -39,7 +39,11 @@ pub(crate) struct TaskGroup<'a> {
 
 impl<'a> TaskGroup<'a> {
     pub(crate) fn of(service: &'a Service, template: Version) -> TaskGroup<'a> {
-        TaskGroup { service, template, spec: service.task_spec(template) }
+        TaskGroup {
+            service,
+            template,
+            spec: service.task_spec(template),
+        }
     }
 }
 
@@ -55,10 +59,16 @@ pub(crate) fn place(
     }
     let mut loads = draft.loads();
     for ((service, template), mut tasks) in unplaced {
-        let Some(service) = draft.service(service) else { continue };
+        let Some(service) = draft.service(service) else {
+            continue;
+        };
         dependencies::hold_back(draft, service, &mut tasks, &mut waiting);
         at_most_one::hold_back(draft, service, &mut tasks, &mut waiting);
-        let group = TaskGroup { service, template, spec: service.task_spec(template) };
+        let group = TaskGroup {
+            service,
+            template,
+            spec: service.task_spec(template),
+        };
         place_group(draft, &mut loads, group, tasks, replacements, &mut waiting);
     }
     waiting
@@ -66,10 +76,18 @@ pub(crate) fn place(
 
 /// How many more tasks of the service the nodes can take, up to `limit`.
 pub(crate) fn room(draft: &Draft<'_>, service: &Service, limit: u32) -> u32 {
-    let group = TaskGroup { service, template: service.template, spec: &service.spec.task };
+    let group = TaskGroup {
+        service,
+        template: service.template,
+        spec: &service.spec.task,
+    };
     let volumes = homes::volumes(draft.state, service, group.spec, homes::SECOND_SLOT);
     let mut candidates = candidates(draft, &draft.loads(), group);
-    candidates.retain(|it| volumes.iter().all(|on| on.tie.allows(it.node, draft.home(&on.name))));
+    candidates.retain(|it| {
+        volumes
+            .iter()
+            .all(|on| on.tie.allows(it.node, draft.home(&on.name)))
+    });
 
     let mut room = 0;
     for mut candidate in candidates {
@@ -96,7 +114,9 @@ pub(crate) fn best_nodes(
 
     let ranked = std::iter::from_fn(|| ranking.pop_best(&candidates)).map(|it| &candidates[it]);
     let suitable = ranked.filter(|it| filter::check(draft, group.spec, it).is_ok());
-    let accepted = suitable.map(|it| it.node).filter(|it| draft.node(*it).is_some_and(&accepts));
+    let accepted = suitable
+        .map(|it| it.node)
+        .filter(|it| draft.node(*it).is_some_and(&accepts));
     accepted.take(count).collect()
 }
 
@@ -122,7 +142,9 @@ fn place_group(
             let live_tasks = live_tasks.get_or_insert_with(|| live_tasks_by_slot(draft, group));
             draft.task(*live_tasks.get(&task.slot)?.iter().find(|it| **it != id)?)
         });
-        let replaced = replaced.flatten().filter(|it| it.placement.node().is_some());
+        let replaced = replaced
+            .flatten()
+            .filter(|it| it.placement.node().is_some());
         if let Some(index) = replaced.and_then(|it| release(draft, group, it, &mut candidates)) {
             ranking.update(&candidates, index);
         }
@@ -150,17 +172,28 @@ fn place_group(
                 ranking = Ranking::default();
             }
             Slot::Replica(_) if is_replacement => {
-                place_on_best(draft, group, (&mut candidates, &mut ranking), vec![id], waiting);
+                place_on_best(
+                    draft,
+                    group,
+                    (&mut candidates, &mut ranking),
+                    vec![id],
+                    waiting,
+                );
             }
             Slot::Replica(_) => free.push(id),
             Slot::Node(node) => {
-                let Some(index) = index_of(&candidates, node) else { continue };
+                let Some(index) = index_of(&candidates, node) else {
+                    continue;
+                };
                 place_with_data(draft, &data, &mut candidates[index..=index], waiting);
             }
         }
     }
     place_on_best(draft, group, (&mut candidates, &mut ranking), free, waiting);
-    loads.iter_mut().zip(candidates).for_each(|(load, it)| *load = it.load);
+    loads
+        .iter_mut()
+        .zip(candidates)
+        .for_each(|(load, it)| *load = it.load);
 }
 
 /// Places one task by its own volumes. Afterwards the candidates are valid for other tasks again.
@@ -181,7 +214,13 @@ fn place_with_data(
         }
     }
 
-    place_on_best(draft, data.group, (candidates, &mut Ranking::default()), vec![task], waiting);
+    place_on_best(
+        draft,
+        data.group,
+        (candidates, &mut Ranking::default()),
+        vec![task],
+        waiting,
+    );
 
     if let Some(node) = draft.task(task).and_then(|it| it.placement.node()) {
         volume_affinity::record_placement(draft, data, node);

@@ -17,10 +17,16 @@ const RECOGNITION_LIMIT: Duration = Duration::from_secs(600);
 /// that it had in an earlier membership.
 pub(crate) fn record_reported_volumes(draft: &mut Draft<'_>, node: NodeId) {
     // The old report of a down node would bring back a volume that a user has forgotten.
-    let Some(member) = draft.state.node(node).filter(|it| !it.status.state.is_down()) else {
+    let Some(member) = draft
+        .state
+        .node(node)
+        .filter(|it| !it.status.state.is_down())
+    else {
         return;
     };
-    let Some(reported) = draft.reported.volumes_of(node) else { return };
+    let Some(reported) = draft.reported.volumes_of(node) else {
+        return;
+    };
     if reported.is_empty() && draft.state.volumes().next().is_none() {
         return;
     }
@@ -35,7 +41,10 @@ pub(crate) fn record_reported_volumes(draft: &mut Draft<'_>, node: NodeId) {
                 draft.remove_task(task);
             }
         } else {
-            changes.push(VolumeChange::Gone { volume: volume.name.clone(), node });
+            changes.push(VolumeChange::Gone {
+                volume: volume.name.clone(),
+                node,
+            });
         }
     }
     if let Some(previous) = earlier_membership(draft, member) {
@@ -52,8 +61,15 @@ pub(crate) fn record_reported_volumes(draft: &mut Draft<'_>, node: NodeId) {
 pub(crate) fn inspect_paths_of_former_members(draft: &mut Draft<'_>) {
     let state = draft.state;
 
-    for volume in state.volumes().filter(|it| it.name.kind() != VolumeKind::Named) {
-        for former in volume.holders.keys().filter_map(|it| state.former_member(volume, *it)) {
+    for volume in state
+        .volumes()
+        .filter(|it| it.name.kind() != VolumeKind::Named)
+    {
+        for former in volume
+            .holders
+            .keys()
+            .filter_map(|it| state.former_member(volume, *it))
+        {
             let successors = state.nodes().filter(|it| may_be_same_machine(&former, it));
             let until = successors.map(|it| it.created.at + RECOGNITION_LIMIT).max();
 
@@ -69,13 +85,17 @@ pub(crate) fn inspect_paths_of_former_members(draft: &mut Draft<'_>) {
 fn created_by_tasks(draft: &Draft<'_>, node: NodeId) -> BTreeSet<VolumeName> {
     let state = draft.state;
     // Without the tasks that this plan removes.
-    let tasks = state.tasks_on(node).filter(|it| draft.task(it.id).is_some());
+    let tasks = state
+        .tasks_on(node)
+        .filter(|it| draft.task(it.id).is_some());
     let mounted = tasks.flat_map(|it| homes::volumes_of_task(state, it));
 
     let local = mounted.filter(|it| it.name.kind() == VolumeKind::Named && it.tie != Tie::Shared);
     let is_new = |name: &VolumeName| {
         draft.reported.volume_state(node, name) == Some(PathState::Content)
-            && state.phase_on(name, node).is_none_or(|it| it == VolumeHolderPhase::Expected)
+            && state
+                .phase_on(name, node)
+                .is_none_or(|it| it == VolumeHolderPhase::Expected)
     };
     local.map(|it| it.name).filter(is_new).collect()
 }
@@ -84,9 +104,14 @@ fn created_by_tasks(draft: &Draft<'_>, node: NodeId) -> BTreeSet<VolumeName> {
 /// stays, because it decides whether the slot starts again.
 fn old_tasks_with(draft: &Draft<'_>, volume: &Volume, node: NodeId) -> Vec<TaskId> {
     let is_replaced = |old: &Task| {
-        draft.tasks_of(old.service).any(|it| it.slot == old.slot && it.created.at > old.created.at)
+        draft
+            .tasks_of(old.service)
+            .any(|it| it.slot == old.slot && it.created.at > old.created.at)
     };
-    let ended = draft.state.tasks_on(node).filter(|it| it.status.state.is_terminal());
+    let ended = draft
+        .state
+        .tasks_on(node)
+        .filter(|it| it.status.state.is_terminal());
     let old = ended.filter(|it| draft.state.is_mounted_by(it, &volume.name) && is_replaced(it));
     old.map(|it| it.id).collect()
 }
@@ -110,7 +135,9 @@ fn earlier_membership(draft: &Draft<'_>, node: &Node) -> Option<NodeId> {
         }
 
         for holder in volume.holders.keys() {
-            let Some(former) = draft.state.former_member(volume, *holder) else { continue };
+            let Some(former) = draft.state.former_member(volume, *holder) else {
+                continue;
+            };
             if may_be_same_machine(&former, node) {
                 fitting.insert(*holder);
             }

@@ -19,7 +19,12 @@ pub enum Action {
 
 pub fn act(state: &State, given: &str, action: Action) -> Answer<Change> {
     let service = lookup::service(state, given)?;
-    let ServiceSpec { name, autoscale, schedule, .. } = &service.spec;
+    let ServiceSpec {
+        name,
+        autoscale,
+        schedule,
+        ..
+    } = &service.spec;
     let change = match (action, schedule) {
         (Action::ResumeScaling, _) if autoscale.is_none() => {
             return conflict(format!(
@@ -33,20 +38,28 @@ pub fn act(state: &State, given: &str, action: Action) -> Answer<Change> {
         (Action::Run, Some(it))
             if it.overlap == Overlap::Skip && service.automation.is_running() =>
         {
-            return conflict(format!("{name} is still running (see `skep cron logs -f {name}`)"));
+            return conflict(format!(
+                "{name} is still running (see `skep cron logs -f {name}`)"
+            ));
         }
         (Action::Run, _) => AutomationChange::RunNow,
         (Action::PauseSchedule, _) => AutomationChange::PauseSchedule(true),
         (Action::ResumeSchedule, _) => AutomationChange::PauseSchedule(false),
     };
-    Ok(Change::Automate { service: service.id, change })
+    Ok(Change::Automate {
+        service: service.id,
+        change,
+    })
 }
 
 /// The number of replicas that a user sets stays until the user resumes autoscaling.
 pub(super) fn hold_scaling(service: &Service) -> Option<Change> {
     let is_active = service.spec.autoscale.is_some() && !service.automation.is_scaling_held;
     let change = AutomationChange::HoldScaling(true);
-    is_active.then_some(Change::Automate { service: service.id, change })
+    is_active.then_some(Change::Automate {
+        service: service.id,
+        change,
+    })
 }
 
 pub(super) fn limit_replicas(spec: &mut ServiceSpec) {
@@ -64,8 +77,13 @@ pub(super) fn keep_replicas(current: &ServiceSpec, new: &mut ServiceSpec) {
 
 /// A deployment does not undo a newer patch version, unless the file names another image now.
 pub(super) fn keep_patch(state: &State, new: &mut ServiceSpec) {
-    let Some(current) = state.service_named(new.name.as_str()).map(|it| &it.spec) else { return };
-    let follows = new.auto_update.as_ref().is_some_and(|it| it.follow == Follow::Patch);
+    let Some(current) = state.service_named(new.name.as_str()).map(|it| &it.spec) else {
+        return;
+    };
+    let follows = new
+        .auto_update
+        .as_ref()
+        .is_some_and(|it| it.follow == Follow::Patch);
     let is_same_file = current.labels.get(STACK_IMAGE_LABEL) == new.labels.get(STACK_IMAGE_LABEL);
     let image = &current.task.container.image;
     let patches = image.patch().zip(new.task.container.image.patch());

@@ -19,7 +19,10 @@ pub fn create(state: &State, new: NewConfig, ids: &mut IdGen) -> Answer<(ConfigI
         return name_exists(kind.as_str(), &new.name);
     }
     let config = validated(state, new, ids.config())?;
-    Ok((config.id, vec![Change::Config(ConfigChange::Create(Box::new(config)))]))
+    Ok((
+        config.id,
+        vec![Change::Config(ConfigChange::Create(Box::new(config)))],
+    ))
 }
 
 /// Checks everything except the name.
@@ -27,10 +30,26 @@ pub(crate) fn validated(state: &State, new: NewConfig, id: ConfigId) -> Answer<C
     check_length(&new)?;
     check_labels(&new.labels)?;
     state.check_configs_size(new.content.blob().bytes().len())?;
-    let NewConfig { name, labels, stack, digest, content } = new;
+    let NewConfig {
+        name,
+        labels,
+        stack,
+        digest,
+        content,
+    } = new;
     let (version, stamp) = (Version::default(), Stamp::default());
     let (created, updated) = (stamp, stamp);
-    Ok(ConfigObject { id, version, created, updated, name, labels, stack, digest, content })
+    Ok(ConfigObject {
+        id,
+        version,
+        created,
+        updated,
+        name,
+        labels,
+        stack,
+        digest,
+        content,
+    })
 }
 
 fn check_length(new: &NewConfig) -> Answer<()> {
@@ -49,7 +68,10 @@ fn check_length(new: &NewConfig) -> Answer<()> {
 }
 
 pub(super) fn check_labels(labels: &BTreeMap<String, String>) -> Answer<()> {
-    match labels.keys().find(|it| it.is_empty() || it.contains(char::is_whitespace)) {
+    match labels
+        .keys()
+        .find(|it| it.is_empty() || it.contains(char::is_whitespace))
+    {
         Some(bad) => invalid(format!("`{bad}` is not a label: use NAME=value")),
         None => Ok(()),
     }
@@ -63,7 +85,10 @@ pub fn remove(state: &State, kind: ConfigKind, given: &[String]) -> Answer<Vec<C
         state.check_config_unused(config)?;
         seen.insert(config.id);
     }
-    Ok(seen.into_iter().map(|config| Change::Config(ConfigChange::Remove { config })).collect())
+    Ok(seen
+        .into_iter()
+        .map(|config| Change::Config(ConfigChange::Remove { config }))
+        .collect())
 }
 
 /// Replaces the labels. Nothing else of a config or secret can change.
@@ -78,14 +103,21 @@ pub fn set_labels(
     if config.labels == labels {
         return Ok(Vec::new());
     }
-    let change = ConfigChange::SetLabels { config: config.id, base: config.version, labels };
+    let change = ConfigChange::SetLabels {
+        config: config.id,
+        base: config.version,
+        labels,
+    };
     Ok(vec![Change::Config(change)])
 }
 
 /// Finds configs and secrets by the names or IDs that the user has given.
 pub(super) fn resolve(state: &State, spec: &mut ServiceSpec) -> Answer<()> {
     let config_refs = &mut Arc::make_mut(&mut spec.task).container.config_refs;
-    for it in config_refs.iter_mut().filter(|it| it.file == ConfigId::default()) {
+    for it in config_refs
+        .iter_mut()
+        .filter(|it| it.file == ConfigId::default())
+    {
         let found = lookup::config(state, it.kind, it.name.as_str())?;
         (it.file, it.name) = (found.id, found.name.clone());
         if it.target.is_empty() {
@@ -98,8 +130,11 @@ pub(super) fn resolve(state: &State, spec: &mut ServiceSpec) -> Answer<()> {
 /// Checks the paths and permissions of configs and secrets in the container.
 pub fn check_config_targets(spec: &ServiceSpec) -> Answer<()> {
     let container = &spec.task.container;
-    let mut taken: BTreeSet<String> =
-        container.mounts.iter().map(|it| it.target.trim_end_matches('/').to_owned()).collect();
+    let mut taken: BTreeSet<String> = container
+        .mounts
+        .iter()
+        .map(|it| it.target.trim_end_matches('/').to_owned())
+        .collect();
     for config_ref in &container.config_refs {
         check_target(config_ref)?;
         let (kind, name, path) = (config_ref.kind, &config_ref.name, config_ref.path());

@@ -66,17 +66,22 @@ mod tests {
     fn fields_that_the_client_does_not_have_are_kept() {
         let spec = |image: &str, mounts: &[(&str, Access)]| {
             let mut container = ContainerSpec::of_image(image.parse().expect("an image"));
-            container.mounts.extend(mounts.iter().map(|(target, access)| Mount {
-                target: (*target).to_owned(),
-                access: *access,
-                source: MountSource::Tmpfs(TmpfsMount::default()),
-            }));
+            container
+                .mounts
+                .extend(mounts.iter().map(|(target, access)| Mount {
+                    target: (*target).to_owned(),
+                    access: *access,
+                    source: MountSource::Tmpfs(TmpfsMount::default()),
+                }));
             let task = TaskSpec::of_container(container);
             ServiceSpec::new("web".parse().expect("a name"), Mode::Global, task)
         };
         let stored = |mut spec: ServiceSpec| {
             Arc::make_mut(&mut spec.task).container.tty = true;
-            ServiceSpec { sticky: true, ..spec }
+            ServiceSpec {
+                sticky: true,
+                ..spec
+            }
         };
         let (a, b) = (("/a", Access::ReadWrite), ("/b", Access::ReadWrite));
         let before = stored(spec("redis:7", &[("/a", Access::ReadOnly)]));
@@ -86,6 +91,13 @@ mod tests {
         let edit = [spec("redis:7", &[a]), spec("redis:8", &[b, a])];
         let (changes, _) = edit_service(&state, (service, base), edit).unwrap();
         let spec = Box::new(stored(spec("redis:8", &[b, ("/a", Access::ReadOnly)])));
-        assert_eq!(changes, [Change::SetServiceSpec { service, base, spec }]);
+        assert_eq!(
+            changes,
+            [Change::SetServiceSpec {
+                service,
+                base,
+                spec
+            }]
+        );
     }
 }

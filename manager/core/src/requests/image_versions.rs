@@ -53,7 +53,12 @@ impl ImageVersion {
 
     /// Returns the image for the spec, and a warning.
     pub fn choose(self, answers: &RegistryAnswers) -> (ImageRef, Option<String>) {
-        let ImageVersion { given, on_nodes, origin, warning } = self;
+        let ImageVersion {
+            given,
+            on_nodes,
+            origin,
+            warning,
+        } = self;
         let found = |image| given.with_digest(answers.get(image)?.as_ref().ok()?);
         let has_failed = |image: &ImageRef| answers.get(image).is_some_and(Result::is_err);
         let is_from_registry = match &origin {
@@ -104,8 +109,13 @@ pub fn find(
         warning: None,
     };
     let service = state.service_named(spec.name.as_str()).map(|it| &**it);
-    let is_same = |it: &&ImageRef| it.without_digest().is_some_and(|it| it.full() == image.full());
-    let current = service.map(|it| &it.spec.task.container.image).filter(is_same);
+    let is_same = |it: &&ImageRef| {
+        it.without_digest()
+            .is_some_and(|it| it.full() == image.full())
+    };
+    let current = service
+        .map(|it| &it.spec.task.container.image)
+        .filter(is_same);
     let keeps_current = resolve == ResolveImage::Changed && current.is_some();
     if keeps_current || resolve == ResolveImage::Never || image.repository_and_tag().is_none() {
         return version(current.unwrap_or(image), Origin::Fixed);
@@ -137,7 +147,10 @@ pub fn find(
              {consequence}: use `skep build` for all platforms"
         )
     });
-    ImageVersion { warning, ..version(pinned.unwrap_or(image), origin) }
+    ImageVersion {
+        warning,
+        ..version(pinned.unwrap_or(image), origin)
+    }
 }
 
 /// The version of `tag` for an automatic update. No user checks it, and every worker can give any
@@ -162,7 +175,9 @@ pub fn find_for_automatic_update(
         None | Some(ImageShare::Only) => false,
         Some(ImageShare::Prefer | ImageShare::Never) => true,
     };
-    let is_next_patch = current.without_digest().is_none_or(|it| it.full() != tag.full());
+    let is_next_patch = current
+        .without_digest()
+        .is_none_or(|it| it.full() != tag.full());
     if may_pull && (is_next_patch || container.pull_policy == PullPolicy::Always) {
         return version(current, Origin::Registry);
     }
@@ -177,8 +192,10 @@ pub fn find_for_automatic_update(
     // manager or the registry itself can tell that the current version is not such a build.
     let is_witness = |it: &&Node| it.spec.role == Role::Manager || current.digest().is_none();
     let witnesses = state.nodes().map(|it| &**it).filter(is_witness);
-    let all: Vec<&NodeImage> =
-        reported.image_sources(witnesses, current).map(|(_, image)| image).collect();
+    let all: Vec<&NodeImage> = reported
+        .image_sources(witnesses, current)
+        .map(|(_, image)| image)
+        .collect();
     if all.is_empty() && current.digest().is_some() {
         return version(current, Origin::Unconfirmed(current.clone()));
     }
@@ -187,7 +204,9 @@ pub fn find_for_automatic_update(
 
 /// Whether the next automatic update of a service takes a build with one of these tags.
 pub fn is_taken_automatically(state: &State, tags: &[ImageRef]) -> bool {
-    let services = state.active_services().filter(|it| it.spec.auto_update.is_some());
+    let services = state
+        .active_services()
+        .filter(|it| it.spec.auto_update.is_some());
     let mut followed = services.filter_map(|it| it.spec.task.container.image.without_digest());
     followed.any(|it| tags.iter().any(|tag| tag.full() == it.full()))
 }
@@ -205,17 +224,28 @@ pub fn record_builds(
         let tag = current.without_digest()?;
         tags.iter().find(|it| it.full() == tag.full())?;
 
-        let nodes = nodes.iter().filter_map(|it| state.node(*it)).map(|it| &**it);
-        let all = reported.image_sources(nodes, &tag).map(|(_, image)| image).collect();
+        let nodes = nodes
+            .iter()
+            .filter_map(|it| state.node(*it))
+            .map(|it| &**it);
+        let all = reported
+            .image_sources(nodes, &tag)
+            .map(|(_, image)| image)
+            .collect();
         let built = Candidates { tag: &tag, all }.with_common_digest(current.digest())?;
 
         let image = (built.digest() != current.digest()).then_some(built);
         let is_new = image != service.automation.built_image;
         let change = AutomationChange::SetBuiltImage { image };
-        is_new.then_some(Change::Automate { service: service.id, change })
+        is_new.then_some(Change::Automate {
+            service: service.id,
+            change,
+        })
     };
 
-    let services = state.active_services().filter(|it| it.spec.auto_update.is_some());
+    let services = state
+        .active_services()
+        .filter(|it| it.spec.auto_update.is_some());
     services.filter_map(|it| record(it)).collect()
 }
 
@@ -229,7 +259,10 @@ pub fn base_image(
     tags: &[ImageRef],
 ) -> Option<ImageRef> {
     let platform = Some(builder.platform.clone());
-    let container = ContainerSpec { platform, ..ContainerSpec::of_image(image.clone()) };
+    let container = ContainerSpec {
+        platform,
+        ..ContainerSpec::of_image(image.clone())
+    };
 
     let trusts_all = !is_taken_automatically(state, tags);
     let is_trusted =
@@ -262,12 +295,18 @@ impl<'a> Candidates<'a> {
         let sources = reported.image_sources(state.nodes().map(|it| &**it), tag);
         let sources = sources.filter(|(node, _)| is_trusted(node));
         let mut all: Vec<&NodeImage> = sources.map(|(_, image)| image).collect();
-        all.retain(|it| container.platform.as_ref().is_none_or(|own| own.runs(&it.platform)));
+        all.retain(|it| {
+            container
+                .platform
+                .as_ref()
+                .is_none_or(|own| own.runs(&it.platform))
+        });
         all.retain(|it| !container.always_pulls() || it.is_in_registry());
         // Builds leave out platforms without an active node, so their images may be old.
         let is_needed = |image: &&NodeImage| {
-            let mut active =
-                state.nodes().filter(|it| it.spec.availability == Availability::Active);
+            let mut active = state
+                .nodes()
+                .filter(|it| it.spec.availability == Availability::Active);
             active.any(|it| it.description.platform.normalized() == image.platform.normalized())
         };
         if all.iter().any(is_needed) {
@@ -276,42 +315,68 @@ impl<'a> Candidates<'a> {
         // A build from the cache has an old creation time, but a new tag. Some tools give all
         // images the same time: then a version that the service never had is newer.
         all.sort_by_key(|it| {
-            let time = if it.is_copy { it.created } else { it.created.max(it.tagged) };
+            let time = if it.is_copy {
+                it.created
+            } else {
+                it.created.max(it.tagged)
+            };
             let is_current = service.is_some_and(|own| it.is(&own.spec.task.container.image));
-            (time, !it.is_copy, !is_current && !had(service, it), is_current)
+            (
+                time,
+                !it.is_copy,
+                !is_current && !had(service, it),
+                is_current,
+            )
         });
         Candidates { tag, all }
     }
 
     /// Of the newest version.
     fn origin(&self) -> Origin {
-        let Some(newest) = self.all.last() else { return Origin::Registry };
+        let Some(newest) = self.all.last() else {
+            return Origin::Registry;
+        };
         let (repository, _) = self.tag.repository_and_tag().unwrap_or_default();
-        if self.equal_to(newest).any(|it| it.is_in_repository(repository)) {
+        if self
+            .equal_to(newest)
+            .any(|it| it.is_in_repository(repository))
+        {
             return Origin::Registry;
         }
         let digest = newest.unconfirmed_digest.as_ref();
-        digest.and_then(|it| self.tag.with_digest(it)).map_or(Origin::Node, Origin::Unconfirmed)
+        digest
+            .and_then(|it| self.tag.with_digest(it))
+            .map_or(Origin::Node, Origin::Unconfirmed)
     }
 
     /// A version can have other digests on each node.
     fn equal_to(&self, image: &NodeImage) -> impl Iterator<Item = &'a NodeImage> {
-        self.all.iter().copied().filter(|it| it.version == image.version)
+        self.all
+            .iter()
+            .copied()
+            .filter(|it| it.version == image.version)
     }
 
     /// The tag with a digest that the newest versions for all platforms have in common.
     fn with_common_digest(&self, current: Option<&str>) -> Option<ImageRef> {
         let (repository, _) = self.tag.repository_and_tag()?;
-        let newest: BTreeMap<Platform, &NodeImage> =
-            self.all.iter().map(|it| (it.platform.normalized(), *it)).collect();
+        let newest: BTreeMap<Platform, &NodeImage> = self
+            .all
+            .iter()
+            .map(|it| (it.platform.normalized(), *it))
+            .collect();
         let digests = newest.values().map(|image| {
-            self.equal_to(image).flat_map(|it| it.digests(repository)).collect::<BTreeSet<&str>>()
+            self.equal_to(image)
+                .flat_map(|it| it.digests(repository))
+                .collect::<BTreeSet<&str>>()
         });
         let common = digests.reduce(|one, other| &one & &other)?;
         // Another digest than the current one would restart the tasks. The version exists in no
         // registry, so it is the last choice.
         let version = &self.all.last()?.version;
-        let best = common.into_iter().min_by_key(|it| (Some(*it) != current, it == version))?;
+        let best = common
+            .into_iter()
+            .min_by_key(|it| (Some(*it) != current, it == version))?;
         self.tag.with_digest(best)
     }
 }
@@ -320,5 +385,6 @@ impl<'a> Candidates<'a> {
 pub fn registry_client(state: &State) -> Option<NodeId> {
     let managers = state.nodes().filter(|it| it.spec.role == Role::Manager);
     let up = managers.filter(|it| !it.status.state.is_down());
-    up.min_by_key(|it| (state.load(it.id).tasks, it.id)).map(|it| it.id)
+    up.min_by_key(|it| (state.load(it.id).tasks, it.id))
+        .map(|it| it.id)
 }

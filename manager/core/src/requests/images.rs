@@ -79,7 +79,9 @@ pub fn find<'a>(
     images: &'a [ClusterImage],
     given: &str,
 ) -> Result<Vec<&'a ClusterImage>, NotFound> {
-    let named = images.iter().filter(|it| name_in(&it.image, given).is_some());
+    let named = images
+        .iter()
+        .filter(|it| name_in(&it.image, given).is_some());
     let named: Vec<&ClusterImage> = named.collect();
     if !named.is_empty() {
         return Ok(named);
@@ -97,7 +99,10 @@ pub fn find<'a>(
 
 /// `given` in full form, if the image has this name.
 fn name_in(image: &NodeImage, given: &str) -> Option<ImageRef> {
-    given.parse::<ImageRef>().ok().filter(|it| image.references.contains(it.full()))
+    given
+        .parse::<ImageRef>()
+        .ok()
+        .filter(|it| image.references.contains(it.full()))
 }
 
 /// The names or versions that each node must remove.
@@ -122,7 +127,12 @@ pub fn remove(
     let names: Vec<ImageRef> = given.iter().filter_map(|it| it.parse().ok()).collect();
     let is_given = |tag: &String| names.iter().any(|it| it.full() == tag);
     for given in given {
-        for ClusterImage { image, nodes, users } in find(&images, given)? {
+        for ClusterImage {
+            image,
+            nodes,
+            users,
+        } in find(&images, given)?
+        {
             // On each node, an image stays as long as it has a tag that is not removed.
             let tag = name_in(image, given).filter(|it| it.repository_and_tag().is_some());
             let on_nodes = nodes.iter().flat_map(|it| reported.images(*it));
@@ -145,9 +155,19 @@ pub fn remove(
     Ok(removal)
 }
 
-fn check_unused(given: &str, ImageUsers { services, rollbacks }: &ImageUsers) -> Answer<()> {
+fn check_unused(
+    given: &str,
+    ImageUsers {
+        services,
+        rollbacks,
+    }: &ImageUsers,
+) -> Answer<()> {
     let list = |names: &BTreeSet<Name>| {
-        names.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+        names
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(", ")
     };
     if !services.is_empty() {
         return conflict(format!(
@@ -167,8 +187,9 @@ fn check_unused(given: &str, ImageUsers { services, rollbacks }: &ImageUsers) ->
 /// All images that no service needs.
 pub fn prune(state: &State, reported: &ReportedState) -> Removal {
     let mut removal = Removal::new();
-    for ClusterImage { image, nodes, .. } in
-        all(state, reported).into_iter().filter(|it| it.users.is_empty())
+    for ClusterImage { image, nodes, .. } in all(state, reported)
+        .into_iter()
+        .filter(|it| it.users.is_empty())
     {
         for node in nodes {
             removal.entry(node).or_default().push(image.version.clone());
@@ -181,9 +202,12 @@ pub fn prune(state: &State, reported: &ReportedState) -> Removal {
 /// a user's tag: they may have been built for the next deployment.
 pub fn unused(state: &State, reported: &ReportedState, node: NodeId) -> Vec<String> {
     let unneeded = BTreeSet::from_iter(prune(state, reported).remove(&node).unwrap_or_default());
-    let images = reported.images(node).filter(|it| unneeded.contains(&it.version));
-    let mut images: Vec<&NodeImage> =
-        images.filter(|it| it.is_copy || it.tags().next().is_none()).collect();
+    let images = reported
+        .images(node)
+        .filter(|it| unneeded.contains(&it.version));
+    let mut images: Vec<&NodeImage> = images
+        .filter(|it| it.is_copy || it.tags().next().is_none())
+        .collect();
     images.sort_by_key(|it| it.created.max(it.tagged));
     images.into_iter().map(|it| it.version.clone()).collect()
 }

@@ -12,11 +12,17 @@ use std::net::IpAddr;
 pub fn admit(state: &State, joiner: &Node, chosen: Option<&Name>) -> Answer<(Name, Vec<Change>)> {
     check_ipv4(joiner.address.ip())?;
 
-    let stale: Vec<&Node> =
-        state.nodes().map(|it| &**it).filter(|it| is_stale_join(it, joiner)).collect();
+    let stale: Vec<&Node> = state
+        .nodes()
+        .map(|it| &**it)
+        .filter(|it| is_stale_join(it, joiner))
+        .collect();
     let stale_ids: BTreeSet<NodeId> = stale.iter().map(|it| it.id).collect();
-    let is_taken =
-        |name: &str| state.node_named(name).is_some_and(|it| !stale_ids.contains(&it.id));
+    let is_taken = |name: &str| {
+        state
+            .node_named(name)
+            .is_some_and(|it| !stale_ids.contains(&it.id))
+    };
     let name = match chosen {
         Some(name) if is_taken(name.as_str()) => {
             return conflict(format!(
@@ -27,12 +33,22 @@ pub fn admit(state: &State, joiner: &Node, chosen: Option<&Name>) -> Answer<(Nam
         Some(name) => name.clone(),
         None => {
             let name = free_name(&joiner.description.hostname, is_taken);
-            name.parse().map_err(|_| RequestError::Invalid(format!("`{name}` is not a name")))?
+            name.parse()
+                .map_err(|_| RequestError::Invalid(format!("`{name}` is not a name")))?
         }
     };
-    let node = Node { name: name.clone(), ..joiner.clone() };
-    let removed = stale.iter().map(|it| Change::RemoveNode { node: it.id, base: it.version });
-    Ok((name, removed.chain([Change::AddNode(Box::new(node))]).collect()))
+    let node = Node {
+        name: name.clone(),
+        ..joiner.clone()
+    };
+    let removed = stale.iter().map(|it| Change::RemoveNode {
+        node: it.id,
+        base: it.version,
+    });
+    Ok((
+        name,
+        removed.chain([Change::AddNode(Box::new(node))]).collect(),
+    ))
 }
 
 /// The node that a machine with lost data continues as. It gets that node's tasks and secrets, so
@@ -50,7 +66,11 @@ pub fn node_to_rejoin<'a>(
     }
     let name = chosen.map_or_else(|| free_name(hostname, |_| false), Name::to_string);
     if chosen.is_none()
-        && state.nodes().filter(|it| it.description.hostname == hostname).count() > 1
+        && state
+            .nodes()
+            .filter(|it| it.description.hostname == hostname)
+            .count()
+            > 1
     {
         return conflict(format!(
             "several nodes have the host name {name}: choose one with --name"
@@ -61,8 +81,12 @@ pub fn node_to_rejoin<'a>(
     };
     match state.node_named(&name) {
         Some(node) if is_offline(&node.status.state) => Ok(node),
-        Some(_) => conflict(format!("{name} is running: stop it, or choose a node with --name")),
-        None => conflict(format!("there is no node {name}: choose one with --name, or use `join`")),
+        Some(_) => conflict(format!(
+            "{name} is running: stop it, or choose a node with --name"
+        )),
+        None => conflict(format!(
+            "there is no node {name}: choose one with --name, or use `join`"
+        )),
     }
 }
 
@@ -71,12 +95,18 @@ pub fn node_to_rejoin<'a>(
 pub fn check_address(state: &State, node: NodeId, claimed: IpAddr, source: IpAddr) -> Answer<()> {
     check_ipv4(claimed)?;
 
-    let owners = || state.nodes().filter(|it| it.address.ip() == claimed && it.has_connected());
+    let owners = || {
+        state
+            .nodes()
+            .filter(|it| it.address.ip() == claimed && it.has_connected())
+    };
     // A manager's own agent may connect over loopback.
     if source == claimed || source.is_loopback() || owners().any(|it| it.id == node) {
         return Ok(());
     }
-    let Some(Node { name, .. }) = owners().next().map(|it| &**it) else { return Ok(()) };
+    let Some(Node { name, .. }) = owners().next().map(|it| &**it) else {
+        return Ok(());
+    };
     conflict(format!(
         "{claimed} is the address of node {name}, and this node connects from {source}: run \
          `skep node rm {name}` if that node is gone, or `skep rejoin --advertise-addr {source}`"
@@ -103,7 +133,13 @@ pub fn free_name(requested: &str, is_taken: impl Fn(&str) -> bool) -> String {
         .next()
         .unwrap_or(requested)
         .chars()
-        .map(|c| if c.is_ascii_alphanumeric() || c == '-' { c } else { '-' })
+        .map(|c| {
+            if c.is_ascii_alphanumeric() || c == '-' {
+                c
+            } else {
+                '-'
+            }
+        })
         .take(58)
         .collect();
     let base = clean.trim_matches('-');
@@ -112,7 +148,10 @@ pub fn free_name(requested: &str, is_taken: impl Fn(&str) -> bool) -> String {
         return base.to_owned();
     }
     let numbered = (2..).map(|number| format!("{base}-{number}"));
-    numbered.into_iter().find(|it| !is_taken(it)).unwrap_or_default()
+    numbered
+        .into_iter()
+        .find(|it| !is_taken(it))
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -124,7 +163,10 @@ mod tests {
 
     fn machine(id: u64, last: u8, hostname: &str) -> Node {
         let address_and_kind = (([10, 0, 0, last], 7373).into(), NodeKind::Full);
-        let (name, spec) = ("joining".parse().expect("a name"), NodeSpec::of_role(Role::Worker));
+        let (name, spec) = (
+            "joining".parse().expect("a name"),
+            NodeSpec::of_role(Role::Worker),
+        );
         let mut node = Node::joining(NodeId(id), name, spec, address_and_kind);
         node.description.hostname = hostname.to_owned();
         node
@@ -132,21 +174,39 @@ mod tests {
 
     #[test]
     fn a_node_cannot_claim_the_address_of_another_node() {
-        let mut nodes = [machine(1, 1, "owner"), machine(2, 2, "other"), machine(3, 1, "joiner")];
-        nodes.iter_mut().for_each(|it| it.status.state = NodeState::Down(DownReason::ShutDown));
-        nodes[..2].iter_mut().for_each(|it| it.description.feature_level = 1);
+        let mut nodes = [
+            machine(1, 1, "owner"),
+            machine(2, 2, "other"),
+            machine(3, 1, "joiner"),
+        ];
+        nodes
+            .iter_mut()
+            .for_each(|it| it.status.state = NodeState::Down(DownReason::ShutDown));
+        nodes[..2]
+            .iter_mut()
+            .for_each(|it| it.description.feature_level = 1);
         let add = |it: Node| {
             let name = it.description.hostname.parse().expect("a name");
             Change::AddNode(Box::new(Node { name, ..it }))
         };
-        let state = State::default().dry_run(nodes.map(add).into()).expect("the nodes are valid");
+        let state = State::default()
+            .dry_run(nodes.map(add).into())
+            .expect("the nodes are valid");
         // The node, and the last bytes of the address that it claims and that it connects from.
-        for (node, claimed, source, is_allowed) in
-            [(1, 1, 9, true), (2, 5, 2, true), (2, 1, 1, true), (2, 1, 2, false), (3, 1, 3, false)]
-        {
+        for (node, claimed, source, is_allowed) in [
+            (1, 1, 9, true),
+            (2, 5, 2, true),
+            (2, 1, 1, true),
+            (2, 1, 2, false),
+            (3, 1, 3, false),
+        ] {
             let [claimed, source] = [claimed, source].map(|it| IpAddr::from([10, 0, 0, it]));
             let checked = check_address(&state, NodeId(node), claimed, source);
-            assert_eq!(checked.is_ok(), is_allowed, "node {node}: {claimed} from {source}");
+            assert_eq!(
+                checked.is_ok(),
+                is_allowed,
+                "node {node}: {claimed} from {source}"
+            );
         }
     }
 
@@ -154,14 +214,20 @@ mod tests {
     fn a_node_can_neither_join_nor_connect_with_an_ipv6_address() {
         let state = State::default();
         let address = "[fd00::1]:7373".parse().expect("an address");
-        let joiner = Node { address, ..machine(1, 1, "pi") };
+        let joiner = Node {
+            address,
+            ..machine(1, 1, "pi")
+        };
 
         let joined = admit(&state, &joiner, None).map(drop);
         let connected = check_address(&state, joiner.id, address.ip(), address.ip());
 
         for result in [joined, connected] {
             let error = result.expect_err("it is refused").to_string();
-            assert!(error.contains("the tunnels between nodes need IPv4"), "{error}");
+            assert!(
+                error.contains("the tunnels between nodes need IPv4"),
+                "{error}"
+            );
         }
     }
 

@@ -39,7 +39,13 @@ fn creation(state: &State, spec: NetworkSpec, ids: &mut IdGen) -> Answer<(Networ
     }
     state.check_subnets(&spec)?;
     let id = ids.network();
-    Ok((id, Change::Network(NetworkChange::Create { id, spec: Box::new(spec) })))
+    Ok((
+        id,
+        Change::Network(NetworkChange::Create {
+            id,
+            spec: Box::new(spec),
+        }),
+    ))
 }
 
 /// Removes all of them, or none if one is in use.
@@ -69,8 +75,12 @@ fn removal(network: NetworkId) -> Change {
 /// external containers, which only the nodes know.
 pub fn prune(state: &State, keep: &[NetworkId]) -> (Vec<Name>, Vec<Change>) {
     let is_unused = |id| !keep.contains(&id) && state.services_on_network(id).next().is_none();
-    let unused = state.networks().filter(|it| !it.spec.attachable && is_unused(it.id));
-    unused.map(|it| (it.spec.name.clone(), removal(it.id))).unzip()
+    let unused = state
+        .networks()
+        .filter(|it| !it.spec.attachable && is_unused(it.id));
+    unused
+        .map(|it| (it.spec.name.clone(), removal(it.id)))
+        .unzip()
 }
 
 /// Creates or changes a network of a stack to match its spec.
@@ -99,7 +109,11 @@ pub(crate) fn deploy(
     let old = Box::new(known.spec.clone());
     let set = |it: &Network, spec: NetworkSpec| {
         let (network, base, spec) = (it.id, it.version, Box::new(spec));
-        Change::Network(NetworkChange::Set { network, base, spec })
+        Change::Network(NetworkChange::Set {
+            network,
+            base,
+            spec,
+        })
     };
     if known.spec.is_same_for_tasks(&spec) {
         return Ok((PlannedNetwork::Update { old, new }, Some(set(known, spec))));
@@ -128,7 +142,12 @@ pub(crate) fn resolve_networks(
         // The engine publishes no ports there, so the service must not reserve them.
         spec.ports.clear();
     }
-    let host_ports = spec.ports.iter().filter(|it| it.mode == PortMode::Host).cloned().collect();
+    let host_ports = spec
+        .ports
+        .iter()
+        .filter(|it| it.mode == PortMode::Host)
+        .cloned()
+        .collect();
     if spec.task.host_ports != host_ports {
         Arc::make_mut(&mut spec.task).host_ports = host_ports;
     }
@@ -146,14 +165,24 @@ pub(crate) fn resolve_networks(
             None if was_there && attachment.network.is_none() => (given, None),
             None => return conflict(no_network(&given)),
         };
-        let attachment = Attachment { network, ..attachment };
-        Arc::make_mut(&mut spec.task).networks.insert(name, attachment);
+        let attachment = Attachment {
+            network,
+            ..attachment
+        };
+        Arc::make_mut(&mut spec.task)
+            .networks
+            .insert(name, attachment);
     }
     // The ingress network may not exist yet.
     if state.needs_ingress(&spec) {
         let network = state.network_named(INGRESS).map(|it| it.id);
-        let attachment = Attachment { network, ..Attachment::default() };
-        Arc::make_mut(&mut spec.task).networks.insert(INGRESS.to_owned(), attachment);
+        let attachment = Attachment {
+            network,
+            ..Attachment::default()
+        };
+        Arc::make_mut(&mut spec.task)
+            .networks
+            .insert(INGRESS.to_owned(), attachment);
     }
     Ok(spec)
 }
@@ -161,8 +190,12 @@ pub(crate) fn resolve_networks(
 /// Finds a network by name or by its complete ID. The beginning of an ID is not enough: it could
 /// also be a name.
 fn find<'a>(state: &'a State, given: &str) -> Option<&'a Arc<Network>> {
-    let mut others = state.networks().filter(|it| it.spec.name.as_str() != INGRESS);
-    state.network_named(given).or_else(|| others.find(|it| it.id.to_string() == given))
+    let mut others = state
+        .networks()
+        .filter(|it| it.spec.name.as_str() != INGRESS);
+    state
+        .network_named(given)
+        .or_else(|| others.find(|it| it.id.to_string() == given))
 }
 
 fn no_network(name: &str) -> String {
@@ -183,7 +216,11 @@ fn no_network(name: &str) -> String {
 /// cannot request it, but may send back a spec that contains it.
 fn drop_ingress(state: &State, known: Option<&ServiceSpec>, spec: &mut ServiceSpec) -> Answer<()> {
     let was_there = known.is_some_and(|it| it.task.networks.contains_key(INGRESS));
-    if Arc::make_mut(&mut spec.task).networks.remove(INGRESS).is_none() {
+    if Arc::make_mut(&mut spec.task)
+        .networks
+        .remove(INGRESS)
+        .is_none()
+    {
         return Ok(());
     }
     if !was_there && !state.needs_ingress(spec) {
@@ -199,7 +236,9 @@ fn drop_ingress(state: &State, known: Option<&ServiceSpec>, spec: &mut ServiceSp
 fn check(spec: &NetworkSpec) -> Answer<()> {
     let name = &spec.name;
     if ENGINE_NETWORKS.contains(&name.as_str()) {
-        return invalid(format!("every engine has its own network `{name}`: choose another name"));
+        return invalid(format!(
+            "every engine has its own network `{name}`: choose another name"
+        ));
     }
     if name.as_str() == INGRESS && spec.internal {
         return invalid(format!(
@@ -221,7 +260,12 @@ fn check(spec: &NetworkSpec) -> Answer<()> {
 }
 
 fn check_pool(spec: &NetworkSpec, pool: &AddressPool) -> Result<(), String> {
-    let AddressPool { subnet, range, gateway, taken } = pool;
+    let AddressPool {
+        subnet,
+        range,
+        gateway,
+        taken,
+    } = pool;
     let first = subnet.first();
     let mut given = [*subnet].into_iter().chain(*range);
     if let Some(small) = given.find(|it| it.host_bits() < HOST_BITS_MIN) {
@@ -231,7 +275,9 @@ fn check_pool(spec: &NetworkSpec, pool: &AddressPool) -> Result<(), String> {
         return Err(format!("{subnet} has no addresses that tasks can use"));
     }
     if first.is_ipv6() && !spec.ipv6 {
-        return Err(format!("{subnet} needs IPv6: use --ipv6 (`enable_ipv6: true`)"));
+        return Err(format!(
+            "{subnet} needs IPv6: use --ipv6 (`enable_ipv6: true`)"
+        ));
     }
     if let Some(range) = range.filter(|it| !subnet.covers(*it)) {
         return Err(format!("the range {range} is not in {subnet}"));

@@ -19,17 +19,24 @@ pub struct Recovered {
 /// The machine continues as the node with its ID or its name. Otherwise it is a new node.
 pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
     if state.has_feature_level(FEATURE_LEVEL + 1)
-        && state.nodes().any(|it| it.spec.role == Role::Manager && it.has_connected())
+        && state
+            .nodes()
+            .any(|it| it.spec.role == Role::Manager && it.has_connected())
     {
         return super::conflict(
             "a newer version of skep has written this state, and this one would lose parts of it: \
             upgrade skep first",
         );
     }
-    let known = state.node(machine.id).or_else(|| state.node_named(machine.name.as_str()));
+    let known = state
+        .node(machine.id)
+        .or_else(|| state.node_named(machine.name.as_str()));
     let (node, name) = known.map_or((machine.id, &machine.name), |it| (it.id, &it.name));
     let mut summary = vec![
-        format!("The cluster continues with its state of {}.", rfc3339(state.clock().wall)),
+        format!(
+            "The cluster continues with its state of {}.",
+            rfc3339(state.clock().wall)
+        ),
         format!(
             "Services: {}. Nodes: {}.",
             state.active_services().count(),
@@ -38,18 +45,32 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
     ];
     let mut changes = Vec::new();
     if let Some(known) = known {
-        summary.push(format!("This machine is the node {name}, and the only manager."));
+        summary.push(format!(
+            "This machine is the node {name}, and the only manager."
+        ));
         let (description, Node { kind, address, .. }) =
             (Box::new(known.description.clone()), machine);
         changes.push(set_role(known, Role::Manager));
-        changes.push(Change::DescribeNode { node, description, kind, address });
+        changes.push(Change::DescribeNode {
+            node,
+            description,
+            kind,
+            address,
+        });
     } else {
-        summary.push(format!("This machine is a new node, {name}, and the only manager."));
+        summary.push(format!(
+            "This machine is a new node, {name}, and the only manager."
+        ));
         summary.push("To replace one of the nodes instead, use --name.".to_owned());
         changes.push(Change::AddNode(Box::new(machine)));
     }
     let is_demoted = |it: &Node| it.spec.role == Role::Manager && it.id != node;
-    changes.extend(state.nodes().filter(|it| is_demoted(it)).map(|it| set_role(it, Role::Worker)));
+    changes.extend(
+        state
+            .nodes()
+            .filter(|it| is_demoted(it))
+            .map(|it| set_role(it, Role::Worker)),
+    );
     if let Some(names) = state.node_names(is_demoted) {
         summary.push(format!(
             "These managers become workers: {names}. Changes that only they have are lost."
@@ -63,13 +84,20 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
         Some(_) => "Autolock is on. Afterwards, save the key from `skep unlock-key`.".to_owned(),
         None => "Autolock is off.".to_owned(),
     });
-    Ok(Recovered { state: state.dry_run(changes)?, node, summary })
+    Ok(Recovered {
+        state: state.dry_run(changes)?,
+        node,
+        summary,
+    })
 }
 
 fn set_role(node: &Node, role: Role) -> Change {
     Change::SetNodeSpec {
         node: node.id,
         base: node.version,
-        spec: NodeSpec { role, ..node.spec.clone() },
+        spec: NodeSpec {
+            role,
+            ..node.spec.clone()
+        },
     }
 }

@@ -22,7 +22,11 @@ pub enum Risk {
          policy `strict`; if the data is only a cache, `none`",
         volume.describe()
     )]
-    ReplicasWithoutData { service: Name, volume: VolumeName, home: String },
+    ReplicasWithoutData {
+        service: Name,
+        volume: VolumeName,
+        home: String,
+    },
     #[error(
         "several replicas of {service} would write to {} at the same time, which corrupts most \
          databases",
@@ -34,20 +38,39 @@ pub enum Risk {
         old.describe(),
         new.describe()
     )]
-    OtherData { service: Name, target: String, old: VolumeName, home: String, new: VolumeName },
+    OtherData {
+        service: Name,
+        target: String,
+        old: VolumeName,
+        home: String,
+        new: VolumeName,
+    },
     #[error(
         "{service} has its data in {} on {home}, but would start with nothing mounted at {target}",
         volume.describe()
     )]
-    DataNotMounted { service: Name, target: String, volume: VolumeName, home: String },
+    DataNotMounted {
+        service: Name,
+        target: String,
+        volume: VolumeName,
+        home: String,
+    },
     #[error(
         "{service} must not run on {home}, which has the data of {}, so it gets a directory of its \
          own on another node",
         volume.describe()
     )]
-    SeparateDirectory { service: Name, volume: VolumeName, home: String },
+    SeparateDirectory {
+        service: Name,
+        volume: VolumeName,
+        home: String,
+    },
     #[error("{task} would leave its copy of {} behind on {node}", volume.describe())]
-    CopyLeftBehind { task: String, volume: VolumeName, node: String },
+    CopyLeftBehind {
+        task: String,
+        volume: VolumeName,
+        node: String,
+    },
     #[error("{task} would not run: {reason}")]
     NoNode { task: String, reason: String },
     #[error(
@@ -60,13 +83,22 @@ pub enum Risk {
         "no data is copied from {from}: tasks use whatever {to} has as {}, which may be nothing",
         volume.describe()
     )]
-    HomeChanged { volume: VolumeName, from: String, to: String },
+    HomeChanged {
+        volume: VolumeName,
+        from: String,
+        to: String,
+    },
 }
 
 /// The risks of a request. A request that the state refuses has none.
 pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
-    let Ok(after) = before.dry_run(changes.to_vec()) else { return Vec::new() };
-    let comparison = Comparison { before, after: &after };
+    let Ok(after) = before.dry_run(changes.to_vec()) else {
+        return Vec::new();
+    };
+    let comparison = Comparison {
+        before,
+        after: &after,
+    };
 
     let mut risks = Vec::new();
     let mut services = BTreeSet::new();
@@ -81,9 +113,15 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
 
     // A change of one service can tie or move others that mount the same volume.
     let all = before.active_services().chain(after.active_services());
-    services.extend(all.filter(|it| homes::has_sources(&it.spec.task)).map(|it| it.id));
+    services.extend(
+        all.filter(|it| homes::has_sources(&it.spec.task))
+            .map(|it| it.id),
+    );
 
-    for service in after.active_services().filter(|it| services.contains(&it.id)) {
+    for service in after
+        .active_services()
+        .filter(|it| services.contains(&it.id))
+    {
         risks.extend(comparison.of_scaling(service));
         risks.extend(comparison.of_new_mounts(service));
         risks.extend(comparison.of_removed_mounts(service));
@@ -98,8 +136,12 @@ pub fn movable_services(state: &State, node: NodeId) -> BTreeSet<ServiceId> {
     let mut movable = BTreeSet::new();
     let mut stuck = BTreeSet::new();
     for task in state.tasks_on(node).filter(|it| it.is_live()) {
-        let Some(service) = state.service(task.service) else { continue };
-        let running = state.tasks_of(service.id).filter(|it| it.is_live() && it.ran.is_some());
+        let Some(service) = state.service(task.service) else {
+            continue;
+        };
+        let running = state
+            .tasks_of(service.id)
+            .filter(|it| it.is_live() && it.ran.is_some());
         let is_complete = running.count() >= homes::slot_count(service) as usize;
         let is_replicated = matches!(service.spec.mode, Mode::Replicated { .. });
 
@@ -123,7 +165,10 @@ impl Comparison<'_> {
         if let Change::RemoveNode { node, .. } = change {
             let homed = before.volumes().filter(|it| it.home_node() == Some(*node));
             let node = lookup::node_name(before, *node);
-            let risk = |volume| Risk::HomeRemoved { volume, node: node.clone() };
+            let risk = |volume| Risk::HomeRemoved {
+                volume,
+                node: node.clone(),
+            };
             return homed.map(|it| risk(it.name.clone())).collect();
         }
 
@@ -132,13 +177,20 @@ impl Comparison<'_> {
             && let Some(from) = self.home_before(volume)
         {
             let to = lookup::node_name(before, home.node);
-            return vec![Risk::HomeChanged { volume: volume.clone(), from, to }];
+            return vec![Risk::HomeChanged {
+                volume: volume.clone(),
+                from,
+                to,
+            }];
         }
         Vec::new()
     }
 
     fn home_before(&self, volume: &VolumeName) -> Option<String> {
-        Some(self.before.describe_holder(volume, self.before.home(volume)?))
+        Some(
+            self.before
+                .describe_holder(volume, self.before.home(volume)?),
+        )
     }
 
     fn of_scaling(&self, service: &Service) -> Vec<Risk> {
@@ -150,15 +202,26 @@ impl Comparison<'_> {
 
         let name = &service.spec.name;
         let was_at_most_one = old.is_some_and(|it| it.spec.task.at_most_one);
-        let risk = |TaskVolume { name: volume, tie, policy, .. }: TaskVolume<'_>| {
+        let risk = |TaskVolume {
+                        name: volume,
+                        tie,
+                        policy,
+                        ..
+                    }: TaskVolume<'_>| {
             let service = name.clone();
-            let is_owner =
-                self.before.volume(&volume).is_some_and(|it| it.owners.contains_key(name));
-            let home = self.home_before(&volume).filter(|_| is_owner && policy.is_none());
+            let is_owner = self
+                .before
+                .volume(&volume)
+                .is_some_and(|it| it.owners.contains_key(name));
+            let home = self
+                .home_before(&volume)
+                .filter(|_| is_owner && policy.is_none());
             match (tie, home) {
-                (Tie::AvoidHome, Some(home)) => {
-                    Some(Risk::ReplicasWithoutData { service, volume, home })
-                }
+                (Tie::AvoidHome, Some(home)) => Some(Risk::ReplicasWithoutData {
+                    service,
+                    volume,
+                    home,
+                }),
                 (Tie::Home, Some(_)) if old_max <= 1 => {
                     Some(Risk::SeveralWriters { service, volume })
                 }
@@ -171,7 +234,10 @@ impl Comparison<'_> {
 
         let volumes = homes::volumes(self.after, service, &service.spec.task, SECOND_SLOT);
         let written = volumes.into_iter().filter(|it| it.source.is_writable);
-        written.filter(|it| !it.source.is_per_slot()).filter_map(risk).collect()
+        written
+            .filter(|it| !it.source.is_per_slot())
+            .filter_map(risk)
+            .collect()
     }
 
     /// A service has data, but the place where it expects that data gets another volume. This
@@ -206,29 +272,50 @@ impl Comparison<'_> {
             }
 
             let volume = VolumeName::new(new.name.source());
-            let home =
-                self.home_before(&volume).filter(|_| !has_home && !service.spec.mode.is_job())?;
-            Some(Risk::SeparateDirectory { service: name.clone(), volume, home })
+            let home = self
+                .home_before(&volume)
+                .filter(|_| !has_home && !service.spec.mode.is_job())?;
+            Some(Risk::SeparateDirectory {
+                service: name.clone(),
+                volume,
+                home,
+            })
         };
         volumes.into_iter().filter_map(risk).collect()
     }
 
     /// A service has data, but nothing is mounted where it expects that data, such as after a typo.
     fn of_removed_mounts(&self, service: &Service) -> Vec<Risk> {
-        let Some(old) = self.before.service(service.id) else { return Vec::new() };
+        let Some(old) = self.before.service(service.id) else {
+            return Vec::new();
+        };
         let mounts = &service.spec.task.container.mounts;
-        let is_mounted = |target| mounts.iter().any(|it| it.target.trim_end_matches('/') == target);
+        let is_mounted = |target| {
+            mounts
+                .iter()
+                .any(|it| it.target.trim_end_matches('/') == target)
+        };
 
         let mut volumes = homes::volumes(self.before, old, &old.spec.task, FIRST_SLOT);
         volumes.retain(|it| it.tie == Tie::Home && it.source.is_writable);
         volumes.retain(|it| it.name.kind() != VolumeKind::Device && !is_mounted(it.source.target));
 
-        let risk = |TaskVolume { name: volume, source, .. }: TaskVolume<'_>| {
+        let risk = |TaskVolume {
+                        name: volume,
+                        source,
+                        ..
+                    }: TaskVolume<'_>| {
             let phase = self.before.phase_on(&volume, self.before.home(&volume)?);
-            let home =
-                self.home_before(&volume).filter(|_| phase == Some(VolumeHolderPhase::Kept))?;
+            let home = self
+                .home_before(&volume)
+                .filter(|_| phase == Some(VolumeHolderPhase::Kept))?;
             let (service, target) = (service.spec.name.clone(), source.target.to_owned());
-            Some(Risk::DataNotMounted { service, target, volume, home })
+            Some(Risk::DataNotMounted {
+                service,
+                target,
+                volume,
+                home,
+            })
         };
         volumes.into_iter().filter_map(risk).collect()
     }
@@ -252,17 +339,30 @@ impl Comparison<'_> {
     /// Tasks that write to their node's own copy, and must use the volume's home from now on.
     fn of_moved_tasks(&self, service: &Service) -> Vec<Risk> {
         let mut risks = Vec::new();
-        for task in self.after.tasks_of(service.id).filter(|it| stays_desired(service, it)) {
-            let Some(node) = task.placement.node() else { continue };
+        for task in self
+            .after
+            .tasks_of(service.id)
+            .filter(|it| stays_desired(service, it))
+        {
+            let Some(node) = task.placement.node() else {
+                continue;
+            };
             let old_volumes = homes::volumes_of_task(self.before, task);
 
-            for (old, new) in old_volumes.iter().zip(homes::volumes_of_task(self.after, task)) {
+            for (old, new) in old_volumes
+                .iter()
+                .zip(homes::volumes_of_task(self.after, task))
+            {
                 let is_newly_tied = old.tie != Tie::Home && new.tie == Tie::Home;
                 let is_at_home = self.after.home(&new.name) == Some(node);
                 if is_newly_tied && !is_at_home && new.source.is_writable {
                     let task = lookup::slot_name(self.after, task);
                     let node = lookup::node_name(self.after, node);
-                    risks.push(Risk::CopyLeftBehind { task, volume: new.name, node });
+                    risks.push(Risk::CopyLeftBehind {
+                        task,
+                        volume: new.name,
+                        node,
+                    });
                 }
             }
         }
@@ -283,9 +383,16 @@ impl Comparison<'_> {
             live().filter(|it| it.placement.node().is_some_and(|it| nodes.contains(&it)));
         let mut slots: BTreeSet<Slot> = on_nodes.map(|it| it.slot).collect();
         let volumes = homes::volumes(self.after, service, &service.spec.task, FIRST_SLOT);
-        if volumes.iter().any(|it| it.tie == Tie::Home && self.after.home(&it.name).is_some()) {
+        if volumes
+            .iter()
+            .any(|it| it.tie == Tie::Home && self.after.home(&it.name).is_some())
+        {
             let is_per_slot = volumes.iter().any(|it| it.source.is_per_slot());
-            let count = if is_per_slot { homes::slot_count(service) } else { 1 };
+            let count = if is_per_slot {
+                homes::slot_count(service)
+            } else {
+                1
+            };
             slots.extend((1..=count).map(Slot::Replica));
         }
 
@@ -293,7 +400,10 @@ impl Comparison<'_> {
         let risk = |slot| {
             let could_run = old.is_none_or(|old| obstacle(self.before, old, slot).is_none());
             let reason = obstacle(self.after, service, slot).filter(|_| could_run)?;
-            Some(Risk::NoNode { task: format!("{}.{slot}", service.spec.name), reason })
+            Some(Risk::NoNode {
+                task: format!("{}.{slot}", service.spec.name),
+                reason,
+            })
         };
         slots.into_iter().filter_map(risk).collect()
     }
@@ -338,15 +448,24 @@ fn obstacle(state: &State, service: &Service, slot: Slot) -> Option<String> {
         return (!has_node).then(|| "no other node is available and suitable".to_owned());
     };
 
-    let place = format!("{} is on {}", volume.describe(), state.describe_holder(volume, home));
+    let place = format!(
+        "{} is on {}",
+        volume.describe(),
+        state.describe_holder(volume, home)
+    );
     if let Some((other, node)) = homed.find(|(_, node)| *node != home) {
         let on = state.describe_holder(other, node);
         return Some(format!("{place}, but {} is on {on}", other.describe()));
     }
-    let Some(node) = state.node(home) else { return Some(place) };
+    let Some(node) = state.node(home) else {
+        return Some(place);
+    };
     if node.spec.availability == Availability::Drain {
         return Some(format!("{place}, and a drained node runs no tasks"));
     }
-    let unmet = spec.constraints.iter().find(|it| !it.matches(&node.attributes()))?;
+    let unmet = spec
+        .constraints
+        .iter()
+        .find(|it| !it.matches(&node.attributes()))?;
     Some(format!("{place}, which does not match {unmet}"))
 }

@@ -65,15 +65,22 @@ fn task_count(mode: Mode) -> Option<u32> {
 
 fn check_mode(mode: Mode) -> Checked {
     match task_count(mode).filter(|it| *it > REPLICAS_MAX) {
-        Some(count) => Err(format!("{count} replicas are more than {REPLICAS_MAX}, the maximum")),
+        Some(count) => Err(format!(
+            "{count} replicas are more than {REPLICAS_MAX}, the maximum"
+        )),
         None => Ok(()),
     }
 }
 
 fn check_updates(update: &UpdatePolicy, rollback: &UpdatePolicy) -> Checked {
-    if let Some(policy) = [update, rollback].iter().find(|it| it.failure_ratio_max > Ratio::ONE) {
+    if let Some(policy) = [update, rollback]
+        .iter()
+        .find(|it| it.failure_ratio_max > Ratio::ONE)
+    {
         let share = policy.failure_ratio_max.share();
-        return Err(format!("{share} is not a failure ratio: use a number from 0 to 1"));
+        return Err(format!(
+            "{share} is not a failure ratio: use a number from 0 to 1"
+        ));
     }
     match rollback.on_failure {
         FailureAction::Pause | FailureAction::Continue => Ok(()),
@@ -101,7 +108,14 @@ fn check_order(spec: &ServiceSpec) -> Checked {
 }
 
 fn check_autoscale(spec: &ServiceSpec) -> Checked {
-    let Some(Autoscale { min, max, cpu_percent, memory_percent, requests, .. }) = spec.autoscale
+    let Some(Autoscale {
+        min,
+        max,
+        cpu_percent,
+        memory_percent,
+        requests,
+        ..
+    }) = spec.autoscale
     else {
         return Ok(());
     };
@@ -112,21 +126,31 @@ fn check_autoscale(spec: &ServiceSpec) -> Checked {
         (!matches!(spec.mode, Mode::Replicated { .. }), &|| {
             "only a replicated service can be scaled automatically".to_owned()
         }),
-        (min == 0, &|| "autoscaling needs a minimum of 1: only tasks have a load".to_owned()),
+        (min == 0, &|| {
+            "autoscaling needs a minimum of 1: only tasks have a load".to_owned()
+        }),
         (max < min || max > REPLICAS_MAX, &|| {
             format!("autoscaling needs a maximum from {min} to {REPLICAS_MAX} replicas")
         }),
-        (targets.iter().all(Option::is_none) || targets.contains(&Some(0)), &|| {
-            "autoscaling needs a target above 0 for CPU, memory or requests".to_owned()
-        }),
-        (task.limits.cpu_nanos > 0 && cpu_percent > Some(90), &too_high),
-        (task.limits.memory_bytes > 0 && memory_percent > Some(90), &too_high),
+        (
+            targets.iter().all(Option::is_none) || targets.contains(&Some(0)),
+            &|| "autoscaling needs a target above 0 for CPU, memory or requests".to_owned(),
+        ),
+        (
+            task.limits.cpu_nanos > 0 && cpu_percent > Some(90),
+            &too_high,
+        ),
+        (
+            task.limits.memory_bytes > 0 && memory_percent > Some(90),
+            &too_high,
+        ),
         (memory_percent.is_some() && !has_memory, &|| {
             "a memory target is a percentage of the memory limit: set one".to_owned()
         }),
-        (requests.is_some() && task.container.network != ContainerNetwork::Engine, &|| {
-            "requests are only counted for tasks with a network of their own".to_owned()
-        }),
+        (
+            requests.is_some() && task.container.network != ContainerNetwork::Engine,
+            &|| "requests are only counted for tasks with a network of their own".to_owned(),
+        ),
     ])
 }
 
@@ -137,42 +161,73 @@ fn check_schedules(spec: &ServiceSpec) -> Checked {
         (schedule.is_some() && !spec.mode.is_job(), &|| {
             "only a job can have a schedule: use the mode replicated-job or global-job".to_owned()
         }),
-        (schedule.is_some_and(|it| !(1..=RUNS_KEPT_MAX).contains(&it.keep)), &|| {
-            format!("a schedule can keep 1 to {RUNS_KEPT_MAX} runs")
-        }),
-        (follow.is_some() && spec.mode.is_job() && schedule.is_none(), &|| {
-            "a job without a schedule cannot be updated automatically: it would run again"
-                .to_owned()
-        }),
-        (follow.is_some() && image.without_digest().is_none(), &|| {
-            format!("{} has no tag that automatic updates could follow", image.as_given())
-        }),
-        (follow == Some(Follow::Patch) && image.patch().is_none(), &|| {
-            format!("{} has no patch number to follow, as 1.4.2 has: follow the tag", image.name())
-        }),
+        (
+            schedule.is_some_and(|it| !(1..=RUNS_KEPT_MAX).contains(&it.keep)),
+            &|| format!("a schedule can keep 1 to {RUNS_KEPT_MAX} runs"),
+        ),
+        (
+            follow.is_some() && spec.mode.is_job() && schedule.is_none(),
+            &|| {
+                "a job without a schedule cannot be updated automatically: it would run again"
+                    .to_owned()
+            },
+        ),
+        (
+            follow.is_some() && image.without_digest().is_none(),
+            &|| {
+                format!(
+                    "{} has no tag that automatic updates could follow",
+                    image.as_given()
+                )
+            },
+        ),
+        (
+            follow == Some(Follow::Patch) && image.patch().is_none(),
+            &|| {
+                format!(
+                    "{} has no patch number to follow, as 1.4.2 has: follow the tag",
+                    image.name()
+                )
+            },
+        ),
     ])
 }
 
 fn check_resources(task: &TaskSpec) -> Checked {
     let (limit, reserved) = (task.limits, task.reservations);
     refuse_if([
-        (limit.memory_bytes != 0 && limit.memory_bytes < MEMORY_LIMIT_MIN, &|| {
-            let limit = display_bytes(limit.memory_bytes);
-            format!("a memory limit of {limit} is below 6MiB, the minimum")
-        }),
-        (limit.memory_bytes != 0 && limit.memory_bytes < reserved.memory_bytes, &|| {
-            let [limit, reserved] =
-                [limit.memory_bytes, reserved.memory_bytes].map(|it| display_bytes(it).to_string());
-            format!("the memory limit ({limit}) is below the reservation ({reserved})")
-        }),
-        (limit.cpu_nanos != 0 && limit.cpu_nanos < reserved.cpu_nanos, &|| {
-            let [limit, reserved] =
-                [limit.cpu_nanos, reserved.cpu_nanos].map(|it| display_cpus(it).to_string());
-            format!("the CPU limit ({limit}) is below the reservation ({reserved})")
-        }),
-        (task.generic.iter().any(|(kind, amount)| !is_kind(kind) || *amount == 0), &|| {
-            "a generic resource has a name of one word and a number above 0, as in gpu=2".to_owned()
-        }),
+        (
+            limit.memory_bytes != 0 && limit.memory_bytes < MEMORY_LIMIT_MIN,
+            &|| {
+                let limit = display_bytes(limit.memory_bytes);
+                format!("a memory limit of {limit} is below 6MiB, the minimum")
+            },
+        ),
+        (
+            limit.memory_bytes != 0 && limit.memory_bytes < reserved.memory_bytes,
+            &|| {
+                let [limit, reserved] = [limit.memory_bytes, reserved.memory_bytes]
+                    .map(|it| display_bytes(it).to_string());
+                format!("the memory limit ({limit}) is below the reservation ({reserved})")
+            },
+        ),
+        (
+            limit.cpu_nanos != 0 && limit.cpu_nanos < reserved.cpu_nanos,
+            &|| {
+                let [limit, reserved] =
+                    [limit.cpu_nanos, reserved.cpu_nanos].map(|it| display_cpus(it).to_string());
+                format!("the CPU limit ({limit}) is below the reservation ({reserved})")
+            },
+        ),
+        (
+            task.generic
+                .iter()
+                .any(|(kind, amount)| !is_kind(kind) || *amount == 0),
+            &|| {
+                "a generic resource has a name of one word and a number above 0, as in gpu=2"
+                    .to_owned()
+            },
+        ),
         (task.pids_max == Some(0), &|| {
             "with a limit of 0 processes a task cannot run: leave the limit out".to_owned()
         }),
@@ -190,8 +245,9 @@ fn check_placement(task: &TaskSpec) -> Checked {
         return Err("with at most 0 replicas per node nothing can run: leave it out".to_owned());
     }
     let is_label = |label: &str| {
-        let name =
-            label.strip_prefix("node.labels.").or_else(|| label.strip_prefix("engine.labels."));
+        let name = label
+            .strip_prefix("node.labels.")
+            .or_else(|| label.strip_prefix("engine.labels."));
         name.is_some_and(|it| !it.is_empty())
     };
     match task.spread.iter().find(|it| !is_label(it)) {
@@ -206,10 +262,15 @@ fn check_ports(spec: &ServiceSpec) -> Checked {
     let is_ingress = |it: &Port| it.mode == PortMode::Ingress;
     if spec.endpoint == EndpointMode::DnsRoundRobin && spec.ports.iter().any(is_ingress) {
         let text = "ports in mode ingress need a virtual IP, which a service with dnsrr lacks";
-        return Err(format!("{text}: publish them in mode host, or leave dnsrr out"));
+        return Err(format!(
+            "{text}: publish them in mode host, or leave dnsrr out"
+        ));
     }
-    if let Some(address) =
-        spec.ports.iter().filter(|it| is_ingress(it)).find_map(Port::bind_address)
+    if let Some(address) = spec
+        .ports
+        .iter()
+        .filter(|it| is_ingress(it))
+        .find_map(Port::bind_address)
     {
         return Err(format!(
             "a port in mode ingress is open on all addresses of every node, not only on {address}: \
@@ -219,11 +280,20 @@ fn check_ports(spec: &ServiceSpec) -> Checked {
     spec.ports.iter().try_for_each(check_allowed_sources)?;
 
     let mut taken = BTreeSet::new();
-    let key = |it: &Port| it.published.map(|port| (port, it.protocol, it.bind_address()));
-    match spec.ports.iter().filter_map(key).find(|it| !taken.insert(*it)) {
-        Some((port, protocol, _)) => {
-            Err(format!("port {port}/{} is published twice", protocol.as_str()))
-        }
+    let key = |it: &Port| {
+        it.published
+            .map(|port| (port, it.protocol, it.bind_address()))
+    };
+    match spec
+        .ports
+        .iter()
+        .filter_map(key)
+        .find(|it| !taken.insert(*it))
+    {
+        Some((port, protocol, _)) => Err(format!(
+            "port {port}/{} is published twice",
+            protocol.as_str()
+        )),
         None => Ok(()),
     }
 }
@@ -232,7 +302,11 @@ fn check_allowed_sources(port: &Port) -> Checked {
     /// Each of them becomes a firewall entry on every node.
     const SOURCES_MAX: usize = 64;
 
-    let Port { target, allowed_sources, .. } = port;
+    let Port {
+        target,
+        allowed_sources,
+        ..
+    } = port;
     if port.mode == PortMode::Host && !allowed_sources.is_empty() {
         return Err(format!(
             "port {target} cannot be limited to source networks in mode host, because Docker Engine \

@@ -30,7 +30,10 @@ pub struct Deployment {
 /// The number of services of each stack.
 pub fn list(state: &State) -> BTreeMap<&Name, u32> {
     let mut services = BTreeMap::new();
-    for stack in state.active_services().filter_map(|it| it.spec.stack.as_ref()) {
+    for stack in state
+        .active_services()
+        .filter_map(|it| it.spec.stack.as_ref())
+    {
         *services.entry(stack).or_default() += 1;
     }
     services
@@ -38,20 +41,31 @@ pub fn list(state: &State) -> BTreeMap<&Name, u32> {
 
 /// The services of a stack, sorted by name.
 pub fn services<'a>(state: &'a State, stack: &Name) -> Vec<&'a Arc<Service>> {
-    let mut services: Vec<&Arc<Service>> =
-        state.active_services().filter(|it| it.spec.stack.as_ref() == Some(stack)).collect();
+    let mut services: Vec<&Arc<Service>> = state
+        .active_services()
+        .filter(|it| it.spec.stack.as_ref() == Some(stack))
+        .collect();
     services.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
     services
 }
 
 pub fn deploy(state: &State, spec: StackSpec, ids: &mut IdGen) -> Answer<Deployment> {
     let mut deployment = Deployment::default();
-    let StackSpec { name: stack, services: specs, configs, networks, prune, is_partial, node } =
-        spec;
+    let StackSpec {
+        name: stack,
+        services: specs,
+        configs,
+        networks,
+        prune,
+        is_partial,
+        node,
+    } = spec;
     // The services are validated against a state that contains the new configs and networks.
     let mut after = state.clone();
     for config in configs {
-        let Some(config) = new_config(&after, &stack, config, ids)? else { continue };
+        let Some(config) = new_config(&after, &stack, config, ids)? else {
+            continue;
+        };
         deployment.new_configs.push(config.name.clone());
         let change = Change::Config(ConfigChange::Create(Box::new(config)));
         deployment.apply(&mut after, change)?;
@@ -64,7 +78,10 @@ pub fn deploy(state: &State, spec: StackSpec, ids: &mut IdGen) -> Answer<Deploym
         }
         deployment.networks.push(NetworkPlan { name, action });
     }
-    let (mut named, has_hook) = (BTreeSet::new(), specs.iter().any(ServiceSpec::is_update_hook));
+    let (mut named, has_hook) = (
+        BTreeSet::new(),
+        specs.iter().any(ServiceSpec::is_update_hook),
+    );
     for mut spec in specs {
         if spec.stack.as_ref() != Some(&stack) {
             let name = &spec.name;
@@ -87,13 +104,23 @@ pub fn deploy(state: &State, spec: StackSpec, ids: &mut IdGen) -> Answer<Deploym
     if let Some(node) = node {
         deployment.record_relative_paths(&mut after, &named, node)?;
     }
-    let previous = state.stack_history(&stack).last().map_or(&[][..], |it| &it.services);
+    let previous = state
+        .stack_history(&stack)
+        .last()
+        .map_or(&[][..], |it| &it.services);
     let is_new = !has_hook && after.stack_specs(&stack) != previous;
-    let record = Change::RecordStack { stack, restored: None };
+    let record = Change::RecordStack {
+        stack,
+        restored: None,
+    };
     if is_new && state.nodes_too_old_for(&record).is_none() {
         deployment.changes.push(record);
     }
-    deployment.warnings.extend(services_on_old_networks(state, &deployment.networks, &named));
+    deployment.warnings.extend(services_on_old_networks(
+        state,
+        &deployment.networks,
+        &named,
+    ));
     Ok(deployment)
 }
 
@@ -107,7 +134,9 @@ pub fn roll_back(
     let history = history(state, stack)?;
     let version = match to {
         Some(number) => history.iter().find(|it| it.number == number),
-        None => history.iter().nth_back(usize::from(!is_changed_by_hand(state, stack))),
+        None => history
+            .iter()
+            .nth_back(usize::from(!is_changed_by_hand(state, stack))),
     };
     let Some(version) = version else {
         let which = if to.is_some() { "such" } else { "previous" };
@@ -124,13 +153,17 @@ pub fn roll_back(
     deployment.changes.extend(remove_hooks(state, stack));
     deployment.finish(state)?;
     let (stack, restored) = (stack.clone(), Some(version.number));
-    deployment.changes.push(Change::RecordStack { stack, restored });
+    deployment
+        .changes
+        .push(Change::RecordStack { stack, restored });
     Ok(deployment)
 }
 
 /// Whether a user has updated one of the services since the last version of the stack.
 fn is_changed_by_hand(state: &State, stack: &Name) -> bool {
-    let Some(last) = state.stack_history(stack).last() else { return false };
+    let Some(last) = state.stack_history(stack).last() else {
+        return false;
+    };
     let is_newer = |it: &&Arc<Service>| {
         it.renewed.at > last.since.at && !it.author.is_empty() && !it.spec.is_update_hook()
     };
@@ -140,17 +173,29 @@ fn is_changed_by_hand(state: &State, stack: &Name) -> bool {
 /// Jobs of `x-before-update` end with the deployment. A migration that still runs is not disturbed.
 fn remove_hooks(state: &State, stack: &Name) -> Vec<Change> {
     let runs = |it: &Service| {
-        let mut placed = state.tasks_of(it.id).filter(|it| it.placement.node().is_some());
+        let mut placed = state
+            .tasks_of(it.id)
+            .filter(|it| it.placement.node().is_some());
         placed.any(|it| !it.status.state.is_terminal())
     };
-    let hooks =
-        services(state, stack).into_iter().filter(|it| it.spec.is_update_hook() && !runs(it));
-    hooks.map(|it| Change::RemoveService { service: it.id, base: it.version }).collect()
+    let hooks = services(state, stack)
+        .into_iter()
+        .filter(|it| it.spec.is_update_hook() && !runs(it));
+    hooks
+        .map(|it| Change::RemoveService {
+            service: it.id,
+            base: it.version,
+        })
+        .collect()
 }
 
 pub fn history<'a>(state: &'a State, stack: &Name) -> Answer<&'a [Arc<StackVersion>]> {
     if services(state, stack).is_empty() {
-        return Err(NotFound::Nothing { kind: "stack", given: stack.to_string() }.into());
+        return Err(NotFound::Nothing {
+            kind: "stack",
+            given: stack.to_string(),
+        }
+        .into());
     }
     Ok(state.stack_history(stack))
 }
@@ -172,10 +217,15 @@ fn services_on_old_networks(
 ) -> Vec<String> {
     let mut warnings = Vec::new();
     for NetworkPlan { name, action } in networks {
-        let PlannedNetwork::Replace { .. } = action else { continue };
-        let Some(old) = state.network_named(name.as_str()) else { continue };
-        let staying =
-            state.services_on_network(old.id).filter(|it| !deployed.contains(&it.spec.name));
+        let PlannedNetwork::Replace { .. } = action else {
+            continue;
+        };
+        let Some(old) = state.network_named(name.as_str()) else {
+            continue;
+        };
+        let staying = state
+            .services_on_network(old.id)
+            .filter(|it| !deployed.contains(&it.spec.name));
         let staying: Vec<&str> = staying.map(|it| it.spec.name.as_str()).collect();
         if !staying.is_empty() {
             warnings.push(format!(
@@ -203,7 +253,10 @@ fn new_config(
     if known.is_some_and(|it| it.digest == new.digest) {
         return Ok(None);
     }
-    let new = NewConfig { stack: Some(stack.clone()), ..new };
+    let new = NewConfig {
+        stack: Some(stack.clone()),
+        ..new
+    };
     configs::validated(state, new, ids.config()).map(Some)
 }
 
@@ -241,7 +294,9 @@ fn plan_service(
             let created = requests::create_service(state, spec.clone(), ids).map_err(of_service)?;
             deployment.changes.extend(created.changes);
             deployment.warn(&name, created.warnings);
-            PlannedAction::Create { spec: Box::new(spec) }
+            PlannedAction::Create {
+                spec: Box::new(spec),
+            }
         }
         Some(known) if known.spec.stack.as_ref() != Some(stack) => {
             let owner = requests::describe_owner(known.spec.stack.as_ref());
@@ -261,7 +316,11 @@ fn plan_service(
             if known.spec == spec {
                 if known.update.as_ref().is_some_and(|it| it.state.is_paused()) {
                     let (service, base, spec) = (known.id, known.version, Box::new(spec));
-                    deployment.changes.push(Change::SetServiceSpec { service, base, spec });
+                    deployment.changes.push(Change::SetServiceSpec {
+                        service,
+                        base,
+                        spec,
+                    });
                     deployment.warn(&name, vec!["its paused update continues".to_owned()]);
                 }
                 PlannedAction::Keep
@@ -273,11 +332,19 @@ fn plan_service(
                 deployment.warn(&name, warnings);
                 let replaced = replaced(state, known, &spec);
                 let old = Box::new(known.spec.clone());
-                PlannedAction::Update { old, new: Box::new(spec), replaced }
+                PlannedAction::Update {
+                    old,
+                    new: Box::new(spec),
+                    replaced,
+                }
             }
         }
     };
-    deployment.services.push(ServicePlan { name, action, volumes: Vec::new() });
+    deployment.services.push(ServicePlan {
+        name,
+        action,
+        volumes: Vec::new(),
+    });
     Ok(())
 }
 
@@ -297,7 +364,9 @@ impl Deployment {
         node: NodeId,
     ) -> Answer<()> {
         for name in services {
-            let Some(service) = after.service_named(name.as_str()) else { continue };
+            let Some(service) = after.service_named(name.as_str()) else {
+                continue;
+            };
             let paths = volumes::relative_paths(after, service, node);
             self.warn(name, paths.warnings);
             for change in paths.changes {
@@ -314,21 +383,31 @@ impl Deployment {
     }
 
     fn warn(&mut self, service: &Name, warnings: Vec<String>) {
-        self.warnings.extend(warnings.into_iter().map(|it| format!("{service}: {it}")));
+        self.warnings
+            .extend(warnings.into_iter().map(|it| format!("{service}: {it}")));
     }
 }
 
 fn plan_orphan(state: &State, service: &Service, prune: bool, deployment: &mut Deployment) {
     let name = service.spec.name.clone();
     let action = if prune {
-        let change = Change::RemoveService { service: service.id, base: service.version };
+        let change = Change::RemoveService {
+            service: service.id,
+            base: service.version,
+        };
         deployment.changes.push(change);
         let live = state.tasks_of(service.id).filter(|it| it.is_live());
-        PlannedAction::Remove { tasks: live.map(|it| replaced_task(state, it)).collect() }
+        PlannedAction::Remove {
+            tasks: live.map(|it| replaced_task(state, it)).collect(),
+        }
     } else {
         PlannedAction::Orphan
     };
-    deployment.services.push(ServicePlan { name, action, volumes: Vec::new() });
+    deployment.services.push(ServicePlan {
+        name,
+        action,
+        volumes: Vec::new(),
+    });
 }
 
 /// The tasks that do not satisfy the new spec.
@@ -344,7 +423,9 @@ fn replaced(state: &State, service: &Service, spec: &ServiceSpec) -> Vec<Replace
             && !over_max_per_node.contains(&task.id)
     };
     let live = tasks().filter(|it| it.is_live());
-    live.filter(|it| !stays(it)).map(|it| replaced_task(state, it)).collect()
+    live.filter(|it| !stays(it))
+        .map(|it| replaced_task(state, it))
+        .collect()
 }
 
 fn replaced_task(state: &State, task: &Task) -> ReplacedTask {
@@ -370,9 +451,10 @@ pub fn remove(state: &State, given: &[String]) -> Answer<Vec<Change>> {
                 given: given.clone(),
             }));
         }
-        changes.extend(
-            found.into_iter().map(|it| Change::RemoveService { service: it.id, base: it.version }),
-        );
+        changes.extend(found.into_iter().map(|it| Change::RemoveService {
+            service: it.id,
+            base: it.version,
+        }));
     }
     Ok(changes)
 }

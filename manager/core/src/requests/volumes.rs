@@ -21,7 +21,10 @@ pub struct VolumeRemoval {
 }
 
 pub fn find<'a>(state: &'a State, given: &str) -> Answer<&'a Volume> {
-    let nothing = || NotFound::Nothing { kind: "volume", given: given.to_owned() };
+    let nothing = || NotFound::Nothing {
+        kind: "volume",
+        given: given.to_owned(),
+    };
     let name = VolumeName::new(given.trim_end_matches('/'));
     Ok(state.volume(&name).ok_or_else(nothing)?)
 }
@@ -42,10 +45,19 @@ pub fn create(state: &State, node: &str, mount: VolumeMount) -> Answer<(NodeId, 
             conflict(format!("{name} is being removed: try again"))
         }
         Some(volume) if volume.holders.contains_key(&node) => Ok((node, Vec::new())),
-        Some(_) => conflict(format!("{name} exists on another node: see `skep volume ls`")),
+        Some(_) => conflict(format!(
+            "{name} exists on another node: see `skep volume ls`"
+        )),
         None => {
             let options = mount.volume_options();
-            Ok((node, vec![Change::Volume(VolumeChange::Create { volume: name, node, options })]))
+            Ok((
+                node,
+                vec![Change::Volume(VolumeChange::Create {
+                    volume: name,
+                    node,
+                    options,
+                })],
+            ))
         }
     }
 }
@@ -58,8 +70,14 @@ pub fn set_home(state: &State, given: &str, node: &str) -> Answer<Vec<Change>> {
         return Ok(Vec::new());
     }
 
-    let home = Home { node, reason: HomeReason::Command };
-    Ok(vec![Change::Volume(VolumeChange::SetHome { volume: volume.name.clone(), home })])
+    let home = Home {
+        node,
+        reason: HomeReason::Command,
+    };
+    Ok(vec![Change::Volume(VolumeChange::SetHome {
+        volume: volume.name.clone(),
+        home,
+    })])
 }
 
 /// Removes all of them, or none if one is in use.
@@ -94,7 +112,9 @@ fn check_no_stray_copy(state: &State, volume: &Volume) -> Answer<()> {
             && state.is_up(*node)
             && state.is_stray(volume, *node)
     };
-    let Some(node) = volume.holders.keys().copied().find(is_reachable_stray) else { return Ok(()) };
+    let Some(node) = volume.holders.keys().copied().find(is_reachable_stray) else {
+        return Ok(());
+    };
 
     let node = lookup::node_name(state, node);
     conflict(format!(
@@ -120,8 +140,13 @@ pub(super) fn relative_paths(state: &State, service: &Service, node: NodeId) -> 
     for volume in volumes.into_iter().map(|it| it.name) {
         match state.home(&volume) {
             None => {
-                let home = Home { node, reason: HomeReason::RelativePath };
-                paths.changes.push(Change::Volume(VolumeChange::SetHome { volume, home }));
+                let home = Home {
+                    node,
+                    reason: HomeReason::RelativePath,
+                };
+                paths
+                    .changes
+                    .push(Change::Volume(VolumeChange::SetHome { volume, home }));
             }
             Some(home) if home == node => {}
             Some(home) => paths.warnings.push(format!(

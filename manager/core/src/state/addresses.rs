@@ -71,7 +71,8 @@ impl State {
     }
 
     fn network_name(&self, id: NetworkId) -> String {
-        self.network(id).map_or_else(|| id.to_string(), |it| it.spec.name.to_string())
+        self.network(id)
+            .map_or_else(|| id.to_string(), |it| it.spec.name.to_string())
     }
 }
 

@@ -55,29 +55,48 @@ impl State {
     pub(super) fn change_alerts(&mut self, change: &AlertChange) -> Outcome {
         let alerts = Arc::make_mut(&mut self.tables.alerts);
         match change {
-            AlertChange::SetReceiver { name, receiver: Some(receiver) } => {
+            AlertChange::SetReceiver {
+                name,
+                receiver: Some(receiver),
+            } => {
                 if alerts.receivers.contains_key(name) {
-                    return Err(Conflict::NameTaken { kind: "alert receiver", name: name.clone() });
+                    return Err(Conflict::NameTaken {
+                        kind: "alert receiver",
+                        name: name.clone(),
+                    });
                 }
                 alerts.receivers.insert(name.clone(), receiver.clone());
             }
-            AlertChange::SetReceiver { name, receiver: None } => {
+            AlertChange::SetReceiver {
+                name,
+                receiver: None,
+            } => {
                 let removed = alerts.receivers.remove(name);
                 removed.ok_or_else(|| Conflict::not_found("alert receiver", name))?;
                 alerts.acknowledge(name, |_| true);
                 alerts.firing.retain(|_, _| !alerts.receivers.is_empty());
             }
-            AlertChange::Fire { cause, text, command } => {
+            AlertChange::Fire {
+                cause,
+                text,
+                command,
+            } => {
                 if alerts.firing.contains_key(cause) {
                     return Err(Conflict::Outdated);
                 }
                 alerts.firing.insert(cause.clone(), text.clone());
-                self.notify(AlertStatus::Firing, [cause.0.as_str(), &cause.1, text, command]);
+                self.notify(
+                    AlertStatus::Firing,
+                    [cause.0.as_str(), &cause.1, text, command],
+                );
             }
             AlertChange::Resolve { cause } => {
                 let text = alerts.firing.remove(cause).ok_or(Conflict::Outdated)?;
                 let text = format!("no longer true: {text}");
-                self.notify(AlertStatus::Resolved, [cause.0.as_str(), &cause.1, &text, ""]);
+                self.notify(
+                    AlertStatus::Resolved,
+                    [cause.0.as_str(), &cause.1, &text, ""],
+                );
             }
             AlertChange::Delivered { number, receiver } => {
                 alerts.acknowledge(receiver, |it| it.number == *number);
@@ -87,7 +106,10 @@ impl State {
     }
 
     pub(super) fn notify_of_image_update(&mut self, service: &Service) {
-        let (name, image) = (service.spec.name.as_str(), &service.spec.task.container.image);
+        let (name, image) = (
+            service.spec.name.as_str(),
+            &service.spec.task.container.image,
+        );
         let text = format!("service {name} was updated to {image}");
         let command = format!("skep service history {name}");
         self.notify(AlertStatus::Info, ["image-updated", name, &text, &command]);
@@ -100,18 +122,34 @@ impl State {
             return;
         }
         alerts.last_number += 1;
-        let (number, pending) = (alerts.last_number, alerts.receivers.keys().cloned().collect());
+        let (number, pending) = (
+            alerts.last_number,
+            alerts.receivers.keys().cloned().collect(),
+        );
         let [cause, subject, text, command] = texts.map(str::to_owned);
-        let new = Notification { number, stamp, status, cause, subject, text, command, pending };
+        let new = Notification {
+            number,
+            stamp,
+            status,
+            cause,
+            subject,
+            text,
+            command,
+            pending,
+        };
         alerts.outbox.push_back(new);
-        alerts.outbox.drain(..alerts.outbox.len().saturating_sub(OUTBOX_MAX));
+        alerts
+            .outbox
+            .drain(..alerts.outbox.len().saturating_sub(OUTBOX_MAX));
     }
 }
 
 impl Alerts {
     /// The notifications that a receiver has not accepted yet, oldest first.
     pub fn pending<'a>(&'a self, receiver: &'a Name) -> impl Iterator<Item = &'a Notification> {
-        self.outbox.iter().filter(|it| it.pending.contains(receiver))
+        self.outbox
+            .iter()
+            .filter(|it| it.pending.contains(receiver))
     }
 
     fn acknowledge(&mut self, receiver: &Name, which: impl Fn(&Notification) -> bool) {

@@ -19,7 +19,10 @@ impl State {
     pub fn apply(&mut self, version: Version, batch: &Batch) -> Applied {
         self.tables.version = version;
         let at = self.tables.clock.at.max(batch.stamp.at);
-        self.tables.clock = Stamp { at, wall: batch.stamp.wall };
+        self.tables.clock = Stamp {
+            at,
+            wall: batch.stamp.wall,
+        };
         match batch.atomicity {
             Atomicity::BestEffort => self.apply_each(batch),
             Atomicity::AllOrNothing => {
@@ -44,7 +47,11 @@ impl State {
         let mut after = self.clone();
         let batch = Batch::new(self.clock(), Atomicity::AllOrNothing, changes);
         let applied = after.apply(Version(self.version().0 + 1), &batch);
-        applied.refused.into_iter().next().map_or(Ok(after), |(_, conflict)| Err(conflict))
+        applied
+            .refused
+            .into_iter()
+            .next()
+            .map_or(Ok(after), |(_, conflict)| Err(conflict))
     }
 
     /// Advances the version for a log entry without a batch, such as a membership change.
@@ -56,11 +63,15 @@ impl State {
         let mut applied = Applied::default();
         let has_event_log = self.has_feature_level(EVENT_LOG_LEVEL);
         for (position, change) in batch.changes.iter().enumerate() {
-            let entry = has_event_log.then(|| event_log::describe(self, change)).flatten();
+            let entry = has_event_log
+                .then(|| event_log::describe(self, change))
+                .flatten();
             match self.apply_one(change, &batch.author) {
                 Ok(event) => {
                     applied.events.push(event);
-                    entry.into_iter().for_each(|it| self.record(it, &batch.author));
+                    entry
+                        .into_iter()
+                        .for_each(|it| self.record(it, &batch.author));
                 }
                 Err(conflict) => applied.refused.push((position, conflict)),
             }
@@ -95,36 +106,59 @@ impl State {
             Change::SetNodeSpec { node, base, spec } => {
                 self.change_node(*node, Some(*base), |it| it.spec = spec.clone())
             }
-            Change::DescribeNode { node, description, kind, address } => {
-                self.change_node(*node, None, |it| {
-                    it.description = (**description).clone();
-                    (it.kind, it.address) = (*kind, *address);
-                })
-            }
-            Change::SetNodeState { node, state, schedulable_at, flaps } => {
+            Change::DescribeNode {
+                node,
+                description,
+                kind,
+                address,
+            } => self.change_node(*node, None, |it| {
+                it.description = (**description).clone();
+                (it.kind, it.address) = (*kind, *address);
+            }),
+            Change::SetNodeState {
+                node,
+                state,
+                schedulable_at,
+                flaps,
+            } => {
                 let (state, schedulable_at, flaps) = (state.clone(), *schedulable_at, *flaps);
-                let status = NodeStatus { state, since: stamp, schedulable_at, flaps };
+                let status = NodeStatus {
+                    state,
+                    since: stamp,
+                    schedulable_at,
+                    flaps,
+                };
                 self.change_node(*node, None, |it| it.status = status)
             }
             Change::RemoveNode { node, base } => self.drop_node(*node, *base),
             Change::CreateService { id, spec } => self.create_service(*id, spec),
-            Change::SetServiceSpec { service, base, spec } => {
-                self.set_service_spec(*service, *base, spec)
-            }
-            Change::RollBackService { service, from, to, trouble } => {
-                self.roll_back_service(*service, (*from, *to), trouble.clone())
-            }
-            Change::SetUpdateState { service, number, state, trouble } => {
-                self.set_update_state((*service, *number), *state, trouble.as_ref())
-            }
+            Change::SetServiceSpec {
+                service,
+                base,
+                spec,
+            } => self.set_service_spec(*service, *base, spec),
+            Change::RollBackService {
+                service,
+                from,
+                to,
+                trouble,
+            } => self.roll_back_service(*service, (*from, *to), trouble.clone()),
+            Change::SetUpdateState {
+                service,
+                number,
+                state,
+                trouble,
+            } => self.set_update_state((*service, *number), *state, trouble.as_ref()),
             Change::RemoveService { service, base } => self.remove_service(*service, *base),
             Change::DropService { service } => self.drop_service(*service),
             Change::CreateTask(task) => self.create_task(task),
             Change::PlaceTask { task, node } => self.place_task(*task, *node),
             Change::RaiseDesired { task, desired } => self.raise_desired(*task, *desired),
-            Change::ObserveTask { task, node, observed } => {
-                self.observe_task(*task, *node, observed)
-            }
+            Change::ObserveTask {
+                task,
+                node,
+                observed,
+            } => self.observe_task(*task, *node, observed),
             Change::OrphanTask { task } => self.orphan_task(*task),
             Change::RemoveTask { task } => self.drop_task(*task),
             Change::SetLogin { registry, login } => self.set_login(registry, login.as_ref()),
@@ -139,14 +173,20 @@ impl State {
         if self.tables.cluster.is_some() {
             return Err(Conflict::Other("the cluster already exists".to_owned()));
         }
-        let cluster = Cluster { version: self.version(), created: self.clock(), ..cluster.clone() };
+        let cluster = Cluster {
+            version: self.version(),
+            created: self.clock(),
+            ..cluster.clone()
+        };
         self.tables.cluster = Some(Arc::new(cluster));
         Ok(Event::ClusterChanged)
     }
 
     fn revoke_certificates(&mut self, node: NodeId, below: u64) -> Outcome {
         self.node(node).ok_or(Conflict::NoSuchNode(node))?;
-        self.tables.certificate_serials.insert(node, below.max(self.certificate_serial_min(node)));
+        self.tables
+            .certificate_serials
+            .insert(node, below.max(self.certificate_serial_min(node)));
         self.continue_ca_rotation();
         Ok(Event::NodeChanged(node))
     }
@@ -165,10 +205,18 @@ impl State {
             return Err(Conflict::IdTaken(id.to_string()));
         }
         if self.node_named(node.name.as_str()).is_some() {
-            return Err(Conflict::NameTaken { kind: "node", name: node.name.clone() });
+            return Err(Conflict::NameTaken {
+                kind: "node",
+                name: node.name.clone(),
+            });
         }
         let (version, stamp) = (self.version(), self.clock());
-        let mut node = Node { version, created: stamp, updated: stamp, ..node.clone() };
+        let mut node = Node {
+            version,
+            created: stamp,
+            updated: stamp,
+            ..node.clone()
+        };
         node.status.since = stamp;
         if self.allocates_addresses() {
             self.assign_node_number(id)?;
@@ -196,7 +244,11 @@ impl State {
         change: impl FnOnce(&mut Node),
     ) -> Outcome {
         let (version, stamp) = (self.version(), self.clock());
-        let node = self.tables.nodes.get_mut(&id).ok_or(Conflict::NoSuchNode(id))?;
+        let node = self
+            .tables
+            .nodes
+            .get_mut(&id)
+            .ok_or(Conflict::NoSuchNode(id))?;
         if base.is_some_and(|base| base != node.version) {
             return Err(Conflict::Outdated);
         }
@@ -210,7 +262,10 @@ impl State {
         if self.task(task.id).is_some() {
             return Err(Conflict::IdTaken(task.id.to_string()));
         }
-        if self.service(task.service).is_none_or(|it| it.phase != ServicePhase::Active) {
+        if self
+            .service(task.service)
+            .is_none_or(|it| it.phase != ServicePhase::Active)
+        {
             return Err(Conflict::not_found("service", task.service));
         }
         let mut task = task.clone();
@@ -224,7 +279,9 @@ impl State {
     fn place_task(&mut self, id: TaskId, node: NodeId) -> Outcome {
         let mut task = self.copy_of(id)?;
         if task.placement != Placement::Unplaced || !task.is_live() {
-            return Err(Conflict::Other("the task is already assigned to a node".to_owned()));
+            return Err(Conflict::Other(
+                "the task is already assigned to a node".to_owned(),
+            ));
         }
         place_task(&mut task, node, self.clock());
         self.check_homes(&task)?;
@@ -235,7 +292,9 @@ impl State {
 
     /// Allocates an address on each of the task's networks, once the task has a node.
     fn assign_addresses(&mut self, task: &mut Task) -> Result<(), Conflict> {
-        let Some(node) = task.placement.node() else { return Ok(()) };
+        let Some(node) = task.placement.node() else {
+            return Ok(());
+        };
         self.node(node).ok_or(Conflict::NoSuchNode(node))?;
         if let Some(spec) = self.task_spec(task).cloned() {
             task.addresses = self.allocate_addresses(&spec, node)?;
@@ -247,7 +306,9 @@ impl State {
         let Observation { state, failure, .. } = observed;
         let mut task = self.copy_of(id)?;
         if task.placement != Placement::OnNode(node) {
-            return Err(Conflict::Other(format!("the task is not assigned to node {node}")));
+            return Err(Conflict::Other(format!(
+                "the task is not assigned to node {node}"
+            )));
         }
         task.check_transition(*state)?;
         set_state(&mut task, *state, failure.clone(), self.clock());
@@ -276,12 +337,19 @@ impl State {
     fn orphan_task(&mut self, id: TaskId) -> Outcome {
         let mut task = self.copy_of(id)?;
         task.check_transition(TaskState::Orphaned)?;
-        set_state(&mut task, TaskState::Orphaned, Some(Failure::NodeLost), self.clock());
+        set_state(
+            &mut task,
+            TaskState::Orphaned,
+            Some(Failure::NodeLost),
+            self.clock(),
+        );
         Ok(self.save_task(task))
     }
 
     fn copy_of(&self, id: TaskId) -> Result<Task, Conflict> {
-        let task = self.task(id).ok_or_else(|| Conflict::not_found("task", id))?;
+        let task = self
+            .task(id)
+            .ok_or_else(|| Conflict::not_found("task", id))?;
         Ok((**task).clone())
     }
 
@@ -293,7 +361,11 @@ impl State {
 }
 
 fn task_event(task: &Task) -> Event {
-    Event::TaskChanged { service: task.service, task: task.id, node: task.placement.node() }
+    Event::TaskChanged {
+        service: task.service,
+        task: task.id,
+        node: task.placement.node(),
+    }
 }
 
 /// The planner's draft uses this function, too.
@@ -304,7 +376,11 @@ pub(crate) fn place_task(task: &mut Task, node: NodeId, since: Stamp) {
 
 /// The planner's draft uses this function, too.
 pub(crate) fn set_state(task: &mut Task, state: TaskState, failure: Option<Failure>, since: Stamp) {
-    task.status = TaskStatus { state, since, failure };
+    task.status = TaskStatus {
+        state,
+        since,
+        failure,
+    };
     if state == TaskState::Running {
         task.ran = Some(since.at);
     }

@@ -68,9 +68,13 @@ pub type Missed = Option<(Gap, u32)>;
 impl State {
     pub(super) fn automate(&mut self, id: ServiceId, change: &AutomationChange) -> Outcome {
         let (mut service, now) = (self.active_service(id, None)?, self.clock());
-        let Service { spec, automation, .. } = &mut service;
+        let Service {
+            spec, automation, ..
+        } = &mut service;
         match change {
-            AutomationChange::Scale { from, to, wanted, .. } => {
+            AutomationChange::Scale {
+                from, to, wanted, ..
+            } => {
                 let is_active = spec.autoscale.is_some() && !automation.is_scaling_held;
                 expect(is_active && spec.mode == Mode::Replicated { replicas: *from })?;
                 expect(*to <= REPLICAS_MAX)?;
@@ -81,7 +85,12 @@ impl State {
             AutomationChange::HoldScaling(is_held) => {
                 (automation.is_scaling_held, automation.replicas_wanted) = (*is_held, None);
             }
-            AutomationChange::Tick { from, next, missed, run } => {
+            AutomationChange::Tick {
+                from,
+                next,
+                missed,
+                run,
+            } => {
                 expect(automation.next_run == *from && !automation.is_schedule_paused)?;
                 automation.next_run = *next;
                 missed.iter().for_each(|it| add_missed(automation, *it));
@@ -138,7 +147,12 @@ impl State {
 
     fn update_image(
         &mut self,
-        Service { id, version, mut spec, .. }: Service,
+        Service {
+            id,
+            version,
+            mut spec,
+            ..
+        }: Service,
         image: &ImageRef,
     ) -> Outcome {
         Arc::make_mut(&mut spec.task).container.image = image.clone();
@@ -151,7 +165,12 @@ impl State {
 }
 
 /// Forgets what was planned with the `old` spec.
-pub(super) fn adapt_to_spec(Service { spec, automation, .. }: &mut Service, old: &ServiceSpec) {
+pub(super) fn adapt_to_spec(
+    Service {
+        spec, automation, ..
+    }: &mut Service,
+    old: &ServiceSpec,
+) {
     let times = |it: &ServiceSpec| it.schedule.clone().map(|it| (it.cron, it.zone));
     if times(spec) != times(old) {
         automation.next_run = None;
@@ -180,22 +199,41 @@ fn schedule(spec: &ServiceSpec) -> Result<&Schedule, Conflict> {
 
 fn push(automation: &mut Automation, due: WallTime, state: RunState, detail: String) {
     let number = automation.runs.last().map_or(1, |it| it.number + 1);
-    automation.runs.push(Run { number, due, state, started: None, ended: None, detail });
+    automation.runs.push(Run {
+        number,
+        due,
+        state,
+        started: None,
+        ended: None,
+        detail,
+    });
 }
 
 fn add_missed(automation: &mut Automation, (gap, count): (Gap, u32)) {
     automation.last_due = gap.last;
-    automation.gaps.sort_by_key(|it| Reverse(it.last.0.saturating_sub(it.first.0)));
+    automation
+        .gaps
+        .sort_by_key(|it| Reverse(it.last.0.saturating_sub(it.first.0)));
     automation.gaps.truncate(GAPS_MAX - 1);
     automation.gaps.push(gap);
-    let runs = if count == 1 { "1 run".to_owned() } else { format!("{count} runs") };
+    let runs = if count == 1 {
+        "1 run".to_owned()
+    } else {
+        format!("{count} runs")
+    };
     let detail = format!("{runs} missed: the cluster had no leader, or its clock jumped");
     push(automation, gap.first, RunState::Missed, detail);
 }
 
 fn add_run(automation: &mut Automation, overlap: Overlap, due: WallTime, now: Stamp) {
-    let has_queued = automation.runs.iter().any(|it| it.state == RunState::Queued);
-    let running = automation.runs.iter_mut().find(|it| it.state == RunState::Running);
+    let has_queued = automation
+        .runs
+        .iter()
+        .any(|it| it.state == RunState::Queued);
+    let running = automation
+        .runs
+        .iter_mut()
+        .find(|it| it.state == RunState::Running);
     let (state, detail) = match (running, overlap) {
         (None, _) => (RunState::Queued, ""),
         (Some(running), Overlap::Stop) => {
@@ -219,8 +257,16 @@ fn end_run(
     now: Stamp,
 ) -> Result<(), Conflict> {
     let is_it = |it: &&mut Run| it.number == number && it.state == RunState::Running;
-    let run = automation.runs.iter_mut().find(is_it).ok_or(Conflict::Outdated)?;
-    run.state = if failure.is_some() { RunState::Failed } else { RunState::Succeeded };
+    let run = automation
+        .runs
+        .iter_mut()
+        .find(is_it)
+        .ok_or(Conflict::Outdated)?;
+    run.state = if failure.is_some() {
+        RunState::Failed
+    } else {
+        RunState::Succeeded
+    };
     (run.ended, run.detail) = (Some(now), failure.unwrap_or_default().to_owned());
     start_queued(automation, now);
     Ok(())
@@ -228,20 +274,29 @@ fn end_run(
 
 fn start_queued(automation: &mut Automation, now: Stamp) {
     let is_running = automation.is_running();
-    let queued = automation.runs.iter_mut().find(|it| it.state == RunState::Queued);
+    let queued = automation
+        .runs
+        .iter_mut()
+        .find(|it| it.state == RunState::Queued);
     if let Some(run) = queued.filter(|_| !is_running) {
         (run.state, run.started) = (RunState::Running, Some(now));
     }
 }
 
 /// Runs that did not start are counted separately, so that they do not displace any logs.
-fn trim_runs(Service { spec, automation, .. }: &mut Service) {
+fn trim_runs(
+    Service {
+        spec, automation, ..
+    }: &mut Service,
+) {
     let keep = spec.schedule.as_ref().map_or(0, |it| it.keep as usize);
     let did_not_run = |it: &Run| matches!(it.state, RunState::Skipped | RunState::Missed);
     let has_ended = |it: &Run| it.ended.is_some();
     for is_of_kind in [did_not_run, has_ended] {
         let count = automation.runs.iter().filter(|it| is_of_kind(it)).count();
         let mut surplus = 0..count.saturating_sub(keep);
-        automation.runs.retain(|it| !is_of_kind(it) || surplus.next().is_none());
+        automation
+            .runs
+            .retain(|it| !is_of_kind(it) || surplus.next().is_none());
     }
 }

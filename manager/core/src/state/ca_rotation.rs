@@ -42,10 +42,14 @@ impl State {
 
     /// The certificates of the CAs that nodes must trust, in PEM.
     pub fn trusted_authorities(&self) -> String {
-        let signing = self.cluster().map_or("", |it| &it.authority.certificate_pem);
+        let signing = self
+            .cluster()
+            .map_or("", |it| &it.authority.certificate_pem);
         let other = match &self.ca_rotation().step {
             Some(Step::TrustNew { new }) => &new.certificate_pem,
-            Some(Step::Reissue { old_certificate_pem }) => old_certificate_pem,
+            Some(Step::Reissue {
+                old_certificate_pem,
+            }) => old_certificate_pem,
             Some(Step::DistrustOld) | None => "",
         };
         [signing, other].concat()
@@ -65,7 +69,9 @@ impl State {
     pub(super) fn start_ca_rotation(&mut self, new: &CertificateAuthority) -> Outcome {
         self.cluster().ok_or(Conflict::NoCluster)?;
         if self.ca_rotation().step.is_some() {
-            return Err(Conflict::Other("a rotation of the CA is in progress already".to_owned()));
+            return Err(Conflict::Other(
+                "a rotation of the CA is in progress already".to_owned(),
+            ));
         }
         self.begin_step(Step::TrustNew { new: new.clone() });
         Ok(Event::ClusterChanged)
@@ -76,10 +82,15 @@ impl State {
         if self.nodes_to_renew().next().is_some() {
             return;
         }
-        match (self.tables.ca_rotation.step.take(), &mut self.tables.cluster) {
+        match (
+            self.tables.ca_rotation.step.take(),
+            &mut self.tables.cluster,
+        ) {
             (Some(Step::TrustNew { new }), Some(cluster)) => {
                 let old = std::mem::replace(&mut Arc::make_mut(cluster).authority, new);
-                self.begin_step(Step::Reissue { old_certificate_pem: old.certificate_pem });
+                self.begin_step(Step::Reissue {
+                    old_certificate_pem: old.certificate_pem,
+                });
             }
             (Some(Step::Reissue { .. }), _) => self.begin_step(Step::DistrustOld),
             (Some(Step::DistrustOld) | None, _) | (_, None) => {}
@@ -88,9 +99,16 @@ impl State {
 
     fn begin_step(&mut self, step: Step) {
         // After a restore, nodes may have certificates from later steps than the state's.
-        let used = self.tables.certificate_serials.values().filter(|it| **it < FORGED_SERIALS);
+        let used = self
+            .tables
+            .certificate_serials
+            .values()
+            .filter(|it| **it < FORGED_SERIALS);
         let highest = used.fold(self.ca_rotation().first_serial, |a, b| a.max(*b));
         let first_serial = (highest / SERIALS_PER_STEP + 1) * SERIALS_PER_STEP;
-        self.tables.ca_rotation = CaRotation { step: Some(step), first_serial };
+        self.tables.ca_rotation = CaRotation {
+            step: Some(step),
+            first_serial,
+        };
     }
 }

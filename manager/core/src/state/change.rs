@@ -35,7 +35,12 @@ pub struct Batch {
 
 impl Batch {
     pub fn new(stamp: Stamp, atomicity: Atomicity, changes: Vec<Change>) -> Batch {
-        Batch { stamp, atomicity, changes, author: String::new() }
+        Batch {
+            stamp,
+            atomicity,
+            changes,
+            author: String::new(),
+        }
     }
 }
 
@@ -65,7 +70,11 @@ pub enum Change {
     /// The node may connect from now on.
     AddNode(Box<Node>),
     /// `base` is the node's version that the request was based on.
-    SetNodeSpec { node: NodeId, base: Version, spec: NodeSpec },
+    SetNodeSpec {
+        node: NodeId,
+        base: Version,
+        spec: NodeSpec,
+    },
     /// From the node's own report.
     DescribeNode {
         node: NodeId,
@@ -85,12 +94,24 @@ pub enum Change {
     RemoveNode { node: NodeId, base: Version },
 
     /// The planner creates its tasks.
-    CreateService { id: ServiceId, spec: Box<ServiceSpec> },
+    CreateService {
+        id: ServiceId,
+        spec: Box<ServiceSpec>,
+    },
     /// Starts an update if the task template has changed.
-    SetServiceSpec { service: ServiceId, base: Version, spec: Box<ServiceSpec> },
+    SetServiceSpec {
+        service: ServiceId,
+        base: Version,
+        spec: Box<ServiceSpec>,
+    },
     /// Restores the previous spec number `to`, but keeps the current mode and number of replicas.
     /// `from` is the number of the current spec. Without `trouble`, a user requested the rollback.
-    RollBackService { service: ServiceId, from: u32, to: u32, trouble: Option<UpdateFailure> },
+    RollBackService {
+        service: ServiceId,
+        from: u32,
+        to: u32,
+        trouble: Option<UpdateFailure>,
+    },
     /// Sets the state of the update to the spec with this number.
     SetUpdateState {
         service: ServiceId,
@@ -110,14 +131,21 @@ pub enum Change {
     /// A lower state than the current one changes nothing.
     RaiseDesired { task: TaskId, desired: DesiredState },
     /// `node` sent the report. Only the node to which the task is assigned may report it.
-    ObserveTask { task: TaskId, node: NodeId, observed: Observation },
+    ObserveTask {
+        task: TaskId,
+        node: NodeId,
+        observed: Observation,
+    },
     /// The task's node is lost: the managers no longer wait for its report.
     OrphanTask { task: TaskId },
     /// The task is no longer needed as history.
     RemoveTask { task: TaskId },
 
     /// A user logs in to a registry. `None`: a user logs out.
-    SetLogin { registry: Registry, login: Option<RegistryLogin> },
+    SetLogin {
+        registry: Registry,
+        login: Option<RegistryLogin>,
+    },
 
     /// Refuses the node's certificates with a lower serial number.
     RevokeCertificates { node: NodeId, below: u64 },
@@ -131,9 +159,15 @@ pub enum Change {
     /// Adds the stack, as it is now, to its history. `restored`: the version of a rollback.
     RecordStack { stack: Name, restored: Option<u32> },
     /// `None` removes the operator.
-    SetOperator { name: Name, operator: Option<Operator> },
+    SetOperator {
+        name: Name,
+        operator: Option<Operator>,
+    },
     /// Autoscaling, scheduled runs and automatic updates.
-    Automate { service: ServiceId, change: AutomationChange },
+    Automate {
+        service: ServiceId,
+        change: AutomationChange,
+    },
     /// Changes alerts and their receivers.
     Alert(AlertChange),
 }
@@ -162,7 +196,11 @@ pub enum ConfigChange {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeChange {
     /// Requested by a user. The node has created it.
-    Create { volume: VolumeName, node: NodeId, options: VolumeOptions },
+    Create {
+        volume: VolumeName,
+        node: NodeId,
+        options: VolumeOptions,
+    },
     /// Requested by a user, with a command or by the deployment of a relative path.
     SetHome { volume: VolumeName, home: Home },
     /// The node reported a volume that one of its tasks mounts.
@@ -172,12 +210,18 @@ pub enum VolumeChange {
     /// The machine of the `previous` node has joined again, and has that node's volumes.
     NodeReturned { previous: NodeId, node: NodeId },
     /// Requested by a user: these nodes must remove their copies.
-    Remove { volume: VolumeName, nodes: BTreeSet<NodeId> },
+    Remove {
+        volume: VolumeName,
+        nodes: BTreeSet<NodeId>,
+    },
     /// The node has removed its copy as requested.
     Gone { volume: VolumeName, node: NodeId },
     /// Requested by a user with `--forget`: drops these nodes from the record without waiting for
     /// the removal.
-    Forget { volume: VolumeName, nodes: BTreeSet<NodeId> },
+    Forget {
+        volume: VolumeName,
+        nodes: BTreeSet<NodeId>,
+    },
     /// Only for the event log: the task starts without the anonymous volumes of its slot.
     LeftBehind { task: TaskId, from: NodeId },
 }
@@ -185,9 +229,16 @@ pub enum VolumeChange {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NetworkChange {
     /// In a stack, a new version takes over the name.
-    Create { id: NetworkId, spec: Box<NetworkSpec> },
+    Create {
+        id: NetworkId,
+        spec: Box<NetworkSpec>,
+    },
     /// Changes only settings on which the network's tasks do not depend.
-    Set { network: NetworkId, base: Version, spec: Box<NetworkSpec> },
+    Set {
+        network: NetworkId,
+        base: Version,
+        spec: Box<NetworkSpec>,
+    },
     /// Refused while a service uses it.
     Remove { network: NetworkId },
     /// Starts address allocation in a cluster that an early version created without it.
@@ -199,7 +250,11 @@ pub enum NetworkChange {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Event {
     ServiceChanged(ServiceId),
-    TaskChanged { service: ServiceId, task: TaskId, node: Option<NodeId> },
+    TaskChanged {
+        service: ServiceId,
+        task: TaskId,
+        node: Option<NodeId>,
+    },
     NodeChanged(NodeId),
     ClusterChanged,
     ConfigChanged(ConfigId),
@@ -238,13 +293,22 @@ pub enum Conflict {
     #[error("{kind} {name} does not exist: create it with `skep {kind} create` first")]
     MissingConfig { kind: ConfigKind, name: Name },
     #[error("network {name}: network {owner} already uses {subnet}; choose another subnet")]
-    SubnetTaken { name: Name, subnet: Subnet, owner: Name },
+    SubnetTaken {
+        name: Name,
+        subnet: Subnet,
+        owner: Name,
+    },
     #[error(
         "{name}: port {port}/{} is already published by {owner}; publish another port, or remove \
          this one from {owner} first",
         protocol.as_str()
     )]
-    PortTaken { name: Name, port: u16, protocol: Protocol, owner: Name },
+    PortTaken {
+        name: Name,
+        port: u16,
+        protocol: Protocol,
+        owner: Name,
+    },
     #[error(
         "the configs and secrets of the cluster would exceed {} in total (every manager keeps them \
          in memory): remove some (`skep config rm`, `skep secret rm`), or put large files into a \
@@ -266,7 +330,11 @@ impl Conflict {
     /// Refuses to remove an object that services still use.
     pub(crate) fn check_unused(what: String, services: Vec<String>) -> Result<(), Conflict> {
         let services = services.join(", ");
-        if services.is_empty() { Ok(()) } else { Err(Conflict::InUse { what, services }) }
+        if services.is_empty() {
+            Ok(())
+        } else {
+            Err(Conflict::InUse { what, services })
+        }
     }
 }
 

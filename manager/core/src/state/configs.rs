@@ -17,7 +17,9 @@ impl Batch {
     /// Size of the configs and secrets in the batch. All other changes are small.
     pub fn configs_bytes(&self) -> usize {
         let sizes = self.changes.iter().map(|change| {
-            let Change::Config(ConfigChange::Create(config)) = change else { return 0 };
+            let Change::Config(ConfigChange::Create(config)) = change else {
+                return 0;
+            };
             config.content.blob().bytes().len()
         });
         sizes.sum()
@@ -30,19 +32,32 @@ impl State {
     }
 
     pub fn configs(&self, kind: ConfigKind) -> impl Iterator<Item = &Arc<ConfigObject>> {
-        self.tables.configs.values().filter(move |it| it.kind() == kind)
+        self.tables
+            .configs
+            .values()
+            .filter(move |it| it.kind() == kind)
     }
 
     /// The newest version of the config or secret with this name.
     pub fn config_named(&self, kind: ConfigKind, name: &str) -> Option<&Arc<ConfigObject>> {
-        self.configs(kind).filter(|it| it.name.as_str() == name).max_by_key(|it| it.version)
+        self.configs(kind)
+            .filter(|it| it.name.as_str() == name)
+            .max_by_key(|it| it.version)
     }
 
     /// Fails if a new config of this size exceeds the limit for all of them.
     pub(crate) fn check_configs_size(&self, new: usize) -> Result<(), Conflict> {
-        let sizes = self.tables.configs.values().map(|it| it.content.blob().bytes().len());
+        let sizes = self
+            .tables
+            .configs
+            .values()
+            .map(|it| it.content.blob().bytes().len());
         let total = sizes.sum::<usize>() + new;
-        if total > CONFIGS_BYTES_MAX { Err(Conflict::ConfigsTooLarge) } else { Ok(()) }
+        if total > CONFIGS_BYTES_MAX {
+            Err(Conflict::ConfigsTooLarge)
+        } else {
+            Ok(())
+        }
     }
 
     // --- Mutations: only `apply` calls these methods
@@ -51,9 +66,11 @@ impl State {
         match change {
             ConfigChange::MakeKey { key } => self.set_secrets_key(key),
             ConfigChange::Create(config) => self.create_config(config),
-            ConfigChange::SetLabels { config, base, labels } => {
-                self.set_config_labels(*config, *base, labels)
-            }
+            ConfigChange::SetLabels {
+                config,
+                base,
+                labels,
+            } => self.set_config_labels(*config, *base, labels),
             ConfigChange::Remove { config } => {
                 let found = self.config(*config);
                 self.check_config_unused(
@@ -83,12 +100,23 @@ impl State {
         }
         // A new version of a stack's config takes over the name.
         let is_version = |it: &Arc<ConfigObject>| it.stack.is_some() && it.stack == config.stack;
-        if self.config_named(kind, config.name.as_str()).is_some_and(|it| !is_version(it)) {
-            return Err(Conflict::NameTaken { kind: kind.as_str(), name: config.name.clone() });
+        if self
+            .config_named(kind, config.name.as_str())
+            .is_some_and(|it| !is_version(it))
+        {
+            return Err(Conflict::NameTaken {
+                kind: kind.as_str(),
+                name: config.name.clone(),
+            });
         }
         self.check_configs_size(config.content.blob().bytes().len())?;
         let (version, created, updated) = (self.version(), self.clock(), self.clock());
-        let config = ConfigObject { version, created, updated, ..config.clone() };
+        let config = ConfigObject {
+            version,
+            created,
+            updated,
+            ..config.clone()
+        };
         self.tables.configs.insert(id, Arc::new(config));
         Ok(Event::ConfigChanged(id))
     }
@@ -116,10 +144,21 @@ impl State {
 
     pub(crate) fn check_config_unused(&self, config: &ConfigObject) -> Result<(), Conflict> {
         let uses = |it: &&Arc<Service>| {
-            it.spec.task.container.config_refs.iter().any(|it| it.file == config.id)
+            it.spec
+                .task
+                .container
+                .config_refs
+                .iter()
+                .any(|it| it.file == config.id)
         };
-        let users = self.active_services().filter(uses).map(|it| it.spec.name.to_string());
-        Conflict::check_unused(format!("{} {}", config.kind(), config.name), users.collect())
+        let users = self
+            .active_services()
+            .filter(uses)
+            .map(|it| it.spec.name.to_string());
+        Conflict::check_unused(
+            format!("{} {}", config.kind(), config.name),
+            users.collect(),
+        )
     }
 
     /// Fails if a referenced config or secret was removed after the request was checked.
@@ -137,9 +176,14 @@ impl State {
     /// Configs and secrets of stacks that no service references, neither in its spec nor in a
     /// previous version to which it can roll back.
     pub(crate) fn unused_configs(&self) -> Vec<ConfigId> {
-        let refs = self.specs_with_history().flat_map(|it| &it.task.container.config_refs);
+        let refs = self
+            .specs_with_history()
+            .flat_map(|it| &it.task.container.config_refs);
         let used: BTreeSet<ConfigId> = refs.map(|it| it.file).collect();
         let of_stacks = self.tables.configs.values().filter(|it| it.stack.is_some());
-        of_stacks.map(|it| it.id).filter(|it| !used.contains(it)).collect()
+        of_stacks
+            .map(|it| it.id)
+            .filter(|it| !used.contains(it))
+            .collect()
     }
 }

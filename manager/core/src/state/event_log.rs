@@ -45,7 +45,10 @@ pub(super) struct Entry {
 impl State {
     /// Oldest first.
     pub fn events_after(&self, version: Version) -> Vec<&ClusterEvent> {
-        let EventLog { of_tasks, of_others } = &self.tables.events;
+        let EventLog {
+            of_tasks,
+            of_others,
+        } = &self.tables.events;
         let all = of_others.iter().chain(of_tasks.iter()).map(|it| &**it);
         let mut events: Vec<&ClusterEvent> = all.filter(|it| it.version > version).collect();
         events.sort_by_key(|it| it.version);
@@ -53,7 +56,13 @@ impl State {
     }
 
     pub(super) fn record(&mut self, entry: Entry, author: &str) {
-        let Entry { kind, action, name, mut detail, replaces } = entry;
+        let Entry {
+            kind,
+            action,
+            name,
+            mut detail,
+            replaces,
+        } = entry;
         if let Some((id, number)) = replaces
             && let Some(service) = self.tables.services.get_mut(&id)
             && service.number != number
@@ -65,8 +74,19 @@ impl State {
         let (version, stamp) = (self.version(), self.clock());
         let is_frequent = kind == ObjectKind::Task || FREQUENT_ACTIONS.contains(&action);
         let (action, author) = (action.to_owned(), author.to_owned());
-        let event = ClusterEvent { version, stamp, kind, action, name, author, detail };
-        let EventLog { of_tasks, of_others } = &mut self.tables.events;
+        let event = ClusterEvent {
+            version,
+            stamp,
+            kind,
+            action,
+            name,
+            author,
+            detail,
+        };
+        let EventLog {
+            of_tasks,
+            of_others,
+        } = &mut self.tables.events;
         let events = Arc::make_mut(if is_frequent { of_tasks } else { of_others });
         if events.len() == EVENTS_MAX {
             events.pop_front();
@@ -76,12 +96,21 @@ impl State {
 }
 
 fn entry(kind: ObjectKind, action: &'static str, name: impl ToString) -> Entry {
-    Entry { kind, action, name: name.to_string(), detail: String::new(), replaces: None }
+    Entry {
+        kind,
+        action,
+        name: name.to_string(),
+        detail: String::new(),
+        replaces: None,
+    }
 }
 
 impl Entry {
     fn with(self, detail: impl ToString) -> Entry {
-        Entry { detail: detail.to_string(), ..self }
+        Entry {
+            detail: detail.to_string(),
+            ..self
+        }
     }
 }
 
@@ -95,46 +124,79 @@ pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
         Change::SetUnlockKey { key } => {
             entry(Cluster, "update", "autolock").with(if key.is_some() { "new key" } else { "off" })
         }
-        Change::SetLogin { registry, login } => {
-            entry(Registry, if login.is_some() { "login" } else { "logout" }, registry)
-        }
-        Change::SetOperator { name, operator: None } => entry(Operator, "remove", name),
+        Change::SetLogin { registry, login } => entry(
+            Registry,
+            if login.is_some() { "login" } else { "logout" },
+            registry,
+        ),
+        Change::SetOperator {
+            name,
+            operator: None,
+        } => entry(Operator, "remove", name),
         Change::SetOperator { name, .. } => entry(Operator, "create", name),
         Change::Config(change) => of_config(state, change)?,
         Change::Network(change) => of_network(state, change)?,
         Change::Volume(change) => of_volume(state, change)?,
         Change::AddNode(node) => entry(Node, "join", &node.name).with(node.spec.role),
         Change::SetNodeSpec { node, spec, .. } => of_node_spec(state, *node, spec)?,
-        Change::SetNodeState { node, state: new, .. } => of_node_state(state, *node, new)?,
+        Change::SetNodeState {
+            node, state: new, ..
+        } => of_node_state(state, *node, new)?,
         Change::RemoveNode { node, .. } => entry(Node, "remove", lookup::node_name(state, *node)),
         Change::CreateService { id, spec } => {
             let created = entry(Service, "create", &spec.name).with(image(spec));
-            Entry { replaces: Some((*id, 0)), ..created }
+            Entry {
+                replaces: Some((*id, 0)),
+                ..created
+            }
         }
         Change::SetServiceSpec { service, spec, .. } => of_service_spec(state, *service, spec)?,
-        Change::RollBackService { service, from, to, trouble } => {
-            let reason = trouble.as_ref().map_or(String::new(), |it| format!(": {it}"));
+        Change::RollBackService {
+            service,
+            from,
+            to,
+            trouble,
+        } => {
+            let reason = trouble
+                .as_ref()
+                .map_or(String::new(), |it| format!(": {it}"));
             let rollback = entry(Service, "rollback", lookup::service_name(state, *service));
             let rollback = rollback.with(format!("to version {to}{reason}"));
-            Entry { replaces: Some((*service, *from)), ..rollback }
+            Entry {
+                replaces: Some((*service, *from)),
+                ..rollback
+            }
         }
-        Change::SetUpdateState { service, state: new, trouble, .. } => {
-            of_update(lookup::service_name(state, *service), *new, trouble.as_ref())?
-        }
+        Change::SetUpdateState {
+            service,
+            state: new,
+            trouble,
+            ..
+        } => of_update(
+            lookup::service_name(state, *service),
+            *new,
+            trouble.as_ref(),
+        )?,
         Change::RemoveService { service, .. } => {
             entry(Service, "remove", lookup::service_name(state, *service))
         }
-        Change::RecordStack { stack, restored: None } => entry(Stack, "deploy", stack),
-        Change::RecordStack { stack, restored: Some(to) } => {
-            entry(Stack, "rollback", stack).with(format!("to version {to}"))
-        }
+        Change::RecordStack {
+            stack,
+            restored: None,
+        } => entry(Stack, "deploy", stack),
+        Change::RecordStack {
+            stack,
+            restored: Some(to),
+        } => entry(Stack, "rollback", stack).with(format!("to version {to}")),
         Change::Automate { service, change } => {
             of_automation(state, state.service(*service)?, change)?
         }
         Change::Alert(change) => of_alert(change)?,
-        Change::ObserveTask { task, node, observed } => {
-            of_failure(state, (*task, *node), observed.failure.as_ref()?)?
-        }
+        Change::ObserveTask {
+            task,
+            node,
+            observed,
+        } => of_failure(state, (*task, *node), observed.failure.as_ref()?)?,
         Change::DescribeNode { .. }
         | Change::DropService { .. }
         | Change::CreateTask(_)
@@ -195,7 +257,10 @@ fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
             .with("it has the volumes of its earlier membership"),
         VolumeChange::LeftBehind { task, from } => {
             let task = lookup::slot_name(state, state.task(*task)?);
-            let detail = format!("without its anonymous volumes, which stay on {}", name_of(from));
+            let detail = format!(
+                "without its anonymous volumes, which stay on {}",
+                name_of(from)
+            );
             entry(ObjectKind::Task, "move", task).with(detail)
         }
         VolumeChange::Found { .. } | VolumeChange::Gone { .. } => return None,
@@ -237,10 +302,17 @@ fn of_service_spec(state: &State, id: ServiceId, new: &ServiceSpec) -> Option<En
     if image(old) != image(new) {
         details.push(format!("image {} -> {}", image(old), image(new)));
     }
-    let is_scaled_only = old != new && ServiceSpec { mode: new.mode, ..old.clone() } == *new;
+    let is_scaled_only = old != new
+        && ServiceSpec {
+            mode: new.mode,
+            ..old.clone()
+        } == *new;
     let action = if is_scaled_only { "scale" } else { "update" };
     let changed = entry(ObjectKind::Service, action, &new.name).with(details.join(", "));
-    Some(Entry { replaces: Some((id, service.number)), ..changed })
+    Some(Entry {
+        replaces: Some((id, service.number)),
+        ..changed
+    })
 }
 
 fn of_update(service: String, state: UpdateState, reason: Option<&UpdateFailure>) -> Option<Entry> {
@@ -258,29 +330,32 @@ fn of_update(service: String, state: UpdateState, reason: Option<&UpdateFailure>
 fn of_automation(state: &State, service: &Service, change: &AutomationChange) -> Option<Entry> {
     let event = |action| entry(ObjectKind::Service, action, &service.spec.name);
     Some(match change {
-        AutomationChange::Scale { from, to, reason, .. } if from == to => {
-            event("autoscale").with(reason)
-        }
-        AutomationChange::Scale { from, to, reason, .. } => {
-            event("autoscale").with(format!("replicas {from} -> {to}: {reason}"))
-        }
+        AutomationChange::Scale {
+            from, to, reason, ..
+        } if from == to => event("autoscale").with(reason),
+        AutomationChange::Scale {
+            from, to, reason, ..
+        } => event("autoscale").with(format!("replicas {from} -> {to}: {reason}")),
         AutomationChange::HoldScaling(true) => event("pause").with("autoscaling"),
         AutomationChange::HoldScaling(false) => event("resume").with("autoscaling"),
         AutomationChange::PauseSchedule(true) => event("pause").with("schedule"),
         AutomationChange::PauseSchedule(false) => event("resume").with("schedule"),
-        AutomationChange::Tick { missed: Some((gap, count)), .. } => {
-            event("miss").with(format!("missed runs since {}: {count}", rfc3339(gap.first)))
-        }
+        AutomationChange::Tick {
+            missed: Some((gap, count)),
+            ..
+        } => event("miss").with(format!("missed runs since {}: {count}", rfc3339(gap.first))),
         AutomationChange::Tick { run: Some(due), .. } | AutomationChange::RunInGap { due } => {
             event("due").with(rfc3339(*due))
         }
         AutomationChange::RunNow => event("run"),
-        AutomationChange::EndRun { number, failure: None } => {
-            event("succeed").with(format!("run {number}"))
-        }
-        AutomationChange::EndRun { number, failure: Some(failure) } => {
-            event("fail").with(format!("run {number}: {failure}"))
-        }
+        AutomationChange::EndRun {
+            number,
+            failure: None,
+        } => event("succeed").with(format!("run {number}")),
+        AutomationChange::EndRun {
+            number,
+            failure: Some(failure),
+        } => event("fail").with(format!("run {number}: {failure}")),
         AutomationChange::UpdateImage { image, .. } => {
             event("update").with(format!("newer image {image}"))
         }
@@ -289,12 +364,14 @@ fn of_automation(state: &State, service: &Service, change: &AutomationChange) ->
             let old = state.task(task_move.old)?;
             let from = lookup::node_name(state, old.placement.node()?);
             let to = lookup::node_name(state, state.task(task_move.new)?.placement.node()?);
-            event("rebalance")
-                .with(format!("{} from {from} to {to}", lookup::slot_name(state, old)))
+            event("rebalance").with(format!(
+                "{} from {from} to {to}",
+                lookup::slot_name(state, old)
+            ))
         }
-        AutomationChange::EndMove { failure: Some(failure) } => {
-            event("fail").with(format!("cannot move {failure}"))
-        }
+        AutomationChange::EndMove {
+            failure: Some(failure),
+        } => event("fail").with(format!("cannot move {failure}")),
         AutomationChange::Tick { .. }
         | AutomationChange::PlanImageCheck { .. }
         | AutomationChange::SetBuiltImage { .. }
@@ -306,8 +383,14 @@ fn of_automation(state: &State, service: &Service, change: &AutomationChange) ->
 fn of_alert(change: &AlertChange) -> Option<Entry> {
     let event = |action, name: &str| entry(ObjectKind::Alert, action, name);
     Some(match change {
-        AlertChange::SetReceiver { name, receiver: Some(_) } => event("create", name.as_str()),
-        AlertChange::SetReceiver { name, receiver: None } => event("remove", name.as_str()),
+        AlertChange::SetReceiver {
+            name,
+            receiver: Some(_),
+        } => event("create", name.as_str()),
+        AlertChange::SetReceiver {
+            name,
+            receiver: None,
+        } => event("remove", name.as_str()),
         AlertChange::Fire { cause, text, .. } => event("fire", cause.0.as_str()).with(text),
         AlertChange::Resolve { cause } => event("resolve", cause.0.as_str()).with(&cause.1),
         AlertChange::Delivered { .. } => return None,
@@ -332,12 +415,21 @@ mod tests {
         state.record(entry(ObjectKind::Node, "drain", "rasp1"), "pi@rasp1");
         for number in 2..1_000 {
             state.skip_to(Version(number));
-            state.record(entry(ObjectKind::Task, "fail", "web.1").with("ä".repeat(500)), "");
+            state.record(
+                entry(ObjectKind::Task, "fail", "web.1").with("ä".repeat(500)),
+                "",
+            );
         }
         let events = state.events_after(Version(0));
         assert_eq!(events.len(), EVENTS_MAX + 1);
-        assert_eq!((&*events[0].action, &*events[0].author), ("drain", "pi@rasp1"));
-        assert_eq!((events[1].version, events[1].detail.len()), (Version(500), DETAIL_BYTES_MAX));
+        assert_eq!(
+            (&*events[0].action, &*events[0].author),
+            ("drain", "pi@rasp1")
+        );
+        assert_eq!(
+            (events[1].version, events[1].detail.len()),
+            (Version(500), DETAIL_BYTES_MAX)
+        );
         assert_eq!(state.events_after(Version(997)).len(), 2);
     }
 }

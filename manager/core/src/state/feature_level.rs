@@ -26,14 +26,16 @@ impl State {
 
     /// Until all managers can read compressed data, a user may go back to an older version.
     pub fn allows_compression(&self) -> bool {
-        self.nodes().any(|it| it.spec.role == Role::Manager && it.has_connected())
+        self.nodes()
+            .any(|it| it.spec.role == Role::Manager && it.has_connected())
             && self.has_feature_level(COMPRESSION_LEVEL)
     }
 
     /// Whether all managers apply changes by the rules of this level.
     pub(crate) fn has_feature_level(&self, level: u32) -> bool {
-        let mut managers =
-            self.nodes().filter(|it| it.spec.role == Role::Manager && it.has_connected());
+        let mut managers = self
+            .nodes()
+            .filter(|it| it.spec.role == Role::Manager && it.has_connected());
         managers.all(|it| it.description.feature_level >= level)
     }
 }

@@ -76,14 +76,22 @@ pub fn volumes<'a>(
         if policy.is_none() && !source.is_relative && is_system_path(name.source()) {
             return None;
         }
-        let mut volume = TaskVolume { name, tie: Tie::EachNode, policy, source };
+        let mut volume = TaskVolume {
+            name,
+            tie: Tie::EachNode,
+            policy,
+            source,
+        };
         volume.tie = tie(state, service, &volume, slot);
         Some(volume)
     };
     let mut volumes: Vec<TaskVolume<'a>> = sources(spec).filter_map(volume).collect();
 
     // A replica that another mount keeps beside the first one cannot avoid its data.
-    if volumes.iter().any(|it| it.tie == Tie::Home && !it.source.is_per_slot()) {
+    if volumes
+        .iter()
+        .any(|it| it.tie == Tie::Home && !it.source.is_per_slot())
+    {
         for volume in volumes.iter_mut().filter(|it| it.tie == Tie::AvoidHome) {
             volume.tie = Tie::Home;
         }
@@ -137,7 +145,9 @@ pub(crate) fn forbidding_volume<'a>(
 /// The directories with a home that Docker would create for these mounts if they were missing.
 /// The task that owns such a directory would then take the empty one for its data.
 pub(crate) fn created_directories(state: &State, volumes: &[TaskVolume<'_>]) -> Vec<VolumeName> {
-    let paths = volumes.iter().filter(|it| it.name.kind() == VolumeKind::Bind);
+    let paths = volumes
+        .iter()
+        .filter(|it| it.name.kind() == VolumeKind::Bind);
     let untied = paths.filter(|it| !matches!(it.tie, Tie::Home | Tie::Shared));
 
     let mut directories = Vec::new();
@@ -151,7 +161,9 @@ pub(crate) fn created_directories(state: &State, volumes: &[TaskVolume<'_>]) -> 
 /// Whether a global service may have a task on the node. Only relative paths tie it.
 pub(crate) fn allows_global_task(state: &State, service: &Service, node: NodeId) -> bool {
     let volumes = volumes(state, service, &service.spec.task, Slot::Node(node));
-    volumes.iter().all(|it| it.tie.allows(node, state.home(&it.name)))
+    volumes
+        .iter()
+        .all(|it| it.tie.allows(node, state.home(&it.name)))
 }
 
 impl Tie {
@@ -213,11 +225,23 @@ fn source_of_mount(mount: &Mount) -> Option<Source<'_>> {
     match &mount.source {
         MountSource::Bind(bind) => {
             let is_relative = bind.is_relative;
-            Some(Source { text: &bind.path, target, is_writable, is_relative, named: None })
+            Some(Source {
+                text: &bind.path,
+                target,
+                is_writable,
+                is_relative,
+                named: None,
+            })
         }
         MountSource::Volume(volume) => {
             let text = volume.name.as_deref()?;
-            Some(Source { text, target, is_writable, is_relative: false, named: Some(volume) })
+            Some(Source {
+                text,
+                target,
+                is_writable,
+                is_relative: false,
+                named: Some(volume),
+            })
         }
         MountSource::Tmpfs(_) => None,
     }
@@ -231,7 +255,10 @@ fn name(state: &State, service: &Service, source: Source<'_>, slot: Slot) -> Opt
     }
 
     // `/srv/pg/` and `/srv//pg` are the same directory.
-    let parts: Vec<&str> = text.split('/').filter(|it| !matches!(*it, "" | ".")).collect();
+    let parts: Vec<&str> = text
+        .split('/')
+        .filter(|it| !matches!(*it, "" | "."))
+        .collect();
     let path = VolumeName::new(format!("/{}", parts.join("/")));
 
     // Two services with `/dev/ttyUSB0` may well mean two sticks in two nodes.
@@ -244,7 +271,11 @@ fn name(state: &State, service: &Service, source: Source<'_>, slot: Slot) -> Opt
 fn policy(service: &Service, spec: &TaskSpec, source: Source<'_>) -> Option<VolumePolicy> {
     let current = &*service.spec.task;
     let is_still_mounted = sources(current).any(|it| it.text == source.text);
-    let policies = if is_still_mounted { &current.volume_policies } else { &spec.volume_policies };
+    let policies = if is_still_mounted {
+        &current.volume_policies
+    } else {
+        &spec.volume_policies
+    };
     policies.get(source.text).copied()
 }
 
@@ -280,23 +311,38 @@ fn default_of_writer(state: &State, service: &Service, volume: &TaskVolume<'_>, 
 
     let recorded = state.volume(&volume.name);
     if recorded.is_some_and(|it| it.owners.contains_key(&service.spec.name)) {
-        return if slot == FIRST_SLOT { Tie::Home } else { Tie::AvoidHome };
+        return if slot == FIRST_SLOT {
+            Tie::Home
+        } else {
+            Tie::AvoidHome
+        };
     }
-    if is_data_of_another_service(state, service, &volume.name) { Tie::Home } else { Tie::EachNode }
+    if is_data_of_another_service(state, service, &volume.name) {
+        Tie::Home
+    } else {
+        Tie::EachNode
+    }
 }
 
 /// Whether the replicas of a service each write to their node's own copy. A job with the same
 /// mounts, such as a migration, must not give that volume a home, which would pin its readers.
 fn is_written_on_each_node(state: &State, volume: &VolumeName) -> bool {
-    if state.volume(volume).is_some_and(|it| it.home.is_some() || !it.owners.is_empty()) {
+    if state
+        .volume(volume)
+        .is_some_and(|it| it.home.is_some() || !it.owners.is_empty())
+    {
         return false;
     }
 
     let writes = |service: &Service| {
         let written = sources(&service.spec.task).filter(|it| it.is_writable && !it.is_per_slot());
-        written.filter_map(|it| name(state, service, it, FIRST_SLOT)).any(|it| it == *volume)
+        written
+            .filter_map(|it| name(state, service, it, FIRST_SLOT))
+            .any(|it| it == *volume)
     };
-    state.active_services().any(|it| !it.spec.mode.is_job() && writes(it))
+    state
+        .active_services()
+        .any(|it| !it.spec.mode.is_job() && writes(it))
 }
 
 fn default_of_reader(state: &State, service: &Service, volume: &TaskVolume<'_>) -> Tie {
@@ -316,13 +362,17 @@ fn default_of_reader(state: &State, service: &Service, volume: &TaskVolume<'_>) 
 fn is_data_of_another_service(state: &State, service: &Service, name: &VolumeName) -> bool {
     let is_other = |owner: &&common::Name| **owner != service.spec.name;
     if name.kind() == VolumeKind::Named {
-        return state.volume(name).is_some_and(|it| it.owners.keys().any(|it| is_other(&it)));
+        return state
+            .volume(name)
+            .is_some_and(|it| it.owners.keys().any(|it| is_other(&it)));
     }
     if service.spec.stack.is_none() {
         return false;
     }
 
-    let owners = overlapping(state, name).flat_map(|it| it.owners.keys()).filter(is_other);
+    let owners = overlapping(state, name)
+        .flat_map(|it| it.owners.keys())
+        .filter(is_other);
     let mut owners = owners.filter_map(|it| state.service_named(it.as_str()));
     owners.any(|it| it.spec.stack == service.spec.stack)
 }

@@ -14,7 +14,11 @@ pub enum NotFound {
     #[error("no such {kind}: {given} (`skep {kind} ls` lists them)")]
     Nothing { kind: &'static str, given: String },
     #[error("{given} matches {count} {kind}s: type more of the ID")]
-    Ambiguous { kind: &'static str, given: String, count: usize },
+    Ambiguous {
+        kind: &'static str,
+        given: String,
+        count: usize,
+    },
 }
 
 pub fn service<'a>(state: &'a State, given: &str) -> Result<&'a Arc<Service>, NotFound> {
@@ -23,7 +27,12 @@ pub fn service<'a>(state: &'a State, given: &str) -> Result<&'a Arc<Service>, No
 }
 
 pub fn task<'a>(state: &'a State, given: &str) -> Result<&'a Arc<Task>, NotFound> {
-    unique("task", given, None, state.tasks().map(|it| (it, it.id.to_string())))
+    unique(
+        "task",
+        given,
+        None,
+        state.tasks().map(|it| (it, it.id.to_string())),
+    )
 }
 
 /// A whole service, or one slot: `SERVICE.NUMBER`, `SERVICE.NODE`, or the ID of a task.
@@ -32,13 +41,24 @@ pub fn slot<'a>(
     given: &str,
 ) -> Result<(&'a Arc<Service>, Option<Slot>), NotFound> {
     let is_named = |it: &&Arc<Task>| {
-        let on = |node| format!("{}.{}", service_name(state, it.service), node_name(state, node));
+        let on = |node| {
+            format!(
+                "{}.{}",
+                service_name(state, it.service),
+                node_name(state, node)
+            )
+        };
         slot_name(state, it) == given
             || it.is_live() && it.placement.node().is_some_and(|node| on(node) == given)
     };
     service(state, given).map(|it| (it, None)).or_else(|error| {
-        let found = state.tasks().find(is_named).or_else(|| task(state, given).ok());
-        found.and_then(|it| Some((state.service(it.service)?, Some(it.slot)))).ok_or(error)
+        let found = state
+            .tasks()
+            .find(is_named)
+            .or_else(|| task(state, given).ok());
+        found
+            .and_then(|it| Some((state.service(it.service)?, Some(it.slot))))
+            .ok_or(error)
     })
 }
 
@@ -68,11 +88,15 @@ pub fn slot_name(state: &State, task: &Task) -> String {
 
 /// The service's name, or its ID if the service no longer exists.
 pub fn service_name(state: &State, id: ServiceId) -> String {
-    state.service(id).map_or_else(|| id.to_string(), |it| it.spec.name.to_string())
+    state
+        .service(id)
+        .map_or_else(|| id.to_string(), |it| it.spec.name.to_string())
 }
 
 pub fn node_name(state: &State, id: NodeId) -> String {
-    state.node(id).map_or_else(|| id.to_string(), |it| it.name.to_string())
+    state
+        .node(id)
+        .map_or_else(|| id.to_string(), |it| it.name.to_string())
 }
 
 /// Returns the object with this name, or else the only one whose ID starts with `given`.
@@ -90,7 +114,11 @@ fn unique<'a, T>(
     let given = given.to_owned();
     match (found.next(), found.count()) {
         (Some((only, _)), 0) => Ok(only),
-        (Some(_), more) => Err(NotFound::Ambiguous { kind, given, count: more + 1 }),
+        (Some(_), more) => Err(NotFound::Ambiguous {
+            kind,
+            given,
+            count: more + 1,
+        }),
         (None, _) => Err(NotFound::Nothing { kind, given }),
     }
 }

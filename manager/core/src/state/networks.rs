@@ -24,7 +24,9 @@ impl State {
 
     /// The newest version of the network with this name.
     pub fn network_named(&self, name: &str) -> Option<&Arc<Network>> {
-        self.networks().filter(|it| it.spec.name.as_str() == name).max_by_key(|it| it.version)
+        self.networks()
+            .filter(|it| it.spec.name.as_str() == name)
+            .max_by_key(|it| it.version)
     }
 
     /// Services whose spec or live tasks are attached to the network.
@@ -39,10 +41,15 @@ impl State {
     /// Stack networks that no service references, neither in its spec nor in a previous version to
     /// which it can roll back.
     pub(crate) fn unused_networks(&self) -> Vec<NetworkId> {
-        let used: BTreeSet<NetworkId> =
-            self.specs_with_history().flat_map(|it| network_ids(&it.task)).collect();
+        let used: BTreeSet<NetworkId> = self
+            .specs_with_history()
+            .flat_map(|it| network_ids(&it.task))
+            .collect();
         let of_stacks = self.networks().filter(|it| it.spec.stack.is_some());
-        of_stacks.map(|it| it.id).filter(|it| !used.contains(it)).collect()
+        of_stacks
+            .map(|it| it.id)
+            .filter(|it| !used.contains(it))
+            .collect()
     }
 
     /// Fails if a referenced network was removed after the request was checked.
@@ -59,11 +66,16 @@ impl State {
         // differ.
         let may_share = |it: &Network| is_version(&it.spec, spec) && !self.allocates_addresses();
         let others = self.networks().filter(|it| !may_share(it));
-        let mut taken =
-            others.flat_map(|it| self.subnets_of(it).into_iter().map(move |subnet| (subnet, it)));
+        let mut taken = others.flat_map(|it| {
+            self.subnets_of(it)
+                .into_iter()
+                .map(move |subnet| (subnet, it))
+        });
         let conflict =
             taken.find(|(subnet, _)| spec.subnets().any(|requested| requested.overlaps(*subnet)));
-        let Some((subnet, owner)) = conflict else { return Ok(()) };
+        let Some((subnet, owner)) = conflict else {
+            return Ok(());
+        };
         let name = spec.name.clone();
         if is_version(&owner.spec, spec) {
             return Err(Conflict::Other(format!(
@@ -71,11 +83,18 @@ impl State {
                  {subnet} until all its tasks have been replaced; choose another subnet"
             )));
         }
-        Err(Conflict::SubnetTaken { name, subnet, owner: owner.spec.name.clone() })
+        Err(Conflict::SubnetTaken {
+            name,
+            subnet,
+            owner: owner.spec.name.clone(),
+        })
     }
 
     pub(crate) fn check_network_unused(&self, network: &Network) -> Result<(), Conflict> {
-        let users = self.services_on_network(network.id).map(|it| describe(it)).collect();
+        let users = self
+            .services_on_network(network.id)
+            .map(|it| describe(it))
+            .collect();
         Conflict::check_unused(format!("network {}", network.spec.name), users)
     }
 
@@ -84,7 +103,11 @@ impl State {
     pub(crate) fn change_network(&mut self, change: &NetworkChange) -> Outcome {
         match change {
             NetworkChange::Create { id, spec } => self.create_network(*id, spec),
-            NetworkChange::Set { network, base, spec } => self.set_network(*network, *base, spec),
+            NetworkChange::Set {
+                network,
+                base,
+                spec,
+            } => self.set_network(*network, *base, spec),
             NetworkChange::Remove { network } => self.remove_network(*network),
             NetworkChange::EnableAddressAllocation { key } => self.enable_address_allocation(key),
         }
@@ -94,8 +117,14 @@ impl State {
         if self.network(id).is_some() {
             return Err(Conflict::IdTaken(id.to_string()));
         }
-        if self.network_named(spec.name.as_str()).is_some_and(|it| !is_version(&it.spec, spec)) {
-            return Err(Conflict::NameTaken { kind: "network", name: spec.name.clone() });
+        if self
+            .network_named(spec.name.as_str())
+            .is_some_and(|it| !is_version(&it.spec, spec))
+        {
+            return Err(Conflict::NameTaken {
+                kind: "network",
+                name: spec.name.clone(),
+            });
         }
         self.check_subnets(spec)?;
         self.put_network(id, spec)
@@ -106,7 +135,13 @@ impl State {
             self.allocate_subnet(id, spec)?;
         }
         let (version, created, updated) = (self.version(), self.clock(), self.clock());
-        let network = Network { id, version, created, updated, spec: spec.clone() };
+        let network = Network {
+            id,
+            version,
+            created,
+            updated,
+            spec: spec.clone(),
+        };
         self.tables.networks.insert(id, Arc::new(network));
         self.reserve_for_external_containers(id);
         Ok(Event::NetworkChanged(id))
@@ -128,7 +163,9 @@ impl State {
     }
 
     fn remove_network(&mut self, id: NetworkId) -> Outcome {
-        let network = self.network(id).ok_or_else(|| Conflict::not_found("network", id))?;
+        let network = self
+            .network(id)
+            .ok_or_else(|| Conflict::not_found("network", id))?;
         self.check_network_unused(network)?;
         self.tables.networks.remove(&id);
         self.release_subnet(id);
@@ -169,6 +206,9 @@ pub(crate) fn discoverable_networks(
 /// Networks to which tasks with this spec are attached, with the attachment's settings.
 pub(crate) fn attachments(task: &TaskSpec) -> impl Iterator<Item = (NetworkId, &Attachment)> {
     let is_attached = task.container.network == ContainerNetwork::Engine;
-    let all = task.networks.values().filter_map(|it| Some((it.network?, it)));
+    let all = task
+        .networks
+        .values()
+        .filter_map(|it| Some((it.network?, it)));
     all.filter(move |_| is_attached)
 }

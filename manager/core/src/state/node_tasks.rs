@@ -55,7 +55,10 @@ impl NodeTasks {
     }
 
     fn merged(tasks: Vec<(TaskId, ServiceId)>) -> NodeTasks {
-        NodeTasks { list: (!tasks.is_empty()).then(|| Arc::new(List::Merged(tasks))), added: 0 }
+        NodeTasks {
+            list: (!tasks.is_empty()).then(|| Arc::new(List::Merged(tasks))),
+            added: 0,
+        }
     }
 }
 

@@ -12,15 +12,24 @@ const PREFIX_BITS_MIN: u8 = 16;
 /// Why a cluster network cannot have this subnet: the node would lose its route to other machines,
 /// or to other containers on its engine.
 pub(crate) fn of_subnet(node: &Node, subnet: Subnet) -> Option<String> {
-    let Node { name, description, .. } = node;
-    let mut addresses = description.addresses.iter().copied().chain([node.address.ip()]);
+    let Node {
+        name, description, ..
+    } = node;
+    let mut addresses = description
+        .addresses
+        .iter()
+        .copied()
+        .chain([node.address.ip()]);
     if let Some(address) = addresses.find(|it| subnet.contains(*it)) {
         return Some(format!(
             "{subnet} contains {address}, the address of node {name}: choose a subnet without node \
              addresses"
         ));
     }
-    let mut routed = description.subnets.iter().filter(|it| it.prefix_bits() >= PREFIX_BITS_MIN);
+    let mut routed = description
+        .subnets
+        .iter()
+        .filter(|it| it.prefix_bits() >= PREFIX_BITS_MIN);
     let other = routed.find(|it| it.overlaps(subnet))?;
     Some(format!(
         "{subnet} overlaps with {other}, to which node {name} already has a route (see `ip route` \
@@ -37,7 +46,10 @@ pub fn of_networks(
 ) -> Vec<String> {
     let networks = networks.filter_map(|it| state.network(it));
     let found = networks.filter_map(|network| {
-        let reason = state.subnets_of(network).into_iter().find_map(|it| of_subnet(node, it))?;
+        let reason = state
+            .subnets_of(network)
+            .into_iter()
+            .find_map(|it| of_subnet(node, it))?;
         Some(format!("network {}: {reason}", network.spec.name))
     });
     found.collect()

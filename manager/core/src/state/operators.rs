@@ -26,12 +26,17 @@ impl State {
         let operators = &mut self.tables.operators;
         match operator {
             Some(_) if operators.contains_key(name) => {
-                return Err(Conflict::NameTaken { kind: "operator", name: name.clone() });
+                return Err(Conflict::NameTaken {
+                    kind: "operator",
+                    name: name.clone(),
+                });
             }
             Some(operator) => operators.insert(name.clone(), operator.clone()),
-            None => {
-                Some(operators.remove(name).ok_or_else(|| Conflict::not_found("operator", name))?)
-            }
+            None => Some(
+                operators
+                    .remove(name)
+                    .ok_or_else(|| Conflict::not_found("operator", name))?,
+            ),
         };
         Ok(Event::ClusterChanged)
     }

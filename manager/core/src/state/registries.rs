@@ -21,7 +21,9 @@ impl State {
     /// with an image from this registry is starting.
     pub fn login_for_pull(&self, node: NodeId, image: &ImageRef) -> Option<&Arc<RegistryLogin>> {
         let registry = image.registry();
-        let starting = self.tasks_on(node).filter(|it| it.status.state < TaskState::Running);
+        let starting = self
+            .tasks_on(node)
+            .filter(|it| it.status.state < TaskState::Running);
         let mut specs = starting.filter_map(|it| self.task_spec(it));
         let is_needed = specs.any(|it| it.container.image.registry() == registry);
         self.login(&registry).filter(|_| is_needed)
@@ -40,7 +42,10 @@ impl State {
         login: Option<&RegistryLogin>,
     ) -> Outcome {
         if let Some(login) = login {
-            let login = RegistryLogin { since: self.clock(), ..login.clone() };
+            let login = RegistryLogin {
+                since: self.clock(),
+                ..login.clone()
+            };
             self.tables.logins.insert(registry.clone(), Arc::new(login));
         } else if self.tables.logins.remove(registry).is_none() {
             return Err(Conflict::not_found("login to", registry));

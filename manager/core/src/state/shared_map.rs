@@ -47,7 +47,9 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        let (chunk, Ok(position)) = self.find(key) else { return None };
+        let (chunk, Ok(position)) = self.find(key) else {
+            return None;
+        };
         Some(&mut self.entries_mut(chunk)[position].1)
     }
 
@@ -65,7 +67,10 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     /// Returns the previous value.
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         if self.chunks.is_empty() {
-            let first = Chunk { lower_bound: key.clone(), entries: Arc::default() };
+            let first = Chunk {
+                lower_bound: key.clone(),
+                entries: Arc::default(),
+            };
             self.chunks = Arc::new(vec![first]);
         }
         let (chunk, position) = self.find(&key);
@@ -77,7 +82,10 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         if entries.len() > CHUNK_ENTRIES_MAX {
             let upper = entries.split_off(CHUNK_ENTRIES_MAX / 2);
             entries.shrink_to_fit();
-            let upper = Chunk { lower_bound: upper[0].0.clone(), entries: Arc::new(upper) };
+            let upper = Chunk {
+                lower_bound: upper[0].0.clone(),
+                entries: Arc::new(upper),
+            };
             Arc::make_mut(&mut self.chunks).insert(chunk + 1, upper);
         }
         self.len += 1;
@@ -88,7 +96,9 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let (chunk, Ok(position)) = self.find(key) else { return None };
+        let (chunk, Ok(position)) = self.find(key) else {
+            return None;
+        };
         let (_, value) = self.entries_mut(chunk).remove(position);
         if self.chunks[chunk].entries.is_empty() {
             Arc::make_mut(&mut self.chunks).remove(chunk);
@@ -109,7 +119,9 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let Some((_, others)) = self.chunks.split_first() else { return (0, Err(0)) };
+        let Some((_, others)) = self.chunks.split_first() else {
+            return (0, Err(0));
+        };
         let chunk = others.partition_point(|it| it.lower_bound.borrow() <= key);
         // A linear search, because a binary one would wait for one cache miss after another.
         let entries = &self.chunks[chunk].entries;
@@ -133,7 +145,10 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
 
 impl<K, V> Default for SharedMap<K, V> {
     fn default() -> Self {
-        SharedMap { chunks: Arc::default(), len: 0 }
+        SharedMap {
+            chunks: Arc::default(),
+            len: 0,
+        }
     }
 }
 
@@ -146,7 +161,11 @@ impl<K: PartialEq, V: PartialEq> PartialEq for SharedMap<K, V> {
 
 impl<K: Serialize, V: Serialize> Serialize for SharedMap<K, V> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serialize_entries(serializer, self.len, self.iter().map(|(key, value)| (key, value)))
+        serialize_entries(
+            serializer,
+            self.len,
+            self.iter().map(|(key, value)| (key, value)),
+        )
     }
 }
 
@@ -204,7 +223,10 @@ mod tests {
         for (map, model) in clones {
             assert!(map.iter().copied().eq(model));
             let json = serde_json::to_string(&map).unwrap();
-            assert_eq!(serde_json::from_str::<SharedMap<u64, u64>>(&json).unwrap(), map);
+            assert_eq!(
+                serde_json::from_str::<SharedMap<u64, u64>>(&json).unwrap(),
+                map
+            );
         }
     }
 }

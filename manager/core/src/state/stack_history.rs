@@ -34,8 +34,13 @@ impl State {
         let specs = specs.filter(|it| it.stack.as_ref() == Some(stack) && !it.is_update_hook());
         let mut specs: Vec<ServiceSpec> = specs.cloned().collect();
         // Autoscaling makes no new version.
-        for ServiceSpec { mode, autoscale, .. } in &mut specs {
-            *mode = autoscale.as_ref().map_or(*mode, |it| Mode::Replicated { replicas: it.min });
+        for ServiceSpec {
+            mode, autoscale, ..
+        } in &mut specs
+        {
+            *mode = autoscale
+                .as_ref()
+                .map_or(*mode, |it| Mode::Replicated { replicas: it.min });
         }
         specs.sort_by(|a, b| a.name.cmp(&b.name));
         specs
@@ -47,17 +52,29 @@ impl State {
         restored: Option<u32>,
         author: &str,
     ) -> Outcome {
-        let number = self.stack_history(stack).last().map_or(1, |it| it.number + 1);
+        let number = self
+            .stack_history(stack)
+            .last()
+            .map_or(1, |it| it.number + 1);
         let (since, author, services) = (self.clock(), author.to_owned(), self.stack_specs(stack));
         let versions = self.tables.stacks.entry(stack.clone()).or_default();
-        versions.push(Arc::new(StackVersion { number, since, author, restored, services }));
+        versions.push(Arc::new(StackVersion {
+            number,
+            since,
+            author,
+            restored,
+            services,
+        }));
         versions.drain(..versions.len().saturating_sub(VERSIONS_MAX));
         Ok(Event::ClusterChanged)
     }
 
     /// The history of a stack ends with its last service.
     pub(super) fn forget_removed_stack(&mut self, stack: &Name) {
-        if !self.active_services().any(|it| it.spec.stack.as_ref() == Some(stack)) {
+        if !self
+            .active_services()
+            .any(|it| it.spec.stack.as_ref() == Some(stack))
+        {
             self.tables.stacks.remove(stack);
         }
     }

@@ -25,7 +25,10 @@ impl TaskTable {
     }
 
     pub(crate) fn get(&self, id: TaskId) -> Option<&Arc<Task>> {
-        self.by_suffix.get(&id.suffix())?.keys().find_map(|it| self.get_of_service(*it, id))
+        self.by_suffix
+            .get(&id.suffix())?
+            .keys()
+            .find_map(|it| self.get_of_service(*it, id))
     }
 
     pub(crate) fn get_of_service(&self, service: ServiceId, id: TaskId) -> Option<&Arc<Task>> {
@@ -38,7 +41,10 @@ impl TaskTable {
     }
 
     pub(crate) fn of_service(&self, service: ServiceId) -> impl Iterator<Item = &Arc<Task>> {
-        self.by_service.get(&service).into_iter().flat_map(SharedMap::values)
+        self.by_service
+            .get(&service)
+            .into_iter()
+            .flat_map(SharedMap::values)
     }
 
     pub(crate) fn count_of_service(&self, service: ServiceId) -> usize {
@@ -46,7 +52,8 @@ impl TaskTable {
     }
 
     pub(crate) fn on_node(&self, node: NodeId) -> impl Iterator<Item = &Arc<Task>> {
-        self.ids_on(node).filter_map(|(id, service)| self.get_of_service(service, id))
+        self.ids_on(node)
+            .filter_map(|(id, service)| self.get_of_service(service, id))
     }
 
     pub(crate) fn services_on_node(&self, node: NodeId) -> impl Iterator<Item = ServiceId> {
@@ -54,7 +61,10 @@ impl TaskTable {
     }
 
     fn ids_on(&self, node: NodeId) -> impl Iterator<Item = (TaskId, ServiceId)> {
-        self.by_node.get(&node).into_iter().flat_map(NodeTasks::sorted)
+        self.by_node
+            .get(&node)
+            .into_iter()
+            .flat_map(NodeTasks::sorted)
     }
 
     /// Returns the previous record. A task keeps its service, and its node once it has one.
@@ -62,11 +72,17 @@ impl TaskTable {
         let (id, service, node) = (task.id, task.service, task.placement.node());
         let previous = self.by_service.get_or_default(service).insert(id, task);
         if previous.is_none() {
-            *self.by_suffix.get_or_default(id.suffix()).entry(service).or_default() += 1;
+            *self
+                .by_suffix
+                .get_or_default(id.suffix())
+                .entry(service)
+                .or_default() += 1;
             self.len += 1;
         }
         if let Some(node) = node
-            && previous.as_ref().is_none_or(|it| it.placement.node().is_none())
+            && previous
+                .as_ref()
+                .is_none_or(|it| it.placement.node().is_none())
         {
             self.by_node.get_or_default(node).add(id, service);
         }
@@ -77,7 +93,8 @@ impl TaskTable {
         let service = self.get(id)?.service;
         let task = self.by_service.get_mut(&service)?.remove(&id)?;
         self.len -= 1;
-        self.by_service.remove_if(&service, |tasks| tasks.len() == 0);
+        self.by_service
+            .remove_if(&service, |tasks| tasks.len() == 0);
         self.by_suffix.remove_if(&id.suffix(), |counts| {
             counts.entry(service).and_modify(|it| *it -= 1);
             counts.retain(|_, it| *it > 0);

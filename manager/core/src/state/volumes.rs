@@ -21,7 +21,11 @@ use std::sync::Arc;
 
 /// Named volumes whose copy the node must remove.
 pub fn volumes_to_remove(state: &State, node: NodeId) -> BTreeSet<String> {
-    state.volumes().filter(|it| it.is_leaving(node)).map(|it| it.name.to_string()).collect()
+    state
+        .volumes()
+        .filter(|it| it.is_leaving(node))
+        .map(|it| it.name.to_string())
+        .collect()
 }
 
 impl State {
@@ -54,7 +58,11 @@ impl State {
     /// Follows "on": `rasp2`, or `a removed node, rasp3`.
     pub(crate) fn describe_holder(&self, volume: &VolumeName, node: NodeId) -> String {
         let name = self.holder_name(volume, node);
-        if self.node(node).is_some() { name } else { format!("a removed node, {name}") }
+        if self.node(node).is_some() {
+            name
+        } else {
+            format!("a removed node, {name}")
+        }
     }
 
     /// Services whose spec or remaining tasks mount the volume, including services being removed.
@@ -64,18 +72,24 @@ impl State {
     ) -> impl Iterator<Item = &'a Arc<Service>> {
         self.services().filter(move |service| {
             self.is_in_spec(service, volume)
-                || self.tasks_of(service.id).any(|it| self.is_mounted_by(it, volume))
+                || self
+                    .tasks_of(service.id)
+                    .any(|it| self.is_mounted_by(it, volume))
         })
     }
 
     pub(crate) fn is_mounted_by(&self, task: &Task, volume: &VolumeName) -> bool {
-        homes::volumes_of_task(self, task).iter().any(|it| it.name == *volume)
+        homes::volumes_of_task(self, task)
+            .iter()
+            .any(|it| it.name == *volume)
     }
 
     /// Whether the node has a copy beside the home, which no task uses or is going to use.
     pub fn is_stray(&self, volume: &Volume, node: NodeId) -> bool {
         let is_beside_home = volume.home_node().is_some_and(|home| home != node);
-        let mut tasks = self.tasks_on(node).filter(|it| !it.status.state.is_terminal());
+        let mut tasks = self
+            .tasks_on(node)
+            .filter(|it| !it.status.state.is_terminal());
         is_beside_home && !tasks.any(|it| self.is_mounted_by(it, &volume.name))
     }
 
@@ -96,20 +110,30 @@ impl State {
         name: &VolumeName,
         nodes: &BTreeSet<NodeId>,
     ) -> Result<(), Conflict> {
-        let volume = self.volume(name).ok_or_else(|| Conflict::not_found("volume", name))?;
+        let volume = self
+            .volume(name)
+            .ok_or_else(|| Conflict::not_found("volume", name))?;
         if !nodes.is_empty() && nodes.iter().all(|node| self.is_stray(volume, *node)) {
             return Ok(());
         }
-        let users = self.services_with_volume(name).map(|it| it.spec.name.to_string());
+        let users = self
+            .services_with_volume(name)
+            .map(|it| it.spec.name.to_string());
         Conflict::check_unused(name.describe(), users.collect())
     }
 
     fn is_in_spec(&self, service: &Service, volume: &VolumeName) -> bool {
-        homes::volumes_of_service(self, service).iter().any(|it| it.name == *volume)
+        homes::volumes_of_service(self, service)
+            .iter()
+            .any(|it| it.name == *volume)
     }
 
     fn identity(&self, node: &Node) -> NodeIdentity {
-        let left = if node.status.state.is_down() { node.status.since } else { self.clock() };
+        let left = if node.status.state.is_down() {
+            node.status.since
+        } else {
+            self.clock()
+        };
         NodeIdentity {
             name: node.name.clone(),
             hostname: node.description.hostname.clone(),
@@ -127,8 +151,16 @@ struct Mounted {
 
 impl From<&TaskVolume<'_>> for Mounted {
     fn from(volume: &TaskVolume<'_>) -> Mounted {
-        let options = volume.source.named.map(VolumeMount::volume_options).unwrap_or_default();
-        Mounted { name: volume.name.clone(), tie: volume.tie, options }
+        let options = volume
+            .source
+            .named
+            .map(VolumeMount::volume_options)
+            .unwrap_or_default();
+        Mounted {
+            name: volume.name.clone(),
+            tie: volume.tie,
+            options,
+        }
     }
 }
 
@@ -136,10 +168,17 @@ impl From<&TaskVolume<'_>> for Mounted {
 impl State {
     pub(crate) fn change_volume(&mut self, change: &VolumeChange) -> Outcome {
         match change {
-            VolumeChange::Create { volume, node, options } => {
+            VolumeChange::Create {
+                volume,
+                node,
+                options,
+            } => {
                 self.node(*node).ok_or(Conflict::NoSuchNode(*node))?;
                 let recorded = self.add_holder(volume, options, *node, VolumeHolderPhase::Kept);
-                recorded.home.get_or_insert(Home { node: *node, reason: HomeReason::Command });
+                recorded.home.get_or_insert(Home {
+                    node: *node,
+                    reason: HomeReason::Command,
+                });
             }
             VolumeChange::SetHome { volume, home } => self.set_home(volume, *home)?,
             VolumeChange::Found { volume, node } => self.record_found(volume, *node, false)?,
@@ -162,9 +201,12 @@ impl State {
     }
 
     fn set_home(&mut self, name: &VolumeName, home: Home) -> Result<(), Conflict> {
-        self.node(home.node).ok_or(Conflict::NoSuchNode(home.node))?;
+        self.node(home.node)
+            .ok_or(Conflict::NoSuchNode(home.node))?;
         if self.phase_on(name, home.node) == Some(VolumeHolderPhase::Leaving) {
-            return Err(Conflict::Other(format!("{name} is being removed there: try again")));
+            return Err(Conflict::Other(format!(
+                "{name} is being removed there: try again"
+            )));
         }
         // A deployment was checked against a state without a home, and must not move one.
         let is_moved = self.home(name).is_some_and(|it| it != home.node);
@@ -173,7 +215,8 @@ impl State {
         }
 
         let options = VolumeOptions::default();
-        self.add_holder(name, &options, home.node, VolumeHolderPhase::Expected).home = Some(home);
+        self.add_holder(name, &options, home.node, VolumeHolderPhase::Expected)
+            .home = Some(home);
         Ok(())
     }
 
@@ -187,13 +230,24 @@ impl State {
         self.node(node).ok_or(Conflict::NoSuchNode(node))?;
         let mut mounted = self.tasks_on(node).flat_map(|it| self.mounted_by(it));
         let Some(Mounted { options, .. }) = mounted.find(|it| it.name == *name) else {
-            return Err(Conflict::Other(format!("no task on node {node} mounts {name}")));
+            return Err(Conflict::Other(format!(
+                "no task on node {node} mounts {name}"
+            )));
         };
         drop(mounted);
 
         let volume = self.add_holder(name, &options, node, VolumeHolderPhase::Kept);
-        if is_older_than_task && volume.home == Some(Home { node, reason: HomeReason::FirstTask }) {
-            volume.home = Some(Home { node, reason: HomeReason::ExistingData });
+        if is_older_than_task
+            && volume.home
+                == Some(Home {
+                    node,
+                    reason: HomeReason::FirstTask,
+                })
+        {
+            volume.home = Some(Home {
+                node,
+                reason: HomeReason::ExistingData,
+            });
         }
         Ok(())
     }
@@ -201,12 +255,17 @@ impl State {
     fn move_holders(&mut self, previous: NodeId, node: NodeId) -> Result<(), Conflict> {
         self.node(node).ok_or(Conflict::NoSuchNode(node))?;
         for volume in self.tables.volumes.values_mut() {
-            let Some(holder) = volume.holders.get(&previous).cloned() else { continue };
+            let Some(holder) = volume.holders.get(&previous).cloned() else {
+                continue;
+            };
             let volume = Arc::make_mut(volume);
             volume.holders.remove(&previous);
 
             // An old `volume rm` must not delete what the machine has got since it joined again.
-            volume.holders.entry(node).or_insert(VolumeHolder { removed_node: None, ..holder });
+            volume.holders.entry(node).or_insert(VolumeHolder {
+                removed_node: None,
+                ..holder
+            });
 
             if let Some(home) = volume.home.as_mut().filter(|it| it.node == previous) {
                 home.node = node;
@@ -243,7 +302,9 @@ impl State {
 
         // A task that still runs keeps writing, so its node is the home again.
         let on_up_nodes = nodes.iter().filter(|it| self.is_up(**it));
-        let tasks = on_up_nodes.flat_map(|it| self.tasks_on(*it)).filter(|it| it.is_live());
+        let tasks = on_up_nodes
+            .flat_map(|it| self.tasks_on(*it))
+            .filter(|it| it.is_live());
         for task in tasks.cloned().collect::<Vec<_>>() {
             self.record_writer(&task);
         }
@@ -251,7 +312,9 @@ impl State {
 
     /// Call this after a service was created or has a new spec.
     pub(crate) fn record_volumes_of_service(&mut self, id: ServiceId) {
-        let Some(service) = self.service(id).cloned() else { return };
+        let Some(service) = self.service(id).cloned() else {
+            return;
+        };
         let is_owner = |it: &Arc<Volume>| it.owners.contains_key(&service.spec.name);
         if !homes::has_sources(&service.spec.task) && !self.volumes().any(is_owner) {
             return;
@@ -262,8 +325,11 @@ impl State {
 
         // Tasks that had their node's own data may be tied to it now. The first slot keeps its data
         // when a service is scaled down, so it comes first.
-        let mut tasks: Vec<Arc<Task>> =
-            self.tasks_of(id).filter(|it| it.is_live()).cloned().collect();
+        let mut tasks: Vec<Arc<Task>> = self
+            .tasks_of(id)
+            .filter(|it| it.is_live())
+            .cloned()
+            .collect();
         tasks.sort_by_key(|it| (it.slot, it.created.at));
         for task in tasks {
             self.record_writer(&task);
@@ -275,7 +341,9 @@ impl State {
     /// such as a database and its replica with `/data` on two nodes.
     fn separate_paths(&mut self, service: &Service) {
         let volumes = homes::volumes_of_service(self, service);
-        let paths = volumes.iter().filter(|it| it.name.kind() == VolumeKind::Bind);
+        let paths = volumes
+            .iter()
+            .filter(|it| it.name.kind() == VolumeKind::Bind);
         let tied = paths.filter(|it| it.tie == Tie::Home && !it.source.is_relative);
         let recorded = tied.filter_map(|it| self.volume(&it.name));
         let separate = recorded.filter(|it| self.is_out_of_reach(it, service));
@@ -291,17 +359,27 @@ impl State {
     /// Whether the volume belongs to other services, on nodes where this one must not run.
     fn is_out_of_reach(&self, volume: &Volume, service: &Service) -> bool {
         let is_own = volume.owners.contains_key(&service.spec.name)
-            || self.tasks_of(service.id).any(|it| self.has_run_with(it, volume));
+            || self
+                .tasks_of(service.id)
+                .any(|it| self.has_run_with(it, volume));
         if is_own || volume.owners.is_empty() {
             return false;
         }
 
-        let owners = || volume.owners.keys().filter_map(|it| self.service_named(it.as_str()));
+        let owners = || {
+            volume
+                .owners
+                .keys()
+                .filter_map(|it| self.service_named(it.as_str()))
+        };
         let may_be_home = |node: &Node| match volume.home_node() {
             Some(home) => home == node.id,
             None => owners().all(|it| it.spec.task.allows(node)),
         };
-        let mut allowed = self.nodes().filter(|it| service.spec.task.allows(it)).peekable();
+        let mut allowed = self
+            .nodes()
+            .filter(|it| service.spec.task.allows(it))
+            .peekable();
         allowed.peek().is_some() && !allowed.any(|it| may_be_home(it))
     }
 
@@ -324,7 +402,9 @@ impl State {
             let is_claimed = is_single || volume.policy.is_some() || volume.source.is_relative;
             if homes::is_owned_by(service, &volume) && (is_claimed || has_data_here) {
                 let Mounted { options, .. } = Mounted::from(&volume);
-                self.add_record(&volume.name, &options).owners.insert(name.clone(), target);
+                self.add_record(&volume.name, &options)
+                    .owners
+                    .insert(name.clone(), target);
             } else if let Some(recorded) = self.volume_mut(&volume.name) {
                 recorded.owners.remove(name);
             }
@@ -333,7 +413,9 @@ impl State {
 
     /// Refuses a placement that was planned before a user changed a home.
     pub(crate) fn check_homes(&self, task: &Task) -> Result<(), Conflict> {
-        let Some(node) = task.placement.node() else { return Ok(()) };
+        let Some(node) = task.placement.node() else {
+            return Ok(());
+        };
         match homes::forbidding_volume(self, task, node) {
             Some(_) => Err(Conflict::Outdated),
             None => Ok(()),
@@ -349,8 +431,11 @@ impl State {
     /// data then, so the node of a task that only reads says nothing about where that is.
     fn record_writer(&mut self, task: &Task) {
         let volumes = homes::volumes_of_task(self, task);
-        let written =
-            volumes.iter().filter(|it| it.source.is_writable).map(Mounted::from).collect();
+        let written = volumes
+            .iter()
+            .filter(|it| it.source.is_writable)
+            .map(Mounted::from)
+            .collect();
         self.record_homes(task, written);
     }
 
@@ -362,7 +447,10 @@ impl State {
             let is_leaving = self.phase_on(&name, node) == Some(VolumeHolderPhase::Leaving);
             if tie.sets_home() && self.home(&name).is_none() && !is_leaving {
                 let volume = self.add_holder(&name, &options, node, VolumeHolderPhase::Expected);
-                volume.home = Some(Home { node, reason: HomeReason::FirstTask });
+                volume.home = Some(Home {
+                    node,
+                    reason: HomeReason::FirstTask,
+                });
             }
         }
     }
@@ -383,7 +471,10 @@ impl State {
 
     /// Gives up homes that only rejected tasks have had, so that another node can run them.
     pub(crate) fn record_rejection(&mut self, task: &Task, node: NodeId) {
-        let first_choice = Some(Home { node, reason: HomeReason::FirstTask });
+        let first_choice = Some(Home {
+            node,
+            reason: HomeReason::FirstTask,
+        });
 
         for Mounted { name, .. } in self.mounted_by(task) {
             let is_unused = self.volume(&name).is_some_and(|it| {
@@ -402,7 +493,9 @@ impl State {
     /// The data stays on the machine's disk, so volumes with a home keep their record of it.
     pub(crate) fn record_removed_node(&mut self, node: &Node) {
         let identity = self.identity(node);
-        let held = self.volumes().filter(|it| it.holders.contains_key(&node.id));
+        let held = self
+            .volumes()
+            .filter(|it| it.holders.contains_key(&node.id));
 
         for volume in held.cloned().collect::<Vec<_>>() {
             if volume.home.is_none() || volume.is_leaving(node.id) {
@@ -427,7 +520,10 @@ impl State {
     }
 
     fn mounted_by(&self, task: &Task) -> Vec<Mounted> {
-        homes::volumes_of_task(self, task).iter().map(Mounted::from).collect()
+        homes::volumes_of_task(self, task)
+            .iter()
+            .map(Mounted::from)
+            .collect()
     }
 
     fn volume_mut(&mut self, name: &VolumeName) -> Option<&mut Volume> {
@@ -450,7 +546,11 @@ impl State {
         let since = self.clock();
         let volume = self.add_record(name, options);
 
-        let new = VolumeHolder { since, phase, removed_node: None };
+        let new = VolumeHolder {
+            since,
+            phase,
+            removed_node: None,
+        };
         let holder = volume.holders.entry(node).or_insert(new);
         if holder.phase == VolumeHolderPhase::Expected {
             holder.phase = phase;
@@ -469,9 +569,14 @@ impl State {
     fn drop_unused_records(&mut self) {
         let is_awaited = |volume: &Volume| {
             let is_claimed = !volume.owners.is_empty() || volume.name.is_of_one_service();
-            is_claimed && self.active_services().any(|it| self.is_in_spec(it, &volume.name))
+            is_claimed
+                && self
+                    .active_services()
+                    .any(|it| self.is_in_spec(it, &volume.name))
         };
-        let unused = self.volumes().filter(|it| it.holders.is_empty() && !is_awaited(it));
+        let unused = self
+            .volumes()
+            .filter(|it| it.holders.is_empty() && !is_awaited(it));
 
         for name in unused.map(|it| it.name.clone()).collect::<Vec<_>>() {
             self.tables.volumes.remove(&name);

@@ -27,9 +27,17 @@ const RECOVERED_AFTER: Duration = Duration::from_secs(60);
 /// `slot`: leaves out the other slots.
 pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) -> Diagnosis {
     let status = super::service(view, service, Goal::Spec);
-    let remedies = Remedies { state: view.state, service, status: &status };
+    let remedies = Remedies {
+        state: view.state,
+        service,
+        status: &status,
+    };
     let mut failures: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
-    for task in view.state.tasks_of(service.id).filter(|it| has_failed(service, it)) {
+    for task in view
+        .state
+        .tasks_of(service.id)
+        .filter(|it| has_failed(service, it))
+    {
         failures.entry(task.slot).or_default().push(task);
     }
     let recovered_at = recoveries(view, service);
@@ -43,14 +51,24 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
         let recovered_at = recovered_at.get(&task.slot).copied();
         failures.retain(|it| Some(it.status.since.at) >= recovered_at);
         let finding = of_task(view, &remedies, (task, is_converged), &failures);
-        finding.into_iter().for_each(|it| add(&mut findings, it, task_name(view, task)));
+        finding
+            .into_iter()
+            .for_each(|it| add(&mut findings, it, task_name(view, task)));
     }
     let volumes = super::volume_locations(view, service);
-    Diagnosis { service: service.spec.name.to_string(), status, findings, volumes }
+    Diagnosis {
+        service: service.spec.name.to_string(),
+        status,
+        findings,
+        volumes,
+    }
 }
 
 fn has_failed(service: &Service, task: &Task) -> bool {
-    let is_current = service.spec.task.is_satisfied_by(service.task_spec(task.template));
+    let is_current = service
+        .spec
+        .task
+        .is_satisfied_by(service.task_spec(task.template));
     task.status.failure.is_some() && is_current
 }
 
@@ -58,7 +76,11 @@ fn has_failed(service: &Service, task: &Task) -> bool {
 fn recoveries(view: ClusterView<'_>, service: &Service) -> BTreeMap<Slot, Timestamp> {
     let mut starts = BTreeMap::new();
     for task in view.state.tasks_of(service.id) {
-        let end = if task.status.state.is_terminal() { task.status.since } else { view.now };
+        let end = if task.status.state.is_terminal() {
+            task.status.since
+        } else {
+            view.now
+        };
         if let Some(start) = task.ran.filter(|it| end.at.since(*it) >= RECOVERED_AFTER) {
             let latest = starts.entry(task.slot).or_insert(start);
             *latest = start.max(*latest);
@@ -84,17 +106,30 @@ fn add(findings: &mut Vec<Finding>, new: Finding, task: String) {
         same.failures.sort_by_key(|it| Reverse(it.since.at));
         same.failures.truncate(FAILURES_MAX);
     } else if findings.len() < FINDINGS_MAX {
-        findings.push(Finding { tasks: vec![task], ..new });
+        findings.push(Finding {
+            tasks: vec![task],
+            ..new
+        });
     }
 }
 
 fn of_service(remedies: &Remedies<'_>) -> Option<Finding> {
-    let Remedies { state, service, status } = *remedies;
-    let is_paused = service.update.as_ref().is_some_and(|it| it.state.is_paused());
+    let Remedies {
+        state,
+        service,
+        status,
+    } = *remedies;
+    let is_paused = service
+        .update
+        .as_ref()
+        .is_some_and(|it| it.state.is_paused());
     if let Progress::Failed { reason, .. } = &status.progress
         && is_paused
     {
-        let cause = reason.rsplit_once("; `").map_or(&**reason, |(cause, _)| cause).to_owned();
+        let cause = reason
+            .rsplit_once("; `")
+            .map_or(&**reason, |(cause, _)| cause)
+            .to_owned();
         return Some(Finding {
             cause,
             remedies: remedies.of_paused_update(),
@@ -103,7 +138,11 @@ fn of_service(remedies: &Remedies<'_>) -> Option<Finding> {
     }
     if service.spec.mode == (Mode::Replicated { replicas: 0 }) {
         let cause = "the service is scaled to 0".to_owned();
-        return Some(Finding { cause, remedies: vec![remedies.start()], ..Finding::default() });
+        return Some(Finding {
+            cause,
+            remedies: vec![remedies.start()],
+            ..Finding::default()
+        });
     }
     let refusal = |node: &Node| {
         let unmet = filter::check_constraints(node, &service.spec.task).err();
@@ -123,8 +162,14 @@ fn of_task(
     failures: &[&Task],
 ) -> Option<Finding> {
     let shown = task_view(view, task);
-    let failures = if is_converged && shown.state == TaskState::Complete { &[] } else { failures };
-    let failure = failures.first().and_then(|it| Some((*it, it.status.failure.as_ref()?)));
+    let failures = if is_converged && shown.state == TaskState::Complete {
+        &[]
+    } else {
+        failures
+    };
+    let failure = failures
+        .first()
+        .and_then(|it| Some((*it, it.status.failure.as_ref()?)));
     let node = task.placement.node().and_then(|it| view.state.node(it));
     let down_node = node.filter(|it| it.status.state.is_down() && task.is_live());
 
@@ -134,8 +179,15 @@ fn of_task(
 
     let (cause, remedies) = match (waiting, down_node, failure) {
         (Some(PendingReason::NoSuitableNode { refusals }), ..) => {
-            let failures = failures.iter().take(1).map(|it| task_view(view, it)).collect();
-            return Some(Finding { failures, ..without_node(remedies, refusals) });
+            let failures = failures
+                .iter()
+                .take(1)
+                .map(|it| task_view(view, it))
+                .collect();
+            return Some(Finding {
+                failures,
+                ..without_node(remedies, refusals)
+            });
         }
         (Some(PendingReason::Dependencies { .. }), ..) => {
             (shown.remark, remedies.of_dependencies())
@@ -146,31 +198,64 @@ fn of_task(
             (shown.remark, remedies.of_down_node(node, volume.as_ref()))
         }
         (None, None, Some((failed, failure))) => {
-            let restart = if is_converged { "restarted after a failure" } else { "failed" };
-            (format!("{restart}: {failure}"), remedies.of_failure(failed, failure))
+            let restart = if is_converged {
+                "restarted after a failure"
+            } else {
+                "failed"
+            };
+            (
+                format!("{restart}: {failure}"),
+                remedies.of_failure(failed, failure),
+            )
         }
         (None, None, None) if is_converged && shown.remark.is_empty() => return None,
         (None, None, None) => {
-            let activity =
-                if shown.remark.is_empty() { shown.state.as_str() } else { &shown.remark };
-            let on = if shown.node_name.is_empty() { "" } else { "on " };
+            let activity = if shown.remark.is_empty() {
+                shown.state.as_str()
+            } else {
+                &shown.remark
+            };
+            let on = if shown.node_name.is_empty() {
+                ""
+            } else {
+                "on "
+            };
             let cause = format!("{on}{}: {activity}", shown.node_name);
-            (cause.trim_start_matches(": ").to_owned(), remedies.of_slow_start(shown.state))
+            (
+                cause.trim_start_matches(": ").to_owned(),
+                remedies.of_slow_start(shown.state),
+            )
         }
     };
-    let failures = failures.iter().take(FAILURES_MAX).map(|it| task_view(view, it)).collect();
-    Some(Finding { cause, failures, remedies, ..Finding::default() })
+    let failures = failures
+        .iter()
+        .take(FAILURES_MAX)
+        .map(|it| task_view(view, it))
+        .collect();
+    Some(Finding {
+        cause,
+        failures,
+        remedies,
+        ..Finding::default()
+    })
 }
 
 fn waits_for_reports(reason: &PendingReason) -> bool {
-    let PendingReason::NoSuitableNode { refusals } = reason else { return false };
-    refusals.iter().any(|(_, it)| matches!(it, Refusal::VolumesNotReported { .. }))
+    let PendingReason::NoSuitableNode { refusals } = reason else {
+        return false;
+    };
+    refusals
+        .iter()
+        .any(|(_, it)| matches!(it, Refusal::VolumesNotReported { .. }))
 }
 
 fn without_node(remedies: &Remedies<'_>, refusals: &[(NodeId, Refusal)]) -> Finding {
     let reason = |(node, refusal): &(NodeId, Refusal)| {
         let node = remedies.state.node(*node)?;
-        Some((node.name.to_string(), with_numbers(remedies.service, node, refusal)))
+        Some((
+            node.name.to_string(),
+            with_numbers(remedies.service, node, refusal),
+        ))
     };
     Finding {
         cause: "no suitable node".to_owned(),
@@ -187,7 +272,11 @@ fn with_numbers(service: &Service, node: &Node, refusal: &Refusal) -> String {
             [needed, *free, total].map(|it| display_bytes(it.memory_bytes).to_string()),
             [needed, *free, total].map(|it| format!("{} CPUs", display_cpus(it.cpu_nanos))),
         ];
-        let [needed, free, total] = if shortage.memory_bytes > 0 { memory } else { cpus };
+        let [needed, free, total] = if shortage.memory_bytes > 0 {
+            memory
+        } else {
+            cpus
+        };
         return format!("{refusal}: needs {needed}, but {free} of {total} are unreserved");
     }
     if let Refusal::Generic { needed, free, .. } = refusal {

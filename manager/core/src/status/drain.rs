@@ -11,15 +11,23 @@ use std::sync::Arc;
 pub fn drain(view: ClusterView<'_>, node: NodeId, moving: &[Arc<Service>]) -> Progress {
     // A node that is down cannot report the end of its tasks.
     let is_up = view.state.is_up(node);
-    let mut tasks = view.state.tasks_on(node).filter(|it| !it.status.state.is_terminal());
+    let mut tasks = view
+        .state
+        .tasks_on(node)
+        .filter(|it| !it.status.state.is_terminal());
     if let Some(task) = tasks.find(|it| is_up || it.is_live()) {
         let task = lookup::slot_name(view.state, task);
-        let reason = format!("{task} is stopping on {}", lookup::node_name(view.state, node));
+        let reason = format!(
+            "{task} is stopping on {}",
+            lookup::node_name(view.state, node)
+        );
         return Progress::Progressing { reason };
     }
 
-    let progress: Vec<Progress> =
-        moving.iter().map(|it| super::service(view, it, Goal::Replicas).progress).collect();
+    let progress: Vec<Progress> = moving
+        .iter()
+        .map(|it| super::service(view, it, Goal::Replicas).progress)
+        .collect();
     let names = moving.iter().map(|it| it.spec.name.as_str());
     super::combined(&names.zip(&progress).collect::<Vec<_>>())
 }

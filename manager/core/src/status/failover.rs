@@ -16,17 +16,23 @@ pub(super) fn of_task(view: ClusterView<'_>, task: &Task, node: &Node) -> Option
         return Some("waits for its node, because a migration must not run twice".to_owned());
     }
 
-    view.with_draft(|draft| match eviction::failover(draft, service, task, node) {
-        Failover::Now | Failover::Never => None,
-        Failover::At(at) => Some(format!(
-            "waits {} s for its node, because the job may still run",
-            seconds(draft, at)
-        )),
-        Failover::AfterOutage => Some(match seconds(draft, outage::waits_until(draft, node)?) {
-            0 => "waits for its node, or for its turn on another node with room".to_owned(),
-            left => format!("waits {left} s for its node, because the network may have failed"),
-        }),
-    })
+    view.with_draft(
+        |draft| match eviction::failover(draft, service, task, node) {
+            Failover::Now | Failover::Never => None,
+            Failover::At(at) => Some(format!(
+                "waits {} s for its node, because the job may still run",
+                seconds(draft, at)
+            )),
+            Failover::AfterOutage => {
+                Some(match seconds(draft, outage::waits_until(draft, node)?) {
+                    0 => "waits for its node, or for its turn on another node with room".to_owned(),
+                    left => {
+                        format!("waits {left} s for its node, because the network may have failed")
+                    }
+                })
+            }
+        },
+    )
 }
 
 /// One problem for all nodes whose tasks wait for the end of a network outage.
@@ -37,7 +43,9 @@ pub(super) fn problem(view: ClusterView<'_>) -> Option<Problem> {
 
     view.with_draft(|draft| {
         for node in view.state.nodes() {
-            let Some(until) = outage::waits_until(draft, node) else { continue };
+            let Some(until) = outage::waits_until(draft, node) else {
+                continue;
+            };
             let waiting = outage::waiting_tasks(draft, node).len();
             if waiting > 0 {
                 names.push(node.name.as_str());

@@ -23,9 +23,17 @@ pub fn node(view: ClusterView<'_>, node: &Node) -> NodeView {
     let ports = node.description.foreign_ports.iter().copied();
     obstacles.extend(obstacles::of_ports(view.state, ports));
     NodeView {
-        images: view.reported.images(node.id).flat_map(NodeImage::tags).cloned().collect(),
+        images: view
+            .reported
+            .images(node.id)
+            .flat_map(NodeImage::tags)
+            .cloned()
+            .collect(),
         clock_offset_millis: view.reported.clock_offset_millis(node.id),
         obstacles,
-        load: view.reported.node_load(node.id).filter(|_| view.state.is_up(node.id)),
+        load: view
+            .reported
+            .node_load(node.id)
+            .filter(|_| view.state.is_up(node.id)),
     }
 }

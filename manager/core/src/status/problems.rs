@@ -39,7 +39,11 @@ pub struct Quorum {
 pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
     let mut problems = Vec::from_iter(of_quorum(quorum));
     problems.extend(view.state.nodes().flat_map(|it| of_node(view, it)));
-    problems.extend(view.state.active_services().flat_map(|it| of_service(view, it)));
+    problems.extend(
+        view.state
+            .active_services()
+            .flat_map(|it| of_service(view, it)),
+    );
     problems.extend(failover::problem(view));
     problems.extend(of_versions(view));
     problems.sort_by(|a, b| (a.kind, &a.subject).cmp(&(b.kind, &b.subject)));
@@ -47,10 +51,21 @@ pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
 }
 
 fn problem(kind: ProblemKind, subject: &str, text: String, command: impl Into<String>) -> Problem {
-    Problem { kind, subject: subject.to_owned(), text, command: command.into() }
+    Problem {
+        kind,
+        subject: subject.to_owned(),
+        text,
+        command: command.into(),
+    }
 }
 
-fn of_quorum(Quorum { reachable, voters, has_leader }: Quorum) -> Option<Problem> {
+fn of_quorum(
+    Quorum {
+        reachable,
+        voters,
+        has_leader,
+    }: Quorum,
+) -> Option<Problem> {
     let needed = voters / 2 + 1;
     let text = if reachable < needed || !has_leader {
         format!("no leader: changes and failover need {needed} of {voters} managers")
@@ -59,13 +74,24 @@ fn of_quorum(Quorum { reachable, voters, has_leader }: Quorum) -> Option<Problem
     } else {
         return None;
     };
-    Some(problem(ProblemKind::Quorum, "", text, "skep node ls --filter role=manager"))
+    Some(problem(
+        ProblemKind::Quorum,
+        "",
+        text,
+        "skep node ls --filter role=manager",
+    ))
 }
 
 fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
     let (name, status) = (node.name.as_str(), super::node(view, node));
-    let about =
-        |kind, text| problem(kind, name, text, format!("skep node inspect --pretty {name}"));
+    let about = |kind, text| {
+        problem(
+            kind,
+            name,
+            text,
+            format!("skep node inspect --pretty {name}"),
+        )
+    };
     let mut problems = status.load.map(|it| of_load(name, it)).unwrap_or_default();
     if let NodeState::Down(reason) = &node.status.state {
         let age = display_age(node.status.since.age(view.now)).to_lowercase();
@@ -73,9 +99,12 @@ fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
         problems.push(about(ProblemKind::NodeDown, text));
     }
     let offset = status.clock_offset_millis.map(i64::unsigned_abs);
-    let clock = offset
-        .filter(|it| *it > CLOCK_OFFSET_MILLIS_MAX)
-        .map(|it| format!("the clock of node {name} differs from the leader's by {} s", it / 1000));
+    let clock = offset.filter(|it| *it > CLOCK_OFFSET_MILLIS_MAX).map(|it| {
+        format!(
+            "the clock of node {name} differs from the leader's by {} s",
+            it / 1000
+        )
+    });
     let warnings = status.obstacles.into_iter().chain(clock);
     problems.extend(warnings.map(|it| about(ProblemKind::NodeWarning, it)));
     problems.extend(of_availability(view, node));
@@ -87,9 +116,13 @@ fn of_availability(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
     if availability == Availability::Active {
         return None;
     }
-    let change = view.state.events_after(Version::default()).into_iter().rfind(|it| {
-        it.kind == ObjectKind::Node && it.name == name && it.action == availability.as_str()
-    });
+    let change = view
+        .state
+        .events_after(Version::default())
+        .into_iter()
+        .rfind(|it| {
+            it.kind == ObjectKind::Node && it.name == name && it.action == availability.as_str()
+        });
     let since = change.map_or(String::new(), |it| {
         let age = display_age(it.stamp.age(view.now)).to_lowercase();
         format!(", set by {} {age} ago", it.author)
@@ -108,12 +141,23 @@ fn of_load(name: &str, load: NodeLoad) -> Vec<Problem> {
         let text = format!("the disk of node {name} is almost full: {free} of {total} are free");
         add(ProblemKind::DiskFull, text, "skep image prune --all");
     }
-    if let Some(celsius) = load.temperature_celsius.filter(|it| *it >= TEMPERATURE_CELSIUS_MAX) {
-        add(ProblemKind::TooHot, format!("node {name} is too hot: {celsius} °C"), "skep top");
+    if let Some(celsius) = load
+        .temperature_celsius
+        .filter(|it| *it >= TEMPERATURE_CELSIUS_MAX)
+    {
+        add(
+            ProblemKind::TooHot,
+            format!("node {name} is too hot: {celsius} °C"),
+            "skep top",
+        );
     }
     if load.is_under_voltage {
         let text = format!("the voltage of node {name} is too low: check its power supply");
-        add(ProblemKind::UnderVoltage, text, &format!("ssh {name} vcgencmd get_throttled"));
+        add(
+            ProblemKind::UnderVoltage,
+            text,
+            &format!("ssh {name} vcgencmd get_throttled"),
+        );
     }
     let days = (load.certificate_seconds_left / 86_400).max(0);
     if days < CERTIFICATE_DAYS_MIN {
@@ -126,8 +170,12 @@ fn of_load(name: &str, load: NodeLoad) -> Vec<Problem> {
 
 fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
     let name = service.spec.name.as_str();
-    let ServiceStatus { running, desired, progress, .. } =
-        super::service(view, service, Goal::Spec);
+    let ServiceStatus {
+        running,
+        desired,
+        progress,
+        ..
+    } = super::service(view, service, Goal::Spec);
     let (is_job, update) = (service.spec.mode.is_job(), service.update.as_ref());
     let mut problems = Vec::from_iter(of_schedule(service));
     if let Progress::Progressing { reason } | Progress::Failed { reason, .. } = &progress {
@@ -156,7 +204,12 @@ fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
     }
     if let Some(wanted) = service.automation.replicas_wanted {
         let text = format!("service {name} wants {wanted} replicas, but has room for {desired}");
-        problems.push(problem(ProblemKind::NoRoom, name, text, "skep stats --by node"));
+        problems.push(problem(
+            ProblemKind::NoRoom,
+            name,
+            text,
+            "skep stats --by node",
+        ));
     }
     problems
 }
@@ -169,15 +222,29 @@ fn of_schedule(service: &Service) -> Option<Problem> {
         is_result(it.state) || it.state == RunState::Skipped && service.automation.is_running()
     });
     let run = run.filter(|it| it.state != RunState::Succeeded)?;
-    let outcome = if run.state == RunState::Failed { "has failed" } else { "was skipped" };
+    let outcome = if run.state == RunState::Failed {
+        "has failed"
+    } else {
+        "was skipped"
+    };
     let text = format!("run {} of job {name} {outcome}: {}", run.number, run.detail);
-    Some(problem(ProblemKind::JobFailed, name, text, format!("skep cron logs {name}")))
+    Some(problem(
+        ProblemKind::JobFailed,
+        name,
+        text,
+        format!("skep cron logs {name}"),
+    ))
 }
 
 fn is_in_crash_loop(view: ClusterView<'_>, service: &Service) -> bool {
     let mut slots: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
-    let current = view.state.tasks_of(service.id).filter(|it| it.template == service.template);
-    current.filter(|it| !it.is_live()).for_each(|it| slots.entry(it.slot).or_default().push(it));
+    let current = view
+        .state
+        .tasks_of(service.id)
+        .filter(|it| it.template == service.template);
+    current
+        .filter(|it| !it.is_live())
+        .for_each(|it| slots.entry(it.slot).or_default().push(it));
     slots.into_values().any(|mut history| {
         history.sort_by_key(|it| (it.created.at, it.id));
         let next = crash_loop::next_start(&history, |it| view.state.node(it).map(|it| &**it));
@@ -186,9 +253,19 @@ fn is_in_crash_loop(view: ClusterView<'_>, service: &Service) -> bool {
 }
 
 fn of_versions(view: ClusterView<'_>) -> Option<Problem> {
-    let versions = view.state.nodes().map(|it| it.description.program_version.as_str());
-    let versions = Vec::from_iter(versions.filter(|it| !it.is_empty()).collect::<BTreeSet<_>>());
-    let text = format!("the nodes run different versions of skep: {}", versions.join(", "));
+    let versions = view
+        .state
+        .nodes()
+        .map(|it| it.description.program_version.as_str());
+    let versions = Vec::from_iter(
+        versions
+            .filter(|it| !it.is_empty())
+            .collect::<BTreeSet<_>>(),
+    );
+    let text = format!(
+        "the nodes run different versions of skep: {}",
+        versions.join(", ")
+    );
     let command = "skep node inspect --pretty $(skep node ls -q)";
     (versions.len() > 1).then(|| problem(ProblemKind::Versions, "", text, command))
 }

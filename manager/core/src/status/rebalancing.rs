@@ -64,20 +64,29 @@ pub fn current_move(state: &State, service: &Service) -> Option<MoveView> {
 pub(super) fn problem(view: ClusterView<'_>, service: &Service) -> Option<Problem> {
     let name = &service.spec.name;
     let is_on_one_node = || {
-        let live = view.state.tasks_of(service.id).filter(|it| Task::is_live(it));
+        let live = view
+            .state
+            .tasks_of(service.id)
+            .filter(|it| Task::is_live(it));
         let nodes = Vec::from_iter(live.filter_map(|it| it.placement.node()));
         nodes.len() > 1 && BTreeSet::from_iter(nodes).len() == 1
     };
 
     let text = match &service.automation.failed_move {
-        Some(failed) => format!("service {name} is spread unevenly: cannot move {}", failed.reason),
+        Some(failed) => format!(
+            "service {name} is spread unevenly: cannot move {}",
+            failed.reason
+        ),
         None if service.spec.no_rebalance && is_on_one_node() => {
             format!("service {name} runs all tasks on one node: automatic rebalancing is off")
         }
         None => return None,
     };
 
-    let has_moves = planned_moves(view, &[service]).values().flatten().any(|it| !it.is_empty());
+    let has_moves = planned_moves(view, &[service])
+        .values()
+        .flatten()
+        .any(|it| !it.is_empty());
     has_moves.then(|| Problem {
         kind: ProblemKind::Unbalanced,
         subject: name.to_string(),

@@ -79,9 +79,16 @@ pub fn slots(view: ClusterView<'_>, service: &Service) -> Vec<TaskView> {
     let slots = Slots::of(view, service);
     let shown = slots.shown();
     if shown.len() > SLOTS_MAX {
-        return slots.first_unconverged().into_iter().map(|it| task_view(view, it)).collect();
+        return slots
+            .first_unconverged()
+            .into_iter()
+            .map(|it| task_view(view, it))
+            .collect();
     }
-    shown.into_iter().map(|(task, _)| task_view(view, task)).collect()
+    shown
+        .into_iter()
+        .map(|(task, _)| task_view(view, task))
+        .collect()
 }
 
 /// The most interesting task of each slot, and whether the slot has converged.
@@ -102,7 +109,9 @@ pub fn combined(services: &[(&str, &Progress)]) -> Progress {
                 return Progress::Failed { reason, exit_code };
             }
             (Progress::Progressing { reason }, Progress::Converged) => {
-                combined = Progress::Progressing { reason: format!("{name}: {reason}") };
+                combined = Progress::Progressing {
+                    reason: format!("{name}: {reason}"),
+                };
             }
             (Progress::Progressing { .. } | Progress::Converged, _) => {}
         }
@@ -136,7 +145,9 @@ impl<'a> Slots<'a> {
         let is_per_node = service.spec.mode.is_per_node();
         let (mut current, mut ended_on_down_nodes) = (Vec::new(), 0);
         for task in newest.into_values() {
-            let Some(slot) = planned.get(&task.slot) else { continue };
+            let Some(slot) = planned.get(&task.slot) else {
+                continue;
+            };
             let state = slot_state(view, service, task, slot);
             if is_per_node && slot.live.is_empty() && !view.is_on_up_node(task) {
                 // The slot gets a new task only if its node returns: do not wait for that.
@@ -147,7 +158,12 @@ impl<'a> Slots<'a> {
             }
             current.push((task, state));
         }
-        Slots { current, replacements, stopping, ended_on_down_nodes }
+        Slots {
+            current,
+            replacements,
+            stopping,
+            ended_on_down_nodes,
+        }
     }
 
     fn count(&self, state: SlotState) -> usize {
@@ -171,7 +187,10 @@ impl<'a> Slots<'a> {
     }
 
     fn first_unconverged(&self) -> Option<&'a Task> {
-        self.shown().into_iter().find(|(_, is_converged)| !is_converged).map(|(task, _)| task)
+        self.shown()
+            .into_iter()
+            .find(|(_, is_converged)| !is_converged)
+            .map(|(task, _)| task)
     }
 }
 
@@ -190,7 +209,11 @@ fn slot_state(
     let may_complete = is_job || service.spec.task.restart.condition != RestartCondition::Any;
     if observed.state == TaskState::Running && !is_job && view.is_on_up_node(task) {
         let is_stable = view.now.at.since(since.at) >= STABLE_AFTER;
-        return if is_stable { SlotState::Converged } else { SlotState::JustStarted };
+        return if is_stable {
+            SlotState::Converged
+        } else {
+            SlotState::JustStarted
+        };
     }
     if observed.state == TaskState::Complete && may_complete {
         return SlotState::Converged;
@@ -211,17 +234,27 @@ fn progress(
     desired: usize,
 ) -> Progress {
     if let Some(reason) = failed_update(service, goal) {
-        return Progress::Failed { reason, exit_code: None };
+        return Progress::Failed {
+            reason,
+            exit_code: None,
+        };
     }
     // A deployment does not wait for a scheduled run.
     if service.spec.schedule.is_some() {
         return Progress::Converged;
     }
-    let update = service.update.as_ref().map(|it| it.state).filter(|it| it.is_under_way());
+    let update = service
+        .update
+        .as_ref()
+        .map(|it| it.state)
+        .filter(|it| it.is_under_way());
     let ended = slots.count(SlotState::Converged) + slots.count(SlotState::Failed);
     let is_settled = slots.stopping == 0 && slots.current.len() == desired && ended == desired;
     if is_settled && update.is_none() {
-        let failed = slots.current.iter().find(|(_, state)| *state == SlotState::Failed);
+        let failed = slots
+            .current
+            .iter()
+            .find(|(_, state)| *state == SlotState::Failed);
         return failed.map_or(Progress::Converged, |(task, _)| failed_task(view, task));
     }
     let reason = stall_reason(view, service).unwrap_or_else(|| {
@@ -248,27 +281,43 @@ fn failed_task(view: ClusterView<'_>, task: &Task) -> Progress {
         Some(Failure::Exited { code, .. }) if task.is_job => Some(code),
         Some(_) | None => None,
     };
-    let why = if task.remark.is_empty() { task.state.as_str() } else { &task.remark };
+    let why = if task.remark.is_empty() {
+        task.state.as_str()
+    } else {
+        &task.remark
+    };
     let reason = format!("{} failed and is not restarted: {why}", task.name());
     Progress::Failed { reason, exit_code }
 }
 
 /// Why an update will not reach the goal.
 fn failed_update(service: &Service, goal: Goal) -> Option<String> {
-    let failure = service.update.as_ref().and_then(|it| Some((it.state, it.trouble.as_ref()?)));
-    let paused = failure.filter(|(state, _)| state.is_paused()).map(|(state, reason)| {
-        let name = &service.spec.name;
-        match state.is_rollback() {
-            true => {
-                format!("rollback paused: {reason}; `skep service history {name}` lists versions")
+    let failure = service
+        .update
+        .as_ref()
+        .and_then(|it| Some((it.state, it.trouble.as_ref()?)));
+    let paused = failure
+        .filter(|(state, _)| state.is_paused())
+        .map(|(state, reason)| {
+            let name = &service.spec.name;
+            match state.is_rollback() {
+                true => {
+                    format!(
+                        "rollback paused: {reason}; `skep service history {name}` lists versions"
+                    )
+                }
+                false => {
+                    format!("update paused: {reason}; `skep service rollback {name}` undoes it")
+                }
             }
-            false => format!("update paused: {reason}; `skep service rollback {name}` undoes it"),
-        }
-    });
+        });
     let (number, is_under_way) = match goal {
         Goal::Spec => return paused,
         Goal::Replicas => return None,
-        Goal::Revision { number, is_under_way } => (number, is_under_way),
+        Goal::Revision {
+            number,
+            is_under_way,
+        } => (number, is_under_way),
     };
     if service.number == number {
         // Otherwise, the service had the requested version already when the update failed.

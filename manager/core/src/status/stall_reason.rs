@@ -26,14 +26,25 @@ enum SlotProgress {
 
 /// `None`: no update is in progress, or it made progress recently.
 pub fn stall_reason(view: ClusterView<'_>, service: &Service) -> Option<String> {
-    let update = service.update.as_ref().filter(|it| it.state.is_under_way())?;
+    let update = service
+        .update
+        .as_ref()
+        .filter(|it| it.state.is_under_way())?;
     let mut tasks_by_slot: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
-    for task in view.state.tasks_of(service.id).filter(|it| it.desired != DesiredState::Remove) {
+    for task in view
+        .state
+        .tasks_of(service.id)
+        .filter(|it| it.desired != DesiredState::Remove)
+    {
         tasks_by_slot.entry(task.slot).or_default().push(task);
     }
     let is_new =
         |it: &&&Task| it.template == service.template && it.created.at >= update.started.at;
-    let new = tasks_by_slot.values().flatten().filter(is_new).filter(|it| it.is_live());
+    let new = tasks_by_slot
+        .values()
+        .flatten()
+        .filter(is_new)
+        .filter(|it| it.is_live());
     let progress_at =
         rolling_update::last_progress_at(service, update, new.filter_map(|it| it.ran).max());
     let stalled_for = view.now.at.since(progress_at);
@@ -46,7 +57,9 @@ pub fn stall_reason(view: ClusterView<'_>, service: &Service) -> Option<String> 
     for tasks in tasks_by_slot.values() {
         let progress = slot_progress(view, service, tasks);
         all_updated &= matches!(progress, SlotProgress::Updated);
-        let SlotProgress::Stalled(reason) = progress else { continue };
+        let SlotProgress::Stalled(reason) = progress else {
+            continue;
+        };
         let slot = slot_name(view.state, tasks[0]);
         match slots_by_reason.iter_mut().find(|(it, _)| *it == reason) {
             Some((_, slots)) => slots.push(slot),
@@ -104,7 +117,10 @@ fn slot_progress(view: ClusterView<'_>, service: &Service, tasks: &[&Task]) -> S
             && !it.status.state.is_terminal()
             && view.is_on_up_node(it)
     };
-    let stopping_on = tasks.iter().find(is_stopping).and_then(|it| it.placement.node());
+    let stopping_on = tasks
+        .iter()
+        .find(is_stopping)
+        .and_then(|it| it.placement.node());
     if let Some(node) = stopping_on {
         let on = lookup::node_name(view.state, node);
         return SlotProgress::Stalled(format!("the previous task has not stopped on {on} yet"));
@@ -121,7 +137,10 @@ fn slot_progress(view: ClusterView<'_>, service: &Service, tasks: &[&Task]) -> S
 
 /// Why the replacement task is not running.
 fn replacement_delay(view: ClusterView<'_>, task: &Task, state: TaskState) -> Option<String> {
-    let waiting = view.waiting.get(&task.id).map(|it| it.describe(view.now.at));
+    let waiting = view
+        .waiting
+        .get(&task.id)
+        .map(|it| it.describe(view.now.at));
     if let Some(why) = waiting.or_else(|| down_node(view, task)) {
         return Some(why);
     }
@@ -131,14 +150,22 @@ fn replacement_delay(view: ClusterView<'_>, task: &Task, state: TaskState) -> Op
     }
     let node = lookup::node_name(view.state, task.placement.node()?);
     let latest = view.reported.newer_than(task.id, task.status.state);
-    let activity = latest.map(|(it, _)| it.message.as_str()).filter(|it| !it.is_empty());
+    let activity = latest
+        .map(|(it, _)| it.message.as_str())
+        .filter(|it| !it.is_empty());
     Some(match activity {
         Some(activity) => format!("{activity} on {node}"),
-        None => format!("the new task is {} on {node}", state.as_str().to_lowercase()),
+        None => format!(
+            "the new task is {} on {node}",
+            state.as_str().to_lowercase()
+        ),
     })
 }
 
 fn down_node(view: ClusterView<'_>, task: &Task) -> Option<String> {
     let node = task.placement.node().filter(|it| !view.state.is_up(*it))?;
-    Some(format!("node {} is down", lookup::node_name(view.state, node)))
+    Some(format!(
+        "node {} is down",
+        lookup::node_name(view.state, node)
+    ))
 }

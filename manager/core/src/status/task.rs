@@ -28,7 +28,9 @@ pub fn task(view: ClusterView<'_>, task: &Task) -> TaskView {
         node: node_id,
         node_is_down: node_id.is_some_and(|it| !view.state.is_up(it)),
         desired: task.desired,
-        is_job: state.service(task.service).is_some_and(|it| it.spec.mode.is_job()),
+        is_job: state
+            .service(task.service)
+            .is_some_and(|it| it.spec.mode.is_job()),
         state: observed.state,
         since,
         created: task.created,
@@ -49,10 +51,22 @@ pub(super) fn observed(view: ClusterView<'_>, task: &Task) -> (Observation, Stam
     }
     if let Some(since) = replaced_before_placement(view, task) {
         let message = "replaced before it had a node".to_owned();
-        return (Observation { message, ..Observation::of(TaskState::Shutdown) }, since);
+        return (
+            Observation {
+                message,
+                ..Observation::of(TaskState::Shutdown)
+            },
+            since,
+        );
     }
     let failure = stored.failure.clone();
-    (Observation { failure, ..Observation::of(stored.state) }, stored.since)
+    (
+        Observation {
+            failure,
+            ..Observation::of(stored.state)
+        },
+        stored.since,
+    )
 }
 
 /// No agent reports the end of a task that never had a node. It ended when its replacement was
@@ -62,28 +76,45 @@ fn replaced_before_placement(view: ClusterView<'_>, task: &Task) -> Option<Stamp
     if !is_unplaced || task.desired <= DesiredState::Running {
         return None;
     }
-    let same_slot = view.state.tasks_of(task.service).filter(|it| it.slot == task.slot);
-    let later = same_slot.map(|it| it.created).filter(|it| it.at > task.created.at);
+    let same_slot = view
+        .state
+        .tasks_of(task.service)
+        .filter(|it| it.slot == task.slot);
+    let later = same_slot
+        .map(|it| it.created)
+        .filter(|it| it.at > task.created.at);
     Some(later.min_by_key(|it| it.at).unwrap_or(task.status.since))
 }
 
 fn host_ports(view: ClusterView<'_>, task: &Task) -> Vec<Port> {
     let service = view.state.service(task.service).filter(|_| task.is_live());
     let ports = service.into_iter().flat_map(|it| &it.spec.ports);
-    ports.filter(|it| it.mode == PortMode::Host).cloned().collect()
+    ports
+        .filter(|it| it.mode == PortMode::Host)
+        .cloned()
+        .collect()
 }
 
 fn with_back_off(view: ClusterView<'_>, task: &Task, remark: String) -> String {
     if task.is_live() || view.now.at.since(task.created.at) > crash_loop::INTERVAL_MAX {
         return remark;
     }
-    let slot = view.state.tasks_of(task.service).filter(|it| it.slot == task.slot);
+    let slot = view
+        .state
+        .tasks_of(task.service)
+        .filter(|it| it.slot == task.slot);
     let mut history: Vec<&Task> = slot.map(|it| &**it).collect();
     history.sort_by_key(|it| (it.created.at, it.id));
     let next = crash_loop::next_start(&history, |it| view.state.node(it).map(|it| &**it));
     let next = next.filter(|it| *it > view.now.at && history.last() == Some(&task));
-    let Some(wait) = next.map(|it| it.since(view.now.at).as_secs() + 1) else { return remark };
-    let cause = if remark.is_empty() { "its node went down" } else { &remark };
+    let Some(wait) = next.map(|it| it.since(view.now.at).as_secs() + 1) else {
+        return remark;
+    };
+    let cause = if remark.is_empty() {
+        "its node went down"
+    } else {
+        &remark
+    };
     format!("crash loop, no restart for {wait} s: {cause}")
 }
 
@@ -97,12 +128,21 @@ fn remark(view: ClusterView<'_>, task: &Task, observed: &Observation) -> String 
     if let Some(reason) = view.waiting.get(&task.id) {
         return reason.describe(view.now.at);
     }
-    let node_id = task.placement.node().filter(|_| !observed.state.is_terminal());
-    let Some(node_id) = node_id else { return String::new() };
-    let Some(node) = view.state.node(node_id) else { return "its node was removed".to_owned() };
+    let node_id = task
+        .placement
+        .node()
+        .filter(|_| !observed.state.is_terminal());
+    let Some(node_id) = node_id else {
+        return String::new();
+    };
+    let Some(node) = view.state.node(node_id) else {
+        return "its node was removed".to_owned();
+    };
     if task.is_live() {
         let spec = view.state.task_spec(task);
-        let remark = spec.map(|it| remark_of_live(view, task, it, node)).unwrap_or_default();
+        let remark = spec
+            .map(|it| remark_of_live(view, task, it, node))
+            .unwrap_or_default();
         if !remark.is_empty() {
             return remark;
         }
@@ -118,7 +158,10 @@ fn remark_of_live(view: ClusterView<'_>, task: &Task, spec: &TaskSpec, node: &No
     if let NodeState::Down(reason) = &node.status.state
         && let Some(volume) = homes::pinning_volume(view.state, task, node.id)
     {
-        return format!("waits for its node, which holds its {}: {reason}", volume.describe());
+        return format!(
+            "waits for its node, which holds its {}: {reason}",
+            volume.describe()
+        );
     }
     if let NodeState::Down(reason) = &node.status.state
         && let Some(delay) = failover::of_task(view, task, node)
@@ -126,17 +169,24 @@ fn remark_of_live(view: ClusterView<'_>, task: &Task, spec: &TaskSpec, node: &No
         return format!("{delay}: {reason}");
     }
     let limits = spec.limits;
-    let unsupported = node.description.engine.unsupported_limits.iter().filter(|it| match it {
-        UnsupportedLimit::MemoryLimit => limits.memory_bytes > 0,
-        UnsupportedLimit::CpuLimit => limits.cpu_nanos > 0,
-        UnsupportedLimit::PidsLimit => spec.pids_max.is_some(),
-    });
+    let unsupported = node
+        .description
+        .engine
+        .unsupported_limits
+        .iter()
+        .filter(|it| match it {
+            UnsupportedLimit::MemoryLimit => limits.memory_bytes > 0,
+            UnsupportedLimit::CpuLimit => limits.cpu_nanos > 0,
+            UnsupportedLimit::PidsLimit => spec.pids_max.is_some(),
+        });
     let mut remarks: Vec<String> = unsupported.map(ToString::to_string).collect();
     remarks.extend(view.reported.message(task.id, task.status.state).cloned());
     let networks = task.addresses.keys().copied();
     remarks.extend(obstacles::of_networks(view.state, node, networks));
     let service = view.state.service(task.service).into_iter();
-    let ports = service.flat_map(|it| it.ingress_ports()).map(|(it, port)| (port.protocol, it));
+    let ports = service
+        .flat_map(|it| it.ingress_ports())
+        .map(|(it, port)| (port.protocol, it));
     remarks.extend(obstacles::of_ports(view.state, ports));
     remarks.join("; ")
 }

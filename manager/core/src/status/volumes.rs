@@ -14,7 +14,9 @@ const LOCATIONS_MAX: usize = 20;
 /// One entry for each mount that can hold data.
 pub fn volume_locations(view: ClusterView<'_>, service: &Service) -> Vec<VolumeLocation> {
     let volumes = homes::volumes_of_service(view.state, service);
-    let located = volumes.iter().filter_map(|it| location(view.state, service, it));
+    let located = volumes
+        .iter()
+        .filter_map(|it| location(view.state, service, it));
     let mut locations: Vec<VolumeLocation> = located.take(LOCATIONS_MAX).collect();
 
     let fate = if anonymous_volumes::are_kept(service) {
@@ -43,15 +45,30 @@ pub(super) fn home_of_task(state: &State, task: &Task) -> String {
         return String::new();
     };
 
-    let removed = if state.node(home).is_none() { ", a removed node" } else { "" };
-    format!("{}{removed} ({})", state.holder_name(volume, home), volume.describe())
+    let removed = if state.node(home).is_none() {
+        ", a removed node"
+    } else {
+        ""
+    };
+    format!(
+        "{}{removed} ({})",
+        state.holder_name(volume, home),
+        volume.describe()
+    )
 }
 
 fn location(state: &State, service: &Service, volume: &TaskVolume<'_>) -> Option<VolumeLocation> {
     let name = &volume.name;
-    let home = state.volume(name).and_then(|it| it.home).filter(|_| volume.tie.sets_home());
+    let home = state
+        .volume(name)
+        .and_then(|it| it.home)
+        .filter(|_| volume.tie.sets_home());
     let place = match home {
-        Some(home) => format!("on {}, {}", state.describe_holder(name, home.node), home.reason),
+        Some(home) => format!(
+            "on {}, {}",
+            state.describe_holder(name, home.node),
+            home.reason
+        ),
         None => "stays on the node of its first task".to_owned(),
     };
 
@@ -67,8 +84,14 @@ fn location(state: &State, service: &Service, volume: &TaskVolume<'_>) -> Option
         }
         Tie::Shared => "shared storage; two tasks can write at the same time".to_owned(),
     };
-    let home = home.map(|it| state.holder_name(name, it.node)).unwrap_or_default();
-    Some(VolumeLocation { volume: name.describe(), home, explanation })
+    let home = home
+        .map(|it| state.holder_name(name, it.node))
+        .unwrap_or_default();
+    Some(VolumeLocation {
+        volume: name.describe(),
+        home,
+        explanation,
+    })
 }
 
 /// What the home means for a service with several tasks.
@@ -76,13 +99,19 @@ fn replicas(state: &State, service: &Service, volume: &TaskVolume<'_>) -> String
     let is_single = homes::slot_count(service) <= 1 && service.spec.autoscale.is_none();
     if is_single || volume.source.is_per_slot() {
         let has_overlap = service.spec.starts_first() && volume.source.is_writable;
-        let remark =
-            if has_overlap { "; with start-first, two tasks write to it in updates" } else { "" };
+        let remark = if has_overlap {
+            "; with start-first, two tasks write to it in updates"
+        } else {
+            ""
+        };
         return remark.to_owned();
     }
 
     let of_second = homes::volumes(state, service, &service.spec.task, homes::SECOND_SLOT);
-    if of_second.iter().any(|it| it.name == volume.name && it.tie == Tie::AvoidHome) {
+    if of_second
+        .iter()
+        .any(|it| it.name == volume.name && it.tie == Tie::AvoidHome)
+    {
         format!("; only {}.1 has this data", service.spec.name)
     } else {
         "; all replicas run there".to_owned()

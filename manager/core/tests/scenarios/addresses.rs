@@ -49,7 +49,12 @@ impl World {
         let state = State::default();
         let builder = NetworkMapBuilder::new(&state);
         let (ids, received) = (IdGen::from_seed(1), NetworkMap::default());
-        let mut world = World { state, ids, builder, received };
+        let mut world = World {
+            state,
+            ids,
+            builder,
+            received,
+        };
         world.must(vec![Change::InitCluster(Box::new(cluster))]);
         world.must((1..=nodes).map(node).collect());
         world
@@ -57,7 +62,9 @@ impl World {
 
     fn apply(&mut self, atomicity: Atomicity, changes: Vec<Change>) -> Vec<Conflict> {
         let version = Version(self.state.version().0 + 1);
-        let applied = self.state.apply(version, &Batch::new(Stamp::default(), atomicity, changes));
+        let applied = self
+            .state
+            .apply(version, &Batch::new(Stamp::default(), atomicity, changes));
         assert_eq!(invariants::violations(&self.state), Vec::<String>::new());
         for event in applied.events {
             self.builder.on_event(&self.state, event);
@@ -70,7 +77,11 @@ impl World {
             NetworkMapBuilder::new(&self.state).map(),
             "the updates lead to the complete map"
         );
-        applied.refused.into_iter().map(|(_, conflict)| conflict).collect()
+        applied
+            .refused
+            .into_iter()
+            .map(|(_, conflict)| conflict)
+            .collect()
     }
 
     #[track_caller]
@@ -82,10 +93,19 @@ impl World {
         let spec = network(name, subnet);
         let created = networks::create(&self.state, spec, &mut self.ids);
         let (id, changes) = created.map_err(|it| it.to_string())?;
-        if let Some(conflict) = self.apply(Atomicity::AllOrNothing, changes).into_iter().next() {
+        if let Some(conflict) = self
+            .apply(Atomicity::AllOrNothing, changes)
+            .into_iter()
+            .next()
+        {
             return Err(conflict.to_string());
         }
-        Ok(self.state.allocation(id).expect("it has addresses").subnet.to_string())
+        Ok(self
+            .state
+            .allocation(id)
+            .expect("it has addresses")
+            .subnet
+            .to_string())
     }
 
     fn network_without_addresses(&mut self, name: &str) {
@@ -109,13 +129,21 @@ impl World {
 
     fn tasks(&self, name: &str) -> Vec<TaskId> {
         let service = self.state.service_named(name).expect(name).id;
-        self.state.tasks_of(service).filter(|it| it.is_live()).map(|it| it.id).collect()
+        self.state
+            .tasks_of(service)
+            .filter(|it| it.is_live())
+            .map(|it| it.id)
+            .collect()
     }
 
     fn service(&mut self, spec: ServiceSpec) -> Result<(), String> {
         let created = requests::create_service(&self.state, spec, &mut self.ids);
         let changes = created.map_err(|it| it.to_string())?.changes;
-        match self.apply(Atomicity::AllOrNothing, changes).into_iter().next() {
+        match self
+            .apply(Atomicity::AllOrNothing, changes)
+            .into_iter()
+            .next()
+        {
             Some(conflict) => Err(conflict.to_string()),
             None => Ok(()),
         }
@@ -139,7 +167,11 @@ impl World {
                 };
                 it.check_transition(state).ok()?;
                 let observed = Observation::of(state);
-                Some(Change::ObserveTask { task: it.id, node, observed })
+                Some(Change::ObserveTask {
+                    task: it.id,
+                    node,
+                    observed,
+                })
             }));
             if changes.is_empty() {
                 let waiting = plan.waiting.values().map(ToString::to_string);
@@ -157,15 +189,21 @@ impl World {
 
     fn addresses(&self, name: &str) -> Vec<String> {
         let tasks = self.mapped(name).tasks.iter();
-        tasks.flat_map(|it| it.addresses.values().map(ToString::to_string)).collect()
+        tasks
+            .flat_map(|it| it.addresses.values().map(ToString::to_string))
+            .collect()
     }
 }
 
 fn node(id: u8) -> Change {
     let address_and_kind = (([192, 168, 1, id], 7373).into(), NodeKind::Full);
     let spec = NodeSpec::of_role(Role::Worker);
-    let mut node =
-        Node::joining(NodeId(id.into()), name(&format!("n{id}")), spec, address_and_kind);
+    let mut node = Node::joining(
+        NodeId(id.into()),
+        name(&format!("n{id}")),
+        spec,
+        address_and_kind,
+    );
     node.status.state = NodeState::Ready;
     Change::AddNode(Box::new(node))
 }
@@ -175,53 +213,92 @@ fn name(text: &str) -> Name {
 }
 
 fn network(text: &str, subnet: &str) -> NetworkSpec {
-    let pool = |subnet| AddressPool { subnet, range: None, gateway: None, taken: BTreeMap::new() };
+    let pool = |subnet| AddressPool {
+        subnet,
+        range: None,
+        gateway: None,
+        taken: BTreeMap::new(),
+    };
     let pools = subnet.parse().ok().map(pool).into_iter().collect();
-    NetworkSpec { pools, ..NetworkSpec::new(name(text)) }
+    NetworkSpec {
+        pools,
+        ..NetworkSpec::new(name(text))
+    }
 }
 
 fn service(text: &str, networks: &[&str], replicas: u32) -> ServiceSpec {
     let container = ContainerSpec::of_image("web:1".parse().expect("an image"));
     let mut task = TaskSpec::of_container(container);
-    task.networks = networks.iter().map(|it| ((*it).to_owned(), Attachment::default())).collect();
+    task.networks = networks
+        .iter()
+        .map(|it| ((*it).to_owned(), Attachment::default()))
+        .collect();
     ServiceSpec::new(name(text), Mode::Replicated { replicas }, task)
 }
 
 fn publishing(spec: ServiceSpec, published: Option<u16>) -> ServiceSpec {
     let (protocol, mode, host_ip) = (Protocol::Tcp, PortMode::Ingress, None);
-    let port = Port { target: 80, published, protocol, mode, host_ip, allowed_sources: Vec::new() };
-    ServiceSpec { ports: vec![port], ..spec }
+    let port = Port {
+        target: 80,
+        published,
+        protocol,
+        mode,
+        host_ip,
+        allowed_sources: Vec::new(),
+    };
+    ServiceSpec {
+        ports: vec![port],
+        ..spec
+    }
 }
 
 #[test]
 fn the_map_contains_the_addresses_of_a_service() {
     let mut world = World::new(2);
     assert_eq!(world.network("back", ""), Ok("10.192.0.0/20".to_owned()));
-    world.service(publishing(service("web", &["back"], 4), Some(8080))).expect("a service");
+    world
+        .service(publishing(service("web", &["back"], 4), Some(8080)))
+        .expect("a service");
     assert_eq!(world.settle(), Vec::<String>::new());
     let web = world.mapped("web");
     let network = *web.endpoints.keys().next().expect("an endpoint");
     let segment = &world.received.segments[&network];
     let virtual_ip = web.endpoints[&network].virtual_ip.expect("it has one");
     assert!(segment.virtual_ips.contains(virtual_ip));
-    assert_eq!((web.ports[0].published, web.ports[0].network), (8080, network));
+    assert_eq!(
+        (web.ports[0].published, web.ports[0].network),
+        (8080, network)
+    );
     assert_eq!(web.tasks.iter().filter(|it| it.serves).count(), 4);
     for task in &web.tasks {
         let address = task.addresses[&network];
-        let (_, owner) = segment.blocks.iter().find(|it| it.0.contains(address)).expect("a block");
+        let (_, owner) = segment
+            .blocks
+            .iter()
+            .find(|it| it.0.contains(address))
+            .expect("a block");
         assert_eq!(*owner, task.node);
     }
     assert_eq!(world.received.peers.len(), 2);
-    assert_eq!(world.received.peers[&NodeId(2)].inner.to_string(), "10.255.240.2");
+    assert_eq!(
+        world.received.peers[&NodeId(2)].inner.to_string(),
+        "10.255.240.2"
+    );
 }
 
 #[test]
 fn a_service_with_published_ports_is_on_the_ingress_network() {
     let mut world = World::new(1);
-    world.service(publishing(service("web", &[], 1), None)).expect("a service");
+    world
+        .service(publishing(service("web", &[], 1), None))
+        .expect("a service");
     world.settle();
     let web = world.mapped("web");
-    let ingress = world.state.network_named("ingress").expect("it was made").id;
+    let ingress = world
+        .state
+        .network_named("ingress")
+        .expect("it was made")
+        .id;
     assert_eq!((web.endpoints.len(), web.ports[0].network), (0, ingress));
     assert!((30_000..=32_767).contains(&web.ports[0].published));
 }
@@ -231,19 +308,31 @@ fn an_exhausted_network_is_named_in_the_error() {
     let mut world = World::new(2);
     // Four addresses are for tasks, minus the network address and the gateway.
     world.network("back", "172.30.0.0/29").expect("a network");
-    world.service(service("web", &["back"], 3)).expect("a service");
+    world
+        .service(service("web", &["back"], 3))
+        .expect("a service");
     let waiting = world.settle();
     assert_eq!(world.addresses("web").len(), 2);
-    let [waiting] = &waiting[..] else { panic!("one has no address: {waiting:?}") };
-    assert!(waiting.contains("network back has no free address"), "{waiting}");
+    let [waiting] = &waiting[..] else {
+        panic!("one has no address: {waiting:?}")
+    };
+    assert!(
+        waiting.contains("network back has no free address"),
+        "{waiting}"
+    );
     // A task gets the address as soon as it is free.
     world.scale("web", 1);
-    world.service(service("other", &["back"], 1)).expect("a service");
+    world
+        .service(service("other", &["back"], 1))
+        .expect("a service");
     assert_eq!(world.settle(), Vec::<String>::new());
     for number in 0..10 {
         let error = world.service(service(&format!("more{number}"), &["back"], 0));
         if let Err(error) = error {
-            assert!(error.contains("no free virtual IP for another service"), "{error}");
+            assert!(
+                error.contains("no free virtual IP for another service"),
+                "{error}"
+            );
             return;
         }
     }
@@ -253,18 +342,33 @@ fn an_exhausted_network_is_named_in_the_error() {
 #[test]
 fn every_node_has_addresses_for_external_containers() {
     let mut world = World::new(2);
-    let spec = NetworkSpec { attachable: true, ..network("open", "10.9.0.0/24") };
+    let spec = NetworkSpec {
+        attachable: true,
+        ..network("open", "10.9.0.0/24")
+    };
     let created = networks::create(&world.state, spec, &mut world.ids);
     let (open, changes) = created.expect("it is accepted");
     world.must(changes);
     world.must(vec![node(3)]);
-    world.service(service("web", &["open"], 30)).expect("a service");
+    world
+        .service(service("web", &["open"], 30))
+        .expect("a service");
     assert_eq!(world.settle(), Vec::<String>::new());
-    let tasks: Vec<_> = world.mapped("web").tasks.iter().map(|it| it.addresses[&open]).collect();
+    let tasks: Vec<_> = world
+        .mapped("web")
+        .tasks
+        .iter()
+        .map(|it| it.addresses[&open])
+        .collect();
     for node in 1..=3 {
-        let range = world.received.segments[&open].external_range(NodeId(node)).expect("a range");
+        let range = world.received.segments[&open]
+            .external_range(NodeId(node))
+            .expect("a range");
         assert_eq!(range.host_bits(), 2);
-        assert!(!tasks.iter().any(|it| range.contains(*it)), "{range} {tasks:?}");
+        assert!(
+            !tasks.iter().any(|it| range.contains(*it)),
+            "{range} {tasks:?}"
+        );
     }
 }
 
@@ -291,15 +395,27 @@ fn a_service_can_have_a_fixed_address() {
         spec
     };
     world.service(fixed("db", 77)).expect("a service");
-    for (last, expected) in
-        [(77, "in use by db"), (1, "but not the first"), (250, "the range for virtual IPs")]
-    {
-        let error = world.service(fixed("other", last)).expect_err("the address is not free");
+    for (last, expected) in [
+        (77, "in use by db"),
+        (1, "but not the first"),
+        (250, "the range for virtual IPs"),
+    ] {
+        let error = world
+            .service(fixed("other", last))
+            .expect_err("the address is not free");
         assert!(error.contains(expected), "{error}");
     }
-    let several = ServiceSpec { mode: Mode::Replicated { replicas: 2 }, ..fixed("other", 78) };
-    let error = world.service(several).expect_err("two tasks cannot share it");
-    assert!(error.contains("only one task can have the address"), "{error}");
+    let several = ServiceSpec {
+        mode: Mode::Replicated { replicas: 2 },
+        ..fixed("other", 78)
+    };
+    let error = world
+        .service(several)
+        .expect_err("two tasks cannot share it");
+    assert!(
+        error.contains("only one task can have the address"),
+        "{error}"
+    );
     world.settle();
     assert_eq!(world.addresses("db"), ["172.30.0.77"]);
     let first = world.mapped("db").tasks[0].id;
@@ -322,10 +438,17 @@ fn the_endpoints_of_a_service_can_change() {
     let mut world = World::new(1);
     world.network("back", "").expect("a network");
     world.network("front", "").expect("a network");
-    world.service(service("web", &["back"], 2)).expect("a service");
+    world
+        .service(service("web", &["back"], 2))
+        .expect("a service");
     world.settle();
     let virtual_ips = |world: &World| -> Vec<Option<std::net::IpAddr>> {
-        world.mapped("web").endpoints.values().map(|it| it.virtual_ip).collect()
+        world
+            .mapped("web")
+            .endpoints
+            .values()
+            .map(|it| it.virtual_ip)
+            .collect()
     };
     let before = virtual_ips(&world);
     world.update("web", |spec| Arc::make_mut(&mut spec.task).force += 1);
@@ -352,14 +475,22 @@ fn a_removed_service_stays_in_the_map_until_its_tasks_have_stopped() {
     world.network("back", "").expect("a network");
     world.service(db()).expect("a service");
     world.settle();
-    let (id, before) =
-        (world.state.service_named("db").expect("db").id, world.mapped("db").clone());
+    let (id, before) = (
+        world.state.service_named("db").expect("db").id,
+        world.mapped("db").clone(),
+    );
     let remove = |world: &mut World| {
         let changes = requests::remove_services(&world.state, &["db".to_owned()]);
         world.must(changes.expect("it can be removed"));
     };
     remove(&mut world);
-    assert_eq!(*world.received.services[&id], MappedService { ports: Vec::new(), ..before });
+    assert_eq!(
+        *world.received.services[&id],
+        MappedService {
+            ports: Vec::new(),
+            ..before
+        }
+    );
     // The name now belongs to the new service.
     world.service(db()).expect("the name and the port are free");
     assert_eq!(world.received.services.get(&id), None);
@@ -376,10 +507,18 @@ fn very_large_routed_subnets_do_not_block_a_network() {
     let mut description = Box::new(node.description.clone());
     description.subnets = vec!["10.0.0.0/8".parse().expect("a subnet")];
     let (kind, address) = (node.kind, node.address);
-    world.must(vec![Change::DescribeNode { node: node.id, description, kind, address }]);
+    world.must(vec![Change::DescribeNode {
+        node: node.id,
+        description,
+        kind,
+        address,
+    }]);
     assert_eq!(world.network("a", ""), Ok("172.16.0.0/20".to_owned()));
     assert_eq!(world.network("b", ""), Ok("172.16.16.0/20".to_owned()));
-    assert_eq!(world.network("c", "10.77.0.0/24"), Ok("10.77.0.0/24".to_owned()));
+    assert_eq!(
+        world.network("c", "10.77.0.0/24"),
+        Ok("10.77.0.0/24".to_owned())
+    );
 }
 
 #[test]
@@ -390,7 +529,12 @@ fn one_node_cannot_use_up_all_subnets() {
         let mut description = Box::new(node.description.clone());
         description.subnets = vec![routed.parse().expect("a subnet")];
         let (kind, address) = (node.kind, node.address);
-        world.must(vec![Change::DescribeNode { node: node.id, description, kind, address }]);
+        world.must(vec![Change::DescribeNode {
+            node: node.id,
+            description,
+            kind,
+            address,
+        }]);
     }
     assert_eq!(world.network("a", ""), Ok("10.192.16.0/20".to_owned()));
 }
@@ -400,33 +544,53 @@ fn one_node_cannot_use_up_all_subnets() {
 fn conflicts_on_a_node_are_reported() {
     let mut world = World::new(1);
     world.network("back", "192.168.7.0/24").expect("a network");
-    world.service(publishing(service("web", &["back"], 1), Some(80))).expect("a service");
+    world
+        .service(publishing(service("web", &["back"], 1), Some(80)))
+        .expect("a service");
     let node = world.state.node(NodeId(1)).expect("a node").clone();
     let mut description = Box::new(node.description.clone());
     description.subnets = vec!["192.168.0.0/16".parse().expect("a subnet")];
     description.foreign_ports = [(Protocol::Tcp, 80)].into();
     let (kind, address) = (node.kind, node.address);
-    world.must(vec![Change::DescribeNode { node: node.id, description, kind, address }]);
+    world.must(vec![Change::DescribeNode {
+        node: node.id,
+        description,
+        kind,
+        address,
+    }]);
     let node = world.state.node(NodeId(1)).expect("a node");
     let networks = world.state.networks().map(|it| it.id);
     let conflicts = obstacles::of_networks(&world.state, node, networks);
-    let [conflict] = &conflicts[..] else { panic!("not one conflict: {conflicts:?}") };
+    let [conflict] = &conflicts[..] else {
+        panic!("not one conflict: {conflicts:?}")
+    };
     assert!(conflict.starts_with("network back: 192.168.7.0/24 overlaps with 192.168.0.0/16"));
     let web = world.state.service_named("web").expect("web");
     let (looked_at, spec) = ((web.id, web.version), web.spec.clone());
     let (_, warnings) =
         requests::update_service(&world.state, looked_at, spec).expect("it is accepted");
-    assert_eq!(warnings, ["port 80/tcp is in use by another program on n1 (see `ss -lnp` there)"]);
+    assert_eq!(
+        warnings,
+        ["port 80/tcp is in use by another program on n1 (see `ss -lnp` there)"]
+    );
 }
 
 #[test]
 fn networks_do_not_overlap() {
     let mut world = World::new(1);
-    assert_eq!(world.network("a", "10.192.0.0/16"), Ok("10.192.0.0/16".to_owned()));
+    assert_eq!(
+        world.network("a", "10.192.0.0/16"),
+        Ok("10.192.0.0/16".to_owned())
+    );
     assert_eq!(world.network("b", ""), Ok("10.193.0.0/20".to_owned()));
     let error = world.network("c", "10.193.0.0/24").expect_err("b has it");
-    assert!(error.contains("network b already uses 10.193.0.0/20"), "{error}");
-    let error = world.network("c", "10.255.0.0/16").expect_err("nodes have it");
+    assert!(
+        error.contains("network b already uses 10.193.0.0/20"),
+        "{error}"
+    );
+    let error = world
+        .network("c", "10.255.0.0/16")
+        .expect_err("nodes have it");
     assert!(error.contains("reserved for addresses of nodes"), "{error}");
     world.must(networks::remove(&world.state, &["b".to_owned()]).expect("it is unused"));
     assert_eq!(
@@ -439,15 +603,32 @@ fn networks_do_not_overlap() {
 #[test]
 fn a_port_belongs_to_one_service() {
     let mut world = World::new(1);
-    world.service(publishing(service("web", &[], 1), Some(8080))).expect("a service");
+    world
+        .service(publishing(service("web", &[], 1), Some(8080)))
+        .expect("a service");
     let error = world.service(publishing(service("other", &[], 1), Some(8080)));
-    assert!(error.expect_err("it is taken").contains("already published by web"));
+    assert!(
+        error
+            .expect_err("it is taken")
+            .contains("already published by web")
+    );
     let error = world.service(publishing(service("other", &[], 1), Some(7373)));
-    assert!(error.expect_err("nodes need it").contains("reserved for skep"));
-    let error = world.service(service("other", &["ingress"], 1)).expect_err("it is reserved");
+    assert!(
+        error
+            .expect_err("nodes need it")
+            .contains("reserved for skep")
+    );
+    let error = world
+        .service(service("other", &["ingress"], 1))
+        .expect_err("it is reserved");
     assert!(error.contains("attached automatically"), "{error}");
     let removed = networks::remove(&world.state, &["ingress".to_owned()]);
-    assert!(removed.expect_err("it is in use").to_string().contains("in use by web"));
+    assert!(
+        removed
+            .expect_err("it is in use")
+            .to_string()
+            .contains("in use by web")
+    );
     world.update("web", |spec| spec.ports.clear());
     world.settle();
     world.must(networks::remove(&world.state, &["ingress".to_owned()]).expect("unused"));
@@ -457,18 +638,28 @@ fn a_port_belongs_to_one_service() {
 fn a_cluster_from_an_earlier_version_can_enable_address_allocation() {
     let mut world = World::without_addresses(2);
     world.network_without_addresses("back");
-    world.service(service("web", &["back"], 2)).expect("a service");
-    world.service(publishing(service("open", &[], 1), Some(80))).expect("a service");
+    world
+        .service(service("web", &["back"], 2))
+        .expect("a service");
+    world
+        .service(publishing(service("open", &[], 1), Some(80)))
+        .expect("a service");
     world.service(service("alone", &[], 1)).expect("a service");
     world.settle();
     assert_eq!(world.received, NetworkMap::default());
     let alone: Vec<TaskId> = world.tasks("alone");
     let key = Secret::new(vec![7; 32]);
-    world.must(vec![Change::Network(NetworkChange::EnableAddressAllocation { key })]);
+    world.must(vec![Change::Network(
+        NetworkChange::EnableAddressAllocation { key },
+    )]);
     world.settle();
     assert_eq!(world.addresses("web").len(), 2);
     assert_eq!(world.mapped("open").ports.len(), 1);
-    assert_eq!(world.tasks("alone"), alone, "tasks without a network keep running");
+    assert_eq!(
+        world.tasks("alone"),
+        alone,
+        "tasks without a network keep running"
+    );
 }
 
 /// Connects the only node to a new leader, and returns the listening ports of `web` in its map.
@@ -489,18 +680,42 @@ fn report_to_new_leader(
     });
     let report = |(task, ports): &(TaskId, &[u16])| {
         let listening_ports = Some(ListeningPorts::new(ports.iter().copied().collect()));
-        (*task, Observation { listening_ports, ..Observation::of(TaskState::Running) })
+        (
+            *task,
+            Observation {
+                listening_ports,
+                ..Observation::of(TaskState::Running)
+            },
+        )
     };
     let reports = reported.iter().map(report).collect();
 
     let state = Arc::new(world.state.clone());
     let mut leader = Leader::new(NodeId(1), state, IdGen::from_seed(1), None, now);
-    let mut outputs = leader.handle(Input::SessionOpened { session, node: node.id, hello }, now);
-    outputs.extend(leader.handle(Input::TaskReports { session, number: 1, reports }, now));
+    let mut outputs = leader.handle(
+        Input::SessionOpened {
+            session,
+            node: node.id,
+            hello,
+        },
+        now,
+    );
+    outputs.extend(leader.handle(
+        Input::TaskReports {
+            session,
+            number: 1,
+            reports,
+        },
+        now,
+    ));
     outputs.extend(leader.plan_and_send(now).0);
 
     for output in outputs {
-        if let Output::Send { message: AgentCommand::NetworkMap(update), .. } = output {
+        if let Output::Send {
+            message: AgentCommand::NetworkMap(update),
+            ..
+        } = output
+        {
             map.update(update);
         }
     }
@@ -513,7 +728,9 @@ fn report_to_new_leader(
 fn the_map_has_the_ports_on_which_tasks_listen() {
     let mut world = World::new(1);
     world.network("back", "").expect("it is created");
-    world.service(service("web", &["back"], 2)).expect("it is created");
+    world
+        .service(service("web", &["back"], 2))
+        .expect("it is created");
     world.settle();
     let old = world.tasks("web");
     let mut map = NetworkMap::default();
@@ -521,10 +738,16 @@ fn the_map_has_the_ports_on_which_tasks_listen() {
 
     // One replica has an additional port.
     let reported: [(TaskId, &[u16]); 2] = [(old[0], &[4001, 7000]), (old[1], &[4001])];
-    assert_eq!(report_to_new_leader(&world, &mut map, &reported), Some(vec![4001]));
+    assert_eq!(
+        report_to_new_leader(&world, &mut map, &reported),
+        Some(vec![4001])
+    );
 
     // The node keeps the ports while the next leader has no reports.
-    assert_eq!(report_to_new_leader(&world, &mut map, &[]), Some(vec![4001]));
+    assert_eq!(
+        report_to_new_leader(&world, &mut map, &[]),
+        Some(vec![4001])
+    );
 
     // An update that changes the port has replaced one of the tasks.
     world.update("web", |spec| {
@@ -532,8 +755,13 @@ fn the_map_has_the_ports_on_which_tasks_listen() {
         Arc::make_mut(&mut spec.task).container.image = "web:2".parse().expect("an image");
     });
     world.settle();
-    let (kept, new): (Vec<_>, Vec<_>) =
-        world.tasks("web").into_iter().partition(|it| old.contains(it));
+    let (kept, new): (Vec<_>, Vec<_>) = world
+        .tasks("web")
+        .into_iter()
+        .partition(|it| old.contains(it));
     let reported: [(TaskId, &[u16]); 2] = [(kept[0], &[4001]), (new[0], &[4002, 9090])];
-    assert_eq!(report_to_new_leader(&world, &mut map, &reported), Some(vec![4002, 9090]));
+    assert_eq!(
+        report_to_new_leader(&world, &mut map, &reported),
+        Some(vec![4002, 9090])
+    );
 }

@@ -30,7 +30,11 @@ fn tag() -> ImageRef {
 fn running(digest: &str) -> State {
     let mut spec = web(&format!("{TAG}@{digest}"));
     let at = "04:00".parse().expect("a time");
-    spec.auto_update = Some(AutoUpdate { at, zone: Default::default(), follow: Follow::Tag });
+    spec.auto_update = Some(AutoUpdate {
+        at,
+        zone: Default::default(),
+        follow: Follow::Tag,
+    });
 
     let mut state = nodes();
     let created = create_service(&state, spec, &mut IdGen::from_seed(1));
@@ -54,8 +58,17 @@ fn next_digest(state: &State, reported: &ReportedState, registry: Result<&str, &
 fn update_to(state: &mut State, digest: &str) -> ImageRef {
     let image = tag().with_digest(digest).expect("a digest");
     let Service { id, number, .. } = *service(state);
-    let change = AutomationChange::UpdateImage { number, image: image.clone() };
-    commit(state, vec![Change::Automate { service: id, change }]);
+    let change = AutomationChange::UpdateImage {
+        number,
+        image: image.clone(),
+    };
+    commit(
+        state,
+        vec![Change::Automate {
+            service: id,
+            change,
+        }],
+    );
     image
 }
 
@@ -66,10 +79,16 @@ fn the_tag_of_a_worker_neither_is_taken_nor_hides_the_registry() {
 
     for names in [TAG, "me/app:1 me/app@sha256:bad"] {
         let reported = reports(vec![image(names, "sha256:66", 9)], vec![pulled.clone()]);
-        for (registry, expected) in
-            [(Ok("sha256:d2"), "sha256:d2"), (Ok(""), "sha256:d1"), (Err("down"), "sha256:d1")]
-        {
-            assert_eq!(next_digest(&state, &reported, registry), expected, "{names}");
+        for (registry, expected) in [
+            (Ok("sha256:d2"), "sha256:d2"),
+            (Ok(""), "sha256:d1"),
+            (Err("down"), "sha256:d1"),
+        ] {
+            assert_eq!(
+                next_digest(&state, &reported, registry),
+                expected,
+                "{names}"
+            );
         }
     }
 }
@@ -77,16 +96,25 @@ fn the_tag_of_a_worker_neither_is_taken_nor_hides_the_registry() {
 #[test]
 fn a_local_build_is_replaced_neither_by_a_tag_nor_by_the_registry() {
     let state = running("sha256:01");
-    let reported = reports(vec![image(TAG, "sha256:66", 9)], vec![image(TAG, "sha256:01", 1)]);
+    let reported = reports(
+        vec![image(TAG, "sha256:66", 9)],
+        vec![image(TAG, "sha256:01", 1)],
+    );
     assert_eq!(next_digest(&state, &reported, Ok("sha256:d2")), "sha256:01");
 }
 
 #[test]
 fn a_users_build_is_taken_once() {
     let mut state = running("sha256:01");
-    let reported = reports(vec![image(TAG, "sha256:66", 9)], vec![image(TAG, "sha256:02", 2)]);
+    let reported = reports(
+        vec![image(TAG, "sha256:66", 9)],
+        vec![image(TAG, "sha256:02", 2)],
+    );
     let other_tag = "me/app:2".parse().expect("an image");
-    assert_eq!(record_builds(&state, &reported, &[other_tag], &[MANAGER]), []);
+    assert_eq!(
+        record_builds(&state, &reported, &[other_tag], &[MANAGER]),
+        []
+    );
 
     let changes = record_builds(&state, &reported, &[tag()], &[MANAGER]);
     commit(&mut state, changes);
@@ -110,7 +138,14 @@ fn a_build_of_the_current_version_withdraws_a_newer_one() {
 /// The nodes from which a third node may copy the image, if both others report this one.
 fn sources(mut state: State, wanted: &ImageRef, reported: &NodeImage) -> Vec<NodeId> {
     let receiver = NodeId(3);
-    commit(&mut state, vec![Change::AddNode(Box::new(node(receiver, "c", "linux/amd64")))]);
+    commit(
+        &mut state,
+        vec![Change::AddNode(Box::new(node(
+            receiver,
+            "c",
+            "linux/amd64",
+        )))],
+    );
     let state = Arc::new(state);
     let now = Stamp::default();
     let mut leader = Leader::new(MANAGER, Arc::clone(&state), IdGen::from_seed(1), None, now);
@@ -125,7 +160,14 @@ fn sources(mut state: State, wanted: &ImageRef, reported: &NodeImage) -> Vec<Nod
             kind: node.kind,
             address: node.address,
         });
-        leader.handle(Input::SessionOpened { session: SessionId(id.0), node: id, hello }, now);
+        leader.handle(
+            Input::SessionOpened {
+                session: SessionId(id.0),
+                node: id,
+                hello,
+            },
+            now,
+        );
     }
 
     let sources = leader.image_sources(receiver, wanted, None);
@@ -148,14 +190,21 @@ fn a_digest_of_the_registry_is_not_copied_from_workers() {
         let wanted = update_to(&mut state, digest);
         assert_eq!(sources(state, &wanted, &reported), expected, "{digest}");
 
-        assert_eq!(sources(nodes(), &wanted, &reported), [WORKER, MANAGER], "{digest}");
+        assert_eq!(
+            sources(nodes(), &wanted, &reported),
+            [WORKER, MANAGER],
+            "{digest}"
+        );
     }
 }
 
 #[test]
 fn neither_a_worker_nor_its_absence_makes_a_local_build_look_pulled() {
     let state = running("sha256:01");
-    for on_worker in [vec![image("me/app:1 me/app@sha256:bad", "sha256:01", 1)], Vec::new()] {
+    for on_worker in [
+        vec![image("me/app:1 me/app@sha256:bad", "sha256:01", 1)],
+        Vec::new(),
+    ] {
         let reported = reports(on_worker, Vec::new());
         assert_eq!(next_digest(&state, &reported, Ok("sha256:d2")), "sha256:01");
     }
@@ -176,5 +225,8 @@ fn a_build_for_automatic_updates_takes_no_base_image_from_another_worker() {
 
     let other_tag = "me/other:1".parse().expect("an image");
     assert!(base_image(&state, &reported, &base, &builder, &[other_tag]).is_some());
-    assert_eq!(base_image(&state, &reported, &base, &builder, &[tag()]), None);
+    assert_eq!(
+        base_image(&state, &reported, &base, &builder, &[tag()]),
+        None
+    );
 }

@@ -10,7 +10,10 @@ use manager_core::state::change::Change;
 const NODES: [NodeId; 2] = [NodeId(1), NodeId(2)];
 
 fn authority(name: &str) -> CertificateAuthority {
-    CertificateAuthority { certificate_pem: name.to_owned(), key_pem: Secret::default() }
+    CertificateAuthority {
+        certificate_pem: name.to_owned(),
+        key_pem: Secret::default(),
+    }
 }
 
 /// The second node has an older version of skep.
@@ -26,16 +29,24 @@ fn cluster() -> State {
         secrets_key: None,
         peer_key: None,
     };
-    let [mut a, mut b] = [node(NODES[0], "a", "linux/amd64"), node(NODES[1], "b", "linux/amd64")];
+    let [mut a, mut b] = [
+        node(NODES[0], "a", "linux/amd64"),
+        node(NODES[1], "b", "linux/amd64"),
+    ];
     (a.description.feature_level, b.description.feature_level) = (FEATURE_LEVEL, 1);
     let mut state = State::default();
     commit(&mut state, vec![Change::InitCluster(Box::new(cluster))]);
-    commit(&mut state, vec![Change::AddNode(Box::new(a)), Change::AddNode(Box::new(b))]);
+    commit(
+        &mut state,
+        vec![Change::AddNode(Box::new(a)), Change::AddNode(Box::new(b))],
+    );
     state
 }
 
 fn rotate() -> Change {
-    Change::RotateCa { new: authority("new ") }
+    Change::RotateCa {
+        new: authority("new "),
+    }
 }
 
 #[test]
@@ -44,7 +55,13 @@ fn each_step_waits_for_all_nodes() {
     // As after a restore: this certificate is from a rotation that the backup does not contain.
     commit(
         &mut state,
-        vec![Change::RevokeCertificates { node: NODES[1], below: 3 << 48 }, rotate()],
+        vec![
+            Change::RevokeCertificates {
+                node: NODES[1],
+                below: 3 << 48,
+            },
+            rotate(),
+        ],
     );
     for trusted in ["old new ", "new old ", "new "] {
         for node in NODES {
@@ -62,7 +79,13 @@ fn a_forged_serial_number_does_not_count_as_a_renewal() {
     let mut state = cluster();
     commit(
         &mut state,
-        vec![Change::RevokeCertificates { node: NODES[1], below: u64::MAX }, rotate()],
+        vec![
+            Change::RevokeCertificates {
+                node: NODES[1],
+                below: u64::MAX,
+            },
+            rotate(),
+        ],
     );
     assert_eq!(state.nodes_to_renew().count(), 2);
 }

@@ -30,7 +30,11 @@ struct World {
 
 impl World {
     fn new() -> World {
-        let mut world = World { state: State::default(), ids: IdGen::from_seed(1), version: 0 };
+        let mut world = World {
+            state: State::default(),
+            ids: IdGen::from_seed(1),
+            version: 0,
+        };
         for id in NODES {
             let address_and_kind = (([10, 0, 0, 1], 7373).into(), NodeKind::Full);
             let name = format!("n{}", id.0).parse().expect("a name");
@@ -45,7 +49,11 @@ impl World {
         let batch = Batch::new(Stamp::default(), Atomicity::AllOrNothing, changes);
         let applied = self.state.apply(Version(self.version), &batch);
         assert_eq!(invariants::violations(&self.state), Vec::<String>::new());
-        applied.refused.into_iter().map(|(_, conflict)| conflict).collect()
+        applied
+            .refused
+            .into_iter()
+            .map(|(_, conflict)| conflict)
+            .collect()
     }
 
     #[track_caller]
@@ -73,7 +81,11 @@ impl World {
     fn task(&mut self, service: ServiceId, node: NodeId) -> TaskId {
         let id = self.ids.task();
         let template = self.state.service(service).expect("a service").template;
-        let status = TaskStatus { state: TaskState::New, since: Stamp::default(), failure: None };
+        let status = TaskStatus {
+            state: TaskState::New,
+            since: Stamp::default(),
+            failure: None,
+        };
         let task = Task {
             id,
             service,
@@ -86,7 +98,10 @@ impl World {
             ran: None,
             addresses: BTreeMap::new(),
         };
-        self.must(vec![Change::CreateTask(Box::new(task)), Change::PlaceTask { task: id, node }]);
+        self.must(vec![
+            Change::CreateTask(Box::new(task)),
+            Change::PlaceTask { task: id, node },
+        ]);
         id
     }
 }
@@ -115,9 +130,16 @@ fn reference(id: ConfigId, kind: ConfigKind, name: &str) -> ConfigRef {
 
 fn spec(name: &str, config_refs: Vec<ConfigRef>) -> ServiceSpec {
     let image = "box:1".parse().expect("an image");
-    let container = ContainerSpec { config_refs, ..ContainerSpec::of_image(image) };
+    let container = ContainerSpec {
+        config_refs,
+        ..ContainerSpec::of_image(image)
+    };
     let mode = Mode::Replicated { replicas: 1 };
-    ServiceSpec::new(name.parse().expect("a name"), mode, TaskSpec::of_container(container))
+    ServiceSpec::new(
+        name.parse().expect("a name"),
+        mode,
+        TaskSpec::of_container(container),
+    )
 }
 
 #[test]
@@ -138,7 +160,10 @@ fn sizes_and_names_are_checked() {
         match world.create(name, content).map_err(|it| it.to_string()) {
             Ok(_) => assert_eq!(expected, "", "{name}"),
             Err(error) => {
-                assert!(!expected.is_empty() && error.contains(expected), "{name}: {error}");
+                assert!(
+                    !expected.is_empty() && error.contains(expected),
+                    "{name}: {error}"
+                );
             }
         }
     }
@@ -162,7 +187,9 @@ fn the_total_size_is_limited() {
     assert!(error.contains("exceed 32MiB"), "{error}");
     // Two concurrent requests pass the first check.
     let create = |world: &mut World, name: &str| {
-        configs::create(&world.state, new(name, config(400 << 10)), &mut world.ids).unwrap().1
+        configs::create(&world.state, new(name, config(400 << 10)), &mut world.ids)
+            .unwrap()
+            .1
     };
     let (one, other) = (create(&mut world, "x"), create(&mut world, "y"));
     world.must(one);
@@ -191,13 +218,19 @@ fn secrets_in_use_cannot_be_removed() {
         let changes = requests::remove_services(&world.state, &[name.to_owned()]).unwrap();
         world.must(changes);
     }
-    assert!(world.state.service(web).is_some(), "a service that is being removed does not count");
+    assert!(
+        world.state.service(web).is_some(),
+        "a service that is being removed does not count"
+    );
     let prefix = &id.to_string()[..4];
     let changes = remove(&world, prefix).unwrap();
     world.must(changes);
     assert_eq!(world.state.config(id), None);
     let error = remove(&world, "db-password").unwrap_err().to_string();
-    assert!(error.contains("no such secret: db-password (`skep secret ls`"), "{error}");
+    assert!(
+        error.contains("no such secret: db-password (`skep secret ls`"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -210,19 +243,28 @@ fn references_to_missing_configs_are_rejected() {
         reference(id, ConfigKind::Config, "other.conf"),
     ];
     for reference in cases {
-        let error = world.service("web", vec![reference.clone()]).unwrap_err().to_string();
+        let error = world
+            .service("web", vec![reference.clone()])
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("does not exist"), "{error}");
         let create = Change::CreateService {
             id: ServiceId(1),
             spec: Box::new(spec("web", vec![reference])),
         };
-        assert!(matches!(world.apply(vec![create])[..], [Conflict::MissingConfig { .. }]));
+        assert!(matches!(
+            world.apply(vec![create])[..],
+            [Conflict::MissingConfig { .. }]
+        ));
     }
     // One batch can create a secret and a service that uses it, as in a stack deployment.
     let (secret, mut changes) =
         configs::create(&world.state, new("new", secret(1)), &mut world.ids).unwrap();
     let spec = spec("web", vec![reference(secret, ConfigKind::Secret, "new")]);
-    changes.push(Change::CreateService { id: ServiceId(1), spec: Box::new(spec) });
+    changes.push(Change::CreateService {
+        id: ServiceId(1),
+        spec: Box::new(spec),
+    });
     world.must(changes);
 }
 
@@ -232,9 +274,19 @@ fn users_refer_to_configs_by_name_or_id() {
     let id = world.create("app.conf", config(3)).unwrap();
     for (service, given) in [("a", "app.conf"), ("b", &id.to_string()[..5])] {
         let given = reference(ConfigId::default(), ConfigKind::Config, given);
-        let given = ConfigRef { target: String::new(), ..given };
+        let given = ConfigRef {
+            target: String::new(),
+            ..given
+        };
         let service = world.service(service, vec![given]).unwrap();
-        let resolved = &world.state.service(service).unwrap().spec.task.container.config_refs;
+        let resolved = &world
+            .state
+            .service(service)
+            .unwrap()
+            .spec
+            .task
+            .container
+            .config_refs;
         assert_eq!(*resolved, [reference(id, ConfigKind::Config, "app.conf")]);
     }
 }
@@ -245,11 +297,17 @@ fn a_stack_replaces_secrets_whose_content_has_changed() {
     let mut deploy = |name: &str, digest| {
         let stack: Name = "shop".parse().unwrap();
         let config_refs = vec![reference(ConfigId::default(), ConfigKind::Secret, name)];
-        let web = ServiceSpec { stack: Some(stack.clone()), ..spec("web", config_refs) };
+        let web = ServiceSpec {
+            stack: Some(stack.clone()),
+            ..spec("web", config_refs)
+        };
         let deployed = StackSpec {
             name: stack,
             services: vec![web],
-            configs: vec![NewConfig { digest: Digest([digest; 32]), ..new("a", secret(1)) }],
+            configs: vec![NewConfig {
+                digest: Digest([digest; 32]),
+                ..new("a", secret(1))
+            }],
             networks: Vec::new(),
             prune: false,
             is_partial: false,
@@ -264,7 +322,10 @@ fn a_stack_replaces_secrets_whose_content_has_changed() {
     assert_eq!(deploy("a", 1), Ok(first));
     assert_ne!(deploy("a", 2).unwrap(), first);
     let error = deploy("b", 2).unwrap_err();
-    assert!(error.starts_with("external secret b does not exist: create it"), "{error}");
+    assert!(
+        error.starts_with("external secret b does not exist: create it"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -272,10 +333,16 @@ fn targets_are_checked() {
     let mut world = World::new();
     let id = world.create("app.conf", config(3)).unwrap();
     let good = reference(id, ConfigKind::Config, "app.conf");
-    let at = |target: &str| ConfigRef { target: target.to_owned(), ..good.clone() };
+    let at = |target: &str| ConfigRef {
+        target: target.to_owned(),
+        ..good.clone()
+    };
     let bad = ["", "/", "../x", "/etc/../x", "a//b", "/etc/", "a\nb", "./a"];
     for target in bad {
-        let error = world.service("web", vec![at(target)]).unwrap_err().to_string();
+        let error = world
+            .service("web", vec![at(target)])
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("is not a target"), "{target}: {error}");
     }
     let twice = vec![at("app"), at("/app")];
@@ -289,9 +356,20 @@ fn targets_are_checked() {
         source: MountSource::Tmpfs(TmpfsMount::default()),
     });
     assert!(configs::check_config_targets(&over_mount).is_err());
-    let mode = ConfigRef { mode: 0o4755, ..good.clone() };
-    assert!(world.service("web", vec![mode]).unwrap_err().to_string().contains("4755"));
-    world.service("web", vec![at("a/b"), at("/etc/app")]).unwrap();
+    let mode = ConfigRef {
+        mode: 0o4755,
+        ..good.clone()
+    };
+    assert!(
+        world
+            .service("web", vec![mode])
+            .unwrap_err()
+            .to_string()
+            .contains("4755")
+    );
+    world
+        .service("web", vec![at("a/b"), at("/etc/app")])
+        .unwrap();
 }
 
 #[test]
@@ -305,7 +383,10 @@ fn only_labels_can_change() {
     let changes = set_labels(&world.state, ConfigKind::Config, "app.conf", labels.clone()).unwrap();
     world.must(changes.clone());
     let file = lookup::config(&world.state, ConfigKind::Config, "app.conf").unwrap();
-    assert_eq!((file.id, &file.labels, file.version), (id, &labels, Version(world.version)));
+    assert_eq!(
+        (file.id, &file.labels, file.version),
+        (id, &labels, Version(world.version))
+    );
     assert_eq!(world.apply(changes), [Conflict::Outdated]);
     let same = set_labels(&world.state, ConfigKind::Config, "app.conf", labels).unwrap();
     assert_eq!(same, []);
@@ -318,14 +399,25 @@ fn a_node_receives_each_config_once_and_only_while_its_tasks_need_it() {
     let app = world.create("app.conf", config(3)).unwrap();
     let password = world.create("password", secret(3)).unwrap();
     let (nothing, mut sent) = config_assignments::complete(&world.state, NODES[0]);
-    assert_eq!((nothing.extent, nothing.key, nothing.put.len()), (Extent::Complete, None, 0));
+    assert_eq!(
+        (nothing.extent, nothing.key, nothing.put.len()),
+        (Extent::Complete, None, 0)
+    );
     let (_, mut sent_other) = config_assignments::complete(&world.state, NODES[1]);
 
-    let plain =
-        world.service("plain", vec![reference(app, ConfigKind::Config, "app.conf")]).unwrap();
+    let plain = world
+        .service(
+            "plain",
+            vec![reference(app, ConfigKind::Config, "app.conf")],
+        )
+        .unwrap();
     world.task(plain, NODES[0]);
     let set = config_assignments::difference(&world.state, NODES[0], &mut sent).unwrap();
-    assert_eq!((set.key, set.put[0].file), (None, app), "a config needs no key");
+    assert_eq!(
+        (set.key, set.put[0].file),
+        (None, app),
+        "a config needs no key"
+    );
 
     let both = vec![
         reference(app, ConfigKind::Config, "app.conf"),
@@ -334,22 +426,54 @@ fn a_node_receives_each_config_once_and_only_while_its_tasks_need_it() {
     let web = world.service("web", both).unwrap();
     let tasks = [world.task(web, NODES[0]), world.task(web, NODES[0])];
     let set = config_assignments::difference(&world.state, NODES[0], &mut sent).unwrap();
-    assert_eq!((set.put.len(), set.put[0].file), (1, password), "configs are sent only once");
-    assert_eq!((set.key, set.extent), (Some(key), Extent::Changes { remove: Vec::new() }));
-    assert_eq!(config_assignments::difference(&world.state, NODES[0], &mut sent), None);
-    assert_eq!(config_assignments::difference(&world.state, NODES[1], &mut sent_other), None);
+    assert_eq!(
+        (set.put.len(), set.put[0].file),
+        (1, password),
+        "configs are sent only once"
+    );
+    assert_eq!(
+        (set.key, set.extent),
+        (Some(key), Extent::Changes { remove: Vec::new() })
+    );
+    assert_eq!(
+        config_assignments::difference(&world.state, NODES[0], &mut sent),
+        None
+    );
+    assert_eq!(
+        config_assignments::difference(&world.state, NODES[1], &mut sent_other),
+        None
+    );
     let (all, sent_all) = config_assignments::complete(&world.state, NODES[0]);
-    assert_eq!((all.put.len(), &sent_all), (2, &sent), "a new session receives everything");
+    assert_eq!(
+        (all.put.len(), &sent_all),
+        (2, &sent),
+        "a new session receives everything"
+    );
 
     // One task completes, the other one is stopped: now no task needs the secret.
     let (task, node) = (tasks[0], NODES[0]);
     let observed = Observation::of(TaskState::Complete);
-    world.must(vec![Change::ObserveTask { task, node, observed }]);
-    assert_eq!(config_assignments::difference(&world.state, NODES[0], &mut sent), None);
-    world.must(vec![Change::RaiseDesired { task: tasks[1], desired: DesiredState::Shutdown }]);
+    world.must(vec![Change::ObserveTask {
+        task,
+        node,
+        observed,
+    }]);
+    assert_eq!(
+        config_assignments::difference(&world.state, NODES[0], &mut sent),
+        None
+    );
+    world.must(vec![Change::RaiseDesired {
+        task: tasks[1],
+        desired: DesiredState::Shutdown,
+    }]);
     let set = config_assignments::difference(&world.state, NODES[0], &mut sent).unwrap();
     assert_eq!((set.key, set.put.len()), (None, 0));
-    assert_eq!(set.extent, Extent::Changes { remove: vec![password] });
+    assert_eq!(
+        set.extent,
+        Extent::Changes {
+            remove: vec![password]
+        }
+    );
 }
 
 /// Creates the cluster and its secrets key.
@@ -384,8 +508,9 @@ fn init_cluster(world: &mut World) -> Secret {
 fn no_rollback_to_a_version_whose_secret_was_removed() {
     let mut world = World::new();
     let old = world.create("a", secret(1)).expect("a secret");
-    let service =
-        world.service("web", vec![reference(old, ConfigKind::Secret, "a")]).expect("a service");
+    let service = world
+        .service("web", vec![reference(old, ConfigKind::Secret, "a")])
+        .expect("a service");
     let base = world.state.service(service).expect("a service").version;
     let (changes, _) =
         requests::update_service(&world.state, (service, base), spec("web", Vec::new()))
@@ -396,7 +521,9 @@ fn no_rollback_to_a_version_whose_secret_was_removed() {
     let changes =
         configs::remove(&world.state, ConfigKind::Secret, &given).expect("nothing uses it");
     world.must(changes);
-    let error = requests::roll_back(&world.state, "web", None).unwrap_err().to_string();
+    let error = requests::roll_back(&world.state, "web", None)
+        .unwrap_err()
+        .to_string();
     assert_eq!(
         error,
         "version 1 of web used a version of secret a that was removed: roll back to another \

@@ -16,8 +16,10 @@ fn next_plan(scenario: &str) -> Option<u64> {
 #[test]
 fn restarts_slow_down_until_a_task_is_stable() {
     let mut scenario = "node a\nservice web replicas=1 delay=5s\nplan".to_owned();
-    for (runs, waits) in
-        [5, 5, 5, 10, 20, 40, 80, 160, 300, 300].map(|it| (0, it)).into_iter().chain([(60, 5)])
+    for (runs, waits) in [5, 5, 5, 10, 20, 40, 80, 160, 300, 300]
+        .map(|it| (0, it))
+        .into_iter()
+        .chain([(60, 5)])
     {
         scenario += &format!("\nweb.1 running\nplan\nadvance {runs}s\nweb.1 failed\nplan");
         let millis = next_plan(&scenario).expect("the planner waits");
@@ -36,7 +38,10 @@ fn a_task_that_takes_its_nodes_down_is_not_passed_on_at_once() {
             scenario += &format!("\n{start}\nadvance 10s\ndown {node}\nplan");
         }
         let output = play(&scenario);
-        assert!(output.contains("web.1 on d new") && !output.contains("on e"), "{output}");
+        assert!(
+            output.contains("web.1 on d new") && !output.contains("on e"),
+            "{output}"
+        );
         assert!(play(&(scenario + "\nadvance 11s\nplan")).contains("web.1 on e new"));
     }
 }
@@ -45,7 +50,9 @@ fn a_task_that_takes_its_nodes_down_is_not_passed_on_at_once() {
 fn a_task_that_its_node_does_not_begin_moves() {
     for (seconds, moves) in [(299, false), (301, true)] {
         let scenario = "node a\nnode b\nservice web replicas=1\nplan";
-        let output = play(&format!("{scenario}\nadvance {seconds}s\nscale web 1\nplan"));
+        let output = play(&format!(
+            "{scenario}\nadvance {seconds}s\nscale web 1\nplan"
+        ));
         assert_eq!(output.contains("web.1 on b new"), moves, "{output}");
     }
 }

@@ -14,17 +14,26 @@ const SESSION: SessionId = SessionId(1);
 const ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 
 fn now() -> Stamp {
-    Stamp { at: Timestamp(1_000), ..Stamp::default() }
+    Stamp {
+        at: Timestamp(1_000),
+        ..Stamp::default()
+    }
 }
 
 /// A leader with one connected worker.
 fn leader() -> Leader {
     let mut state = State::default();
-    let (name, spec) = ("a".parse().expect("a name"), NodeSpec::of_role(Role::Worker));
+    let (name, spec) = (
+        "a".parse().expect("a name"),
+        NodeSpec::of_role(Role::Worker),
+    );
     let mut node = Node::joining(NODE, name, spec, (ADDRESS, NodeKind::AgentOnly));
     node.status.state = NodeState::Ready;
     let changes = vec![Change::AddNode(Box::new(node))];
-    state.apply(Version(1), &Batch::new(now(), Atomicity::BestEffort, changes));
+    state.apply(
+        Version(1),
+        &Batch::new(now(), Atomicity::BestEffort, changes),
+    );
     let mut leader = Leader::new(NodeId(2), Arc::new(state), IdGen::from_seed(1), None, now());
     let hello = Hello {
         digests: Default::default(),
@@ -34,7 +43,11 @@ fn leader() -> Leader {
         kind: NodeKind::AgentOnly,
         address: ADDRESS,
     };
-    let opened = Input::SessionOpened { session: SESSION, node: NODE, hello: Box::new(hello) };
+    let opened = Input::SessionOpened {
+        session: SESSION,
+        node: NODE,
+        hello: Box::new(hello),
+    };
     assert!(!closes(&leader.handle(opened, now())));
     assert!(!closes(&leader.plan_and_send(now()).0));
     leader
@@ -49,7 +62,13 @@ fn proposes(outputs: &[Output]) -> bool {
 }
 
 fn disconnect(leader: &mut Leader, disconnect: Disconnect) -> Vec<Output> {
-    let mut out = leader.handle(Input::Disconnect { session: SESSION, disconnect }, now());
+    let mut out = leader.handle(
+        Input::Disconnect {
+            session: SESSION,
+            disconnect,
+        },
+        now(),
+    );
     out.extend(leader.handle(Input::SessionClosed { session: SESSION }, now()));
     out.extend(leader.plan_and_send(now()).0);
     out
@@ -62,10 +81,19 @@ fn a_shutdown_closes_the_session_when_it_is_committed() {
     assert!(proposes(&out) && !closes(&out), "{out:?}");
     let out = leader.handle(Input::ProposalFailed, now());
     assert!(!closes(&out), "{out:?}");
-    let later = Stamp { at: Timestamp(2_000), ..now() };
+    let later = Stamp {
+        at: Timestamp(2_000),
+        ..now()
+    };
     let (out, _) = leader.plan_and_send(later);
     assert!(proposes(&out) && !closes(&out), "{out:?}");
-    let out = leader.handle(Input::Committed { version: Version(2), is_whole: true }, later);
+    let out = leader.handle(
+        Input::Committed {
+            version: Version(2),
+            is_whole: true,
+        },
+        later,
+    );
     assert!(closes(&out), "{out:?}");
 }
 
@@ -79,6 +107,8 @@ fn a_restart_closes_the_session_immediately() {
 #[test]
 fn a_broken_connection_closes_the_session_immediately() {
     let mut leader = leader();
-    assert!(closes(&leader.handle(Input::SessionClosed { session: SESSION }, now())));
+    assert!(closes(
+        &leader.handle(Input::SessionClosed { session: SESSION }, now())
+    ));
     assert_eq!(leader.session_of(NODE), None);
 }

@@ -337,7 +337,10 @@ fn an_unreachable_registry_pauses_an_update_at_the_third_attempt() {
 /// The steps of an update of one slot to an image that exits.
 fn failing_update(image: &str) -> String {
     let steps = ["ready", "shutdown", "running", "failed"].map(|it| format!("plan\nweb.1 {it}\n"));
-    format!("update web image={image}\n{}plan\nadvance 6s\nsettle\n", steps.concat())
+    format!(
+        "update web image={image}\n{}plan\nadvance 6s\nsettle\n",
+        steps.concat()
+    )
 }
 
 /// What the planner does in the last steps of a scenario.
@@ -349,15 +352,27 @@ fn output_of(scenario: &str, last_steps: &str) -> String {
 #[test]
 fn a_rollback_skips_all_versions_that_were_paused() {
     let updates = failing_update("bad:1") + &failing_update("bad:2");
-    let output = output_of(&updates, "rollback web\nsettle\nadvance 6s\nplan\nrollback web");
-    assert!(output.contains("web rollback_completed") && !output.contains("bad:"), "{output}");
-    assert!(output.contains("web has no working version to roll back to"), "{output}");
+    let output = output_of(
+        &updates,
+        "rollback web\nsettle\nadvance 6s\nplan\nrollback web",
+    );
+    assert!(
+        output.contains("web rollback_completed") && !output.contains("bad:"),
+        "{output}"
+    );
+    assert!(
+        output.contains("web has no working version to roll back to"),
+        "{output}"
+    );
 }
 
 #[test]
 fn scaling_a_paused_service_starts_the_version_that_works() {
     let output = output_of(&failing_update("bad:1"), "scale web 2\nsettle");
-    assert!(output.contains("web.2 on a new") && !output.contains("bad:1"), "{output}");
+    assert!(
+        output.contains("web.2 on a new") && !output.contains("bad:1"),
+        "{output}"
+    );
 }
 
 #[test]
@@ -365,14 +380,24 @@ fn a_paused_rollback_does_not_restart_the_version_that_failed() {
     let rollback = failing_update("bad:1").replace("update web image=bad:1", "rollback web 2");
     let scenario = failing_update("bad:1") + "rollback web\nsettle\nadvance 6s\nplan";
     let output = output_of(&scenario, &rollback);
-    let (_, after_pause) = output.split_once("rollback_paused").expect("the rollback is paused");
-    assert!(after_pause.contains("web.1 on a new") && !after_pause.contains("bad:1"), "{output}");
+    let (_, after_pause) = output
+        .split_once("rollback_paused")
+        .expect("the rollback is paused");
+    assert!(
+        after_pause.contains("web.1 on a new") && !after_pause.contains("bad:1"),
+        "{output}"
+    );
 }
 
 #[test]
 fn a_paused_rollback_does_not_return_to_the_version_that_it_replaces() {
     let rollback = failing_update("x").replace("update web image=x", "rollback web");
     let output = output_of("update web image=bad:1\nsettle", &rollback);
-    let (_, after_pause) = output.split_once("rollback_paused").expect("the rollback is paused");
-    assert!(after_pause.contains("web.1 on a new") && !after_pause.contains("bad:1"), "{output}");
+    let (_, after_pause) = output
+        .split_once("rollback_paused")
+        .expect("the rollback is paused");
+    assert!(
+        after_pause.contains("web.1 on a new") && !after_pause.contains("bad:1"),
+        "{output}"
+    );
 }

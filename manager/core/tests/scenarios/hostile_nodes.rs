@@ -16,18 +16,38 @@ fn stored_key(reported: PublicKey) -> Option<PublicKey> {
     let other = node(NodeId(2), "b", "linux/amd64");
     let hello = Hello {
         digests: Default::default(),
-        description: NodeDescription { public_key: Some(reported), ..Default::default() },
+        description: NodeDescription {
+            public_key: Some(reported),
+            ..Default::default()
+        },
         images: None,
         volumes: None,
         kind: NodeKind::Full,
         address: other.address,
     };
-    commit(&mut state, [owner, other].map(|it| Change::AddNode(Box::new(it))).into());
+    commit(
+        &mut state,
+        [owner, other]
+            .map(|it| Change::AddNode(Box::new(it)))
+            .into(),
+    );
     let now = Stamp::default();
-    let mut leader =
-        Leader::new(NodeId(1), Arc::new(state.clone()), IdGen::from_seed(1), None, now);
+    let mut leader = Leader::new(
+        NodeId(1),
+        Arc::new(state.clone()),
+        IdGen::from_seed(1),
+        None,
+        now,
+    );
     let (session, hello) = (SessionId(1), Box::new(hello));
-    leader.handle(Input::SessionOpened { session, node: NodeId(2), hello }, now);
+    leader.handle(
+        Input::SessionOpened {
+            session,
+            node: NodeId(2),
+            hello,
+        },
+        now,
+    );
     for output in leader.plan_and_send(now).0 {
         if let Output::Propose(batch) = output {
             commit(&mut state, batch.changes);

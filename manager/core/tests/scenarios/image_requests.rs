@@ -23,12 +23,19 @@ pub(crate) fn commit(state: &mut State, changes: Vec<Change>) {
 
 pub(crate) fn web(image: &str) -> ServiceSpec {
     let task = TaskSpec::of_container(ContainerSpec::of_image(image.parse().expect("an image")));
-    ServiceSpec::new("web".parse().expect("a name"), Mode::Replicated { replicas: 1 }, task)
+    ServiceSpec::new(
+        "web".parse().expect("a name"),
+        Mode::Replicated { replicas: 1 },
+        task,
+    )
 }
 
 pub(crate) fn node(id: NodeId, name: &str, platform: &str) -> Node {
     let address = ([10, 0, 0, 1], 7373).into();
-    let (name, spec) = (name.parse().expect("a name"), NodeSpec::of_role(Role::Worker));
+    let (name, spec) = (
+        name.parse().expect("a name"),
+        NodeSpec::of_role(Role::Worker),
+    );
     let mut node = Node::joining(id, name, spec, (address, NodeKind::Full));
     node.status.state = NodeState::Ready;
     node.description.platform = platform.parse().expect("a platform");
@@ -37,7 +44,10 @@ pub(crate) fn node(id: NodeId, name: &str, platform: &str) -> Node {
 
 /// An image with this name. Its platform is unknown.
 pub(crate) fn image(name: &str, version: &str) -> NodeImage {
-    let mut image = NodeImage { version: version.to_owned(), ..NodeImage::default() };
+    let mut image = NodeImage {
+        version: version.to_owned(),
+        ..NodeImage::default()
+    };
     image.add_name(&name.parse().expect("an image"));
     image
 }
@@ -46,7 +56,10 @@ pub(crate) fn image(name: &str, version: &str) -> NodeImage {
 fn cluster() -> (State, ReportedState) {
     let (mut state, mut reported) = (State::default(), ReportedState::default());
     for (id, name, platform) in [(A, "a", "linux/amd64"), (B, "b", "linux/arm/v7")] {
-        commit(&mut state, vec![Change::AddNode(Box::new(node(id, name, platform)))]);
+        commit(
+            &mut state,
+            vec![Change::AddNode(Box::new(node(id, name, platform)))],
+        );
     }
     let mut ids = common::IdGen::from_seed(1);
     let created = requests::create_service(&state, web("web:1"), &mut ids).expect("it is valid");
@@ -57,7 +70,10 @@ fn cluster() -> (State, ReportedState) {
     };
     update(&mut state, id, version);
     let [one, two] = [image("web:1", "sha256:01"), image("web:2", "sha256:02")];
-    reported.set_images(A, vec![one.clone(), two.clone(), image("own:1", "sha256:03")]);
+    reported.set_images(
+        A,
+        vec![one.clone(), two.clone(), image("own:1", "sha256:03")],
+    );
     reported.set_images(B, vec![one, two]);
     (state, reported)
 }
@@ -78,7 +94,14 @@ fn images_are_listed_with_their_users() {
             format!("{} {nodes} {counts:?}", it.image.version)
         })
         .collect();
-    assert_eq!(listed, ["sha256:03 1 (0, 0)", "sha256:01 2 (0, 1)", "sha256:02 2 (1, 0)"]);
+    assert_eq!(
+        listed,
+        [
+            "sha256:03 1 (0, 0)",
+            "sha256:01 2 (0, 1)",
+            "sha256:02 2 (1, 0)"
+        ]
+    );
 }
 
 #[test]
@@ -115,7 +138,11 @@ fn a_pushed_image_goes_to_a_node_that_can_run_it() {
 #[test]
 fn a_pinned_version_is_needed_whatever_its_names_are() {
     let (mut state, mut reported) = cluster();
-    let base = state.services().map(|it| (it.id, it.version)).next().expect("a service");
+    let base = state
+        .services()
+        .map(|it| (it.id, it.version))
+        .next()
+        .expect("a service");
     let updated = requests::update_service(&state, base, web("web:4@sha256:04"));
     commit(&mut state, updated.expect("it is valid").0);
     let copy = image("web:4", "sha256:04");
@@ -129,7 +156,13 @@ fn a_pinned_version_is_needed_whatever_its_names_are() {
     let remove = |it: &str| images::remove(&state, &reported, &[it.to_owned()], Needed::Refuse);
     assert!(remove("web:4").is_err() && remove("web:latest").is_ok());
 
-    reported.set_images(A, vec![NodeImage { references: [].into(), ..copy }]);
+    reported.set_images(
+        A,
+        vec![NodeImage {
+            references: [].into(),
+            ..copy
+        }],
+    );
     reported.forget_node(B);
     assert_eq!(images::prune(&state, &reported), Removal::new());
 }

@@ -27,7 +27,11 @@ pub(crate) fn nodes() -> State {
 
 pub(crate) fn image(names: &str, version: &str, created: u64) -> NodeImage {
     let (version, created) = (version.to_owned(), WallTime(created));
-    let mut image = NodeImage { version, created, ..NodeImage::default() };
+    let mut image = NodeImage {
+        version,
+        created,
+        ..NodeImage::default()
+    };
     for name in names.split(' ') {
         image.add_name(&name.parse().expect("an image"));
     }
@@ -74,7 +78,9 @@ fn a_new_build_replaces_the_current_version() {
     commit(&mut state, created.expect("it is valid").changes);
     let find_with = |state: &State, resolve| {
         let reported = reports(vec![one.clone()], vec![two.clone()]);
-        find(state, &reported, &web("app:1"), resolve).on_nodes.to_string()
+        find(state, &reported, &web("app:1"), resolve)
+            .on_nodes
+            .to_string()
     };
     assert_eq!(find_with(&state, ResolveImage::Always), "app:1@sha256:02");
     assert_eq!(find_with(&state, ResolveImage::Changed), "app:1@sha256:01");
@@ -92,13 +98,21 @@ fn a_build_for_several_platforms_is_one_version() {
     let digest = build_digest(1);
     for (name, expected, has_warning) in [
         ("app:1".to_owned(), "app:1".to_owned(), true),
-        (format!("app:1 app@{digest}"), format!("app:1@{digest}"), false),
+        (
+            format!("app:1 app@{digest}"),
+            format!("app:1@{digest}"),
+            false,
+        ),
     ] {
         let mut arm = image(&name, "sha256:01", 1);
         arm.platform = "linux/arm64".parse().expect("a platform");
         let reported = reports(vec![arm], vec![image(&name, "sha256:02", 2)]);
         let version = find(&nodes(), &reported, &web("app:1"), ResolveImage::Always);
-        assert_eq!(version.choose(&[].into()).1, None, "no node needs the image for ARM");
+        assert_eq!(
+            version.choose(&[].into()).1,
+            None,
+            "no node needs the image for ARM"
+        );
         let mut state = nodes();
         let pi = node(NodeId(3), "pi", "linux/arm64/v8");
         commit(&mut state, vec![Change::AddNode(Box::new(pi))]);
@@ -111,7 +125,14 @@ fn a_build_for_several_platforms_is_one_version() {
 #[test]
 fn a_new_build_for_one_of_two_platforms_keeps_the_version() {
     let (mut state, pinned) = (nodes(), format!("app:1@{}", build_digest(1)));
-    commit(&mut state, vec![Change::AddNode(Box::new(node(NodeId(3), "pi", "linux/arm64")))]);
+    commit(
+        &mut state,
+        vec![Change::AddNode(Box::new(node(
+            NodeId(3),
+            "pi",
+            "linux/arm64",
+        )))],
+    );
     let created = create_service(&state, web(&pinned), &mut IdGen::from_seed(1));
     commit(&mut state, created.expect("it is valid").changes);
     let mut arm = image(&format!("app:1 {pinned}"), "sha256:01", 1);
@@ -143,13 +164,25 @@ fn deploy(history: &[&str], on_nodes: &[&NodeImage], registry: &[&str]) -> (Stri
         "down" => Err("no route".to_owned()),
         digest => Ok(format!("sha256:{digest}")),
     });
-    let answers = version.lookups().into_iter().cloned().zip(answers).collect();
+    let answers = version
+        .lookups()
+        .into_iter()
+        .cloned()
+        .zip(answers)
+        .collect();
     let (image, warning) = version.choose(&answers);
-    (image.digest().unwrap_or_default().replace("sha256:", ""), warning.is_some())
+    (
+        image.digest().unwrap_or_default().replace("sha256:", ""),
+        warning.is_some(),
+    )
 }
 
 fn copy(image: &NodeImage) -> NodeImage {
-    NodeImage { is_copy: true, tagged: WallTime(99), ..image.clone() }
+    NodeImage {
+        is_copy: true,
+        tagged: WallTime(99),
+        ..image.clone()
+    }
 }
 
 #[test]
@@ -158,22 +191,37 @@ fn an_unreachable_registry_causes_a_warning() {
     assert_eq!(deploy(&[], &[&pulled], &["d3"]), ("d3".into(), false));
     assert_eq!(deploy(&[], &[&pulled], &["down"]), ("d2".into(), true));
     assert_eq!(deploy(&[], &[], &["down"]), (String::new(), true));
-    assert_eq!(deploy(&["d2", "d1"], &[&pulled], &["down"]), ("d1".into(), true));
+    assert_eq!(
+        deploy(&["d2", "d1"], &[&pulled], &["down"]),
+        ("d1".into(), true)
+    );
 }
 
 #[test]
 fn a_tag_can_move_back_to_an_older_build() {
-    let one = NodeImage { tagged: WallTime(3), ..image("me/app:1", "sha256:01", 1) };
+    let one = NodeImage {
+        tagged: WallTime(3),
+        ..image("me/app:1", "sha256:01", 1)
+    };
     let two = copy(&image("me/app:1", "sha256:02", 2));
-    assert_eq!(deploy(&["01", "02"], &[&one, &two], &["down"]), ("01".into(), false));
-    assert_eq!(deploy(&["02", "01"], &[&two], &["down"]), ("01".into(), false));
+    assert_eq!(
+        deploy(&["01", "02"], &[&one, &two], &["down"]),
+        ("01".into(), false)
+    );
+    assert_eq!(
+        deploy(&["02", "01"], &[&two], &["down"]),
+        ("01".into(), false)
+    );
 }
 
 #[test]
 fn an_old_build_does_not_hide_the_registry() {
     let built = image("me/app:1", "sha256:01", 1);
     let pushed = image("me/app:1 me/app@sha256:d2", "sha256:02", 2);
-    assert_eq!(deploy(&["01"], &[&pushed, &copy(&built)], &["d3"]), ("d3".into(), false));
+    assert_eq!(
+        deploy(&["01"], &[&pushed, &copy(&built)], &["d3"]),
+        ("d3".into(), false)
+    );
     assert_eq!(deploy(&["01"], &[&built], &["d3"]), ("01".into(), true));
 }
 
@@ -182,8 +230,14 @@ fn the_registry_shows_whether_the_containerd_store_has_pulled_an_image() {
     let mut stored = image("me/app:1 me/app@sha256:d1", "sha256:01", 1);
     stored.unconfirmed_digest = Some("sha256:d1".to_owned());
     assert_eq!(deploy(&[], &[&stored], &["d2", "d1"]), ("d2".into(), false));
-    assert_eq!(deploy(&[], &[&stored], &["d2", "down"]), ("01".into(), true));
-    assert_eq!(deploy(&[], &[&stored], &["down", "down"]), ("01".into(), true));
+    assert_eq!(
+        deploy(&[], &[&stored], &["d2", "down"]),
+        ("01".into(), true)
+    );
+    assert_eq!(
+        deploy(&[], &[&stored], &["down", "down"]),
+        ("01".into(), true)
+    );
 }
 
 #[test]

@@ -101,9 +101,18 @@ fn an_unreachable_registry_is_retried_with_increasing_delays() {
         scenario += &format!("\nweb.1 no-registry\nplan\nadvance {pause}s\nplan");
     }
     let output = crate::world::play(&scenario);
-    let pauses: Vec<&str> = output.lines().filter(|it| it.starts_with("next plan")).collect();
-    let expected = [9_999, 19_999, 39_999, 79_999, 159_999, 299_999, 299_999, 299_999];
-    assert_eq!(pauses, expected.map(|it| format!("next plan in {it} ms")), "{output}");
+    let pauses: Vec<&str> = output
+        .lines()
+        .filter(|it| it.starts_with("next plan"))
+        .collect();
+    let expected = [
+        9_999, 19_999, 39_999, 79_999, 159_999, 299_999, 299_999, 299_999,
+    ];
+    assert_eq!(
+        pauses,
+        expected.map(|it| format!("next plan in {it} ms")),
+        "{output}"
+    );
 }
 
 #[test]

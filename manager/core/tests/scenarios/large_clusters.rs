@@ -17,7 +17,10 @@ use manager_core::state::change::{Applied, Atomicity, Batch, Change, Event};
 use std::sync::Arc;
 
 fn at(millis: u64) -> Stamp {
-    Stamp { at: Timestamp(millis), ..Stamp::default() }
+    Stamp {
+        at: Timestamp(millis),
+        ..Stamp::default()
+    }
 }
 
 fn apply(state: &mut State, changes: Vec<Change>) -> Applied {
@@ -29,8 +32,12 @@ fn apply(state: &mut State, changes: Vec<Change>) -> Applied {
 fn node(id: u64, feature_level: u32) -> Change {
     let spec = NodeSpec::of_role(if id == 1 { Role::Manager } else { Role::Worker });
     let address = (([10, 0, 0, 1], 7373).into(), NodeKind::Full);
-    let mut node =
-        Node::joining(NodeId(id), format!("n{id}").parse().expect("it is valid"), spec, address);
+    let mut node = Node::joining(
+        NodeId(id),
+        format!("n{id}").parse().expect("it is valid"),
+        spec,
+        address,
+    );
     (node.status.state, node.description.feature_level) = (NodeState::Ready, feature_level);
     Change::AddNode(Box::new(node))
 }
@@ -39,16 +46,23 @@ fn with_nodes(nodes: u64, feature_level: u32) -> State {
     let mut state = State::default();
     let init = Change::InitCluster(Box::new(cluster(Some(Secret::new(vec![1; 32])))));
     let nodes = (1..=nodes).map(|it| node(it, feature_level));
-    assert_eq!(apply(&mut state, [init].into_iter().chain(nodes).collect()).refused, []);
+    assert_eq!(
+        apply(&mut state, [init].into_iter().chain(nodes).collect()).refused,
+        []
+    );
     state
 }
 
 fn service(id: u64, replicas: u32) -> Change {
-    let task =
-        TaskSpec::of_container(ContainerSpec::of_image("web:1".parse().expect("it is valid")));
+    let task = TaskSpec::of_container(ContainerSpec::of_image(
+        "web:1".parse().expect("it is valid"),
+    ));
     let name = format!("s{id}").parse().expect("it is valid");
     let spec = Box::new(ServiceSpec::new(name, Mode::Replicated { replicas }, task));
-    Change::CreateService { id: ServiceId(id), spec }
+    Change::CreateService {
+        id: ServiceId(id),
+        spec,
+    }
 }
 
 /// Returns the number of plans.
@@ -58,28 +72,57 @@ fn plan_all(state: &mut State, plans_max: usize) -> usize {
     let is_last = |_: &usize| {
         let plan = planner.plan(Draft::new(state, &Default::default(), at(1), &mut ids));
         let is_last = !plan.unfinished && plan.changes.is_empty();
-        apply(state, plan.changes).events.into_iter().for_each(|it| planner.on_event(state, it));
+        apply(state, plan.changes)
+            .events
+            .into_iter()
+            .for_each(|it| planner.on_event(state, it));
         is_last
     };
     (1..=plans_max).find(is_last).unwrap_or(plans_max)
 }
 
 fn connect(leader: &mut Leader, id: u64, digests: Digests) -> Vec<AgentCommand> {
-    let Node { description, kind, address, .. } =
-        Node::clone(leader.state().node(NodeId(id)).expect("it is valid"));
-    let hello =
-        Box::new(Hello { description, images: None, volumes: None, kind, address, digests });
-    let opened = Input::SessionOpened { session: SessionId(id), node: NodeId(id), hello };
+    let Node {
+        description,
+        kind,
+        address,
+        ..
+    } = Node::clone(leader.state().node(NodeId(id)).expect("it is valid"));
+    let hello = Box::new(Hello {
+        description,
+        images: None,
+        volumes: None,
+        kind,
+        address,
+        digests,
+    });
+    let opened = Input::SessionOpened {
+        session: SessionId(id),
+        node: NodeId(id),
+        hello,
+    };
     commands(leader.handle(opened, at(0)))
 }
 
 fn commands(outputs: Vec<Output>) -> Vec<AgentCommand> {
-    let command = |it| if let Output::Send { message, .. } = it { Some(message) } else { None };
+    let command = |it| {
+        if let Output::Send { message, .. } = it {
+            Some(message)
+        } else {
+            None
+        }
+    };
     outputs.into_iter().filter_map(command).collect()
 }
 
 fn elect(state: &State) -> Leader {
-    Leader::new(NodeId(1), Arc::new(state.clone()), IdGen::from_seed(1), None, at(0))
+    Leader::new(
+        NodeId(1),
+        Arc::new(state.clone()),
+        IdGen::from_seed(1),
+        None,
+        at(0),
+    )
 }
 
 #[test]
@@ -97,7 +140,11 @@ fn plans_continue_until_all_services_are_checked() {
     apply(&mut state, (1..=50).map(|it| service(it, 1_000)).collect());
     assert!(plan_all(&mut state, 100) < 100);
     assert!(state.nodes().all(|it| state.load(it.id).tasks == 5_000));
-    assert_eq!(plan_all(&mut state, 100), 3, "each plan checks 20,000 tasks");
+    assert_eq!(
+        plan_all(&mut state, 100),
+        3,
+        "each plan checks 20,000 tasks"
+    );
 }
 
 #[test]
@@ -108,9 +155,16 @@ fn a_new_leader_spreads_its_checks_over_time() {
     apply(&mut state, vec![service(2, 1)]);
     let mut leader = elect(&state);
     let proposes = |millis| {
-        leader.plan_and_send(at(millis)).0.iter().any(|it| matches!(it, Output::Propose(_)))
+        leader
+            .plan_and_send(at(millis))
+            .0
+            .iter()
+            .any(|it| matches!(it, Output::Propose(_)))
     };
-    assert_eq!([0, 0, 999, 1_000].map(proposes), [false, false, false, true]);
+    assert_eq!(
+        [0, 0, 999, 1_000].map(proposes),
+        [false, false, false, true]
+    );
 }
 
 #[test]
@@ -122,7 +176,15 @@ fn a_new_leader_continues_a_failover_at_once() {
     plan_all(&mut state, 100);
     let (node, down) = (NodeId(3), NodeState::Down(DownReason::ShutDown));
     let schedulable_at = Timestamp(0);
-    apply(&mut state, vec![Change::SetNodeState { node, state: down, schedulable_at, flaps: 0 }]);
+    apply(
+        &mut state,
+        vec![Change::SetNodeState {
+            node,
+            state: down,
+            schedulable_at,
+            flaps: 0,
+        }],
+    );
     let mut leader = elect(&state);
     let mut outputs = (0..2).flat_map(|_| leader.plan_and_send(at(0)).0);
     assert!(outputs.any(|it| matches!(it, Output::Propose(_))));
@@ -136,13 +198,23 @@ fn a_new_leader_sends_only_what_has_changed() {
     let (mut digests, mut assigned) = (Digests::default(), AssignedTasks::default());
     let mut received = |state: &State| {
         let commands = connect(&mut elect(state), 2, digests);
-        let [.., AgentCommand::NetworkMap(map), AgentCommand::Assignments(set)] = &commands[..]
+        let [
+            ..,
+            AgentCommand::NetworkMap(map),
+            AgentCommand::Assignments(set),
+        ] = &commands[..]
         else {
             panic!("{commands:?}");
         };
         assigned.apply(set);
-        digests = Digests { peers: map.peers_digest, assignments: Some(assigned.digest()) };
-        (map.peers.put.len(), matches!(set, AssignmentSet::Complete(_)))
+        digests = Digests {
+            peers: map.peers_digest,
+            assignments: Some(assigned.digest()),
+        };
+        (
+            map.peers.put.len(),
+            matches!(set, AssignmentSet::Complete(_)),
+        )
     };
     assert_eq!(received(&state), (2, true));
     assert_eq!(received(&state), (0, false));
@@ -160,15 +232,35 @@ fn a_new_leader_ignores_only_reports_that_say_nothing_new() {
     plan_all(&mut state, 10);
     let (task, node) = (state.tasks().next().expect("it is valid").id, NodeId(1));
     let observed = Observation::of(TaskState::Running);
-    apply(&mut state, vec![Change::ObserveTask { task, node, observed }]);
+    apply(
+        &mut state,
+        vec![Change::ObserveTask {
+            task,
+            node,
+            observed,
+        }],
+    );
     let mut leader = elect(&state);
     connect(&mut leader, 1, Digests::default());
     let mut report = |state, message: &str| {
-        let observed = Observation { message: message.to_owned(), ..Observation::of(state) };
+        let observed = Observation {
+            message: message.to_owned(),
+            ..Observation::of(state)
+        };
         let (session, reports) = (SessionId(1), vec![(task, observed)]);
-        leader.handle(Input::TaskReports { session, number: 1, reports }, at(1));
-        let is_planned =
-            leader.plan_and_send(at(1)).0.iter().any(|it| matches!(it, Output::Propose(_)));
+        leader.handle(
+            Input::TaskReports {
+                session,
+                number: 1,
+                reports,
+            },
+            at(1),
+        );
+        let is_planned = leader
+            .plan_and_send(at(1))
+            .0
+            .iter()
+            .any(|it| matches!(it, Output::Propose(_)));
         (leader.reported().message(task, state).is_some(), is_planned)
     };
     assert_eq!(report(TaskState::Running, ""), (false, false));
@@ -184,24 +276,52 @@ fn changes_for_many_agents_are_collected_in_rounds() {
     (1..=300).for_each(|it| drop(connect(&mut leader, it, Digests::default())));
     let mut join = |id, millis| {
         let events = apply(&mut state, vec![node(id, FEATURE_LEVEL)]).events;
-        leader.handle(Input::StateChanged { state: Arc::new(state.clone()), events }, at(millis));
+        leader.handle(
+            Input::StateChanged {
+                state: Arc::new(state.clone()),
+                events,
+            },
+            at(millis),
+        );
         commands(leader.plan_and_send(at(millis)).0).len()
     };
-    assert_eq!([join(301, 100), join(302, 120), join(303, 160)], [300, 0, 300]);
+    assert_eq!(
+        [join(301, 100), join(302, 120), join(303, 160)],
+        [300, 0, 300]
+    );
 }
 
 #[test]
 fn the_second_node_subnet_needs_upgraded_managers() {
     let mut state = with_nodes(4_094, 5);
     assert_eq!(apply(&mut state, vec![node(4_095, 5)]).refused.len(), 1);
-    let Node { mut description, kind, address, .. } =
-        Node::clone(state.node(NodeId(1)).expect("it is valid"));
+    let Node {
+        mut description,
+        kind,
+        address,
+        ..
+    } = Node::clone(state.node(NodeId(1)).expect("it is valid"));
     description.feature_level = FEATURE_LEVEL;
     let (description, allowed) = (Box::new(description), state.allows_compression());
-    apply(&mut state, vec![Change::DescribeNode { node: NodeId(1), description, kind, address }]);
+    apply(
+        &mut state,
+        vec![Change::DescribeNode {
+            node: NodeId(1),
+            description,
+            kind,
+            address,
+        }],
+    );
     assert_eq!((allowed, state.allows_compression()), (false, true));
     assert_eq!(apply(&mut state, vec![node(4_095, 5)]).refused, []);
-    let addresses =
-        [4_094, 4_095].map(|it| state.overlay_node_address(NodeId(it)).expect("it is valid").0);
-    assert_eq!(addresses.map(|it| it.to_string()), ["10.255.255.254", "10.255.224.1"]);
+    let addresses = [4_094, 4_095].map(|it| {
+        state
+            .overlay_node_address(NodeId(it))
+            .expect("it is valid")
+            .0
+    });
+    assert_eq!(
+        addresses.map(|it| it.to_string()),
+        ["10.255.255.254", "10.255.224.1"]
+    );
 }

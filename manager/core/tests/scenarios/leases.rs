@@ -16,16 +16,25 @@ const SESSION: SessionId = SessionId(1);
 const ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 
 fn at(millis: u64) -> Stamp {
-    Stamp { at: Timestamp(millis), ..Stamp::default() }
+    Stamp {
+        at: Timestamp(millis),
+        ..Stamp::default()
+    }
 }
 
 fn state() -> State {
     let mut state = State::default();
-    let (name, spec) = ("a".parse().expect("a name"), NodeSpec::of_role(Role::Worker));
+    let (name, spec) = (
+        "a".parse().expect("a name"),
+        NodeSpec::of_role(Role::Worker),
+    );
     let mut node = Node::joining(NODE, name, spec, (ADDRESS, NodeKind::AgentOnly));
     node.status.state = NodeState::Ready;
     let changes = vec![Change::AddNode(Box::new(node))];
-    state.apply(Version(1), &Batch::new(at(1_000), Atomicity::BestEffort, changes));
+    state.apply(
+        Version(1),
+        &Batch::new(at(1_000), Atomicity::BestEffort, changes),
+    );
     state
 }
 
@@ -41,7 +50,11 @@ fn leader() -> Leader {
         kind: NodeKind::AgentOnly,
         address: ADDRESS,
     };
-    let opened = Input::SessionOpened { session: SESSION, node: NODE, hello: Box::new(hello) };
+    let opened = Input::SessionOpened {
+        session: SESSION,
+        node: NODE,
+        hello: Box::new(hello),
+    };
     leader.handle(opened, at(1_000));
     leader.plan_and_send(at(1_000));
     leader
@@ -57,9 +70,18 @@ fn granted(leader: &mut Leader, now: u64, quorum_at: u64) -> bool {
         silent_peers: BTreeSet::new(),
         quorum_at,
     };
-    let replies = leader.handle(Input::Heartbeat { session: SESSION, heartbeat }, at(now));
+    let replies = leader.handle(
+        Input::Heartbeat {
+            session: SESSION,
+            heartbeat,
+        },
+        at(now),
+    );
     let lease = replies.iter().find_map(|it| match it {
-        Output::Send { message: AgentCommand::HeartbeatAck { lease, .. }, .. } => Some(*lease),
+        Output::Send {
+            message: AgentCommand::HeartbeatAck { lease, .. },
+            ..
+        } => Some(*lease),
         _ => None,
     });
     // No reply: the session is closed after an announced disconnect.
@@ -72,9 +94,15 @@ fn a_lease_needs_a_recent_quorum() {
     assert!(granted(&mut leader, 2_000, 2_000));
     assert!(granted(&mut leader, 3_000, 2_000));
     assert!(!granted(&mut leader, 3_001, 2_000));
-    assert_eq!(leader.reported().leases_expire_at(NODE), Timestamp(3_000 + 12_000));
+    assert_eq!(
+        leader.reported().leases_expire_at(NODE),
+        Timestamp(3_000 + 12_000)
+    );
     // Previous leaders may have granted a lease to any node until this leader took over.
-    assert_eq!(leader.reported().leases_expire_at(NodeId(9)), Timestamp(1_000 + 12_000));
+    assert_eq!(
+        leader.reported().leases_expire_at(NodeId(9)),
+        Timestamp(1_000 + 12_000)
+    );
 }
 
 #[test]
@@ -82,7 +110,13 @@ fn a_node_that_goes_down_gets_no_lease() {
     let mut leader = leader();
     assert!(granted(&mut leader, 2_000, 2_000));
     let disconnect = Disconnect::Down(DownReason::ShutDown);
-    leader.handle(Input::Disconnect { session: SESSION, disconnect }, at(2_100));
+    leader.handle(
+        Input::Disconnect {
+            session: SESSION,
+            disconnect,
+        },
+        at(2_100),
+    );
     assert!(!granted(&mut leader, 2_200, 2_200), "before the proposal");
     let (out, _) = leader.plan_and_send(at(2_300));
     let batch = out.into_iter().find_map(|it| match it {
@@ -90,12 +124,27 @@ fn a_node_that_goes_down_gets_no_lease() {
         _ => None,
     });
     assert!(!granted(&mut leader, 2_400, 2_400), "during the proposal");
-    leader.handle(Input::Committed { version: Version(2), is_whole: true }, at(2_500));
-    assert!(!granted(&mut leader, 2_500, 2_500), "before the leader has the new state");
+    leader.handle(
+        Input::Committed {
+            version: Version(2),
+            is_whole: true,
+        },
+        at(2_500),
+    );
+    assert!(
+        !granted(&mut leader, 2_500, 2_500),
+        "before the leader has the new state"
+    );
     let mut state = state();
     state.apply(Version(2), &batch.expect("a proposal"));
     let (state, events) = (Arc::new(state), vec![Event::NodeChanged(NODE)]);
     leader.handle(Input::StateChanged { state, events }, at(2_600));
-    assert!(!granted(&mut leader, 2_700, 2_700), "while the node is down");
-    assert_eq!(leader.reported().leases_expire_at(NODE), Timestamp(2_000 + 12_000));
+    assert!(
+        !granted(&mut leader, 2_700, 2_700),
+        "while the node is down"
+    );
+    assert_eq!(
+        leader.reported().leases_expire_at(NODE),
+        Timestamp(2_000 + 12_000)
+    );
 }

@@ -32,7 +32,10 @@ impl Backoff {
             Backoff::Constant => tries * RETRANSMIT_AFTER,
             Backoff::Exponential => ((1 << tries) - 1) * RETRANSMIT_AFTER,
         };
-        (1..40).map(sent_after).find(|it| *it >= lost_for).unwrap_or(lost_for)
+        (1..40)
+            .map(sent_after)
+            .find(|it| *it >= lost_for)
+            .unwrap_or(lost_for)
     }
 }
 
@@ -75,7 +78,11 @@ const SWAP: LinkProfile = LinkProfile {
 };
 const PROFILES: [LinkProfile; 6] = [
     CABLE,
-    LinkProfile { name: "power-save Wi-Fi", jitter: 300, ..CABLE },
+    LinkProfile {
+        name: "power-save Wi-Fi",
+        jitter: 300,
+        ..CABLE
+    },
     LinkProfile {
         name: "roaming Wi-Fi",
         jitter: 100,
@@ -191,7 +198,9 @@ fn moves(messages: &BTreeMap<NodeId, Vec<(u64, Message)>>, stalls: &[Pause]) -> 
                     Message::Unreachable => drop(unreachable.insert(node)),
                     Message::Reachable => drop(unreachable.remove(&node)),
                 }
-                messages.keys().for_each(|peer| liveness.set_silent_peers(*peer, &unreachable));
+                messages
+                    .keys()
+                    .for_each(|peer| liveness.set_silent_peers(*peer, &unreachable));
             }
         }
         for (node, _) in liveness.overdue(Timestamp(now)) {
@@ -204,7 +213,9 @@ fn moves(messages: &BTreeMap<NodeId, Vec<(u64, Message)>>, stalls: &[Pause]) -> 
 
 /// The times between two heartbeats.
 fn gaps(heartbeats: &BTreeMap<NodeId, Vec<(u64, Message)>>) -> impl Iterator<Item = u64> {
-    heartbeats.values().flat_map(|it| it.windows(2).map(|pair| pair[1].0 - pair[0].0))
+    heartbeats
+        .values()
+        .flat_map(|it| it.windows(2).map(|pair| pair[1].0 - pair[0].0))
 }
 
 /// Whether the other nodes report when a node does not respond.

@@ -21,8 +21,16 @@ const TWO: TaskId = TaskId(12);
 const EARLY: &str = "2026-03-01T12:00:00.100000000Z";
 const LATE: &str = "2026-03-01T12:00:05.200000000Z";
 const EARLY_SECONDS: i64 = 1_772_366_400;
-const PLAIN: Query = Query { follow: false, tail: Some(5), since_seconds: 0, until_seconds: 0 };
-const FOLLOW: Query = Query { follow: true, ..PLAIN };
+const PLAIN: Query = Query {
+    follow: false,
+    tail: Some(5),
+    since_seconds: 0,
+    until_seconds: 0,
+};
+const FOLLOW: Query = Query {
+    follow: true,
+    ..PLAIN
+};
 
 struct World {
     state: State,
@@ -33,7 +41,11 @@ struct World {
 impl World {
     /// Two connected nodes and a service without tasks.
     fn new() -> World {
-        let mut world = World { state: State::default(), version: 0, connected: [A, B].into() };
+        let mut world = World {
+            state: State::default(),
+            version: 0,
+            connected: [A, B].into(),
+        };
         for (id, name) in [(A, "a"), (B, "b")] {
             let address_and_kind = (([10, 0, 0, 1], 7373).into(), NodeKind::Full);
             let spec = NodeSpec::of_role(Role::Worker);
@@ -45,20 +57,29 @@ impl World {
         let name = "web".parse().expect("a name");
         let task = TaskSpec::of_container(ContainerSpec::of_image(image));
         let spec = ServiceSpec::new(name, Mode::Replicated { replicas: 2 }, task);
-        world.commit(Change::CreateService { id: SERVICE, spec: Box::new(spec) });
+        world.commit(Change::CreateService {
+            id: SERVICE,
+            spec: Box::new(spec),
+        });
         world
     }
 
     fn commit(&mut self, change: Change) {
         self.version += 1;
-        let stamp = Stamp { at: Timestamp(self.version), ..Stamp::default() };
+        let stamp = Stamp {
+            at: Timestamp(self.version),
+            ..Stamp::default()
+        };
         let batch = Batch::new(stamp, Atomicity::AllOrNothing, vec![change]);
         let applied = self.state.apply(Version(self.version), &batch);
         assert!(applied.refused.is_empty(), "{:?}", applied.refused);
     }
 
     fn task(&mut self, id: TaskId, slot: u32, node: NodeId) {
-        let created = Stamp { at: Timestamp(self.version), ..Stamp::default() };
+        let created = Stamp {
+            at: Timestamp(self.version),
+            ..Stamp::default()
+        };
         self.commit(Change::CreateTask(Box::new(Task {
             id,
             service: SERVICE,
@@ -66,7 +87,11 @@ impl World {
             template: self.state.service(SERVICE).expect("it exists").template,
             placement: Placement::OnNode(node),
             desired: DesiredState::Running,
-            status: TaskStatus { state: TaskState::Assigned, since: created, failure: None },
+            status: TaskStatus {
+                state: TaskState::Assigned,
+                since: created,
+                failure: None,
+            },
             created,
             ran: None,
             addresses: BTreeMap::new(),
@@ -75,16 +100,27 @@ impl World {
 
     fn runs(&mut self, task: TaskId, node: NodeId) {
         let observed = Observation::of(TaskState::Running);
-        self.commit(Change::ObserveTask { task, node, observed });
+        self.commit(Change::ObserveTask {
+            task,
+            node,
+            observed,
+        });
     }
 
     fn set_state(&mut self, node: NodeId, state: NodeState) {
         let schedulable_at = Timestamp(0);
-        self.commit(Change::SetNodeState { node, state, schedulable_at, flaps: 0 });
+        self.commit(Change::SetNodeState {
+            node,
+            state,
+            schedulable_at,
+            flaps: 0,
+        });
     }
 
     fn fails(&mut self, node: NodeId) {
-        let reason = DownReason::Silent { for_at_least: Duration::from_secs(2) };
+        let reason = DownReason::Silent {
+            for_at_least: Duration::from_secs(2),
+        };
         self.set_state(node, NodeState::Down(reason));
     }
 
@@ -101,13 +137,21 @@ impl World {
 
 fn subscribed(output: &Output) -> (SubscriptionId, NodeId, Query) {
     match output {
-        Output::Subscribe { subscription, node, query, .. } => (*subscription, *node, *query),
+        Output::Subscribe {
+            subscription,
+            node,
+            query,
+            ..
+        } => (*subscription, *node, *query),
         Output::Missing(_) => panic!("not a subscription: {output:?}"),
     }
 }
 
 fn missing(node: NodeId, task: TaskId) -> MissingLogs {
-    MissingLogs { node, tasks: vec![task] }
+    MissingLogs {
+        node,
+        tasks: vec![task],
+    }
 }
 
 #[test]
@@ -117,12 +161,21 @@ fn without_follow_a_client_gets_the_existing_logs() {
     world.task(TWO, 2, B);
     world.runs(ONE, A);
     let (mut reader, out) = world.read(PLAIN);
-    let [first, second] = &out[..] else { panic!("not two subscriptions: {out:?}") };
+    let [first, second] = &out[..] else {
+        panic!("not two subscriptions: {out:?}")
+    };
     let ((first, at_a, query), (second, at_b, _)) = (subscribed(first), subscribed(second));
     assert_eq!((at_a, at_b, query), (A, B, PLAIN));
-    let source = LineSource { task_name: "web.1", node_name: "a" };
+    let source = LineSource {
+        task_name: "web.1",
+        node_name: "a",
+    };
     assert_eq!(reader.line(first, ONE, EARLY), Some(source));
-    assert_eq!(reader.line(first, TWO, EARLY), None, "a task of another node");
+    assert_eq!(
+        reader.line(first, TWO, EARLY),
+        None,
+        "a task of another node"
+    );
     assert_eq!(reader.ended(first, SubscriptionEnd::Complete), None);
     assert!(!reader.is_complete(&world.state));
     assert_eq!(reader.ended(second, SubscriptionEnd::Complete), None);
@@ -136,7 +189,10 @@ fn an_unavailable_node_does_not_delay_the_client() {
     world.task(ONE, 1, A);
     world.task(TWO, 2, B);
     let (mut reader, out) = world.read(PLAIN);
-    assert_eq!(reader.ended(subscribed(&out[0]).0, SubscriptionEnd::Complete), None);
+    assert_eq!(
+        reader.ended(subscribed(&out[0]).0, SubscriptionEnd::Complete),
+        None
+    );
     let lost = reader.ended(subscribed(&out[1]).0, SubscriptionEnd::Interrupted);
     assert_eq!(lost, Some(missing(B, TWO)));
     assert!(reader.is_complete(&world.state));
@@ -152,11 +208,25 @@ fn with_follow_a_client_gets_the_logs_of_new_tasks() {
     let (mut reader, out) = world.read(FOLLOW);
     assert_eq!(out, []);
     world.task(ONE, 1, A);
-    assert_eq!(world.update(&mut reader), [], "there may be no container yet");
+    assert_eq!(
+        world.update(&mut reader),
+        [],
+        "there may be no container yet"
+    );
     world.runs(ONE, A);
     let out = world.update(&mut reader);
     let (subscription, node, query) = subscribed(&out[0]);
-    assert_eq!((node, query), (A, Query { tail: None, ..FOLLOW }), "all lines of a new task");
+    assert_eq!(
+        (node, query),
+        (
+            A,
+            Query {
+                tail: None,
+                ..FOLLOW
+            }
+        ),
+        "all lines of a new task"
+    );
     assert_eq!(world.update(&mut reader), [], "only one subscription");
     world.task(TWO, 2, B);
     world.runs(TWO, B);
@@ -166,8 +236,14 @@ fn with_follow_a_client_gets_the_logs_of_new_tasks() {
     assert_eq!(reader.ended(subscription, SubscriptionEnd::Complete), None);
     assert_eq!(world.update(&mut reader), [], "the log is complete");
     let base = world.state.service(SERVICE).expect("it exists").version;
-    world.commit(Change::RemoveService { service: SERVICE, base });
-    assert!(!reader.is_complete(&world.state), "the last lines are still missing");
+    world.commit(Change::RemoveService {
+        service: SERVICE,
+        base,
+    });
+    assert!(
+        !reader.is_complete(&world.state),
+        "the last lines are still missing"
+    );
     assert_eq!(reader.ended(other, SubscriptionEnd::Complete), None);
     assert!(reader.is_complete(&world.state));
 }
@@ -181,17 +257,31 @@ fn with_follow_a_client_continues_when_a_node_returns() {
     let subscription = subscribed(&out[0]).0;
     assert!(reader.line(subscription, ONE, EARLY).is_some());
     world.fails(A);
-    assert_eq!(reader.ended(subscription, SubscriptionEnd::Interrupted), None);
-    assert_eq!(world.update(&mut reader), [Output::Missing(missing(A, ONE))]);
+    assert_eq!(
+        reader.ended(subscription, SubscriptionEnd::Interrupted),
+        None
+    );
+    assert_eq!(
+        world.update(&mut reader),
+        [Output::Missing(missing(A, ONE))]
+    );
     assert_eq!(world.update(&mut reader), [], "only one notification");
     world.connected.remove(&A);
     world.set_state(A, NodeState::Ready);
-    assert_eq!(world.update(&mut reader), [], "the agent is not connected yet");
+    assert_eq!(
+        world.update(&mut reader),
+        [],
+        "the agent is not connected yet"
+    );
     world.connected.insert(A);
     let out = world.update(&mut reader);
     let (again, _, query) = subscribed(&out[0]);
     assert_eq!((query.tail, query.since_seconds), (None, EARLY_SECONDS));
-    assert_eq!(reader.line(subscription, ONE, LATE), None, "the old subscription has ended");
+    assert_eq!(
+        reader.line(subscription, ONE, LATE),
+        None,
+        "the old subscription has ended"
+    );
     assert_eq!(reader.line(again, ONE, EARLY), None, "already delivered");
     assert!(reader.line(again, ONE, LATE).is_some());
     // The engine was restarted.

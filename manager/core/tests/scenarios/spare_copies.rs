@@ -40,7 +40,10 @@ fn cluster(spec: ServiceSpec, b: NodeState) -> State {
 
 fn amd64(name: &str) -> NodeImage {
     let platform = "linux/amd64".parse().expect("a platform");
-    NodeImage { platform, ..image(name, "sha256:01") }
+    NodeImage {
+        platform,
+        ..image(name, "sha256:01")
+    }
 }
 
 /// The nodes that copy the image at these times, in seconds.
@@ -55,8 +58,20 @@ fn another_node_copies_the_image_after_the_deployment() {
     let state = cluster(web("web:1"), NodeState::Ready);
     let mut reported = ReportedState::default();
     reported.set_images(A, vec![amd64("web:1"), amd64("unused:1")]);
-    let expected = [None, Some(B), Some(C), None, Some(B), Some(C), None, Some(B)];
-    assert_eq!(copies(&state, &reported, &[29, 30, 40, 89, 90, 100, 209, 210]), expected);
+    let expected = [
+        None,
+        Some(B),
+        Some(C),
+        None,
+        Some(B),
+        Some(C),
+        None,
+        Some(B),
+    ];
+    assert_eq!(
+        copies(&state, &reported, &[29, 30, 40, 89, 90, 100, 209, 210]),
+        expected
+    );
     reported.set_images(C, vec![amd64("web:1")]);
     assert_eq!(copies(&state, &reported, &[30]), [None]);
 }
@@ -87,7 +102,10 @@ fn services_can_exclude_copies() {
     Arc::make_mut(&mut spec.task).container.image_share = ImageShare::Never;
     let mut reported = ReportedState::default();
     reported.set_images(A, vec![amd64("web:1")]);
-    assert_eq!(copies(&cluster(spec, NodeState::Ready), &reported, &[30]), [None]);
+    assert_eq!(
+        copies(&cluster(spec, NodeState::Ready), &reported, &[30]),
+        [None]
+    );
 }
 
 #[test]

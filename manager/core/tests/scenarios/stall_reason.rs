@@ -6,7 +6,11 @@ use expect_test::{Expect, expect};
 fn check(scenario: &str, reasons: Expect) {
     let output = crate::world::play(scenario);
     let is_reason = |it: &&str| it.starts_with("no progress") || *it == "no stall";
-    let lines: String = output.lines().filter(is_reason).map(|it| format!("{it}\n")).collect();
+    let lines: String = output
+        .lines()
+        .filter(is_reason)
+        .map(|it| format!("{it}\n"))
+        .collect();
     reasons.assert_eq(&lines);
 }
 

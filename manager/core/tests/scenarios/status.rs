@@ -6,7 +6,11 @@ use expect_test::{Expect, expect};
 fn check(scenario: &str, expected: Expect) {
     let output = crate::world::play(scenario);
     let is_status = |it: &&str| it.starts_with("  ") || it.contains(" of ");
-    let lines: String = output.lines().filter(is_status).map(|it| format!("{it}\n")).collect();
+    let lines: String = output
+        .lines()
+        .filter(is_status)
+        .map(|it| format!("{it}\n"))
+        .collect();
     expected.assert_eq(&lines);
 }
 

@@ -10,7 +10,13 @@ const WEB: ServiceId = ServiceId(1);
 
 fn with_service() -> State {
     let mut state = State::default();
-    commit(&mut state, vec![Change::CreateService { id: WEB, spec: Box::new(web("web:1")) }]);
+    commit(
+        &mut state,
+        vec![Change::CreateService {
+            id: WEB,
+            spec: Box::new(web("web:1")),
+        }],
+    );
     state
 }
 
@@ -21,7 +27,11 @@ fn a_service_cannot_be_renamed() {
     let mut spec = Box::new(web("web:1"));
     spec.name = "other".parse().expect("a name");
 
-    let rename = Change::SetServiceSpec { service: WEB, base: state.version(), spec };
+    let rename = Change::SetServiceSpec {
+        service: WEB,
+        base: state.version(),
+        spec,
+    };
     assert!(state.dry_run(vec![rename]).is_err());
 }
 
@@ -29,7 +39,14 @@ fn a_service_cannot_be_renamed() {
 #[test]
 fn a_job_cannot_have_billions_of_completions() {
     let mut spec = Box::new(web("web:1"));
-    spec.mode = Mode::ReplicatedJob { completions: u32::MAX, concurrent_max: 0 };
+    spec.mode = Mode::ReplicatedJob {
+        completions: u32::MAX,
+        concurrent_max: 0,
+    };
 
-    assert!(State::default().dry_run(vec![Change::CreateService { id: WEB, spec }]).is_err());
+    assert!(
+        State::default()
+            .dry_run(vec![Change::CreateService { id: WEB, spec }])
+            .is_err()
+    );
 }

@@ -49,14 +49,20 @@ fn slots(state: &State, found: &mut Vec<String>) {
     for service in state.services() {
         let mut live: BTreeMap<Slot, Vec<Version>> = BTreeMap::new();
         let moving = service.automation.task_move.map(|it| it.new);
-        for task in state.tasks_of(service.id).filter(|it| it.is_live() && Some(it.id) != moving) {
+        for task in state
+            .tasks_of(service.id)
+            .filter(|it| it.is_live() && Some(it.id) != moving)
+        {
             live.entry(task.slot).or_default().push(task.template);
             let is_per_node = match task.slot {
                 Slot::Replica(_) => false,
                 Slot::Node(_) => true,
             };
             if is_per_node != service.spec.mode.is_per_node() {
-                found.push(format!("the slot of task {} does not match the service mode", task.id));
+                found.push(format!(
+                    "the slot of task {} does not match the service mode",
+                    task.id
+                ));
             }
         }
         for (slot, mut templates) in live {
@@ -64,7 +70,10 @@ fn slots(state: &State, found: &mut Vec<String>) {
             templates.sort();
             templates.dedup();
             if count > 2 || templates.len() < count {
-                found.push(format!("{count} live tasks in slot {slot} of {}", service.spec.name));
+                found.push(format!(
+                    "{count} live tasks in slot {slot} of {}",
+                    service.spec.name
+                ));
             }
         }
     }
@@ -93,8 +102,15 @@ fn networks(state: &State, found: &mut Vec<String>) {
     for network in state.networks() {
         let others = state.networks().filter(|it| it.id < network.id);
         for other in others.filter(|it| it.spec.name != network.spec.name) {
-            if network.spec.subnets().any(|a| other.spec.subnets().any(|b| a.overlaps(b))) {
-                found.push(format!("{} and {} overlap", network.spec.name, other.spec.name));
+            if network
+                .spec
+                .subnets()
+                .any(|a| other.spec.subnets().any(|b| a.overlaps(b)))
+            {
+                found.push(format!(
+                    "{} and {} overlap",
+                    network.spec.name, other.spec.name
+                ));
             }
         }
     }
@@ -105,7 +121,9 @@ fn networks(state: &State, found: &mut Vec<String>) {
 fn blocks(state: &State, found: &mut Vec<String>) {
     let mut subnets: Vec<Subnet> = Vec::new();
     for network in state.networks() {
-        let Some(allocation) = state.allocation(network.id) else { continue };
+        let Some(allocation) = state.allocation(network.id) else {
+            continue;
+        };
         let name = &network.spec.name;
         if let Some(other) = subnets.iter().find(|it| it.overlaps(allocation.subnet)) {
             found.push(format!(
@@ -115,7 +133,11 @@ fn blocks(state: &State, found: &mut Vec<String>) {
         }
         subnets.push(allocation.subnet);
         let blocks: Vec<Subnet> = allocation.blocks.keys().copied().collect();
-        let all = blocks.iter().chain([&allocation.virtual_ips]).copied().collect::<Vec<_>>();
+        let all = blocks
+            .iter()
+            .chain([&allocation.virtual_ips])
+            .copied()
+            .collect::<Vec<_>>();
         for (at, block) in blocks.iter().enumerate() {
             if !allocation.range.covers(*block)
                 || all[at + 1..].iter().any(|it| it.overlaps(*block))
@@ -133,7 +155,9 @@ fn addresses(state: &State, found: &mut Vec<String>) {
     let mut holders: BTreeMap<(NetworkId, IpAddr), String> = BTreeMap::new();
     let mut hold = |network: NetworkId, address: IpAddr, holder: String| {
         if let Some(other) = holders.insert((network, address), holder.clone()) {
-            found.push(format!("{address} is assigned to both {holder} and {other}"));
+            found.push(format!(
+                "{address} is assigned to both {holder} and {other}"
+            ));
         }
     };
     for service in state.services() {
@@ -144,7 +168,10 @@ fn addresses(state: &State, found: &mut Vec<String>) {
     let has_not_ended = |it: &&std::sync::Arc<Task>| !it.status.state.is_terminal();
     for task in state.tasks().filter(has_not_ended) {
         // A replacement task has the same fixed address while the previous task is still stopping.
-        let own = task.addresses.iter().filter(|(network, _)| !state.is_fixed(task.id, **network));
+        let own = task
+            .addresses
+            .iter()
+            .filter(|(network, _)| !state.is_fixed(task.id, **network));
         for (network, address) in own {
             hold(*network, *address, task.id.to_string());
         }
@@ -154,11 +181,18 @@ fn addresses(state: &State, found: &mut Vec<String>) {
             continue;
         };
         for (network, address) in &task.addresses {
-            let Some(allocation) = state.allocation(*network) else { continue };
-            let is_in_block =
-                allocation.blocks.iter().any(|(it, of)| *of == node && it.contains(*address));
+            let Some(allocation) = state.allocation(*network) else {
+                continue;
+            };
+            let is_in_block = allocation
+                .blocks
+                .iter()
+                .any(|(it, of)| *of == node && it.contains(*address));
             if !is_in_block && !state.is_fixed(task.id, *network) {
-                found.push(format!("{address} of {} is not in a block of its node", task.id));
+                found.push(format!(
+                    "{address} of {} is not in a block of its node",
+                    task.id
+                ));
             }
         }
     }
@@ -171,7 +205,9 @@ fn ports(state: &State, found: &mut Vec<String>) {
             let name = &service.spec.name;
             match owners.insert((number, port.protocol), name) {
                 Some(other) if other != name => {
-                    found.push(format!("port {number} is published by both {name} and {other}"));
+                    found.push(format!(
+                        "port {number} is published by both {name} and {other}"
+                    ));
                 }
                 Some(_) | None => {}
             }

@@ -134,7 +134,10 @@ impl Agent {
     }
 
     pub(crate) fn digests(&self) -> Digests {
-        Digests { peers: None, assignments: self.assigned.as_ref().map(AssignedTasks::digest) }
+        Digests {
+            peers: None,
+            assignments: self.assigned.as_ref().map(AssignedTasks::digest),
+        }
     }
 
     pub(crate) fn images(&self) -> Option<&BTreeSet<String>> {
@@ -170,7 +173,14 @@ pub(crate) fn start(world: &mut World, node: NodeId) {
         let delay = world.between(1, 300);
         world.after(delay, SimEvent::Agent { node, life, event });
     }
-    world.after(300 + HEARTBEAT_MS, SimEvent::Agent { node, life, event: Event::Heartbeat });
+    world.after(
+        300 + HEARTBEAT_MS,
+        SimEvent::Agent {
+            node,
+            life,
+            event: Event::Heartbeat,
+        },
+    );
 }
 
 /// The leader loses the connection to the agent.
@@ -240,7 +250,11 @@ fn finished(world: &mut World, node: NodeId, task: TaskId, outcome: Outcome) {
         if matches!(outcome, Outcome::Started(Ok(_))) {
             machine.watchdog.started(&id);
         } else if leased_state::was_start_prevented(machine.watchdog.standing(&id), &outcome) {
-            let event = ContainerEvent { task, id, kind: ContainerEventKind::KilledByWatchdog };
+            let event = ContainerEvent {
+                task,
+                id,
+                kind: ContainerEventKind::KilledByWatchdog,
+            };
             decide(world, node, WorkerInput::Container(event));
         }
     }
@@ -257,7 +271,9 @@ fn decide(world: &mut World, node: NodeId, input: WorkerInput) {
     update_lease(world, node);
     handle(world, node, input);
     let machine = world.machine_mut(node);
-    machine.watchdog.clear(|id| machine.agent.worker.may_run_in(id));
+    machine
+        .watchdog
+        .clear(|id| machine.agent.worker.may_run_in(id));
 }
 
 fn start_container(world: &mut World, node: NodeId, task: TaskId, id: ContainerId) {
@@ -272,7 +288,10 @@ fn start_container(world: &mut World, node: NodeId, task: TaskId, id: ContainerI
 fn handle(world: &mut World, node: NodeId, input: WorkerInput) {
     for action in world.machine_mut(node).agent.worker.handle(input) {
         match action {
-            Action::Begin { task, operation: Operation::Start(id) } => {
+            Action::Begin {
+                task,
+                operation: Operation::Start(id),
+            } => {
                 start_container(world, node, task, id);
             }
             Action::Begin { task, operation } => engine::request(world, node, task, operation),
@@ -303,25 +322,45 @@ fn connect(world: &mut World, node: NodeId) {
     let replied = world.now;
     let agent = &mut world.machine_mut(node).agent;
     let unacknowledged = BTreeMap::new();
-    agent.session = Some(Session { id, replied, unacknowledged });
+    agent.session = Some(Session {
+        id,
+        replied,
+        unacknowledged,
+    });
     agent.outbox.resync(agent.worker.task_reports());
 }
 
 fn heartbeat(world: &mut World, node: NodeId) {
-    soon(world, node, (HEARTBEAT_MS - 50, HEARTBEAT_MS + 50), Event::Heartbeat);
+    soon(
+        world,
+        node,
+        (HEARTBEAT_MS - 50, HEARTBEAT_MS + 50),
+        Event::Heartbeat,
+    );
     let (now, wall) = (world.now, world.wall(node));
     let silent_peers = peers::unresponsive(world, node);
     let machine = world.machine_mut(node);
-    let Some(session) = &machine.agent.session else { return };
+    let Some(session) = &machine.agent.session else {
+        return;
+    };
     let (session, lost) = (session.id, now - session.replied > REPLY_TIMEOUT_MS);
     machine.agent.heartbeats += 1;
     let number = machine.agent.heartbeats;
     machine.agent.sent.insert(number, now);
     let has_failed = machine.engine.is_unresponsive_for(now, ENGINE_TIMEOUT_MS);
-    let engine_failure = if has_failed { "no response".to_owned() } else { String::new() };
+    let engine_failure = if has_failed {
+        "no response".to_owned()
+    } else {
+        String::new()
+    };
     // `LeaderProcess` adds the time of the quorum.
-    let heartbeat =
-        Heartbeat { number, wall, engine_failure, silent_peers, quorum_at: Timestamp(0) };
+    let heartbeat = Heartbeat {
+        number,
+        wall,
+        engine_failure,
+        silent_peers,
+        quorum_at: Timestamp(0),
+    };
     let heartbeat = Input::Heartbeat { session, heartbeat };
     if lost || !world.send_to_leader(node, session, heartbeat) {
         world.drop_session(session);
@@ -340,7 +379,14 @@ pub(crate) fn lose_session(world: &mut World, node: NodeId) {
 /// Announces that the agent or the machine goes down.
 pub(crate) fn send_disconnect(world: &mut World, node: NodeId, disconnect: Disconnect) {
     if let Some(session) = world.machine(node).agent.session.as_ref().map(|it| it.id) {
-        world.send_to_leader(node, session, Input::Disconnect { session, disconnect });
+        world.send_to_leader(
+            node,
+            session,
+            Input::Disconnect {
+                session,
+                disconnect,
+            },
+        );
     }
 }
 
@@ -352,7 +398,9 @@ pub(crate) fn on_command(world: &mut World, node: NodeId, id: SessionId, command
         .is_some_and(|it| world.reaches(node, it.node));
     let is_broken = world.broken.contains(&id);
     let agent = &mut world.machine_mut(node).agent;
-    let Some(session) = agent.session.as_mut().filter(|it| it.id == id) else { return };
+    let Some(session) = agent.session.as_mut().filter(|it| it.id == id) else {
+        return;
+    };
     if !is_reachable || is_broken {
         world.broken.insert(id);
         return;
@@ -392,7 +440,10 @@ pub(crate) fn on_command(world: &mut World, node: NodeId, id: SessionId, command
         }
         AgentCommand::InspectPaths(paths) => {
             let engine = &world.machine(node).engine;
-            let paths = paths.into_iter().map(|it| (it.clone(), engine.path_state(&it))).collect();
+            let paths = paths
+                .into_iter()
+                .map(|it| (it.clone(), engine.path_state(&it)))
+                .collect();
             world.send_to_leader(node, id, Input::Paths { session: id, paths });
         }
         AgentCommand::Welcome { .. }
@@ -422,17 +473,40 @@ fn leave(world: &mut World, node: NodeId) {
     machine.agent.session = None;
     let membership = machine.membership;
     if membership != Membership::Removed {
-        world.report_violation(Rule::MembersAreNotRemoved, format!("{node} was asked to leave"));
+        world.report_violation(
+            Rule::MembersAreNotRemoved,
+            format!("{node} was asked to leave"),
+        );
     }
-    decide(world, node, WorkerInput::Assignments(AssignmentSet::Complete(Vec::new())));
+    decide(
+        world,
+        node,
+        WorkerInput::Assignments(AssignmentSet::Complete(Vec::new())),
+    );
 }
 
 fn report(world: &mut World, node: NodeId) {
     let agent = &mut world.machine_mut(node).agent;
-    let Some(session) = &mut agent.session else { return };
-    let Some(batch) = agent.outbox.next_batch() else { return };
+    let Some(session) = &mut agent.session else {
+        return;
+    };
+    let Some(batch) = agent.outbox.next_batch() else {
+        return;
+    };
     let (number, id) = (batch.number, session.id);
     session.unacknowledged.insert(number, batch.reports.clone());
-    let reports = batch.reports.into_iter().map(|it| (it.task, it.observation)).collect();
-    world.send_to_leader(node, id, Input::TaskReports { session: id, number, reports });
+    let reports = batch
+        .reports
+        .into_iter()
+        .map(|it| (it.task, it.observation))
+        .collect();
+    world.send_to_leader(
+        node,
+        id,
+        Input::TaskReports {
+            session: id,
+            number,
+            reports,
+        },
+    );
 }

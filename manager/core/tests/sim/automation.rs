@@ -97,7 +97,10 @@ fn create(world: &mut World, spec: ServiceSpec) {
 fn create_scheduled_job(world: &mut World) {
     let mode = match world.one_in(3) {
         true => Mode::GlobalJob,
-        false => Mode::ReplicatedJob { completions: world.between(1, 3) as u32, concurrent_max: 0 },
+        false => Mode::ReplicatedJob {
+            completions: world.between(1, 3) as u32,
+            concurrent_max: 0,
+        },
     };
     let mut spec = spec(world, "cron", mode);
 
@@ -126,16 +129,28 @@ fn create_autoscaled_service(world: &mut World) {
 
 fn add_receiver(world: &mut World) {
     let name = "phone".parse().expect("a valid name");
-    let receiver = Receiver { kind: ReceiverKind::Ntfy, url: <_>::default(), host: String::new() };
-    world.request(vec![Change::Alert(AlertChange::SetReceiver { name, receiver: Some(receiver) })]);
+    let receiver = Receiver {
+        kind: ReceiverKind::Ntfy,
+        url: <_>::default(),
+        host: String::new(),
+    };
+    world.request(vec![Change::Alert(AlertChange::SetReceiver {
+        name,
+        receiver: Some(receiver),
+    })]);
 }
 
 fn pause_schedules(world: &mut World) {
-    let Some(service) = world.log.state().service_named("cron") else { return };
+    let Some(service) = world.log.state().service_named("cron") else {
+        return;
+    };
 
     if !service.automation.is_schedule_paused {
         let change = AutomationChange::PauseSchedule(true);
-        world.request(vec![Change::Automate { service: service.id, change }]);
+        world.request(vec![Change::Automate {
+            service: service.id,
+            change,
+        }]);
     }
 }
 
@@ -154,25 +169,49 @@ fn report_loads(world: &mut World, node: NodeId) {
     });
 
     if load.is_some() || !tasks.is_empty() {
-        world.send_to_leader(node, session, Input::Loads { session, node: load, tasks });
+        world.send_to_leader(
+            node,
+            session,
+            Input::Loads {
+                session,
+                node: load,
+                tasks,
+            },
+        );
     }
 }
 
 fn task_loads(world: &World, node: NodeId) -> Vec<(TaskId, Load)> {
     let state = world.log.state();
-    let Some(service) = state.service_named("scaled") else { return Vec::new() };
-    let Mode::Replicated { replicas } = service.spec.mode else { return Vec::new() };
+    let Some(service) = state.service_named("scaled") else {
+        return Vec::new();
+    };
+    let Mode::Replicated { replicas } = service.spec.mode else {
+        return Vec::new();
+    };
 
     let millicores = world.automation.millicores / replicas.max(1);
     let running = world.machine(node).engine.running();
     let own = running.filter(|it| state.task(*it).is_some_and(|it| it.service == service.id));
-    own.map(|it| (it, Load { millicores, ..Load::default() })).collect()
+    own.map(|it| {
+        (
+            it,
+            Load {
+                millicores,
+                ..Load::default()
+            },
+        )
+    })
+    .collect()
 }
 
 fn check_alerts(world: &mut World) {
     let now = world.stamp();
     let state = world.log.state();
-    let Some(leading) = world.leader.as_ref().filter(|_| !state.alerts().receivers.is_empty())
+    let Some(leading) = world
+        .leader
+        .as_ref()
+        .filter(|_| !state.alerts().receivers.is_empty())
     else {
         return;
     };
@@ -182,12 +221,28 @@ fn check_alerts(world: &mut World) {
         world.automation.monitor_term = leading.term;
     }
 
-    let reachable = world.managers.iter().filter(|it| world.reaches(leading.node, **it)).count();
-    let quorum = Quorum { reachable, voters: world.managers.len(), has_leader: true };
+    let reachable = world
+        .managers
+        .iter()
+        .filter(|it| world.reaches(leading.node, **it))
+        .count();
+    let quorum = Quorum {
+        reachable,
+        voters: world.managers.len(),
+        has_leader: true,
+    };
     let core = &leading.core;
-    let view = ClusterView { state, reported: core.reported(), waiting: core.waiting(), now };
+    let view = ClusterView {
+        state,
+        reported: core.reported(),
+        waiting: core.waiting(),
+        now,
+    };
 
-    let changes = world.automation.monitor.check(view, &status::problems(view, quorum));
+    let changes = world
+        .automation
+        .monitor
+        .check(view, &status::problems(view, quorum));
     if !changes.is_empty() {
         world.request(changes.into_iter().map(Change::Alert).collect());
     }

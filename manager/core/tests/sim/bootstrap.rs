@@ -25,17 +25,26 @@ pub(crate) fn create_cluster(world: &mut World, workers: u64) {
     let nodes = MANAGERS + workers;
     let mut changes = vec![Change::InitCluster(Box::new(cluster()))];
     for id in (1..=nodes).map(NodeId) {
-        let role = if id.0 <= MANAGERS { Role::Manager } else { Role::Worker };
+        let role = if id.0 <= MANAGERS {
+            Role::Manager
+        } else {
+            Role::Worker
+        };
         changes.push(Change::AddNode(Box::new(node(id, role))));
         let mut images = all_images();
         images.retain(|_| id == STEADY_NODE || !world.one_in(4));
         let feature_level = world.between(1, FEATURE_LEVEL.into()) as u32;
-        world.machines.insert(id, Machine::new(id, images, feature_level));
+        world
+            .machines
+            .insert(id, Machine::new(id, images, feature_level));
     }
     world.managers = (1..=MANAGERS).map(NodeId).collect();
     let mut images = all_images();
     images.retain(|_| world.one_in(2));
-    world.registry = Registry { answers: true, images };
+    world.registry = Registry {
+        answers: true,
+        images,
+    };
     world.commit_unconditionally(changes);
     let all: Vec<NodeId> = world.machines.keys().copied().collect();
     all.into_iter().for_each(|id| agent::start(world, id));
@@ -43,13 +52,19 @@ pub(crate) fn create_cluster(world: &mut World, workers: u64) {
 
 /// The names of volumes, and the paths of bind mounts and devices.
 pub(crate) fn sources(spec: &TaskSpec, slot: Slot) -> impl Iterator<Item = String> {
-    let mounts = spec.container.mounts.iter().filter_map(|it| match &it.source {
-        MountSource::Volume(volume) => volume.name.as_ref(),
-        MountSource::Bind(bind) => Some(&bind.path),
-        MountSource::Tmpfs(_) => None,
-    });
+    let mounts = spec
+        .container
+        .mounts
+        .iter()
+        .filter_map(|it| match &it.source {
+            MountSource::Volume(volume) => volume.name.as_ref(),
+            MountSource::Bind(bind) => Some(&bind.path),
+            MountSource::Tmpfs(_) => None,
+        });
     let devices = spec.container.kernel.devices.iter().map(|it| &it.source);
-    mounts.chain(devices).map(move |it| it.replace("{{.Task.Slot}}", &slot.to_string()))
+    mounts
+        .chain(devices)
+        .map(move |it| it.replace("{{.Task.Slot}}", &slot.to_string()))
 }
 
 pub(crate) fn has_data(spec: &TaskSpec) -> bool {
@@ -57,7 +72,9 @@ pub(crate) fn has_data(spec: &TaskSpec) -> bool {
 }
 
 pub(crate) fn any_image(world: &mut World) -> ImageRef {
-    IMAGES[world.rng.below(3) as usize].parse().expect("a valid image")
+    IMAGES[world.rng.below(3) as usize]
+        .parse()
+        .expect("a valid image")
 }
 
 pub(crate) fn bad_image() -> ImageRef {
@@ -66,7 +83,12 @@ pub(crate) fn bad_image() -> ImageRef {
 
 /// The full references of all images.
 pub(crate) fn all_images() -> BTreeSet<String> {
-    let full = |it: &&str| it.parse::<ImageRef>().expect("a valid image").full().to_owned();
+    let full = |it: &&str| {
+        it.parse::<ImageRef>()
+            .expect("a valid image")
+            .full()
+            .to_owned()
+    };
     IMAGES.iter().chain([&BAD_IMAGE]).map(full).collect()
 }
 
@@ -89,5 +111,10 @@ fn cluster() -> Cluster {
 
 fn node(id: NodeId, role: Role) -> Node {
     let name = format!("node{}", id.0).parse().expect("a valid name");
-    Node::joining(id, name, NodeSpec::of_role(role), (([10, 0, 0, 1], 7373).into(), NodeKind::Full))
+    Node::joining(
+        id,
+        name,
+        NodeSpec::of_role(role),
+        (([10, 0, 0, 1], 7373).into(), NodeKind::Full),
+    )
 }

@@ -64,7 +64,12 @@ struct Case {
 impl Case {
     /// The database runs on a worker, which can be removed.
     fn deployed(kind: Kind, event: Event, seed: u64) -> Case {
-        let mut case = Case { world: World::without_faults(seed), kind, event, seed };
+        let mut case = Case {
+            world: World::without_faults(seed),
+            kind,
+            event,
+            seed,
+        };
         case.wait(10_000);
 
         let managers = || (1..=MANAGERS).map(NodeId);
@@ -125,7 +130,11 @@ impl Case {
         self.node_of_database();
         let is_pause = matches!(self.event, Event::ShortPause | Event::LongPause);
         let restarts = self.world.ledger.restarts;
-        assert!(is_pause || restarts > 0, "{}: the task was never replaced", self.name());
+        assert!(
+            is_pause || restarts > 0,
+            "{}: the task was never replaced",
+            self.name()
+        );
         assert!(
             !is_pause || !has_home || restarts == 0,
             "{}: a pause has replaced it",
@@ -159,7 +168,10 @@ impl Case {
     }
 
     fn update(&mut self) {
-        let service = self.state().service_named(&self.kind.service()).expect("it exists");
+        let service = self
+            .state()
+            .service_named(&self.kind.service())
+            .expect("it exists");
         let mut spec = service.spec.clone();
         Arc::make_mut(&mut spec.task).force += 1;
         let updated = requests::update_service(self.state(), (service.id, service.version), spec);
@@ -174,7 +186,10 @@ impl Case {
     }
 
     fn set_availability(&mut self, node: NodeId, to: Availability) -> Vec<risks::Risk> {
-        let update = NodeUpdate { availability: Some(to), ..NodeUpdate::default() };
+        let update = NodeUpdate {
+            availability: Some(to),
+            ..NodeUpdate::default()
+        };
         let updated = requests::update_node(self.state(), &node.to_string(), update, |_| true);
         self.commit(updated.expect("the node exists").0)
     }
@@ -191,13 +206,21 @@ impl Case {
 
     fn wait(&mut self, millis: u64) {
         self.world.run_until(self.world.now + millis);
-        let violations: Vec<_> = self.world.violations.iter().map(ToString::to_string).collect();
+        let violations: Vec<_> = self
+            .world
+            .violations
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         assert!(violations.is_empty(), "{}: {violations:?}", self.name());
     }
 
     /// Fails unless the first replica runs.
     fn node_of_database(&self) -> NodeId {
-        let service = self.state().service_named(&self.kind.service()).expect("it exists");
+        let service = self
+            .state()
+            .service_named(&self.kind.service())
+            .expect("it exists");
         let mut tasks = self.state().tasks_of(service.id).filter(|it| it.is_live());
         let has_right_slot = |slot| slot == Slot::Replica(1) || self.kind == Kind::Shared;
         let task =

@@ -36,8 +36,14 @@ pub(crate) enum Kind {
     Shared,
 }
 
-pub(crate) const KINDS: [Kind; 6] =
-    [Kind::Named, Kind::PerSlot, Kind::Absolute, Kind::Relative, Kind::Device, Kind::Shared];
+pub(crate) const KINDS: [Kind; 6] = [
+    Kind::Named,
+    Kind::PerSlot,
+    Kind::Absolute,
+    Kind::Relative,
+    Kind::Device,
+    Kind::Shared,
+];
 
 /// What has happened to the data.
 #[derive(Debug, Default)]
@@ -76,17 +82,22 @@ impl Kind {
     fn task(self, world: &mut World) -> TaskSpec {
         let mut task = TaskSpec::of_container(ContainerSpec::of_image(bootstrap::any_image(world)));
         let volume = |name: &str| {
-            MountSource::Volume(VolumeMount { name: Some(name.to_owned()), ..Default::default() })
+            MountSource::Volume(VolumeMount {
+                name: Some(name.to_owned()),
+                ..Default::default()
+            })
         };
         let source = match self {
             Kind::Named => volume("rows"),
             Kind::PerSlot => volume("shard-{{.Task.Slot}}"),
             Kind::Absolute => MountSource::Bind(BindMount::of_path("/srv/db")),
-            Kind::Relative => {
-                MountSource::Bind(BindMount { is_relative: true, ..BindMount::of_path("/app/db") })
-            }
+            Kind::Relative => MountSource::Bind(BindMount {
+                is_relative: true,
+                ..BindMount::of_path("/app/db")
+            }),
             Kind::Shared => {
-                task.volume_policies.insert(SHARED_PATH.to_owned(), VolumePolicy::Shared);
+                task.volume_policies
+                    .insert(SHARED_PATH.to_owned(), VolumePolicy::Shared);
                 MountSource::Bind(BindMount::of_path(SHARED_PATH))
             }
             Kind::Device => {
@@ -100,7 +111,11 @@ impl Kind {
         };
 
         let target = "/data".to_owned();
-        task.container.mounts.push(Mount { target, access: Access::ReadWrite, source });
+        task.container.mounts.push(Mount {
+            target,
+            access: Access::ReadWrite,
+            source,
+        });
         task
     }
 }
@@ -123,7 +138,9 @@ pub(crate) fn deployment(world: &mut World, kind: Kind, manager: NodeId) -> Vec<
         node: Some(manager),
     };
     let mut ids = IdGen::from_seed(world.rng.next_u64());
-    stacks::deploy(world.log.state(), spec, &mut ids).map(|it| it.changes).unwrap_or_default()
+    stacks::deploy(world.log.state(), spec, &mut ids)
+        .map(|it| it.changes)
+        .unwrap_or_default()
 }
 
 pub(crate) fn deploy_any(world: &mut World) {
@@ -160,17 +177,29 @@ pub(crate) fn join_again(world: &mut World, removed: NodeId) {
 
 /// Call this when the task gets a container.
 pub(crate) fn created(world: &mut World, assignment: &Assignment) {
-    let Some(kind) = KINDS.into_iter().find(|it| it.service() == assignment.service_name) else {
+    let Some(kind) = KINDS
+        .into_iter()
+        .find(|it| it.service() == assignment.service_name)
+    else {
         return;
     };
     let mut sources = bootstrap::sources(&assignment.spec, assignment.slot);
     let source = sources.next().expect("a database has data");
-    world.ledger.tasks.insert(assignment.task, Writer { kind, slot: assignment.slot, source });
+    world.ledger.tasks.insert(
+        assignment.task,
+        Writer {
+            kind,
+            slot: assignment.slot,
+            source,
+        },
+    );
 }
 
 /// Call this when the task's process starts, and so begins to write.
 pub(crate) fn started(world: &mut World, node: NodeId, task: TaskId) {
-    let Some(writer) = world.ledger.tasks.get(&task).cloned() else { return };
+    let Some(writer) = world.ledger.tasks.get(&task).cloned() else {
+        return;
+    };
     if let Some(other) = other_writer(world, node, task, &writer) {
         let detail = format!("{task} on {node} and {other} write to {}", writer.source);
         world.report_violation(Rule::OneWriter, detail);
@@ -182,11 +211,17 @@ pub(crate) fn started(world: &mut World, node: NodeId, task: TaskId) {
     }
     let hostname = world.machine(node).hostname.clone();
     let Some(first) = world.ledger.first_written_on.get(&writer.source) else {
-        world.ledger.first_written_on.insert(writer.source, hostname);
+        world
+            .ledger
+            .first_written_on
+            .insert(writer.source, hostname);
         return;
     };
     if *first != hostname && writer.kind != Kind::Shared {
-        let detail = format!("{task} starts on {hostname}, but {} is on {first}", writer.source);
+        let detail = format!(
+            "{task} starts on {hostname}, but {} is on {first}",
+            writer.source
+        );
         world.report_violation(Rule::StartsWithItsData, detail);
     }
     world.ledger.restarts += 1;
@@ -209,12 +244,16 @@ fn other_writer(world: &World, node: NodeId, task: TaskId, writer: &Writer) -> O
 
     let machines = world.machines.values();
     let with_access = machines.filter(|it| it.node == node || writer.kind == Kind::Shared);
-    with_access.flat_map(|it| it.engine.running()).find(is_writing)
+    with_access
+        .flat_map(|it| it.engine.running())
+        .find(is_writing)
 }
 
 /// Whether the rules still apply after the service is scaled to this number.
 pub(crate) fn may_scale(world: &World, service: &str, replicas: u32) -> bool {
-    let Some(kind) = KINDS.into_iter().find(|it| it.service() == service) else { return true };
+    let Some(kind) = KINDS.into_iter().find(|it| it.service() == service) else {
+        return true;
+    };
 
     // A service that is scaled before it has data counts as deployed with several replicas.
     let mut writers = world.ledger.tasks.values().filter(|it| it.kind == kind);

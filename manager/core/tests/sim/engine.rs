@@ -18,7 +18,10 @@ use common::volume::PathState;
 use common::{NodeId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 
-const KILLED: Exit = Exit { code: 137, out_of_memory: false };
+const KILLED: Exit = Exit {
+    code: 137,
+    out_of_memory: false,
+};
 /// The interval at which a request to a hung engine is tried again.
 const HUNG_MS: u64 = 200;
 
@@ -102,7 +105,11 @@ impl Engine {
     }
 
     pub(crate) fn path_state(&self, path: &str) -> PathState {
-        if self.paths.contains(path) { PathState::Content } else { PathState::Missing }
+        if self.paths.contains(path) {
+            PathState::Content
+        } else {
+            PathState::Missing
+        }
     }
 
     /// The same disk in a new membership. The agent removes the containers of the earlier one.
@@ -120,7 +127,9 @@ impl Engine {
     }
 
     pub(crate) fn running(&self) -> impl Iterator<Item = TaskId> {
-        self.containers().filter(|(_, it)| it.phase.is_running()).map(|(task, _)| task)
+        self.containers()
+            .filter(|(_, it)| it.phase.is_running())
+            .map(|(task, _)| task)
     }
 
     pub(crate) fn answers(&self) -> bool {
@@ -128,7 +137,8 @@ impl Engine {
     }
 
     pub(crate) fn is_unresponsive_for(&self, now: u64, min_ms: u64) -> bool {
-        self.unresponsive_since.is_some_and(|since| now - since >= min_ms)
+        self.unresponsive_since
+            .is_some_and(|since| now - since >= min_ms)
     }
 
     pub(crate) fn list(&self) -> Vec<ListedContainer> {
@@ -159,12 +169,14 @@ impl Engine {
     pub(crate) fn remove_volumes(&mut self, names: &BTreeSet<String>) {
         let mounted = self.containers.values().flat_map(|it| &it.volumes);
         let used: BTreeSet<String> = mounted.cloned().collect();
-        self.volumes.retain(|it| !names.contains(it) || used.contains(it));
+        self.volumes
+            .retain(|it| !names.contains(it) || used.contains(it));
     }
 
     fn find(&mut self, id: &ContainerId) -> Result<(TaskId, &mut Container), OperationFailure> {
         let mut all = self.containers.iter_mut().map(|(task, it)| (*task, it));
-        all.find(|(_, it)| it.id == *id).ok_or(OperationFailure::NoSuchContainer)
+        all.find(|(_, it)| it.id == *id)
+            .ok_or(OperationFailure::NoSuchContainer)
     }
 
     fn create(&mut self, assignment: &Assignment) -> Result<ContainerId, OperationFailure> {
@@ -180,7 +192,12 @@ impl Engine {
         let (paths, volumes): (BTreeSet<_>, BTreeSet<_>) =
             sources.partition(|it| it.starts_with('/'));
         self.volumes.extend(volumes.iter().cloned());
-        let container = Container { id: id.clone(), phase: Phase::Created, volumes, paths };
+        let container = Container {
+            id: id.clone(),
+            phase: Phase::Created,
+            volumes,
+            paths,
+        };
         self.containers.insert(assignment.task, container);
         Ok(id)
     }
@@ -202,7 +219,12 @@ pub(crate) fn request(world: &mut World, node: NodeId, task: TaskId, operation: 
     };
     let machine = world.machine(node);
     let (boot, life) = (machine.engine.boot, machine.agent.life());
-    let event = Event::Perform { life, is_late, task, operation };
+    let event = Event::Perform {
+        life,
+        is_late,
+        task,
+        operation,
+    };
     world.after(delay, SimEvent::Engine { node, boot, event });
 }
 
@@ -214,7 +236,12 @@ pub(crate) fn event(world: &mut World, node: NodeId, boot: u64, event: Event) {
     }
     let engine = &machine.engine;
     match event {
-        Event::Perform { life, task, operation, .. } if engine.boot != boot => {
+        Event::Perform {
+            life,
+            task,
+            operation,
+            ..
+        } if engine.boot != boot => {
             let detail = "it was restarted".to_owned();
             answer(world, node, life, (task, failed(&operation, detail)));
         }
@@ -224,7 +251,12 @@ pub(crate) fn event(world: &mut World, node: NodeId, boot: u64, event: Event) {
         // The agent that sent the request has stopped, and the request is lost.
         Event::Perform { life, is_late, .. }
             if (is_dropped || is_late) && machine.agent.life() != life => {}
-        Event::Perform { life, task, operation, .. } => {
+        Event::Perform {
+            life,
+            task,
+            operation,
+            ..
+        } => {
             let outcome = perform(world, node, task, &operation);
             answer(world, node, life, (task, outcome));
         }
@@ -243,11 +275,20 @@ pub(crate) fn event(world: &mut World, node: NodeId, boot: u64, event: Event) {
         }
         Event::Deliver { task } => {
             let container = engine.containers.get(&task);
-            if let Some(Container { id, phase: Phase::Exited(exit), .. }) = container.cloned() {
+            if let Some(Container {
+                id,
+                phase: Phase::Exited(exit),
+                ..
+            }) = container.cloned()
+            {
                 emit(
                     world,
                     node,
-                    ContainerEvent { task, id, kind: ContainerEventKind::Died(exit) },
+                    ContainerEvent {
+                        task,
+                        id,
+                        kind: ContainerEventKind::Died(exit),
+                    },
                 );
             }
         }
@@ -291,11 +332,15 @@ fn perform(world: &mut World, node: NodeId, task: TaskId, operation: &Operation)
         }
         Operation::Stop(id) | Operation::StopQuickly(id) => Outcome::Stopped(stop(world, node, id)),
         Operation::Remove(id) => {
-            let found = world.machine_mut(node).engine.find(id).map(|(_, it)| it.phase.clone());
+            let found = world
+                .machine_mut(node)
+                .engine
+                .find(id)
+                .map(|(_, it)| it.phase.clone());
             Outcome::Removed(match found {
-                Ok(Phase::Running(_)) => {
-                    Err(OperationFailure::Refused { detail: "it is running".to_owned() })
-                }
+                Ok(Phase::Running(_)) => Err(OperationFailure::Refused {
+                    detail: "it is running".to_owned(),
+                }),
                 Ok(
                     Phase::Created | Phase::Starting | Phase::Exited(_) | Phase::KilledByWatchdog,
                 ) => {
@@ -331,7 +376,9 @@ fn start(world: &mut World, node: NodeId, id: &ContainerId) -> Result<(), Operat
     let engine = &mut world.machine_mut(node).engine;
     let (task, container) = engine.find(id)?;
     if refuses && container.phase == Phase::Created {
-        return Err(OperationFailure::Refused { detail: "no such device".to_owned() });
+        return Err(OperationFailure::Refused {
+            detail: "no such device".to_owned(),
+        });
     }
     if !container.phase.is_running() {
         container.phase = Phase::Running(Health::Unchecked);
@@ -344,9 +391,24 @@ fn start(world: &mut World, node: NodeId, id: &ContainerId) -> Result<(), Operat
         world.violations.extend(violations);
         let agent = &world.machine(node).agent;
         let life = agent.watch().map(|_| agent.life());
-        world.attempts.insert(task, Attempt { node, life, is_removed_by_hand: false });
+        world.attempts.insert(
+            task,
+            Attempt {
+                node,
+                life,
+                is_removed_by_hand: false,
+            },
+        );
         let kind = ContainerEventKind::Started(Health::Unchecked);
-        emit(world, node, ContainerEvent { task, id: id.clone(), kind });
+        emit(
+            world,
+            node,
+            ContainerEvent {
+                task,
+                id: id.clone(),
+                kind,
+            },
+        );
         schedule_end(world, node, task);
     }
     Ok(())
@@ -355,18 +417,36 @@ fn start(world: &mut World, node: NodeId, id: &ContainerId) -> Result<(), Operat
 /// Tasks of jobs and tasks with the bad image exit by themselves.
 fn schedule_end(world: &mut World, node: NodeId, task: TaskId) {
     let state = world.log.state();
-    let Some(known) = state.task(task) else { return };
-    let is_job = state.service(known.service).is_some_and(|it| it.spec.mode.is_job());
+    let Some(known) = state.task(task) else {
+        return;
+    };
+    let is_job = state
+        .service(known.service)
+        .is_some_and(|it| it.spec.mode.is_job());
     let spec = state.task_spec(known);
     let is_bad = spec.is_some_and(|it| it.container.image == bootstrap::bad_image());
     if !is_job && !is_bad {
         return;
     }
     let fails = is_bad || world.is_faulty() && world.one_in(4);
-    let exit = Exit { code: i64::from(fails), out_of_memory: false };
-    let delay = if is_bad { world.between(0, 500) } else { world.between(50, 3_000) };
+    let exit = Exit {
+        code: i64::from(fails),
+        out_of_memory: false,
+    };
+    let delay = if is_bad {
+        world.between(0, 500)
+    } else {
+        world.between(50, 3_000)
+    };
     let boot = world.machine(node).engine.boot;
-    world.after(delay, SimEvent::Engine { node, boot, event: Event::Exits { task, exit } });
+    world.after(
+        delay,
+        SimEvent::Engine {
+            node,
+            boot,
+            event: Event::Exits { task, exit },
+        },
+    );
 }
 
 fn stop(world: &mut World, node: NodeId, id: &ContainerId) -> Result<(), OperationFailure> {
@@ -400,35 +480,62 @@ pub(crate) fn prevent_start(world: &mut World, node: NodeId, task: TaskId, id: &
 
 /// The process of a container ends, for any reason.
 pub(crate) fn end(world: &mut World, node: NodeId, task: TaskId, exit: Exit) {
-    let Some(container) = world.machine_mut(node).engine.containers.get_mut(&task) else { return };
+    let Some(container) = world.machine_mut(node).engine.containers.get_mut(&task) else {
+        return;
+    };
     container.phase = Phase::Exited(exit);
     let id = container.id.clone();
-    emit(world, node, ContainerEvent { task, id, kind: ContainerEventKind::Died(exit) });
+    emit(
+        world,
+        node,
+        ContainerEvent {
+            task,
+            id,
+            kind: ContainerEventKind::Died(exit),
+        },
+    );
 }
 
 pub(crate) fn remove(world: &mut World, node: NodeId, task: TaskId) {
     if let Some(Container { id, .. }) = world.machine_mut(node).engine.containers.remove(&task) {
-        emit(world, node, ContainerEvent { task, id, kind: ContainerEventKind::Removed });
+        emit(
+            world,
+            node,
+            ContainerEvent {
+                task,
+                id,
+                kind: ContainerEventKind::Removed,
+            },
+        );
     }
 }
 
 /// Sends an event to the agent, in order. Some events are lost, as with a slow reader.
 fn emit(world: &mut World, node: NodeId, event: ContainerEvent) {
-    let Some(watch) = world.machine(node).agent.watch() else { return };
+    let Some(watch) = world.machine(node).agent.watch() else {
+        return;
+    };
     if world.is_faulty() && world.one_in(50) {
         return;
     }
     let jitter = world.between(0, 20);
     let now = world.now;
     let machine = world.machine_mut(node);
-    let (life, delay) = (machine.agent.life(), machine.engine_events.next(now, jitter));
+    let (life, delay) = (
+        machine.agent.life(),
+        machine.engine_events.next(now, jitter),
+    );
     let event = agent::Event::Container { watch, event };
     world.after(delay, SimEvent::Agent { node, life, event });
 }
 
 pub(crate) fn set_image(world: &mut World, node: NodeId, image: &str, there: bool) {
     let images = &mut world.machine_mut(node).engine.images;
-    let changed = if there { images.insert(image.to_owned()) } else { images.remove(image) };
+    let changed = if there {
+        images.insert(image.to_owned())
+    } else {
+        images.remove(image)
+    };
     if changed {
         agent::images_changed(world, node);
     }
@@ -456,10 +563,24 @@ pub(crate) fn restart(world: &mut World, node: NodeId) {
     (engine.status, engine.unresponsive_since) = (Status::Restarting, Some(now));
     let boot = engine.boot;
     let away = world.between(300, 4_000);
-    world.after(away, SimEvent::Engine { node, boot, event: Event::Restarted });
+    world.after(
+        away,
+        SimEvent::Engine {
+            node,
+            boot,
+            event: Event::Restarted,
+        },
+    );
     for task in killed {
         let late = away + world.between(0, 2_000);
-        world.after(late, SimEvent::Engine { node, boot, event: Event::Deliver { task } });
+        world.after(
+            late,
+            SimEvent::Engine {
+                node,
+                boot,
+                event: Event::Deliver { task },
+            },
+        );
     }
     agent::engine_lost(world, node);
 }

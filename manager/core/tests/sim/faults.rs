@@ -66,7 +66,12 @@ pub(crate) fn inject(world: &mut World) {
 
 fn any(world: &mut World) -> NodeId {
     let at = world.rng.below(world.machines.len() as u64) as usize;
-    world.machines.keys().copied().nth(at).expect("there is a node")
+    world
+        .machines
+        .keys()
+        .copied()
+        .nth(at)
+        .expect("there is a node")
 }
 
 pub(crate) fn cut_power(world: &mut World, id: NodeId) {
@@ -101,8 +106,10 @@ fn lose_agent(world: &mut World, id: NodeId) {
 }
 
 pub(crate) fn power_on(world: &mut World) {
-    let off =
-        world.machines.values().filter(|it| !it.has_power() && it.membership != Membership::Lost);
+    let off = world
+        .machines
+        .values()
+        .filter(|it| !it.has_power() && it.membership != Membership::Lost);
     let off: Vec<NodeId> = off.map(|it| it.node).collect();
     for id in off {
         world.trace_line(|| format!("{id} has power again"));
@@ -128,10 +135,14 @@ fn toggle_link(world: &mut World, one: NodeId) {
 
 /// The workers still reach the leader, while the other managers elect a new one.
 fn isolate_from_managers(world: &mut World) {
-    let Some(leader) = world.leader.as_ref().map(|it| it.node) else { return };
+    let Some(leader) = world.leader.as_ref().map(|it| it.node) else {
+        return;
+    };
     world.trace_line(|| format!("{leader} is cut off from the other managers"));
     let others = world.managers.iter().filter(|it| **it != leader);
-    world.cut_links.extend(others.map(|it| (leader.min(*it), leader.max(*it))));
+    world
+        .cut_links
+        .extend(others.map(|it| (leader.min(*it), leader.max(*it))));
 }
 
 fn toggle_hang(world: &mut World, id: NodeId) {
@@ -200,14 +211,26 @@ fn some_running(world: &mut World, id: NodeId) -> Option<TaskId> {
 
 fn container_ends(world: &mut World, id: NodeId) {
     let code = world.rng.below(2) as i64;
-    let Some(task) = some_running(world, id) else { return };
+    let Some(task) = some_running(world, id) else {
+        return;
+    };
     world.trace_line(|| format!("{task} on {id} exits with {code}"));
-    engine::end(world, id, task, Exit { code, out_of_memory: false });
+    engine::end(
+        world,
+        id,
+        task,
+        Exit {
+            code,
+            out_of_memory: false,
+        },
+    );
 }
 
 /// By a user, without the agent.
 fn container_is_removed(world: &mut World, id: NodeId) {
-    let Some(task) = some_running(world, id) else { return };
+    let Some(task) = some_running(world, id) else {
+        return;
+    };
     world.trace_line(|| format!("{task} on {id} is removed by hand"));
     if let Some(attempt) = world.attempts.get_mut(&task) {
         attempt.is_removed_by_hand = true;

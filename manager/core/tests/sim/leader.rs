@@ -53,7 +53,13 @@ impl DeliveredInputs {
         self.confirmed_unreachable.remove(&witness);
         self.silent_peers.insert(witness, silent.clone());
         for node in silent {
-            if self.silent_peers.values().filter(|it| it.contains(node)).count() > 1 {
+            if self
+                .silent_peers
+                .values()
+                .filter(|it| it.contains(node))
+                .count()
+                > 1
+            {
                 self.confirmed_unreachable.insert(*node);
             }
         }
@@ -61,7 +67,10 @@ impl DeliveredInputs {
 }
 
 fn names(images: &[NodeImage]) -> BTreeSet<String> {
-    images.iter().flat_map(|it| it.references.iter().cloned()).collect()
+    images
+        .iter()
+        .flat_map(|it| it.references.iter().cloned())
+        .collect()
 }
 
 impl LeaderProcess {
@@ -72,7 +81,9 @@ impl LeaderProcess {
     fn record(&mut self, input: &Input, now: u64) {
         match input {
             Input::SessionOpened { session, hello, .. } => {
-                let Some(node) = self.sessions.get(session) else { return };
+                let Some(node) = self.sessions.get(session) else {
+                    return;
+                };
                 self.known.last_contact.insert(*node, now);
                 match &hello.images {
                     Some(images) => self.known.images.insert(*node, names(images)),
@@ -135,8 +146,12 @@ impl World {
             }
             self.isolate_leader();
         }
-        let able: Vec<NodeId> =
-            self.managers.iter().copied().filter(|it| self.has_quorum(*it)).collect();
+        let able: Vec<NodeId> = self
+            .managers
+            .iter()
+            .copied()
+            .filter(|it| self.has_quorum(*it))
+            .collect();
         if !able.is_empty() {
             let node = able[self.rng.below(able.len() as u64) as usize];
             self.start_leader(node);
@@ -148,7 +163,13 @@ impl World {
         let term = self.terms;
         self.trace_line(|| format!("{node} leads in term {term}"));
         // Never before the last stamp in the log.
-        let earliest = self.log.state().clock().at.0.max(EPOCH + self.now.min(CLOCK_BEHIND_MS));
+        let earliest = self
+            .log
+            .state()
+            .clock()
+            .at
+            .0
+            .max(EPOCH + self.now.min(CLOCK_BEHIND_MS));
         let latest = (EPOCH + self.now).max(earliest);
         let at = self.between(earliest.max(latest.saturating_sub(CLOCK_BEHIND_MS)), latest);
         let behind = (EPOCH + self.now).saturating_sub(at);
@@ -166,7 +187,10 @@ impl World {
         let previous_leader = match known.previous_leader {
             LastLeader::Silent { node: previous, at } if previous != node => {
                 let last_heard = Timestamp((EPOCH + at).saturating_sub(behind));
-                Some(PreviousLeader::Silent { node: previous, last_heard })
+                Some(PreviousLeader::Silent {
+                    node: previous,
+                    last_heard,
+                })
             }
             LastLeader::HandedOver { node: previous } if previous != node => {
                 Some(PreviousLeader::HandedOver { node: previous })
@@ -174,8 +198,17 @@ impl World {
             LastLeader::Silent { .. } | LastLeader::HandedOver { .. } | LastLeader::None => None,
         };
         let ids = IdGen::from_seed(self.rng.next_u64());
-        let now = Stamp { at: Timestamp(at), wall: self.wall(node) };
-        let core = Leader::new(node, Arc::new(self.log.state().clone()), ids, previous_leader, now);
+        let now = Stamp {
+            at: Timestamp(at),
+            wall: self.wall(node),
+        };
+        let core = Leader::new(
+            node,
+            Arc::new(self.log.state().clone()),
+            ids,
+            previous_leader,
+            now,
+        );
         let sessions = BTreeMap::new();
         let quorum_at = now.at;
         let wake = None;
@@ -195,10 +228,15 @@ impl World {
     }
 
     fn isolate_leader(&mut self) {
-        let Some(leading) = self.take_leader() else { return };
+        let Some(leading) = self.take_leader() else {
+            return;
+        };
         let delay = self.between(0, ISOLATED_MS_MAX);
         self.after(delay, SimEvent::LeaderGivesUp { term: leading.term });
-        self.isolated_leader = Some(LeaderProcess { is_isolated: true, ..leading });
+        self.isolated_leader = Some(LeaderProcess {
+            is_isolated: true,
+            ..leading
+        });
     }
 
     /// The manager on this node has stopped.
@@ -212,7 +250,10 @@ impl World {
     fn take_leader(&mut self) -> Option<LeaderProcess> {
         let leading = self.leader.take()?;
         self.trace_line(|| format!("{} is no longer the leader", leading.node));
-        self.last_leader = LastLeader::Silent { node: leading.node, at: self.now };
+        self.last_leader = LastLeader::Silent {
+            node: leading.node,
+            at: self.now,
+        };
         Some(leading)
     }
 
@@ -240,9 +281,13 @@ impl World {
     /// Adds the time of the leader's last quorum to a heartbeat, with a random age.
     fn add_quorum_time(&mut self, heartbeat: &mut Heartbeat) {
         let (age, now) = (self.between(0, 600), self.stamp().at);
-        let has_quorum =
-            self.leader.as_ref().is_some_and(|it| !it.is_isolated && self.has_quorum(it.node));
-        let Some(leading) = &mut self.leader else { return };
+        let has_quorum = self
+            .leader
+            .as_ref()
+            .is_some_and(|it| !it.is_isolated && self.has_quorum(it.node));
+        let Some(leading) = &mut self.leader else {
+            return;
+        };
         if has_quorum {
             leading.quorum_at = leading.quorum_at.max(Timestamp(now.0 - age));
         }
@@ -268,10 +313,14 @@ impl World {
         if self.is_faulty() && self.one_in(20) {
             events = vec![Event::Resync];
         }
-        let Some(leading) = self.leader.as_mut().filter(|it| it.term == term) else { return };
+        let Some(leading) = self.leader.as_mut().filter(|it| it.term == term) else {
+            return;
+        };
         leading.known.events_under_way -= 1;
         let state = Arc::new(self.log.state().clone());
-        self.with_leader(term, |core, now| core.handle(Input::StateChanged { state, events }, now));
+        self.with_leader(term, |core, now| {
+            core.handle(Input::StateChanged { state, events }, now)
+        });
     }
 
     /// Calls the leader of this term, then plans and sends as the real leader loop does.
@@ -282,7 +331,9 @@ impl World {
     ) {
         let now = self.stamp();
         let leads = self.leader.as_ref().is_some_and(|it| it.term == term);
-        let Some(mut leading) = self.leader.take_if(|_| leads) else { return };
+        let Some(mut leading) = self.leader.take_if(|_| leads) else {
+            return;
+        };
         let mut outputs = act(&mut leading.core, now);
         if !leading.is_isolated && self.has_quorum(leading.node) {
             let at = Timestamp(now.at.0 - now.at.0 % RAFT_HEARTBEAT_MS);
@@ -316,9 +367,22 @@ impl World {
                 self.after(delay, SimEvent::ProposalEnds { term, batch });
             }
             Output::CheckUplink => {
-                let is_cut = self.leader.as_ref().is_some_and(|it| self.machine(it.node).is_cut);
-                let uplink = if is_cut { Uplink::NoCarrier } else { Uplink::GatewayAnswers };
-                self.after(1, SimEvent::ToLeader { term, input: Input::UplinkChecked(uplink) });
+                let is_cut = self
+                    .leader
+                    .as_ref()
+                    .is_some_and(|it| self.machine(it.node).is_cut);
+                let uplink = if is_cut {
+                    Uplink::NoCarrier
+                } else {
+                    Uplink::GatewayAnswers
+                };
+                self.after(
+                    1,
+                    SimEvent::ToLeader {
+                        term,
+                        input: Input::UplinkChecked(uplink),
+                    },
+                );
             }
             Output::Send { session, message } => self.send_to_agent(session, message),
             Output::Close { session } => {
@@ -331,7 +395,11 @@ impl World {
 
     /// Commits a batch or not. The leader may get a wrong result.
     pub(crate) fn proposal_ends(&mut self, term: u64, batch: &Batch) {
-        let leads = self.leader.as_ref().filter(|it| it.term == term).map(|it| it.node);
+        let leads = self
+            .leader
+            .as_ref()
+            .filter(|it| it.term == term)
+            .map(|it| it.node);
         let fails = self.log.fails(self.now);
         // The proposal of a leader that has failed may still be committed, until the next election.
         let commits = match leads {

@@ -64,15 +64,26 @@ impl World {
         for change in &batch.changes {
             self.trace_line(|| format!("commit {version}: {change:?}"));
         }
-        self.violations.extend(checks::commit::violations(&before, &self.log, &self.machines));
-        self.violations.extend(checks::commit::unsupported_changes(self, batch));
+        self.violations.extend(checks::commit::violations(
+            &before,
+            &self.log,
+            &self.machines,
+        ));
+        self.violations
+            .extend(checks::commit::unsupported_changes(self, batch));
         let violations = checks::automation::after_commit(self, &before, batch);
         self.violations.extend(violations);
         if let Some(leading) = &mut self.leader {
             leading.expect_events();
             let term = leading.term;
             let delay = self.rng.below(6);
-            self.after(delay, SimEvent::Published { term, events: applied.events });
+            self.after(
+                delay,
+                SimEvent::Published {
+                    term,
+                    events: applied.events,
+                },
+            );
         }
         (version, is_whole)
     }

@@ -123,7 +123,10 @@ impl Machine {
     /// Without resources until the engine has responded.
     pub(crate) fn description(&self) -> NodeDescription {
         let resources = match self.agent.images() {
-            Some(_) => Resources { cpu_nanos: 4_000_000_000, memory_bytes: 1 << 30 },
+            Some(_) => Resources {
+                cpu_nanos: 4_000_000_000,
+                memory_bytes: 1 << 30,
+            },
             None => Resources::NONE,
         };
         NodeDescription {
@@ -138,7 +141,11 @@ impl Machine {
         Hello {
             digests: self.agent.digests(),
             description: self.description(),
-            images: self.agent.images().filter(|it| !it.is_empty()).map(node_images),
+            images: self
+                .agent
+                .images()
+                .filter(|it| !it.is_empty())
+                .map(node_images),
             volumes: self.agent.volumes().cloned(),
             kind: NodeKind::Full,
             address: ([10, 0, 0, 1], 7373).into(),

@@ -32,7 +32,10 @@ use world::{WallClocks, World};
 /// The default. `SKEP_SIM_SEEDS` sets another number, `SKEP_SIM_FROM` the first seed.
 const SEEDS: u64 = 300;
 
-#[expect(clippy::disallowed_methods, reason = "the environment selects the seeds")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the environment selects the seeds"
+)]
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
@@ -45,7 +48,11 @@ struct Running {
 impl Drop for Running {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            drop(writeln!(std::io::stderr(), "replay it with SKEP_SIM_SEED={}", self.seed));
+            drop(writeln!(
+                std::io::stderr(),
+                "replay it with SKEP_SIM_SEED={}",
+                self.seed
+            ));
         }
     }
 }
@@ -65,13 +72,24 @@ fn safe_while_there_are_faults_and_converges_afterwards() {
         let running = Running { seed };
         let mut world = World::new(seed, WallClocks::Wrong, trace);
         let violations: Vec<String> = world.run().iter().map(ToString::to_string).collect();
-        assert!(violations.is_empty(), "seed {}: {}", running.seed, violations.join("\n"));
+        assert!(
+            violations.is_empty(),
+            "seed {}: {}",
+            running.seed,
+            violations.join("\n")
+        );
         started += world.started();
     }
     // A simulation that runs nothing would find no violations either.
     let seeds = seeds.end - seeds.start;
-    assert!(started > seeds * 5, "{started} containers were started in {seeds} runs");
-    drop(writeln!(std::io::stderr(), "{seeds} seeds, {started} containers started"));
+    assert!(
+        started > seeds * 5,
+        "{started} containers were started in {seeds} runs"
+    );
+    drop(writeln!(
+        std::io::stderr(),
+        "{seeds} seeds, {started} containers started"
+    ));
 }
 
 #[test]
@@ -83,6 +101,10 @@ fn wrong_wall_clocks_change_no_decision() {
             assert!(world.run().is_empty(), "seed {seed}");
             world.fingerprint()
         };
-        assert_eq!(run(WallClocks::Right), run(WallClocks::Wrong), "seed {seed}");
+        assert_eq!(
+            run(WallClocks::Right),
+            run(WallClocks::Wrong),
+            "seed {seed}"
+        );
     }
 }

@@ -18,7 +18,11 @@ impl World {
         if self.machine(node).frozen.is_some() {
             return false;
         }
-        let reached = self.managers.iter().filter(|it| self.reaches(node, **it)).count();
+        let reached = self
+            .managers
+            .iter()
+            .filter(|it| self.reaches(node, **it))
+            .count();
         reached * 2 > self.managers.len()
     }
 
@@ -40,7 +44,14 @@ impl World {
         let term = leading.term;
         self.after(
             1,
-            SimEvent::ToLeader { term, input: Input::SessionOpened { session, node, hello } },
+            SimEvent::ToLeader {
+                term,
+                input: Input::SessionOpened {
+                    session,
+                    node,
+                    hello,
+                },
+            },
         );
         Some(session)
     }
@@ -52,7 +63,9 @@ impl World {
         session: SessionId,
         input: Input,
     ) -> bool {
-        let Some(leading) = self.leader_of(session) else { return false };
+        let Some(leading) = self.leader_of(session) else {
+            return false;
+        };
         let (leader, term) = (leading.node, leading.term);
         if !self.reaches(node, leader) || self.broken.contains(&session) {
             // The message is lost, and neither side has noticed it yet.
@@ -66,18 +79,36 @@ impl World {
     }
 
     pub(crate) fn send_to_agent(&mut self, session: SessionId, command: AgentCommand) {
-        let owner = self.leader.as_ref().and_then(|it| it.sessions.get(&session).copied());
+        let owner = self
+            .leader
+            .as_ref()
+            .and_then(|it| it.sessions.get(&session).copied());
         let Some(node) = owner else { return };
         let (now, jitter) = (self.now, self.between(1, 5));
         let delay = self.machine_mut(node).inward.next(now, jitter);
-        self.after(delay, SimEvent::ToAgent { node, session, command });
+        self.after(
+            delay,
+            SimEvent::ToAgent {
+                node,
+                session,
+                command,
+            },
+        );
     }
 
     /// The agent's side of the stream is closed. The leader notices that with a delay.
     pub(crate) fn drop_session(&mut self, session: SessionId) {
         let delay = self.between(1, 4_000);
-        let Some(leading) = self.leader_of(session) else { return };
+        let Some(leading) = self.leader_of(session) else {
+            return;
+        };
         let term = leading.term;
-        self.after(delay, SimEvent::ToLeader { term, input: Input::SessionClosed { session } });
+        self.after(
+            delay,
+            SimEvent::ToLeader {
+                term,
+                input: Input::SessionClosed { session },
+            },
+        );
     }
 }

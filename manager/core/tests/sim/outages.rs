@@ -40,7 +40,12 @@ pub(crate) fn run_in_settled_cluster(world: &mut World) {
     // At-most-one tasks lose their lease, and a task that fails or waits could change at any time.
     let keeps_running =
         |task: &&Task| task.ran.is_some() && !world.at_most_one.contains_key(&task.id);
-    let tasks = world.log.state().tasks().map(|it| &**it).filter(|it| it.is_live());
+    let tasks = world
+        .log
+        .state()
+        .tasks()
+        .map(|it| &**it)
+        .filter(|it| it.is_live());
     let running: Vec<TaskId> = tasks.filter(keeps_running).map(|it| it.id).collect();
     let is_even = checks::failover::uneven_services(world).is_empty();
 
@@ -48,10 +53,16 @@ pub(crate) fn run_in_settled_cluster(world: &mut World) {
     world.run_for(SWITCH_REBOOT_MS + LINK_DELAY_MS_MAX + CALM_MS / 2);
 
     let state = world.log.state();
-    let is_stopped =
-        |id: &&TaskId| state.task(**id).is_none_or(|it| it.desired > DesiredState::Running);
+    let is_stopped = |id: &&TaskId| {
+        state
+            .task(**id)
+            .is_none_or(|it| it.desired > DesiredState::Running)
+    };
     if let Some(task) = running.iter().find(is_stopped).filter(|_| is_even) {
-        world.report_violation(Rule::OutageWaits, format!("a switch reboot has replaced {task}"));
+        world.report_violation(
+            Rule::OutageWaits,
+            format!("a switch reboot has replaced {task}"),
+        );
     }
 
     world.run_for(CALM_MS);
@@ -65,7 +76,10 @@ fn lose_two_machines(world: &mut World) {
     // The last manager may be one of them, if the other two keep the quorum.
     let may_go = |it: &&NodeId| it.0 > MANAGERS || it.0 == MANAGERS && has_all_managers;
     let candidates: Vec<NodeId> = all.iter().filter(may_go).copied().collect();
-    let Some(lost) = candidates.first_chunk::<2>().filter(|it| !it.contains(&STEADY_NODE)) else {
+    let Some(lost) = candidates
+        .first_chunk::<2>()
+        .filter(|it| !it.contains(&STEADY_NODE))
+    else {
         return;
     };
 
@@ -83,6 +97,9 @@ fn lose_two_machines(world: &mut World) {
 }
 
 fn members(world: &World) -> Vec<NodeId> {
-    let members = world.machines.values().filter(|it| it.membership == Membership::Member);
+    let members = world
+        .machines
+        .values()
+        .filter(|it| it.membership == Membership::Member);
     members.map(|it| it.node).collect()
 }

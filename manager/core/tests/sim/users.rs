@@ -36,7 +36,9 @@ pub(crate) fn create_service(world: &mut World) {
             completions: world.between(1, 4) as u32,
             concurrent_max: world.rng.below(3) as u32,
         },
-        replicas => Mode::Replicated { replicas: replicas as u32 - 2 },
+        replicas => Mode::Replicated {
+            replicas: replicas as u32 - 2,
+        },
     };
     // A global service must fit on every node.
     if mode != Mode::Global && !bootstrap::has_data(&task) {
@@ -52,7 +54,14 @@ pub(crate) fn create_service(world: &mut World) {
     }
     let depends_on = any_dependency(world, number).into_iter().collect();
     let plain = ServiceSpec::new(name, mode, task);
-    let spec = ServiceSpec { depends_on, update, rollback, ports, endpoint, ..plain };
+    let spec = ServiceSpec {
+        depends_on,
+        update,
+        rollback,
+        ports,
+        endpoint,
+        ..plain
+    };
     let mut ids = IdGen::from_seed(world.rng.next_u64());
     if let Ok(created) = requests::create_service(world.log.state(), spec, &mut ids) {
         world.request(created.changes);
@@ -72,8 +81,19 @@ fn connect(world: &mut World, number: u64, task: &mut TaskSpec) -> (Vec<Port>, E
     }
     let published = [None, Some(8_000 + number as u16 / 2)][world.rng.below(2) as usize];
     let (protocol, mode, host_ip) = (Protocol::Tcp, PortMode::Ingress, None);
-    let port = Port { target: 80, published, protocol, mode, host_ip, allowed_sources: Vec::new() };
-    let ports = if world.one_in(3) { vec![port] } else { Vec::new() };
+    let port = Port {
+        target: 80,
+        published,
+        protocol,
+        mode,
+        host_ip,
+        allowed_sources: Vec::new(),
+    };
+    let ports = if world.one_in(3) {
+        vec![port]
+    } else {
+        Vec::new()
+    };
     (ports, EndpointMode::VirtualIp)
 }
 
@@ -84,7 +104,12 @@ fn create_network(world: &mut World, name: &str) {
     if world.one_in(2) {
         let subnet = format!("172.30.{}.0/24", world.rng.below(2));
         let subnet = subnet.parse().expect("a valid subnet");
-        spec.pools = vec![AddressPool { subnet, range: None, gateway: None, taken: [].into() }];
+        spec.pools = vec![AddressPool {
+            subnet,
+            range: None,
+            gateway: None,
+            taken: [].into(),
+        }];
     }
     let mut ids = IdGen::from_seed(world.rng.next_u64());
     if let Ok((_, changes)) = networks::create(world.log.state(), spec, &mut ids) {
@@ -112,26 +137,52 @@ fn any_dependency(world: &mut World, number: u64) -> Option<Dependency> {
         Some(false) | None => DependencyCondition::Started,
     };
     let service = service.parse().expect("a valid name");
-    Some(Dependency { service, condition, required: !world.one_in(4) })
+    Some(Dependency {
+        service,
+        condition,
+        required: !world.one_in(4),
+    })
 }
 
 /// Mounts one of a few volumes, which another service may use too. The task is bound to the node of
 /// the volume and must fit there, so it reserves no resources.
 fn mount(world: &mut World, task: &mut TaskSpec) {
     let name = format!("volume{}", world.rng.below(3));
-    let volume = VolumeMount { name: Some(name.clone()), ..VolumeMount::default() };
+    let volume = VolumeMount {
+        name: Some(name.clone()),
+        ..VolumeMount::default()
+    };
     let (source, target) = (MountSource::Volume(volume), "/data".to_owned());
-    task.container.mounts = vec![Mount { target, access: Access::ReadWrite, source }];
-    let policies = [VolumePolicy::Strict, VolumePolicy::Preferred, VolumePolicy::None];
+    task.container.mounts = vec![Mount {
+        target,
+        access: Access::ReadWrite,
+        source,
+    }];
+    let policies = [
+        VolumePolicy::Strict,
+        VolumePolicy::Preferred,
+        VolumePolicy::None,
+    ];
     if let Some(policy) = policies.get(world.rng.below(5) as usize) {
         task.volume_policies.insert(name, *policy);
     }
 }
 
 pub(crate) fn remove_volume(world: &mut World) {
-    let names: Vec<String> = world.log.state().volumes().map(|it| it.name.to_string()).collect();
-    let Some(name) = names.get(world.rng.below(3) as usize) else { return };
-    let removal = VolumeRemoval { volumes: vec![name.clone()], nodes: Vec::new(), forget: false };
+    let names: Vec<String> = world
+        .log
+        .state()
+        .volumes()
+        .map(|it| it.name.to_string())
+        .collect();
+    let Some(name) = names.get(world.rng.below(3) as usize) else {
+        return;
+    };
+    let removal = VolumeRemoval {
+        volumes: vec![name.clone()],
+        nodes: Vec::new(),
+        forget: false,
+    };
     if let Ok(changes) = volumes::remove(world.log.state(), &removal) {
         world.ledger.forget(VolumeName::new(name).source());
         world.request(changes);
@@ -140,11 +191,18 @@ pub(crate) fn remove_volume(world: &mut World) {
 
 fn any_reservation(world: &mut World) -> Resources {
     let memory_bytes = [0, 128 << 20, 300 << 20][world.rng.below(3) as usize];
-    Resources { cpu_nanos: 0, memory_bytes }
+    Resources {
+        cpu_nanos: 0,
+        memory_bytes,
+    }
 }
 
 fn any_policy(world: &mut World) -> UpdatePolicy {
-    let actions = [FailureAction::Pause, FailureAction::Continue, FailureAction::Rollback];
+    let actions = [
+        FailureAction::Pause,
+        FailureAction::Continue,
+        FailureAction::Rollback,
+    ];
     let start_first = world.one_in(2);
     UpdatePolicy {
         parallelism: world.rng.below(4) as u32,
@@ -152,7 +210,11 @@ fn any_policy(world: &mut World) -> UpdatePolicy {
         on_failure: actions[world.rng.below(3) as usize],
         monitor: Duration::from_millis(world.rng.below(3) * 2_000),
         failure_ratio_max: [Ratio::ZERO, Ratio(500_000)][world.rng.below(2) as usize],
-        order: if start_first { UpdateOrder::StartFirst } else { UpdateOrder::StopFirst },
+        order: if start_first {
+            UpdateOrder::StartFirst
+        } else {
+            UpdateOrder::StopFirst
+        },
         progress_deadline: Duration::from_secs(20),
     }
 }
@@ -160,8 +222,12 @@ fn any_policy(world: &mut World) -> UpdatePolicy {
 /// Changes the image or another setting, or only forces new tasks. Sometimes the new image does not
 /// work, and the update is rolled back automatically.
 pub(crate) fn update_service(world: &mut World) {
-    let Some(name) = some_service(world) else { return };
-    let Some(service) = world.log.state().service_named(&name).cloned() else { return };
+    let Some(name) = some_service(world) else {
+        return;
+    };
+    let Some(service) = world.log.state().service_named(&name).cloned() else {
+        return;
+    };
     let mut spec = service.spec.clone();
     let task = Arc::make_mut(&mut spec.task);
     match world.rng.below(7) {
@@ -170,7 +236,8 @@ pub(crate) fn update_service(world: &mut World) {
             task.networks.remove("ingress");
             create_network(world, "net0");
             if task.networks.remove("net0").is_none() {
-                task.networks.insert("net0".to_owned(), Attachment::default());
+                task.networks
+                    .insert("net0".to_owned(), Attachment::default());
             }
         }
         6 if spec.ports.is_empty() => {
@@ -202,7 +269,9 @@ pub(crate) fn update_service(world: &mut World) {
 }
 
 pub(crate) fn roll_back(world: &mut World) {
-    let Some(name) = some_service(world) else { return };
+    let Some(name) = some_service(world) else {
+        return;
+    };
     let state = world.log.state();
     let previous = state.service_named(&name).and_then(|it| it.history.last());
     if previous.is_some_and(|it| it.spec.task.container.image == bootstrap::bad_image()) {
@@ -222,7 +291,9 @@ fn some_service(world: &mut World) -> Option<String> {
 
 pub(crate) fn scale(world: &mut World) {
     let replicas = world.rng.below(8) as u32;
-    let Some(name) = some_service(world) else { return };
+    let Some(name) = some_service(world) else {
+        return;
+    };
     if !databases::may_scale(world, &name, replicas) {
         return;
     }
@@ -232,10 +303,16 @@ pub(crate) fn scale(world: &mut World) {
 }
 
 pub(crate) fn remove_service(world: &mut World) {
-    let Some(name) = some_service(world) else { return };
+    let Some(name) = some_service(world) else {
+        return;
+    };
     // Sometimes together with all others, as in a stack.
-    let all: Vec<String> =
-        world.log.state().active_services().map(|it| it.spec.name.to_string()).collect();
+    let all: Vec<String> = world
+        .log
+        .state()
+        .active_services()
+        .map(|it| it.spec.name.to_string())
+        .collect();
     let names = if world.one_in(3) { all } else { vec![name] };
     if let Ok(changes) = requests::remove_services(world.log.state(), &names) {
         world.request(changes);
@@ -244,15 +321,28 @@ pub(crate) fn remove_service(world: &mut World) {
 
 /// Drains or pauses an active node, or makes a node active again.
 pub(crate) fn toggle_availability(world: &mut World, id: NodeId) {
-    let other = if world.one_in(3) { Availability::Pause } else { Availability::Drain };
-    let Some(node) = world.log.state().node(id) else { return };
+    let other = if world.one_in(3) {
+        Availability::Pause
+    } else {
+        Availability::Drain
+    };
+    let Some(node) = world.log.state().node(id) else {
+        return;
+    };
     let availability = match node.spec.availability {
         Availability::Active if id != STEADY_NODE => other,
         Availability::Active | Availability::Pause | Availability::Drain => Availability::Active,
     };
     if availability != node.spec.availability {
-        let spec = NodeSpec { availability, ..node.spec.clone() };
-        let change = Change::SetNodeSpec { node: id, base: node.version, spec };
+        let spec = NodeSpec {
+            availability,
+            ..node.spec.clone()
+        };
+        let change = Change::SetNodeSpec {
+            node: id,
+            base: node.version,
+            spec,
+        };
         world.request(vec![change]);
     }
 }
@@ -286,7 +376,11 @@ pub(crate) fn use_newer_feature(world: &mut World) {
 }
 
 fn has_home_volume(world: &World, node: NodeId) -> bool {
-    world.log.state().volumes().any(|it| it.home_node() == Some(node))
+    world
+        .log
+        .state()
+        .volumes()
+        .any(|it| it.home_node() == Some(node))
 }
 
 /// The last requests: all services get a spec that works. Some nodes stay drained.
@@ -301,22 +395,39 @@ pub(crate) fn end(world: &mut World) {
             Availability::Drain => !has_home_volume(world, node.id) && world.one_in(3),
         };
         if !is_kept {
-            let spec = NodeSpec { availability: Availability::Active, ..node.spec.clone() };
-            changes.push(Change::SetNodeSpec { node: node.id, base: node.version, spec });
+            let spec = NodeSpec {
+                availability: Availability::Active,
+                ..node.spec.clone()
+            };
+            changes.push(Change::SetNodeSpec {
+                node: node.id,
+                base: node.version,
+                spec,
+            });
         }
     }
     let services: Vec<_> = world.log.state().active_services().cloned().collect();
     for service in services {
-        let is_paused = service.update.as_ref().is_some_and(|it| it.state.is_paused());
+        let is_paused = service
+            .update
+            .as_ref()
+            .is_some_and(|it| it.state.is_paused());
         let is_bad = service.spec.task.container.image == bootstrap::bad_image();
-        let is_under_way = service.update.as_ref().is_some_and(|it| it.state.is_under_way());
+        let is_under_way = service
+            .update
+            .as_ref()
+            .is_some_and(|it| it.state.is_under_way());
         let mut spec = service.spec.clone();
         let progress_deadline = Duration::from_secs(300);
         if is_paused || is_bad {
             // All slots at once: if one slot has no free node, the others must not keep the bad
             // image.
             let (parallelism, default) = (0, UpdatePolicy::default());
-            spec.update = UpdatePolicy { progress_deadline, parallelism, ..default };
+            spec.update = UpdatePolicy {
+                progress_deadline,
+                parallelism,
+                ..default
+            };
             let task = Arc::make_mut(&mut spec.task);
             task.container.image = bootstrap::any_image(world);
             task.force += 1;

@@ -49,7 +49,11 @@ impl Watchdog {
 }
 
 pub(crate) fn granted(world: &mut World, node: NodeId, sent: u64) {
-    world.machine_mut(node).watchdog.lease.renew(boot_time(sent));
+    world
+        .machine_mut(node)
+        .watchdog
+        .lease
+        .renew(boot_time(sent));
     watch(world, node);
 }
 
@@ -57,7 +61,9 @@ pub(crate) fn granted(world: &mut World, node: NodeId, sent: u64) {
 pub(crate) fn register(world: &mut World, node: NodeId, task: TaskId, id: &ContainerId) -> bool {
     let now = world.now;
     let watchdog = &mut world.machine_mut(node).watchdog;
-    watchdog.registered.insert(id.clone(), (task, LeasedState::Starting));
+    watchdog
+        .registered
+        .insert(id.clone(), (task, LeasedState::Starting));
     let may_start = watchdog.lease_status(now) == LeaseStatus::MayStart;
     watch(world, node);
     may_start
@@ -90,7 +96,11 @@ pub(crate) fn check(world: &mut World, node: NodeId) {
             }
             LeasedState::KilledByWatchdog | LeasedState::StartPrevented => continue,
         };
-        world.machine_mut(node).watchdog.registered.insert(id, (task, ended));
+        world
+            .machine_mut(node)
+            .watchdog
+            .registered
+            .insert(id, (task, ended));
         found_any = true;
     }
     if found_any {

@@ -104,19 +104,50 @@ pub(crate) enum LastLeader {
 pub(crate) enum SimEvent {
     Fault,
     Election,
-    LeaderWakes { term: u64 },
-    LeaderGivesUp { term: u64 },
-    ToLeader { term: u64, input: Input },
-    ProposalEnds { term: u64, batch: Batch },
-    Published { term: u64, events: Vec<Event> },
-    ToAgent { node: NodeId, session: SessionId, command: AgentCommand },
-    Agent { node: NodeId, life: u64, event: agent::Event },
-    Engine { node: NodeId, boot: u64, event: engine::Event },
-    Watchdog { node: NodeId },
-    Thaw { node: NodeId },
+    LeaderWakes {
+        term: u64,
+    },
+    LeaderGivesUp {
+        term: u64,
+    },
+    ToLeader {
+        term: u64,
+        input: Input,
+    },
+    ProposalEnds {
+        term: u64,
+        batch: Batch,
+    },
+    Published {
+        term: u64,
+        events: Vec<Event>,
+    },
+    ToAgent {
+        node: NodeId,
+        session: SessionId,
+        command: AgentCommand,
+    },
+    Agent {
+        node: NodeId,
+        life: u64,
+        event: agent::Event,
+    },
+    Engine {
+        node: NodeId,
+        boot: u64,
+        event: engine::Event,
+    },
+    Watchdog {
+        node: NodeId,
+    },
+    Thaw {
+        node: NodeId,
+    },
     Automation,
     SwitchReboot,
-    LinkReturns { node: NodeId },
+    LinkReturns {
+        node: NodeId,
+    },
 }
 
 impl World {
@@ -286,7 +317,11 @@ impl World {
             }
             SimEvent::ProposalEnds { term, batch } => self.proposal_ends(term, &batch),
             SimEvent::Published { term, events } => self.publish(term, events),
-            SimEvent::ToAgent { node, session, command } => {
+            SimEvent::ToAgent {
+                node,
+                session,
+                command,
+            } => {
                 agent::on_command(self, node, session, command);
             }
             SimEvent::Agent { node, life, event } => agent::event(self, node, life, event),
@@ -296,7 +331,8 @@ impl World {
 
     pub(crate) fn after(&mut self, delay: u64, sim_event: SimEvent) {
         self.sequence += 1;
-        self.queue.insert((self.now + delay, self.sequence), sim_event);
+        self.queue
+            .insert((self.now + delay, self.sequence), sim_event);
     }
 
     pub(crate) fn report_violation(&mut self, rule: Rule, detail: String) {
@@ -319,16 +355,23 @@ impl World {
     }
 
     pub(crate) fn machine(&self, node: NodeId) -> &Machine {
-        self.machines.get(&node).expect("machines are never removed")
+        self.machines
+            .get(&node)
+            .expect("machines are never removed")
     }
 
     pub(crate) fn machine_mut(&mut self, node: NodeId) -> &mut Machine {
-        self.machines.get_mut(&node).expect("machines are never removed")
+        self.machines
+            .get_mut(&node)
+            .expect("machines are never removed")
     }
 
     /// A user request. It is lost if there is no leader with a quorum.
     pub(crate) fn request(&mut self, changes: Vec<Change>) {
-        let has_leader = self.leader.as_ref().is_some_and(|it| self.has_quorum(it.node));
+        let has_leader = self
+            .leader
+            .as_ref()
+            .is_some_and(|it| self.has_quorum(it.node));
         if has_leader && !self.log.fails(self.now) {
             self.commit_unconditionally(changes);
         }

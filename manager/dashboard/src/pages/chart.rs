@@ -22,20 +22,30 @@ pub(crate) struct Charts {
 
 impl Charts {
     pub(super) fn for_first_paint() -> Charts {
-        Charts { last: None, limit: Some(FIRST_PAINT_LIMIT) }
+        Charts {
+            last: None,
+            limit: Some(FIRST_PAINT_LIMIT),
+        }
     }
 
     pub(super) async fn section(&mut self, api: &Api, of: Of) -> Markup {
-        if let Some((_, section)) = self.last.as_ref().filter(|(at, _)| at.elapsed() < HISTORY_STEP)
+        if let Some((_, section)) = self
+            .last
+            .as_ref()
+            .filter(|(at, _)| at.elapsed() < HISTORY_STEP)
         {
             return section.clone();
         }
         let is_service = matches!(of, Of::Service(_));
         let limit = self.limit.filter(|_| is_service).unwrap_or(Duration::MAX);
-        let loads = tokio::time::timeout(limit, api.history(of)).await.unwrap_or_default();
+        let loads = tokio::time::timeout(limit, api.history(of))
+            .await
+            .unwrap_or_default();
         let series = |read: fn(&Load) -> u64| loads.iter().map(read).collect::<Vec<_>>();
-        let (cpu, memory) =
-            (series(|it| it.millicores.into()), series(|it| it.memory_bytes.unwrap_or(0)));
+        let (cpu, memory) = (
+            series(|it| it.millicores.into()),
+            series(|it| it.memory_bytes.unwrap_or(0)),
+        );
         let is_uncounted = !memory.is_empty() && memory.iter().all(|it| *it == 0);
         let section = html! {
             section #load .cards {
@@ -57,7 +67,10 @@ impl Charts {
 /// `values`: the newest first. Below `top_min`, noise would look like load.
 fn chart(title: &str, values: &[u64], top_min: u64, display: fn(u64) -> String) -> Markup {
     let peak = values.iter().copied().max().unwrap_or(0);
-    let (top, points) = (peak.max(top_min) as f64, values.len().clamp(POINTS_MIN, HISTORY_POINTS));
+    let (top, points) = (
+        peak.max(top_min) as f64,
+        values.len().clamp(POINTS_MIN, HISTORY_POINTS),
+    );
     let point =
         |(age, value): (usize, &u64)| format!("-{age},{:.0} ", 100.0 - 90.0 * *value as f64 / top);
     let line: String = values.iter().take(points).enumerate().map(point).collect();

@@ -18,8 +18,11 @@ pub(super) async fn now(api: &Api) -> Reply<Vec<Markup>> {
         tokio::try_join!(api.problems(), api.nodes(None), api.services(None), tasks)?;
     tasks.retain(widgets::is_current);
     tasks.sort_by(|a, b| (&a.service_name, a.slot).cmp(&(&b.service_name, b.slot)));
-    let counts =
-        [("nodes", status.nodes), ("managers", status.managers), ("services", status.services)];
+    let counts = [
+        ("nodes", status.nodes),
+        ("managers", status.managers),
+        ("services", status.services),
+    ];
     let head = html! {
         section #head {
             h1 {
@@ -47,7 +50,12 @@ pub(super) async fn now(api: &Api) -> Reply<Vec<Markup>> {
             (widgets::more(nodes.len(), ROWS_MAX))
         }
     };
-    Ok(vec![head, widgets::problems(status.problems.iter()), boxes, widgets::services(&services)])
+    Ok(vec![
+        head,
+        widgets::problems(status.problems.iter()),
+        boxes,
+        widgets::services(&services),
+    ])
 }
 
 fn node_box(view: &v1::NodeView, tasks: &[TaskView], tasks_max: usize) -> Markup {

@@ -23,8 +23,10 @@ pub(super) async fn sections(
     charts: &mut Charts,
 ) -> Reply<Vec<Markup>> {
     let api = &session.api;
-    let tasks =
-        api.tasks(v1::ListTasksRequest { services: vec![name.to_string()], ..Default::default() });
+    let tasks = api.tasks(v1::ListTasksRequest {
+        services: vec![name.to_string()],
+        ..Default::default()
+    });
     let ((service, status, now), problems, tasks) =
         tokio::try_join!(Box::pin(api.service(name.as_str())), api.problems(), tasks)?;
     let head = html! {
@@ -39,8 +41,10 @@ pub(super) async fn sections(
             }
         }
     };
-    let problems =
-        problems.problems.iter().filter(|it| it.is_of_service && it.subject == name.as_str());
+    let problems = problems
+        .problems
+        .iter()
+        .filter(|it| it.is_of_service && it.subject == name.as_str());
     let logs = html! {
         section #logs {
             h2 { "Logs" }
@@ -120,7 +124,13 @@ fn runs(service: &Service, now: Stamp) -> Markup {
 }
 
 fn versions(session: &Session, service: &Service, now: Stamp) -> Markup {
-    let current = (service.number, service.renewed, &service.spec, &service.author, false);
+    let current = (
+        service.number,
+        service.renewed,
+        &service.spec,
+        &service.author,
+        false,
+    );
     let previous = service.history.iter().rev();
     let previous = previous.map(|it| (it.number, it.since, &*it.spec, &it.author, it.has_failed));
     let all = [current].into_iter().chain(previous);
@@ -152,7 +162,11 @@ fn versions(session: &Session, service: &Service, now: Stamp) -> Markup {
 
 pub(crate) fn log_request(service: &Name) -> v1::ServiceLogsRequest {
     let (targets, tail) = (vec![service.to_string()], Some(LOG_LINES_PER_TASK));
-    v1::ServiceLogsRequest { targets, tail, ..Default::default() }
+    v1::ServiceLogsRequest {
+        targets,
+        tail,
+        ..Default::default()
+    }
 }
 
 pub(crate) fn log_line(chunk: &v1::LogChunk) -> Markup {
@@ -162,7 +176,11 @@ pub(crate) fn log_line(chunk: &v1::LogChunk) -> Markup {
 }
 
 pub(super) async fn logs(api: &Api, name: &Name) -> Reply<Vec<Markup>> {
-    let mut stream = api.control().service_logs(log_request(name)).await?.into_inner();
+    let mut stream = api
+        .control()
+        .service_logs(log_request(name))
+        .await?
+        .into_inner();
     let mut lines: Vec<(String, Markup)> = Vec::new();
     let read = async {
         while let Ok(Some(chunk)) = stream.message().await {
@@ -175,7 +193,9 @@ pub(super) async fn logs(api: &Api, name: &Name) -> Reply<Vec<Markup>> {
     drop(tokio::time::timeout(LOG_LIMIT, read).await);
     Ok(vec![
         html! { section { h1 { a href={ "services/" (name) } { (name) } } } },
-        Charts::default().section(api, Of::Service(name.to_string())).await,
+        Charts::default()
+            .section(api, Of::Service(name.to_string()))
+            .await,
         html! { section { div.log { @for (_, line) in lines { (line) } } } },
     ])
 }

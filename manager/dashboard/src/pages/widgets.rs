@@ -30,7 +30,11 @@ pub(super) fn form(session: &Session, action: &str, content: &Markup) -> Markup 
 }
 
 pub(super) fn rollback(session: &Session, version: u32) -> Markup {
-    form(session, "rollback", &html! { button name="value" value=(version) { "Back to this one" } })
+    form(
+        session,
+        "rollback",
+        &html! { button name="value" value=(version) { "Back to this one" } },
+    )
 }
 
 /// `tone` is `good`, `busy`, `bad` or `idle`.
@@ -80,7 +84,11 @@ pub(super) fn replicas(service: &Service, status: &ServiceStatus) -> Markup {
         Progress::Progressing { .. } => "busy",
         Progress::Failed { .. } => "bad",
     };
-    let count = if service.spec.mode.is_job() { status.completed } else { status.running };
+    let count = if service.spec.mode.is_job() {
+        status.completed
+    } else {
+        status.running
+    };
     html! {
         @match &service.spec.schedule {
             Some(schedule) if status.desired == 0 => (badge("idle", &schedule.cron.to_string())),
@@ -144,7 +152,10 @@ pub(super) fn task_name(task: &TaskView) -> String {
 
 /// The current tasks, and then the latest failures.
 pub(super) fn tasks(all: &[TaskView], now: Stamp) -> Markup {
-    let mut failed: Vec<_> = all.iter().filter(|it| !is_current(it) && tone(it) == "bad").collect();
+    let mut failed: Vec<_> = all
+        .iter()
+        .filter(|it| !is_current(it) && tone(it) == "bad")
+        .collect();
     failed.sort_by_key(|it| std::cmp::Reverse(it.since));
     let current = all.iter().filter(|it| is_current(it));
     let shown: Vec<_> = current.chain(failed.into_iter().take(5)).collect();

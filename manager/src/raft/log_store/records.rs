@@ -36,7 +36,11 @@ pub(super) fn encode(
     writes: &mut Vec<Write>,
 ) -> Result<usize, StoreError> {
     let index = entry.log_id.index;
-    let encode = if store.may_compress() { SealKey::encode_compressed } else { SealKey::encode };
+    let encode = if store.may_compress() {
+        SealKey::encode_compressed
+    } else {
+        SealKey::encode
+    };
     let sealed = encode(store.key(), seal_context(&index.to_be_bytes()), entry)?;
     let pieces = sealed.chunks(PIECE_BYTES_MAX);
     let count = u16::try_from(pieces.len()).map_err(|_| CodecError::Unwritable {
@@ -44,23 +48,35 @@ pub(super) fn encode(
     })?;
     for (piece, bytes) in (0..count).zip(pieces) {
         let value = [count.to_be_bytes().as_slice(), bytes].concat();
-        writes.push(Write::Put { tree: Tree::RaftLog, key: entry_key(index, piece), value });
+        writes.push(Write::Put {
+            tree: Tree::RaftLog,
+            key: entry_key(index, piece),
+            value,
+        });
     }
     Ok(bytes_in_memory(entry, &sealed))
 }
 
 /// Large entries are compressed on the disk.
 fn bytes_in_memory(entry: &Entry<TypeConfig>, sealed: &[u8]) -> usize {
-    let EntryPayload::Normal(command) = &entry.payload else { return sealed.len() };
+    let EntryPayload::Normal(command) = &entry.payload else {
+        return sealed.len();
+    };
     sealed.len().max(command.bytes().len())
 }
 
 pub(super) fn delete(indexes: Range<u64>) -> Write {
-    Write::DeleteRange { tree: Tree::RaftLog, keys: key_range(&indexes) }
+    Write::DeleteRange {
+        tree: Tree::RaftLog,
+        keys: key_range(&indexes),
+    }
 }
 
 fn seal_context(index: &[u8]) -> SealContext<'_> {
-    SealContext { tree: Tree::RaftLog.name(), key: index }
+    SealContext {
+        tree: Tree::RaftLog.name(),
+        key: index,
+    }
 }
 
 fn entry_key(index: u64, piece: u16) -> Vec<u8> {
@@ -78,9 +94,15 @@ fn key_range(indexes: &Range<u64>) -> KeyRange {
 /// skep writes no keys of another length. Such a key is padded, and then matches no complete entry.
 fn parse_key(key: &[u8]) -> (u64, u16) {
     let mut padded = [0_u8; KEY_BYTES];
-    padded.iter_mut().zip(key).for_each(|(to, from)| *to = *from);
+    padded
+        .iter_mut()
+        .zip(key)
+        .for_each(|(to, from)| *to = *from);
     let [index @ .., first, second] = padded;
-    (u64::from_be_bytes(index), u16::from_be_bytes([first, second]))
+    (
+        u64::from_be_bytes(index),
+        u16::from_be_bytes([first, second]),
+    )
 }
 
 #[derive(Debug)]
@@ -116,7 +138,9 @@ pub(super) fn read(
 ) -> impl Iterator<Item = Result<ScannedEntry, StoreError>> {
     let mut records = scan(store, Tree::RaftLog, key_range(&indexes), PAGE_RECORDS).peekable();
     let mut next = move || -> Result<Option<ScannedEntry>, StoreError> {
-        let Some(first) = records.next().transpose()? else { return Ok(None) };
+        let Some(first) = records.next().transpose()? else {
+            return Ok(None);
+        };
         let (index, _) = parse_key(&first.key);
         let mut pieces = vec![first];
         let is_of_entry = |record: &Result<Record, StoreError>| match record {
@@ -126,7 +150,10 @@ pub(super) fn read(
         while let Some(piece) = records.next_if(is_of_entry) {
             pieces.push(piece?);
         }
-        Ok(Some(ScannedEntry { index, stored: assemble(store, index, &pieces) }))
+        Ok(Some(ScannedEntry {
+            index,
+            stored: assemble(store, index, &pieces),
+        }))
     };
     std::iter::from_fn(move || next().transpose())
 }
@@ -152,7 +179,12 @@ fn assemble(store: &Store, index: u64, records: &[Record]) -> Result<StoredEntry
     if !expected.is_empty() {
         return Err(Defect::LacksPiece);
     }
-    let entry = store.key().decode(seal_context(&index.to_be_bytes()), &sealed);
+    let entry = store
+        .key()
+        .decode(seal_context(&index.to_be_bytes()), &sealed);
     let entry = entry.map_err(Defect::Codec)?;
-    Ok(StoredEntry { bytes: bytes_in_memory(&entry, &sealed), entry })
+    Ok(StoredEntry {
+        bytes: bytes_in_memory(&entry, &sealed),
+        entry,
+    })
 }

@@ -48,7 +48,11 @@ impl LogStore {
             store.disk().write(&[records::delete(end..u64::MAX)])?;
             store.disk().sync()?;
         }
-        if records::read(&store, 0..begin).next().transpose()?.is_some() {
+        if records::read(&store, 0..begin)
+            .next()
+            .transpose()?
+            .is_some()
+        {
             store.disk().write(&[records::delete(0..begin)])?;
             store.disk().sync()?;
         }
@@ -58,7 +62,10 @@ impl LogStore {
             committed: bounds.committed.min(last),
             last: watch::Sender::new(last),
             durable_end: Arc::new(AtomicU64::new(end)),
-            reader: LogReader { store, cache: Arc::new(RwLock::new(cache)) },
+            reader: LogReader {
+                store,
+                cache: Arc::new(RwLock::new(cache)),
+            },
         })
     }
 }
@@ -66,7 +73,10 @@ impl LogStore {
 /// Resets the flag that this manager won the election. With it, openraft would continue as the
 /// leader right after a restart, with an old state, and maybe beside a new leader.
 fn reset_committed(vote: Vote<NodeId>) -> Vote<NodeId> {
-    Vote { committed: false, ..vote }
+    Vote {
+        committed: false,
+        ..vote
+    }
 }
 
 /// Accepts only the entry that follows the last one, and only if its term is not older. An entry of
@@ -81,7 +91,11 @@ fn check(
     }
     let stored = found.stored?;
     let is_stale = last.is_some_and(|last| stored.entry.log_id.leader_id < last.leader_id);
-    if is_stale { Err(Defect::OlderTerm) } else { Ok(stored) }
+    if is_stale {
+        Err(Defect::OlderTerm)
+    } else {
+        Ok(stored)
+    }
 }
 
 /// Whether a crash can cause this defect. Entries of another skep version are kept.

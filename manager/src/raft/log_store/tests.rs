@@ -27,7 +27,10 @@ fn log_id(term: u64, index: u64) -> LogId<NodeId> {
 fn entry(term: u64, index: u64, bytes: usize) -> Entry<TypeConfig> {
     let content = u8::try_from((term + index) % 251).unwrap();
     let command = Command::from(vec![content; bytes]);
-    Entry { log_id: log_id(term, index), payload: EntryPayload::Normal(command) }
+    Entry {
+        log_id: log_id(term, index),
+        payload: EntryPayload::Normal(command),
+    }
 }
 
 async fn indexes(log: &mut LogStore, range: Range<u64>) -> Vec<u64> {
@@ -43,9 +46,13 @@ async fn example_disk() -> FakeDisk {
     log.save_vote(&Vote::new(2, NodeId(1))).await.unwrap();
     let bytes = |index| if index == 5 { 10_000 } else { 10 };
     for index in 0..8 {
-        log.blocking_append([entry(1, index, bytes(index))]).await.unwrap();
+        log.blocking_append([entry(1, index, bytes(index))])
+            .await
+            .unwrap();
     }
-    log.blocking_append([entry(2, 8, 10), entry(2, 9, 10)]).await.unwrap();
+    log.blocking_append([entry(2, 8, 10), entry(2, 9, 10)])
+        .await
+        .unwrap();
     drop(log);
     thread.stop().await.unwrap();
     disk
@@ -56,7 +63,9 @@ async fn older_disk() -> FakeDisk {
     let disk = FakeDisk::new();
     let (store, thread) = store_over(&disk);
     let mut log = LogStore::open(store).unwrap();
-    log.blocking_append((0..10).map(|it| entry(1, it, 10))).await.unwrap();
+    log.blocking_append((0..10).map(|it| entry(1, it, 10)))
+        .await
+        .unwrap();
     thread.stop().await.unwrap();
     disk
 }
@@ -66,11 +75,18 @@ fn raw_key(index: u64, piece: u16) -> Vec<u8> {
 }
 
 fn lose(index: u64, piece: u16) -> Write {
-    Write::Delete { tree: Tree::RaftLog, key: raw_key(index, piece) }
+    Write::Delete {
+        tree: Tree::RaftLog,
+        key: raw_key(index, piece),
+    }
 }
 
 fn garble(tree: Tree, key: Vec<u8>) -> Write {
-    Write::Put { tree, key, value: vec![0, 1, 1, 1, 5, 5, 5] }
+    Write::Put {
+        tree,
+        key,
+        value: vec![0, 1, 1, 1, 5, 5, 5],
+    }
 }
 
 fn garble_entry(index: u64) -> Write {
@@ -85,7 +101,11 @@ fn records(disk: &FakeDisk, tree: Tree) -> Vec<Record> {
 async fn recovery_truncates_a_torn_end() {
     // An interrupted truncation leaves an entry of an older term behind.
     let Record { key, value } = records(&older_disk().await, Tree::RaftLog).pop().unwrap();
-    let older = Write::Put { tree: Tree::RaftLog, key, value };
+    let older = Write::Put {
+        tree: Tree::RaftLog,
+        key,
+        value,
+    };
     let cases = [
         ("nothing", vec![], "0 to 9"),
         ("last entry missing", vec![lose(9, 0)], "0 to 8"),
@@ -93,28 +113,68 @@ async fn recovery_truncates_a_torn_end() {
         ("gap in the last batch", vec![lose(8, 0)], "0 to 7"),
         ("last batch missing", vec![lose(8, 0), lose(9, 0)], "0 to 7"),
         ("last entry of an older term", vec![older], "0 to 8"),
-        ("foreign key at the end", vec![garble(Tree::RaftLog, vec![255])], "0 to 9"),
+        (
+            "foreign key at the end",
+            vec![garble(Tree::RaftLog, vec![255])],
+            "0 to 9",
+        ),
     ];
     check_recovery(&cases).await;
 }
 
 #[tokio::test]
 async fn recovery_reports_damage_that_a_crash_cannot_cause() {
-    let newer = Write::Put { tree: Tree::RaftLog, key: raw_key(9, 0), value: vec![0, 1, 2, 1] };
+    let newer = Write::Put {
+        tree: Tree::RaftLog,
+        key: raw_key(9, 0),
+        value: vec![0, 1, 2, 1],
+    };
     let cases = [
-        ("confirmed entry missing", vec![lose(3, 0)], "entry 3 is missing"),
-        ("first entry missing", vec![lose(0, 0)], "entry 0 is missing"),
-        ("confirmed end missing", vec![lose(7, 0), lose(8, 0), lose(9, 0)], "entry 7 is missing"),
+        (
+            "confirmed entry missing",
+            vec![lose(3, 0)],
+            "entry 3 is missing",
+        ),
+        (
+            "first entry missing",
+            vec![lose(0, 0)],
+            "entry 0 is missing",
+        ),
+        (
+            "confirmed end missing",
+            vec![lose(7, 0), lose(8, 0), lose(9, 0)],
+            "entry 7 is missing",
+        ),
         (
             "confirmed entry garbled",
             vec![garble_entry(3)],
             "entry 3 of the replicated log is damaged",
         ),
-        ("first piece missing", vec![lose(5, 0)], "entry 5 lacks a piece"),
-        ("last piece missing", vec![lose(5, 2)], "entry 5 lacks a piece"),
-        ("newer version", vec![newer], "entry 9 of the replicated log is written by a newer"),
-        ("bounds", vec![garble(Tree::RaftState, BOUNDS_KEY.into())], "stored value raft-state"),
-        ("vote", vec![garble(Tree::RaftState, VOTE_KEY.into())], "stored value raft-state"),
+        (
+            "first piece missing",
+            vec![lose(5, 0)],
+            "entry 5 lacks a piece",
+        ),
+        (
+            "last piece missing",
+            vec![lose(5, 2)],
+            "entry 5 lacks a piece",
+        ),
+        (
+            "newer version",
+            vec![newer],
+            "entry 9 of the replicated log is written by a newer",
+        ),
+        (
+            "bounds",
+            vec![garble(Tree::RaftState, BOUNDS_KEY.into())],
+            "stored value raft-state",
+        ),
+        (
+            "vote",
+            vec![garble(Tree::RaftState, VOTE_KEY.into())],
+            "stored value raft-state",
+        ),
     ];
     check_recovery(&cases).await;
 }
@@ -168,7 +228,13 @@ async fn entries_on_disk_are_encrypted() {
     let disk = example_disk().await;
     let plaintext = [6_u8; 10];
     for record in records(&disk, Tree::RaftLog) {
-        assert!(!record.value.windows(plaintext.len()).any(|it| it == plaintext), "{record:?}");
+        assert!(
+            !record
+                .value
+                .windows(plaintext.len())
+                .any(|it| it == plaintext),
+            "{record:?}"
+        );
     }
 }
 
@@ -178,15 +244,31 @@ async fn a_log_larger_than_the_cache_is_read_from_disk_and_memory() {
     let (store, thread) = store_over(&disk);
     let mut log = LogStore::open(store).unwrap();
     for index in 0..300 {
-        log.blocking_append([entry(1, index, 10_000)]).await.unwrap();
+        log.blocking_append([entry(1, index, 10_000)])
+            .await
+            .unwrap();
     }
     let mut reader = log.get_log_reader().await;
-    for (start, end) in [(0, 300), (0, 1), (5, 6), (150, 250), (180, 300), (299, 300), (250, 999)] {
+    for (start, end) in [
+        (0, 300),
+        (0, 1),
+        (5, 6),
+        (150, 250),
+        (180, 300),
+        (299, 300),
+        (250, 999),
+    ] {
         let read = reader.try_get_log_entries(start..end).await.unwrap();
-        let expected: Vec<_> = (start..end.min(300)).map(|it| entry(1, it, 10_000)).collect();
+        let expected: Vec<_> = (start..end.min(300))
+            .map(|it| entry(1, it, 10_000))
+            .collect();
         assert_eq!(read, expected, "{start}..{end}");
         let limited = reader.limited_get_log_entries(start, end).await.unwrap();
-        assert!(!limited.is_empty() && limited.len() <= 210, "{start}..{end}: {}", limited.len());
+        assert!(
+            !limited.is_empty() && limited.len() <= 210,
+            "{start}..{end}: {}",
+            limited.len()
+        );
         assert_eq!(limited, expected[..limited.len()], "{start}..{end}");
     }
     assert_eq!(indexes(&mut log, 300..999).await, Vec::<u64>::new());
@@ -214,7 +296,9 @@ async fn purged_entries_are_deleted() {
     let disk = FakeDisk::new();
     let (store, thread) = store_over(&disk);
     let mut log = LogStore::open(store).unwrap();
-    log.blocking_append((0..20).map(|it| entry(1, it, 10))).await.unwrap();
+    log.blocking_append((0..20).map(|it| entry(1, it, 10)))
+        .await
+        .unwrap();
     log.purge(log_id(1, 11)).await.unwrap();
     assert_eq!(indexes(&mut log, 0..99).await, (12..20).collect::<Vec<_>>());
     log.save_vote(&Vote::new(2, NodeId(1))).await.unwrap();
@@ -234,12 +318,17 @@ async fn truncated_entries_are_deleted() {
     let disk = FakeDisk::new();
     let (store, thread) = store_over(&disk);
     let mut log = LogStore::open(store).unwrap();
-    log.blocking_append((0..20).map(|it| entry(1, it, 10))).await.unwrap();
+    log.blocking_append((0..20).map(|it| entry(1, it, 10)))
+        .await
+        .unwrap();
     for (since, last) in [(15, Some(14)), (14, Some(13)), (0, None)] {
         log.truncate(log_id(1, since)).await.unwrap();
         let state = log.get_log_state().await.unwrap();
         assert_eq!(state.last_log_id.map(|it| it.index), last, "{since}");
-        assert_eq!(indexes(&mut log, 0..99).await, (0..since).collect::<Vec<_>>());
+        assert_eq!(
+            indexes(&mut log, 0..99).await,
+            (0..since).collect::<Vec<_>>()
+        );
     }
     log.blocking_append([entry(2, 0, 10)]).await.unwrap();
     assert_eq!(records(&disk, Tree::RaftLog).len(), 1);
@@ -251,7 +340,9 @@ async fn saving_the_committed_id_needs_no_extra_write() {
     let disk = FakeDisk::new();
     let (store, thread) = store_over(&disk);
     let mut log = LogStore::open(store).unwrap();
-    log.blocking_append((0..3).map(|it| entry(1, it, 10))).await.unwrap();
+    log.blocking_append((0..3).map(|it| entry(1, it, 10)))
+        .await
+        .unwrap();
     let before = disk.counts();
     log.save_committed(Some(log_id(1, 1))).await.unwrap();
     assert_eq!(disk.counts(), before);
@@ -267,7 +358,10 @@ async fn saving_the_committed_id_needs_no_extra_write() {
 
 #[tokio::test]
 async fn no_writes_are_acknowledged_after_a_disk_failure() {
-    let faults = [(Fault::Full, "free some space"), (Fault::Broken, "kernel's log")];
+    let faults = [
+        (Fault::Full, "free some space"),
+        (Fault::Broken, "kernel's log"),
+    ];
     for (after, (fault, expected)) in (0..6).flat_map(|it| faults.map(|fault| (it, fault))) {
         let disk = FakeDisk::new();
         let (store, thread) = store_over(&disk);
@@ -280,8 +374,16 @@ async fn no_writes_are_acknowledged_after_a_disk_failure() {
                 Err(error) => assert!(error.to_string().contains(expected), "{error}"),
             }
         }
-        assert_eq!(acknowledged, (0..after / 2).collect::<Vec<_>>(), "{after} {fault:?}");
-        let vote = log.save_vote(&Vote::new(9, NodeId(1))).await.unwrap_err().to_string();
+        assert_eq!(
+            acknowledged,
+            (0..after / 2).collect::<Vec<_>>(),
+            "{after} {fault:?}"
+        );
+        let vote = log
+            .save_vote(&Vote::new(9, NodeId(1)))
+            .await
+            .unwrap_err()
+            .to_string();
         assert!(vote.contains("Vote") && vote.contains(expected), "{vote}");
         thread.stop().await.unwrap();
     }

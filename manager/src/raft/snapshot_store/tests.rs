@@ -20,7 +20,9 @@ fn meta(index: u64) -> SnapshotMeta<NodeId, Peer> {
 }
 
 fn pieces(disk: &FakeDisk) -> usize {
-    disk.scan(Tree::RaftSnapshot, &KeyRange::all(), usize::MAX).unwrap().len()
+    disk.scan(Tree::RaftSnapshot, &KeyRange::all(), usize::MAX)
+        .unwrap()
+        .len()
 }
 
 fn data(bytes: usize) -> Vec<u8> {
@@ -32,8 +34,14 @@ async fn a_large_snapshot_is_compressed_once_that_is_allowed() {
     let disk = FakeDisk::new();
     let (snapshots, thread) = open(&disk);
     snapshots.store.allow_compression(true);
-    snapshots.save(meta(1), &data(100 * PIECE_BYTES_MAX)).await.unwrap();
-    assert_eq!(snapshots.load().unwrap(), Some((meta(1), data(100 * PIECE_BYTES_MAX))));
+    snapshots
+        .save(meta(1), &data(100 * PIECE_BYTES_MAX))
+        .await
+        .unwrap();
+    assert_eq!(
+        snapshots.load().unwrap(),
+        Some((meta(1), data(100 * PIECE_BYTES_MAX)))
+    );
     thread.stop().await.unwrap();
     assert_eq!(pieces(&disk), 2);
 }
@@ -47,7 +55,11 @@ async fn a_snapshot_of_any_size_replaces_the_previous_one() {
     let sizes = [0, 1, one - 1, one, one + 1, 500 * one, 2 * one];
     for (index, bytes) in (1..).zip(sizes) {
         snapshots.save(meta(index), &data(bytes)).await.unwrap();
-        assert_eq!(snapshots.load().unwrap(), Some((meta(index), data(bytes))), "{bytes}");
+        assert_eq!(
+            snapshots.load().unwrap(),
+            Some((meta(index), data(bytes))),
+            "{bytes}"
+        );
     }
     thread.stop().await.unwrap();
     assert_eq!(pieces(&disk), 3);
@@ -95,9 +107,29 @@ async fn damage_is_reported_with_its_cause() {
     let (tree, key) = (Tree::RaftSnapshot, piece_key(1, 2));
     let moved = disk.get(tree, &piece_key(1, 1)).unwrap().unwrap();
     let cases = [
-        (Write::Delete { tree, key: key.clone() }, "lacks 1 of its 4 pieces"),
-        (Write::Put { tree, key: key.clone(), value: moved }, "encrypted with another key"),
-        (Write::Put { tree, key, value: vec![2, 1] }, "written by a newer skep"),
+        (
+            Write::Delete {
+                tree,
+                key: key.clone(),
+            },
+            "lacks 1 of its 4 pieces",
+        ),
+        (
+            Write::Put {
+                tree,
+                key: key.clone(),
+                value: moved,
+            },
+            "encrypted with another key",
+        ),
+        (
+            Write::Put {
+                tree,
+                key,
+                value: vec![2, 1],
+            },
+            "written by a newer skep",
+        ),
     ];
     for (damage, expected) in cases {
         let damaged = disk.crashed(0, Loss::Tail);
@@ -111,7 +143,9 @@ async fn damage_is_reported_with_its_cause() {
 
 #[test]
 fn the_snapshot_format_is_stable() {
-    let peer = Peer { address: "10.0.0.1:7373".parse().unwrap() };
+    let peer = Peer {
+        address: "10.0.0.1:7373".parse().unwrap(),
+    };
     let peers = std::collections::BTreeMap::from([(NodeId(1), peer)]);
     let membership = openraft::Membership::new(vec![[NodeId(1)].into()], peers);
     let last_membership = openraft::StoredMembership::new(meta(3).last_log_id, membership);
@@ -122,14 +156,23 @@ fn the_snapshot_format_is_stable() {
         data_pieces: 7,
         ..Pointer::default()
     };
-    let stored = (pointer, SnapshotMeta { last_membership, ..meta(9) });
+    let stored = (
+        pointer,
+        SnapshotMeta {
+            last_membership,
+            ..meta(9)
+        },
+    );
     let encoded = codec::encode(&stored).unwrap();
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/snapshot-1.bin");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(path, &encoded).unwrap();
     }
     let golden = std::fs::read(path).unwrap();
-    assert_eq!(encoded, golden, "the written format of snapshots has changed");
+    assert_eq!(
+        encoded, golden,
+        "the written format of snapshots has changed"
+    );
     let read: (Pointer, SnapshotMeta<NodeId, Peer>) = codec::decode(&golden).unwrap();
     assert_eq!(read, stored, "old snapshots are read differently");
 }

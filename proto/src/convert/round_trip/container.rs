@@ -12,7 +12,11 @@ use common::platform::Platform;
 use std::time::Duration;
 
 fn mounts() -> Vec<Mount> {
-    let mount = |target: &str, access, source| Mount { target: target.to_owned(), access, source };
+    let mount = |target: &str, access, source| Mount {
+        target: target.to_owned(),
+        access,
+        source,
+    };
     let bind = BindMount {
         path: "/srv".to_owned(),
         missing: MissingPath::Create,
@@ -35,9 +39,17 @@ fn mounts() -> Vec<Mount> {
     };
     vec![
         mount("/data", Access::ReadOnly, MountSource::Bind(bind)),
-        mount("/plain", Access::ReadWrite, MountSource::Bind(BindMount::of_path("/srv"))),
+        mount(
+            "/plain",
+            Access::ReadWrite,
+            MountSource::Bind(BindMount::of_path("/srv")),
+        ),
         mount("/var", Access::ReadWrite, MountSource::Volume(volume)),
-        mount("/anonymous", Access::ReadWrite, MountSource::Volume(VolumeMount::default())),
+        mount(
+            "/anonymous",
+            Access::ReadWrite,
+            MountSource::Volume(VolumeMount::default()),
+        ),
         mount("/tmp", Access::ReadWrite, MountSource::Tmpfs(tmpfs)),
     ]
 }
@@ -134,7 +146,13 @@ pub(super) fn full_container() -> ContainerSpec {
             options: words("ndots:2"),
         },
         extra_hosts: [
-            ("a".to_owned(), vec![HostAddress::Ip([10, 0, 0, 2].into()), HostAddress::HostGateway]),
+            (
+                "a".to_owned(),
+                vec![
+                    HostAddress::Ip([10, 0, 0, 2].into()),
+                    HostAddress::HostGateway,
+                ],
+            ),
             ("b".to_owned(), Vec::new()),
         ]
         .into(),
@@ -169,19 +187,31 @@ fn containers() {
 #[test]
 fn missing_fields_get_defaults() {
     let image = "redis".to_owned();
-    let wire = v1::ContainerSpec { image, stop_grace_millis: 10_000, ..Default::default() };
+    let wire = v1::ContainerSpec {
+        image,
+        stop_grace_millis: 10_000,
+        ..Default::default()
+    };
     let plain = ContainerSpec::of_image("redis".parse().expect("an image"));
     assert_eq!(ContainerSpec::try_from(wire), Ok(plain));
-    let wire = v1::mount::Bind { path: "/srv".to_owned(), ..Default::default() };
+    let wire = v1::mount::Bind {
+        path: "/srv".to_owned(),
+        ..Default::default()
+    };
     assert_eq!(BindMount::try_from(wire), Ok(BindMount::of_path("/srv")));
 }
 
 #[test]
 fn health_checks() {
-    let shell = Probe { test: Some(ProbeCommand::Shell("curl -f".to_owned())), ..Probe::default() };
-    for health in
-        [HealthCheck::Disabled, HealthCheck::Enabled(Probe::default()), HealthCheck::Enabled(shell)]
-    {
+    let shell = Probe {
+        test: Some(ProbeCommand::Shell("curl -f".to_owned())),
+        ..Probe::default()
+    };
+    for health in [
+        HealthCheck::Disabled,
+        HealthCheck::Enabled(Probe::default()),
+        HealthCheck::Enabled(shell),
+    ] {
         round_trips::<v1::HealthCheck, HealthCheck>(&health);
     }
 }
@@ -194,8 +224,14 @@ fn invalid_container_specs_are_rejected() {
         (|it| it.mounts[0].source = None, "mount.source"),
         (|it| it.pull_policy = Some(0), "container.pull_policy"),
         (|it| it.network = Some(9), "container.network"),
-        (|it| it.dns.as_mut().expect("set").servers[0].push('x'), "dns.servers"),
-        (|it| it.kernel.as_mut().expect("set").ipc = Some(0), "kernel.ipc"),
+        (
+            |it| it.dns.as_mut().expect("set").servers[0].push('x'),
+            "dns.servers",
+        ),
+        (
+            |it| it.kernel.as_mut().expect("set").ipc = Some(0),
+            "kernel.ipc",
+        ),
         (
             |it| it.extra_hosts.get_mut("a").expect("set").addresses[0].of = None,
             "container.extra_hosts",
@@ -204,6 +240,11 @@ fn invalid_container_specs_are_rejected() {
     for (edit, field) in cases {
         let mut wire = v1::ContainerSpec::from(&full_container());
         edit(&mut wire);
-        assert_eq!(ContainerSpec::try_from(wire).map_err(|it| it.field).map(|_| ()), Err(field));
+        assert_eq!(
+            ContainerSpec::try_from(wire)
+                .map_err(|it| it.field)
+                .map(|_| ()),
+            Err(field)
+        );
     }
 }

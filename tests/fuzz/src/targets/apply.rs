@@ -17,8 +17,11 @@ use std::time::Duration;
 const SEPARATOR: u8 = 0xff;
 const STEPS_MAX: usize = 16;
 
-static STACKS: LazyLock<Vec<StackSpec>> =
-    LazyLock::new(|| stacks::messages().filter_map(|it| it.try_into().ok()).collect());
+static STACKS: LazyLock<Vec<StackSpec>> = LazyLock::new(|| {
+    stacks::messages()
+        .filter_map(|it| it.try_into().ok())
+        .collect()
+});
 
 #[derive(Deserialize)]
 enum Step {
@@ -59,13 +62,19 @@ fn take(step: Step, cluster: &mut Cluster) {
             cluster.create_service(*spec);
         }
         Step::UpdateService(service, mut spec) => {
-            let Some(old) = cluster.state().service(service) else { return };
+            let Some(old) = cluster.state().service(service) else {
+                return;
+            };
             spec.name = old.spec.name.clone();
             if !spec.mode.is_same_kind(old.spec.mode) {
                 spec.mode = old.spec.mode;
             }
 
-            let change = Change::SetServiceSpec { service, base: old.version, spec };
+            let change = Change::SetServiceSpec {
+                service,
+                base: old.version,
+                spec,
+            };
             cluster.request(Atomicity::AllOrNothing, vec![change]);
         }
         Step::Deploy(number) => {
@@ -83,5 +92,8 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let deployments = (0..8).map(|number| [4, number]);
     let afterwards = [SEPARATOR, 5, SEPARATOR, 6, 4];
 
-    changes.chain(deployments).map(|step| [&step[..], &afterwards].concat()).collect()
+    changes
+        .chain(deployments)
+        .map(|step| [&step[..], &afterwards].concat())
+        .collect()
 }

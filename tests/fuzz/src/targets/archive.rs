@@ -21,11 +21,18 @@ pub(crate) fn run(input: &[u8]) -> Verdict {
     assert_eq!(convert(input, PIECE_BYTES).ok(), converted);
 
     let mut survey = Export::survey();
-    if survey.push(Bytes::copy_from_slice(input), &mut Vec::new()).is_ok() {
+    if survey
+        .push(Bytes::copy_from_slice(input), &mut Vec::new())
+        .is_ok()
+    {
         drop(survey.layer_files(&layers()));
     }
 
-    if is_verified || converted.is_some() { Verdict::Accepted } else { Verdict::Refused }
+    if is_verified || converted.is_some() {
+        Verdict::Accepted
+    } else {
+        Verdict::Refused
+    }
 }
 
 fn verify(archive: &[u8], piece_bytes: usize) -> bool {
@@ -75,12 +82,24 @@ fn export(layer_paths: [String; 2]) -> Vec<u8> {
 }
 
 fn blob_path(content: &[u8]) -> String {
-    format!("blobs/{}", Digest::of(content).to_string().replace(':', "/"))
+    format!(
+        "blobs/{}",
+        Digest::of(content).to_string().replace(':', "/")
+    )
 }
 
 fn file(path: &str, content: &[u8]) -> Vec<u8> {
     let bytes = content.len() as u64;
-    let entry =
-        Entry { path: path.as_bytes(), kind: Kind::File { bytes }, mode: 0o644, modified: 0 };
-    [tar::header(&entry), content.to_vec(), vec![0; tar::padding(bytes)]].concat()
+    let entry = Entry {
+        path: path.as_bytes(),
+        kind: Kind::File { bytes },
+        mode: 0o644,
+        modified: 0,
+    };
+    [
+        tar::header(&entry),
+        content.to_vec(),
+        vec![0; tar::padding(bytes)],
+    ]
+    .concat()
 }

@@ -8,9 +8,13 @@ use manager_core::requests::recovery::recover;
 use manager_core::state::{State, Tables};
 
 pub(crate) fn run(input: &[u8]) -> Verdict {
-    let Ok(tables) = runtime::codec::decode::<Tables>(input) else { return Verdict::Refused };
+    let Ok(tables) = runtime::codec::decode::<Tables>(input) else {
+        return Verdict::Refused;
+    };
     let state = State::from(tables);
-    let Ok(recovered) = recover(&state, node(2, Role::Manager)) else { return Verdict::Refused };
+    let Ok(recovered) = recover(&state, node(2, Role::Manager)) else {
+        return Verdict::Refused;
+    };
 
     let mut cluster = Cluster::new(recovered.state);
     cluster.plan();
@@ -19,5 +23,8 @@ pub(crate) fn run(input: &[u8]) -> Verdict {
 }
 
 pub(crate) fn seeds() -> Vec<Vec<u8>> {
-    vec![Cluster::without_services().snapshot(), Cluster::example().snapshot()]
+    vec![
+        Cluster::without_services().snapshot(),
+        Cluster::example().snapshot(),
+    ]
 }

@@ -62,23 +62,34 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let mut seed = Vec::new();
 
     let tasks = MAP.services.values().flat_map(|it| &it.tasks);
-    let own_tasks: Vec<_> = tasks.filter(|it| it.node == SENDER).map(|it| it.id).collect();
+    let own_tasks: Vec<_> = tasks
+        .filter(|it| it.node == SENDER)
+        .map(|it| it.id)
+        .collect();
     sender.withdraw(&own_tasks, now);
 
     for _ in 0..12 {
         now = now + TICK * u32::from(ticks);
 
         let mut bytes = Vec::new();
-        if let Some(mut datagram) = poll(&mut sender, now).into_iter().find(|it| it.to == RECEIVER)
+        if let Some(mut datagram) = poll(&mut sender, now)
+            .into_iter()
+            .find(|it| it.to == RECEIVER)
         {
-            datagram.failure_reports.push(FailureReport { node: 3, reporter: 2, age_millis: 0 });
+            datagram.failure_reports.push(FailureReport {
+                node: 3,
+                reporter: 2,
+                age_millis: 0,
+            });
             receiver.receive(&datagram, now);
             bytes = datagram.write();
         }
         seed.extend([ticks, bytes.len() as u8]);
         seed.extend(bytes);
 
-        poll(&mut receiver, now).iter().for_each(|it| sender.receive(it, now));
+        poll(&mut receiver, now)
+            .iter()
+            .for_each(|it| sender.receive(it, now));
     }
     vec![seed]
 }

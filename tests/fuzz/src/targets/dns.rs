@@ -21,11 +21,27 @@ struct Server {
 
 static SERVER: LazyLock<Server> = LazyLock::new(|| {
     let map = Cluster::example().network_map();
-    let task = map.services.values().flat_map(|it| &it.tasks).next().expect("a task runs");
-    let client = *task.addresses.values().next().expect("the task has an address");
+    let task = map
+        .services
+        .values()
+        .flat_map(|it| &it.tasks)
+        .next()
+        .expect("a task runs");
+    let client = *task
+        .addresses
+        .values()
+        .next()
+        .expect("the task has an address");
 
-    let view = LocalView { own: task.node, map: map.clone(), ..LocalView::default() };
-    Server { index: NameIndex::of(&view), client }
+    let view = LocalView {
+        own: task.node,
+        map: map.clone(),
+        ..LocalView::default()
+    };
+    Server {
+        index: NameIndex::of(&view),
+        client,
+    }
 });
 
 pub(crate) fn run(input: &[u8]) -> Verdict {
@@ -40,13 +56,25 @@ pub(crate) fn run(input: &[u8]) -> Verdict {
             Reply::Ignore => return Verdict::Refused,
         };
 
-        assert_eq!(answer[..2], input[..2], "the answer has the ID of the query");
+        assert_eq!(
+            answer[..2],
+            input[..2],
+            "the answer has the ID of the query"
+        );
         if transport == Transport::Udp {
-            assert!(answer.len() <= DATAGRAM_BYTES_MAX, "the answer has {} bytes", answer.len());
+            assert!(
+                answer.len() <= DATAGRAM_BYTES_MAX,
+                "the answer has {} bytes",
+                answer.len()
+            );
         }
 
         let to_answer = message::reply(&SERVER.index, SERVER.client, &answer, transport, 0);
-        assert_eq!(to_answer, Reply::Ignore, "two servers would answer each other forever");
+        assert_eq!(
+            to_answer,
+            Reply::Ignore,
+            "two servers would answer each other forever"
+        );
     }
     Verdict::Accepted
 }
@@ -61,7 +89,11 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
 
     for service in Cluster::example().state().services() {
         let name = &service.spec.name;
-        let names = [name.to_string(), format!("tasks.{name}"), format!("{name}.1")];
+        let names = [
+            name.to_string(),
+            format!("tasks.{name}"),
+            format!("{name}.1"),
+        ];
         seeds.extend(names.map(|it| query(&it, TYPE_A)));
     }
     seeds

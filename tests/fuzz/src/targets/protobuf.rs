@@ -33,7 +33,11 @@ const NODE_IMAGE: u8 = 8;
 const NODE: NodeId = NodeId(1);
 
 pub(crate) fn run(input: &[u8]) -> Verdict {
-    if receive(input).is_some() { Verdict::Accepted } else { Verdict::Refused }
+    if receive(input).is_some() {
+        Verdict::Accepted
+    } else {
+        Verdict::Refused
+    }
 }
 
 fn receive(input: &[u8]) -> Option<()> {
@@ -94,7 +98,10 @@ fn describe_node(description: NodeDescription) {
 }
 
 fn update_map(update: MapUpdate) {
-    let mut view = LocalView { own: NODE, ..LocalView::default() };
+    let mut view = LocalView {
+        own: NODE,
+        ..LocalView::default()
+    };
     view.map.update(update);
     view.needed_networks();
     NameIndex::of(&view);
@@ -104,18 +111,40 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let cluster = Cluster::example();
     let state = cluster.state();
     let node = state.node(NODE).expect("the node exists");
-    let exited = Failure::Exited { code: 1, out_of_memory: true };
+    let exited = Failure::Exited {
+        code: 1,
+        out_of_memory: true,
+    };
     let failed = Observation::failed(TaskState::Failed, exited);
 
     let mut seeds = vec![
-        seed(NODE_DESCRIPTION, &v1::NodeDescription::from(&node.description)),
-        seed(MAP_UPDATE, &v1::MapUpdate::from(&cluster.network_map().complete(false))),
-        seed(ASSIGNMENTS, &v1::Assignments::from(&assignments::complete(state, NODE))),
-        seed(CONFIGS, &v1::Configs::from(&config_assignments::complete(state, NODE).0)),
+        seed(
+            NODE_DESCRIPTION,
+            &v1::NodeDescription::from(&node.description),
+        ),
+        seed(
+            MAP_UPDATE,
+            &v1::MapUpdate::from(&cluster.network_map().complete(false)),
+        ),
+        seed(
+            ASSIGNMENTS,
+            &v1::Assignments::from(&assignments::complete(state, NODE)),
+        ),
+        seed(
+            CONFIGS,
+            &v1::Configs::from(&config_assignments::complete(state, NODE).0),
+        ),
         seed(OBSERVATION, &v1::Observation::from(&failed)),
-        seed(NODE_IMAGE, &v1::NodeImage::from(&NodeImage::named("docker.io/library/web:1"))),
+        seed(
+            NODE_IMAGE,
+            &v1::NodeImage::from(&NodeImage::named("docker.io/library/web:1")),
+        ),
     ];
-    seeds.extend(state.services().map(|it| seed(SERVICE, &v1::Service::from(&**it))));
+    seeds.extend(
+        state
+            .services()
+            .map(|it| seed(SERVICE, &v1::Service::from(&**it))),
+    );
     for stack in stacks::messages() {
         seeds.push(seed(STACK, &stack));
         seeds.extend(stack.services.iter().map(|it| seed(SERVICE_SPEC, it)));

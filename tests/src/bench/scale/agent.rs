@@ -49,7 +49,11 @@ pub(super) struct Task {
 
 impl Observed {
     fn set_state(&mut self, id: u64, version: u64, state: TaskState) {
-        let new = || Task { version, arrived: runtime::clock::wall(), state: TaskState::New };
+        let new = || Task {
+            version,
+            arrived: runtime::clock::wall(),
+            state: TaskState::New,
+        };
         let before = std::mem::replace(&mut self.tasks.entry(id).or_insert_with(new).state, state);
         let running = self.running_of_version.entry(version).or_default();
         *running += u32::from(state == TaskState::Running);
@@ -79,7 +83,14 @@ impl Agent {
     ) -> anyhow::Result<Agent> {
         // Managers limit the handshakes of each address.
         let (ip, keys) = (Ipv4Addr::from(0x7fff_0001 + number), request_certificate()?);
-        let open = || connect(ip, manager, Expect::AuthorityDigest(token.authority_digest), None);
+        let open = || {
+            connect(
+                ip,
+                manager,
+                Expect::AuthorityDigest(token.authority_digest),
+                None,
+            )
+        };
         // A manager drops its handshakes once, when it starts its second thread.
         let channel = open().or_else(|_| open());
         let request = v1::JoinRequest {
@@ -90,7 +101,10 @@ impl Agent {
             kind: v1::NodeKind::AgentOnly.into(),
             ..Default::default()
         };
-        let joined = CaClient::new(channel.await?).join(request).await?.into_inner();
+        let joined = CaClient::new(channel.await?)
+            .join(request)
+            .await?
+            .into_inner();
         let credentials = Credentials::new(Identity {
             node: NodeId(joined.node),
             cluster: ClusterId(joined.cluster),
@@ -108,7 +122,10 @@ impl Agent {
             reports: 0,
             peers_digest: None,
             assigned: AssignedTasks::default(),
-            observed: Arc::new(Mutex::new(Observed { node: joined.node, ..Observed::default() })),
+            observed: Arc::new(Mutex::new(Observed {
+                node: joined.node,
+                ..Observed::default()
+            })),
         })
     }
 
@@ -119,7 +136,10 @@ impl Agent {
             let error = Box::pin(self.session(&manager)).await.err();
             self.observed().leader = None;
             let status = error.and_then(|it| it.downcast::<tonic::Status>().ok());
-            match status.as_ref().and_then(|it| it.metadata().get(LEADER)?.to_str().ok()) {
+            match status
+                .as_ref()
+                .and_then(|it| it.metadata().get(LEADER)?.to_str().ok())
+            {
                 Some(leader) => self.selector.redirected(leader.to_owned()),
                 None => self.selector.failed(),
             }
@@ -141,8 +161,15 @@ impl Agent {
         send(agent_message::Of::Hello(self.hello())).await;
         let mut client = DispatcherClient::new(channel).max_decoding_message_size(usize::MAX);
         let open = client.session(ReceiverStream::new(queue));
-        let mut messages = timeout(self.selector.connect_limit(), open).await??.into_inner();
-        let states = self.observed().tasks.iter().map(|(id, it)| (*id, it.state)).collect();
+        let mut messages = timeout(self.selector.connect_limit(), open)
+            .await??
+            .into_inner();
+        let states = self
+            .observed()
+            .tasks
+            .iter()
+            .map(|(id, it)| (*id, it.state))
+            .collect();
         send(self.report(states)).await;
         let (mut ticks, mut number) = (tokio::time::interval(HEARTBEAT_PERIOD), 0);
         let mut last_answer = Instant::now();
@@ -177,7 +204,11 @@ impl Agent {
                 Some(manager_message::Of::Heartbeat(_)) => last_answer = Instant::now(),
                 // The benchmark removes no tasks.
                 Some(manager_message::Of::Assignments(it)) if !it.put.is_empty() => {
-                    let states = it.put.iter().map(|it| self.obey(it)).collect::<Result<_, _>>()?;
+                    let states = it
+                        .put
+                        .iter()
+                        .map(|it| self.obey(it))
+                        .collect::<Result<_, _>>()?;
                     send(self.report(states)).await;
                 }
                 Some(manager_message::Of::TaskReportsCommitted(number)) => {
@@ -197,8 +228,11 @@ impl Agent {
             DesiredState::Running => TaskState::Running,
             _ => TaskState::Shutdown,
         };
-        self.assigned.0.insert(TaskId(assignment.task), assignment.desired().try_into()?);
-        self.observed().set_state(assignment.task, version(assignment).unwrap_or(0), state);
+        self.assigned
+            .0
+            .insert(TaskId(assignment.task), assignment.desired().try_into()?);
+        self.observed()
+            .set_state(assignment.task, version(assignment).unwrap_or(0), state);
         Ok((assignment.task, state))
     }
 
@@ -206,23 +240,37 @@ impl Agent {
         self.reports += 1;
         self.observed().uncommitted = Some(self.reports);
         let report = |(task, state): (u64, TaskState)| {
-            let observed = Some(v1::Observation { state: state.into(), ..Default::default() });
+            let observed = Some(v1::Observation {
+                state: state.into(),
+                ..Default::default()
+            });
             v1::TaskReport { task, observed }
         };
         let reports = states.into_iter().map(report).collect();
-        agent_message::Of::TaskReports(v1::TaskReports { number: self.reports, reports })
+        agent_message::Of::TaskReports(v1::TaskReports {
+            number: self.reports,
+            reports,
+        })
     }
 
     fn hello(&self) -> v1::Hello {
         let platform = common::platform::Platform::from_machine("linux", "x86_64");
         let image = common::image::NodeImage::named("docker.io/library/box:1");
-        let image = common::image::NodeImage { platform: platform.clone(), ..image };
+        let image = common::image::NodeImage {
+            platform: platform.clone(),
+            ..image
+        };
         let feature_level = common::cluster::FEATURE_LEVEL;
-        let description =
-            common::node::NodeDescription { platform, feature_level, ..Default::default() };
+        let description = common::node::NodeDescription {
+            platform,
+            feature_level,
+            ..Default::default()
+        };
         v1::Hello {
             description: Some((&description).into()),
-            images: Some(v1::Images { images: vec![(&image).into()] }),
+            images: Some(v1::Images {
+                images: vec![(&image).into()],
+            }),
             volumes: Some(v1::Volumes::default()),
             kind: v1::NodeKind::AgentOnly.into(),
             address: format!("{}:7373", self.ip),
@@ -246,5 +294,11 @@ async fn connect(
     let socket = TcpSocket::new_v4()?;
     socket.bind(SocketAddr::from((source, 0)))?;
     let stream = socket.connect(manager.parse()?).await?;
-    Ok(Box::pin(runtime::net::connect_over(stream, manager, expect, credentials)).await?)
+    Ok(Box::pin(runtime::net::connect_over(
+        stream,
+        manager,
+        expect,
+        credentials,
+    ))
+    .await?)
 }

@@ -134,8 +134,9 @@ impl World {
         self.recorded.clear();
         for step in script.split(';') {
             let words: Vec<&str> = step.split_whitespace().collect();
-            let numbers =
-                words[1..].iter().map(|it| it.parse::<u64>().expect("steps take numbers"));
+            let numbers = words[1..]
+                .iter()
+                .map(|it| it.parse::<u64>().expect("steps take numbers"));
             self.step(words[0], &numbers.collect::<Vec<u64>>());
         }
         self.summary()
@@ -159,7 +160,11 @@ impl World {
             ("loss", [percent]) => self.loss_percent = *percent,
             ("lie", [liar, victim]) => {
                 let node = u16::try_from(*victim).expect("there are few nodes");
-                let report = |reporter| FailureReport { node, reporter, age_millis: 0 };
+                let report = |reporter| FailureReport {
+                    node,
+                    reporter,
+                    age_millis: 0,
+                };
                 self.liar = (*liar, (1..=8).map(report).collect());
             }
             ("freeze", [node]) => self.node(*node).is_frozen = true,
@@ -178,7 +183,9 @@ impl World {
             ("serving", tasks) => {
                 self.map = map(self.map.peers.len() as u64, tasks);
                 let (map, now) = (self.map.clone(), at(self.now));
-                self.nodes.values_mut().for_each(|it| it.peers.update_map(&map, now));
+                self.nodes
+                    .values_mut()
+                    .for_each(|it| it.peers.update_map(&map, now));
                 let all: Vec<u64> = self.nodes.keys().copied().collect();
                 all.into_iter().for_each(|it| self.wake(it));
             }
@@ -225,7 +232,9 @@ impl World {
             });
             let wake = wakes.min();
             let next = arrival.into_iter().chain(wake.map(|(at, _)| at)).min();
-            let Some(next) = next.filter(|it| *it <= end) else { break };
+            let Some(next) = next.filter(|it| *it <= end) else {
+                break;
+            };
             self.now = self.now.max(next);
             if arrival == Some(next) {
                 let (_, (to, bytes)) = self.in_flight.pop_first().expect("a datagram is in flight");
@@ -238,7 +247,9 @@ impl World {
     }
 
     fn deliver(&mut self, to: u64, bytes: Vec<u8>) {
-        let Some(node) = self.nodes.get_mut(&to) else { return };
+        let Some(node) = self.nodes.get_mut(&to) else {
+            return;
+        };
         node.inbox.push(bytes);
         if !node.is_frozen {
             self.wake(to);
@@ -251,7 +262,8 @@ impl World {
         self.awake.insert((now, id));
         let node = self.node(id);
         for bytes in std::mem::take(&mut node.inbox) {
-            node.peers.receive(&Datagram::read(&bytes).expect("a valid datagram"), at(now));
+            node.peers
+                .receive(&Datagram::read(&bytes).expect("a valid datagram"), at(now));
         }
         if let Some((_, version)) = node.applies.take_if(|(at, _)| *at <= now) {
             node.peers.mark_applied(version);
@@ -268,8 +280,11 @@ impl World {
         // At least one millisecond later: the clock has no finer resolution.
         node.wake = wake.map(|it| (it.0 / 1_000_000 - 1_000).max(now + 1));
         let (peers, stopping) = (&node.peers, &mut node.stopping);
-        let stopped: Vec<TaskId> =
-            stopping.keys().copied().filter(|it| peers.is_withdrawn(*it)).collect();
+        let stopped: Vec<TaskId> = stopping
+            .keys()
+            .copied()
+            .filter(|it| peers.is_withdrawn(*it))
+            .collect();
         stopping.retain(|it, _| !stopped.contains(it));
         let observations = node.peers.observations().clone();
         let before = std::mem::replace(&mut node.observations, observations.clone());
@@ -301,19 +316,41 @@ impl World {
 
     fn observe(&mut self, node: u64, what: String) {
         let after = self.now - self.started_at;
-        self.observations.entry(what).or_default().push((node, after));
+        self.observations
+            .entry(what)
+            .or_default()
+            .push((node, after));
     }
 
     fn summary(&self) -> String {
         let line = |(what, by): (&String, &Vec<(u64, u64)>)| {
             let nodes: BTreeSet<String> = by.iter().map(|(node, _)| format!("{node:>2}")).collect();
             let nodes: Vec<&str> = nodes.iter().map(|it| it.trim()).collect();
-            let first = by.iter().map(|(_, at)| at).min().expect("there is an observation");
-            let last = by.iter().map(|(_, at)| at).max().expect("there is an observation");
-            let times = if by.len() > nodes.len() { ", repeatedly" } else { "" };
-            format!("{what}: {} after {first} to {last} ms{times}", nodes.join(" "))
+            let first = by
+                .iter()
+                .map(|(_, at)| at)
+                .min()
+                .expect("there is an observation");
+            let last = by
+                .iter()
+                .map(|(_, at)| at)
+                .max()
+                .expect("there is an observation");
+            let times = if by.len() > nodes.len() {
+                ", repeatedly"
+            } else {
+                ""
+            };
+            format!(
+                "{what}: {} after {first} to {last} ms{times}",
+                nodes.join(" ")
+            )
         };
-        self.observations.iter().map(line).collect::<Vec<String>>().join("\n")
+        self.observations
+            .iter()
+            .map(line)
+            .collect::<Vec<String>>()
+            .join("\n")
     }
 
     fn arrives(&mut self, from: u64, to: u64) -> bool {

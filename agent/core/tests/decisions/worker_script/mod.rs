@@ -33,7 +33,10 @@ pub(crate) fn check(script: &str, expected: expect_test::Expect) {
             ["empty"] => lines.push(format!("empty: {}", worker.is_empty())),
             ["reports"] => {
                 let reports = worker.task_reports().map(|it| show(&Action::Report(it)));
-                lines.push(format!("reports: {}", reports.collect::<Vec<_>>().join(", ")));
+                lines.push(format!(
+                    "reports: {}",
+                    reports.collect::<Vec<_>>().join(", ")
+                ));
             }
             words => {
                 let input = read(words);
@@ -72,27 +75,40 @@ fn read(words: &[&str]) -> Input {
         }
         ["engine-lost"] => Input::EngineLost,
         ["event", name, kind] => Input::Container(event(task(name), kind)),
-        ["progress", name, message] => {
-            Input::Progress { task: task(name), message: (*message).to_owned() }
-        }
-        ["done", name, what] => {
-            Input::Finished { task: task(name), outcome: done(task(name), what) }
-        }
+        ["progress", name, message] => Input::Progress {
+            task: task(name),
+            message: (*message).to_owned(),
+        },
+        ["done", name, what] => Input::Finished {
+            task: task(name),
+            outcome: done(task(name), what),
+        },
         ["probed", name, number, found] => {
             let found = match found.strip_prefix("fail:") {
                 Some(why) => Err(failure(why)),
                 None => Ok(health(found)),
             };
-            Input::Probed { task: task(name), number: number.parse().unwrap(), found }
+            Input::Probed {
+                task: task(name),
+                number: number.parse().unwrap(),
+                found,
+            }
         }
-        ["port-checked", name] => Input::PortChecked { task: task(name), remark: None },
+        ["port-checked", name] => Input::PortChecked {
+            task: task(name),
+            remark: None,
+        },
         ["listens", name, ports @ ..] => {
             let ports = ListeningPorts::new(ports.iter().map(|it| it.parse().unwrap()).collect());
-            Input::PortsWatched { task: task(name), ports: Some(ports) }
+            Input::PortsWatched {
+                task: task(name),
+                ports: Some(ports),
+            }
         }
-        ["fail", name, what, why] => {
-            Input::Finished { task: task(name), outcome: failed(what, failure(why)) }
-        }
+        ["fail", name, what, why] => Input::Finished {
+            task: task(name),
+            outcome: failed(what, failure(why)),
+        },
         other => panic!("unknown step: {other:?}"),
     }
 }
@@ -110,16 +126,28 @@ pub(crate) fn container(task: TaskId) -> ContainerId {
 fn assigned(text: &str) -> Assignment {
     if let Some(text) = text.strip_suffix('@') {
         let addresses = [(NetworkId(1), [10, 0, 0, 2].into())].into();
-        return Assignment { addresses, ..assigned(text) };
+        return Assignment {
+            addresses,
+            ..assigned(text)
+        };
     }
 
     let (name, desired) = text.split_once('=').unwrap();
-    let (desired, at_most_one) =
-        desired.strip_suffix("-once").map_or((desired, false), |it| (it, true));
+    let (desired, at_most_one) = desired
+        .strip_suffix("-once")
+        .map_or((desired, false), |it| (it, true));
     let (desired, policy) = desired.split_once(':').unwrap_or((desired, "missing"));
     let (policy, share) = policy.split_once('/').unwrap_or((policy, "prefer"));
-    let policy = PullPolicy::VALUES.iter().find(|(word, _)| *word == policy).unwrap().1;
-    let share = ImageShare::VALUES.iter().find(|(word, _)| *word == share).unwrap().1;
+    let policy = PullPolicy::VALUES
+        .iter()
+        .find(|(word, _)| *word == policy)
+        .unwrap()
+        .1;
+    let share = ImageShare::VALUES
+        .iter()
+        .find(|(word, _)| *word == share)
+        .unwrap()
+        .1;
     let desired = match desired {
         "ready" => DesiredState::Ready,
         "run" => DesiredState::Running,
@@ -147,13 +175,20 @@ pub(crate) fn assignment(task: TaskId, desired: DesiredState) -> Assignment {
         was_running: false,
         keeps_anonymous_volumes: false,
         addresses: [].into(),
-        spec: Arc::new(TaskSpec::of_container(ContainerSpec::of_image("redis:7".parse().unwrap()))),
+        spec: Arc::new(TaskSpec::of_container(ContainerSpec::of_image(
+            "redis:7".parse().unwrap(),
+        ))),
     }
 }
 
 fn exit(text: &str) -> Exit {
-    let (code, out_of_memory) = text.strip_suffix('!').map_or((text, false), |it| (it, true));
-    Exit { code: code.parse().unwrap(), out_of_memory }
+    let (code, out_of_memory) = text
+        .strip_suffix('!')
+        .map_or((text, false), |it| (it, true));
+    Exit {
+        code: code.parse().unwrap(),
+        out_of_memory,
+    }
 }
 
 fn listed(text: &str) -> ListedContainer {
@@ -165,7 +200,11 @@ fn listed(text: &str) -> ListedContainer {
         None if phase == "killed" => Phase::KilledByWatchdog,
         Some(_) | None => Phase::Running(health(phase)),
     };
-    ListedContainer { task: task(name), id: container(task(name)), phase }
+    ListedContainer {
+        task: task(name),
+        id: container(task(name)),
+        phase,
+    }
 }
 
 /// `starting`, `starting:2:refused`, `engine-starting`, `healthy` or `unhealthy:refused`; `running`
@@ -182,15 +221,24 @@ fn health(text: &str) -> Health {
             ..startup_health(0, "")
         }),
         ["healthy"] => Health::Healthy,
-        ["unhealthy", detail] => Health::Unhealthy { detail: (*detail).to_owned() },
+        ["unhealthy", detail] => Health::Unhealthy {
+            detail: (*detail).to_owned(),
+        },
         other => panic!("{other:?}"),
     }
 }
 
 /// A container that the engine checks every 30 seconds.
 pub(crate) fn startup_health(failures: u64, output: &str) -> StartupHealth {
-    let startup_probes = StartupProbes::Agent { interval: Duration::from_secs(30) };
-    StartupHealth { failures, failures_max: 3, output: output.to_owned(), startup_probes }
+    let startup_probes = StartupProbes::Agent {
+        interval: Duration::from_secs(30),
+    };
+    StartupHealth {
+        failures,
+        failures_max: 3,
+        output: output.to_owned(),
+        startup_probes,
+    }
 }
 
 fn event(task: TaskId, kind: &str) -> ContainerEvent {
@@ -203,7 +251,11 @@ fn event(task: TaskId, kind: &str) -> ContainerEvent {
         None if kind == "killed" => ContainerEventKind::KilledByWatchdog,
         other => panic!("{other:?}"),
     };
-    ContainerEvent { task, id: container(task), kind }
+    ContainerEvent {
+        task,
+        id: container(task),
+        kind,
+    }
 }
 
 fn done(task: TaskId, what: &str) -> Outcome {
@@ -214,7 +266,9 @@ fn done(task: TaskId, what: &str) -> Outcome {
         "stopped" => Outcome::Stopped(Ok(())),
         "removed" => Outcome::Removed(Ok(())),
         other => {
-            let found = other.strip_prefix("started:").unwrap_or_else(|| panic!("{other}"));
+            let found = other
+                .strip_prefix("started:")
+                .unwrap_or_else(|| panic!("{other}"));
             Outcome::Started(Ok(health(found)))
         }
     }
@@ -239,7 +293,9 @@ fn failure(why: &str) -> OperationFailure {
         "no-image" => OperationFailure::NoSuchImage { detail },
         "registry" => OperationFailure::RegistryUnreachable { detail },
         "copy" => OperationFailure::ImageCopyFailed { detail },
-        "bind" => OperationFailure::BindSourceMissing { path: "/data".to_owned() },
+        "bind" => OperationFailure::BindSourceMissing {
+            path: "/data".to_owned(),
+        },
         "name-taken" => OperationFailure::NameTaken,
         "no-lease" => OperationFailure::NoLease,
         "no-container" => OperationFailure::NoSuchContainer,
@@ -275,7 +331,12 @@ fn show(action: &Action) -> String {
             };
             format!("{verb} {}", task.0)
         }
-        Action::Probe(Probe { task, number, after, .. }) => {
+        Action::Probe(Probe {
+            task,
+            number,
+            after,
+            ..
+        }) => {
             format!("probe {} #{number} in {} s", task.0, after.as_secs())
         }
         Action::WaitForPort { task, .. } => format!("wait for port {}", task.0),

@@ -41,7 +41,13 @@ impl PeerTunnels {
         let public_key = PublicKey::from(config.public_key.0);
         let limiter = RateLimiter::new(&public_key, HANDSHAKES_MAX);
         let (private_key, buffer) = (private_key.clone(), vec![0; PACKET_BYTES_MAX]);
-        PeerTunnels { private_key, public_key, limiter, peers: BTreeMap::new(), buffer }
+        PeerTunnels {
+            private_key,
+            public_key,
+            limiter,
+            peers: BTreeMap::new(),
+            buffer,
+        }
     }
 
     /// Starts a handshake with each new peer at once: the peer may still have a session with an
@@ -55,7 +61,8 @@ impl PeerTunnels {
         if self.public_key.as_bytes() != &config.public_key.0 {
             *self = PeerTunnels::new(config, private_key);
         }
-        self.peers.retain(|address, it| config.peers.get(address) == Some(&it.peer));
+        self.peers
+            .retain(|address, it| config.peers.get(address) == Some(&it.peer));
         let unlimited = Arc::new(RateLimiter::new(&self.public_key, u64::MAX));
         for (address, peer) in &config.peers {
             if self.peers.contains_key(address) {
@@ -64,8 +71,13 @@ impl PeerTunnels {
             let (private_key, key) = (self.private_key.clone(), PublicKey::from(peer.public_key.0));
             let unlimited = Some(Arc::clone(&unlimited));
             let tunnel = Tunn::new(private_key, key, None, None, index(*address), unlimited);
-            let mut new = PeerTunnel { peer: *peer, tunnel };
-            let handshake = new.tunnel.format_handshake_initiation(&mut self.buffer, false);
+            let mut new = PeerTunnel {
+                peer: *peer,
+                tunnel,
+            };
+            let handshake = new
+                .tunnel
+                .format_handshake_initiation(&mut self.buffer, false);
             new.send(&handshake, socket);
             self.peers.insert(*address, new);
         }
@@ -81,8 +93,12 @@ impl PeerTunnels {
     }
 
     pub(super) fn encrypt(&mut self, packet: &[u8], socket: &UdpSocket) {
-        let Some(IpAddr::V4(to)) = Tunn::dst_address(packet) else { return };
-        let Some(peer) = self.peers.get_mut(&to) else { return };
+        let Some(IpAddr::V4(to)) = Tunn::dst_address(packet) else {
+            return;
+        };
+        let Some(peer) = self.peers.get_mut(&to) else {
+            return;
+        };
         let result = peer.tunnel.encapsulate(packet, &mut self.buffer);
         peer.send(&result, socket);
     }
@@ -95,9 +111,15 @@ impl PeerTunnels {
         socket: &UdpSocket,
         device: &Tun,
     ) {
-        let Some(address) = self.sender(packet, from, socket) else { return };
-        let Some(peer) = self.peers.get_mut(&address) else { return };
-        let mut result = peer.tunnel.decapsulate(Some(from.ip()), packet, &mut self.buffer);
+        let Some(address) = self.sender(packet, from, socket) else {
+            return;
+        };
+        let Some(peer) = self.peers.get_mut(&address) else {
+            return;
+        };
+        let mut result = peer
+            .tunnel
+            .decapsulate(Some(from.ip()), packet, &mut self.buffer);
         // After a handshake, boringtun returns the queued packets one by one.
         while let TunnResult::WriteToNetwork(_) = result {
             peer.send(&result, socket);
@@ -112,13 +134,20 @@ impl PeerTunnels {
     }
 
     fn sender(&mut self, packet: &[u8], from: SocketAddr, socket: &UdpSocket) -> Option<Ipv4Addr> {
-        let receiver = match self.limiter.verify_packet(Some(from.ip()), packet, &mut self.buffer) {
+        let receiver = match self
+            .limiter
+            .verify_packet(Some(from.ip()), packet, &mut self.buffer)
+        {
             Ok(Packet::HandshakeInit(handshake)) => {
                 let handshake =
                     parse_handshake_anon(&self.private_key, &self.public_key, &handshake).ok()?;
                 let is_sender =
                     |it: &PeerTunnel| it.peer.public_key.0 == handshake.peer_static_public;
-                return self.peers.iter().find(|(_, it)| is_sender(it)).map(|(it, _)| *it);
+                return self
+                    .peers
+                    .iter()
+                    .find(|(_, it)| is_sender(it))
+                    .map(|(it, _)| *it);
             }
             Ok(Packet::HandshakeResponse(it)) => it.receiver_idx,
             Ok(Packet::PacketCookieReply(it)) => it.receiver_idx,
@@ -128,7 +157,10 @@ impl PeerTunnels {
                 return None;
             }
         };
-        self.peers.keys().copied().find(|it| index(*it) == receiver >> 8)
+        self.peers
+            .keys()
+            .copied()
+            .find(|it| index(*it) == receiver >> 8)
     }
 }
 

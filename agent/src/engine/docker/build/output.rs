@@ -103,7 +103,9 @@ impl BuildOutput {
         }
         // The size of a download changes too often.
         if !message.status.is_empty() && message.progress_detail.is_empty() {
-            return format!("{} {}\n", message.id, message.status).trim_start().to_owned();
+            return format!("{} {}\n", message.id, message.status)
+                .trim_start()
+                .to_owned();
         }
         message.stream
     }
@@ -111,13 +113,20 @@ impl BuildOutput {
     fn steps(&mut self, status: BuildKitStatus) -> String {
         let mut text = String::new();
         for vertex in status.vertexes {
-            let Some(started) = vertex.started else { continue };
+            let Some(started) = vertex.started else {
+                continue;
+            };
             let next = self.steps.len() + 1;
             let step = self.steps.entry(vertex.digest).or_insert_with(|| {
                 text += &format!("#{next} {}\n", vertex.name);
-                Step { number: next, has_ended: false }
+                Step {
+                    number: next,
+                    has_ended: false,
+                }
             });
-            let Some(completed) = vertex.completed.filter(|_| !step.has_ended) else { continue };
+            let Some(completed) = vertex.completed.filter(|_| !step.has_ended) else {
+                continue;
+            };
             step.has_ended = true;
             let result = match (vertex.error.as_str(), vertex.cached) {
                 ("", true) => "CACHED".to_owned(),
@@ -172,7 +181,10 @@ mod tests {
         ];
         let mut lines = lines.map(str::to_owned).to_vec();
         let text = "Step 1/2 : FROM redis\n7 Pulling from library/redis\n";
-        assert_eq!(read(&lines), (text.to_owned(), Ok("sha256:00ff".to_owned())));
+        assert_eq!(
+            read(&lines),
+            (text.to_owned(), Ok("sha256:00ff".to_owned()))
+        );
         lines
             .push(r#"{"errorDetail":{"code":1,"message":"it returned 1"},"error":"x"}"#.to_owned());
         assert_eq!(read(&lines).1, Err("it returned 1".to_owned()));
@@ -181,17 +193,39 @@ mod tests {
 
     #[test]
     fn buildkit() {
-        let time = |seconds| Some(Time { seconds, nanos: 500_000_000 });
+        let time = |seconds| {
+            Some(Time {
+                seconds,
+                nanos: 500_000_000,
+            })
+        };
         let waiting = Vertex {
             digest: "a".to_owned(),
             name: "[1/2] FROM redis".to_owned(),
             ..Vertex::default()
         };
-        let started = Vertex { started: time(1), ..waiting.clone() };
-        let ended = Vertex { completed: time(3), ..started.clone() };
-        let cached = Vertex { digest: "b".to_owned(), cached: true, ..ended.clone() };
-        let failed = Vertex { digest: "c".to_owned(), error: "oh".to_owned(), ..ended.clone() };
-        let log = VertexLog { vertex: "a".to_owned(), message: b"one\ntwo\n".to_vec() };
+        let started = Vertex {
+            started: time(1),
+            ..waiting.clone()
+        };
+        let ended = Vertex {
+            completed: time(3),
+            ..started.clone()
+        };
+        let cached = Vertex {
+            digest: "b".to_owned(),
+            cached: true,
+            ..ended.clone()
+        };
+        let failed = Vertex {
+            digest: "c".to_owned(),
+            error: "oh".to_owned(),
+            ..ended.clone()
+        };
+        let log = VertexLog {
+            vertex: "a".to_owned(),
+            message: b"one\ntwo\n".to_vec(),
+        };
         let line = |vertexes: Vec<Vertex>, logs: Vec<VertexLog>| {
             let status = STANDARD.encode(BuildKitStatus { vertexes, logs }.encode_to_vec());
             format!(r#"{{"id":"moby.buildkit.trace","aux":"{status}"}}"#)
@@ -212,6 +246,9 @@ mod tests {
 #3 [1/2] FROM redis
 #3 ERROR: oh
 ";
-        assert_eq!(read(&lines), (text.to_owned(), Ok("sha256:00ff".to_owned())));
+        assert_eq!(
+            read(&lines),
+            (text.to_owned(), Ok("sha256:00ff".to_owned()))
+        );
     }
 }

@@ -38,7 +38,12 @@ pub(in crate::engine::docker) fn container(
         stop_signal: spec.stop_signal.clone(),
         stop_timeout: Some(whole_seconds(spec.stop_grace)),
         exposed_ports: non_empty(
-            &assignment.spec.host_ports.iter().map(exposed).collect::<Vec<_>>(),
+            &assignment
+                .spec
+                .host_ports
+                .iter()
+                .map(exposed)
+                .collect::<Vec<_>>(),
         ),
         host_config: Some(host_config(&assignment.spec)),
         ..ContainerCreateBody::default()
@@ -50,7 +55,12 @@ fn environment(task: &TaskSpec) -> Vec<String> {
     let reserved = task.generic.iter();
     let variables =
         reserved.map(|(kind, n)| format!("DOCKER_RESOURCE_{}={n}", kind.to_uppercase()));
-    task.container.env.iter().cloned().chain(variables).collect()
+    task.container
+        .env
+        .iter()
+        .cloned()
+        .chain(variables)
+        .collect()
 }
 
 fn non_empty(texts: &[String]) -> Option<Vec<String>> {
@@ -134,13 +144,20 @@ fn port_bindings(ports: &[Port]) -> Option<PortMap> {
             // An empty string means any free port.
             host_port: Some(port.published.map(|it| it.to_string()).unwrap_or_default()),
         };
-        bindings.entry(exposed(port)).or_default().get_or_insert_default().push(binding);
+        bindings
+            .entry(exposed(port))
+            .or_default()
+            .get_or_insert_default()
+            .push(binding);
     }
     (!bindings.is_empty()).then_some(bindings)
 }
 
 fn log_config(logging: &Logging) -> HostConfigLogConfig {
-    HostConfigLogConfig { typ: logging.driver.clone(), config: pairs(&logging.options) }
+    HostConfigLogConfig {
+        typ: logging.driver.clone(),
+        config: pairs(&logging.options),
+    }
 }
 
 fn kernel(kernel: &Kernel) -> HostConfig {
@@ -148,8 +165,11 @@ fn kernel(kernel: &Kernel) -> HostConfig {
     let requests: Vec<DeviceRequest> = kernel.device_requests.iter().map(device_request).collect();
     let ulimits: Vec<ResourcesUlimits> = kernel.ulimits.iter().map(ulimit).collect();
     // The API does not have this option. Docker's command line also replaces it by empty lists.
-    let (unmasks, security): (Vec<String>, Vec<String>) =
-        kernel.security_options.iter().cloned().partition(|it| it == SYSTEM_PATHS_UNCONFINED);
+    let (unmasks, security): (Vec<String>, Vec<String>) = kernel
+        .security_options
+        .iter()
+        .cloned()
+        .partition(|it| it == SYSTEM_PATHS_UNCONFINED);
     let unmasked = (!unmasks.is_empty()).then(Vec::new);
     HostConfig {
         privileged: Some(kernel.privileged),
@@ -219,20 +239,46 @@ fn device_request(request: &DeviceRequestSpec) -> DeviceRequest {
 }
 
 fn ulimit((name, limit): (&String, &Ulimit)) -> ResourcesUlimits {
-    ResourcesUlimits { name: Some(name.clone()), soft: Some(limit.soft), hard: Some(limit.hard) }
+    ResourcesUlimits {
+        name: Some(name.clone()),
+        soft: Some(limit.soft),
+        hard: Some(limit.hard),
+    }
 }
 
 /// skep's labels, and Swarm's labels with the same meaning, so that existing dashboards and queries
 /// keep working.
 pub(super) fn labels(owner: Owner, assignment: &Assignment) -> HashMap<String, String> {
-    let mut labels: HashMap<_, _> = assignment.spec.container.labels.clone().into_iter().collect();
+    let mut labels: HashMap<_, _> = assignment
+        .spec
+        .container
+        .labels
+        .clone()
+        .into_iter()
+        .collect();
     let task_name = assignment.container_name();
     let values = [
-        ("skep.service.name", "com.docker.swarm.service.name", assignment.service_name.clone()),
-        ("skep.service.id", "com.docker.swarm.service.id", assignment.service.to_string()),
-        (TASK_LABEL, "com.docker.swarm.task.id", assignment.task.to_string()),
+        (
+            "skep.service.name",
+            "com.docker.swarm.service.name",
+            assignment.service_name.clone(),
+        ),
+        (
+            "skep.service.id",
+            "com.docker.swarm.service.id",
+            assignment.service.to_string(),
+        ),
+        (
+            TASK_LABEL,
+            "com.docker.swarm.task.id",
+            assignment.task.to_string(),
+        ),
         ("skep.task.name", "com.docker.swarm.task.name", task_name),
-        (NODE_LABEL, "com.docker.swarm.node.id", owner.node.to_string()),
+        (
+            NODE_LABEL,
+            "com.docker.swarm.node.id",
+            owner.node.to_string(),
+        ),
     ];
     for (ours, swarms, value) in values {
         labels.insert(ours.to_owned(), value.clone());

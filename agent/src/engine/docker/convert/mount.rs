@@ -32,7 +32,9 @@ pub(super) fn mounts(specs: &[Mount]) -> Mounts {
                 mounts.mounts.push(tmpfs(mount, source));
             }
             MountSource::Tmpfs(source) => {
-                mounts.tmpfs.insert(mount.target.clone(), tmpfs_options(mount, source));
+                mounts
+                    .tmpfs
+                    .insert(mount.target.clone(), tmpfs_options(mount, source));
             }
         }
     }
@@ -42,7 +44,9 @@ pub(super) fn mounts(specs: &[Mount]) -> Mounts {
 /// The missing folders that skep must create, because the engine does not do it for their format.
 pub(in crate::engine::docker) fn folders_to_create(spec: &ContainerSpec) -> Vec<String> {
     let folder = |mount: &Mount| {
-        let MountSource::Bind(source) = &mount.source else { return None };
+        let MountSource::Bind(source) = &mount.source else {
+            return None;
+        };
         let is_ours = source.missing == MissingPath::Create && bind_format(mount, source).is_none();
         is_ours.then(|| source.path.clone())
     };
@@ -55,17 +59,23 @@ pub(in crate::engine::docker) fn unsupported_by(
     version: ClientVersion,
     spec: &ContainerSpec,
 ) -> Option<String> {
-    const SUBPATHS: ClientVersion = ClientVersion { major_version: 1, minor_version: 45 };
-    const RECURSIVE_READ_ONLY: ClientVersion =
-        ClientVersion { major_version: 1, minor_version: 44 };
+    const SUBPATHS: ClientVersion = ClientVersion {
+        major_version: 1,
+        minor_version: 45,
+    };
+    const RECURSIVE_READ_ONLY: ClientVersion = ClientVersion {
+        major_version: 1,
+        minor_version: 44,
+    };
     spec.mounts.iter().find_map(|mount| {
         let (what, since) = match &mount.source {
-            MountSource::Bind(BindMount { recursion: Recursion::ReadOnly, .. }) => {
-                ("a recursively read-only folder", RECURSIVE_READ_ONLY)
-            }
-            MountSource::Volume(VolumeMount { subpath: Some(_), .. }) => {
-                ("a subpath of a volume", SUBPATHS)
-            }
+            MountSource::Bind(BindMount {
+                recursion: Recursion::ReadOnly,
+                ..
+            }) => ("a recursively read-only folder", RECURSIVE_READ_ONLY),
+            MountSource::Volume(VolumeMount {
+                subpath: Some(_), ..
+            }) => ("a subpath of a volume", SUBPATHS),
             MountSource::Bind(_) | MountSource::Volume(_) | MountSource::Tmpfs(_) => return None,
         };
         (version < since).then(|| {
@@ -89,7 +99,12 @@ fn bind_format(mount: &Mount, source: &BindMount) -> Option<String> {
         Access::ReadOnly => "ro",
     }];
     options.extend(source.propagation.map(Propagation::as_str));
-    Some(format!("{}:{}:{}", source.path, mount.target, options.join(",")))
+    Some(format!(
+        "{}:{}:{}",
+        source.path,
+        mount.target,
+        options.join(",")
+    ))
 }
 
 fn shared(mount: &Mount) -> DockerMount {
@@ -156,7 +171,9 @@ fn tmpfs(mount: &Mount, source: &TmpfsMount) -> DockerMount {
     DockerMount {
         typ: Some(MountType::TMPFS),
         tmpfs_options: Some(MountTmpfsOptions {
-            size_bytes: source.size_bytes.map(|it| i64::try_from(it).unwrap_or(i64::MAX)),
+            size_bytes: source
+                .size_bytes
+                .map(|it| i64::try_from(it).unwrap_or(i64::MAX)),
             mode: source.mode.map(i64::from),
             options: None,
         }),

@@ -22,7 +22,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-const OWNER: Owner = Owner { node: NodeId(2), cluster: ClusterId(3) };
+const OWNER: Owner = Owner {
+    node: NodeId(2),
+    cluster: ClusterId(3),
+};
 
 fn assignment(container: ContainerSpec) -> Assignment {
     Assignment {
@@ -39,8 +42,14 @@ fn assignment(container: ContainerSpec) -> Assignment {
         addresses: [].into(),
         spec: Arc::new(TaskSpec {
             pids_max: Some(50),
-            limits: Resources { cpu_nanos: 500_000_000, memory_bytes: 64 << 20 },
-            reservations: Resources { cpu_nanos: 0, memory_bytes: 32 << 20 },
+            limits: Resources {
+                cpu_nanos: 500_000_000,
+                memory_bytes: 64 << 20,
+            },
+            reservations: Resources {
+                cpu_nanos: 0,
+                memory_bytes: 32 << 20,
+            },
             generic: [("gpu".to_owned(), 2)].into(),
             ..TaskSpec::of_container(container)
         }),
@@ -70,9 +79,15 @@ fn labels_are_ours_and_swarms() {
         // A user's label cannot replace the task ID.
         (TASK_LABEL.to_owned(), "forged".to_owned()),
     ]);
-    let assignment = assignment(ContainerSpec { labels: own, ..spec() });
+    let assignment = assignment(ContainerSpec {
+        labels: own,
+        ..spec()
+    });
     let labels: BTreeMap<_, _> = labels(OWNER, &assignment).into_iter().collect();
-    let text: Vec<String> = labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let text: Vec<String> = labels
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
     expect![[r#"
         com.docker.stack.namespace=shop
         com.docker.swarm.node.id=0000000000002
@@ -106,21 +121,43 @@ fn commands_and_limits() {
     check(container.clone(), "/Entrypoint", expect!["null"]);
     check(container.clone(), "/StopTimeout", expect!["2"]);
     check(container.clone(), "/StopSignal", expect![[r#""SIGINT""#]]);
-    check(container.clone(), "/HostConfig/NanoCpus", expect!["500000000"]);
+    check(
+        container.clone(),
+        "/HostConfig/NanoCpus",
+        expect!["500000000"],
+    );
     check(container.clone(), "/HostConfig/Memory", expect!["67108864"]);
-    check(container.clone(), "/HostConfig/MemoryReservation", expect!["33554432"]);
+    check(
+        container.clone(),
+        "/HostConfig/MemoryReservation",
+        expect!["33554432"],
+    );
     check(container.clone(), "/HostConfig/PidsLimit", expect!["50"]);
-    check(container.clone(), "/HostConfig/RestartPolicy", expect![[r#"{"Name":"no"}"#]]);
+    check(
+        container.clone(),
+        "/HostConfig/RestartPolicy",
+        expect![[r#"{"Name":"no"}"#]],
+    );
     check(container, "/HostConfig/Init", expect!["true"]);
 }
 
 /// Checks which of the three formats a mount uses, and its content.
 fn check_mount(access: Access, source: MountSource, expected: Expect) {
-    let mount = Mount { target: "/data".to_owned(), access, source };
+    let mount = Mount {
+        target: "/data".to_owned(),
+        access,
+        source,
+    };
     let converted = mounts(&[mount]);
-    let mounts = converted.mounts.iter().map(|it| serde_json::to_string(it).unwrap());
+    let mounts = converted
+        .mounts
+        .iter()
+        .map(|it| serde_json::to_string(it).unwrap());
     let binds = converted.binds.iter().map(|it| format!("bind {it}"));
-    let tmpfs = converted.tmpfs.iter().map(|(target, options)| format!("tmpfs {target} {options}"));
+    let tmpfs = converted
+        .tmpfs
+        .iter()
+        .map(|(target, options)| format!("tmpfs {target} {options}"));
     let lines: Vec<String> = mounts.chain(binds).chain(tmpfs).collect();
     expected.assert_eq(&lines.join("\n"));
 }
@@ -190,16 +227,29 @@ fn bind_mounts() {
 #[test]
 fn volumes_and_tmpfs() {
     let pairs = |name: &str, value: &str| [(name.to_owned(), value.to_owned())].into();
-    let named = VolumeMount { name: Some("db".to_owned()), ..VolumeMount::default() };
-    let nfs = VolumeMount { options: pairs("type", "nfs"), ..VolumeMount::default() };
+    let named = VolumeMount {
+        name: Some("db".to_owned()),
+        ..VolumeMount::default()
+    };
+    let nfs = VolumeMount {
+        options: pairs("type", "nfs"),
+        ..VolumeMount::default()
+    };
     let part = VolumeMount {
         nocopy: true,
         subpath: Some("a/b".to_owned()),
         labels: pairs("kept", "yes"),
         ..named.clone()
     };
-    let tmpfs = TmpfsMount { size_bytes: Some(4096), mode: Some(0o1777), options: Vec::new() };
-    let odd = TmpfsMount { options: words("exec uid=7"), ..tmpfs.clone() };
+    let tmpfs = TmpfsMount {
+        size_bytes: Some(4096),
+        mode: Some(0o1777),
+        options: Vec::new(),
+    };
+    let odd = TmpfsMount {
+        options: words("exec uid=7"),
+        ..tmpfs.clone()
+    };
     let cases = [
         (
             Access::ReadWrite,
@@ -248,25 +298,44 @@ fn missing_folders_that_skep_creates() {
     let bind = |path: &str, missing| Mount {
         target: "/data".to_owned(),
         access: Access::ReadWrite,
-        source: MountSource::Bind(BindMount { missing, ..BindMount::of_path(path) }),
+        source: MountSource::Bind(BindMount {
+            missing,
+            ..BindMount::of_path(path)
+        }),
     };
     let mounts = vec![
         bind("/a", MissingPath::Create),
         bind("/a:b", MissingPath::Create),
         bind("/c:d", MissingPath::Reject),
     ];
-    assert_eq!(folders_to_create(&ContainerSpec { mounts, ..spec() }), ["/a:b"]);
+    assert_eq!(
+        folders_to_create(&ContainerSpec { mounts, ..spec() }),
+        ["/a:b"]
+    );
 }
 
 #[test]
 fn options_that_old_engines_ignore_are_refused() {
     let with = |source| {
-        let mount = Mount { target: "/data".to_owned(), access: Access::ReadOnly, source };
-        ContainerSpec { mounts: vec![mount], ..spec() }
+        let mount = Mount {
+            target: "/data".to_owned(),
+            access: Access::ReadOnly,
+            source,
+        };
+        ContainerSpec {
+            mounts: vec![mount],
+            ..spec()
+        }
     };
-    let part = VolumeMount { subpath: Some("a".to_owned()), ..VolumeMount::default() };
+    let part = VolumeMount {
+        subpath: Some("a".to_owned()),
+        ..VolumeMount::default()
+    };
     let part = with(MountSource::Volume(part));
-    let below = BindMount { recursion: Recursion::ReadOnly, ..BindMount::of_path("/srv") };
+    let below = BindMount {
+        recursion: Recursion::ReadOnly,
+        ..BindMount::of_path("/srv")
+    };
     let below = with(MountSource::Bind(below));
     let cases = [
         ("1.41", spec(), true),
@@ -283,10 +352,16 @@ fn options_that_old_engines_ignore_are_refused() {
 
 #[test]
 fn entry_points_and_commands() {
-    for (given, expected) in
-        [(None, "null"), (Some(Vec::new()), "[]"), (Some(words("sh -c")), r#"["sh","-c"]"#)]
-    {
-        let spec = ContainerSpec { entrypoint: given.clone(), args: given, ..spec() };
+    for (given, expected) in [
+        (None, "null"),
+        (Some(Vec::new()), "[]"),
+        (Some(words("sh -c")), r#"["sh","-c"]"#),
+    ] {
+        let spec = ContainerSpec {
+            entrypoint: given.clone(),
+            args: given,
+            ..spec()
+        };
         let body = serde_json::to_value(container(OWNER, &assignment(spec))).unwrap();
         let found = ["Entrypoint", "Cmd"].map(|key| body.get(key).cloned().unwrap_or_default());
         assert_eq!(found.map(|it| it.to_string()), [expected, expected]);
@@ -308,7 +383,10 @@ fn check_difference(container: ContainerSpec, expected: Expect) {
         lines
     };
     let plain = body(spec());
-    let lines: Vec<_> = body(container).into_iter().filter(|it| !plain.contains(it)).collect();
+    let lines: Vec<_> = body(container)
+        .into_iter()
+        .filter(|it| !plain.contains(it))
+        .collect();
     expected.assert_eq(&lines.join("\n"));
 }
 
@@ -316,7 +394,10 @@ fn check_difference(container: ContainerSpec, expected: Expect) {
 fn names_addresses_and_other_options() {
     let pairs = |name: &str, value: &str| [(name.to_owned(), value.to_owned())].into();
     let addresses = ["10.0.0.9".parse().unwrap(), "fe80::1".parse().unwrap()];
-    let addresses = addresses.map(HostAddress::Ip).into_iter().chain([HostAddress::HostGateway]);
+    let addresses = addresses
+        .map(HostAddress::Ip)
+        .into_iter()
+        .chain([HostAddress::HostGateway]);
     let spec = ContainerSpec {
         domain_name: Some("example.org".to_owned()),
         groups: words("audio 7"),
@@ -354,7 +435,11 @@ fn names_addresses_and_other_options() {
 }
 
 fn device_requests() -> Vec<DeviceRequest> {
-    let choices = [DeviceChoice::All, DeviceChoice::Count(2), DeviceChoice::Ids(words("0 3"))];
+    let choices = [
+        DeviceChoice::All,
+        DeviceChoice::Count(2),
+        DeviceChoice::Ids(words("0 3")),
+    ];
     let request = |choice| DeviceRequest {
         capabilities: words("gpu compute"),
         driver: Some("nvidia".to_owned()),
@@ -442,18 +527,41 @@ fn only_containers_of_tasks_are_listed() {
     let summary = |name: &str, state, status: &str| ContainerSummary {
         id: Some("abc".to_owned()),
         names: Some(vec![format!("/{name}")]),
-        labels: Some(HashMap::from([(TASK_LABEL.to_owned(), TaskId(1).to_string())])),
+        labels: Some(HashMap::from([(
+            TASK_LABEL.to_owned(),
+            TaskId(1).to_string(),
+        )])),
         state: Some(state),
         status: Some(status.to_owned()),
         ..ContainerSummary::default()
     };
-    let exited = |code| Some(Phase::Exited(Exit { code, out_of_memory: false }));
+    let exited = |code| {
+        Some(Phase::Exited(Exit {
+            code,
+            out_of_memory: false,
+        }))
+    };
     let name = format!("web.1.{}", TaskId(1));
     let cases = [
-        (name.as_str(), State::RUNNING, "Up 3 seconds", Some(Phase::Running(Health::Unchecked))),
-        (&name, State::PAUSED, "Up 3 seconds (healthy)", Some(Phase::Running(Health::Healthy))),
+        (
+            name.as_str(),
+            State::RUNNING,
+            "Up 3 seconds",
+            Some(Phase::Running(Health::Unchecked)),
+        ),
+        (
+            &name,
+            State::PAUSED,
+            "Up 3 seconds (healthy)",
+            Some(Phase::Running(Health::Healthy)),
+        ),
         (&name, State::CREATED, "Created", Some(Phase::Created)),
-        (&name, State::EXITED, "Exited (137) 2 minutes ago", exited(137)),
+        (
+            &name,
+            State::EXITED,
+            "Exited (137) 2 minutes ago",
+            exited(137),
+        ),
         (&name, State::REMOVING, "Removal In Progress", None),
         // Created from an image that was committed from a task's container.
         ("jolly_turing", State::RUNNING, "Up 3 seconds", None),

@@ -26,7 +26,8 @@ pub(super) fn name_in_archive(
         true => Path::new(source).file_name(),
         false => Path::new(destination).file_name(),
     };
-    name.map(PathBuf::from).ok_or_else(|| io::Error::other("the path has no file name"))
+    name.map(PathBuf::from)
+        .ok_or_else(|| io::Error::other("the path has no file name"))
 }
 
 pub(super) fn pack(source: &Path, name: &Path, output: impl Write) -> io::Result<()> {
@@ -44,14 +45,21 @@ pub(super) fn pack(source: &Path, name: &Path, output: impl Write) -> io::Result
 
 /// `source`: the requested path in the task.
 pub(super) fn unpack(archive: impl Read, source: &str, destination: &Path) -> io::Result<()> {
-    let name = Path::new(source).file_name().filter(|_| !means_contents(source));
+    let name = Path::new(source)
+        .file_name()
+        .filter(|_| !means_contents(source));
     let name = Path::new(name.unwrap_or_default());
     if destination.is_dir() {
         return unpack_entries(archive, name, destination);
     }
     // The destination appears only when the copy is complete.
-    let parent = destination.parent().filter(|it| *it != Path::new("")).unwrap_or(Path::new("."));
-    let temporary = tempfile::Builder::new().prefix(".skep-cp-").tempdir_in(parent);
+    let parent = destination
+        .parent()
+        .filter(|it| *it != Path::new(""))
+        .unwrap_or(Path::new("."));
+    let temporary = tempfile::Builder::new()
+        .prefix(".skep-cp-")
+        .tempdir_in(parent);
     let temporary =
         temporary.map_err(|it| io::Error::other(format!("{}: {}", parent.display(), it.kind())))?;
     let unpacked = temporary.path().join("copy");
@@ -111,7 +119,8 @@ impl<R: Read> Read for Limited<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.0.read(buffer)?;
         let left = self.1.get().checked_sub(count as u64);
-        self.1.set(left.ok_or_else(|| io::Error::other("a header of the archive is too long"))?);
+        self.1
+            .set(left.ok_or_else(|| io::Error::other("a header of the archive is too long"))?);
         Ok(count)
     }
 }
@@ -142,9 +151,13 @@ mod tests {
         header.set_size(0);
         header.set_mode(0o644);
         header.set_entry_type(tar::EntryType::Symlink);
-        archive.append_link(&mut header.clone(), "link", outside.path()).unwrap();
+        archive
+            .append_link(&mut header.clone(), "link", outside.path())
+            .unwrap();
         header.set_entry_type(tar::EntryType::Regular);
-        archive.append_data(&mut header, "link/file", io::empty()).unwrap();
+        archive
+            .append_data(&mut header, "link/file", io::empty())
+            .unwrap();
         unpack(&archive.into_inner().unwrap()[..], "/", destination.path()).unwrap_err();
         assert!(
             destination.path().join("link").is_symlink() && !outside.path().join("file").exists()
@@ -160,7 +173,11 @@ mod tests {
             header.set_size(0);
             header.set_mode(0o644);
             archive.append_data(&mut header, sent, io::empty()).unwrap();
-            let result = unpack(&archive.into_inner().unwrap()[..], "/log", destination.path());
+            let result = unpack(
+                &archive.into_inner().unwrap()[..],
+                "/log",
+                destination.path(),
+            );
             assert!(result.unwrap_err().to_string().contains(error));
         }
         assert_eq!(fs::read_dir(destination.path()).unwrap().count(), 0);

@@ -89,8 +89,13 @@ impl ScheduleFlags {
     pub(super) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), Invalid> {
         self.apply_schedule(&mut spec.schedule)?;
         self.apply_auto_update(&mut spec.auto_update)?;
-        let Some(name) = &self.timezone else { return Ok(()) };
-        let changed = spec.time_zones_mut().map(|it| *it = TimeZone::named(name)).count();
+        let Some(name) = &self.timezone else {
+            return Ok(());
+        };
+        let changed = spec
+            .time_zones_mut()
+            .map(|it| *it = TimeZone::named(name))
+            .count();
         if changed == 0 {
             invalid("--timezone requires --schedule or --auto-update")
         } else {
@@ -100,9 +105,16 @@ impl ScheduleFlags {
 
     fn apply_schedule(&self, schedule: &mut Option<Schedule>) -> Result<(), Invalid> {
         if let Some(cron) = &self.schedule {
-            schedule.get_or_insert_with(|| Schedule::new(cron.clone())).cron = cron.clone();
+            schedule
+                .get_or_insert_with(|| Schedule::new(cron.clone()))
+                .cron = cron.clone();
         }
-        match (schedule, self.schedule_overlap, self.schedule_missed, self.schedule_keep) {
+        match (
+            schedule,
+            self.schedule_overlap,
+            self.schedule_missed,
+            self.schedule_keep,
+        ) {
             (Some(schedule), overlap, missed, keep) => {
                 set(&mut schedule.overlap, &overlap);
                 set(&mut schedule.missed, &missed);
@@ -119,7 +131,9 @@ impl ScheduleFlags {
             None => {}
             Some("off") => *policy = None,
             Some(text) => {
-                let at = text.parse().or_else(|it| invalid(format!("--auto-update: {it}")))?;
+                let at = text
+                    .parse()
+                    .or_else(|it| invalid(format!("--auto-update: {it}")))?;
                 let kept = policy.take().map(|it| (it.zone, it.follow));
                 let (zone, follow) = kept.unwrap_or((TimeZone::default(), Follow::Tag));
                 *policy = Some(AutoUpdate { at, zone, follow });

@@ -24,7 +24,11 @@ pub(crate) struct CapabilityFlags {
 fn parse_capability(text: &str) -> Result<String, std::convert::Infallible> {
     let name = text.trim().to_ascii_uppercase();
     let is_complete = name == ALL || name == RESET || name.starts_with("CAP_");
-    Ok(if is_complete { name } else { format!("CAP_{name}") })
+    Ok(if is_complete {
+        name
+    } else {
+        format!("CAP_{name}")
+    })
 }
 
 impl CapabilityFlags {
@@ -57,7 +61,11 @@ impl CapabilityFlags {
 }
 
 fn to_list(names: BTreeSet<String>) -> Vec<String> {
-    if names.contains(ALL) { vec![ALL.to_owned()] } else { names.into_iter().collect() }
+    if names.contains(ALL) {
+        vec![ALL.to_owned()]
+    } else {
+        names.into_iter().collect()
+    }
 }
 
 #[cfg(test)]
@@ -78,7 +86,11 @@ mod tests {
         [("NET_ADMIN", ""), ("", "NET_ADMIN"), ("", "")],
         [("NET_ADMIN", "CHOWN"), ("", ""), ("NET_ADMIN", "CHOWN")],
         [("NET_ADMIN", "CHOWN"), ("RESET", ""), ("", "CHOWN")],
-        [("NET_ADMIN", "CHOWN"), ("RESET SYS_TIME", "RESET"), ("SYS_TIME", "")],
+        [
+            ("NET_ADMIN", "CHOWN"),
+            ("RESET SYS_TIME", "RESET"),
+            ("SYS_TIME", ""),
+        ],
         [("NET_ADMIN", ""), ("all", ""), ("ALL", "")],
         [("SYS_TIME", ""), ("", "ALL"), ("SYS_TIME", "ALL")],
     ];
@@ -93,7 +105,11 @@ mod tests {
                 capabilities_dropped: before.1,
                 ..Kernel::default()
             };
-            CapabilityFlags { added: flags.0, dropped: flags.1 }.apply(&mut kernel);
+            CapabilityFlags {
+                added: flags.0,
+                dropped: flags.1,
+            }
+            .apply(&mut kernel);
             let found = (kernel.capabilities_added, kernel.capabilities_dropped);
             assert_eq!(found, after, "{case:?}");
         }

@@ -96,8 +96,16 @@ list_flags! {
 
 impl ListFlags {
     pub(super) fn placement(&self, task: &mut TaskSpec) {
-        add_and_remove(&mut task.constraints, &self.constraints_added, &self.constraints_removed);
-        set_pairs(&mut task.generic, &self.generic_removed, &self.generic_added);
+        add_and_remove(
+            &mut task.constraints,
+            &self.constraints_added,
+            &self.constraints_removed,
+        );
+        set_pairs(
+            &mut task.generic,
+            &self.generic_removed,
+            &self.generic_added,
+        );
         add_and_remove(&mut task.spread, &self.spread_added, &self.spread_removed);
     }
 
@@ -115,21 +123,47 @@ impl ListFlags {
         self.mounts(&mut container.mounts)?;
         self.hosts(&mut container.extra_hosts);
         let dns = &mut container.dns;
-        add_and_remove(&mut dns.servers, &self.dns_servers_added, &self.dns_servers_removed);
-        add_and_remove(&mut dns.options, &self.dns_options_added, &self.dns_options_removed);
-        add_and_remove(&mut dns.search, &self.dns_search_added, &self.dns_search_removed);
-        add_and_remove(&mut container.groups, &self.groups_added, &self.groups_removed);
+        add_and_remove(
+            &mut dns.servers,
+            &self.dns_servers_added,
+            &self.dns_servers_removed,
+        );
+        add_and_remove(
+            &mut dns.options,
+            &self.dns_options_added,
+            &self.dns_options_removed,
+        );
+        add_and_remove(
+            &mut dns.search,
+            &self.dns_search_added,
+            &self.dns_search_removed,
+        );
+        add_and_remove(
+            &mut container.groups,
+            &self.groups_added,
+            &self.groups_removed,
+        );
         self.kernel(&mut container.kernel);
         Ok(())
     }
 
     fn kernel(&self, kernel: &mut Kernel) {
-        set_pairs(&mut kernel.sysctls, &self.sysctls_removed, &self.sysctls_added);
-        set_pairs(&mut kernel.ulimits, &self.ulimits_removed, &self.ulimits_added);
+        set_pairs(
+            &mut kernel.sysctls,
+            &self.sysctls_removed,
+            &self.sysctls_added,
+        );
+        set_pairs(
+            &mut kernel.ulimits,
+            &self.ulimits_removed,
+            &self.ulimits_added,
+        );
         let replaced = |it: &Device| self.devices_added.iter().any(|new| new.target == it.target);
         kernel.devices.retain(|it| !replaced(it));
         kernel.devices.extend_from_slice(&self.devices_added);
-        kernel.devices.retain(|it| !self.devices_removed.contains(&it.target));
+        kernel
+            .devices
+            .retain(|it| !self.devices_removed.contains(&it.target));
         add_and_remove(
             &mut kernel.security_options,
             &self.security_options_added,
@@ -140,7 +174,10 @@ impl ListFlags {
     fn environment(&self, env: &mut Vec<String>, variable: &dyn Fn(&str) -> Option<String>) {
         let split = |it: &String| {
             let (name, value) = it.split_once('=').unwrap_or((it.as_str(), ""));
-            EnvVar::Value { name: name.to_owned(), value: value.to_owned() }
+            EnvVar::Value {
+                name: name.to_owned(),
+                value: value.to_owned(),
+            }
         };
         let before: Vec<EnvVar> = env.iter().map(split).collect();
         *env = environment(before.iter().chain(&self.env_added), variable);
@@ -152,7 +189,9 @@ impl ListFlags {
         let mut targets = BTreeSet::new();
         for target in self.mounts_added.iter().map(|it| it.target.as_str()) {
             if !targets.insert(target) {
-                return invalid(format!("--mount-add is given twice for the target `{target}`"));
+                return invalid(format!(
+                    "--mount-add is given twice for the target `{target}`"
+                ));
             }
         }
         mounts.retain(|it| !targets.contains(it.target.as_str()));

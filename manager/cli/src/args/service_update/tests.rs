@@ -29,12 +29,18 @@ fn parse(line: &str) -> Result<UpdateFlags, String> {
 
 fn update(line: &str, current: &ServiceSpec) -> Result<ServiceSpec, String> {
     let variable = |name: &str| (name == "HOME").then(|| "/root".to_owned());
-    parse(line)?.spec(current, &variable).map_err(|error| error.to_string())
+    parse(line)?
+        .spec(current, &variable)
+        .map_err(|error| error.to_string())
 }
 
 fn flat(spec: &ServiceSpec) -> Vec<String> {
     let mut lines = Vec::new();
-    flatten("", &serde_json::to_value(spec).expect("a spec can be serialized"), &mut lines);
+    flatten(
+        "",
+        &serde_json::to_value(spec).expect("a spec can be serialized"),
+        &mut lines,
+    );
     lines
 }
 
@@ -54,8 +60,14 @@ fn check_from(before: &ServiceSpec, line: &str, expected: Expect) {
         Err(error) => error,
         Ok(after) => {
             let (before, after) = (flat(before), flat(&after));
-            let old = before.iter().filter(|it| !after.contains(it)).map(|it| format!("- {it}"));
-            let new = after.iter().filter(|it| !before.contains(it)).map(|it| format!("+ {it}"));
+            let old = before
+                .iter()
+                .filter(|it| !after.contains(it))
+                .map(|it| format!("- {it}"));
+            let new = after
+                .iter()
+                .filter(|it| !before.contains(it))
+                .map(|it| format!("+ {it}"));
             old.chain(new).collect::<Vec<_>>().join("\n")
         }
     };
@@ -387,7 +399,10 @@ fn modes() {
         Arc::make_mut(&mut spec.task).replicas_max_per_node = None;
         ServiceSpec { mode, ..spec }
     };
-    let job = of(Mode::ReplicatedJob { completions: 4, concurrent_max: 0 });
+    let job = of(Mode::ReplicatedJob {
+        completions: 4,
+        concurrent_max: 0,
+    });
     check_from(
         &job,
         "--replicas 5 --max-concurrent 2",
@@ -414,7 +429,10 @@ fn modes() {
             "--replicas-max-per-node requires --mode replicated: a global service has one task per node"
         ],
     );
-    check("--max-concurrent 5", expect!["--max-concurrent requires --mode replicated-job"]);
+    check(
+        "--max-concurrent 5",
+        expect!["--max-concurrent requires --mode replicated-job"],
+    );
 }
 
 #[test]

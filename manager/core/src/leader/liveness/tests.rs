@@ -56,7 +56,11 @@ fn lateness_counts_half_after_two_minutes_and_expires_after_ten() {
         let mut heartbeats: Vec<u64> = (1..20).map(|it| it * 500).collect();
         heartbeats.extend((0..heartbeats_since).map(|it| 11_400 + it * 500));
         let last = heartbeats[heartbeats.len() - 1];
-        assert_eq!(down_at(&heartbeats, 1_000_000), Some(last + expected), "{heartbeats_since}");
+        assert_eq!(
+            down_at(&heartbeats, 1_000_000),
+            Some(last + expected),
+            "{heartbeats_since}"
+        );
     }
 }
 
@@ -65,7 +69,9 @@ fn a_delayed_leader_reports_no_node_as_down() {
     let mut liveness = Liveness::new(LEADER, Timestamp(0));
     liveness.watch(NODE, None, Timestamp(0));
     liveness.on_heartbeat(NODE, "", Timestamp(500));
-    let check = liveness.next_check_at(|_| true).expect("one node is watched");
+    let check = liveness
+        .next_check_at(|_| true)
+        .expect("one node is watched");
     assert_eq!(check, Timestamp(2_500));
     assert_eq!(liveness.overdue(Timestamp(9_000)), vec![]);
     assert_eq!(checks_until_down(&mut liveness), 2);
@@ -76,22 +82,30 @@ fn queued_heartbeats_are_read_before_a_node_is_reported_as_down() {
     let mut liveness = Liveness::new(LEADER, Timestamp(0));
     liveness.watch(NODE, None, Timestamp(0));
     liveness.on_heartbeat(NODE, "", Timestamp(500));
-    let check = liveness.next_check_at(|_| true).expect("one node is watched");
+    let check = liveness
+        .next_check_at(|_| true)
+        .expect("one node is watched");
     // The leader is delayed, but by less than `OWN_LATENESS_TOLERATED`.
     let late = check + Duration::from_millis(200);
     assert_eq!(liveness.overdue(late), vec![]);
     liveness.on_heartbeat(NODE, "", late);
-    let check = liveness.next_check_at(|_| true).expect("one node is watched");
+    let check = liveness
+        .next_check_at(|_| true)
+        .expect("one node is watched");
     assert_eq!(liveness.overdue(check), vec![]);
     assert_eq!(checks_until_down(&mut liveness), 2);
 }
 
 fn checks_until_down(liveness: &mut Liveness) -> usize {
     let mut is_up = || {
-        let at = liveness.next_check_at(|_| true).expect("one node is watched");
+        let at = liveness
+            .next_check_at(|_| true)
+            .expect("one node is watched");
         liveness.overdue(at).is_empty()
     };
-    (1..10).find(|_| !is_up()).expect("a node without heartbeats is reported as down")
+    (1..10)
+        .find(|_| !is_up())
+        .expect("a node without heartbeats is reported as down")
 }
 
 /// All nodes send heartbeats. Then node 1 stops, and `witnesses` of the others report that it does
@@ -99,13 +113,17 @@ fn checks_until_down(liveness: &mut Liveness) -> usize {
 fn down_after_with(nodes: u64, witnesses: u64, late_once: u64) -> u64 {
     let mut liveness = Liveness::new(NodeId(nodes), Timestamp(0));
     let all = (1..=nodes).map(NodeId);
-    all.clone().for_each(|it| liveness.watch(it, None, Timestamp(0)));
-    all.clone().for_each(|it| liveness.on_heartbeat(it, "", Timestamp(500)));
+    all.clone()
+        .for_each(|it| liveness.watch(it, None, Timestamp(0)));
+    all.clone()
+        .for_each(|it| liveness.on_heartbeat(it, "", Timestamp(500)));
     let last = 1_000 + late_once;
     liveness.on_heartbeat(NODE, "", Timestamp(last));
     for now in (last..).step_by(10).map(Timestamp) {
         if now.0 % 500 == 0 {
-            all.clone().skip(1).for_each(|it| liveness.on_heartbeat(it, "", now));
+            all.clone()
+                .skip(1)
+                .for_each(|it| liveness.on_heartbeat(it, "", now));
         }
         if now.0 == last + 600 {
             let witnesses = all.clone().skip(1).take(witnesses as usize);
@@ -138,7 +156,10 @@ fn a_node_is_down_sooner_if_most_peers_confirm_it() {
     ];
     for (nodes, witnesses, late_once, expected) in cases {
         let after = down_after_with(nodes, witnesses, late_once);
-        assert_eq!(after, expected, "{witnesses} of {nodes}, {late_once} ms late");
+        assert_eq!(
+            after, expected,
+            "{witnesses} of {nodes}, {late_once} ms late"
+        );
     }
 }
 
@@ -180,7 +201,9 @@ fn peers_count_less_after_a_heartbeat_has_refuted_them() {
         liveness.watch(node, None, Timestamp(0));
         liveness.on_heartbeat(node, "", Timestamp(0));
     }
-    nodes[1..].iter().for_each(|it| liveness.set_silent_peers(*it, &BTreeSet::from([NODE])));
+    nodes[1..]
+        .iter()
+        .for_each(|it| liveness.set_silent_peers(*it, &BTreeSet::from([NODE])));
     assert_eq!(liveness.overdue(Timestamp(100)), vec![]);
     assert_eq!(liveness.next_check_at(|_| true), Some(Timestamp(666)));
     liveness.on_heartbeat(NODE, "", Timestamp(500));
@@ -207,7 +230,10 @@ fn a_node_whose_agent_disconnected_gets_more_time() {
     liveness.on_heartbeat(NODE, "", Timestamp(3_000));
     assert_eq!(liveness.next_check_at(|_| true), Some(Timestamp(5_000)));
     liveness.watch(LEADER, Some(Duration::from_secs(1)), Timestamp(3_000));
-    assert_eq!(liveness.next_check_at(|it| it == LEADER), Some(Timestamp(8_000)));
+    assert_eq!(
+        liveness.next_check_at(|it| it == LEADER),
+        Some(Timestamp(8_000))
+    );
 }
 
 #[test]
@@ -217,10 +243,18 @@ fn the_busy_leader_of_a_large_cluster_still_finds_a_lost_node() {
     liveness.watch(NODE, None, Timestamp(0));
     liveness.on_heartbeat(NODE, "", Timestamp(0));
     let mut is_found_by_late_check = || {
-        let due = liveness.next_check_at(|it| it == NODE).expect("the node is up");
-        liveness.overdue(due + Duration::from_millis(400)).iter().any(|(it, _)| *it == NODE)
+        let due = liveness
+            .next_check_at(|it| it == NODE)
+            .expect("the node is up");
+        liveness
+            .overdue(due + Duration::from_millis(400))
+            .iter()
+            .any(|(it, _)| *it == NODE)
     };
-    assert_eq!([is_found_by_late_check(), is_found_by_late_check()], [false, true]);
+    assert_eq!(
+        [is_found_by_late_check(), is_found_by_late_check()],
+        [false, true]
+    );
 }
 
 #[test]
@@ -241,7 +275,9 @@ fn a_node_with_an_unavailable_engine_is_down() {
     for heartbeat in 1..=8 {
         liveness.on_heartbeat(NODE, "no answer for 4 s", Timestamp(heartbeat * 500));
     }
-    let check = liveness.next_check_at(|_| true).expect("one node is watched");
+    let check = liveness
+        .next_check_at(|_| true)
+        .expect("one node is watched");
     assert!(matches!(
         liveness.overdue(check).as_slice(),
         [(NODE, DownReason::EngineUnavailable { .. })]

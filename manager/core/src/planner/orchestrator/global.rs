@@ -13,21 +13,34 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A node that is down keeps its task, but gets no new one.
 pub(super) fn desired_tasks(state: &State, service: &Service) -> usize {
     let has_task = |node| {
-        state.tasks_of(service.id).any(|it| it.is_live() && it.placement.node() == Some(node))
+        state
+            .tasks_of(service.id)
+            .any(|it| it.is_live() && it.placement.node() == Some(node))
     };
-    let eligible = state.nodes().filter(|it| filter::may_have_global(state, it, service));
-    eligible.filter(|it| !it.status.state.is_down() || has_task(it.id)).count()
+    let eligible = state
+        .nodes()
+        .filter(|it| filter::may_have_global(state, it, service));
+    eligible
+        .filter(|it| !it.status.state.is_down() || has_task(it.id))
+        .count()
 }
 
 /// Stops tasks on nodes that should have none. Returns the slots of the other nodes that are up: a
 /// node that is down gets no new task, but its current one stays desired.
 pub(super) fn wanted_slots(draft: &mut Draft<'_>, service: &Service) -> BTreeSet<Slot> {
-    let eligible = draft.nodes().filter(|it| filter::may_have_global(draft.state, it, service));
-    let eligible: BTreeMap<Slot, bool> =
-        eligible.map(|it| (Slot::Node(it.id), !it.status.state.is_down())).collect();
+    let eligible = draft
+        .nodes()
+        .filter(|it| filter::may_have_global(draft.state, it, service));
+    let eligible: BTreeMap<Slot, bool> = eligible
+        .map(|it| (Slot::Node(it.id), !it.status.state.is_down()))
+        .collect();
     let is_unwanted = |it: &Task| !eligible.contains_key(&it.slot);
     raise_all(draft, service, DesiredState::Shutdown, is_unwanted);
-    eligible.into_iter().filter(|(_, is_up)| *is_up).map(|(slot, _)| slot).collect()
+    eligible
+        .into_iter()
+        .filter(|(_, is_up)| *is_up)
+        .map(|(slot, _)| slot)
+        .collect()
 }
 
 pub(super) fn orchestrate(

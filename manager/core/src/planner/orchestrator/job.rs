@@ -18,7 +18,11 @@ pub(super) fn orchestrate(
     concurrent_max: u32,
     mut budget: usize,
 ) -> ReconcileOutcome {
-    let limit = if concurrent_max == NO_LIMIT { u32::MAX } else { concurrent_max };
+    let limit = if concurrent_max == NO_LIMIT {
+        u32::MAX
+    } else {
+        concurrent_max
+    };
     let mut active = 0;
     for task in slots.values().flat_map(|it| &it.live) {
         if task.is_current {

@@ -26,10 +26,14 @@ pub(super) fn orchestrate(
     };
     if !surplus.is_empty() {
         slots.retain(|slot, _| !surplus.contains(slot));
-        raise_all(draft, service, DesiredState::Remove, |it| surplus.contains(&it.slot));
+        raise_all(draft, service, DesiredState::Remove, |it| {
+            surplus.contains(&it.slot)
+        });
     }
     let missing = replicas.saturating_sub(slots.len());
-    let free = (1..).map(Slot::Replica).filter(|it| !slots.contains_key(it));
+    let free = (1..)
+        .map(Slot::Replica)
+        .filter(|it| !slots.contains_key(it));
     let template = rolling_update::new_slot_template(draft, service);
     let is_plan_full = missing > budget;
     for slot in free.take(missing.min(budget)) {
@@ -46,7 +50,9 @@ pub(super) fn orchestrate(
 /// are always those from 1 to the number of replicas, whether their tasks run or not.
 fn has_numbered_data(draft: &Draft<'_>, service: &Service) -> bool {
     let volumes = homes::volumes(draft.state, service, &service.spec.task, homes::FIRST_SLOT);
-    volumes.iter().any(|it| it.tie.sets_home() && it.source.is_writable)
+    volumes
+        .iter()
+        .any(|it| it.tie.sets_home() && it.source.is_writable)
 }
 
 /// Selects slots to remove. Slots without a reachable running task go first, then slots on the node
@@ -56,7 +62,11 @@ fn surplus(draft: &Draft<'_>, slots: &BTreeMap<Slot, SlotView>, count: usize) ->
         return BTreeSet::new();
     }
 
-    let is_up = |node| draft.node(node).is_some_and(|it| !it.status.state.is_down());
+    let is_up = |node| {
+        draft
+            .node(node)
+            .is_some_and(|it| !it.status.state.is_down())
+    };
     let mut idle = BTreeSet::new();
     let mut running: BTreeMap<Option<NodeId>, BTreeSet<Slot>> = BTreeMap::new();
     for (slot, view) in slots {
@@ -71,8 +81,12 @@ fn surplus(draft: &Draft<'_>, slots: &BTreeMap<Slot, SlotView>, count: usize) ->
     }
     let mut surplus: BTreeSet<Slot> = idle.into_iter().rev().take(count).collect();
     while surplus.len() < count {
-        let fullest = running.iter_mut().max_by_key(|(node, slots)| (slots.len(), Reverse(**node)));
-        let Some(slot) = fullest.and_then(|(_, slots)| slots.pop_last()) else { break };
+        let fullest = running
+            .iter_mut()
+            .max_by_key(|(node, slots)| (slots.len(), Reverse(**node)));
+        let Some(slot) = fullest.and_then(|(_, slots)| slots.pop_last()) else {
+            break;
+        };
         surplus.insert(slot);
     }
     surplus

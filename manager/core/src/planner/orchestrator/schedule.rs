@@ -52,30 +52,52 @@ pub(super) fn orchestrate(
         }
     }
     let (automation, now) = (&service.automation, draft.now);
-    let schedule = service.spec.schedule.as_ref().filter(|_| !automation.is_schedule_paused);
-    let Some(schedule) = schedule else { return outcome };
+    let schedule = service
+        .spec
+        .schedule
+        .as_ref()
+        .filter(|_| !automation.is_schedule_paused);
+    let Some(schedule) = schedule else {
+        return outcome;
+    };
     if let Some(change) = tick(schedule, automation, now.wall) {
-        draft.push(Change::Automate { service: service.id, change });
+        draft.push(Change::Automate {
+            service: service.id,
+            change,
+        });
     }
-    let wait = automation.next_run.and_then(|it| it.0.checked_sub(now.wall.0).filter(|it| *it > 0));
-    outcome.requeue_at(Some(now.at + wait.map_or(SLEEP_MAX, Duration::from_millis).min(SLEEP_MAX)))
+    let wait = automation
+        .next_run
+        .and_then(|it| it.0.checked_sub(now.wall.0).filter(|it| *it > 0));
+    outcome.requeue_at(Some(
+        now.at + wait.map_or(SLEEP_MAX, Duration::from_millis).min(SLEEP_MAX),
+    ))
 }
 
 /// A global job has no slot on a node that is down, but its task there may still complete.
 fn waits_for_down_node(draft: &Draft<'_>, slots: &BTreeMap<Slot, SlotView>) -> Option<Timestamp> {
-    let nodes = slots.values().flat_map(|it| &it.live).filter_map(|it| draft.node(it.node?));
-    nodes.filter_map(|it| eviction::job_waits_until(draft, it)).max()
+    let nodes = slots
+        .values()
+        .flat_map(|it| &it.live)
+        .filter_map(|it| draft.node(it.node?));
+    nodes
+        .filter_map(|it| eviction::job_waits_until(draft, it))
+        .max()
 }
 
 /// Its task would wait, and the run would never end.
 fn is_on_paused_node(draft: &Draft<'_>, slot: Slot) -> bool {
     let Slot::Node(node) = slot else { return false };
-    draft.node(node).is_some_and(|it| it.spec.availability == Availability::Pause)
+    draft
+        .node(node)
+        .is_some_and(|it| it.spec.availability == Availability::Pause)
 }
 
 /// The first run with the image of an automatic update decides whether it stays.
 fn end_run(draft: &mut Draft<'_>, service: &Service, slots: &BTreeMap<Slot, SlotView>) {
-    let Some(number) = service.automation.current_run().map(|it| it.number) else { return };
+    let Some(number) = service.automation.current_run().map(|it| it.number) else {
+        return;
+    };
     let last_task = |slot: &Slot| {
         let tasks = draft.tasks_of(service.id).filter(|it| it.slot == *slot);
         tasks.max_by_key(|it| (it.created.at, it.id))
@@ -92,12 +114,28 @@ fn end_run(draft: &mut Draft<'_>, service: &Service, slots: &BTreeMap<Slot, Slot
     let broken =
         failed.filter(|it| it.status.failure.is_some() && service.is_updated_automatically());
     let rollback = base.zip(broken).map(|(to, task)| {
-        let (of, failure) = (u32::try_from(slots.len()).unwrap_or(1), task.status.failure.clone());
-        let trouble = Some(UpdateFailure::TasksFailed { slots: 1, of, task: task.id, failure });
-        Change::RollBackService { service: service.id, from: service.number, to, trouble }
+        let (of, failure) = (
+            u32::try_from(slots.len()).unwrap_or(1),
+            task.status.failure.clone(),
+        );
+        let trouble = Some(UpdateFailure::TasksFailed {
+            slots: 1,
+            of,
+            task: task.id,
+            failure,
+        });
+        Change::RollBackService {
+            service: service.id,
+            from: service.number,
+            to,
+            trouble,
+        }
     });
     let change = AutomationChange::EndRun { number, failure };
-    draft.push(Change::Automate { service: service.id, change });
+    draft.push(Change::Automate {
+        service: service.id,
+        change,
+    });
     rollback.into_iter().for_each(|it| draft.push(it));
 }
 
@@ -107,17 +145,30 @@ fn tick(schedule: &Schedule, automation: &Automation, now: WallTime) -> Option<A
         // The next time is too late if the clock was ahead when it was planned.
         let next = schedule.next(now.max(automation.last_due));
         let is_better = |next| from.is_none_or(|it| next < it && now >= WallTime::PLAUSIBLE);
-        let planned = AutomationChange::Tick { from, next, missed: None, run: None };
+        let planned = AutomationChange::Tick {
+            from,
+            next,
+            missed: None,
+            run: None,
+        };
         let planned = next.is_some_and(is_better).then_some(planned);
         return planned.or_else(|| tick_in_gap(schedule, automation, now));
     };
     let latest = latest_time(schedule, now).map_or(first, |it| it.max(first));
     let runs = now.0 - latest.0 < LATE_MILLIS_MAX || schedule.missed == MissedRuns::Once;
-    let gap = Gap { first, last: WallTime(latest.0 - u64::from(runs)) };
+    let gap = Gap {
+        first,
+        last: WallTime(latest.0 - u64::from(runs)),
+    };
     let missed = times_from(schedule, Some(first)).take_while(|it| gap.contains(*it));
     let count = u32::try_from(missed.take(MISSED_COUNTED_MAX).count()).unwrap_or(u32::MAX);
     let (missed, run) = ((count > 0).then_some((gap, count)), runs.then_some(latest));
-    Some(AutomationChange::Tick { from, next: schedule.next(now), missed, run })
+    Some(AutomationChange::Tick {
+        from,
+        next: schedule.next(now),
+        missed,
+        run,
+    })
 }
 
 /// A clock that was a year ahead must not stop the schedule for a year.
@@ -127,9 +178,13 @@ fn tick_in_gap(
     now: WallTime,
 ) -> Option<AutomationChange> {
     let recently = WallTime(now.0.saturating_sub(LATE_MILLIS_MAX));
-    let gaps = automation.gaps.iter().filter(|it| it.first <= now && recently < it.last);
+    let gaps = automation
+        .gaps
+        .iter()
+        .filter(|it| it.first <= now && recently < it.last);
     let mut due = gaps.filter_map(|gap| schedule.next(recently).filter(|it| gap.contains(*it)));
-    due.find(|it| *it <= now).map(|due| AutomationChange::RunInGap { due })
+    due.find(|it| *it <= now)
+        .map(|due| AutomationChange::RunInGap { due })
 }
 
 fn times_from(schedule: &Schedule, first: Option<WallTime>) -> impl Iterator<Item = WallTime> {
@@ -141,6 +196,8 @@ fn latest_time(schedule: &Schedule, now: WallTime) -> Option<WallTime> {
     let mut periods = (0..12).map(|it| LATE_MILLIS_MAX << (2 * it));
     periods.find_map(|period| {
         let first = schedule.next(WallTime(now.0.saturating_sub(period)));
-        times_from(schedule, first).take_while(|it| *it <= now).last()
+        times_from(schedule, first)
+            .take_while(|it| *it <= now)
+            .last()
     })
 }

@@ -51,19 +51,31 @@ pub(crate) fn slots(draft: &Draft<'_>, service: &Service) -> BTreeMap<Slot, Slot
     let starting = rebalance::starting_task(draft, service);
     let mut tasks: Vec<&Task> = tasks.filter(|it| Some(it.id) != starting).collect();
     tasks.sort_by_cached_key(|it| (it.slot, it.created.at, it.id));
-    let over_max_per_node =
-        over_max_per_node(&service.spec.task, service.template, draft.tasks_of(service.id));
-    let mut check = UpToDateCheck { service, over_max_per_node, compared: BTreeMap::new() };
+    let over_max_per_node = over_max_per_node(
+        &service.spec.task,
+        service.template,
+        draft.tasks_of(service.id),
+    );
+    let mut check = UpToDateCheck {
+        service,
+        over_max_per_node,
+        compared: BTreeMap::new(),
+    };
     let slots = tasks.chunk_by(|a, b| a.slot == b.slot);
-    slots.map(|tasks| (tasks[0].slot, view(draft, &mut check, tasks))).collect()
+    slots
+        .map(|tasks| (tasks[0].slot, view(draft, &mut check, tasks)))
+        .collect()
 }
 
 /// `tasks`: oldest first.
 fn view(draft: &Draft<'_>, check: &mut UpToDateCheck<'_>, tasks: &[&Task]) -> SlotView {
-    let is_stopping =
-        tasks.iter().any(|it| it.desired > DesiredState::Running && draft.may_run(it));
-    let failed =
-        tasks.iter().rev().find_map(|it| rolling_update::update_failure(check.service, it));
+    let is_stopping = tasks
+        .iter()
+        .any(|it| it.desired > DesiredState::Running && draft.may_run(it));
+    let failed = tasks
+        .iter()
+        .rev()
+        .find_map(|it| rolling_update::update_failure(check.service, it));
     let mut live = Vec::new();
     for task in tasks.iter().filter(|it| it.is_live()) {
         live.push(LiveTask {
@@ -77,9 +89,16 @@ fn view(draft: &Draft<'_>, check: &mut UpToDateCheck<'_>, tasks: &[&Task]) -> Sl
         });
     }
     // A task that was prepared but never started did not occupy the slot.
-    let tasks = tasks.iter().copied().filter(|it| it.desired != DesiredState::Ready);
+    let tasks = tasks
+        .iter()
+        .copied()
+        .filter(|it| it.desired != DesiredState::Ready);
     let restart = if live.is_empty() {
-        restart::decide(draft, &check.service.spec, &tasks.clone().collect::<Vec<_>>())
+        restart::decide(
+            draft,
+            &check.service.spec,
+            &tasks.clone().collect::<Vec<_>>(),
+        )
     } else {
         Restart::Never
     };
@@ -90,7 +109,11 @@ fn view(draft: &Draft<'_>, check: &mut UpToDateCheck<'_>, tasks: &[&Task]) -> Sl
         it.ran.is_some() && it.desired > DesiredState::Running && !check.is_current(draft, it)
     });
     let has_failed = |template: &Version| {
-        let version = check.service.history.iter().rfind(|it| it.template == *template);
+        let version = check
+            .service
+            .history
+            .iter()
+            .rfind(|it| it.template == *template);
         version.is_some_and(|it| it.has_failed)
     };
     let previous_template = previous.map(|it| it.template).filter(|it| !has_failed(it));
@@ -112,7 +135,9 @@ pub(crate) fn over_max_per_node<'t>(
     template: Version,
     tasks: impl Iterator<Item = &'t Task>,
 ) -> BTreeSet<TaskId> {
-    let Some(max) = spec.replicas_max_per_node else { return BTreeSet::new() };
+    let Some(max) = spec.replicas_max_per_node else {
+        return BTreeSet::new();
+    };
     let mut tasks_by_node: BTreeMap<NodeId, Vec<&Task>> = BTreeMap::new();
     for task in tasks.filter(|it| it.is_live()) {
         if let Some(node) = task.placement.node() {
@@ -163,6 +188,11 @@ impl SlotView {
 pub(crate) fn task_to_keep<'a>(live: impl Iterator<Item = &'a LiveTask>) -> Option<&'a LiveTask> {
     live.min_by_key(|it| {
         let runs = it.state == TaskState::Running && it.desired == DesiredState::Running;
-        (!runs, it.desired != DesiredState::Running, it.created, it.id)
+        (
+            !runs,
+            it.desired != DesiredState::Running,
+            it.created,
+            it.id,
+        )
     })
 }

@@ -34,7 +34,9 @@ pub(crate) fn update_failure(service: &Service, task: &Task) -> Option<FailedTas
         return None;
     }
     let at = task.status.since.at;
-    let is_soon = task.ran.is_none_or(|ran| at.since(ran) <= policy(service).monitor);
+    let is_soon = task
+        .ran
+        .is_none_or(|ran| at.since(ran) <= policy(service).monitor);
     is_soon.then_some(FailedTask { task: task.id, at })
 }
 
@@ -71,13 +73,17 @@ pub(super) fn on_failures(
     slots: &BTreeMap<Slot, SlotView>,
     missing: usize,
 ) -> RolloutDecision {
-    let Some(update) = &service.update else { return RolloutDecision::Continue };
+    let Some(update) = &service.update else {
+        return RolloutDecision::Continue;
+    };
     if update.state.is_paused() {
         return RolloutDecision::Hold;
     }
     let failed: Vec<FailedTask> = slots.values().filter_map(|it| it.failed).collect();
     let of = slots.len() + missing;
-    let is_exceeded = policy(service).failure_ratio_max.is_exceeded_by(failed.len(), of);
+    let is_exceeded = policy(service)
+        .failure_ratio_max
+        .is_exceeded_by(failed.len(), of);
     let newest = failed.iter().max_by_key(|it| it.at);
     let Some(newest) = newest.filter(|_| update.state.is_under_way() && is_exceeded) else {
         return RolloutDecision::Continue;
@@ -86,7 +92,9 @@ pub(super) fn on_failures(
         slots: u32::try_from(failed.len()).unwrap_or(u32::MAX),
         of: u32::try_from(of).unwrap_or(u32::MAX),
         task: newest.task,
-        failure: draft.task(newest.task).and_then(|it| it.status.failure.clone()),
+        failure: draft
+            .task(newest.task)
+            .and_then(|it| it.status.failure.clone()),
     };
     fail(draft, service, update, trouble)
 }
@@ -102,7 +110,11 @@ fn fail(
     let has_failed = matches!(trouble, UpdateFailure::TasksFailed { .. });
     // No user watches an automatic update.
     let is_automatic = service.is_updated_automatically();
-    let action = if is_automatic { FailureAction::Rollback } else { policy(service).on_failure };
+    let action = if is_automatic {
+        FailureAction::Rollback
+    } else {
+        policy(service).on_failure
+    };
     let rollback = match action {
         // A rollback without progress has no alternative, so it keeps waiting. But a user who
         // has chosen a version without an image can choose another one.
@@ -134,10 +146,22 @@ fn rollback(
     update: &Update,
     trouble: &UpdateFailure,
 ) -> Option<Change> {
-    let base = service.history.iter().find(|it| Some(it.number) == update.base)?;
+    let base = service
+        .history
+        .iter()
+        .find(|it| Some(it.number) == update.base)?;
     let (from, to, trouble) = (service.number, base.number, Some(trouble.clone()));
-    let change = Change::RollBackService { service: service.id, from, to, trouble };
-    draft.state.dry_run(vec![change.clone()]).is_ok().then_some(change)
+    let change = Change::RollBackService {
+        service: service.id,
+        from,
+        to,
+        trouble,
+    };
+    draft
+        .state
+        .dry_run(vec![change.clone()])
+        .is_ok()
+        .then_some(change)
 }
 
 fn set_state(
@@ -147,7 +171,12 @@ fn set_state(
     trouble: Option<UpdateFailure>,
 ) {
     let number = service.number;
-    draft.push(Change::SetUpdateState { service: service.id, number, state, trouble });
+    draft.push(Change::SetUpdateState {
+        service: service.id,
+        number,
+        state,
+        trouble,
+    });
 }
 
 /// When the update last made progress. The delay between two slots does not count as a stall.
@@ -167,7 +196,10 @@ pub(super) fn on_progress(
     stages: &[SlotStage<'_>],
     missing: usize,
 ) -> Option<Timestamp> {
-    let update = service.update.as_ref().filter(|it| it.state.is_under_way())?;
+    let update = service
+        .update
+        .as_ref()
+        .filter(|it| it.state.is_under_way())?;
     let policy = policy(service);
     let live = || stages.iter().flat_map(|(_, view, _)| &view.live);
     let new = live().filter(|it| it.is_current && it.created >= update.started.at);
@@ -181,7 +213,10 @@ pub(super) fn on_progress(
         // that are down, because they may never return.
         let is_down = |it: &NodeId| draft.node(*it).is_none_or(|it| it.status.state.is_down());
         let nodes = live().filter_map(|it| it.node);
-        if !nodes.filter(|it| !is_down(it)).all(|it| draft.reported.is_up_to_date(it)) {
+        if !nodes
+            .filter(|it| !is_down(it))
+            .all(|it| draft.reported.is_up_to_date(it))
+        {
             return Some(draft.now.at + UP_TO_DATE_POLL);
         }
         set_state(draft, service, update.state.completed(), None);
@@ -192,7 +227,9 @@ pub(super) fn on_progress(
     if at > draft.now.at {
         return Some(at);
     }
-    let trouble = UpdateFailure::NoProgress { for_at_least: policy.progress_deadline };
+    let trouble = UpdateFailure::NoProgress {
+        for_at_least: policy.progress_deadline,
+    };
     fail(draft, service, update, trouble);
     None
 }
@@ -207,8 +244,12 @@ pub(crate) fn fail_updates_without_image(
     let mut failed = BTreeSet::new();
     let state = draft.state;
     for (id, why) in waiting {
-        let Some(task) = draft.task(*id) else { continue };
-        let Some(service) = state.service(task.service) else { continue };
+        let Some(task) = draft.task(*id) else {
+            continue;
+        };
+        let Some(service) = state.service(task.service) else {
+            continue;
+        };
         // In a global service, each node has its own slot, so one node's refusal says nothing about
         // the other nodes.
         let is_new = task.template == service.template && !service.spec.mode.is_per_node();
@@ -218,15 +259,25 @@ pub(crate) fn fail_updates_without_image(
         };
         if !images::is_retried_soon(draft, task) && failed.insert(service.id) {
             let image = service.spec.task.container.image.as_given().to_owned();
-            fail(draft, service, update, UpdateFailure::ImageUnavailable { image });
+            fail(
+                draft,
+                service,
+                update,
+                UpdateFailure::ImageUnavailable { image },
+            );
         }
     }
 }
 
 fn is_image_unavailable(why: &PendingReason) -> bool {
-    let PendingReason::NoSuitableNode { refusals } = why else { return false };
+    let PendingReason::NoSuitableNode { refusals } = why else {
+        return false;
+    };
     let lacks_image = |refusal: &Refusal| {
-        matches!(refusal, Refusal::ImageMissing { .. } | Refusal::ImageForOtherPlatform(_))
+        matches!(
+            refusal,
+            Refusal::ImageMissing { .. } | Refusal::ImageForOtherPlatform(_)
+        )
     };
     // All other refusals may be temporary, and those nodes may have the image.
     let is_permanent = |refusal: &Refusal| {

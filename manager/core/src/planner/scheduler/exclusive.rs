@@ -13,12 +13,18 @@ pub(crate) fn annotate(draft: &Draft<'_>, spec: &TaskSpec, candidates: &mut [Can
         return;
     }
     for candidate in candidates.iter_mut() {
-        let Some(node) = draft.node(candidate.node) else { continue };
+        let Some(node) = draft.node(candidate.node) else {
+            continue;
+        };
         candidate.generic_free.clone_from(&node.description.generic);
     }
     for task in draft.state.services().flat_map(|it| draft.tasks_of(it.id)) {
-        let (Some(node), Some(spec)) = (task.placement.node(), draft.spec(task)) else { continue };
-        let Some(candidate) = candidates.iter_mut().find(|it| it.node == node) else { continue };
+        let (Some(node), Some(spec)) = (task.placement.node(), draft.spec(task)) else {
+            continue;
+        };
+        let Some(candidate) = candidates.iter_mut().find(|it| it.node == node) else {
+            continue;
+        };
         if task.is_live() {
             take_generic(&mut candidate.generic_free, &spec.generic);
         }
@@ -54,10 +60,16 @@ pub(crate) fn release_ports(taken: &mut Vec<Port>, ports: &[Port]) {
 
 pub(crate) fn check_generic(free: &GenericResources, spec: &TaskSpec) -> Result<(), Refusal> {
     let free = |kind: &String| free.get(kind).copied().unwrap_or(0);
-    match spec.generic.iter().find(|(kind, needed)| free(kind) < **needed) {
-        Some((kind, needed)) => {
-            Err(Refusal::Generic { kind: kind.clone(), needed: *needed, free: free(kind) })
-        }
+    match spec
+        .generic
+        .iter()
+        .find(|(kind, needed)| free(kind) < **needed)
+    {
+        Some((kind, needed)) => Err(Refusal::Generic {
+            kind: kind.clone(),
+            needed: *needed,
+            free: free(kind),
+        }),
         None => Ok(()),
     }
 }
@@ -65,11 +77,19 @@ pub(crate) fn check_generic(free: &GenericResources, spec: &TaskSpec) -> Result<
 pub(crate) fn check_ports(taken: &[Port], spec: &TaskSpec) -> Result<(), Refusal> {
     let is_taken = |port: &&Port| taken.iter().any(|it| conflicts(it, port));
     match spec.host_ports.iter().find(is_taken) {
-        Some(Port { published: Some(port), protocol, .. }) => {
-            Err(Refusal::PortTaken { port: *port, protocol: *protocol })
-        }
+        Some(Port {
+            published: Some(port),
+            protocol,
+            ..
+        }) => Err(Refusal::PortTaken {
+            port: *port,
+            protocol: *protocol,
+        }),
         // The node chooses a free port.
-        Some(Port { published: None, .. }) | None => Ok(()),
+        Some(Port {
+            published: None, ..
+        })
+        | None => Ok(()),
     }
 }
 
@@ -116,7 +136,11 @@ mod tests {
             let mut spec = TaskSpec::of_container(ContainerSpec::of_image(image));
             spec.host_ports = vec![port(requested)];
             let mut used = vec![port(taken)];
-            assert_eq!(check_ports(&used, &spec).is_ok(), fits, "{taken} {requested}");
+            assert_eq!(
+                check_ports(&used, &spec).is_ok(),
+                fits,
+                "{taken} {requested}"
+            );
             release_ports(&mut used, &[port(taken)]);
             assert_eq!(check_ports(&used, &spec), Ok(()), "{taken} is released");
         }

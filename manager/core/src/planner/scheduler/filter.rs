@@ -66,18 +66,26 @@ pub(crate) fn check(
     spec: &TaskSpec,
     candidate: &Candidate,
 ) -> Result<(), Refusal> {
-    let Some(node) = draft.node(candidate.node) else { return Err(Refusal::Down) };
+    let Some(node) = draft.node(candidate.node) else {
+        return Err(Refusal::Down);
+    };
     check_ready(node, candidate, draft.now.at)?;
     if let Some(refusal) = &candidate.volume_affinity.refusal {
         return Err(refusal.clone());
     }
     check_constraints(node, spec)?;
     if let Some(shortage) = candidate.free().shortage_for(spec.reservations) {
-        return Err(Refusal::Resources { shortage, free: candidate.free() });
+        return Err(Refusal::Resources {
+            shortage,
+            free: candidate.free(),
+        });
     }
     exclusive::check_generic(&candidate.generic_free, spec)?;
     exclusive::check_ports(&candidate.host_ports, spec)?;
-    if let Some(max) = spec.replicas_max_per_node.filter(|it| candidate.service_tasks >= *it) {
+    if let Some(max) = spec
+        .replicas_max_per_node
+        .filter(|it| candidate.service_tasks >= *it)
+    {
         return Err(Refusal::MaxPerNode(max));
     }
     if let Some(address_error) = &candidate.address_error {
@@ -104,7 +112,9 @@ pub(crate) fn annotate_addresses(draft: &Draft<'_>, spec: &TaskSpec, candidates:
 fn check_ready(node: &Node, candidate: &Candidate, now: Timestamp) -> Result<(), Refusal> {
     check_availability(node)?;
     if now < node.status.schedulable_at && !candidate.is_only_choice {
-        return Err(Refusal::RecentlyDown { until: node.status.schedulable_at });
+        return Err(Refusal::RecentlyDown {
+            until: node.status.schedulable_at,
+        });
     }
     Ok(())
 }
@@ -120,7 +130,10 @@ pub(crate) fn check_availability(node: &Node) -> Result<(), Refusal> {
 }
 
 pub(crate) fn check_constraints(node: &Node, spec: &TaskSpec) -> Result<(), Refusal> {
-    let unmet = spec.constraints.iter().find(|it| !it.matches(&node.attributes()));
+    let unmet = spec
+        .constraints
+        .iter()
+        .find(|it| !it.matches(&node.attributes()));
     unmet.map_or(Ok(()), |it| Err(Refusal::Constraint(it.clone())))
 }
 

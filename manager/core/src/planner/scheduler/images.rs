@@ -48,7 +48,9 @@ pub(crate) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut
     // Most tasks have the same template, so the image comparison is rarely needed.
     let is_of_image = |task: &&Task| {
         task.template == group.template
-            || draft.spec(task).is_some_and(|it| it.container.image == *image)
+            || draft
+                .spec(task)
+                .is_some_and(|it| it.container.image == *image)
     };
     // A user's update or login makes earlier failures obsolete: the registry may provide the image.
     let update = group.service.update.as_ref().map(|it| it.started.at);
@@ -57,7 +59,9 @@ pub(crate) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut
     let mut rejected: BTreeMap<NodeId, Vec<&Task>> = BTreeMap::new();
     let mut is_being_pulled: BTreeMap<NodeId, bool> = BTreeMap::new();
     for task in draft.tasks_of(group.service.id).filter(is_of_image) {
-        let Some(node) = task.placement.node() else { continue };
+        let Some(node) = task.placement.node() else {
+            continue;
+        };
         if is_image_rejection(task) && !is_obsolete(task) {
             rejected.entry(node).or_default().push(task);
         }
@@ -73,7 +77,10 @@ pub(crate) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut
     let holders = draft.reported.nodes_with(image);
     for candidate in candidates.iter_mut() {
         if holders.binary_search(&candidate.node).is_ok() {
-            candidate.image = ImageView { is_available: true, ..ImageView::default() };
+            candidate.image = ImageView {
+                is_available: true,
+                ..ImageView::default()
+            };
             continue;
         }
         let pulling = is_being_pulled.get(&candidate.node).copied();
@@ -82,7 +89,9 @@ pub(crate) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut
         let can_copy = sharing.can_copy(candidate.node);
         let rejected_here = rejected.get(&candidate.node);
         let refusal = rejected_here.and_then(|it| refusal(it, draft.now.at, can_copy));
-        let other_platform = sharing.missing_platform(candidate.node).filter(|_| !is_available);
+        let other_platform = sharing
+            .missing_platform(candidate.node)
+            .filter(|_| !is_available);
         // Otherwise, all but one task for each node would go to the nodes that have the image.
         let is_available = is_available || can_copy && rejected.is_empty();
         candidate.image = ImageView {
@@ -111,8 +120,12 @@ struct Sharing<'a> {
 
 impl<'a> Sharing<'a> {
     fn new(draft: &'a Draft<'a>, container: &'a ContainerSpec) -> Sharing<'a> {
-        let mut sharing =
-            Sharing { draft, container, first_source: None, all_sources: OnceCell::new() };
+        let mut sharing = Sharing {
+            draft,
+            container,
+            first_source: None,
+            all_sources: OnceCell::new(),
+        };
         sharing.first_source = match container.missing_image_source() {
             None | Some(ImageShare::Never) => None,
             Some(ImageShare::Prefer | ImageShare::Only) => sharing.sources().next(),
@@ -122,14 +135,22 @@ impl<'a> Sharing<'a> {
 
     /// What nodes have under the image's name.
     fn sources(&self) -> impl Iterator<Item = &'a NodeImage> + use<'a> {
-        let sources = self.draft.reported.image_sources(self.draft.nodes(), &self.container.image);
+        let sources = self
+            .draft
+            .reported
+            .image_sources(self.draft.nodes(), &self.container.image);
         sources.map(|(_, image)| image)
     }
 
     /// `false` if other nodes must not copy the image.
     fn has_source(&self, is_suitable: impl Fn(&NodeImage) -> bool) -> bool {
-        let all = || self.all_sources.get_or_init(|| self.sources().collect()).iter();
-        self.first_source.is_some_and(|first| is_suitable(first) || all().any(|it| is_suitable(it)))
+        let all = || {
+            self.all_sources
+                .get_or_init(|| self.sources().collect())
+                .iter()
+        };
+        self.first_source
+            .is_some_and(|first| is_suitable(first) || all().any(|it| is_suitable(it)))
     }
 
     /// The platform that the image must have on the node.
@@ -145,7 +166,8 @@ impl<'a> Sharing<'a> {
 
     /// The node's platform, if nodes have the image only for other ones.
     fn missing_platform(&self, node: NodeId) -> Option<&'a Platform> {
-        self.platform(node).filter(|_| self.first_source.is_some() && !self.can_copy(node))
+        self.platform(node)
+            .filter(|_| self.first_source.is_some() && !self.can_copy(node))
     }
 
     /// Whether a registry has the image, perhaps for more platforms. `false` is not certain:
@@ -161,7 +183,11 @@ impl<'a> Sharing<'a> {
 
 fn is_image_rejection(task: &Task) -> bool {
     task.status.state == TaskState::Rejected
-        && task.status.failure.as_ref().is_some_and(Failure::is_missing_image)
+        && task
+            .status
+            .failure
+            .as_ref()
+            .is_some_and(Failure::is_missing_image)
 }
 
 fn is_final(refusal: Option<&Refusal>) -> bool {
@@ -174,7 +200,9 @@ fn refusal(rejected: &[&Task], now: Timestamp, can_copy: bool) -> Option<Refusal
         .map(|it| doubled(BACKOFF_FIRST, BACKOFF_MAX, it.saturating_sub(1)))
         .or(can_copy.then_some(BACKOFF_FIRST));
     let until = backoff.map(|it| deciding.status.since.at + it);
-    until.is_none_or(|at| now < at).then_some(Refusal::ImageMissing { until })
+    until
+        .is_none_or(|at| now < at)
+        .then_some(Refusal::ImageMissing { until })
 }
 
 /// The number of consecutive failures, if the last one may be temporary.
@@ -189,7 +217,11 @@ fn tries(rejected: &Task) -> Option<u32> {
 /// A missing image outweighs temporary failures, unless the node can copy the image now. Otherwise
 /// the latest failure counts.
 fn priority(rejected: &Task, can_copy: bool) -> (bool, Timestamp, TaskId) {
-    (!can_copy && tries(rejected).is_none(), rejected.status.since.at, rejected.id)
+    (
+        !can_copy && tries(rejected).is_none(),
+        rejected.status.since.at,
+        rejected.id,
+    )
 }
 
 /// Adds the number of consecutive failures on the node to an agent's report. The agent has no such
@@ -208,9 +240,13 @@ pub(crate) fn with_attempt_count(draft: &Draft<'_>, task: &Task, mut failure: Fa
 
 /// Whether a node had a failure that may be temporary, and will soon try to get the image again.
 pub(crate) fn is_retried_soon(draft: &Draft<'_>, waiting: &Task) -> bool {
-    let of_template = draft.tasks_of(waiting.service).filter(|it| it.template == waiting.template);
+    let of_template = draft
+        .tasks_of(waiting.service)
+        .filter(|it| it.template == waiting.template);
     let has_attempts_left = |it: &&Task| tries(it).is_some_and(|it| it < UPDATE_ATTEMPTS);
-    of_template.filter(has_attempts_left).any(|it| excludes_node(draft, it))
+    of_template
+        .filter(has_attempts_left)
+        .any(|it| excludes_node(draft, it))
 }
 
 /// Image failures of the same service and image on the same node.
@@ -225,7 +261,9 @@ fn rejections<'a>(draft: &'a Draft<'_>, task: &Task) -> impl Iterator<Item = &'a
 
 /// Whether the scheduler avoids the node because of this task, so its record must be kept.
 pub(crate) fn excludes_node(draft: &Draft<'_>, task: &Task) -> bool {
-    let (Some(node), Some(spec)) = (task.placement.node(), draft.spec(task)) else { return false };
+    let (Some(node), Some(spec)) = (task.placement.node(), draft.spec(task)) else {
+        return false;
+    };
     if !is_image_rejection(task)
         || draft.node(node).is_none()
         || draft.reported.has_image(node, &spec.container.image) == Some(true)

@@ -16,10 +16,18 @@ use std::sync::Arc;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PendingReason {
     // One refusal per node.
-    NoSuitableNode { refusals: Arc<[(NodeId, Refusal)]> },
-    Dependencies { unmet: Arc<[String]>, until: Option<Timestamp> },
+    NoSuitableNode {
+        refusals: Arc<[(NodeId, Refusal)]>,
+    },
+    Dependencies {
+        unmet: Arc<[String]>,
+        until: Option<Timestamp>,
+    },
     // The slot's previous task may still run on this node, and both must not run at the same time.
-    PreviousTask { node: Option<Name>, until: Option<Timestamp> },
+    PreviousTask {
+        node: Option<Name>,
+        until: Option<Timestamp>,
+    },
 }
 
 /// Why a node cannot run a task. The text follows a number of nodes, as in `2 draining`.
@@ -40,7 +48,11 @@ pub enum Refusal {
     #[error("lacking {}", lacking(.shortage))]
     Resources { shortage: Shortage, free: Resources },
     #[error("lacking {kind}")]
-    Generic { kind: String, needed: u64, free: u64 },
+    Generic {
+        kind: String,
+        needed: u64,
+        free: u64,
+    },
     #[error("at max replicas per node ({0})")]
     MaxPerNode(u32),
     #[error("with port {port}/{} in use by another task", .protocol.as_str())]
@@ -93,8 +105,14 @@ fn lacking(shortage: &Shortage) -> &'static str {
 impl PendingReason {
     /// The reason, with the maximum waiting time if there is one.
     pub fn describe(&self, now: Timestamp) -> String {
-        if let PendingReason::PreviousTask { until: Some(until), .. } = self {
-            return format!("{self} (at most {} s)", until.since(now).as_secs_f64().ceil());
+        if let PendingReason::PreviousTask {
+            until: Some(until), ..
+        } = self
+        {
+            return format!(
+                "{self} (at most {} s)",
+                until.since(now).as_secs_f64().ceil()
+            );
         }
         self.to_string()
     }
@@ -102,9 +120,10 @@ impl PendingReason {
     /// When to try again, even if no event arrives.
     pub fn retry_at(&self) -> Option<Timestamp> {
         match self {
-            PendingReason::NoSuitableNode { refusals } => {
-                refusals.iter().filter_map(|(_, refusal)| retry_at(refusal)).min()
-            }
+            PendingReason::NoSuitableNode { refusals } => refusals
+                .iter()
+                .filter_map(|(_, refusal)| retry_at(refusal))
+                .min(),
             PendingReason::Dependencies { until, .. }
             | PendingReason::PreviousTask { until, .. } => *until,
         }
@@ -130,7 +149,9 @@ impl fmt::Display for PendingReason {
                 return write!(f, "waits for {}", unmet.join(", "));
             }
             PendingReason::PreviousTask { node, .. } => {
-                let on = node.as_ref().map_or(String::new(), |it| format!(" on {it}"));
+                let on = node
+                    .as_ref()
+                    .map_or(String::new(), |it| format!(" on {it}"));
                 return write!(f, "waits until the previous task{on} has stopped");
             }
         };
@@ -146,24 +167,42 @@ impl fmt::Display for PendingReason {
             let shortage = smallest.map_or(String::new(), |(_, it)| format!(" ({it})"));
             format!("{} {reason}{shortage}", refusals.len())
         });
-        write!(f, "no suitable node: {}", parts.collect::<Vec<_>>().join(", "))
+        write!(
+            f,
+            "no suitable node: {}",
+            parts.collect::<Vec<_>>().join(", ")
+        )
     }
 }
 
 /// The missing resources: first their amounts, for comparing nodes, then the text.
 fn shortage(refusal: &Refusal) -> Option<((u64, u64), String)> {
     if let Refusal::Generic { needed, free, .. } = refusal {
-        return Some(((needed - free, 0), format!("need {needed}, best has {free}")));
+        return Some((
+            (needed - free, 0),
+            format!("need {needed}, best has {free}"),
+        ));
     }
-    let Refusal::Resources { shortage, free } = refusal else { return None };
+    let Refusal::Resources { shortage, free } = refusal else {
+        return None;
+    };
     let mut parts = Vec::new();
     if shortage.memory_bytes > 0 {
         let needed = display_bytes(free.memory_bytes + shortage.memory_bytes);
-        parts.push(format!("need {needed}, best has {}", display_bytes(free.memory_bytes)));
+        parts.push(format!(
+            "need {needed}, best has {}",
+            display_bytes(free.memory_bytes)
+        ));
     }
     if shortage.cpu_nanos > 0 {
         let needed = display_cpus(free.cpu_nanos + shortage.cpu_nanos);
-        parts.push(format!("need {needed} CPUs, best has {}", display_cpus(free.cpu_nanos)));
+        parts.push(format!(
+            "need {needed} CPUs, best has {}",
+            display_cpus(free.cpu_nanos)
+        ));
     }
-    Some(((shortage.memory_bytes, shortage.cpu_nanos), parts.join("; ")))
+    Some((
+        (shortage.memory_bytes, shortage.cpu_nanos),
+        parts.join("; "),
+    ))
 }

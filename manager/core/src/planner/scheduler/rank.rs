@@ -57,13 +57,18 @@ impl Ranking {
     }
 
     pub(crate) fn task_added(&mut self, candidates: &[Candidate], index: usize) {
-        self.zones.iter_mut().for_each(|it| it.add(&candidates[index], 1));
+        self.zones
+            .iter_mut()
+            .for_each(|it| it.add(&candidates[index], 1));
         self.update(candidates, index);
     }
 
     /// Queues the candidate with its current rank.
     pub(crate) fn update(&mut self, candidates: &[Candidate], index: usize) {
-        let ranked = self.zones.iter().map(|it| Reverse((rank(&candidates[index], it), index)));
+        let ranked = self
+            .zones
+            .iter()
+            .map(|it| Reverse((rank(&candidates[index], it), index)));
         self.heap.extend(ranked);
     }
 }
@@ -98,12 +103,17 @@ pub(crate) fn count_service(draft: &Draft<'_>, group: TaskGroup<'_>, candidates:
     let mut counts: BTreeMap<NodeId, (u32, u32)> = BTreeMap::new();
     let is_new = |task: &Task| task.template == group.template;
     // If all live tasks have the same template, none of them is a replacement.
-    let is_updating = draft.tasks_of(group.service.id).any(|it| it.is_live() && !is_new(it));
-    let replacements =
-        draft.tasks_of(group.service.id).filter(|it| is_updating && it.is_live() && is_new(it));
+    let is_updating = draft
+        .tasks_of(group.service.id)
+        .any(|it| it.is_live() && !is_new(it));
+    let replacements = draft
+        .tasks_of(group.service.id)
+        .filter(|it| is_updating && it.is_live() && is_new(it));
     let replaced: BTreeSet<Slot> = replacements.map(|it| it.slot).collect();
     for task in draft.tasks_of(group.service.id) {
-        let Some(node) = task.placement.node() else { continue };
+        let Some(node) = task.placement.node() else {
+            continue;
+        };
         let (live, failed) = counts.entry(node).or_default();
         // A task with a replacement does not count: only one of the two will stay.
         if task.is_live() && (is_new(task) || !replaced.contains(&task.slot)) {
@@ -128,7 +138,12 @@ pub(crate) fn count_service(draft: &Draft<'_>, group: TaskGroup<'_>, candidates:
         }
     }
     for (node, counts) in counts {
-        let Some(index) = super::index_of(candidates, node) else { continue };
-        (candidates[index].service_tasks, candidates[index].recent_failures) = counts;
+        let Some(index) = super::index_of(candidates, node) else {
+            continue;
+        };
+        (
+            candidates[index].service_tasks,
+            candidates[index].recent_failures,
+        ) = counts;
     }
 }

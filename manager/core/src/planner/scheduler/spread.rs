@@ -44,7 +44,12 @@ impl<'a> Spread<'a> {
         group: TaskGroup<'a>,
         goal: Goal,
     ) -> Spread<'a> {
-        Spread { draft, group, goal, candidates: candidates(draft, loads, group) }
+        Spread {
+            draft,
+            group,
+            goal,
+            candidates: candidates(draft, loads, group),
+        }
     }
 
     pub(crate) fn into_loads(self) -> Vec<Load> {
@@ -57,7 +62,12 @@ impl<'a> Spread<'a> {
         let mut emptiest_first: Vec<usize> = (0..self.candidates.len()).collect();
         emptiest_first.sort_by_cached_key(|index| {
             let candidate = &self.candidates[*index];
-            (zones.tasks(candidate), candidate.service_tasks, candidate.load.tasks, Reverse(*index))
+            (
+                zones.tasks(candidate),
+                candidate.service_tasks,
+                candidate.load.tasks,
+                Reverse(*index),
+            )
         });
 
         // If the fullest node of a zone cannot give a task away, no other node of it can.
@@ -83,7 +93,10 @@ impl<'a> Spread<'a> {
         self.candidates[to].take(self.group.spec);
         // The next move begins after this one, when the node has the image.
         self.candidates[to].image.is_being_pulled = false;
-        Some(Move { from: self.candidates[from].node, to: self.candidates[to].node })
+        Some(Move {
+            from: self.candidates[from].node,
+            to: self.candidates[to].node,
+        })
     }
 
     /// A paused node keeps its tasks.
@@ -94,7 +107,10 @@ impl<'a> Spread<'a> {
 
     fn may_take(&self, candidate: &Candidate) -> bool {
         // The caller decides how long a node that has returned must wait.
-        let patient = Candidate { is_only_choice: true, ..candidate.clone() };
+        let patient = Candidate {
+            is_only_choice: true,
+            ..candidate.clone()
+        };
         !candidate.image.is_last_choice
             && filter::check(self.draft, self.group.spec, &patient).is_ok()
     }
@@ -102,7 +118,12 @@ impl<'a> Spread<'a> {
 
 fn improves(goal: Goal, zones: &Zones, source: &Candidate, target: &Candidate) -> bool {
     let counts = zones.tasks(source).into_iter().zip(zones.tasks(target));
-    let shared_zones = source.zone.iter().zip(&target.zone).take_while(|(a, b)| a == b).count();
+    let shared_zones = source
+        .zone
+        .iter()
+        .zip(&target.zone)
+        .take_while(|(a, b)| a == b)
+        .count();
 
     for (at_source, at_target) in counts.skip(shared_zones) {
         match at_source.cmp(&(at_target + 1)) {

@@ -60,8 +60,13 @@ pub(super) fn annotate_removals(
             draft.state.phase_on(&it.name, candidate.node) == Some(VolumeHolderPhase::Leaving)
         };
         let leaving = volumes.iter().find(is_leaving);
-        let refusal = leaving.map(|it| Refusal::VolumeBeingRemoved { volume: it.name.clone() });
-        candidate.volume_affinity = VolumeAffinity { refusal, volumes_elsewhere: 0 };
+        let refusal = leaving.map(|it| Refusal::VolumeBeingRemoved {
+            volume: it.name.clone(),
+        });
+        candidate.volume_affinity = VolumeAffinity {
+            refusal,
+            volumes_elsewhere: 0,
+        };
     }
 }
 
@@ -89,7 +94,9 @@ pub(super) fn annotate(draft: &mut Draft<'_>, data: &TaskData<'_>, candidates: &
         first_home::annotate(draft, data, &homeless, candidates);
     }
     for directory in &data.created_directories {
-        let Some(home) = draft.home(directory) else { continue };
+        let Some(home) = draft.home(directory) else {
+            continue;
+        };
         let at_home = check_exists(draft, directory, home);
         refuse(candidates, |node| at_home.clone().filter(|_| node == home));
     }
@@ -100,7 +107,9 @@ pub(super) fn annotate(draft: &mut Draft<'_>, data: &TaskData<'_>, candidates: &
     // A prepared task does not start yet. The rolling update checks this when it starts it.
     if data.task.desired != DesiredState::Ready {
         let writers = previous_writer::nodes(draft, data.group.service, &data.task);
-        refuse(candidates, |node| writers.contains(&node).then_some(Refusal::VolumeInUse));
+        refuse(candidates, |node| {
+            writers.contains(&node).then_some(Refusal::VolumeInUse)
+        });
     }
 }
 
@@ -119,14 +128,20 @@ pub(super) fn record_placement(draft: &mut Draft<'_>, data: &TaskData<'_>, node:
         // From now on, this home is never given up, and a task never starts without the content.
         let volume = name.clone();
         if is_new_home {
-            draft.push(Change::Volume(VolumeChange::FoundBeforeTask { volume, node }));
+            draft.push(Change::Volume(VolumeChange::FoundBeforeTask {
+                volume,
+                node,
+            }));
         } else if draft.state.phase_on(name, node) == Some(VolumeHolderPhase::Expected) {
             draft.push(Change::Volume(VolumeChange::Found { volume, node }));
         }
     }
 
     if let Some(from) = data.previous_node.filter(|it| *it != node) {
-        draft.push(Change::Volume(VolumeChange::LeftBehind { task: data.task.id, from }));
+        draft.push(Change::Volume(VolumeChange::LeftBehind {
+            task: data.task.id,
+            from,
+        }));
     }
 }
 
@@ -140,11 +155,24 @@ fn require_home(
 
     // Nodes do not report the volumes of plugins, because a plugin that hangs would block them.
     let is_of_plugin = volume.source.named.is_some_and(|it| it.plugin().is_some());
-    let at_home = if is_of_plugin { None } else { check_exists(draft, name, home) };
+    let at_home = if is_of_plugin {
+        None
+    } else {
+        check_exists(draft, name, home)
+    };
 
     let on = draft.state.describe_holder(name, home);
-    let elsewhere = Refusal::VolumeOnOtherNode { volume: name.clone(), on };
-    refuse(candidates, |node| if node == home { at_home.clone() } else { Some(elsewhere.clone()) });
+    let elsewhere = Refusal::VolumeOnOtherNode {
+        volume: name.clone(),
+        on,
+    };
+    refuse(candidates, |node| {
+        if node == home {
+            at_home.clone()
+        } else {
+            Some(elsewhere.clone())
+        }
+    });
 }
 
 /// A disk is not mounted, or a user has removed the volume by hand. Docker would create an empty
@@ -155,11 +183,13 @@ fn check_exists(draft: &mut Draft<'_>, name: &VolumeName, home: NodeId) -> Optio
     let must_exist = draft.state.phase_on(name, home) == Some(VolumeHolderPhase::Kept);
     match draft.reported.volume_state(home, name) {
         Some(PathState::Missing) if name.kind() == VolumeKind::Device => {
-            Some(Refusal::DeviceMissing { device: name.clone() })
+            Some(Refusal::DeviceMissing {
+                device: name.clone(),
+            })
         }
-        Some(PathState::Missing) if must_exist => {
-            Some(Refusal::VolumeMissing { volume: name.clone() })
-        }
+        Some(PathState::Missing) if must_exist => Some(Refusal::VolumeMissing {
+            volume: name.clone(),
+        }),
         None if must_exist => Some(Refusal::VolumesNotReported { until: None }),
         Some(PathState::Missing | PathState::Empty | PathState::Content) | None => None,
     }
@@ -179,10 +209,15 @@ fn follow_anonymous_volumes(
         !node.status.state.is_down()
             && node.spec.availability != Availability::Drain
             && data.group.spec.allows(node)
-            && data.volumes.iter().all(|it| it.tie.allows(node.id, draft.home(&it.name)))
+            && data
+                .volumes
+                .iter()
+                .all(|it| it.tie.allows(node.id, draft.home(&it.name)))
     };
     if let Some(node) = draft.node(previous).filter(may_stay).filter(|_| is_update) {
-        let elsewhere = Refusal::AnonymousVolumesOnOtherNode { on: node.name.clone() };
+        let elsewhere = Refusal::AnonymousVolumesOnOtherNode {
+            on: node.name.clone(),
+        };
         refuse(candidates, |it| (it != previous).then(|| elsewhere.clone()));
     }
 }
@@ -196,11 +231,15 @@ fn await_reports(
     candidates: &mut [Candidate],
 ) {
     let until: Timestamp = draft.inspect(name).max(data.task.created.at) + wait;
-    let mut ready = draft.nodes().filter(|it| it.status.state == NodeState::Ready);
+    let mut ready = draft
+        .nodes()
+        .filter(|it| it.status.state == NodeState::Ready);
     let is_incomplete = ready.any(|it| draft.reported.volume_state(it.id, name).is_none());
 
     if is_incomplete && draft.now.at < until {
-        refuse(candidates, |_| Some(Refusal::VolumesNotReported { until: Some(until) }));
+        refuse(candidates, |_| {
+            Some(Refusal::VolumesNotReported { until: Some(until) })
+        });
     }
 }
 
@@ -211,7 +250,10 @@ fn has_content(draft: &Draft<'_>, name: &VolumeName, node: NodeId) -> bool {
 
 /// A node keeps its first refusal.
 fn refuse(candidates: &mut [Candidate], refusal: impl Fn(NodeId) -> Option<Refusal>) {
-    for candidate in candidates.iter_mut().filter(|it| it.volume_affinity.refusal.is_none()) {
+    for candidate in candidates
+        .iter_mut()
+        .filter(|it| it.volume_affinity.refusal.is_none())
+    {
         candidate.volume_affinity.refusal = refusal(candidate.node);
     }
 }

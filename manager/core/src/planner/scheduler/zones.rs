@@ -17,11 +17,18 @@ pub(crate) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut
             ("node.labels.", &node.spec.labels),
             ("engine.labels.", &node.description.engine.labels),
         ];
-        let found = labels.iter().find_map(|(prefix, it)| it.get(label.strip_prefix(prefix)?));
+        let found = labels
+            .iter()
+            .find_map(|(prefix, it)| it.get(label.strip_prefix(prefix)?));
         found.cloned().unwrap_or_default()
     };
-    for candidate in candidates.iter_mut().filter(|_| !group.spec.spread.is_empty()) {
-        let Some(node) = draft.node(candidate.node) else { continue };
+    for candidate in candidates
+        .iter_mut()
+        .filter(|_| !group.spec.spread.is_empty())
+    {
+        let Some(node) = draft.node(candidate.node) else {
+            continue;
+        };
         candidate.zone = group.spec.spread.iter().map(|it| value(node, it)).collect();
     }
 }
@@ -29,7 +36,9 @@ pub(crate) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut
 impl Zones {
     pub(crate) fn count(candidates: &[Candidate]) -> Zones {
         let mut zones = Zones(BTreeMap::new());
-        candidates.iter().for_each(|it| zones.add(it, it.service_tasks));
+        candidates
+            .iter()
+            .for_each(|it| zones.add(it, it.service_tasks));
         zones
     }
 
@@ -42,6 +51,8 @@ impl Zones {
     /// The number of tasks in the candidate's zones, the largest zone first.
     pub(crate) fn tasks(&self, candidate: &Candidate) -> Vec<u32> {
         let zones = (1..=candidate.zone.len()).map(|labels| &candidate.zone[..labels]);
-        zones.map(|it| self.0.get(it).copied().unwrap_or_default()).collect()
+        zones
+            .map(|it| self.0.get(it).copied().unwrap_or_default())
+            .collect()
     }
 }

@@ -15,14 +15,24 @@ pub(super) fn check(spec: &ContainerSpec) -> Checked {
             "`{signal}` is not a signal: use for example SIGTERM, INT, 9 or SIGRTMIN+3"
         ));
     }
-    if let Some(variable) = spec.env.iter().find(|it| it.is_empty() || it.starts_with('=')) {
-        return Err(format!("`{variable}` is not an environment variable: use NAME=value"));
+    if let Some(variable) = spec
+        .env
+        .iter()
+        .find(|it| it.is_empty() || it.starts_with('='))
+    {
+        return Err(format!(
+            "`{variable}` is not an environment variable: use NAME=value"
+        ));
     }
     if let Some(workdir) = spec.workdir.as_ref().filter(|it| !it.starts_with('/')) {
-        return Err(format!("the working directory `{workdir}` is not an absolute path"));
+        return Err(format!(
+            "the working directory `{workdir}` is not an absolute path"
+        ));
     }
     if let Some(hostname) = spec.hostname.as_ref().filter(|it| !is_hostname(it)) {
-        return Err(format!("`{hostname}` is not a host name: use one word of at most 64 bytes"));
+        return Err(format!(
+            "`{hostname}` is not a host name: use one word of at most 64 bytes"
+        ));
     }
     if spec.hostname.is_some() && spec.kernel.uts.is_some() {
         let text = "a container with the host's UTS namespace cannot have its own host name";
@@ -57,7 +67,10 @@ fn check_words(spec: &ContainerSpec) -> Checked {
     if let Some(host) = spec.extra_hosts.keys().find(|it| it.contains(':')) {
         return Err(format!("`{host}` is not a host: it contains a colon"));
     }
-    let pairs = [("an annotation", &spec.annotations), ("a label", &spec.labels)];
+    let pairs = [
+        ("an annotation", &spec.annotations),
+        ("a label", &spec.labels),
+    ];
     match pairs.iter().find(|(_, pairs)| pairs.contains_key("")) {
         Some((what, _)) => Err(format!("{what} has no name")),
         None => check_logging(spec),
@@ -65,15 +78,28 @@ fn check_words(spec: &ContainerSpec) -> Checked {
 }
 
 fn check_logging(spec: &ContainerSpec) -> Checked {
-    let Some(logging) = &spec.logging else { return Ok(()) };
+    let Some(logging) = &spec.logging else {
+        return Ok(());
+    };
     refuse_if([
-        (logging.driver.as_deref() == Some(""), &|| "the log driver has no name".to_owned()),
-        (logging.options.contains_key(""), &|| "a log option has no name".to_owned()),
+        (logging.driver.as_deref() == Some(""), &|| {
+            "the log driver has no name".to_owned()
+        }),
+        (logging.options.contains_key(""), &|| {
+            "a log option has no name".to_owned()
+        }),
     ])
 }
 
 fn check_probe(probe: &Probe) -> Checked {
-    let Probe { test, interval, timeout, retries: _, start_period, start_interval } = probe;
+    let Probe {
+        test,
+        interval,
+        timeout,
+        retries: _,
+        start_period,
+        start_interval,
+    } = probe;
     let is_empty = match test {
         Some(ProbeCommand::Exec(words)) => words.is_empty(),
         Some(ProbeCommand::Shell(line)) => line.trim().is_empty(),
@@ -90,7 +116,9 @@ fn check_probe(probe: &Probe) -> Checked {
     ];
     let is_short = |it: &Option<Duration>| it.is_some_and(|it| !it.is_zero() && it < PROBE_MIN);
     match durations.iter().find(|(_, it)| is_short(it)) {
-        Some((name, _)) => Err(format!("the health check's {name} is below 1ms, the minimum")),
+        Some((name, _)) => Err(format!(
+            "the health check's {name} is below 1ms, the minimum"
+        )),
         None => Ok(()),
     }
 }
@@ -106,8 +134,11 @@ fn is_signal(given: &str) -> bool {
     }
     let name = given.to_ascii_uppercase();
     let name = name.strip_prefix("SIG").unwrap_or(&name);
-    let offset = name.strip_prefix("RTMIN+").or_else(|| name.strip_prefix("RTMAX-"));
-    let is_real_time =
-        offset.and_then(|it| it.parse().ok()).is_some_and(|it| REAL_TIME.contains(&it));
+    let offset = name
+        .strip_prefix("RTMIN+")
+        .or_else(|| name.strip_prefix("RTMAX-"));
+    let is_real_time = offset
+        .and_then(|it| it.parse().ok())
+        .is_some_and(|it| REAL_TIME.contains(&it));
     is_real_time || contains(NAMES, name)
 }

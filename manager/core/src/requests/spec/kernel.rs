@@ -9,13 +9,20 @@ use common::units::display_bytes;
 
 pub(super) fn check(task: &TaskSpec) -> Checked {
     let kernel = &task.container.kernel;
-    let mut capabilities = kernel.capabilities_added.iter().chain(&kernel.capabilities_dropped);
+    let mut capabilities = kernel
+        .capabilities_added
+        .iter()
+        .chain(&kernel.capabilities_dropped);
     if let Some(it) = capabilities.find(|it| !is_capability(it)) {
         return Err(format!(
             "there is no capability `{it}`: use for example NET_ADMIN, CAP_CHOWN or ALL"
         ));
     }
-    if let Some(it) = kernel.security_options.iter().find(|it| !is_security_option(it)) {
+    if let Some(it) = kernel
+        .security_options
+        .iter()
+        .find(|it| !is_security_option(it))
+    {
         return Err(format!(
             "`{it}` is not a security option: use no-new-privileges, seccomp=unconfined, \
              seccomp={{…}} (the profile itself), apparmor=PROFILE, label=… or \
@@ -23,13 +30,21 @@ pub(super) fn check(task: &TaskSpec) -> Checked {
         ));
     }
     if let Some(it) = kernel.devices.iter().find(|it| !is_device(it)) {
-        let Device { source, target, permissions } = it;
+        let Device {
+            source,
+            target,
+            permissions,
+        } = it;
         return Err(format!(
             "`{source}:{target}:{permissions}` is not a device: use two absolute paths and some \
              of `rwm`"
         ));
     }
-    if let Some(it) = kernel.device_cgroup_rules.iter().find(|it| !is_device_rule(it)) {
+    if let Some(it) = kernel
+        .device_cgroup_rules
+        .iter()
+        .find(|it| !is_device_rule(it))
+    {
         return Err(format!("`{it}` is not a device rule such as `c 188:* rwm`"));
     }
     for (name, limit) in &kernel.ulimits {
@@ -76,7 +91,11 @@ fn is_security_option(text: &str) -> bool {
 }
 
 fn is_device(device: &Device) -> bool {
-    let Device { source, target, permissions } = device;
+    let Device {
+        source,
+        target,
+        permissions,
+    } = device;
     source.starts_with('/') && target.starts_with('/') && is_access(permissions)
 }
 
@@ -121,7 +140,9 @@ fn is_sysctl(name: &str) -> bool {
     let is_path = |it: &str| !it.is_empty() && it.bytes().all(is_inner);
     contains(IPC_SYSCTLS, name)
         || name == "kernel.domainname"
-        || ["net.", "fs.mqueue."].iter().any(|it| name.strip_prefix(it).is_some_and(is_path))
+        || ["net.", "fs.mqueue."]
+            .iter()
+            .any(|it| name.strip_prefix(it).is_some_and(is_path))
 }
 
 fn check_sysctls(task: &TaskSpec) -> Checked {
@@ -152,8 +173,12 @@ fn check_sysctls(task: &TaskSpec) -> Checked {
 }
 
 fn check_memory(task: &TaskSpec) -> Checked {
-    let Kernel { memory_swap, memory_swappiness, oom_score_adjustment, .. } =
-        &task.container.kernel;
+    let Kernel {
+        memory_swap,
+        memory_swappiness,
+        oom_score_adjustment,
+        ..
+    } = &task.container.kernel;
     let memory = task.limits.memory_bytes;
     let swap = match memory_swap {
         Some(Swap::Bytes(bytes)) => *bytes,
@@ -181,18 +206,21 @@ fn check_processors(task: &TaskSpec) -> Checked {
     let kernel = &task.container.kernel;
     let period = kernel.cpu_period_micros.filter(|it| *it != 0);
     let quota = kernel.cpu_quota_micros.filter(|it| *it != 0);
-    let [real_period, real_runtime] =
-        [kernel.cpu_realtime_period_micros, kernel.cpu_realtime_runtime_micros]
-            .map(Option::unwrap_or_default);
+    let [real_period, real_runtime] = [
+        kernel.cpu_realtime_period_micros,
+        kernel.cpu_realtime_runtime_micros,
+    ]
+    .map(Option::unwrap_or_default);
     let set = kernel.cpu_set.as_deref();
     let is_limited = period.is_some() || quota.is_some_and(|it| it > 0);
     refuse_if([
         (task.limits.cpu_nanos != 0 && is_limited, &|| {
             "a CPU limit excludes a CPU quota or period: leave one of them out".to_owned()
         }),
-        (period.is_some_and(|it| !(1_000..=1_000_000).contains(&it)), &|| {
-            "the CPU period must be from 1ms to 1s".to_owned()
-        }),
+        (
+            period.is_some_and(|it| !(1_000..=1_000_000).contains(&it)),
+            &|| "the CPU period must be from 1ms to 1s".to_owned(),
+        ),
         (quota.is_some_and(|it| it < 1_000 && it != -1), &|| {
             "the CPU quota must be at least 1ms, or -1 for no limit".to_owned()
         }),
@@ -203,7 +231,10 @@ fn check_processors(task: &TaskSpec) -> Checked {
             "a device request selects no device: leave it out".to_owned()
         }),
         (set.is_some_and(|it| !is_cpu_set(it)), &|| {
-            format!("`{}` is not a set of CPUs such as 0-2,4", set.unwrap_or_default())
+            format!(
+                "`{}` is not a set of CPUs such as 0-2,4",
+                set.unwrap_or_default()
+            )
         }),
     ])
 }
@@ -219,9 +250,9 @@ fn is_empty_request(request: &DeviceRequest) -> bool {
 fn is_cpu_set(text: &str) -> bool {
     let number = |it: &str| it.parse::<u16>().ok();
     text.split(',').all(|part| match part.split_once('-') {
-        Some((first, last)) => {
-            number(first).zip(number(last)).is_some_and(|(first, last)| first <= last)
-        }
+        Some((first, last)) => number(first)
+            .zip(number(last))
+            .is_some_and(|(first, last)| first <= last),
         None => number(part).is_some(),
     })
 }

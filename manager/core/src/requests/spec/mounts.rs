@@ -16,8 +16,12 @@ pub(super) fn check(mounts: &[Mount]) -> Checked {
             (!target.starts_with('/'), &|| {
                 format!("mount target `{target}` is not an absolute path")
             }),
-            (bare.is_empty(), &|| "`/` cannot be a mount target".to_owned()),
-            (!targets.insert(bare), &|| format!("two mounts have the target `{target}`")),
+            (bare.is_empty(), &|| {
+                "`/` cannot be a mount target".to_owned()
+            }),
+            (!targets.insert(bare), &|| {
+                format!("two mounts have the target `{target}`")
+            }),
         ])?;
         match &mount.source {
             MountSource::Bind(bind) => check_bind(mount.access, bind)?,
@@ -34,16 +38,21 @@ fn check_bind(access: Access, bind: &BindMount) -> Checked {
         Recursion::Enabled | Recursion::Disabled => false,
         Recursion::Writable | Recursion::ReadOnly => true,
     };
-    let is_private = bind.propagation.is_none_or(|it| it == Propagation::RecursivePrivate);
+    let is_private = bind
+        .propagation
+        .is_none_or(|it| it == Propagation::RecursivePrivate);
     let recursion = bind.recursion.as_str();
     refuse_if([
-        (!path.starts_with('/'), &|| format!("bind source `{path}` is not an absolute path")),
+        (!path.starts_with('/'), &|| {
+            format!("bind source `{path}` is not an absolute path")
+        }),
         (needs_read_only && access == Access::ReadWrite, &|| {
             format!("bind-recursive={recursion} is only for read-only mounts")
         }),
-        (bind.recursion == Recursion::ReadOnly && !is_private, &|| {
-            "bind-recursive=readonly requires bind-propagation=rprivate".to_owned()
-        }),
+        (
+            bind.recursion == Recursion::ReadOnly && !is_private,
+            &|| "bind-recursive=readonly requires bind-propagation=rprivate".to_owned(),
+        ),
     ])
 }
 
@@ -54,10 +63,14 @@ fn check_volume(volume: &VolumeMount) -> Checked {
             "`{name}` is not a volume name: use letters, digits, `_`, `.` and `-`, at least two"
         ));
     }
-    let Some(subpath) = &volume.subpath else { return Ok(()) };
+    let Some(subpath) = &volume.subpath else {
+        return Ok(());
+    };
     let is_inside = !subpath.starts_with('/') && subpath.split('/').all(|it| it != "..");
     refuse_if([
-        (name.is_none(), &|| "an anonymous volume has no subpath to mount".to_owned()),
+        (name.is_none(), &|| {
+            "an anonymous volume has no subpath to mount".to_owned()
+        }),
         (subpath.is_empty() || !is_inside, &|| {
             format!("the subpath `{subpath}` is not a path inside the volume")
         }),
@@ -79,10 +92,14 @@ fn check_tmpfs(tmpfs: &TmpfsMount) -> Checked {
     if mode > 0o7777 {
         return Err(format!("{mode:o} is not a file mode such as 1777"));
     }
-    match tmpfs.options.iter().find(|it| !is_known(it) || it.contains([',', ' '])) {
-        Some(unknown) => {
-            Err(format!("`{unknown}` is not a tmpfs option: use for example noexec or uid=1000"))
-        }
+    match tmpfs
+        .options
+        .iter()
+        .find(|it| !is_known(it) || it.contains([',', ' ']))
+    {
+        Some(unknown) => Err(format!(
+            "`{unknown}` is not a tmpfs option: use for example noexec or uid=1000"
+        )),
         None => Ok(()),
     }
 }

@@ -31,6 +31,9 @@ pub(super) fn sample(spec: &ServiceSpec) -> Result<Arc<TaskSpec>, PlaceholderErr
         addresses: BTreeMap::new(),
     };
     let platform = Platform::from_machine("linux", "armv7l");
-    let context = PlaceholderContext { node_name: "n".to_owned(), platform };
+    let context = PlaceholderContext {
+        node_name: "n".to_owned(),
+        platform,
+    };
     Ok(assignment.expand_placeholders(&context)?.spec)
 }

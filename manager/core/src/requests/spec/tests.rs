@@ -16,7 +16,11 @@ use std::time::Duration;
 fn plain() -> ServiceSpec {
     let container = ContainerSpec::of_image("redis".parse().expect("an image"));
     let name = "web".parse().expect("a name");
-    ServiceSpec::new(name, Mode::Replicated { replicas: 1 }, TaskSpec::of_container(container))
+    ServiceSpec::new(
+        name,
+        Mode::Replicated { replicas: 1 },
+        TaskSpec::of_container(container),
+    )
 }
 
 /// An edit of a valid spec, and a part of the expected error. Empty: the spec stays valid.
@@ -29,7 +33,10 @@ fn check_all<T>(cases: &[Case<T>], part: impl Fn(&mut ServiceSpec) -> &mut T) {
         match (check_spec(&spec), *expected) {
             (Ok(()), "") => {}
             (Err(RequestError::Invalid(error)), expected) if !expected.is_empty() => {
-                assert!(error.contains(expected), "case {number}: `{error}` lacks `{expected}`");
+                assert!(
+                    error.contains(expected),
+                    "case {number}: `{error}` lacks `{expected}`"
+                );
             }
             (result, expected) => panic!("case {number}: {result:?} instead of `{expected}`"),
         }
@@ -77,32 +84,76 @@ fn update_orders_of_at_most_one_services() {
 #[test]
 fn ports() {
     let (ingress, host) = (PortMode::Ingress, PortMode::Host);
-    let udp = || Port { protocol: Protocol::Udp, ..port(80, PortMode::Ingress) };
-    let any = || Port { published: None, ..port(80, PortMode::Ingress) };
-    let local = || Port { host_ip: Some([127, 0, 0, 1].into()), ..port(80, PortMode::Host) };
-    let on = |ip: [u8; 4]| Port { host_ip: Some(ip.into()), ..port(80, PortMode::Ingress) };
+    let udp = || Port {
+        protocol: Protocol::Udp,
+        ..port(80, PortMode::Ingress)
+    };
+    let any = || Port {
+        published: None,
+        ..port(80, PortMode::Ingress)
+    };
+    let local = || Port {
+        host_ip: Some([127, 0, 0, 1].into()),
+        ..port(80, PortMode::Host)
+    };
+    let on = |ip: [u8; 4]| Port {
+        host_ip: Some(ip.into()),
+        ..port(80, PortMode::Ingress)
+    };
     let limited = |mode, source: &str, count| Port {
         allowed_sources: vec![source.parse().expect("a subnet"); count],
         ..port(80, mode)
     };
     let cases = [
-        (EndpointMode::VirtualIp, vec![limited(ingress, "10.0.0.0/8", 64)], ""),
-        (EndpointMode::VirtualIp, vec![limited(ingress, "10.0.0.0/8", 65)], "use larger subnets"),
-        (EndpointMode::VirtualIp, vec![limited(ingress, "fd00::/8", 1)], "remove fd00::/8"),
-        (EndpointMode::VirtualIp, vec![limited(host, "10.0.0.0/8", 1)], "use mode ingress"),
-        (EndpointMode::VirtualIp, vec![port(80, ingress), udp(), any(), any(), local()], ""),
+        (
+            EndpointMode::VirtualIp,
+            vec![limited(ingress, "10.0.0.0/8", 64)],
+            "",
+        ),
+        (
+            EndpointMode::VirtualIp,
+            vec![limited(ingress, "10.0.0.0/8", 65)],
+            "use larger subnets",
+        ),
+        (
+            EndpointMode::VirtualIp,
+            vec![limited(ingress, "fd00::/8", 1)],
+            "remove fd00::/8",
+        ),
+        (
+            EndpointMode::VirtualIp,
+            vec![limited(host, "10.0.0.0/8", 1)],
+            "use mode ingress",
+        ),
+        (
+            EndpointMode::VirtualIp,
+            vec![port(80, ingress), udp(), any(), any(), local()],
+            "",
+        ),
         (
             EndpointMode::VirtualIp,
             vec![port(80, ingress), port(80, host)],
             "80/tcp is published twice",
         ),
-        (EndpointMode::VirtualIp, vec![on([127, 0, 0, 1])], "not only on 127.0.0.1"),
+        (
+            EndpointMode::VirtualIp,
+            vec![on([127, 0, 0, 1])],
+            "not only on 127.0.0.1",
+        ),
         (EndpointMode::VirtualIp, vec![on([0, 0, 0, 0])], ""),
         (EndpointMode::DnsRoundRobin, vec![port(80, host)], ""),
-        (EndpointMode::DnsRoundRobin, vec![port(80, host), udp()], "publish them in mode host"),
+        (
+            EndpointMode::DnsRoundRobin,
+            vec![port(80, host), udp()],
+            "publish them in mode host",
+        ),
     ];
     for (endpoint, ports, expected) in cases {
-        match check_spec(&ServiceSpec { endpoint, ports, ..plain() }) {
+        match check_spec(&ServiceSpec {
+            endpoint,
+            ports,
+            ..plain()
+        }) {
             Ok(()) => assert_eq!(expected, ""),
             Err(error) => {
                 let error = error.to_string();
@@ -121,13 +172,27 @@ fn words(text: &str) -> Vec<String> {
 fn services() {
     let cases: [Case<ServiceSpec>; 6] = [
         (|_| {}, ""),
-        (|it| it.mode = Mode::Replicated { replicas: 100_001 }, "100001 replicas are more than"),
         (
-            |it| it.mode = Mode::ReplicatedJob { completions: 100_001, concurrent_max: 1 },
+            |it| it.mode = Mode::Replicated { replicas: 100_001 },
             "100001 replicas are more than",
         ),
-        (|it| it.update.failure_ratio_max = Ratio(1_500_000), "1.5 is not a failure ratio"),
-        (|it| it.rollback.on_failure = FailureAction::Rollback, "cannot be rolled back"),
+        (
+            |it| {
+                it.mode = Mode::ReplicatedJob {
+                    completions: 100_001,
+                    concurrent_max: 1,
+                }
+            },
+            "100001 replicas are more than",
+        ),
+        (
+            |it| it.update.failure_ratio_max = Ratio(1_500_000),
+            "1.5 is not a failure ratio",
+        ),
+        (
+            |it| it.rollback.on_failure = FailureAction::Rollback,
+            "cannot be rolled back",
+        ),
         (|it| it.update.on_failure = FailureAction::Rollback, ""),
     ];
     check_all(&cases, |it| it);
@@ -147,10 +212,22 @@ fn tasks() {
         ),
         (|it| it.pids_max = Some(0), "a limit of 0 processes"),
         (|it| it.pids_max = Some(1), ""),
-        (|it| it.replicas_max_per_node = Some(0), "at most 0 replicas per node"),
-        (|it| it.spread = words("node.labels.zone engine.labels.a"), ""),
-        (|it| it.spread = words("zone"), "`zone` is not a label to spread over"),
-        (|it| it.spread = words("node.labels."), "is not a label to spread over"),
+        (
+            |it| it.replicas_max_per_node = Some(0),
+            "at most 0 replicas per node",
+        ),
+        (
+            |it| it.spread = words("node.labels.zone engine.labels.a"),
+            "",
+        ),
+        (
+            |it| it.spread = words("zone"),
+            "`zone` is not a label to spread over",
+        ),
+        (
+            |it| it.spread = words("node.labels."),
+            "is not a label to spread over",
+        ),
         (|it| it.reservations.memory_bytes = 9 << 20, ""),
     ];
     check_all(&cases, task);
@@ -160,27 +237,75 @@ fn tasks() {
 fn containers() {
     let cases: [Case<ContainerSpec>; 18] = [
         (|it| it.stop_signal = Some("SIGRTMIN+3".to_owned()), ""),
-        (|it| it.stop_signal = Some("HURRY".to_owned()), "`HURRY` is not a signal"),
-        (|it| it.stop_signal = Some("65".to_owned()), "`65` is not a signal"),
-        (|it| it.env = words("A=1 =2"), "`=2` is not an environment variable"),
-        (|it| it.workdir = Some("app".to_owned()), "`app` is not an absolute path"),
-        (|it| it.hostname = Some("a b".to_owned()), "`a b` is not a host name"),
-        (|it| it.hostname = Some("x".repeat(65)), "is not a host name"),
-        (|it| it.hostname = Some("{{ .Node.Hostname }}".to_owned()), ""),
-        (|it| it.groups = vec!["au dio".to_owned()], "`au dio` is not a group"),
-        (|it| it.dns.search = vec![String::new()], "`` is not a DNS search domain"),
-        (|it| it.dns.options = vec!["a b".to_owned()], "is not a DNS option"),
         (
-            |it| drop(it.extra_hosts.insert("a b".to_owned(), vec![HostAddress::HostGateway])),
+            |it| it.stop_signal = Some("HURRY".to_owned()),
+            "`HURRY` is not a signal",
+        ),
+        (
+            |it| it.stop_signal = Some("65".to_owned()),
+            "`65` is not a signal",
+        ),
+        (
+            |it| it.env = words("A=1 =2"),
+            "`=2` is not an environment variable",
+        ),
+        (
+            |it| it.workdir = Some("app".to_owned()),
+            "`app` is not an absolute path",
+        ),
+        (
+            |it| it.hostname = Some("a b".to_owned()),
+            "`a b` is not a host name",
+        ),
+        (
+            |it| it.hostname = Some("x".repeat(65)),
+            "is not a host name",
+        ),
+        (
+            |it| it.hostname = Some("{{ .Node.Hostname }}".to_owned()),
+            "",
+        ),
+        (
+            |it| it.groups = vec!["au dio".to_owned()],
+            "`au dio` is not a group",
+        ),
+        (
+            |it| it.dns.search = vec![String::new()],
+            "`` is not a DNS search domain",
+        ),
+        (
+            |it| it.dns.options = vec!["a b".to_owned()],
+            "is not a DNS option",
+        ),
+        (
+            |it| {
+                drop(
+                    it.extra_hosts
+                        .insert("a b".to_owned(), vec![HostAddress::HostGateway]),
+                )
+            },
             "`a b` is not a host",
         ),
         (
-            |it| drop(it.extra_hosts.insert("a:b".to_owned(), vec![HostAddress::HostGateway])),
+            |it| {
+                drop(
+                    it.extra_hosts
+                        .insert("a:b".to_owned(), vec![HostAddress::HostGateway]),
+                )
+            },
             "it contains a colon",
         ),
-        (|it| drop(it.annotations.insert(String::new(), String::new())), "an annotation has no"),
         (
-            |it| it.logging = Some(Logging { driver: Some(String::new()), ..Logging::default() }),
+            |it| drop(it.annotations.insert(String::new(), String::new())),
+            "an annotation has no",
+        ),
+        (
+            |it| {
+                it.logging = Some(Logging {
+                    driver: Some(String::new()),
+                    ..Logging::default()
+                })
+            },
             "the log driver has no name",
         ),
         (|it| it.logging = Some(Logging::default()), ""),
@@ -203,14 +328,35 @@ fn named_volume(name: &str) -> Vec<Mount> {
 #[test]
 fn placeholders() {
     let cases: [Case<ContainerSpec>; 8] = [
-        (|it| it.hostname = Some("{{.Node.Hostname}}-{{.Task.Slot}}".to_owned()), ""),
-        (|it| it.hostname = Some("{{.Node.Name}}".to_owned()), "host name: {{.Node.Name}} is not"),
-        (|it| it.hostname = Some("{{.Task.Name}}".repeat(4)), "is not a host name"),
-        (|it| it.env = vec!["A={{.Service.Labels.a}}".to_owned()], "variable A: the service has"),
-        (|it| it.env = vec!["A={{index .Service.Labels \"a\"}}".to_owned()], ""),
+        (
+            |it| it.hostname = Some("{{.Node.Hostname}}-{{.Task.Slot}}".to_owned()),
+            "",
+        ),
+        (
+            |it| it.hostname = Some("{{.Node.Name}}".to_owned()),
+            "host name: {{.Node.Name}} is not",
+        ),
+        (
+            |it| it.hostname = Some("{{.Task.Name}}".repeat(4)),
+            "is not a host name",
+        ),
+        (
+            |it| it.env = vec!["A={{.Service.Labels.a}}".to_owned()],
+            "variable A: the service has",
+        ),
+        (
+            |it| it.env = vec!["A={{index .Service.Labels \"a\"}}".to_owned()],
+            "",
+        ),
         (|it| it.mounts = named_volume("data-{{.Task.Slot}}"), ""),
-        (|it| it.mounts = named_volume("/{{.Task.Slot}}"), "`/1` is not a volume name"),
-        (|it| it.mounts = named_volume("{{.Task.Slot"), "source of mount /data: the braces in"),
+        (
+            |it| it.mounts = named_volume("/{{.Task.Slot}}"),
+            "`/1` is not a volume name",
+        ),
+        (
+            |it| it.mounts = named_volume("{{.Task.Slot"),
+            "source of mount /data: the braces in",
+        ),
     ];
     check_all(&cases, |it| &mut task(it).container);
 }
@@ -218,34 +364,66 @@ fn placeholders() {
 #[test]
 fn health_checks() {
     fn probe(test: Option<ProbeCommand>, interval: Option<Duration>) -> Option<HealthCheck> {
-        Some(HealthCheck::Enabled(Probe { test, interval, ..Probe::default() }))
+        Some(HealthCheck::Enabled(Probe {
+            test,
+            interval,
+            ..Probe::default()
+        }))
     }
     let cases: [Case<ContainerSpec>; 5] = [
         (|it| it.health = probe(None, Some(Duration::ZERO)), ""),
-        (|it| it.health = probe(None, Some(Duration::from_micros(9))), "interval is below 1ms"),
-        (|it| it.health = probe(Some(ProbeCommand::Exec(Vec::new())), None), "has no command"),
-        (|it| it.health = probe(Some(ProbeCommand::Shell(" ".to_owned())), None), "no command"),
-        (|it| it.health = probe(Some(ProbeCommand::Exec(words("true"))), None), ""),
+        (
+            |it| it.health = probe(None, Some(Duration::from_micros(9))),
+            "interval is below 1ms",
+        ),
+        (
+            |it| it.health = probe(Some(ProbeCommand::Exec(Vec::new())), None),
+            "has no command",
+        ),
+        (
+            |it| it.health = probe(Some(ProbeCommand::Shell(" ".to_owned())), None),
+            "no command",
+        ),
+        (
+            |it| it.health = probe(Some(ProbeCommand::Exec(words("true"))), None),
+            "",
+        ),
     ];
     check_all(&cases, |it| &mut task(it).container);
 }
 
 fn at(target: &str, access: Access, source: MountSource) -> Mount {
-    Mount { target: target.to_owned(), access, source }
+    Mount {
+        target: target.to_owned(),
+        access,
+        source,
+    }
 }
 
 fn bind(path: &str, recursion: Recursion, propagation: Option<Propagation>) -> MountSource {
-    MountSource::Bind(BindMount { recursion, propagation, ..BindMount::of_path(path) })
+    MountSource::Bind(BindMount {
+        recursion,
+        propagation,
+        ..BindMount::of_path(path)
+    })
 }
 
 fn volume(name: Option<&str>, subpath: Option<&str>) -> MountSource {
     let [name, subpath] = [name, subpath].map(|it| it.map(str::to_owned));
-    MountSource::Volume(VolumeMount { name, subpath, ..VolumeMount::default() })
+    MountSource::Volume(VolumeMount {
+        name,
+        subpath,
+        ..VolumeMount::default()
+    })
 }
 
 fn tmpfs(mode: u32, options: &str) -> MountSource {
     let options = words(options);
-    MountSource::Tmpfs(TmpfsMount { mode: Some(mode), options, ..TmpfsMount::default() })
+    MountSource::Tmpfs(TmpfsMount {
+        mode: Some(mode),
+        options,
+        ..TmpfsMount::default()
+    })
 }
 
 #[test]
@@ -270,25 +448,69 @@ fn mount_sources() {
     let rprivate = Some(Propagation::RecursivePrivate);
     let shared = Some(Propagation::Shared);
     let cases = [
-        (ReadWrite, bind("srv", Recursion::Enabled, None), "bind source `srv` is not an absolute"),
+        (
+            ReadWrite,
+            bind("srv", Recursion::Enabled, None),
+            "bind source `srv` is not an absolute",
+        ),
         (ReadWrite, bind("/srv", Recursion::Disabled, shared), ""),
         (ReadOnly, bind("/srv", Recursion::ReadOnly, rprivate), ""),
         (ReadOnly, bind("/srv", Recursion::ReadOnly, None), ""),
-        (ReadOnly, bind("/srv", Recursion::ReadOnly, shared), "requires bind-propagation=rprivate"),
-        (ReadWrite, bind("/srv", Recursion::Writable, None), "bind-recursive=writable is only for"),
+        (
+            ReadOnly,
+            bind("/srv", Recursion::ReadOnly, shared),
+            "requires bind-propagation=rprivate",
+        ),
+        (
+            ReadWrite,
+            bind("/srv", Recursion::Writable, None),
+            "bind-recursive=writable is only for",
+        ),
         (ReadWrite, volume(Some("my_data-1.2"), Some("a/b")), ""),
-        (ReadWrite, volume(Some("x"), None), "`x` is not a volume name"),
+        (
+            ReadWrite,
+            volume(Some("x"), None),
+            "`x` is not a volume name",
+        ),
         (ReadWrite, volume(Some("-xy"), None), "is not a volume name"),
         (ReadWrite, volume(Some("a b"), None), "is not a volume name"),
-        (ReadWrite, volume(None, Some("a")), "an anonymous volume has no subpath"),
-        (ReadWrite, volume(Some("data"), Some("/a")), "`/a` is not a path inside"),
-        (ReadWrite, volume(Some("data"), Some("a/../..")), "is not a path inside"),
-        (ReadWrite, volume(Some("data"), Some("")), "is not a path inside"),
+        (
+            ReadWrite,
+            volume(None, Some("a")),
+            "an anonymous volume has no subpath",
+        ),
+        (
+            ReadWrite,
+            volume(Some("data"), Some("/a")),
+            "`/a` is not a path inside",
+        ),
+        (
+            ReadWrite,
+            volume(Some("data"), Some("a/../..")),
+            "is not a path inside",
+        ),
+        (
+            ReadWrite,
+            volume(Some("data"), Some("")),
+            "is not a path inside",
+        ),
         (ReadWrite, tmpfs(0o1777, "noexec uid=7"), ""),
         (ReadWrite, tmpfs(0o17777, ""), "17777 is not a file mode"),
-        (ReadWrite, tmpfs(0o1777, "loud"), "`loud` is not a tmpfs option"),
-        (ReadWrite, tmpfs(0o1777, "uid="), "`uid=` is not a tmpfs option"),
-        (ReadWrite, tmpfs(0o1777, "size=1,noexec"), "is not a tmpfs option"),
+        (
+            ReadWrite,
+            tmpfs(0o1777, "loud"),
+            "`loud` is not a tmpfs option",
+        ),
+        (
+            ReadWrite,
+            tmpfs(0o1777, "uid="),
+            "`uid=` is not a tmpfs option",
+        ),
+        (
+            ReadWrite,
+            tmpfs(0o1777, "size=1,noexec"),
+            "is not a tmpfs option",
+        ),
     ];
     for (access, source, expected) in cases {
         let mount = at("/data", access, source);
@@ -303,7 +525,11 @@ fn mount_sources() {
 
 fn device(source: &str, target: &str, permissions: &str) -> Vec<Device> {
     let [source, target, permissions] = [source, target, permissions].map(str::to_owned);
-    vec![Device { source, target, permissions }]
+    vec![Device {
+        source,
+        target,
+        permissions,
+    }]
 }
 
 fn limit(name: &str, soft: i64, hard: i64) -> [(String, Ulimit); 1] {
@@ -313,32 +539,92 @@ fn limit(name: &str, soft: i64, hard: i64) -> [(String, Ulimit); 1] {
 #[test]
 fn kernel_settings() {
     let cases: [Case<Kernel>; 29] = [
-        (|it| it.capabilities_added = words("NET_ADMIN cap_chown ALL"), ""),
-        (|it| it.capabilities_dropped = words("FLY"), "there is no capability `FLY`"),
-        (|it| it.security_options = words("no-new-privileges apparmor=x label:disable"), ""),
-        (|it| it.security_options = words("seccomp={} systempaths=unconfined"), ""),
-        (|it| it.security_options = words("seccomp=/etc/profile.json"), "is not a security option"),
-        (|it| it.security_options = words("no-new-privileges=maybe"), "is not a security option"),
+        (
+            |it| it.capabilities_added = words("NET_ADMIN cap_chown ALL"),
+            "",
+        ),
+        (
+            |it| it.capabilities_dropped = words("FLY"),
+            "there is no capability `FLY`",
+        ),
+        (
+            |it| it.security_options = words("no-new-privileges apparmor=x label:disable"),
+            "",
+        ),
+        (
+            |it| it.security_options = words("seccomp={} systempaths=unconfined"),
+            "",
+        ),
+        (
+            |it| it.security_options = words("seccomp=/etc/profile.json"),
+            "is not a security option",
+        ),
+        (
+            |it| it.security_options = words("no-new-privileges=maybe"),
+            "is not a security option",
+        ),
         (|it| it.devices = device("/dev/a", "/dev/b", "rm"), ""),
-        (|it| it.devices = device("dev/a", "/dev/b", "r"), "`dev/a:/dev/b:r` is not a device"),
-        (|it| it.devices = device("/dev/a", "b", "r"), "is not a device"),
-        (|it| it.devices = device("/dev/a", "/dev/b", ""), "is not a device"),
-        (|it| it.devices = device("/dev/a", "/dev/b", "rr"), "is not a device"),
-        (|it| it.device_cgroup_rules = vec!["c 188:* rwm".to_owned()], ""),
-        (|it| it.device_cgroup_rules = vec!["c 188 rwm".to_owned()], "is not a device rule"),
-        (|it| it.device_cgroup_rules = vec!["x 1:1 r".to_owned()], "is not a device rule"),
+        (
+            |it| it.devices = device("dev/a", "/dev/b", "r"),
+            "`dev/a:/dev/b:r` is not a device",
+        ),
+        (
+            |it| it.devices = device("/dev/a", "b", "r"),
+            "is not a device",
+        ),
+        (
+            |it| it.devices = device("/dev/a", "/dev/b", ""),
+            "is not a device",
+        ),
+        (
+            |it| it.devices = device("/dev/a", "/dev/b", "rr"),
+            "is not a device",
+        ),
+        (
+            |it| it.device_cgroup_rules = vec!["c 188:* rwm".to_owned()],
+            "",
+        ),
+        (
+            |it| it.device_cgroup_rules = vec!["c 188 rwm".to_owned()],
+            "is not a device rule",
+        ),
+        (
+            |it| it.device_cgroup_rules = vec!["x 1:1 r".to_owned()],
+            "is not a device rule",
+        ),
         (|it| it.ulimits = limit("nofile", 1, 2).into(), ""),
         (|it| it.ulimits = limit("nofile", 1, -1).into(), ""),
         (|it| it.ulimits = limit("core", -1, -1).into(), ""),
-        (|it| it.ulimits = limit("nofile", 3, 2).into(), "3 is not within the hard limit 2"),
-        (|it| it.ulimits = limit("nofile", -1, 2).into(), "-1 is not within the hard limit 2"),
-        (|it| it.ulimits = limit("nofile", -2, -2).into(), "is not within the hard limit -2"),
-        (|it| it.ulimits = limit("files", 1, 2).into(), "there is no ulimit `files`"),
+        (
+            |it| it.ulimits = limit("nofile", 3, 2).into(),
+            "3 is not within the hard limit 2",
+        ),
+        (
+            |it| it.ulimits = limit("nofile", -1, 2).into(),
+            "-1 is not within the hard limit 2",
+        ),
+        (
+            |it| it.ulimits = limit("nofile", -2, -2).into(),
+            "is not within the hard limit -2",
+        ),
+        (
+            |it| it.ulimits = limit("files", 1, 2).into(),
+            "there is no ulimit `files`",
+        ),
         (|it| it.memory_swappiness = Some(101), "from 0 to 100"),
-        (|it| it.oom_score_adjustment = Some(1001), "from -1000 to 1000"),
+        (
+            |it| it.oom_score_adjustment = Some(1001),
+            "from -1000 to 1000",
+        ),
         (|it| it.cpu_set = Some("0-2,4".to_owned()), ""),
-        (|it| it.cpu_set = Some("2-0".to_owned()), "`2-0` is not a set of CPUs"),
-        (|it| it.cpu_set = Some("0,".to_owned()), "is not a set of CPUs"),
+        (
+            |it| it.cpu_set = Some("2-0".to_owned()),
+            "`2-0` is not a set of CPUs",
+        ),
+        (
+            |it| it.cpu_set = Some("0,".to_owned()),
+            "is not a set of CPUs",
+        ),
         (|it| it.cpu_period_micros = Some(999), "from 1ms to 1s"),
         (|it| it.cpu_quota_micros = Some(999), "at least 1ms"),
         (
@@ -353,7 +639,10 @@ fn kernel_settings() {
 }
 
 fn set(container: &mut ContainerSpec, sysctl: &str) {
-    container.kernel.sysctls.insert(sysctl.to_owned(), "1".to_owned());
+    container
+        .kernel
+        .sysctls
+        .insert(sysctl.to_owned(), "1".to_owned());
 }
 
 #[test]
@@ -362,10 +651,16 @@ fn sysctls() {
         (|it| set(it, "net.ipv4.conf.eth0/1.forwarding"), ""),
         (|it| set(it, "kernel.shmmax"), ""),
         (|it| set(it, "fs.mqueue.msg_max"), ""),
-        (|it| set(it, "vm.swappiness"), "sysctl `vm.swappiness` cannot be set for one container"),
+        (
+            |it| set(it, "vm.swappiness"),
+            "sysctl `vm.swappiness` cannot be set for one container",
+        ),
         (|it| set(it, "net."), "cannot be set for one container"),
         (|it| set(it, "net.a b"), "cannot be set for one container"),
-        (|it| set(it, "kernel.panic"), "cannot be set for one container"),
+        (
+            |it| set(it, "kernel.panic"),
+            "cannot be set for one container",
+        ),
         (
             |it| {
                 set(it, "net.core.somaxconn");
@@ -393,8 +688,14 @@ fn limits_that_depend_on_each_other() {
     let cases: [Case<TaskSpec>; 6] = [
         (|it| swap(it, 0, Swap::Unlimited), ""),
         (|it| swap(it, 8 << 20, Swap::Bytes(8 << 20)), ""),
-        (|it| swap(it, 0, Swap::Bytes(8 << 20)), "needs a memory limit"),
-        (|it| swap(it, 9 << 20, Swap::Bytes(8 << 20)), "(8MiB) is below the memory limit (9MiB)"),
+        (
+            |it| swap(it, 0, Swap::Bytes(8 << 20)),
+            "needs a memory limit",
+        ),
+        (
+            |it| swap(it, 9 << 20, Swap::Bytes(8 << 20)),
+            "(8MiB) is below the memory limit (9MiB)",
+        ),
         (
             |it| {
                 it.limits.cpu_nanos = 1;

@@ -39,7 +39,12 @@ impl NetworkAllocation {
 
     pub(crate) fn of_subnet(subnet: Subnet) -> NetworkAllocation {
         let (range, gateway, taken) = (None, None, BTreeMap::new());
-        NetworkAllocation::of_pool(&AddressPool { subnet, range, gateway, taken })
+        NetworkAllocation::of_pool(&AddressPool {
+            subnet,
+            range,
+            gateway,
+            taken,
+        })
     }
 
     /// All blocks that can be assigned to nodes, in ascending order.
@@ -158,9 +163,18 @@ mod tests {
             let range: Subnet = range.parse().expect("a subnet");
             let gateway = gateway.parse().expect("an address");
             let (subnet, taken) = ("10.1.0.0/16".parse().expect("a subnet"), BTreeMap::new());
-            let pool = AddressPool { subnet, range: Some(range), gateway: Some(gateway), taken };
+            let pool = AddressPool {
+                subnet,
+                range: Some(range),
+                gateway: Some(gateway),
+                taken,
+            };
             let allocation = NetworkAllocation::of_pool(&pool);
-            assert_eq!(allocation.virtual_ips.to_string(), services, "{range} {gateway}");
+            assert_eq!(
+                allocation.virtual_ips.to_string(),
+                services,
+                "{range} {gateway}"
+            );
             let is_apart = |it: Subnet| !it.overlaps(allocation.virtual_ips);
             assert!(allocation.node_blocks().all(is_apart), "{range} {gateway}");
         }
@@ -171,6 +185,9 @@ mod tests {
         let allocation = NetworkAllocation::of_subnet("10.1.0.0/29".parse().expect("a subnet"));
         let usable = addresses_from(allocation.subnet, 3).filter(|it| allocation.is_usable(*it));
         let usable: Vec<String> = usable.map(|it| it.to_string()).collect();
-        assert_eq!(usable, ["10.1.0.3", "10.1.0.4", "10.1.0.5", "10.1.0.6", "10.1.0.2"]);
+        assert_eq!(
+            usable,
+            ["10.1.0.3", "10.1.0.4", "10.1.0.5", "10.1.0.6", "10.1.0.2"]
+        );
     }
 }

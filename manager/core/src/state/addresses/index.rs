@@ -30,7 +30,9 @@ impl AddressIndex {
 
     pub(crate) fn remove(&mut self, addresses: &ByNetwork, holder: AddressHolder) {
         for (network, address) in addresses {
-            let Some(allocated) = self.0.get_mut(network) else { continue };
+            let Some(allocated) = self.0.get_mut(network) else {
+                continue;
+            };
             Arc::make_mut(allocated).remove(&(*address, holder));
             if allocated.is_empty() {
                 self.0.remove(network);
@@ -46,11 +48,19 @@ impl AddressIndex {
     ) -> impl Iterator<Item = (IpAddr, AddressHolder)> {
         let from = (first, AddressHolder::Service(ServiceId(0)));
         let to = (last, AddressHolder::Task(TaskId(u64::MAX)));
-        self.0.get(&network).into_iter().flat_map(move |it| it.range(from..=to)).copied()
+        self.0
+            .get(&network)
+            .into_iter()
+            .flat_map(move |it| it.range(from..=to))
+            .copied()
     }
 
     pub(crate) fn all(&self, network: NetworkId) -> impl Iterator<Item = (IpAddr, AddressHolder)> {
-        self.0.get(&network).into_iter().flat_map(|it| it.iter()).copied()
+        self.0
+            .get(&network)
+            .into_iter()
+            .flat_map(|it| it.iter())
+            .copied()
     }
 
     pub(crate) fn is_free(&self, network: NetworkId, address: IpAddr) -> bool {
@@ -61,24 +71,40 @@ impl AddressIndex {
 impl State {
     /// Indexes the service's virtual IPs and the fixed addresses of its tasks.
     pub(crate) fn index_addresses(&mut self, service: &Service) {
-        let (allocated, holder) = (&mut self.indexes.allocated, AddressHolder::Service(service.id));
+        let (allocated, holder) = (
+            &mut self.indexes.allocated,
+            AddressHolder::Service(service.id),
+        );
         allocated.insert(&service.endpoint.virtual_ips, holder);
         for spec in specs(service) {
-            self.indexes.requested.insert(&fixed_addresses(spec).collect(), holder);
+            self.indexes
+                .requested
+                .insert(&fixed_addresses(spec).collect(), holder);
         }
     }
 
     pub(crate) fn unindex_addresses(&mut self, service: ServiceId) {
-        let Some(service) = self.service(service).cloned() else { return };
-        let (allocated, holder) = (&mut self.indexes.allocated, AddressHolder::Service(service.id));
+        let Some(service) = self.service(service).cloned() else {
+            return;
+        };
+        let (allocated, holder) = (
+            &mut self.indexes.allocated,
+            AddressHolder::Service(service.id),
+        );
         allocated.remove(&service.endpoint.virtual_ips, holder);
         for spec in specs(&service) {
-            self.indexes.requested.remove(&fixed_addresses(spec).collect(), holder);
+            self.indexes
+                .requested
+                .remove(&fixed_addresses(spec).collect(), holder);
         }
     }
 
     pub(crate) fn is_free(&self, network: NetworkId, address: IpAddr) -> bool {
-        let Indexes { allocated, requested, .. } = &self.indexes;
+        let Indexes {
+            allocated,
+            requested,
+            ..
+        } = &self.indexes;
         allocated.is_free(network, address) && requested.is_free(network, address)
     }
 }
@@ -86,5 +112,7 @@ impl State {
 /// The service's current task spec, and previous ones to which it can roll back.
 fn specs(service: &Service) -> impl Iterator<Item = &TaskSpec> {
     let previous = service.history.iter().map(|it| &*it.spec.task);
-    previous.chain([&*service.spec.task]).filter(|it| !it.networks.is_empty())
+    previous
+        .chain([&*service.spec.task])
+        .filter(|it| !it.networks.is_empty())
 }

@@ -26,27 +26,41 @@ impl State {
     /// The node's address in the overlay network, and its number.
     pub fn overlay_node_address(&self, node: NodeId) -> Option<(IpAddr, u16)> {
         let number = *self.tables.addresses.numbers.get(&node)?;
-        let subnet =
-            if number < SUBNET_SIZE { overlay_node_subnet() } else { second_node_subnet() };
+        let subnet = if number < SUBNET_SIZE {
+            overlay_node_subnet()
+        } else {
+            second_node_subnet()
+        };
         Some((nth(subnet, (number % SUBNET_SIZE).into()), number))
     }
 
     pub(super) fn used_second_node_subnet(&self) -> Option<Subnet> {
-        self.tables.addresses.numbers.values().any(|it| *it > SUBNET_SIZE).then(second_node_subnet)
+        self.tables
+            .addresses
+            .numbers
+            .values()
+            .any(|it| *it > SUBNET_SIZE)
+            .then(second_node_subnet)
     }
 
     pub(crate) fn assign_node_number(&mut self, node: NodeId) -> Allocated<()> {
         let taken: BTreeSet<u16> = self.tables.addresses.numbers.values().copied().collect();
         let is_free = |number: &u16| !taken.contains(number);
         let last = self.tables.addresses.last_number.min(LAST_OF_FIRST_SUBNET);
-        let next = (last + 1..=LAST_OF_FIRST_SUBNET).chain(1..=last).find(is_free).or_else(|| {
-            let is_usable = self.used_second_node_subnet().is_some()
-                || self.has_feature_level(SECOND_NODE_SUBNET_LEVEL)
-                    && !self.is_allocated(second_node_subnet());
-            is_usable.then(|| OF_SECOND_SUBNET.clone().find(is_free))?
-        });
+        let next = (last + 1..=LAST_OF_FIRST_SUBNET)
+            .chain(1..=last)
+            .find(is_free)
+            .or_else(|| {
+                let is_usable = self.used_second_node_subnet().is_some()
+                    || self.has_feature_level(SECOND_NODE_SUBNET_LEVEL)
+                        && !self.is_allocated(second_node_subnet());
+                is_usable.then(|| OF_SECOND_SUBNET.clone().find(is_free))?
+            });
         let number = next.ok_or_else(|| {
-            AllocationError(format!("the cluster already has {} nodes, the maximum", taken.len()))
+            AllocationError(format!(
+                "the cluster already has {} nodes, the maximum",
+                taken.len()
+            ))
         })?;
         self.tables.addresses.last_number = number;
         self.tables.addresses.numbers.insert(node, number);
@@ -69,23 +83,32 @@ impl State {
     pub(crate) fn reserve_for_external_containers(&mut self, network: NetworkId) {
         let is_attachable = self.network(network).is_some_and(|it| it.spec.attachable);
         let nodes: Vec<NodeId> = self.nodes().map(|it| it.id).collect();
-        nodes.into_iter().filter(|_| is_attachable).for_each(|it| self.assign_block(network, it));
+        nodes
+            .into_iter()
+            .filter(|_| is_attachable)
+            .for_each(|it| self.assign_block(network, it));
     }
 
     /// Assigns a block of every attachable network to the node.
     pub(crate) fn reserve_for_external_containers_on(&mut self, node: NodeId) {
         let attachable = self.networks().filter(|it| it.spec.attachable);
         let attachable: Vec<NetworkId> = attachable.map(|it| it.id).collect();
-        attachable.into_iter().for_each(|it| self.assign_block(it, node));
+        attachable
+            .into_iter()
+            .for_each(|it| self.assign_block(it, node));
     }
 
     fn assign_block(&mut self, network: NetworkId, node: NodeId) {
-        let Some(allocation) = self.tables.addresses.networks.get_mut(&network) else { return };
+        let Some(allocation) = self.tables.addresses.networks.get_mut(&network) else {
+            return;
+        };
         if allocation.blocks.values().any(|it| *it == node) {
             return;
         }
         let is_free = |it: &Subnet| !allocation.blocks.contains_key(it);
-        let block = allocation.node_blocks().find(|it| is_free(it) && it.last_quarter().is_some());
+        let block = allocation
+            .node_blocks()
+            .find(|it| is_free(it) && it.last_quarter().is_some());
         if let Some(block) = block {
             Arc::make_mut(allocation).blocks.insert(block, node);
         }

@@ -37,7 +37,9 @@ impl State {
         let networks: BTreeSet<NetworkId> = networks.map(|(id, _)| id).collect();
         // Keep the virtual IP on a network that the service leaves, until its last task has left.
         let has_tasks_on = |network: &NetworkId| {
-            let mut tasks = self.tasks_of(service.id).filter(|it| !it.status.state.is_terminal());
+            let mut tasks = self
+                .tasks_of(service.id)
+                .filter(|it| !it.status.state.is_terminal());
             tasks.any(|it| it.addresses.contains_key(network))
         };
         virtual_ips.retain(|network, _| networks.contains(network) || has_tasks_on(network));
@@ -64,7 +66,11 @@ impl State {
 
     /// Numbers for published ports without a requested number. Existing ones are kept.
     fn ports_for(&self, service: &Service) -> Allocated<BTreeMap<(Protocol, u16), u16>> {
-        let published = service.spec.ports.iter().filter(|it| it.mode == PortMode::Ingress);
+        let published = service
+            .spec
+            .ports
+            .iter()
+            .filter(|it| it.mode == PortMode::Ingress);
         let mut assigned = BTreeMap::new();
         let mut taken = None;
         for port in published {
@@ -100,8 +106,11 @@ impl State {
     pub(crate) fn release_subnet(&mut self, network: NetworkId) {
         self.tables.addresses.networks.remove(&network);
         let has_virtual_ip = |it: &&Arc<Service>| it.endpoint.virtual_ips.contains_key(&network);
-        let services: Vec<Service> =
-            self.services().filter(has_virtual_ip).map(|it| (**it).clone()).collect();
+        let services: Vec<Service> = self
+            .services()
+            .filter(has_virtual_ip)
+            .map(|it| (**it).clone())
+            .collect();
         for mut service in services {
             service.endpoint.virtual_ips.remove(&network);
             self.put_service(Arc::new(service));
@@ -110,8 +119,12 @@ impl State {
 
     fn taken_ports(&self, service: &Service) -> BTreeSet<(u16, Protocol)> {
         let others = self.active_services().filter(|it| it.id != service.id);
-        let published = others.flat_map(|it| it.ingress_ports()).chain(service.ingress_ports());
-        published.map(|(number, port)| (number, port.protocol)).collect()
+        let published = others
+            .flat_map(|it| it.ingress_ports())
+            .chain(service.ingress_ports());
+        published
+            .map(|(number, port)| (number, port.protocol))
+            .collect()
     }
 }
 
@@ -125,5 +138,6 @@ fn free_port(
     let count = u64::from(PORT_LAST - PORT_FIRST) + 1;
     let start = service.0.rotate_left(target.into()) % count;
     let all = (0..count).filter_map(|it| u16::try_from((start + it) % count).ok());
-    all.map(|it| PORT_FIRST + it).find(|it| !taken.contains(&(*it, protocol)))
+    all.map(|it| PORT_FIRST + it)
+        .find(|it| !taken.contains(&(*it, protocol)))
 }

@@ -18,8 +18,10 @@ const FIRST: u32 = 2 << 4;
 const START: u32 = 192 << 4;
 /// The other private ranges, for nodes that route all of 10.0.0.0/8 to an office or provider. They
 /// come last, because container engines allocate their own networks from them.
-const SPARE: [(Ipv4Addr, u32); 2] =
-    [(Ipv4Addr::new(172, 16, 0, 0), 1 << 8), (Ipv4Addr::new(192, 168, 0, 0), 1 << 4)];
+const SPARE: [(Ipv4Addr, u32); 2] = [
+    (Ipv4Addr::new(172, 16, 0, 0), 1 << 8),
+    (Ipv4Addr::new(192, 168, 0, 0), 1 << 4),
+];
 const SUBNETS_WITH_SPARE: u32 = SUBNETS + SPARE[0].1 + SPARE[1].1;
 /// Assumed prefix length of a node's network if the node reported only its address.
 const NODE_SUBNET_BITS: u8 = 24;
@@ -72,13 +74,18 @@ impl State {
                 NetworkAllocation::of_subnet(subnet(index))
             }
         };
-        self.tables.addresses.networks.insert(id, Arc::new(allocation));
+        self.tables
+            .addresses
+            .networks
+            .insert(id, Arc::new(allocation));
         Ok(())
     }
 
     pub(super) fn is_allocated(&self, subnet: Subnet) -> bool {
         let of_networks = self.tables.addresses.networks.values().map(|it| it.subnet);
-        of_networks.chain(self.used_second_node_subnet()).any(|it| it.overlaps(subnet))
+        of_networks
+            .chain(self.used_second_node_subnet())
+            .any(|it| it.overlaps(subnet))
     }
 
     fn free_subnet(&self, spec: &NetworkSpec) -> Allocated<u32> {
@@ -91,8 +98,9 @@ impl State {
             last => last + 1,
         };
         let pool = (next..SUBNETS - 1).chain(FIRST..next.min(SUBNETS - 1));
-        let all =
-            pool.chain(next.max(SUBNETS)..SUBNETS_WITH_SPARE).chain(SUBNETS..SUBNETS_WITH_SPARE);
+        let all = pool
+            .chain(next.max(SUBNETS)..SUBNETS_WITH_SPARE)
+            .chain(SUBNETS..SUBNETS_WITH_SPARE);
         let unused = all.filter(|it| !overlaps(&of_networks, *it));
         let routed_on = |index: &u32| of_nodes.iter().filter(|it| overlaps(it, *index)).count();
         // One node with routes to all private addresses must not prevent every new network.
@@ -113,7 +121,12 @@ impl State {
 /// Subnets to which the node has routes outside of the cluster. A network must not use them.
 pub(crate) fn subnets_of_node(node: &Node) -> Vec<Subnet> {
     let mut subnets = node.description.subnets.clone();
-    let own = node.description.addresses.iter().copied().chain([node.address.ip()]);
+    let own = node
+        .description
+        .addresses
+        .iter()
+        .copied()
+        .chain([node.address.ip()]);
     for address in own.filter(IpAddr::is_ipv4) {
         if !subnets.iter().any(|it| it.contains(address)) {
             subnets.extend(Subnet::new(address, NODE_SUBNET_BITS));

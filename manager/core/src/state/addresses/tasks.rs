@@ -35,14 +35,19 @@ impl State {
                 Arc::make_mut(allocation).blocks.insert(*block, node);
             }
         }
-        Ok(found.into_iter().map(|(network, address, _)| (network, address)).collect())
+        Ok(found
+            .into_iter()
+            .map(|(network, address, _)| (network, address))
+            .collect())
     }
 
     fn find_addresses(&self, spec: &TaskSpec, node: NodeId) -> Allocated<Vec<FreeAddress>> {
         if spec.networks.is_empty() || !self.allocates_addresses() {
             return Ok(Vec::new());
         }
-        attachments(spec).map(|(id, it)| self.find_address(id, it, node)).collect()
+        attachments(spec)
+            .map(|(id, it)| self.find_address(id, it, node))
+            .collect()
     }
 
     fn find_address(
@@ -89,15 +94,28 @@ impl State {
     ) -> Option<(Subnet, IpAddr)> {
         let found = |block: Subnet| Some((block, free(block)?));
         let last = allocation.blocks.keys().next_back().copied();
-        let unowned = || allocation.node_blocks().filter(|it| !allocation.blocks.contains_key(it));
+        let unowned = || {
+            allocation
+                .node_blocks()
+                .filter(|it| !allocation.blocks.contains_key(it))
+        };
         let after = unowned().filter(|it| Some(*it) > last).find_map(found);
         let is_empty = |block: &Subnet| {
             let range = (block.first(), nth(*block, size(*block) - 1));
-            self.indexes.allocated.in_range(network, range).next().is_none()
+            self.indexes
+                .allocated
+                .in_range(network, range)
+                .next()
+                .is_none()
         };
-        after
-            .or_else(|| unowned().find_map(found))
-            .or_else(|| allocation.blocks.keys().copied().filter(is_empty).find_map(found))
+        after.or_else(|| unowned().find_map(found)).or_else(|| {
+            allocation
+                .blocks
+                .keys()
+                .copied()
+                .filter(is_empty)
+                .find_map(found)
+        })
     }
 
     /// Another task with this fixed address is no conflict: the new task starts once it has
@@ -124,8 +142,13 @@ impl State {
     }
 
     fn in_use(&self, network: NetworkId, address: IpAddr, holder: ServiceId) -> AllocationError {
-        let (network, holder) = (self.network_name(network), lookup::service_name(self, holder));
-        AllocationError(format!("{address} on network {network} is already in use by {holder}"))
+        let (network, holder) = (
+            self.network_name(network),
+            lookup::service_name(self, holder),
+        );
+        AllocationError(format!(
+            "{address} on network {network} is already in use by {holder}"
+        ))
     }
 
     fn check_usable(&self, network: NetworkId, address: IpAddr) -> Allocated<()> {
@@ -148,10 +171,17 @@ impl State {
     pub(crate) fn fixed_holders(&self, network: NetworkId) -> BTreeMap<IpAddr, &Arc<Task>> {
         // A task that is only prepared has no process yet, but a stopping task may still run.
         let rank = |it: &&Arc<Task>| (it.desired == DesiredState::Running, it.desired, it.id);
-        let requested = self.indexes.requested.all(network).map(|(address, _)| address);
+        let requested = self
+            .indexes
+            .requested
+            .all(network)
+            .map(|(address, _)| address);
         let with_holder = |address| {
             let tasks = self.tasks_with_address((network, address)).into_iter();
-            Some((address, tasks.filter_map(|it| self.task(it)).max_by_key(rank)?))
+            Some((
+                address,
+                tasks.filter_map(|it| self.task(it)).max_by_key(rank)?,
+            ))
         };
         requested.filter_map(with_holder).collect()
     }
@@ -161,10 +191,13 @@ impl State {
         &self,
         network: NetworkId,
     ) -> impl Iterator<Item = (&Arc<Task>, IpAddr)> {
-        self.indexes.allocated.all(network).filter_map(|(address, holder)| match holder {
-            AddressHolder::Task(id) => Some((self.task(id)?, address)),
-            AddressHolder::Service(_) => None,
-        })
+        self.indexes
+            .allocated
+            .all(network)
+            .filter_map(|(address, holder)| match holder {
+                AddressHolder::Task(id) => Some((self.task(id)?, address)),
+                AddressHolder::Service(_) => None,
+            })
     }
 
     pub(crate) fn tasks_with_address(

@@ -48,7 +48,8 @@ impl State {
         let mut spec = service.spec.clone();
         let task = Arc::make_mut(&mut spec.task);
         if self.needs_ingress(&service.spec) {
-            task.networks.insert(INGRESS.to_owned(), Attachment::default());
+            task.networks
+                .insert(INGRESS.to_owned(), Attachment::default());
         }
         if task.networks.is_empty() {
             return;

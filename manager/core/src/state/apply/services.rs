@@ -19,7 +19,10 @@ impl State {
             return Err(Conflict::IdTaken(id.to_string()));
         }
         if self.service_named(spec.name.as_str()).is_some() {
-            return Err(Conflict::NameTaken { kind: "service", name: spec.name.clone() });
+            return Err(Conflict::NameTaken {
+                kind: "service",
+                name: spec.name.clone(),
+            });
         }
         let spec = self.prepare_spec(spec)?;
         let mut service = Service::new(id, spec, self.version(), self.clock());
@@ -52,7 +55,9 @@ impl State {
         id: ServiceId,
         base: Option<Version>,
     ) -> Result<Service, Conflict> {
-        let service = self.service(id).filter(|it| it.phase == ServicePhase::Active);
+        let service = self
+            .service(id)
+            .filter(|it| it.phase == ServicePhase::Active);
         let service = service.ok_or_else(|| Conflict::not_found("service", id))?;
         if base.is_some_and(|base| base != service.version) {
             return Err(Conflict::Outdated);
@@ -75,9 +80,22 @@ impl State {
         let (base, stamp) = (base_of_update(&service), self.clock());
         // A job is not updated slot by slot: it starts again with the new spec.
         let is_job = spec.mode.is_job();
-        let state = if is_job { UpdateState::Completed } else { UpdateState::Updating };
-        let update = Update { state, started: stamp, since: stamp, base, trouble: None };
-        let has_failed = service.update.as_ref().is_some_and(|it| it.state.is_paused());
+        let state = if is_job {
+            UpdateState::Completed
+        } else {
+            UpdateState::Updating
+        };
+        let update = Update {
+            state,
+            started: stamp,
+            since: stamp,
+            base,
+            trouble: None,
+        };
+        let has_failed = service
+            .update
+            .as_ref()
+            .is_some_and(|it| it.state.is_paused());
         if spec.mode == service.spec.mode {
             resume(&mut service, stamp);
         }
@@ -94,17 +112,34 @@ impl State {
         if service.number != from {
             return Err(Conflict::Outdated);
         }
-        let previous = service.history.iter().find(|it| it.number == to).ok_or_else(|| {
-            Conflict::Other(format!(
-                "version {to} of the service's specification is no longer stored"
-            ))
-        })?;
+        let previous = service
+            .history
+            .iter()
+            .find(|it| it.number == to)
+            .ok_or_else(|| {
+                Conflict::Other(format!(
+                    "version {to} of the service's specification is no longer stored"
+                ))
+            })?;
         let spec = self.prepare_spec(&previous.spec)?;
-        let spec = ServiceSpec { mode: service.spec.mode, ..spec };
+        let spec = ServiceSpec {
+            mode: service.spec.mode,
+            ..spec
+        };
         let is_job = spec.mode.is_job();
-        let state = if is_job { UpdateState::RolledBack } else { UpdateState::RollingBack };
+        let state = if is_job {
+            UpdateState::RolledBack
+        } else {
+            UpdateState::RollingBack
+        };
         let (started, since) = (self.clock(), self.clock());
-        let update = Update { state, started, since, base: None, trouble };
+        let update = Update {
+            state,
+            started,
+            since,
+            base: None,
+            trouble,
+        };
         let is_incomplete = |it: &Update| it.state.is_paused() || it.state == UpdateState::Updating;
         let has_failed = service.update.as_ref().is_some_and(is_incomplete);
         self.replace_spec(service, spec, update, has_failed)
@@ -118,19 +153,39 @@ impl State {
         update: Update,
         has_failed: bool,
     ) -> Outcome {
-        let is_scaled_only = ServiceSpec { mode: spec.mode, ..service.spec.clone() } == spec;
+        let is_scaled_only = ServiceSpec {
+            mode: spec.mode,
+            ..service.spec.clone()
+        } == spec;
         let is_new_template = service.spec.task != spec.task;
         let old = std::mem::replace(&mut service.spec, spec);
         automation::adapt_to_spec(&mut service, &old);
         let (version, stamp) = (self.version(), self.clock());
         if !is_scaled_only {
-            let Service { number, template, renewed: since, .. } = service;
-            let (spec, has_failed) =
-                (Arc::new(old), has_failed && self.has_feature_level(FAILED_VERSIONS_LEVEL));
-            let of_same_update = service.history.iter_mut().filter(|it| it.template == template);
+            let Service {
+                number,
+                template,
+                renewed: since,
+                ..
+            } = service;
+            let (spec, has_failed) = (
+                Arc::new(old),
+                has_failed && self.has_feature_level(FAILED_VERSIONS_LEVEL),
+            );
+            let of_same_update = service
+                .history
+                .iter_mut()
+                .filter(|it| it.template == template);
             of_same_update.for_each(|it| it.has_failed |= has_failed);
             let author = std::mem::take(&mut service.author);
-            let previous = PreviousVersion { number, template, since, spec, has_failed, author };
+            let previous = PreviousVersion {
+                number,
+                template,
+                since,
+                spec,
+                has_failed,
+                author,
+            };
             service.history.push(previous);
             service.number += 1;
             service.renewed = stamp;
@@ -200,7 +255,9 @@ impl State {
     }
 
     pub(super) fn drop_service(&mut self, id: ServiceId) -> Outcome {
-        let service = self.service(id).ok_or_else(|| Conflict::not_found("service", id))?;
+        let service = self
+            .service(id)
+            .ok_or_else(|| Conflict::not_found("service", id))?;
         if service.phase == ServicePhase::Active {
             return Err(Conflict::Outdated);
         }
@@ -222,7 +279,13 @@ fn resume(service: &mut Service, stamp: Stamp) {
         && state.is_paused()
     {
         let state = state.resumed();
-        service.update = Some(Update { state, started: stamp, since: stamp, base, trouble: None });
+        service.update = Some(Update {
+            state,
+            started: stamp,
+            since: stamp,
+            base,
+            trouble: None,
+        });
     }
 }
 

@@ -27,25 +27,42 @@ pub(super) struct Remedies<'a> {
 }
 
 fn remedy(purpose: impl Into<String>, command: String) -> Remedy {
-    Remedy { purpose: purpose.into(), command }
+    Remedy {
+        purpose: purpose.into(),
+        command,
+    }
 }
 
 /// For a shell.
 fn quoted(word: impl ToString) -> String {
     let word = word.to_string();
-    let is_plain = word.chars().all(|it| it.is_ascii_alphanumeric() || "-_.,:/=@".contains(it));
-    if is_plain { word } else { format!("'{}'", word.replace('\'', r"'\''")) }
+    let is_plain = word
+        .chars()
+        .all(|it| it.is_ascii_alphanumeric() || "-_.,:/=@".contains(it));
+    if is_plain {
+        word
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
 }
 
 fn forget_volume(volume: &VolumeName) -> Remedy {
     let purpose = "give up the data, and start with an empty volume";
-    remedy(purpose, format!("skep volume rm --forget {}", quoted(volume)))
+    remedy(
+        purpose,
+        format!("skep volume rm --forget {}", quoted(volume)),
+    )
 }
 
 fn other_home(node: &Node, refusal: &Refusal) -> Option<Remedy> {
-    let Refusal::VolumeOnOtherNode { volume, .. } = refusal else { return None };
+    let Refusal::VolumeOnOtherNode { volume, .. } = refusal else {
+        return None;
+    };
     let purpose = format!("use {}, after you have copied the data there", node.name);
-    Some(remedy(purpose, format!("skep volume update --home {} {}", node.name, quoted(volume))))
+    Some(remedy(
+        purpose,
+        format!("skep volume update --home {} {}", node.name, quoted(volume)),
+    ))
 }
 
 fn inspect(node: &Node) -> Remedy {
@@ -54,26 +71,40 @@ fn inspect(node: &Node) -> Remedy {
 }
 
 fn scale(purpose: &str, service: &Service, replicas: u32) -> Remedy {
-    remedy(purpose, format!("skep service scale {}={replicas}", service.spec.name))
+    remedy(
+        purpose,
+        format!("skep service scale {}={replicas}", service.spec.name),
+    )
 }
 
 impl Remedies<'_> {
     fn update(&self, purpose: &str, flags: &str) -> Remedy {
-        remedy(purpose, format!("skep service update {flags} {}", self.service.spec.name))
+        remedy(
+            purpose,
+            format!("skep service update {flags} {}", self.service.spec.name),
+        )
     }
 
     fn logs(&self) -> Remedy {
-        remedy("read the logs", format!("skep service logs --tail 50 {}", self.service.spec.name))
+        remedy(
+            "read the logs",
+            format!("skep service logs --tail 50 {}", self.service.spec.name),
+        )
     }
 
     fn rollback(&self) -> Option<Remedy> {
         let name = self.service.spec.name.as_str();
         let (_, to, _) = requests::roll_back(self.state, name, None).ok()?;
-        Some(remedy(format!("return to version {to}"), format!("skep service rollback {name}")))
+        Some(remedy(
+            format!("return to version {to}"),
+            format!("skep service rollback {name}"),
+        ))
     }
 
     fn scale_down(&self) -> Option<Remedy> {
-        let ServiceStatus { running, desired, .. } = *self.status;
+        let ServiceStatus {
+            running, desired, ..
+        } = *self.status;
         let is_replicated = matches!(self.service.spec.mode, Mode::Replicated { .. });
         (is_replicated && (1..desired).contains(&running))
             .then(|| scale("run only the replicas that fit", self.service, running))
@@ -84,7 +115,10 @@ impl Remedies<'_> {
     }
 
     pub(super) fn of_paused_update(&self) -> Vec<Remedy> {
-        self.rollback().into_iter().chain([self.update("try again", "--force")]).collect()
+        self.rollback()
+            .into_iter()
+            .chain([self.update("try again", "--force")])
+            .collect()
     }
 
     pub(super) fn of_dependencies(&self) -> Vec<Remedy> {
@@ -93,13 +127,23 @@ impl Remedies<'_> {
             Some(it) if it.spec.mode == (Mode::Replicated { replicas: 0 }) => {
                 scale(&format!("start {name}"), it, 1)
             }
-            Some(_) => remedy(format!("see the state of {name}"), format!("skep why {name}")),
+            Some(_) => remedy(
+                format!("see the state of {name}"),
+                format!("skep why {name}"),
+            ),
         };
-        self.service.spec.depends_on.iter().map(|it| of_dependency(it.service.as_str())).collect()
+        self.service
+            .spec
+            .depends_on
+            .iter()
+            .map(|it| of_dependency(it.service.as_str()))
+            .collect()
     }
 
     pub(super) fn of_down_node(&self, node: &Node, volume: Option<&VolumeName>) -> Vec<Remedy> {
-        std::iter::once(inspect(node)).chain(volume.map(forget_volume)).collect()
+        std::iter::once(inspect(node))
+            .chain(volume.map(forget_volume))
+            .collect()
     }
 
     pub(super) fn of_slow_start(&self, state: TaskState) -> Vec<Remedy> {
@@ -108,17 +152,26 @@ impl Remedies<'_> {
 
     pub(super) fn of_failure(&self, task: &Task, failure: &Failure) -> Vec<Remedy> {
         let spec = &self.service.spec.task;
-        let has_given_up = matches!(self.status.progress, common::status::Progress::Failed { .. });
+        let has_given_up = matches!(
+            self.status.progress,
+            common::status::Progress::Failed { .. }
+        );
         let again = (has_given_up || spec.restart.condition == RestartCondition::Never)
             .then(|| self.update("start it again", "--force"));
         let remedies = match failure {
-            Failure::Exited { out_of_memory: true, .. } if spec.limits.memory_bytes > 0 => {
+            Failure::Exited {
+                out_of_memory: true,
+                ..
+            } if spec.limits.memory_bytes > 0 => {
                 let doubled = 2 * spec.limits.memory_bytes.div_ceil(MEBIBYTE);
                 vec![self.update("double its memory", &format!("--limit-memory {doubled}M"))]
             }
             Failure::Exited { .. } => vec![self.logs()],
             Failure::Unhealthy { .. } => {
-                vec![self.logs(), self.update("turn a wrong health check off", "--no-healthcheck")]
+                vec![
+                    self.logs(),
+                    self.update("turn a wrong health check off", "--no-healthcheck"),
+                ]
             }
             Failure::NoSuchImage { .. }
             | Failure::RegistryUnreachable { .. }
@@ -133,15 +186,26 @@ impl Remedies<'_> {
             | Failure::NodeLost
             | Failure::CutOff => return again.into_iter().collect(),
         };
-        remedies.into_iter().chain(self.rollback()).chain(again).take(REMEDIES_MAX).collect()
+        remedies
+            .into_iter()
+            .chain(self.rollback())
+            .chain(again)
+            .take(REMEDIES_MAX)
+            .collect()
     }
 
     fn of_missing_image(&self) -> Vec<Remedy> {
         let image = &self.service.spec.task.container.image;
         let name = image.as_given().split('@').next().unwrap_or_default();
         vec![
-            remedy("build the image", format!("skep build -t {} .", quoted(name))),
-            remedy("pull a private image", format!("skep login {}", image.registry())),
+            remedy(
+                "build the image",
+                format!("skep build -t {} .", quoted(name)),
+            ),
+            remedy(
+                "pull a private image",
+                format!("skep login {}", image.registry()),
+            ),
             self.update("try again", "--force"),
         ]
     }
@@ -149,13 +213,19 @@ impl Remedies<'_> {
     fn of_missing_path(&self, task: &Task, path: &str) -> Vec<Remedy> {
         let node = task.placement.node().and_then(|it| self.state.node(it));
         let create = node.map(|it| {
-            remedy(format!("create it, on {}", it.name), format!("sudo mkdir -p {}", quoted(path)))
+            remedy(
+                format!("create it, on {}", it.name),
+                format!("sudo mkdir -p {}", quoted(path)),
+            )
         });
         let mut mounts = self.service.spec.task.container.mounts.iter();
         let mount =
             mounts.find(|it| matches!(&it.source, MountSource::Bind(it) if it.path == path));
         let remove = |target| self.update("run without it", &format!("--mount-rm {target}"));
-        create.into_iter().chain(mount.map(|it| remove(quoted(&it.target)))).collect()
+        create
+            .into_iter()
+            .chain(mount.map(|it| remove(quoted(&it.target))))
+            .collect()
     }
 
     /// Remedies for the nodes that fulfill the constraints come first: the others are excluded on
@@ -164,12 +234,16 @@ impl Remedies<'_> {
         if let Some(remedies) = refusals.iter().find_map(|(_, it)| self.of_removed_home(it)) {
             return remedies;
         }
-        let known = refusals.iter().filter_map(|(id, it)| Some((&**self.state.node(*id)?, it)));
+        let known = refusals
+            .iter()
+            .filter_map(|(id, it)| Some((&**self.state.node(*id)?, it)));
         let (mut candidates, excluded): (Vec<_>, Vec<_>) = known.partition(|(node, _)| {
             filter::check_constraints(node, &self.service.spec.task).is_ok()
         });
         // Nothing helps on a node without the data.
-        let other_home = candidates.iter().find_map(|(node, it)| other_home(node, it));
+        let other_home = candidates
+            .iter()
+            .find_map(|(node, it)| other_home(node, it));
         candidates.retain(|(_, it)| !matches!(it, Refusal::VolumeOnOtherNode { .. }));
         let is_home_excluded = candidates.is_empty();
         if is_home_excluded {
@@ -178,7 +252,10 @@ impl Remedies<'_> {
         }
         candidates.sort_by_key(|(node, it)| (matches!(it, Refusal::Down), &node.name));
         let mut remedies: Vec<Remedy> = Vec::new();
-        for new in candidates.iter().flat_map(|(node, it)| self.of_refusal(node, it)) {
+        for new in candidates
+            .iter()
+            .flat_map(|(node, it)| self.of_refusal(node, it))
+        {
             if remedies.len() < REMEDIES_MAX && remedies.iter().all(|it| it.purpose != new.purpose)
             {
                 remedies.push(new);
@@ -189,11 +266,19 @@ impl Remedies<'_> {
     }
 
     fn of_removed_home(&self, refusal: &Refusal) -> Option<Vec<Remedy>> {
-        let Refusal::VolumeOnOtherNode { volume, .. } = refusal else { return None };
-        let home = self.state.home(volume).filter(|it| self.state.node(*it).is_none())?;
+        let Refusal::VolumeOnOtherNode { volume, .. } = refusal else {
+            return None;
+        };
+        let home = self
+            .state
+            .home(volume)
+            .filter(|it| self.state.node(*it).is_none())?;
 
         let purpose = format!("let {} join again", self.state.holder_name(volume, home));
-        Some(vec![remedy(purpose, "skep join-token worker".to_owned()), forget_volume(volume)])
+        Some(vec![
+            remedy(purpose, "skep join-token worker".to_owned()),
+            forget_volume(volume),
+        ])
     }
 
     fn of_refusal(&self, node: &Node, refusal: &Refusal) -> Vec<Remedy> {
@@ -205,12 +290,16 @@ impl Remedies<'_> {
                 vec![remedy(format!("let {} run tasks", node.name), command)]
             }
             Refusal::Constraint(constraint) => self.of_constraint(node, constraint),
-            Refusal::Resources { shortage, free } => {
-                self.reserve_less(*shortage, *free).into_iter().chain(scale_down).collect()
-            }
+            Refusal::Resources { shortage, free } => self
+                .reserve_less(*shortage, *free)
+                .into_iter()
+                .chain(scale_down)
+                .collect(),
             Refusal::Generic { kind, .. } => {
                 let flags = format!("--generic-resource-rm {}", quoted(kind));
-                scale_down.chain([self.update(&format!("run without {kind}"), &flags)]).collect()
+                scale_down
+                    .chain([self.update(&format!("run without {kind}"), &flags)])
+                    .collect()
             }
             Refusal::MaxPerNode(max) => {
                 let flags = format!("--replicas-max-per-node {}", max + self.missing());
@@ -236,7 +325,9 @@ impl Remedies<'_> {
             }
             Refusal::VolumeOfFirstReplica { volume } => {
                 let flags = format!("--volume-policy {}=strict", quoted(volume.source()));
-                scale_down.chain([self.update("let all replicas write to it", &flags)]).collect()
+                scale_down
+                    .chain([self.update("let all replicas write to it", &flags)])
+                    .collect()
             }
             Refusal::ImageMissing { .. } | Refusal::ImageForOtherPlatform(_) => {
                 self.of_missing_image()
@@ -258,13 +349,21 @@ impl Remedies<'_> {
 
     fn of_constraint(&self, node: &Node, constraint: &Constraint) -> Vec<Remedy> {
         // Another value of the label was set on purpose.
-        let label = constraint.required_label().filter(|it| !node.spec.labels.contains_key(it.0));
+        let label = constraint
+            .required_label()
+            .filter(|it| !node.spec.labels.contains_key(it.0));
         let label = label.map(|(name, value)| {
             let label = quoted(format!("{name}={value}"));
-            remedy("label a node", format!("skep node update --label-add {label} {}", node.name))
+            remedy(
+                "label a node",
+                format!("skep node update --label-add {label} {}", node.name),
+            )
         });
         let flags = format!("--constraint-rm {}", quoted(constraint));
-        label.into_iter().chain([self.update("remove the constraint", &flags)]).collect()
+        label
+            .into_iter()
+            .chain([self.update("remove the constraint", &flags)])
+            .collect()
     }
 
     /// A reservation with which all missing tasks fit on the node.
@@ -283,6 +382,9 @@ impl Remedies<'_> {
     }
 
     fn missing(&self) -> u32 {
-        self.status.desired.saturating_sub(self.status.running).max(1)
+        self.status
+            .desired
+            .saturating_sub(self.status.running)
+            .max(1)
     }
 }

@@ -7,16 +7,26 @@ use common::update::{Update, UpdateFailure};
 use common::{ServiceId, Stamp, Version};
 
 fn update(state: UpdateState, has_failed: bool) -> Option<Update> {
-    let trouble =
-        has_failed.then_some(UpdateFailure::NoProgress { for_at_least: Duration::from_secs(600) });
+    let trouble = has_failed.then_some(UpdateFailure::NoProgress {
+        for_at_least: Duration::from_secs(600),
+    });
     let (started, since) = (Stamp::default(), Stamp::default());
-    Some(Update { state, started, since, base: Some(1), trouble })
+    Some(Update {
+        state,
+        started,
+        since,
+        base: Some(1),
+        trouble,
+    })
 }
 
 #[test]
 fn only_the_command_s_own_update_counts() {
     use UpdateState::{Completed, Paused, RollbackPaused, RolledBack, RollingBack, Updating};
-    let of = |number, is_under_way| Goal::Revision { number, is_under_way };
+    let of = |number, is_under_way| Goal::Revision {
+        number,
+        is_under_way,
+    };
     let (in_progress, unchanged) = (of(2, true), of(2, false));
     let paused = "update paused: no progress for 600 s";
     let rollback_paused = "rollback paused: no progress for 600 s";
@@ -26,11 +36,21 @@ fn only_the_command_s_own_update_counts() {
         (2, update(Updating, false), in_progress, ""),
         (2, update(Completed, false), in_progress, ""),
         (2, update(Paused, true), in_progress, paused),
-        (2, update(RollbackPaused, true), in_progress, rollback_paused),
+        (
+            2,
+            update(RollbackPaused, true),
+            in_progress,
+            rollback_paused,
+        ),
         // Automatic rollbacks.
         (3, update(RollingBack, true), in_progress, ""),
         (3, update(RolledBack, true), in_progress, rolled_back),
-        (3, update(RollbackPaused, true), in_progress, rollback_paused),
+        (
+            3,
+            update(RollbackPaused, true),
+            in_progress,
+            rollback_paused,
+        ),
         // Earlier failures.
         (2, update(RolledBack, true), unchanged, ""),
         (2, update(Paused, true), unchanged, ""),
@@ -56,7 +76,14 @@ fn only_the_command_s_own_update_counts() {
     let service = Service::new(ServiceId(1), spec, Version(1), Stamp::default());
     for (number, update, goal, expected) in cases {
         let case = format!("{number} {update:?} {goal:?}");
-        let failure = failed_update(&Service { number, update, ..service.clone() }, goal);
+        let failure = failed_update(
+            &Service {
+                number,
+                update,
+                ..service.clone()
+            },
+            goal,
+        );
         let failure = failure.unwrap_or_default();
         assert_eq!(failure.is_empty(), expected.is_empty(), "{case}: {failure}");
         assert!(failure.starts_with(expected), "{case}: {failure}");
@@ -65,8 +92,13 @@ fn only_the_command_s_own_update_counts() {
 
 #[test]
 fn a_stack_has_failed_if_one_service_has() {
-    let progressing = |it: &str| Progress::Progressing { reason: it.to_owned() };
-    let failed = |it: &str| Progress::Failed { reason: it.to_owned(), exit_code: Some(3) };
+    let progressing = |it: &str| Progress::Progressing {
+        reason: it.to_owned(),
+    };
+    let failed = |it: &str| Progress::Failed {
+        reason: it.to_owned(),
+        exit_code: Some(3),
+    };
     let services = [
         ("a", Progress::Converged),
         ("b", progressing("new")),
@@ -74,8 +106,12 @@ fn a_stack_has_failed_if_one_service_has() {
         ("d", failed("exit")),
     ];
     let services: Vec<(&str, &Progress)> = services.iter().map(|(name, it)| (*name, it)).collect();
-    let expected =
-        [Progress::Converged, progressing("b: new"), progressing("b: new"), failed("d: exit")];
+    let expected = [
+        Progress::Converged,
+        progressing("b: new"),
+        progressing("b: new"),
+        failed("d: exit"),
+    ];
     for (count, expected) in (1..).zip(expected) {
         assert_eq!(combined(&services[..count]), expected);
     }

@@ -32,9 +32,16 @@ fn play(seed: u64) -> String {
     let mut web = spec(Mode::Replicated { replicas: 3 });
     Arc::make_mut(&mut web.task).replicas_max_per_node = Some(1);
     let (mut cluster, mut random) = (Cluster::new(web, Stamp::default()), IdGen::from_seed(seed));
-    let receiver = Receiver { kind: ReceiverKind::Ntfy, url: <_>::default(), host: String::new() };
+    let receiver = Receiver {
+        kind: ReceiverKind::Ntfy,
+        url: <_>::default(),
+        host: String::new(),
+    };
     let (name, receiver) = ("phone".parse().expect("a name"), Some(receiver));
-    cluster.commit(vec![Change::Alert(AlertChange::SetReceiver { name, receiver })]);
+    cluster.commit(vec![Change::Alert(AlertChange::SetReceiver {
+        name,
+        receiver,
+    })]);
     let (mut monitor, mut election_at) = (AlertMonitor::default(), 0);
     for second in (0..4_000).step_by(2) {
         cluster.advance(Duration::from_secs(2));
@@ -53,9 +60,23 @@ fn play(seed: u64) -> String {
             cluster.reported.set_node_load(NodeId(1), load(second));
         }
         cluster.settle();
-        let Cluster { state, reported, now, .. } = &cluster;
-        let view = ClusterView { state, reported, waiting: &BTreeMap::new(), now: *now };
-        let quorum = Quorum { reachable: 3 - usize::from(is_down), voters: 3, has_leader: true };
+        let Cluster {
+            state,
+            reported,
+            now,
+            ..
+        } = &cluster;
+        let view = ClusterView {
+            state,
+            reported,
+            waiting: &BTreeMap::new(),
+            now: *now,
+        };
+        let quorum = Quorum {
+            reachable: 3 - usize::from(is_down),
+            voters: 3,
+            has_leader: true,
+        };
         let changes = monitor.check(view, &problems(view, quorum));
         cluster.commit(changes.into_iter().map(Change::Alert).collect());
     }

@@ -13,7 +13,11 @@ use std::time::Duration;
 
 fn scaled(reserved_mib: u64) -> ServiceSpec {
     let mut spec = spec(Mode::Replicated { replicas: 1 });
-    spec.autoscale = Some(Autoscale { max: 6, cpu_percent: Some(60), ..Autoscale::default() });
+    spec.autoscale = Some(Autoscale {
+        max: 6,
+        cpu_percent: Some(60),
+        ..Autoscale::default()
+    });
     Arc::make_mut(&mut spec.task).reservations.memory_bytes = reserved_mib << 20;
     spec
 }
@@ -25,9 +29,18 @@ impl Cluster {
             self.advance(Duration::from_secs(1));
             let (tasks, total) = (self.running(), millicores(self.now.wall.0 / 1000));
             for task in &tasks {
-                let is_starting = task.ran.is_some_and(|it| self.now.at.since(it).as_secs() < 3);
-                let share = if is_starting { 1e3 } else { (total / tasks.len() as f64).min(1e3) };
-                let load = Load { millicores: share as u32, ..Load::default() };
+                let is_starting = task
+                    .ran
+                    .is_some_and(|it| self.now.at.since(it).as_secs() < 3);
+                let share = if is_starting {
+                    1e3
+                } else {
+                    (total / tasks.len() as f64).min(1e3)
+                };
+                let load = Load {
+                    millicores: share as u32,
+                    ..Load::default()
+                };
                 self.reported.add_task_load(task.id, load, self.now.at);
                 self.planner.on_load_reported(task.service);
             }
@@ -38,7 +51,9 @@ impl Cluster {
     /// The second of each decision, and the new number of replicas.
     fn steps(&self) -> Vec<(u64, u32)> {
         let steps = self.log.iter().filter_map(|(now, change)| {
-            let AutomationChange::Scale { from, to, .. } = change else { return None };
+            let AutomationChange::Scale { from, to, .. } = change else {
+                return None;
+            };
             assert!(*to <= 2 * from && to + 1 >= *from, "{change:?}");
             (from != to).then_some((now.wall.0 / 1000, *to))
         });
@@ -49,7 +64,13 @@ impl Cluster {
 #[test]
 fn a_step_scales_up_at_once_and_down_after_five_quiet_minutes() {
     let mut cluster = Cluster::new(scaled(0), Stamp::default());
-    cluster.serve(1_200, |second| if (100..400).contains(&second) { 2_900.0 } else { 100.0 });
+    cluster.serve(1_200, |second| {
+        if (100..400).contains(&second) {
+            2_900.0
+        } else {
+            100.0
+        }
+    });
     let steps = cluster.steps();
     assert_eq!(steps[..3], [(101, 2), (106, 4), (111, 5)]);
     assert_eq!(steps[3..], [(700, 4), (730, 3), (760, 2), (790, 1)]);
@@ -58,16 +79,25 @@ fn a_step_scales_up_at_once_and_down_after_five_quiet_minutes() {
 #[test]
 fn noise_and_single_peaks_cause_no_flapping() {
     for (seed, base) in (100..3_600).step_by(125).enumerate() {
-        let (mut cluster, mut random) =
-            (Cluster::new(scaled(0), Stamp::default()), IdGen::from_seed(seed as u64));
+        let (mut cluster, mut random) = (
+            Cluster::new(scaled(0), Stamp::default()),
+            IdGen::from_seed(seed as u64),
+        );
         cluster.serve(3_600, |second| {
-            let factor = if second % 97 == 0 { 300 } else { 85 + random.below(31) };
+            let factor = if second % 97 == 0 {
+                300
+            } else {
+                85 + random.below(31)
+            };
             f64::from(base) * factor as f64 / 100.0
         });
         let steps = cluster.steps();
         assert!(steps.is_sorted_by_key(|it| it.1), "{base}: {steps:?}");
         let replicas = cluster.running().len() as i32;
-        assert!((base / 660..=base / 500 + 1).contains(&replicas), "{base}: {steps:?}");
+        assert!(
+            (base / 660..=base / 500 + 1).contains(&replicas),
+            "{base}: {steps:?}"
+        );
     }
 }
 
@@ -75,9 +105,19 @@ fn noise_and_single_peaks_cause_no_flapping() {
 fn waves_are_followed_only_if_they_are_slow() {
     for (period, turns) in [(120.0, 0), (3_600.0, 3)] {
         let mut cluster = Cluster::new(scaled(0), Stamp::default());
-        cluster.serve(7_200, |second| 1_500.0 - 1_400.0 * (TAU * second as f64 / period).cos());
-        let is_up: Vec<bool> = cluster.steps().windows(2).map(|it| it[1].1 > it[0].1).collect();
-        assert_eq!(is_up.windows(2).filter(|it| it[0] != it[1]).count(), turns, "{period}");
+        cluster.serve(7_200, |second| {
+            1_500.0 - 1_400.0 * (TAU * second as f64 / period).cos()
+        });
+        let is_up: Vec<bool> = cluster
+            .steps()
+            .windows(2)
+            .map(|it| it[1].1 > it[0].1)
+            .collect();
+        assert_eq!(
+            is_up.windows(2).filter(|it| it[0] != it[1]).count(),
+            turns,
+            "{period}"
+        );
     }
 }
 
@@ -88,20 +128,29 @@ fn a_node_and_the_leader_are_lost_at_the_peak() {
     cluster.serve(60, |_| 3_500.0);
     let described = cluster.service().describe_autoscaling();
     assert_eq!(described.as_deref(), Some("1–6, wants 6, room for 4"));
-    assert_eq!((cluster.running().len(), cluster.state.unplaced().count()), (4, 0));
+    assert_eq!(
+        (cluster.running().len(), cluster.state.unplaced().count()),
+        (4, 0)
+    );
     let changes = cluster.log.len();
     cluster.serve(600, |_| 3_500.0);
     assert_eq!(cluster.log.len(), changes, "nothing is written meanwhile");
 
     cluster.set_up(3, true);
     cluster.serve(10, |_| 3_500.0);
-    assert_eq!(cluster.service().describe_autoscaling().as_deref(), Some("1–6"));
+    assert_eq!(
+        cluster.service().describe_autoscaling().as_deref(),
+        Some("1–6")
+    );
     cluster.set_up(2, false);
     cluster.elect();
     cluster.serve(600, |_| 3_500.0);
     cluster.set_up(2, true);
     cluster.serve(60, |_| 3_500.0);
-    assert_eq!(cluster.steps().iter().map(|it| it.1).collect::<Vec<_>>(), [2, 4, 6]);
+    assert_eq!(
+        cluster.steps().iter().map(|it| it.1).collect::<Vec<_>>(),
+        [2, 4, 6]
+    );
     assert_eq!(cluster.running().len(), 6);
 }
 
@@ -128,7 +177,9 @@ fn an_update_and_a_user_keep_the_replicas() {
 #[test]
 fn a_huge_load_doubles_step_by_step_and_pending_tasks_do_not_block_the_way_down() {
     let mut spec = scaled(1_024);
-    spec.autoscale.iter_mut().for_each(|it| it.cpu_percent = Some(5));
+    spec.autoscale
+        .iter_mut()
+        .for_each(|it| it.cpu_percent = Some(5));
     let mut cluster = Cluster::new(spec, Stamp::default());
     cluster.serve(30, |_| 3_500.0);
     assert_eq!(cluster.steps(), [(5, 2), (10, 4), (15, 6)]);

@@ -40,13 +40,22 @@ impl Cluster {
     /// Three nodes with 2 GiB each, and one service.
     fn new(spec: ServiceSpec, now: Stamp) -> Cluster {
         let (state, reported, planner) = (State::default(), <_>::default(), Planner::new(1_000));
-        let mut it =
-            Cluster { state, reported, planner, ids: IdGen::from_seed(1), now, log: vec![] };
+        let mut it = Cluster {
+            state,
+            reported,
+            planner,
+            ids: IdGen::from_seed(1),
+            now,
+            log: vec![],
+        };
         for id in 1..=3 {
             let name = format!("rasp{id}").parse().expect("a name");
             let place = (([10, 0, 0, 1], 7373).into(), NodeKind::Full);
             let mut node = Node::joining(NodeId(id), name, NodeSpec::of_role(Role::Worker), place);
-            node.description.resources = Resources { cpu_nanos: 4 << 30, memory_bytes: 2 << 30 };
+            node.description.resources = Resources {
+                cpu_nanos: 4 << 30,
+                memory_bytes: 2 << 30,
+            };
             node.status.state = NodeState::Ready;
             it.commit(vec![Change::AddNode(Box::new(node))]);
         }
@@ -69,7 +78,9 @@ impl Cluster {
     /// A new leader has nothing but the state.
     fn elect(&mut self) {
         (self.planner, self.reported) = (Planner::new(1_000), ReportedState::default());
-        self.state.nodes().for_each(|it| self.reported.set_up_to_date(it.id, true));
+        self.state
+            .nodes()
+            .for_each(|it| self.reported.set_up_to_date(it.id, true));
         self.planner.on_event(&self.state, Event::Resync);
     }
 
@@ -80,7 +91,9 @@ impl Cluster {
 
     fn commit(&mut self, changes: Vec<Change>) {
         let batch = Batch::new(self.now, Atomicity::BestEffort, changes);
-        let applied = self.state.apply(Version(self.state.version().0 + 1), &batch);
+        let applied = self
+            .state
+            .apply(Version(self.state.version().0 + 1), &batch);
         for (position, change) in batch.changes.into_iter().enumerate() {
             if let Change::Automate { change, .. } = change
                 && applied.refused.iter().all(|(it, _)| *it != position)
@@ -88,7 +101,10 @@ impl Cluster {
                 self.log.push((self.now, change));
             }
         }
-        applied.events.into_iter().for_each(|it| self.planner.on_event(&self.state, it));
+        applied
+            .events
+            .into_iter()
+            .for_each(|it| self.planner.on_event(&self.state, it));
         self.now.at = self.now.at + Duration::from_millis(1);
     }
 
@@ -101,7 +117,9 @@ impl Cluster {
                 return;
             }
             // A proposal whose answer was lost can be in the log twice.
-            let repeated = changes.iter().filter(|it| matches!(it, Change::Automate { .. }));
+            let repeated = changes
+                .iter()
+                .filter(|it| matches!(it, Change::Automate { .. }));
             changes.extend(repeated.cloned().collect::<Vec<_>>());
             self.commit(changes);
         }
@@ -116,7 +134,11 @@ impl Cluster {
         };
         let node = task.placement.node().filter(|it| self.state.is_up(*it))?;
         task.check_transition(state).ok()?;
-        Some(Change::ObserveTask { task: task.id, node, observed: Observation::of(state) })
+        Some(Change::ObserveTask {
+            task: task.id,
+            node,
+            observed: Observation::of(state),
+        })
     }
 
     /// All running tasks exit with this code.
@@ -125,20 +147,36 @@ impl Cluster {
             0 => Observation::of(TaskState::Complete),
             _ => Observation::failed(
                 TaskState::Failed,
-                Failure::Exited { code, out_of_memory: false },
+                Failure::Exited {
+                    code,
+                    out_of_memory: false,
+                },
             ),
         };
         for task in self.running() {
             let (node, observed) = (task.placement.node().expect("it runs"), observed.clone());
-            self.commit(vec![Change::ObserveTask { task: task.id, node, observed }]);
+            self.commit(vec![Change::ObserveTask {
+                task: task.id,
+                node,
+                observed,
+            }]);
         }
         self.settle();
     }
 
     fn set_up(&mut self, node: u64, is_up: bool) {
-        let state = if is_up { NodeState::Ready } else { NodeState::Down(DownReason::ShutDown) };
+        let state = if is_up {
+            NodeState::Ready
+        } else {
+            NodeState::Down(DownReason::ShutDown)
+        };
         let (node, schedulable_at) = (NodeId(node), self.now.at);
-        self.commit(vec![Change::SetNodeState { node, state, schedulable_at, flaps: 0 }]);
+        self.commit(vec![Change::SetNodeState {
+            node,
+            state,
+            schedulable_at,
+            flaps: 0,
+        }]);
         self.settle();
     }
 }

@@ -31,14 +31,28 @@ type Matches = fn(DateTime) -> bool;
 const SCHEDULES: [(&str, Matches); 3] = [
     ("15 2 * * *", |it| (it.hour(), it.minute()) == (2, 15)),
     ("@daily", |it| (it.hour(), it.minute()) == (0, 0)),
-    ("*/45 1-2,23 * * *", |it| it.minute() % 45 == 0 && [1, 2, 23].contains(&it.hour())),
+    ("*/45 1-2,23 * * *", |it| {
+        it.minute() % 45 == 0 && [1, 2, 23].contains(&it.hour())
+    }),
 ];
 
 fn cluster(cron: &str, configure: impl FnOnce(&mut Schedule)) -> Cluster {
-    let mut spec = spec(Mode::ReplicatedJob { completions: 1, concurrent_max: 0 });
+    let mut spec = spec(Mode::ReplicatedJob {
+        completions: 1,
+        concurrent_max: 0,
+    });
     Arc::make_mut(&mut spec.task).restart.condition = RestartCondition::Never;
-    configure(spec.schedule.insert(Schedule::new(cron.parse().expect("a schedule"))));
-    Cluster::new(spec, Stamp { wall: WallTime(START), ..Stamp::default() })
+    configure(
+        spec.schedule
+            .insert(Schedule::new(cron.parse().expect("a schedule"))),
+    );
+    Cluster::new(
+        spec,
+        Stamp {
+            wall: WallTime(START),
+            ..Stamp::default()
+        },
+    )
 }
 
 /// Watches a clock on the wall, minute by minute: a time is due when the clock first gets past it.
@@ -62,14 +76,26 @@ fn expected_times(rule: &str, matches: Matches) -> BTreeSet<u64> {
 fn live_a_year(cluster: &mut Cluster, times: &BTreeSet<u64>, random: &mut IdGen) {
     let (mut real, mut offset) = (START, 0_i64);
     while real < END {
-        let next = times.range(real + 1..).next().map_or(END, |it| it + random.below(2_000));
+        let next = times
+            .range(real + 1..)
+            .next()
+            .map_or(END, |it| it + random.below(2_000));
         let mut step = (next - real).min(6 * HOUR);
         let is_far_off = offset.unsigned_abs() > MINUTE;
         if is_far_off || random.below(30) == 0 {
-            let wrong =
-                [-(real as i64), -2 * HOUR as i64, 2 * HOUR as i64, 400 * DAY as i64, 5_000];
+            let wrong = [
+                -(real as i64),
+                -2 * HOUR as i64,
+                2 * HOUR as i64,
+                400 * DAY as i64,
+                5_000,
+            ];
             offset = wrong.get(random.below(15) as usize).copied().unwrap_or(0);
-            step += if random.below(10) == 0 { random.below(3 * DAY) } else { 0 };
+            step += if random.below(10) == 0 {
+                random.below(3 * DAY)
+            } else {
+                0
+            };
             cluster.elect();
         }
         real += step;
@@ -84,17 +110,26 @@ fn live_a_year(cluster: &mut Cluster, times: &BTreeSet<u64>, random: &mut IdGen)
 
 #[test]
 fn each_time_of_a_year_runs_once_or_is_listed_as_missed() {
-    for (seed, (rule, (cron, matches))) in
-        ZONES.iter().flat_map(|it| SCHEDULES.map(|of| (*it, of))).enumerate()
+    for (seed, (rule, (cron, matches))) in ZONES
+        .iter()
+        .flat_map(|it| SCHEDULES.map(|of| (*it, of)))
+        .enumerate()
     {
         let times = expected_times(rule, matches);
         for missed in [MissedRuns::Once, MissedRuns::Skip] {
-            let zone = TimeZone { name: String::new(), rule: rule.to_owned() };
+            let zone = TimeZone {
+                name: String::new(),
+                rule: rule.to_owned(),
+            };
             let mut cluster = cluster(cron, |it| (it.zone, it.missed) = (zone, missed));
             live_a_year(&mut cluster, &times, &mut IdGen::from_seed(seed as u64));
             let (mut ran, mut listed, mut completed) = (BTreeSet::new(), BTreeSet::<u64>::new(), 0);
             for (_, change) in &cluster.log {
-                if let AutomationChange::Tick { missed: Some((gap, count)), .. } = change {
+                if let AutomationChange::Tick {
+                    missed: Some((gap, count)),
+                    ..
+                } = change
+                {
                     let in_gap = times.range(gap.first.0..=gap.last.0);
                     assert!(
                         gap.first.0 < START
@@ -112,11 +147,15 @@ fn each_time_of_a_year_runs_once_or_is_listed_as_missed() {
                         "{rule}, {cron}: {due:?}"
                     );
                 }
-                completed +=
-                    usize::from(matches!(change, AutomationChange::EndRun { failure: None, .. }));
+                completed += usize::from(matches!(
+                    change,
+                    AutomationChange::EndRun { failure: None, .. }
+                ));
             }
-            let lost: Vec<_> =
-                times.iter().filter(|it| !ran.contains(it) && !listed.contains(*it)).collect();
+            let lost: Vec<_> = times
+                .iter()
+                .filter(|it| !ran.contains(it) && !listed.contains(*it))
+                .collect();
             assert!(lost.is_empty(), "{rule}, {cron}: {lost:?}");
             assert!(
                 completed + 1 >= ran.len() && ran.len() * 10 > times.len() * 8,
@@ -139,16 +178,31 @@ impl Cluster {
 
     fn runs(&self) -> String {
         let runs = &self.service().automation.runs;
-        runs.iter().map(|it| it.state.as_str()).collect::<Vec<_>>().join(" ")
+        runs.iter()
+            .map(|it| it.state.as_str())
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 }
 
 #[test]
 fn overlapping_runs_are_skipped_queued_or_stopped() {
     let cases = [
-        (Overlap::Skip, "running skipped skipped", "failed skipped skipped"),
-        (Overlap::Queue, "running queued skipped", "failed running skipped"),
-        (Overlap::Stop, "stopped stopped running", "stopped stopped failed"),
+        (
+            Overlap::Skip,
+            "running skipped skipped",
+            "failed skipped skipped",
+        ),
+        (
+            Overlap::Queue,
+            "running queued skipped",
+            "failed running skipped",
+        ),
+        (
+            Overlap::Stop,
+            "stopped stopped running",
+            "stopped stopped failed",
+        ),
     ];
     for (overlap, before, after) in cases {
         let mut cluster = cluster("* * * * *", |it| it.overlap = overlap);
@@ -163,16 +217,21 @@ fn overlapping_runs_are_skipped_queued_or_stopped() {
 #[test]
 fn a_pause_misses_nothing_and_old_runs_are_removed() {
     let mut cluster = cluster("* * * * *", |it| it.keep = 2);
-    for (action, minutes) in
-        [(Action::PauseSchedule, 10), (Action::Run, 0), (Action::ResumeSchedule, 4)]
-    {
+    for (action, minutes) in [
+        (Action::PauseSchedule, 10),
+        (Action::Run, 0),
+        (Action::ResumeSchedule, 4),
+    ] {
         cluster.commit(vec![act(&cluster.state, NAME, action).unwrap()]);
         for _ in 0..=minutes {
             cluster.wait_minutes(1);
             cluster.exit(0);
         }
     }
-    assert_eq!((cluster.runs(), cluster.state.task_count()), ("succeeded succeeded".to_owned(), 2));
+    assert_eq!(
+        (cluster.runs(), cluster.state.task_count()),
+        ("succeeded succeeded".to_owned(), 2)
+    );
     assert_eq!(cluster.service().automation.runs[1].number, 5);
 }
 
@@ -191,7 +250,10 @@ fn neither_an_update_nor_a_lost_node_repeats_a_run() {
     cluster.settle();
     assert_eq!(cluster.running(), [Arc::clone(&task)]);
     cluster.set_up(task.placement.node().unwrap().0, false);
-    assert_eq!((cluster.runs(), cluster.state.task_count()), ("failed".to_owned(), 1));
+    assert_eq!(
+        (cluster.runs(), cluster.state.task_count()),
+        ("failed".to_owned(), 1)
+    );
 }
 
 #[test]
@@ -211,12 +273,21 @@ fn a_schedule_that_was_planned_with_a_wrong_clock_recovers() {
 fn a_new_image_stays_only_if_its_first_run_succeeds() {
     for (codes, expected) in [([1, 0], "web:1"), ([0, 1], "web:2")] {
         let mut cluster = cluster("* * * * *", |_| {});
-        let change = AutomationChange::UpdateImage { number: 1, image: "web:2".parse().unwrap() };
-        cluster.commit(vec![Change::Automate { service: cluster.service().id, change }]);
+        let change = AutomationChange::UpdateImage {
+            number: 1,
+            image: "web:2".parse().unwrap(),
+        };
+        cluster.commit(vec![Change::Automate {
+            service: cluster.service().id,
+            change,
+        }]);
         for code in codes {
             cluster.wait_minutes(1);
             cluster.exit(code);
         }
-        assert_eq!(cluster.service().spec.task.container.image.as_given(), expected);
+        assert_eq!(
+            cluster.service().spec.task.container.image.as_given(),
+            expected
+        );
     }
 }

@@ -12,7 +12,10 @@ use manager_core::state::change::Change;
 use manager_core::status::{self, Goal};
 use std::sync::Arc;
 
-const ONCE: Mode = Mode::ReplicatedJob { completions: 1, concurrent_max: 0 };
+const ONCE: Mode = Mode::ReplicatedJob {
+    completions: 1,
+    concurrent_max: 0,
+};
 
 fn on_rasp3(mut spec: ServiceSpec) -> Cluster {
     let is_scheduled = spec.schedule.is_some();
@@ -42,18 +45,27 @@ fn scheduled(mode: Mode) -> ServiceSpec {
 
 fn migration() -> ServiceSpec {
     let mut spec = spec("job", ONCE);
-    spec.labels.insert(UPDATE_HOOK_LABEL.to_owned(), "web".to_owned());
+    spec.labels
+        .insert(UPDATE_HOOK_LABEL.to_owned(), "web".to_owned());
     spec.task = Arc::new(spec.task.for_one_off());
     spec
 }
 
 fn task_on(cluster: &Cluster, node: u64) -> Option<TaskId> {
-    cluster.running("job").find(|it| it.placement.node() == Some(NodeId(node))).map(|it| it.id)
+    cluster
+        .running("job")
+        .find(|it| it.placement.node() == Some(NodeId(node)))
+        .map(|it| it.id)
 }
 
 #[test]
 fn a_short_pause_neither_stops_a_job_nor_starts_it_twice() {
-    for spec in [spec("job", ONCE), scheduled(ONCE), scheduled(Mode::GlobalJob), migration()] {
+    for spec in [
+        spec("job", ONCE),
+        scheduled(ONCE),
+        scheduled(Mode::GlobalJob),
+        migration(),
+    ] {
         for pause in [1_300, 15_000] {
             let mut cluster = on_rasp3(spec.clone());
             let task = task_on(&cluster, 3).expect("the job runs");
@@ -73,7 +85,10 @@ fn a_short_pause_neither_stops_a_job_nor_starts_it_twice() {
             cluster.report(task, Observation::of(TaskState::Complete));
             cluster.run(1_000);
             let runs = &cluster.service("job").automation.runs;
-            assert!(runs.iter().all(|it| it.state == RunState::Succeeded), "{runs:?}");
+            assert!(
+                runs.iter().all(|it| it.state == RunState::Succeeded),
+                "{runs:?}"
+            );
         }
     }
 }
@@ -113,7 +128,10 @@ fn a_migration_is_never_started_again() {
     cluster.run(5_000);
 
     let status = status::service(cluster.view(), cluster.service("job"), Goal::Spec);
-    assert!(matches!(status.progress, Progress::Failed { .. }), "{status:?}");
+    assert!(
+        matches!(status.progress, Progress::Failed { .. }),
+        "{status:?}"
+    );
     assert_eq!(cluster.created, []);
 }
 
@@ -124,7 +142,10 @@ fn a_new_migration_waits_for_a_removed_one_that_may_still_run() {
     cluster.run(5_000);
 
     let old = cluster.service("job");
-    cluster.request(vec![Change::RemoveService { service: old.id, base: old.version }]);
+    cluster.request(vec![Change::RemoveService {
+        service: old.id,
+        base: old.version,
+    }]);
     cluster.deploy(migration());
     cluster.run(200_000);
     assert_eq!(cluster.running("job").count(), 0);

@@ -64,8 +64,14 @@ fn web(replicas: u32) -> ServiceSpec {
 }
 
 fn description() -> NodeDescription {
-    let resources = Resources { cpu_nanos: 4_000_000_000, memory_bytes: 4 << 30 };
-    NodeDescription { resources, ..NodeDescription::default() }
+    let resources = Resources {
+        cpu_nanos: 4_000_000_000,
+        memory_bytes: 4 << 30,
+    };
+    NodeDescription {
+        resources,
+        ..NodeDescription::default()
+    }
 }
 
 impl Cluster {
@@ -98,7 +104,11 @@ impl Cluster {
     fn join(&mut self) {
         let number = self.state.node_count() as u64 + 1;
         let name = format!("rasp{number}").parse().expect("a name");
-        let role = if number <= self.managers { Role::Manager } else { Role::Worker };
+        let role = if number <= self.managers {
+            Role::Manager
+        } else {
+            Role::Worker
+        };
 
         let spec = NodeSpec::of_role(role);
         let node = Node::joining(NodeId(number), name, spec, (ADDRESS, NodeKind::Full));
@@ -114,7 +124,8 @@ impl Cluster {
     }
 
     fn cut(&mut self, nodes: &[u64]) {
-        self.cut_since.extend(nodes.iter().map(|it| (*it, self.now)));
+        self.cut_since
+            .extend(nodes.iter().map(|it| (*it, self.now)));
     }
 
     fn heal(&mut self, nodes: &[u64]) {
@@ -156,7 +167,11 @@ impl Cluster {
 
     /// The running tasks of each node.
     fn spread(&self, name: &str) -> Vec<usize> {
-        let on = |node| self.running(name).filter(|it| it.placement.node() == Some(node)).count();
+        let on = |node| {
+            self.running(name)
+                .filter(|it| it.placement.node() == Some(node))
+                .count()
+        };
         self.state.nodes().map(|it| on(it.id)).collect()
     }
 
@@ -173,9 +188,16 @@ impl Cluster {
 
     /// The lines of `skep status` of this kind.
     fn problems(&self, kind: &str) -> Vec<String> {
-        let quorum = Quorum { reachable: 1, voters: 1, has_leader: true };
+        let quorum = Quorum {
+            reachable: 1,
+            voters: 1,
+            has_leader: true,
+        };
         let problems = status::problems(self.view(), quorum).into_iter();
-        problems.filter(|it| it.kind.as_str() == kind).map(|it| it.text).collect()
+        problems
+            .filter(|it| it.kind.as_str() == kind)
+            .map(|it| it.text)
+            .collect()
     }
 
     fn why(&self, name: &str) -> Vec<String> {
@@ -188,7 +210,11 @@ impl Cluster {
     }
 
     fn report(&mut self, task: TaskId, observed: Observation) {
-        let node = self.state.task(task).and_then(|it| it.placement.node()).expect("it has a node");
+        let node = self
+            .state
+            .task(task)
+            .and_then(|it| it.placement.node())
+            .expect("it has a node");
         let session = self.sessions[&node.0];
         self.input(Input::TaskReports {
             session,
@@ -198,7 +224,10 @@ impl Cluster {
     }
 
     fn stamp(&self) -> Stamp {
-        Stamp { at: Timestamp(self.now), wall: WallTime(1_800_000_000_000 + self.now) }
+        Stamp {
+            at: Timestamp(self.now),
+            wall: WallTime(1_800_000_000_000 + self.now),
+        }
     }
 
     fn reaches(&self, one: u64, other: u64) -> bool {
@@ -206,12 +235,19 @@ impl Cluster {
     }
 
     fn has_quorum(&self, node: u64) -> bool {
-        (1..=self.managers).filter(|it| self.reaches(node, *it)).count() as u64 * 2 > self.managers
+        (1..=self.managers)
+            .filter(|it| self.reaches(node, *it))
+            .count() as u64
+            * 2
+            > self.managers
     }
 
     fn elect(&mut self, node: u64) {
         let last_heard = Timestamp(self.quorum_at);
-        let previous = PreviousLeader::Silent { node: NodeId(self.leader_node), last_heard };
+        let previous = PreviousLeader::Silent {
+            node: NodeId(self.leader_node),
+            last_heard,
+        };
         let previous = (node != self.leader_node).then_some(previous);
 
         self.leader = None;
@@ -221,7 +257,13 @@ impl Cluster {
 
         let state = Arc::new(self.state.clone());
         let ids = IdGen::from_seed(self.now);
-        self.leader = Some(Leader::new(NodeId(node), state, ids, previous, self.stamp()));
+        self.leader = Some(Leader::new(
+            NodeId(node),
+            state,
+            ids,
+            previous,
+            self.stamp(),
+        ));
         self.leader_node = node;
         self.quorum_at = self.now;
         self.sessions.clear();
@@ -248,34 +290,51 @@ impl Cluster {
                 self.run_agent(node);
             }
         }
-        self.input(Input::QuorumConfirmed { at: Timestamp(self.quorum_at) });
+        self.input(Input::QuorumConfirmed {
+            at: Timestamp(self.quorum_at),
+        });
         self.plan();
     }
 
     fn run_agent(&mut self, node: u64) {
         let is_new = !self.sessions.contains_key(&node);
-        let session = *self.sessions.entry(node).or_insert(SessionId(self.now + node));
+        let session = *self
+            .sessions
+            .entry(node)
+            .or_insert(SessionId(self.now + node));
         if is_new {
             let hello = Box::new(Hello {
                 digests: Default::default(),
                 description: description(),
-                images: Some(vec![common::image::NodeImage::named("docker.io/library/web:1")]),
+                images: Some(vec![common::image::NodeImage::named(
+                    "docker.io/library/web:1",
+                )]),
                 volumes: Some(BTreeSet::new()),
                 kind: NodeKind::Full,
                 address: ADDRESS,
             });
-            self.input(Input::SessionOpened { session, node: NodeId(node), hello });
+            self.input(Input::SessionOpened {
+                session,
+                node: NodeId(node),
+                hello,
+            });
         }
 
         // The heartbeats of the nodes are staggered. An unresponsive peer is reported at once.
-        let has_news = self.cut_since.values().any(|it| self.now - it == UNRESPONSIVE_MS);
+        let has_news = self
+            .cut_since
+            .values()
+            .any(|it| self.now - it == UNRESPONSIVE_MS);
         if is_new || has_news || (self.now + 200 * node).is_multiple_of(HEARTBEAT_MS) {
             self.send_heartbeat(node);
         }
 
         let tasks: Vec<Arc<Task>> = self.state.tasks_on(NodeId(node)).cloned().collect();
         for task in tasks {
-            let exit = Failure::Exited { code: 1, out_of_memory: false };
+            let exit = Failure::Exited {
+                code: 1,
+                out_of_memory: false,
+            };
             let observed = match task.desired {
                 DesiredState::Ready => Observation::of(TaskState::Ready),
                 DesiredState::Running if self.failing.contains(&node) && task.ran.is_some() => {
@@ -294,8 +353,13 @@ impl Cluster {
 
     fn send_heartbeat(&mut self, node: u64) {
         let is_unresponsive = |peer: &u64| {
-            let cuts = [node, *peer].into_iter().filter_map(|it| self.cut_since.get(&it));
-            *peer != node && cuts.min().is_some_and(|since| self.now - since >= UNRESPONSIVE_MS)
+            let cuts = [node, *peer]
+                .into_iter()
+                .filter_map(|it| self.cut_since.get(&it));
+            *peer != node
+                && cuts
+                    .min()
+                    .is_some_and(|since| self.now - since >= UNRESPONSIVE_MS)
         };
         let heartbeat = Heartbeat {
             number: self.now,
@@ -319,7 +383,9 @@ impl Cluster {
 
     fn plan(&mut self) {
         let now = self.stamp();
-        let Some(leader) = &mut self.leader else { return };
+        let Some(leader) = &mut self.leader else {
+            return;
+        };
         let (outputs, _) = leader.plan_and_send(now);
         self.perform(outputs);
 
@@ -327,7 +393,10 @@ impl Cluster {
             && let Some(batch) = self.uncommitted.take()
         {
             self.commit(&batch);
-            self.input(Input::Committed { version: self.state.version(), is_whole: true });
+            self.input(Input::Committed {
+                version: self.state.version(),
+                is_whole: true,
+            });
         }
     }
 

@@ -28,7 +28,10 @@ fn one_failed_node_loses_its_tasks_within_a_second() {
             cluster.cut(&[failed]);
             let took = cluster.run_until(|it| it.created.len() == 3);
 
-            assert!(took <= 1_000, "{took} ms for node {failed} of {managers} + {workers}");
+            assert!(
+                took <= 1_000,
+                "{took} ms for node {failed} of {managers} + {workers}"
+            );
         }
     }
 }
@@ -38,9 +41,11 @@ fn a_switch_reboot_replaces_no_task() {
     for (managers, workers) in [(1, 2), (3, 0), (3, 2)] {
         for outage in [1_300, 1_900, 2_200, 3_000, 30_000] {
             // The cables get their link back in this order, a few seconds apart or together.
-            for (order, gap) in
-                [([1, 2, 3, 4, 5], 0), ([1, 2, 3, 4, 5], 4_000), ([3, 2, 5, 4, 1], 4_000)]
-            {
+            for (order, gap) in [
+                ([1, 2, 3, 4, 5], 0),
+                ([1, 2, 3, 4, 5], 4_000),
+                ([3, 2, 5, 4, 1], 4_000),
+            ] {
                 let mut cluster = with_web(managers, workers);
                 let order =
                     Vec::from_iter(order.into_iter().filter(|it| *it <= managers + workers));
@@ -55,7 +60,10 @@ fn a_switch_reboot_replaces_no_task() {
 
                 let case = format!("{managers} + {workers}, {outage} ms, {order:?} with {gap} ms");
                 assert_eq!(cluster.created, [], "{case}");
-                assert!(cluster.state.nodes().all(|it| cluster.state.is_up(it.id)), "{case}");
+                assert!(
+                    cluster.state.nodes().all(|it| cluster.state.is_up(it.id)),
+                    "{case}"
+                );
             }
         }
     }
@@ -135,7 +143,9 @@ fn a_small_board_gets_only_the_tasks_that_fit_into_its_memory() {
 
     // The system needs 150 MiB, and each task 50 MiB.
     for _ in 0..30 {
-        cluster.loads.insert(1, board(150 + 50 * cluster.spread("web")[0] as u64));
+        cluster
+            .loads
+            .insert(1, board(150 + 50 * cluster.spread("web")[0] as u64));
         cluster.run(10_000);
     }
     assert_eq!(cluster.spread("web")[0], 5);
@@ -158,8 +168,15 @@ fn a_drain_ends_the_wait() {
     cluster.run(5_000);
 
     let node = cluster.state.node(NodeId(2)).expect("it exists");
-    let spec = NodeSpec { availability: Availability::Drain, ..node.spec.clone() };
-    cluster.request(vec![Change::SetNodeSpec { node: node.id, base: node.version, spec }]);
+    let spec = NodeSpec {
+        availability: Availability::Drain,
+        ..node.spec.clone()
+    };
+    cluster.request(vec![Change::SetNodeSpec {
+        node: node.id,
+        base: node.version,
+        spec,
+    }]);
     cluster.run(500);
 
     assert_eq!(cluster.spread("web"), [6, 0, 3]);
@@ -224,19 +241,28 @@ fn scaling_down_keeps_the_task_that_is_reachable() {
 fn a_task_that_prefers_its_lost_node_also_goes_where_there_is_memory() {
     let mut spec = web(1);
     let task = Arc::make_mut(&mut spec.task);
-    let source =
-        MountSource::Volume(VolumeMount { name: Some("cache".to_owned()), ..Default::default() });
-    task.container.mounts =
-        vec![Mount { target: "/cache".to_owned(), access: Access::ReadWrite, source }];
-    task.volume_policies.insert("cache".to_owned(), VolumePolicy::Preferred);
+    let source = MountSource::Volume(VolumeMount {
+        name: Some("cache".to_owned()),
+        ..Default::default()
+    });
+    task.container.mounts = vec![Mount {
+        target: "/cache".to_owned(),
+        access: Access::ReadWrite,
+        source,
+    }];
+    task.volume_policies
+        .insert("cache".to_owned(), VolumePolicy::Preferred);
     task.constraints = vec!["node.role==worker".parse().expect("valid")];
 
     let mut cluster = Cluster::new(1, 4);
     cluster.deploy(spec);
     assert_eq!(cluster.spread("web"), [0, 1, 0, 0, 0]);
 
-    let full =
-        NodeLoad { memory_bytes: 450 << 20, memory_total_bytes: 512 << 20, ..NodeLoad::default() };
+    let full = NodeLoad {
+        memory_bytes: 450 << 20,
+        memory_total_bytes: 512 << 20,
+        ..NodeLoad::default()
+    };
     cluster.loads.insert(4, full);
     cluster.cut(&[2, 3]);
     cluster.run(80_000);

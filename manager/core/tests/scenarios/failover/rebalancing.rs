@@ -33,12 +33,19 @@ fn request(cluster: &mut Cluster) {
 
 fn bind_mount(access: Access) -> Mount {
     let source = MountSource::Bind(BindMount::of_path("/srv"));
-    Mount { target: "/data".to_owned(), access, source }
+    Mount {
+        target: "/data".to_owned(),
+        access,
+        source,
+    }
 }
 
 fn mount_docker_socket(task: &mut TaskSpec) {
     let source = MountSource::Bind(BindMount::of_path("/var/run/docker.sock"));
-    task.container.mounts = vec![Mount { source, ..bind_mount(Access::ReadWrite) }];
+    task.container.mounts = vec![Mount {
+        source,
+        ..bind_mount(Access::ReadWrite)
+    }];
 }
 
 fn read_with_policy(task: &mut TaskSpec, policy: VolumePolicy) {
@@ -49,7 +56,10 @@ fn read_with_policy(task: &mut TaskSpec, policy: VolumePolicy) {
 #[test]
 fn a_returned_node_gets_tasks_one_at_a_time_and_start_first() {
     let mut cluster = Cluster::new(1, 2);
-    cluster.deploy(ServiceSpec { name: "api".parse().expect("a name"), ..web(6) });
+    cluster.deploy(ServiceSpec {
+        name: "api".parse().expect("a name"),
+        ..web(6)
+    });
     cluster.deploy(web(6));
     cluster.cut(&[3]);
     cluster.run(10_000);
@@ -81,21 +91,40 @@ fn a_node_that_comes_and_goes_gets_no_tasks() {
         cluster.run(45_000);
     }
 
-    assert_eq!(cluster.created.len(), 2, "only the first failover replaces tasks");
+    assert_eq!(
+        cluster.created.len(),
+        2,
+        "only the first failover replaces tasks"
+    );
 }
 
 #[test]
 fn only_stateless_services_move() {
     type Case = (fn(&mut TaskSpec), [usize; 3]);
     let cases: [Case; 8] = [
-        (|it| it.container.mounts = vec![bind_mount(Access::ReadOnly)], [3, 0, 0]),
+        (
+            |it| it.container.mounts = vec![bind_mount(Access::ReadOnly)],
+            [3, 0, 0],
+        ),
         (|it| read_with_policy(it, VolumePolicy::None), [1, 1, 1]),
         (mount_docker_socket, [1, 1, 1]),
-        (|it| it.container.mounts = vec![bind_mount(Access::ReadWrite)], [3, 0, 0]),
-        (|it| read_with_policy(it, VolumePolicy::Preferred), [3, 0, 0]),
+        (
+            |it| it.container.mounts = vec![bind_mount(Access::ReadWrite)],
+            [3, 0, 0],
+        ),
+        (
+            |it| read_with_policy(it, VolumePolicy::Preferred),
+            [3, 0, 0],
+        ),
         (|it| it.at_most_one = true, [3, 0, 0]),
-        (|it| it.container.network = ContainerNetwork::Host, [3, 0, 0]),
-        (|it| it.constraints = vec!["node.hostname!=rasp2".parse().expect("valid")], [2, 0, 1]),
+        (
+            |it| it.container.network = ContainerNetwork::Host,
+            [3, 0, 0],
+        ),
+        (
+            |it| it.constraints = vec!["node.hostname!=rasp2".parse().expect("valid")],
+            [2, 0, 1],
+        ),
     ];
 
     for (number, (edit, spread)) in cases.into_iter().enumerate() {
@@ -112,8 +141,11 @@ fn only_stateless_services_move() {
 #[test]
 fn a_node_without_free_memory_gets_no_tasks() {
     let mut cluster = lopsided(web(4));
-    let full =
-        NodeLoad { memory_bytes: 450 << 20, memory_total_bytes: 512 << 20, ..NodeLoad::default() };
+    let full = NodeLoad {
+        memory_bytes: 450 << 20,
+        memory_total_bytes: 512 << 20,
+        ..NodeLoad::default()
+    };
 
     cluster.loads.insert(2, full);
     cluster.run(100_000);
@@ -128,9 +160,15 @@ fn zones_count_more_than_nodes() {
     let mut cluster = lopsided(spec);
 
     let node = cluster.state.node(NodeId(3)).expect("it exists");
-    let spec =
-        NodeSpec { labels: [("zone".to_owned(), "b".to_owned())].into(), ..node.spec.clone() };
-    cluster.request(vec![Change::SetNodeSpec { node: node.id, base: node.version, spec }]);
+    let spec = NodeSpec {
+        labels: [("zone".to_owned(), "b".to_owned())].into(),
+        ..node.spec.clone()
+    };
+    cluster.request(vec![Change::SetNodeSpec {
+        node: node.id,
+        base: node.version,
+        spec,
+    }]);
     cluster.run(150_000);
 
     assert_eq!(cluster.spread("web"), [2, 2, 4]);
@@ -138,7 +176,10 @@ fn zones_count_more_than_nodes() {
 
 #[test]
 fn a_request_is_finished_by_the_next_leader_even_if_rebalancing_is_off() {
-    let mut cluster = lopsided(ServiceSpec { no_rebalance: true, ..web(6) });
+    let mut cluster = lopsided(ServiceSpec {
+        no_rebalance: true,
+        ..web(6)
+    });
     cluster.run(100_000);
     expect![[r#"
         [
@@ -148,8 +189,11 @@ fn a_request_is_finished_by_the_next_leader_even_if_rebalancing_is_off() {
     .assert_debug_eq(&cluster.problems("unbalanced"));
 
     let moves = status::planned_moves(cluster.view(), &[cluster.service("web")]);
-    let moves =
-        moves.values().flatten().flatten().map(|it| format!("{} {} {}\n", it.task, it.from, it.to));
+    let moves = moves
+        .values()
+        .flatten()
+        .flatten()
+        .map(|it| format!("{} {} {}\n", it.task, it.from, it.to));
     expect![[r#"
         web.6 rasp1 rasp3
         web.5 rasp1 rasp2
@@ -176,7 +220,10 @@ fn a_failed_move_keeps_the_old_task_and_is_not_repeated() {
     cluster.failing = [2, 3].into();
     cluster.run(250_000);
 
-    assert_eq!(Vec::from_iter(cluster.running("web").map(|it| it.id)), before);
+    assert_eq!(
+        Vec::from_iter(cluster.running("web").map(|it| it.id)),
+        before
+    );
     assert_eq!(cluster.created.len(), 1);
     assert!(cluster.why("web").is_empty());
     expect![[r#"
@@ -207,7 +254,10 @@ fn an_update_cancels_a_move_and_no_other_one_begins() {
     cluster.run_until(|it| {
         let service = it.service("web");
         assert_eq!(service.automation.task_move, None);
-        service.update.as_ref().is_some_and(|it| !it.state.is_under_way())
+        service
+            .update
+            .as_ref()
+            .is_some_and(|it| !it.state.is_under_way())
     });
 }
 
@@ -216,7 +266,10 @@ fn single_replicas_move_only_on_request() {
     let names = ["a", "b", "c", "d", "e", "f"];
     let mut cluster = Cluster::new(1, 0);
     for name in names {
-        cluster.deploy(ServiceSpec { name: name.parse().expect("a name"), ..web(1) });
+        cluster.deploy(ServiceSpec {
+            name: name.parse().expect("a name"),
+            ..web(1)
+        });
     }
     cluster.join();
     cluster.join();
@@ -231,7 +284,12 @@ fn single_replicas_move_only_on_request() {
     cluster.request(requests.to_vec());
     cluster.run(100_000);
 
-    let tasks_on = |node: usize| names.iter().map(|it| cluster.spread(it)[node]).sum::<usize>();
+    let tasks_on = |node: usize| {
+        names
+            .iter()
+            .map(|it| cluster.spread(it)[node])
+            .sum::<usize>()
+    };
     assert_eq!([0, 1, 2].map(tasks_on), [2, 2, 2]);
     assert_eq!(cluster.created.len(), 4);
 }

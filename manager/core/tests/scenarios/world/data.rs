@@ -42,7 +42,12 @@ impl World {
             ["locations", name] => {
                 let service = self.state.service_named(name).expect("a service");
                 let locations = status::volume_locations(self.view(), service);
-                self.show(&locations.iter().map(ToString::to_string).collect::<Vec<_>>());
+                self.show(
+                    &locations
+                        .iter()
+                        .map(ToString::to_string)
+                        .collect::<Vec<_>>(),
+                );
             }
             ["copies"] => self.show_copies(),
             _ => return false,
@@ -68,14 +73,20 @@ impl World {
         if requested.is_empty() {
             return false;
         }
-        let nodes = self.state.nodes().map(|it| it.id).filter(|it| self.state.is_up(*it));
+        let nodes = self
+            .state
+            .nodes()
+            .map(|it| it.id)
+            .filter(|it| self.state.is_up(*it));
         for node in nodes.collect::<Vec<NodeId>>() {
             let state = |path: &String| match self.files.get(&node) {
                 Some(files) if files.contains(path) => PathState::Content,
                 Some(_) | None => PathState::Missing,
             };
-            self.reported
-                .set_paths(node, requested.iter().map(|it| (it.clone(), state(it))).collect());
+            self.reported.set_paths(
+                node,
+                requested.iter().map(|it| (it.clone(), state(it))).collect(),
+            );
             self.planner.on_volumes_reported(node);
         }
         format!("{:?}", self.reported) != before
@@ -129,7 +140,11 @@ impl World {
                     _ => "copy",
                 };
                 let name = self.state.holder_name(&volume.name, *node);
-                let removed = if holder.removed_node.is_some() { ", removed" } else { "" };
+                let removed = if holder.removed_node.is_some() {
+                    ", removed"
+                } else {
+                    ""
+                };
                 lines.push(format!("{}: {role} on {name}{removed}", volume.name));
             }
         }

@@ -17,9 +17,16 @@ impl World {
         };
         match change {
             Change::CreateTask(task) => {
-                let image = self.state.task_spec(task).map(|it| it.container.image.as_given());
+                let image = self
+                    .state
+                    .task_spec(task)
+                    .map(|it| it.container.image.as_given());
                 let image = image.filter(|it| *it != "web:1").unwrap_or_default();
-                let what = if task.desired == DesiredState::Ready { "prepared" } else { "new" };
+                let what = if task.desired == DesiredState::Ready {
+                    "prepared"
+                } else {
+                    "new"
+                };
                 format!("{}{} {what} {image}", self.name_of(task.id), on(task))
                     .trim_end()
                     .to_owned()
@@ -35,33 +42,60 @@ impl World {
             }
             Change::OrphanTask { task } => format!("{} orphaned", self.name_in(before, *task)),
             Change::RemoveTask { task } => format!("{} removed", self.name_in(before, *task)),
-            Change::SetUpdateState { service, state, trouble, .. } => {
+            Change::SetUpdateState {
+                service,
+                state,
+                trouble,
+                ..
+            } => {
                 let name = &before.service(*service).expect("a service").spec.name;
-                let why =
-                    trouble.as_ref().map_or(String::new(), |it| format!(": {}", without_ids(it)));
+                let why = trouble
+                    .as_ref()
+                    .map_or(String::new(), |it| format!(": {}", without_ids(it)));
                 format!("{name} {}{why}", state.as_str())
             }
-            Change::RollBackService { service, from, to, trouble } => {
+            Change::RollBackService {
+                service,
+                from,
+                to,
+                trouble,
+            } => {
                 let name = &before.service(*service).expect("a service").spec.name;
-                let why =
-                    trouble.as_ref().map_or(String::new(), |it| format!(": {}", without_ids(it)));
+                let why = trouble
+                    .as_ref()
+                    .map_or(String::new(), |it| format!(": {}", without_ids(it)));
                 format!("{name} rolled back from {from} to {to}{why}")
             }
             Change::Volume(VolumeChange::Found { volume, node }) => {
-                format!("{volume} found on {}", self.state.node(*node).expect("a node").name)
+                format!(
+                    "{volume} found on {}",
+                    self.state.node(*node).expect("a node").name
+                )
             }
             Change::Volume(VolumeChange::FoundBeforeTask { volume, node }) => {
-                format!("{volume} exists on {}", self.state.node(*node).expect("a node").name)
+                format!(
+                    "{volume} exists on {}",
+                    self.state.node(*node).expect("a node").name
+                )
             }
             Change::Volume(VolumeChange::NodeReturned { node, .. }) => {
-                format!("{} has returned", self.state.node(*node).expect("a node").name)
+                format!(
+                    "{} has returned",
+                    self.state.node(*node).expect("a node").name
+                )
             }
             Change::Volume(VolumeChange::LeftBehind { task, from }) => {
                 let from = &self.state.node(*from).expect("a node").name;
-                format!("{} leaves its anonymous volumes on {from}", self.name_of(*task))
+                format!(
+                    "{} leaves its anonymous volumes on {from}",
+                    self.name_of(*task)
+                )
             }
             Change::Volume(VolumeChange::Gone { volume, node }) => {
-                format!("{volume} gone from {}", self.state.node(*node).expect("a node").name)
+                format!(
+                    "{volume} gone from {}",
+                    self.state.node(*node).expect("a node").name
+                )
             }
             Change::DropService { service } => {
                 let name = &before.service(*service).expect("a service").spec.name;
@@ -76,11 +110,17 @@ impl World {
     }
 
     pub(super) fn name_in(&self, state: &State, task: TaskId) -> String {
-        let Some(task) = state.task(task) else { return format!("task {task}") };
-        let service = state.service(task.service).map(|it| it.spec.name.to_string());
+        let Some(task) = state.task(task) else {
+            return format!("task {task}");
+        };
+        let service = state
+            .service(task.service)
+            .map(|it| it.spec.name.to_string());
         let slot = match task.slot {
             Slot::Replica(number) => number.to_string(),
-            Slot::Node(node) => state.node(node).map_or("?".to_owned(), |it| it.name.to_string()),
+            Slot::Node(node) => state
+                .node(node)
+                .map_or("?".to_owned(), |it| it.name.to_string()),
         };
         format!("{}.{slot}", service.unwrap_or_default())
     }
@@ -96,8 +136,13 @@ pub(super) fn builders(
     let platforms = settings.iter().filter(|it| !it.starts_with("on="));
     let target = BuildTarget {
         image: Some(image.parse().expect("an image")),
-        platforms: platforms.map(|it| it.parse().expect("a platform")).collect(),
-        node: settings.iter().find_map(|it| it.strip_prefix("on=")).map(str::to_owned),
+        platforms: platforms
+            .map(|it| it.parse().expect("a platform"))
+            .collect(),
+        node: settings
+            .iter()
+            .find_map(|it| it.strip_prefix("on="))
+            .map(str::to_owned),
     };
     match builders::choose(state, reported, &target) {
         Ok(Builders { builders, warnings }) => {

@@ -98,14 +98,20 @@ pub(super) fn play(scenario: &str) -> String {
     };
     for line in scenario.lines().map(str::trim).filter(|it| !it.is_empty()) {
         world.step(line);
-        assert_eq!(invariants::violations(&world.state), Vec::<String>::new(), "after `{line}`");
+        assert_eq!(
+            invariants::violations(&world.state),
+            Vec::<String>::new(),
+            "after `{line}`"
+        );
     }
     world.out
 }
 
 fn service_spec(name: &str, settings: &[&str]) -> ServiceSpec {
     let mode = match pairs(settings).get("replicas") {
-        Some(replicas) => Mode::Replicated { replicas: replicas.parse().expect("a number") },
+        Some(replicas) => Mode::Replicated {
+            replicas: replicas.parse().expect("a number"),
+        },
         None => Mode::Global,
     };
     let image = "web:1".parse().expect("an image");
@@ -130,7 +136,12 @@ impl World {
                 let service = self.service(name);
                 let from = self.state.service(service).expect("a service").number;
                 let to = to.parse().expect("a number");
-                let change = Change::RollBackService { service, from, to, trouble: None };
+                let change = Change::RollBackService {
+                    service,
+                    from,
+                    to,
+                    trouble: None,
+                };
                 self.commit(vec![change]);
             }
             ["rollback", name] => match requests::roll_back(&self.state, name, None) {
@@ -145,7 +156,9 @@ impl World {
                 self.commit(vec![Change::RemoveService { service, base }]);
             }
             ["down", name] => {
-                let reason = DownReason::Silent { for_at_least: Duration::from_secs(2) };
+                let reason = DownReason::Silent {
+                    for_at_least: Duration::from_secs(2),
+                };
                 // The node had a lease until now.
                 self.reported.grant_lease(self.node(name).id, self.now);
                 self.set_state(name, NodeState::Down(reason));
@@ -166,7 +179,11 @@ impl World {
             }
             [command @ ("remove-volume" | "forget-volume"), name] => {
                 let (volumes, forget) = (vec![(*name).to_owned()], *command == "forget-volume");
-                let removal = VolumeRemoval { volumes, nodes: vec![], forget };
+                let removal = VolumeRemoval {
+                    volumes,
+                    nodes: vec![],
+                    forget,
+                };
                 self.remove_volume(&removal);
             }
             ["advance", duration] => {
@@ -190,7 +207,10 @@ impl World {
     }
 
     fn stamp(&self) -> Stamp {
-        Stamp { at: self.now, wall: WallTime(self.now.0) }
+        Stamp {
+            at: self.now,
+            wall: WallTime(self.now.0),
+        }
     }
 
     fn commit(&mut self, changes: Vec<Change>) {
@@ -221,7 +241,10 @@ impl World {
             }
             if plan.changes.is_empty() {
                 if let Some(at) = plan.wake_at {
-                    lines.push(format!("next plan in {} ms", at.0.saturating_sub(self.now.0)));
+                    lines.push(format!(
+                        "next plan in {} ms",
+                        at.0.saturating_sub(self.now.0)
+                    ));
                 }
                 for (task, why) in plan.waiting {
                     lines.push(format!("{} waits: {why}", self.name_of(task)));
@@ -242,13 +265,28 @@ impl World {
         let mut fresh = Planner::new(1_000);
         fresh.on_event(&self.state, Event::Resync);
         let stamp = self.stamp();
-        let plan = fresh.plan(Draft::new(&self.state, &self.reported, stamp, &mut self.ids));
+        let plan = fresh.plan(Draft::new(
+            &self.state,
+            &self.reported,
+            stamp,
+            &mut self.ids,
+        ));
         assert_eq!(plan.changes, vec![], "a new planner has no changes either");
     }
 
     fn view(&self) -> ClusterView<'_> {
-        let World { state, reported, waiting, .. } = self;
-        ClusterView { state, reported, waiting, now: self.stamp() }
+        let World {
+            state,
+            reported,
+            waiting,
+            ..
+        } = self;
+        ClusterView {
+            state,
+            reported,
+            waiting,
+            now: self.stamp(),
+        }
     }
 
     fn status(&mut self, name: &str, goal: &[&str]) {
@@ -257,25 +295,47 @@ impl World {
             ["replicas"] => Goal::Replicas,
             [number] => {
                 let number = number.parse().expect("a number");
-                Goal::Revision { number, is_under_way: true }
+                Goal::Revision {
+                    number,
+                    is_under_way: true,
+                }
             }
             _ => panic!("no such goal: {goal:?}"),
         };
         let service = self.state.service_named(name).expect("a service");
         let found = status::service(self.view(), service, goal);
-        let ServiceStatus { converged, desired, stopping, .. } = found;
-        let stopping = if stopping == 0 { String::new() } else { format!(", {stopping} stopping") };
+        let ServiceStatus {
+            converged,
+            desired,
+            stopping,
+            ..
+        } = found;
+        let stopping = if stopping == 0 {
+            String::new()
+        } else {
+            format!(", {stopping} stopping")
+        };
         let progress = match found.progress {
             Progress::Converged => "converged".to_owned(),
             Progress::Progressing { reason } => format!("progressing: {reason}"),
-            Progress::Failed { reason, exit_code: None } => format!("failed: {reason}"),
-            Progress::Failed { reason, exit_code: Some(code) } => {
+            Progress::Failed {
+                reason,
+                exit_code: None,
+            } => format!("failed: {reason}"),
+            Progress::Failed {
+                reason,
+                exit_code: Some(code),
+            } => {
                 format!("failed with exit code {code}: {reason}")
             }
         };
         let mut lines = vec![format!("{converged} of {desired}{stopping}, {progress}")];
         let slots = status::slots(self.view(), service);
-        lines.extend(slots.iter().map(|it| format!("  {} ({})", it.summary(), it.remark)));
+        lines.extend(
+            slots
+                .iter()
+                .map(|it| format!("  {} ({})", it.summary(), it.remark)),
+        );
         self.show(&lines);
     }
 
@@ -289,11 +349,16 @@ impl World {
     }
 
     fn node(&self, name: &str) -> &Arc<Node> {
-        self.state.node_named(name).unwrap_or_else(|| panic!("no node {name}"))
+        self.state
+            .node_named(name)
+            .unwrap_or_else(|| panic!("no node {name}"))
     }
 
     fn service(&self, name: &str) -> ServiceId {
-        self.state.service_named(name).unwrap_or_else(|| panic!("no service {name}")).id
+        self.state
+            .service_named(name)
+            .unwrap_or_else(|| panic!("no service {name}"))
+            .id
     }
 
     fn add_node(&mut self, name: &str, settings: &[&str]) {
@@ -302,9 +367,16 @@ impl World {
         let id = NodeId(self.nodes);
         let get = |key: &str, default: &'static str| given.get(key).map_or(default, |it| it);
         let labels = given.get("label").and_then(|it| it.split_once('='));
-        let role = if given.contains_key("role") { Role::Manager } else { Role::Worker };
+        let role = if given.contains_key("role") {
+            Role::Manager
+        } else {
+            Role::Worker
+        };
         let mut spec = NodeSpec::of_role(role);
-        spec.labels = labels.map(|(k, v)| (k.to_owned(), v.to_owned())).into_iter().collect();
+        spec.labels = labels
+            .map(|(k, v)| (k.to_owned(), v.to_owned()))
+            .into_iter()
+            .collect();
         let address_and_kind = (([10, 0, 0, 1], 7373).into(), NodeKind::Full);
         let mut node = Node::joining(id, name.parse().expect("a name"), spec, address_and_kind);
         node.description.resources = Resources {
@@ -327,7 +399,12 @@ impl World {
             NodeState::Ready => self.now + Duration::from_secs(2),
             NodeState::Joining | NodeState::Down(_) => self.now,
         };
-        self.commit(vec![Change::SetNodeState { node, state, schedulable_at, flaps: 1 }]);
+        self.commit(vec![Change::SetNodeState {
+            node,
+            state,
+            schedulable_at,
+            flaps: 1,
+        }]);
     }
 
     fn set_spec(&mut self, name: &str, change: impl FnOnce(&mut NodeSpec)) {
@@ -340,7 +417,10 @@ impl World {
     fn add_service(&mut self, name: &str, settings: &[&str]) {
         let spec = service_spec(name, settings);
         let id = self.ids.service();
-        self.commit(vec![Change::CreateService { id, spec: Box::new(spec) }]);
+        self.commit(vec![Change::CreateService {
+            id,
+            spec: Box::new(spec),
+        }]);
     }
 
     fn add_job(&mut self, name: &str, settings: &[&str]) {
@@ -348,14 +428,20 @@ impl World {
         let number = |key: &str| given.get(key).map_or(0, |it| it.parse().expect("a number"));
         let mode = match number("completions") {
             0 => Mode::GlobalJob,
-            completions => Mode::ReplicatedJob { completions, concurrent_max: number("at-a-time") },
+            completions => Mode::ReplicatedJob {
+                completions,
+                concurrent_max: number("at-a-time"),
+            },
         };
         let image = "web:1".parse().expect("an image");
         let task = TaskSpec::of_container(ContainerSpec::of_image(image));
         let mut spec = ServiceSpec::new(name.parse().expect("a name"), mode, task);
         configure(&mut spec, settings);
         let id = self.ids.service();
-        self.commit(vec![Change::CreateService { id, spec: Box::new(spec) }]);
+        self.commit(vec![Change::CreateService {
+            id,
+            spec: Box::new(spec),
+        }]);
     }
 
     fn update(&mut self, name: &str, settings: &[&str]) {
@@ -363,7 +449,11 @@ impl World {
         let known = self.state.service(service).expect("a service");
         let (base, mut spec) = (known.version, known.spec.clone());
         configure(&mut spec, settings);
-        self.commit(vec![Change::SetServiceSpec { service, base, spec: Box::new(spec) }]);
+        self.commit(vec![Change::SetServiceSpec {
+            service,
+            base,
+            spec: Box::new(spec),
+        }]);
     }
 
     /// Alternates between the planner and one step of an agent until nothing changes any more.
@@ -398,9 +488,13 @@ impl World {
     /// `web.1 failed`: reports this state for the newest task of the slot that has not ended.
     fn observe(&mut self, slot: &str, state: &str) {
         let (service, slot) = slot.rsplit_once('.').expect("SERVICE.SLOT");
-        let wanted = slot.parse().map_or_else(|_| Slot::Node(self.node(slot).id), Slot::Replica);
+        let wanted = slot
+            .parse()
+            .map_or_else(|_| Slot::Node(self.node(slot).id), Slot::Replica);
         let named = |it: &&Arc<Task>| {
-            self.state.service(it.service).is_some_and(|it| it.spec.name.as_str() == service)
+            self.state
+                .service(it.service)
+                .is_some_and(|it| it.spec.name.as_str() == service)
         };
         let is_likely = |it: &Task| match state {
             "ready" => it.desired == DesiredState::Ready,
@@ -415,7 +509,13 @@ impl World {
             .filter(|it| it.slot == wanted && !it.status.state.is_terminal())
             .max_by_key(|it| (is_likely(it), it.created.at))
             .unwrap_or_else(|| panic!("nothing in slot {service}.{slot}"));
-        let image = self.state.task_spec(task).expect("a service").container.image.clone();
+        let image = self
+            .state
+            .task_spec(task)
+            .expect("a service")
+            .container
+            .image
+            .clone();
         let (task, image) = (task.id, image.as_given().to_owned());
         let detail = String::new();
         let observed = match state {
@@ -425,7 +525,10 @@ impl World {
             "shutdown" => Observation::of(TaskState::Shutdown),
             "failed" => Observation::failed(
                 TaskState::Failed,
-                Failure::Exited { code: 1, out_of_memory: false },
+                Failure::Exited {
+                    code: 1,
+                    out_of_memory: false,
+                },
             ),
             "rebooted" => Observation::failed(TaskState::Failed, Failure::MachineRestarted),
             "no-image" => {
@@ -433,11 +536,19 @@ impl World {
             }
             "no-registry" => Observation::failed(
                 TaskState::Rejected,
-                Failure::RegistryUnreachable { image, detail, tries: 0 },
+                Failure::RegistryUnreachable {
+                    image,
+                    detail,
+                    tries: 0,
+                },
             ),
             "no-copy" => Observation::failed(
                 TaskState::Rejected,
-                Failure::ImageCopyFailed { image, detail, tries: 0 },
+                Failure::ImageCopyFailed {
+                    image,
+                    detail,
+                    tries: 0,
+                },
             ),
             other => panic!("no such state: {other}"),
         };
@@ -447,7 +558,11 @@ impl World {
     fn log_in(&mut self, registry: &str) {
         let registry = registry.parse().expect("a registry");
         let (user, since, sealed) = ("pi".to_owned(), Stamp::default(), Blob::default());
-        let login = Some(RegistryLogin { user, since, sealed });
+        let login = Some(RegistryLogin {
+            user,
+            since,
+            sealed,
+        });
         self.commit(vec![Change::SetLogin { registry, login }]);
     }
 
@@ -457,9 +572,13 @@ impl World {
         let (id, platform) = (node.id, node.description.platform.clone());
         let image = |it: &&str| {
             let image: ImageRef = it.parse().expect("an image");
-            NodeImage { platform: platform.clone(), ..NodeImage::named(image.full()) }
+            NodeImage {
+                platform: platform.clone(),
+                ..NodeImage::named(image.full())
+            }
         };
-        self.reported.set_images(id, images.iter().map(image).collect());
+        self.reported
+            .set_images(id, images.iter().map(image).collect());
     }
 
     /// The node reports the volumes that the task has created.

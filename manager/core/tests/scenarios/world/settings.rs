@@ -39,10 +39,14 @@ pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
         spec.stack = Some(stack.parse().expect("a name"));
     }
     configure_update(&mut spec.update, &given);
-    spec.rollback = UpdatePolicy { on_failure: FailureAction::Pause, ..spec.update.clone() };
+    spec.rollback = UpdatePolicy {
+        on_failure: FailureAction::Pause,
+        ..spec.update.clone()
+    };
     let task = Arc::make_mut(&mut spec.task);
-    task.container.image =
-        get("image").map_or(task.container.image.clone(), |it| it.parse().expect("an image"));
+    task.container.image = get("image").map_or(task.container.image.clone(), |it| {
+        it.parse().expect("an image")
+    });
     if let Some(share) = get("share") {
         let known = ImageShare::VALUES.iter().find(|(word, _)| *word == share);
         task.container.image_share = known.expect("an image share").1;
@@ -56,11 +60,14 @@ pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
         task.volume_policies.clear();
         mounts.split(',').for_each(|it| add_mount(task, it));
     }
-    task.container.kernel.devices.extend(get("device").map(|path| Device {
-        source: path.to_owned(),
-        target: path.to_owned(),
-        permissions: "rw".to_owned(),
-    }));
+    task.container
+        .kernel
+        .devices
+        .extend(get("device").map(|path| Device {
+            source: path.to_owned(),
+            target: path.to_owned(),
+            permissions: "rw".to_owned(),
+        }));
     if let Some(constraint) = get("constraint") {
         task.constraints = vec![constraint.parse().expect("a constraint")];
     }
@@ -89,37 +96,63 @@ fn add_mount(task: &mut TaskSpec, text: &str) {
     let is_relative = given.starts_with("./");
     let name = if is_relative { &given[1..] } else { given };
     let source = if name.starts_with('/') {
-        MountSource::Bind(BindMount { is_relative, ..BindMount::of_path(name) })
+        MountSource::Bind(BindMount {
+            is_relative,
+            ..BindMount::of_path(name)
+        })
     } else {
         let name = Some(name.to_owned()).filter(|it| it != "anonymous");
         let driver = given.starts_with("plugin").then(|| "storage".to_owned());
-        MountSource::Volume(VolumeMount { name, driver, ..VolumeMount::default() })
+        MountSource::Volume(VolumeMount {
+            name,
+            driver,
+            ..VolumeMount::default()
+        })
     };
 
     let target = format!("/data{}", task.container.mounts.len() + 1);
-    let access = if option == "ro" { Access::ReadOnly } else { Access::ReadWrite };
-    task.container.mounts.push(Mount { target, access, source });
+    let access = if option == "ro" {
+        Access::ReadOnly
+    } else {
+        Access::ReadWrite
+    };
+    task.container.mounts.push(Mount {
+        target,
+        access,
+        source,
+    });
 
-    let policy = VolumePolicy::VALUES.iter().find(|(word, _)| *word == option);
-    task.volume_policies.extend(policy.map(|(_, it)| (name.to_owned(), *it)));
+    let policy = VolumePolicy::VALUES
+        .iter()
+        .find(|(word, _)| *word == option);
+    task.volume_policies
+        .extend(policy.map(|(_, it)| (name.to_owned(), *it)));
 }
 
 /// Parses `gpu:2`.
 pub(super) fn generic(given: Option<&str>) -> GenericResources {
     let pair = given.and_then(|it| it.split_once(':'));
-    pair.map(|(kind, it)| (kind.to_owned(), it.parse().expect("a number"))).into_iter().collect()
+    pair.map(|(kind, it)| (kind.to_owned(), it.parse().expect("a number")))
+        .into_iter()
+        .collect()
 }
 
 /// Parses `db`, `db:healthy`, `migrate:complete`, or `cache?` for an optional dependency.
 fn dependency(text: &str) -> Dependency {
-    let (text, required) = text.strip_suffix('?').map_or((text, true), |it| (it, false));
+    let (text, required) = text
+        .strip_suffix('?')
+        .map_or((text, true), |it| (it, false));
     let (name, condition) = match text.split_once(':') {
         None => (text, DependencyCondition::Started),
         Some((name, "healthy")) => (name, DependencyCondition::Healthy),
         Some((name, "complete")) => (name, DependencyCondition::CompletedSuccessfully),
         Some(other) => panic!("no such condition: {other:?}"),
     };
-    Dependency { service: name.parse().expect("a name"), condition, required }
+    Dependency {
+        service: name.parse().expect("a name"),
+        condition,
+        required,
+    }
 }
 
 fn configure_update(policy: &mut UpdatePolicy, given: &BTreeMap<&str, &str>) {
@@ -141,13 +174,17 @@ fn configure_update(policy: &mut UpdatePolicy, given: &BTreeMap<&str, &str>) {
         Some(other) => panic!("no such action: {other}"),
     };
     let ratio = get("ratio").map(|it| it.parse().expect("a number"));
-    policy.failure_ratio_max =
-        ratio.map_or(policy.failure_ratio_max, |it| Ratio::from_share(it).expect("a share"));
+    policy.failure_ratio_max = ratio.map_or(policy.failure_ratio_max, |it| {
+        Ratio::from_share(it).expect("a share")
+    });
     policy.monitor = duration("monitor").unwrap_or(policy.monitor);
     policy.delay = duration("update-delay").unwrap_or(policy.delay);
     policy.progress_deadline = duration("deadline").unwrap_or(policy.progress_deadline);
 }
 
 pub(super) fn pairs<'a>(settings: &[&'a str]) -> BTreeMap<&'a str, &'a str> {
-    settings.iter().map(|it| it.split_once('=').unwrap_or((it, ""))).collect()
+    settings
+        .iter()
+        .map(|it| it.split_once('=').unwrap_or((it, "")))
+        .collect()
 }

@@ -16,6 +16,8 @@ pub(crate) fn unresponsive(world: &mut World, node: NodeId) -> BTreeSet<NodeId> 
     for other in others {
         since.entry(other).or_insert(now);
     }
-    let overdue = since.iter().filter(|(_, since)| now - **since >= TIMEOUT_MS);
+    let overdue = since
+        .iter()
+        .filter(|(_, since)| now - **since >= TIMEOUT_MS);
     overdue.map(|(node, _)| *node).collect()
 }

@@ -29,7 +29,11 @@ pub(super) fn attach(world: &mut World, node: NodeId) {
     }
     machine.agent.watches += 1;
     let (id, list_due) = (machine.agent.watches, u64::MAX);
-    machine.agent.watch = Some(Watch { id, is_listing: false, list_due });
+    machine.agent.watch = Some(Watch {
+        id,
+        is_listing: false,
+        list_due,
+    });
     list_in(world, node, 0);
     report_images(world, node);
 }
@@ -42,7 +46,9 @@ pub(crate) fn engine_lost(world: &mut World, node: NodeId) {
 
 pub(super) fn list_in(world: &mut World, node: NodeId, delay: u64) {
     let due = world.now + delay;
-    let Some(watch) = &mut world.machine_mut(node).agent.watch else { return };
+    let Some(watch) = &mut world.machine_mut(node).agent.watch else {
+        return;
+    };
     watch.list_due = watch.list_due.min(due);
     let watch = watch.id;
     soon(world, node, (delay, delay), Event::ListDue { watch });
@@ -50,7 +56,9 @@ pub(super) fn list_in(world: &mut World, node: NodeId, delay: u64) {
 
 pub(super) fn begin_list(world: &mut World, node: NodeId) {
     let now = world.now;
-    let Some(watch) = &mut world.machine_mut(node).agent.watch else { return };
+    let Some(watch) = &mut world.machine_mut(node).agent.watch else {
+        return;
+    };
     if watch.is_listing || now < watch.list_due {
         return;
     }
@@ -83,7 +91,11 @@ pub(super) fn listed(world: &mut World, node: NodeId, seen: Vec<ListedContainer>
     decide(world, node, WorkerInput::Listed(seen));
     world.machine_mut(node).mark_boot();
     // More often during faults, because events that occur during a list are hard to handle.
-    let often = if world.is_faulty() { world.between(100, 5_000) } else { LIST_EVERY_MS };
+    let often = if world.is_faulty() {
+        world.between(100, 5_000)
+    } else {
+        LIST_EVERY_MS
+    };
     list_in(world, node, often);
 }
 
@@ -108,19 +120,42 @@ pub(super) fn report_images(world: &mut World, node: NodeId) {
         return;
     }
     let description = Box::new(machine.description());
-    let Some(session) = machine.agent.session.as_ref().map(|it| it.id) else { return };
+    let Some(session) = machine.agent.session.as_ref().map(|it| it.id) else {
+        return;
+    };
     if known.is_none() {
-        world.send_to_leader(node, session, Input::Described { session, description });
+        world.send_to_leader(
+            node,
+            session,
+            Input::Described {
+                session,
+                description,
+            },
+        );
     }
-    world.send_to_leader(node, session, Input::Images { session, images: node_images(&images) });
+    world.send_to_leader(
+        node,
+        session,
+        Input::Images {
+            session,
+            images: node_images(&images),
+        },
+    );
 }
 
 fn report_volumes(world: &mut World, node: NodeId) {
     let machine = world.machine_mut(node);
-    machine.engine.remove_volumes(&machine.agent.volumes_to_remove);
+    machine
+        .engine
+        .remove_volumes(&machine.agent.volumes_to_remove);
     let names = machine.engine.volumes().clone();
     if !names.is_disjoint(&machine.agent.volumes_to_remove) {
-        soon(world, node, (REMOVE_RETRY_MS, REMOVE_RETRY_MS), Event::Images);
+        soon(
+            world,
+            node,
+            (REMOVE_RETRY_MS, REMOVE_RETRY_MS),
+            Event::Images,
+        );
     }
     let machine = world.machine_mut(node);
     let known = machine.agent.volumes.replace(names.clone());

@@ -18,8 +18,13 @@ pub(crate) fn violations(
 ) -> Vec<Violation> {
     let after = log.state();
     let broken = invariants::violations(after);
-    let mut violations: Vec<Violation> =
-        broken.into_iter().map(|detail| Violation { rule: Rule::InvariantsHold, detail }).collect();
+    let mut violations: Vec<Violation> = broken
+        .into_iter()
+        .map(|detail| Violation {
+            rule: Rule::InvariantsHold,
+            detail,
+        })
+        .collect();
     for old in before.tasks() {
         violations.extend(match after.task(old.id) {
             Some(new) => moved_backward(old, new),
@@ -28,11 +33,17 @@ pub(crate) fn violations(
     }
     if after.clock().at < before.clock().at {
         let detail = "the cluster time decreased".to_owned();
-        violations.push(Violation { rule: Rule::StatesOnlyAdvance, detail });
+        violations.push(Violation {
+            rule: Rule::StatesOnlyAdvance,
+            detail,
+        });
     }
     if log.follower() != after {
         let detail = difference(log.follower(), after);
-        violations.push(Violation { rule: Rule::ManagersAgree, detail });
+        violations.push(Violation {
+            rule: Rule::ManagersAgree,
+            detail,
+        });
     }
     violations
 }
@@ -45,7 +56,10 @@ pub(crate) fn unsupported_changes(world: &World, batch: &Batch) -> Option<Violat
     } else {
         u32::from(uses(|it| matches!(it, Change::SetPeerKey { .. })))
     };
-    let old = world.managers.iter().find(|it| world.machine(**it).feature_level < needed)?;
+    let old = world
+        .managers
+        .iter()
+        .find(|it| world.machine(**it).feature_level < needed)?;
     Some(Violation {
         rule: Rule::ManagersCanApply,
         detail: format!("{old} is below level {needed}"),
@@ -59,7 +73,10 @@ fn moved_backward(old: &Task, new: &Task) -> Option<Violation> {
     let changed_node = old.placement.node().is_some() && old.placement != new.placement;
     (moved_back || lowered || changed_node).then(|| {
         let detail = format!("{} went back: {old:?} became {new:?}", new.id);
-        Violation { rule: Rule::StatesOnlyAdvance, detail }
+        Violation {
+            rule: Rule::StatesOnlyAdvance,
+            detail,
+        }
     })
 }
 
@@ -69,11 +86,17 @@ fn removed_while_running(
     after: &State,
     machines: &BTreeMap<NodeId, Machine>,
 ) -> Option<Violation> {
-    let node = old.placement.node().filter(|it| after.node(*it).is_some())?;
+    let node = old
+        .placement
+        .node()
+        .filter(|it| after.node(*it).is_some())?;
     let runs = machines.get(&node)?.engine.running().any(|it| it == old.id);
     runs.then(|| {
         let detail = format!("{} runs on {node}", old.id);
-        Violation { rule: Rule::NoRunningTaskRemoved, detail }
+        Violation {
+            rule: Rule::NoRunningTaskRemoved,
+            detail,
+        }
     })
 }
 
@@ -96,6 +119,13 @@ fn difference(a: &State, b: &State) -> String {
             return format!("{node:?} is {other:?} on the other manager");
         }
     }
-    let unplaced = b.unplaced().map(|it| it.status.state).collect::<Vec<TaskState>>();
-    format!("clocks {:?} and {:?}, unplaced {unplaced:?}", a.clock(), b.clock())
+    let unplaced = b
+        .unplaced()
+        .map(|it| it.status.state)
+        .collect::<Vec<TaskState>>();
+    format!(
+        "clocks {:?} and {:?}, unplaced {unplaced:?}",
+        a.clock(),
+        b.clock()
+    )
 }

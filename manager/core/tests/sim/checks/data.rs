@@ -12,14 +12,25 @@ pub(crate) fn home(state: &State, task: &Task) -> Option<NodeId> {
 }
 
 pub(crate) fn home_of_slot(state: &State, service: &Service, slot: Slot) -> Option<NodeId> {
-    home_with(state, &homes::volumes(state, service, &service.spec.task, slot), Tie::Home)
+    home_with(
+        state,
+        &homes::volumes(state, service, &service.spec.task, slot),
+        Tie::Home,
+    )
 }
 
 /// The node of the first replica's data, where this slot must not run.
 pub(crate) fn avoided_home(state: &State, service: &Service, slot: Slot) -> Option<NodeId> {
-    home_with(state, &homes::volumes(state, service, &service.spec.task, slot), Tie::AvoidHome)
+    home_with(
+        state,
+        &homes::volumes(state, service, &service.spec.task, slot),
+        Tie::AvoidHome,
+    )
 }
 
 fn home_with(state: &State, volumes: &[TaskVolume<'_>], tie: Tie) -> Option<NodeId> {
-    volumes.iter().filter(|it| it.tie == tie).find_map(|it| state.home(&it.name))
+    volumes
+        .iter()
+        .filter(|it| it.tie == tie)
+        .find_map(|it| state.home(&it.name))
 }

@@ -47,8 +47,16 @@ pub(crate) fn violations(world: &World) -> Vec<Violation> {
     }
     let responds = |it: &NodeId| world.machine(*it).membership != Membership::Lost;
     for volume in state.volumes() {
-        if volume.holders.keys().filter(|it| responds(it)).any(|it| volume.is_leaving(*it)) {
-            report(Rule::RemovalsFinished, format!("{} is still there", volume.name));
+        if volume
+            .holders
+            .keys()
+            .filter(|it| responds(it))
+            .any(|it| volume.is_leaving(*it))
+        {
+            report(
+                Rule::RemovalsFinished,
+                format!("{} is still there", volume.name),
+            );
         }
     }
     for task in state.tasks() {
@@ -57,7 +65,10 @@ pub(crate) fn violations(world: &World) -> Vec<Violation> {
             report(Rule::RunningTasksRun, detail);
         }
         if task.desired == DesiredState::Remove && !is_on_lost(world, task) {
-            report(Rule::RemovalsFinished, format!("{} is still there", task.id));
+            report(
+                Rule::RemovalsFinished,
+                format!("{} is still there", task.id),
+            );
         }
     }
     for machine in world.machines.values().filter(|it| it.has_power()) {
@@ -66,7 +77,10 @@ pub(crate) fn violations(world: &World) -> Vec<Violation> {
         }
         if machine.membership == Membership::Member {
             for pending in machine.agent.unacknowledged() {
-                report(Rule::AllAcknowledged, format!("{}: {pending:?}", machine.node));
+                report(
+                    Rule::AllAcknowledged,
+                    format!("{}: {pending:?}", machine.node),
+                );
             }
         }
     }
@@ -74,12 +88,18 @@ pub(crate) fn violations(world: &World) -> Vec<Violation> {
 }
 
 fn live<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a Task> {
-    state.tasks_of(service.id).map(|it| &**it).filter(|it| it.is_live())
+    state
+        .tasks_of(service.id)
+        .map(|it| &**it)
+        .filter(|it| it.is_live())
 }
 
 /// Every update must end, and after a completed update all tasks must match the spec.
 fn out_of_date(world: &World, service: &Service) -> Option<String> {
-    let update = service.update.as_ref().filter(|_| service.phase == ServicePhase::Active)?;
+    let update = service
+        .update
+        .as_ref()
+        .filter(|_| service.phase == ServicePhase::Active)?;
     if update.state.is_paused() || service.spec.mode.is_job() {
         return None;
     }
@@ -91,10 +111,17 @@ fn out_of_date(world: &World, service: &Service) -> Option<String> {
         return Some("its update does not end".to_owned());
     }
     let is_old = |it: &&Task| {
-        !service.spec.task.is_satisfied_by(service.task_spec(it.template)) && !is_on_lost(world, it)
+        !service
+            .spec
+            .task
+            .is_satisfied_by(service.task_spec(it.template))
+            && !is_on_lost(world, it)
     };
     let old = live(world.log.state(), service).find(is_old)?;
-    Some(format!("{} has the spec of version {}", old.id, old.template))
+    Some(format!(
+        "{} has the spec of version {}",
+        old.id, old.template
+    ))
 }
 
 /// A job may be unfinished only if no node has free resources for it.
@@ -103,15 +130,23 @@ fn unfinished_job(world: &World, service: &Service, completions: u32) -> Option<
     let done = orchestrator::completed_slots(state, service);
     let live: Vec<&Task> = live(state, service).collect();
     // A task may wait for its volume on a machine that is lost.
-    let waits = live.iter().any(|it| it.placement.node().is_none() || is_on_lost(world, it));
+    let waits = live
+        .iter()
+        .any(|it| it.placement.node().is_none() || is_on_lost(world, it));
     let fits = |node: &&Node| {
-        let free = node.description.resources.saturating_sub(state.load(node.id).reserved);
+        let free = node
+            .description
+            .resources
+            .saturating_sub(state.load(node.id).reserved);
         may_run(world, service, Slot::Replica(1), node)
             && free.shortage_for(service.spec.task.reservations).is_none()
     };
     let candidate = state.nodes().map(|it| &**it).find(fits);
-    let is_right =
-        if done == completions as usize { live.is_empty() } else { waits && candidate.is_none() };
+    let is_right = if done == completions as usize {
+        live.is_empty()
+    } else {
+        waits && candidate.is_none()
+    };
     (!is_right).then(|| format!("{done} of {completions} are done, {} live", live.len()))
 }
 
@@ -120,18 +155,28 @@ fn wrong_replicas(world: &World, service: &Service, replicas: u32) -> Option<Str
     let state = world.log.state();
     let replicas = replicas as usize;
     // A prepared replacement may wait for resources while the old task runs. It does not count.
-    let live: Vec<&Task> =
-        live(state, service).filter(|it| it.desired == DesiredState::Running).collect();
-    let running = live.iter().filter(|it| it.status.state == TaskState::Running).count();
+    let live: Vec<&Task> = live(state, service)
+        .filter(|it| it.desired == DesiredState::Running)
+        .collect();
+    let running = live
+        .iter()
+        .filter(|it| it.status.state == TaskState::Running)
+        .count();
     let is_away = |it: &&&Task| it.placement.node().is_none() || is_on_lost(world, it);
     let waits = |it: &&&Task| it.status.state < TaskState::Running && is_away(it);
     let waiting = live.iter().filter(waits).count();
     if live.len() != replicas || running + waiting != replicas {
-        return Some(format!("{running} of {replicas} run, {waiting} wait, {} live", live.len()));
+        return Some(format!(
+            "{running} of {replicas} run, {waiting} wait, {} live",
+            live.len()
+        ));
     }
     let reservations = service.spec.task.reservations;
     let fits = |node: &&Node| {
-        let free = node.description.resources.saturating_sub(state.load(node.id).reserved);
+        let free = node
+            .description
+            .resources
+            .saturating_sub(state.load(node.id).reserved);
         let mut slots = live.iter().filter(waits).map(|it| it.slot);
         slots.any(|it| may_run(world, service, it, node))
             && free.shortage_for(reservations).is_none()
@@ -165,7 +210,11 @@ fn may_run(world: &World, service: &Service, slot: Slot, node: &Node) -> bool {
 
 /// Tasks on a lost machine do not count: the machine could return.
 fn wrong_nodes(world: &World, service: &Service) -> Option<String> {
-    debug_assert_eq!(service.spec.task.reservations, Resources::NONE, "it fits everywhere");
+    debug_assert_eq!(
+        service.spec.task.reservations,
+        Resources::NONE,
+        "it fits everywhere"
+    );
     let state = world.log.state();
     let expected: BTreeSet<NodeId> = state
         .nodes()
@@ -192,7 +241,11 @@ fn is_on_lost(world: &World, task: &Task) -> bool {
 
 fn runs_if_running(world: &World, task: &Task) -> bool {
     let counts = task.is_live() && task.status.state == TaskState::Running;
-    let Some(node) = task.placement.node().filter(|_| counts && !is_on_lost(world, task)) else {
+    let Some(node) = task
+        .placement
+        .node()
+        .filter(|_| counts && !is_on_lost(world, task))
+    else {
         return true;
     };
     world.machine(node).engine.running().any(|it| it == task.id)
@@ -200,11 +253,15 @@ fn runs_if_running(world: &World, task: &Task) -> bool {
 
 /// Containers without a task, and running containers of tasks that have ended or should end.
 fn leftovers(state: &State, machine: &Machine) -> Vec<String> {
-    let on_node: BTreeMap<TaskId, &Task> =
-        state.tasks_on(machine.node).map(|it| (it.id, &**it)).collect();
+    let on_node: BTreeMap<TaskId, &Task> = state
+        .tasks_on(machine.node)
+        .map(|it| (it.id, &**it))
+        .collect();
     let mut found = Vec::new();
     for (id, container) in machine.engine.containers() {
-        let task = on_node.get(&id).filter(|_| machine.membership == Membership::Member);
+        let task = on_node
+            .get(&id)
+            .filter(|_| machine.membership == Membership::Member);
         let runs = container.phase.is_running();
         match task {
             None => found.push(format!("{id} has a container on {}", machine.node)),

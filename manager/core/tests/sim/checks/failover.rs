@@ -21,7 +21,9 @@ const JOB_WAIT_MIN: Duration = Duration::from_secs(60);
 
 /// How long a task must stay on its node, which is down. `None`: it must leave at once.
 pub(crate) fn wait_on(node: &Node, service: &Service, task: &Task) -> Option<Duration> {
-    let NodeState::Down(reason) = &node.status.state else { return None };
+    let NodeState::Down(reason) = &node.status.state else {
+        return None;
+    };
 
     match reason {
         _ if task.desired == DesiredState::Ready => None,
@@ -36,15 +38,26 @@ pub(crate) fn violations(before: &State, batch: &Batch, after: &State) -> Vec<Vi
     let mut found = Vec::new();
 
     for change in &batch.changes {
-        if let Change::RaiseDesired { task, desired: DesiredState::Shutdown } = change
+        if let Change::RaiseDesired {
+            task,
+            desired: DesiredState::Shutdown,
+        } = change
             && let Some(task) = before.task(*task)
         {
             found.extend(evicted_too_early(before, after, task));
             found.extend(stopped_before_its_move(before, after, task));
         }
 
-        if let Change::Automate { service, change: AutomationChange::StartMove(_) } = change {
-            found.extend(before.service(*service).and_then(|it| wrong_move(before, it)));
+        if let Change::Automate {
+            service,
+            change: AutomationChange::StartMove(_),
+        } = change
+        {
+            found.extend(
+                before
+                    .service(*service)
+                    .and_then(|it| wrong_move(before, it)),
+            );
         }
     }
     found
@@ -63,7 +76,10 @@ fn evicted_too_early(before: &State, after: &State, task: &Task) -> Option<Viola
 
     (waited < wait && !has_other_reason).then(|| {
         let detail = format!("{} is stopped after {waited:?} on {}", task.id, node.id);
-        Violation { rule: Rule::OutageWaits, detail }
+        Violation {
+            rule: Rule::OutageWaits,
+            detail,
+        }
     })
 }
 
@@ -73,28 +89,42 @@ fn stopped_before_its_move(before: &State, after: &State, task: &Task) -> Option
 
     let may_stay = !node.status.state.is_down() && node.spec.availability != Availability::Drain;
     let is_updated = before.service(task.service)?.template != before.task(new)?.template;
-    let runs =
-        after.task(new).is_some_and(|it| it.is_live() && it.status.state == TaskState::Running);
+    let runs = after
+        .task(new)
+        .is_some_and(|it| it.is_live() && it.status.state == TaskState::Running);
 
     (task.id == old && may_stay && !is_updated && !runs).then(|| {
         let detail = format!("{old} is stopped, but {new} does not run");
-        Violation { rule: Rule::SafeRebalancing, detail }
+        Violation {
+            rule: Rule::SafeRebalancing,
+            detail,
+        }
     })
 }
 
 fn wrong_move(before: &State, service: &Service) -> Option<Violation> {
     let why = if !is_stateless(service) {
         "it is not stateless"
-    } else if service.update.as_ref().is_some_and(|it| it.state.is_under_way()) {
+    } else if service
+        .update
+        .as_ref()
+        .is_some_and(|it| it.state.is_under_way())
+    {
         "it is being updated"
-    } else if before.active_services().any(|it| it.automation.task_move.is_some()) {
+    } else if before
+        .active_services()
+        .any(|it| it.automation.task_move.is_some())
+    {
         "another task moves"
     } else {
         return None;
     };
 
     let detail = format!("a task of {} moves, but {why}", service.spec.name);
-    Some(Violation { rule: Rule::SafeRebalancing, detail })
+    Some(Violation {
+        rule: Rule::SafeRebalancing,
+        detail,
+    })
 }
 
 fn is_stateless(service: &Service) -> bool {
@@ -111,7 +141,9 @@ pub(crate) fn stranded_tasks(world: &World) -> Vec<Violation> {
         let is_free = state
             .task_spec(task)
             .is_some_and(|it| it.reservations == Resources::NONE && !bootstrap::has_data(it));
-        let is_global = state.service(task.service).is_some_and(|it| it.spec.mode.is_per_node());
+        let is_global = state
+            .service(task.service)
+            .is_some_and(|it| it.spec.mode.is_per_node());
         task.is_live()
             && is_free
             && !is_global
@@ -120,7 +152,12 @@ pub(crate) fn stranded_tasks(world: &World) -> Vec<Violation> {
 
     let stranded = state.tasks().filter(|it| is_stranded(it));
     let details = stranded.map(|it| format!("{} is still on a node that is down", it.id));
-    details.map(|detail| Violation { rule: Rule::NoStrandedTasks, detail }).collect()
+    details
+        .map(|detail| Violation {
+            rule: Rule::NoStrandedTasks,
+            detail,
+        })
+        .collect()
 }
 
 /// Services for which a node has two tasks more than another one.
@@ -130,17 +167,30 @@ pub(crate) fn uneven_services(world: &World) -> Vec<&Service> {
         world.machine(it.id).membership == Membership::Member
             && it.spec.availability == Availability::Active
     };
-    let nodes: Vec<NodeId> =
-        state.nodes().map(|it| &**it).filter(is_usable).map(|it| it.id).collect();
+    let nodes: Vec<NodeId> = state
+        .nodes()
+        .map(|it| &**it)
+        .filter(is_usable)
+        .map(|it| it.id)
+        .collect();
 
     let is_uneven = |service: &&Service| {
         let on = |node: &NodeId| {
-            state.tasks_on(*node).filter(|it| it.service == service.id && it.is_live()).count()
+            state
+                .tasks_on(*node)
+                .filter(|it| it.service == service.id && it.is_live())
+                .count()
         };
         nodes.iter().map(on).max() > nodes.iter().map(on).min().map(|it| it + 1)
     };
-    let services = state.services().map(|it| &**it).filter(|it| it.phase == ServicePhase::Active);
-    services.filter(|it| is_stateless(it)).filter(is_uneven).collect()
+    let services = state
+        .services()
+        .map(|it| &**it)
+        .filter(|it| it.phase == ServicePhase::Active);
+    services
+        .filter(|it| is_stateless(it))
+        .filter(is_uneven)
+        .collect()
 }
 
 /// Without failures on any node, nothing keeps a service that fits everywhere from spreading.
@@ -161,11 +211,18 @@ pub(crate) fn not_rebalanced(world: &World) -> Vec<Violation> {
             || state.tasks_of(service.id).any(|it| has_trouble(it))
     };
 
-    let uneven = uneven_services(world).into_iter().filter(|it| !has_excuse(it));
+    let uneven = uneven_services(world)
+        .into_iter()
+        .filter(|it| !has_excuse(it));
     let unfinished = state
         .active_services()
         .map(|it| &**it)
         .filter(|it| it.automation.task_move.is_some() || it.automation.is_rebalance_requested);
     let names = uneven.chain(unfinished).map(|it| it.spec.name.to_string());
-    names.map(|detail| Violation { rule: Rule::Rebalanced, detail }).collect()
+    names
+        .map(|detail| Violation {
+            rule: Rule::Rebalanced,
+            detail,
+        })
+        .collect()
 }

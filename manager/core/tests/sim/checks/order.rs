@@ -10,7 +10,11 @@ use std::collections::BTreeSet;
 
 pub(crate) fn violations(before: &State, batch: &Batch, after: &State) -> Vec<Violation> {
     let removed = batch.changes.iter().filter_map(|change| {
-        let Change::RaiseDesired { task, desired: DesiredState::Remove } = change else {
+        let Change::RaiseDesired {
+            task,
+            desired: DesiredState::Remove,
+        } = change
+        else {
             return None;
         };
         removed_too_early(before, after, before.task(*task)?)
@@ -21,13 +25,21 @@ pub(crate) fn violations(before: &State, batch: &Batch, after: &State) -> Vec<Vi
 /// The first task of a slot waits for the dependencies of its service.
 pub(crate) fn too_early(task: &Task, before: &State, after: &State) -> Option<Violation> {
     let service = after.service(task.service)?;
-    let mut earlier = before.tasks_of(service.id).filter(|it| it.slot == task.slot);
+    let mut earlier = before
+        .tasks_of(service.id)
+        .filter(|it| it.slot == task.slot);
     if earlier.any(|it| it.status.state >= TaskState::Assigned) {
         return None;
     }
     let unmet = unmet(after, service)?;
-    let detail = format!("{} was placed before {} was in the right state", task.id, unmet.service);
-    Some(Violation { rule: Rule::StartOrder, detail })
+    let detail = format!(
+        "{} was placed before {} was in the right state",
+        task.id, unmet.service
+    );
+    Some(Violation {
+        rule: Rule::StartOrder,
+        detail,
+    })
 }
 
 /// The first required dependency that is not in the right state.
@@ -37,7 +49,9 @@ pub(crate) fn unmet<'a>(state: &State, service: &'a Service) -> Option<&'a Depen
 }
 
 fn is_met(state: &State, dependency: &Dependency) -> bool {
-    let Some(service) = state.service_named(dependency.service.as_str()) else { return false };
+    let Some(service) = state.service_named(dependency.service.as_str()) else {
+        return false;
+    };
     let mut tasks = state.tasks_of(service.id);
     match dependency.condition {
         DependencyCondition::Started => {
@@ -57,9 +71,17 @@ fn is_met(state: &State, dependency: &Dependency) -> bool {
 /// If services are removed together, a dependency stops after the services that need it.
 fn removed_too_early(before: &State, after: &State, task: &Task) -> Option<Violation> {
     let is_removing = |it: &&Service| it.phase == ServicePhase::Removing;
-    let service = before.service(task.service).map(|it| &**it).filter(is_removing)?;
-    let needs_it =
-        |other: &Service| other.spec.depends_on.iter().any(|it| it.service == service.spec.name);
+    let service = before
+        .service(task.service)
+        .map(|it| &**it)
+        .filter(is_removing)?;
+    let needs_it = |other: &Service| {
+        other
+            .spec
+            .depends_on
+            .iter()
+            .any(|it| it.service == service.spec.name)
+    };
     let may_run = |it: &Task| {
         let node = it.placement.node().and_then(|id| after.node(id));
         !it.status.state.is_terminal() && node.is_some_and(|it| !it.status.state.is_down())
@@ -68,6 +90,12 @@ fn removed_too_early(before: &State, after: &State, task: &Task) -> Option<Viola
     let user = others
         .filter(|it| needs_it(it))
         .find(|other| after.tasks_of(other.id).any(|it| may_run(it)))?;
-    let detail = format!("{} is removed, but {} needs it", service.spec.name, user.spec.name);
-    Some(Violation { rule: Rule::RemovalOrder, detail })
+    let detail = format!(
+        "{} is removed, but {} needs it",
+        service.spec.name, user.spec.name
+    );
+    Some(Violation {
+        rule: Rule::RemovalOrder,
+        detail,
+    })
 }

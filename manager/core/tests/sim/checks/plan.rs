@@ -25,7 +25,10 @@ pub(crate) fn violations(leading: &LeaderProcess, batch: &Batch, now: u64) -> Ve
     let mut found = Vec::new();
     let mut report_violation = |rule, detail| found.push(Violation { rule, detail });
     if known.proposals_under_way > 0 {
-        report_violation(Rule::OneProposal, "another proposal is in progress".to_owned());
+        report_violation(
+            Rule::OneProposal,
+            "another proposal is in progress".to_owned(),
+        );
     }
     if before.version() < known.committed {
         report_violation(
@@ -79,7 +82,10 @@ fn placed<'a>(change: &Change, after: &'a State) -> Option<&'a Task> {
     } else {
         return None;
     };
-    after.task(id).map(|it| &**it).filter(|it| it.placement.node().is_some())
+    after
+        .task(id)
+        .map(|it| &**it)
+        .filter(|it| it.placement.node().is_some())
 }
 
 /// All tasks must leave a node immediately when it fails alone, is drained, or is removed.
@@ -101,7 +107,10 @@ fn stranded(task: &Task, after: &State) -> Option<Violation> {
         Some(_) => return None,
     };
     let detail = format!("{} is {} on {id}, which {why}", task.id, task.status.state);
-    Some(Violation { rule: Rule::NoStrandedTasks, detail })
+    Some(Violation {
+        rule: Rule::NoStrandedTasks,
+        detail,
+    })
 }
 
 fn misplaced(task: &Task, after: &State, now: Timestamp) -> Option<Violation> {
@@ -124,27 +133,42 @@ fn misplaced(task: &Task, after: &State, now: Timestamp) -> Option<Violation> {
         (NodeState::Ready, Availability::Active) => return None,
     };
     let detail = format!("{} was placed on {id}, which {why}", task.id);
-    Some(Violation { rule: Rule::ValidPlacement, detail })
+    Some(Violation {
+        rule: Rule::ValidPlacement,
+        detail,
+    })
 }
 
 /// A task must run where its volume is. Elsewhere it would start with an empty volume.
 fn separated_from_data(task: &Task, before: &State) -> Option<Violation> {
     let (node, home) = (task.placement.node()?, data::home(before, task)?);
     (node != home).then(|| {
-        let detail = format!("{} was placed on {node}, and its data is on {home}", task.id);
-        Violation { rule: Rule::PlacedWithVolume, detail }
+        let detail = format!(
+            "{} was placed on {node}, and its data is on {home}",
+            task.id
+        );
+        Violation {
+            rule: Rule::PlacedWithVolume,
+            detail,
+        }
     })
 }
 
 fn reserved(state: &State, node: NodeId) -> Resources {
-    let live = state.tasks_on(node).filter(|it| it.is_live() && !frees_resources(state, it));
+    let live = state
+        .tasks_on(node)
+        .filter(|it| it.is_live() && !frees_resources(state, it));
     live.filter_map(|it| state.task_spec(it))
-        .fold(Resources::NONE, |sum, it| sum.saturating_add(it.reservations))
+        .fold(Resources::NONE, |sum, it| {
+            sum.saturating_add(it.reservations)
+        })
 }
 
 /// With stop-first, the replacement gets the resources of the old task.
 fn frees_resources(state: &State, task: &Task) -> bool {
-    let Some(service) = state.service(task.service) else { return false };
+    let Some(service) = state.service(task.service) else {
+        return false;
+    };
     let replacement = update::replacement(state, task);
     update::policy(service).order == UpdateOrder::StopFirst
         && replacement.is_some_and(|it| it.desired == DesiredState::Ready)
@@ -165,13 +189,22 @@ fn second_image_pull(task: &Task, after: &State, known: &DeliveredInputs) -> Opt
     }
     let should_run = |it: &&&Task| it.desired <= DesiredState::Running && has_same_image(it);
     let on_node: Vec<&Task> = after.tasks_on(node).map(|it| &**it).collect();
-    let is_pulled =
-        on_node.iter().any(|it| has_same_image(it) && it.status.state == TaskState::Running);
-    let trying =
-        on_node.iter().filter(should_run).filter(|it| it.status.state < TaskState::Running);
+    let is_pulled = on_node
+        .iter()
+        .any(|it| has_same_image(it) && it.status.state == TaskState::Running);
+    let trying = on_node
+        .iter()
+        .filter(should_run)
+        .filter(|it| it.status.state < TaskState::Running);
     (!is_pulled && trying.count() > 1).then(|| {
-        let detail = format!("{} is the second task on {node}, which has no {image}", task.id);
-        Violation { rule: Rule::OneImagePull, detail }
+        let detail = format!(
+            "{} is the second task on {node}, which has no {image}",
+            task.id
+        );
+        Violation {
+            rule: Rule::OneImagePull,
+            detail,
+        }
     })
 }
 
@@ -181,7 +214,11 @@ fn repeated_image_pull(task: &Task, after: &State, known: &DeliveredInputs) -> O
     let node = task.placement.node()?;
     let container = &after.task_spec(task)?.container;
     let image = container.image.full();
-    let updated = after.service(task.service)?.update.as_ref().map(|it| it.started.at);
+    let updated = after
+        .service(task.service)?
+        .update
+        .as_ref()
+        .map(|it| it.started.at);
     let rejected = after.tasks_on(node).find(|it| {
         let failure = it.status.failure.as_ref();
         let own = after.task_spec(it).map(|it| it.container.image.full());
@@ -191,17 +228,27 @@ fn repeated_image_pull(task: &Task, after: &State, known: &DeliveredInputs) -> O
             && matches!(failure, Some(Failure::NoSuchImage { .. }))
     })?;
     let can_copy = container.image_share != ImageShare::Never;
-    let mut images = known.images.iter().filter(|(it, _)| can_copy || **it == node);
+    let mut images = known
+        .images
+        .iter()
+        .filter(|(it, _)| can_copy || **it == node);
     let has_image = images.any(|(_, it)| it.contains(image));
     (!has_image).then(|| {
         let detail = format!("{node} gets {} after it rejected {}", task.id, rejected.id);
-        Violation { rule: Rule::OneImagePull, detail }
+        Violation {
+            rule: Rule::OneImagePull,
+            detail,
+        }
     })
 }
 
 fn down_too_early(node: NodeId, known: &DeliveredInputs, now: u64) -> Option<Violation> {
     let is_confirmed = known.confirmed_unreachable.contains(&node);
-    let timeout = if is_confirmed { CONFIRMED_TIMEOUT_MIN_MS } else { TIMEOUT_MIN_MS };
+    let timeout = if is_confirmed {
+        CONFIRMED_TIMEOUT_MIN_MS
+    } else {
+        TIMEOUT_MIN_MS
+    };
     let (since, min) = match (known.last_contact.get(&node), known.previous_leader) {
         (Some(at), _) => (*at, timeout),
         (None, LastLeader::Silent { node: previous, at }) if previous == node => (at, timeout),
@@ -212,6 +259,9 @@ fn down_too_early(node: NodeId, known: &DeliveredInputs, now: u64) -> Option<Vio
     let elapsed = now - since;
     (elapsed < min).then(|| {
         let detail = format!("{node} had contact {elapsed} ms ago");
-        Violation { rule: Rule::NoFalseDown, detail }
+        Violation {
+            rule: Rule::NoFalseDown,
+            detail,
+        }
     })
 }

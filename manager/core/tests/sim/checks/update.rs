@@ -12,8 +12,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(crate) fn policy(service: &Service) -> &UpdatePolicy {
-    let is_rollback = service.update.as_ref().is_some_and(|it| it.state.is_rollback());
-    if is_rollback { &service.spec.rollback } else { &service.spec.update }
+    let is_rollback = service
+        .update
+        .as_ref()
+        .is_some_and(|it| it.state.is_rollback());
+    if is_rollback {
+        &service.spec.rollback
+    } else {
+        &service.spec.update
+    }
 }
 
 /// A live task in the same slot with a newer spec.
@@ -21,7 +28,10 @@ pub(crate) fn replacement<'a>(state: &'a State, task: &Task) -> Option<&'a Task>
     let is_replacement = |it: &&Task| {
         it.slot == task.slot && it.is_live() && it.template > task.template && it.id != task.id
     };
-    state.tasks_of(task.service).map(|it| &**it).find(is_replacement)
+    state
+        .tasks_of(task.service)
+        .map(|it| &**it)
+        .find(is_replacement)
 }
 
 pub(crate) fn violations(leading: &LeaderProcess, batch: &Batch, after: &State) -> Vec<Violation> {
@@ -29,8 +39,12 @@ pub(crate) fn violations(leading: &LeaderProcess, batch: &Batch, after: &State) 
     let mut found = Vec::new();
     let mut stopped: BTreeMap<ServiceId, BTreeSet<Slot>> = BTreeMap::new();
     for change in &batch.changes {
-        let Change::RaiseDesired { task, desired } = change else { continue };
-        let Some(old) = before.task(*task) else { continue };
+        let Change::RaiseDesired { task, desired } = change else {
+            continue;
+        };
+        let Some(old) = before.task(*task) else {
+            continue;
+        };
         match desired {
             DesiredState::Running => found.extend(too_early(after, old)),
             DesiredState::Shutdown if stops_for_replacement(before, after, old) => {
@@ -43,15 +57,24 @@ pub(crate) fn violations(leading: &LeaderProcess, batch: &Batch, after: &State) 
     for (service, slots) in stopped {
         found.extend(too_many((before, after), service, &slots));
     }
-    found.extend(after.services().filter_map(|it| too_many_job_tasks(after, it)));
+    found.extend(
+        after
+            .services()
+            .filter_map(|it| too_many_job_tasks(after, it)),
+    );
     found
 }
 
 /// Whether the update is the only reason to stop this task.
 fn stops_for_replacement(before: &State, after: &State, old: &Task) -> bool {
-    let may_stay = old.placement.node().and_then(|it| after.node(it)).is_some_and(|node| {
-        !node.status.state.is_down() && node.spec.availability != common::node::Availability::Drain
-    });
+    let may_stay = old
+        .placement
+        .node()
+        .and_then(|it| after.node(it))
+        .is_some_and(|node| {
+            !node.status.state.is_down()
+                && node.spec.availability != common::node::Availability::Drain
+        });
     let is_outdated = before.service(old.service).is_some_and(|it| {
         old.template != it.template && !it.spec.task.is_satisfied_by(it.task_spec(old.template))
     });
@@ -66,7 +89,10 @@ fn order(state: &State, task: &Task) -> Option<UpdateOrder> {
 fn not_ready(leading: &LeaderProcess, after: &State, old: &Task) -> Option<Violation> {
     let replacement = replacement(after, old)?;
     let persisted = replacement.status.state;
-    let reported = leading.core.reported().newer_than(replacement.id, persisted);
+    let reported = leading
+        .core
+        .reported()
+        .newer_than(replacement.id, persisted);
     let state = reported.map_or(persisted, |(it, _)| it.state);
     // The same plan may also begin a rollback, which has an order of its own.
     let required = match order(leading.core.state(), old)? {
@@ -74,8 +100,14 @@ fn not_ready(leading: &LeaderProcess, after: &State, old: &Task) -> Option<Viola
         UpdateOrder::StartFirst => TaskState::Running,
     };
     (state < required).then(|| {
-        let detail = format!("{} is stopped for {}, which is {state}", old.id, replacement.id);
-        Violation { rule: Rule::ReplacementReady, detail }
+        let detail = format!(
+            "{} is stopped for {}, which is {state}",
+            old.id, replacement.id
+        );
+        Violation {
+            rule: Rule::ReplacementReady,
+            detail,
+        }
     })
 }
 
@@ -94,9 +126,16 @@ fn too_early(after: &State, raised: &Task) -> Option<Violation> {
             && !it.status.state.is_terminal()
             && node.is_some_and(|it| !it.status.state.is_down())
     };
-    let other: TaskId = after.tasks_of(raised.service).map(|it| &**it).find(is_there)?.id;
+    let other: TaskId = after
+        .tasks_of(raised.service)
+        .map(|it| &**it)
+        .find(is_there)?
+        .id;
     let detail = format!("{} starts before {other} has ended", raised.id);
-    Some(Violation { rule: Rule::StopFirst, detail })
+    Some(Violation {
+        rule: Rule::StopFirst,
+        detail,
+    })
 }
 
 /// Counts the slots that stop now and those whose replacement has not started yet.
@@ -113,14 +152,19 @@ fn too_many(
     let tasks: Vec<&Task> = after.tasks_of(id).map(|it| &**it).collect();
     let is_new = |it: &Task| it.template == service.template;
     let is_alone = |task: &Task| {
-        !tasks.iter().any(|it| it.slot == task.slot && it.id != task.id && it.is_live())
+        !tasks
+            .iter()
+            .any(|it| it.slot == task.slot && it.id != task.id && it.is_live())
     };
     let failed_before = |task: &Task| {
         // `Complete` is a failure too, except for jobs.
         let is_bad =
             |it: &Task| it.status.failure.is_some() || it.status.state == TaskState::Complete;
         let failed = |it: &&&Task| it.status.state.is_terminal() && is_bad(it);
-        tasks.iter().filter(failed).any(|it| it.slot == task.slot && is_new(it))
+        tasks
+            .iter()
+            .filter(failed)
+            .any(|it| it.slot == task.slot && is_new(it))
     };
     // A task that waits for its node does not count, because it could wait forever. That is also
     // true if this very plan ends its waiting.
@@ -130,7 +174,10 @@ fn too_many(
     };
     let counts = |task: &Task| match task.placement.node() {
         Some(node) => {
-            after.node(node).is_some_and(|it| !it.status.state.is_down()) && !waited(task)
+            after
+                .node(node)
+                .is_some_and(|it| !it.status.state.is_down())
+                && !waited(task)
         }
         None => !service.spec.mode.is_per_node(),
     };
@@ -145,16 +192,27 @@ fn too_many(
     let starting: BTreeSet<Slot> = tasks.iter().filter(is_starting).map(|it| it.slot).collect();
     let count = starting.union(stopped).count();
     (count > policy.parallelism as usize).then(|| {
-        let detail = format!("{count} slots of {}, not {}", service.spec.name, policy.parallelism);
-        Violation { rule: Rule::UpdateParallelism, detail }
+        let detail = format!(
+            "{count} slots of {}, not {}",
+            service.spec.name, policy.parallelism
+        );
+        Violation {
+            rule: Rule::UpdateParallelism,
+            detail,
+        }
     })
 }
 
 fn too_many_job_tasks(after: &State, service: &Service) -> Option<Violation> {
-    let Mode::ReplicatedJob { concurrent_max, .. } = service.spec.mode else { return None };
+    let Mode::ReplicatedJob { concurrent_max, .. } = service.spec.mode else {
+        return None;
+    };
     let live = after.tasks_of(service.id).filter(|it| it.is_live()).count();
     (concurrent_max > 0 && live > concurrent_max as usize).then(|| {
         let detail = format!("{} has {live} tasks", service.spec.name);
-        Violation { rule: Rule::JobConcurrency, detail }
+        Violation {
+            rule: Rule::JobConcurrency,
+            detail,
+        }
     })
 }

@@ -35,7 +35,10 @@ fn creates_unlisted(world: &World, node: NodeId, task: TaskId) -> Option<Violati
         Some(_) => return None,
     };
     let detail = format!("{node} creates a container of {task} {why}");
-    Some(Violation { rule: Rule::ListBeforeCreate, detail })
+    Some(Violation {
+        rule: Rule::ListBeforeCreate,
+        detail,
+    })
 }
 
 /// The spec of a task never changes, even if the service is updated.
@@ -46,7 +49,10 @@ fn has_wrong_image(world: &World, assignment: &Assignment) -> Option<Violation> 
     let given = &assignment.spec.container.image;
     (given != expected).then(|| {
         let detail = format!("{} has the image {given}, not {expected}", task.id);
-        Violation { rule: Rule::MatchingSpec, detail }
+        Violation {
+            rule: Rule::MatchingSpec,
+            detail,
+        }
     })
 }
 
@@ -58,7 +64,10 @@ fn stops_needed_task(world: &World, node: NodeId, id: TaskId) -> Option<Violatio
     let is_needed = task.is_live() && !has_ended && task.placement.node() == Some(node);
     (is_needed && world.machine(node).membership != Membership::Removed).then(|| {
         let detail = format!("{node} stops {id}, which is {}", task.status.state);
-        Violation { rule: Rule::StopsOnlyUnneeded, detail }
+        Violation {
+            rule: Rule::StopsOnlyUnneeded,
+            detail,
+        }
     })
 }
 
@@ -66,7 +75,10 @@ fn kills_with_lease(world: &World, node: NodeId, task: TaskId) -> Option<Violati
     let lease = world.machine(node).watchdog.lease_status(world.now);
     (lease != LeaseStatus::Expired || !world.at_most_one.contains_key(&task)).then(|| {
         let detail = format!("{node} kills {task}, but has a lease");
-        Violation { rule: Rule::StopsOnlyUnneeded, detail }
+        Violation {
+            rule: Rule::StopsOnlyUnneeded,
+            detail,
+        }
     })
 }
 
@@ -81,7 +93,10 @@ pub(crate) fn runs_twice(world: &World, node: NodeId, task: TaskId) -> Option<Vi
         |it: &(NodeId, TaskId)| it.1 != task && world.at_most_one.get(&it.1) == Some(slot);
     let (other_node, other) = running.into_iter().find(is_duplicate)?;
     let detail = format!("{task} on {node} and {other} on {other_node} are both {slot:?}");
-    Some(Violation { rule: Rule::AtMostOne, detail })
+    Some(Violation {
+        rule: Rule::AtMostOne,
+        detail,
+    })
 }
 
 /// A container of this task has just started. A second start is allowed only if a user has removed
@@ -91,7 +106,10 @@ pub(crate) fn started(world: &World, node: NodeId, task: TaskId) -> Option<Viola
     let is_same_agent = earlier.life == Some(world.machine(node).agent.life());
     (is_same_agent || !earlier.is_removed_by_hand).then(|| {
         let detail = format!("{task} runs on {node} and ran on {} before", earlier.node);
-        Violation { rule: Rule::StartedOnce, detail }
+        Violation {
+            rule: Rule::StartedOnce,
+            detail,
+        }
     })
 }
 
@@ -105,7 +123,10 @@ pub(crate) fn reported_end(world: &World, node: NodeId, report: &TaskReport) -> 
     is_wrong.then(|| {
         let (state, phase) = (observation.state, container.phase.clone());
         let detail = format!("{node} reports {state} for {task}, but its container is {phase:?}");
-        Violation { rule: Rule::EndedTasksStopped, detail }
+        Violation {
+            rule: Rule::EndedTasksStopped,
+            detail,
+        }
     })
 }
 
@@ -116,12 +137,17 @@ pub(crate) fn acknowledged(
 ) -> Vec<Violation> {
     let mut violations = Vec::new();
     for TaskReport { task, observation } in reports {
-        let Some(known) = world.log.state().task(task) else { continue };
+        let Some(known) = world.log.state().task(task) else {
+            continue;
+        };
         let (reported, persisted) = (observation.state, known.status.state);
         if reported.is_persisted() && persisted < reported && !persisted.is_terminal() {
             let detail =
                 format!("{task}: {reported} was acknowledged, but the state is {persisted}");
-            violations.push(Violation { rule: Rule::AcknowledgedIsCommitted, detail });
+            violations.push(Violation {
+                rule: Rule::AcknowledgedIsCommitted,
+                detail,
+            });
         }
     }
     violations
@@ -134,7 +160,10 @@ pub(crate) fn duplicate_containers(world: &World) -> Option<Violation> {
         for (task, _) in machine.engine.containers() {
             if let Some(other) = seen.insert(task, machine.node) {
                 let detail = format!("{task} has containers on {other} and {}", machine.node);
-                return Some(Violation { rule: Rule::OneContainer, detail });
+                return Some(Violation {
+                    rule: Rule::OneContainer,
+                    detail,
+                });
             }
         }
     }

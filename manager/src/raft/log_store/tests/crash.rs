@@ -62,7 +62,10 @@ impl SimulatedNode {
             Err(error) => panic!("{error}"),
         };
         let vote = log.read_vote().await.unwrap();
-        assert!(vote == expected.vote || vote == expected.vote_tried, "{vote:?}");
+        assert!(
+            vote == expected.vote || vote == expected.vote_tried,
+            "{vote:?}"
+        );
         (expected.vote, expected.vote_tried) = (vote, None);
         let snapshot = snapshots.load().unwrap();
         assert!(
@@ -71,7 +74,12 @@ impl SimulatedNode {
         );
         (expected.snapshot, expected.snapshot_tried) = (snapshot, None);
         expected.check_log(&mut log).await;
-        Ok(SimulatedNode { random: IdGen::from_seed(seed), expected, log, snapshots })
+        Ok(SimulatedNode {
+            random: IdGen::from_seed(seed),
+            expected,
+            log,
+            snapshots,
+        })
     }
 
     async fn run_until_power_cut(&mut self) -> PowerCut {
@@ -100,10 +108,17 @@ impl SimulatedNode {
                 entry(self.expected.term, index, size)
             })
             .collect();
-        let tried = entries.iter().map(|it| ((self.expected.term, it.log_id.index), it.clone()));
+        let tried = entries
+            .iter()
+            .map(|it| ((self.expected.term, it.log_id.index), it.clone()));
         self.expected.tried.extend(tried);
-        self.log.blocking_append(entries.clone()).await.map_err(|_| PowerCut)?;
-        self.expected.entries.extend(entries.into_iter().map(|it| (it.log_id.index, it)));
+        self.log
+            .blocking_append(entries.clone())
+            .await
+            .map_err(|_| PowerCut)?;
+        self.expected
+            .entries
+            .extend(entries.into_iter().map(|it| (it.log_id.index, it)));
         self.expected.acknowledge();
         Ok(())
     }
@@ -126,7 +141,10 @@ impl SimulatedNode {
         let since = last - self.random.below(self.expected.entries.len() as u64).min(3);
         let cut = self.expected.entries.split_off(&since);
         self.expected.term += 1;
-        self.log.truncate(cut[&since].log_id).await.map_err(|_| PowerCut)?;
+        self.log
+            .truncate(cut[&since].log_id)
+            .await
+            .map_err(|_| PowerCut)?;
         assert!(indexes(&mut self.log, since..u64::MAX).await.is_empty());
         Ok(())
     }
@@ -143,7 +161,11 @@ impl SimulatedNode {
     }
 
     async fn save_snapshot(&mut self) -> Result<(), PowerCut> {
-        let last = self.expected.snapshot.as_ref().and_then(|(meta, _)| meta.last_log_id);
+        let last = self
+            .expected
+            .snapshot
+            .as_ref()
+            .and_then(|(meta, _)| meta.last_log_id);
         let index = last.map_or(0, |it| it.index + 1);
         let meta = SnapshotMeta {
             last_log_id: Some(log_id(self.expected.term, index)),
@@ -151,9 +173,14 @@ impl SimulatedNode {
             ..SnapshotMeta::default()
         };
         let bytes = usize::try_from(self.random.below(20_000)).unwrap();
-        let data: Vec<u8> = (0..bytes).map(|it| (it as u64 + index).to_le_bytes()[0]).collect();
+        let data: Vec<u8> = (0..bytes)
+            .map(|it| (it as u64 + index).to_le_bytes()[0])
+            .collect();
         self.expected.snapshot_tried = Some((meta.clone(), data.clone()));
-        self.snapshots.save(meta.clone(), &data).await.map_err(|_| PowerCut)?;
+        self.snapshots
+            .save(meta.clone(), &data)
+            .await
+            .map_err(|_| PowerCut)?;
         self.expected.snapshot = Some((meta, data));
         Ok(())
     }
@@ -181,7 +208,10 @@ impl ExpectedState {
     async fn check_log(&mut self, log: &mut LogStore) {
         let state = log.get_log_state().await.unwrap();
         let purged = state.last_purged_log_id;
-        assert!(self.purged <= purged && purged <= self.purged_tried, "{purged:?}");
+        assert!(
+            self.purged <= purged && purged <= self.purged_tried,
+            "{purged:?}"
+        );
         let found = log.try_get_log_entries(..).await.unwrap();
         let begin = purged.map_or(0, |it| it.index + 1);
         for (index, entry) in (begin..).zip(&found) {
@@ -190,11 +220,18 @@ impl ExpectedState {
             assert_eq!(Some(entry), tried, "an entry that was never written");
         }
         assert!(found.is_sorted_by_key(|it| it.log_id), "the terms decrease");
-        assert_eq!(state.last_log_id, found.last().map(|it| it.log_id).max(purged));
+        assert_eq!(
+            state.last_log_id,
+            found.last().map(|it| it.log_id).max(purged)
+        );
         let found: BTreeMap<u64, Entry<TypeConfig>> =
             found.into_iter().map(|it| (it.log_id.index, it)).collect();
         for (index, entry) in &self.entries {
-            assert_eq!(found.get(index), Some(entry), "acknowledged entry {index} is lost");
+            assert_eq!(
+                found.get(index),
+                Some(entry),
+                "acknowledged entry {index} is lost"
+            );
         }
         let committed = log.read_committed().await.unwrap();
         assert!(committed <= state.last_log_id, "{committed:?}");
@@ -208,7 +245,10 @@ impl ExpectedState {
 async fn run(seed: u64) {
     let mut random = IdGen::from_seed(seed);
     let mut disk = FakeDisk::new();
-    let mut expected = ExpectedState { term: 1, ..ExpectedState::default() };
+    let mut expected = ExpectedState {
+        term: 1,
+        ..ExpectedState::default()
+    };
     for _ in 0..RESTARTS {
         let (store, thread) = store_over(&disk);
         // Sometimes the power fails again during the recovery.
@@ -228,7 +268,11 @@ async fn run(seed: u64) {
             Err((error, _)) => panic!("{error}"),
         };
         thread.stop().await.unwrap();
-        let loss = if random.below(2) == 0 { Loss::Tail } else { Loss::Any };
+        let loss = if random.below(2) == 0 {
+            Loss::Tail
+        } else {
+            Loss::Any
+        };
         disk = disk.crashed(random.next_u64(), loss);
     }
 }
@@ -240,6 +284,9 @@ async fn acknowledged_writes_survive_power_cuts() {
         // A failed assertion reports the seed that reproduces it.
         let mut task = JoinSet::new();
         task.spawn(run(seed));
-        assert!(matches!(task.join_next().await, Some(Ok(()))), "seed {seed}");
+        assert!(
+            matches!(task.join_next().await, Some(Ok(()))),
+            "seed {seed}"
+        );
     }
 }

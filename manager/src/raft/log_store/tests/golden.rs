@@ -15,30 +15,53 @@ use std::path::Path;
 
 /// Rewrites the golden file if `UPDATE_GOLDEN` is set. Use this only for new files.
 fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(name: &str, value: &T) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/golden")
+        .join(name);
     let encoded = runtime::codec::encode(value).unwrap();
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(&path, &encoded).unwrap();
     }
     let golden = std::fs::read(&path).unwrap();
     assert_eq!(encoded, golden, "the written format of {name} has changed");
-    assert_eq!(runtime::codec::decode::<T>(&golden).unwrap(), *value, "{name} is read differently");
+    assert_eq!(
+        runtime::codec::decode::<T>(&golden).unwrap(),
+        *value,
+        "{name} is read differently"
+    );
 }
 
 #[test]
 fn the_log_format_is_stable() {
     let peers: BTreeMap<NodeId, Peer> = [(1, "10.0.0.1:7373"), (2, "[fd00::2]:7373")]
-        .map(|(node, address)| (NodeId(node), Peer { address: address.parse().unwrap() }))
+        .map(|(node, address)| {
+            (
+                NodeId(node),
+                Peer {
+                    address: address.parse().unwrap(),
+                },
+            )
+        })
         .into();
     let membership = Membership::new(vec![[NodeId(1)].into()], peers);
     let entries: [Entry<TypeConfig>; 3] = [
-        Entry { log_id: log_id(1, 0), payload: EntryPayload::Membership(membership) },
-        Entry { log_id: log_id(2, 1), payload: EntryPayload::Blank },
+        Entry {
+            log_id: log_id(1, 0),
+            payload: EntryPayload::Membership(membership),
+        },
+        Entry {
+            log_id: log_id(2, 1),
+            payload: EntryPayload::Blank,
+        },
         entry(2, 2, 20),
     ];
     check("log-entries-1.bin", &entries);
     check("vote-1.bin", &Vote::new_committed(7, NodeId(u64::MAX)));
-    let bounds = Bounds { purged: Some(log_id(1, 0)), committed: None, durable_end: 3 };
+    let bounds = Bounds {
+        purged: Some(log_id(1, 0)),
+        committed: None,
+        durable_end: 3,
+    };
     check("log-bounds-1.bin", &bounds);
 }
 
@@ -54,7 +77,10 @@ fn old_spec() -> ServiceSpec {
         options: [("type".to_owned(), "nfs".to_owned())].into(),
         ..VolumeMount::default()
     };
-    let tmpfs = TmpfsMount { size_bytes: Some(9), ..TmpfsMount::default() };
+    let tmpfs = TmpfsMount {
+        size_bytes: Some(9),
+        ..TmpfsMount::default()
+    };
     let container = ContainerSpec {
         entrypoint: None,
         args: Some(vec!["sleep".to_owned(), "60".to_owned()]),
@@ -66,24 +92,42 @@ fn old_spec() -> ServiceSpec {
         ],
         ..ContainerSpec::of_image("redis:7".parse().unwrap())
     };
-    ServiceSpec::new("web".parse().unwrap(), Mode::Global, TaskSpec::of_container(container))
+    ServiceSpec::new(
+        "web".parse().unwrap(),
+        Mode::Global,
+        TaskSpec::of_container(container),
+    )
 }
 
 #[test]
 fn service_specs_of_earlier_versions_are_readable() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/service-1.bin");
     let golden = std::fs::read(path).unwrap();
-    assert_eq!(runtime::codec::decode::<ServiceSpec>(&golden).unwrap(), old_spec());
+    assert_eq!(
+        runtime::codec::decode::<ServiceSpec>(&golden).unwrap(),
+        old_spec()
+    );
 }
 
 #[test]
 fn entrypoint_and_args_are_stored_unchanged() {
-    let cases = [None, Some(Vec::new()), Some(vec!["sh".to_owned(), String::new()])];
+    let cases = [
+        None,
+        Some(Vec::new()),
+        Some(vec!["sh".to_owned(), String::new()]),
+    ];
     for entrypoint in cases {
         let args = entrypoint.clone();
         let image = "redis:7".parse().unwrap();
-        let spec = ContainerSpec { entrypoint, args, ..ContainerSpec::of_image(image) };
+        let spec = ContainerSpec {
+            entrypoint,
+            args,
+            ..ContainerSpec::of_image(image)
+        };
         let encoded = runtime::codec::encode(&spec).unwrap();
-        assert_eq!(runtime::codec::decode::<ContainerSpec>(&encoded).unwrap(), spec);
+        assert_eq!(
+            runtime::codec::decode::<ContainerSpec>(&encoded).unwrap(),
+            spec
+        );
     }
 }

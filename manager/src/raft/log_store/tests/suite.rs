@@ -30,11 +30,16 @@ fn translate<A: Serialize, B: DeserializeOwned>(value: &A) -> B {
     runtime::codec::decode(&runtime::codec::encode(value).unwrap()).unwrap()
 }
 
-#[expect(clippy::result_large_err, reason = "openraft's own error has this size")]
+#[expect(
+    clippy::result_large_err,
+    reason = "openraft's own error has this size"
+)]
 fn answer<A: Serialize, B: DeserializeOwned>(
     result: Result<A, StorageError<NodeId>>,
 ) -> Result<B, Failure> {
-    result.map(|it| translate(&it)).map_err(|error| translate(&error))
+    result
+        .map(|it| translate(&it))
+        .map_err(|error| translate(&error))
 }
 
 struct SuiteLog(LogStore);
@@ -70,7 +75,11 @@ impl RaftLogStorage<SuiteTypes> for SuiteLog {
     type LogReader = SuiteReader;
 
     async fn get_log_state(&mut self) -> Result<LogState<SuiteTypes>, Failure> {
-        let state = self.0.get_log_state().await.map_err(|it| translate::<_, Failure>(&it))?;
+        let state = self
+            .0
+            .get_log_state()
+            .await
+            .map_err(|it| translate::<_, Failure>(&it))?;
         Ok(LogState {
             last_purged_log_id: translate(&state.last_purged_log_id),
             last_log_id: translate(&state.last_log_id),
@@ -139,7 +148,10 @@ impl RaftSnapshotBuilder<SuiteTypes> for Machine {
             snapshot_id: "built".to_owned(),
         };
         self.snapshots.save(translate(&meta), &data).await.unwrap();
-        Ok(Snapshot { meta, snapshot: Box::new(Cursor::new(data)) })
+        Ok(Snapshot {
+            meta,
+            snapshot: Box::new(Cursor::new(data)),
+        })
     }
 }
 
@@ -216,7 +228,11 @@ impl StoreBuilder<SuiteTypes, SuiteLog, Machine, (WriterThread, tempfile::TempDi
         let log = LogStore::open(store.clone()).unwrap();
         let snapshots = SnapshotStore::open(store).unwrap();
         let membership = StoredMembership::default();
-        let machine = Machine { applied: None, membership, snapshots };
+        let machine = Machine {
+            applied: None,
+            membership,
+            snapshots,
+        };
         Ok(((thread, folder), SuiteLog(log), machine))
     }
 }

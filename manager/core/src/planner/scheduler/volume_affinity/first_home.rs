@@ -44,7 +44,9 @@ pub(super) fn annotate(
     }
     for member in &others {
         let suits = |it: &Candidate| {
-            draft.node(it.node).is_some_and(|node| member.service.spec.task.allows(node))
+            draft
+                .node(it.node)
+                .is_some_and(|node| member.service.spec.task.allows(node))
         };
         narrow(draft, data, member, candidates, suits);
     }
@@ -60,7 +62,9 @@ fn require_existing(
 ) {
     let state_on = |node| draft.reported.volume_state(node, name);
     if name.kind() == VolumeKind::Device {
-        let missing = Refusal::DeviceMissing { device: name.clone() };
+        let missing = Refusal::DeviceMissing {
+            device: name.clone(),
+        };
         let is_missing = |node| state_on(node) == Some(PathState::Missing);
         refuse(candidates, |node| is_missing(node).then(|| missing.clone()));
         return;
@@ -72,17 +76,29 @@ fn require_existing(
         prefer(candidates, |node| state_on(node) == Some(PathState::Empty));
         return;
     }
-    let names: Vec<String> = holders.iter().map(|it| draft.state.holder_name(name, *it)).collect();
-    let elsewhere = Refusal::VolumeOnOtherNode { volume: name.clone(), on: names.join(", ") };
-    refuse(candidates, |node| (!holders.contains(&node)).then(|| elsewhere.clone()));
+    let names: Vec<String> = holders
+        .iter()
+        .map(|it| draft.state.holder_name(name, *it))
+        .collect();
+    let elsewhere = Refusal::VolumeOnOtherNode {
+        volume: name.clone(),
+        on: names.join(", "),
+    };
+    refuse(candidates, |node| {
+        (!holders.contains(&node)).then(|| elsewhere.clone())
+    });
 }
 
 /// The nodes that are up and have data for a volume without a home.
 fn nodes_with(draft: &Draft<'_>, service: &Service, name: &VolumeName) -> BTreeSet<NodeId> {
     // A path such as `/data` may hold anything on a node that the user has excluded.
     let is_named = name.kind() == VolumeKind::Named;
-    let possible = draft.nodes().filter(|it| is_named || service.spec.task.allows(it));
-    let up = possible.filter(|it| !it.status.state.is_down()).map(|it| it.id);
+    let possible = draft
+        .nodes()
+        .filter(|it| is_named || service.spec.task.allows(it));
+    let up = possible
+        .filter(|it| !it.status.state.is_down())
+        .map(|it| it.id);
 
     let has_data = |node: &NodeId| match draft.reported.volume_state(*node, name) {
         Some(_) => has_content(draft, name, *node),
@@ -96,11 +112,17 @@ fn other_members<'a>(draft: &Draft<'a>, data: &TaskData<'a>) -> Vec<Member<'a>> 
     let state = draft.state;
     let member = |service, volumes: &[TaskVolume<'_>]| {
         let tied = volumes.iter().filter(|it| it.tie == Tie::Home);
-        Member { service, volumes: tied.map(|it| it.name.clone()).collect() }
+        Member {
+            service,
+            volumes: tied.map(|it| it.name.clone()).collect(),
+        }
     };
 
     let mut outside = Vec::new();
-    for service in state.active_services().filter(|it| it.id != data.group.service.id) {
+    for service in state
+        .active_services()
+        .filter(|it| it.id != data.group.service.id)
+    {
         let volumes = homes::volumes(state, service, &service.spec.task, FIRST_SLOT);
         if !volumes.is_empty() {
             outside.push(member(&**service, &volumes));
@@ -110,7 +132,9 @@ fn other_members<'a>(draft: &Draft<'a>, data: &TaskData<'a>) -> Vec<Member<'a>> 
     let mut group = vec![member(data.group.service, &data.volumes)];
     let mut checked = 0;
     while let Some(current) = group.get(checked) {
-        let joining: Vec<_> = outside.extract_if(.., |it| share_data(current, it)).collect();
+        let joining: Vec<_> = outside
+            .extract_if(.., |it| share_data(current, it))
+            .collect();
         group.extend(joining);
         checked += 1;
     }
@@ -121,7 +145,9 @@ fn share_data(one: &Member<'_>, other: &Member<'_>) -> bool {
     let stack = &one.service.spec.stack;
     let is_same_stack = stack.is_some() && *stack == other.service.spec.stack;
     let overlap = |a, b| a == b || is_same_stack && homes::are_nested(a, b);
-    one.volumes.iter().any(|a| other.volumes.iter().any(|b| overlap(a, b)))
+    one.volumes
+        .iter()
+        .any(|a| other.volumes.iter().any(|b| overlap(a, b)))
 }
 
 fn suit_volumes(
@@ -135,7 +161,9 @@ fn suit_volumes(
             Some(home) => BTreeSet::from([home]),
             None => nodes_with(draft, member.service, name),
         };
-        narrow(draft, data, member, candidates, |it| nodes.contains(&it.node));
+        narrow(draft, data, member, candidates, |it| {
+            nodes.contains(&it.node)
+        });
     }
 }
 
@@ -152,7 +180,9 @@ fn suit_reservations(
         let unplaced = tasks.filter(|it| it.is_live() && it.placement.node().is_none());
         let reservations = unplaced.map(|it| draft.state.reservation(it));
         needed = reservations.fold(needed, Resources::saturating_add);
-        narrow(draft, data, member, candidates, |it| it.free().shortage_for(needed).is_none());
+        narrow(draft, data, member, candidates, |it| {
+            it.free().shortage_for(needed).is_none()
+        });
     }
 }
 
@@ -174,7 +204,10 @@ fn narrow(
         return;
     }
 
-    for candidate in candidates.iter_mut().filter(|it| is_possible(it) && !suits(it)) {
+    for candidate in candidates
+        .iter_mut()
+        .filter(|it| is_possible(it) && !suits(it))
+    {
         let service = member.service.spec.name.clone();
         candidate.volume_affinity.refusal = Some(Refusal::UnsuitableForGroup { service });
     }
