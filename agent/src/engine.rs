@@ -11,7 +11,8 @@ use agent_core::container::{
     ContainerEvent, ContainerId, ImageRequest, ListedContainer, OperationFailure,
 };
 use agent_core::health::Health;
-use common::{ClusterId, NetworkId, NodeId, assignment::Assignment};
+use common::task::assignment::Assignment;
+use common::{ClusterId, NetworkId, NodeId};
 use common::{image::NodeImage, node::NodeDescription};
 use docker::Docker;
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};

@@ -90,9 +90,9 @@ fn main() -> ExitCode {
 }
 
 /// Rejects a malformed token as a usage error, before a manager is contacted.
-fn check_token(token: &str) -> Result<String, common::token::BadToken> {
+fn check_token(token: &str) -> Result<String, common::cluster::token::BadToken> {
     token
-        .parse::<common::token::JoinToken>()
+        .parse::<common::cluster::token::JoinToken>()
         .map(|_| token.to_owned())
 }
 

@@ -1,8 +1,8 @@
 //! What the leader does with a service without a request: autoscaling, scheduled runs,
 //! rebalancing and updates to newer images.
 
-use crate::cron::{Cron, TimeZone};
 use crate::image::ImageRef;
+use crate::time::cron::{Cron, TimeZone};
 use crate::{Stamp, TaskId, Timestamp, WallTime};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

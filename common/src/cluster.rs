@@ -1,5 +1,9 @@
 //! Cluster-wide settings and keys.
 
+pub mod alert;
+pub mod event;
+pub mod token;
+
 use crate::id::{ClusterId, Version};
 use crate::secret::Secret;
 use crate::time::Stamp;

@@ -10,7 +10,7 @@ pub use mount::*;
 
 use crate::config::ConfigRef;
 use crate::image::ImageRef;
-use crate::platform::Platform;
+use crate::image::platform::Platform;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,10 +1,12 @@
 //! Image references, normalized like Docker does.
 
 mod node_image;
+pub mod platform;
+pub mod registry;
 
 pub use node_image::{NodeImage, build_digest};
 
-use crate::registry::Registry;
+use crate::image::registry::Registry;
 use std::fmt;
 use std::str::FromStr;
 

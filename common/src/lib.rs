@@ -8,39 +8,22 @@
 #[macro_use]
 mod macros;
 
-pub mod alert;
-pub mod assignment;
 pub mod automation;
-pub mod backoff;
-pub mod calendar;
 pub mod cluster;
 pub mod config;
-pub mod constraint;
 pub mod container;
-pub mod cron;
-pub mod event;
+pub mod formats;
 pub mod id;
 pub mod image;
-pub mod lease;
-pub mod load;
-pub mod metrics;
 pub mod name;
 pub mod network;
 pub mod node;
-pub mod placeholder;
-pub mod platform;
-pub mod registry;
-pub mod resources;
 pub mod secret;
 pub mod service;
 pub mod stack;
 pub mod status;
-pub mod tar;
 pub mod task;
 pub mod time;
-pub mod token;
-pub mod units;
-pub mod update;
 pub mod volume;
 
 pub use id::{

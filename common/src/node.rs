@@ -1,11 +1,14 @@
 //! The nodes of the cluster.
 
-use crate::constraint::NodeAttributes;
+pub mod load;
+pub mod resources;
+
 use crate::id::{NodeId, Version};
+use crate::image::platform::Platform;
 use crate::name::Name;
 use crate::network::{Protocol, PublicKey, Subnet};
-use crate::platform::Platform;
-use crate::resources::{GenericResources, Resources};
+use crate::node::resources::{GenericResources, Resources};
+use crate::service::constraint::NodeAttributes;
 use crate::time::{Stamp, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,17 +1,21 @@
 //! Services: the desired state that users request.
 
+pub mod constraint;
+pub mod placeholder;
+pub mod update;
+
 use crate::automation::{AutoUpdate, Automation, Autoscale, Schedule};
-use crate::constraint::Constraint;
 use crate::container::{Access, ContainerSpec, HealthCheck, MountSource};
-use crate::cron::TimeZone;
 use crate::id::{NetworkId, ServiceId, Version};
 use crate::name::Name;
 use crate::network::{Attachment, EndpointMode, INGRESS, Port, PortMode, Protocol};
 use crate::node::Node;
-use crate::placeholder::depends_on_slot;
-use crate::resources::{GenericResources, Resources};
+use crate::node::resources::{GenericResources, Resources};
+use crate::service::constraint::Constraint;
+use crate::service::placeholder::depends_on_slot;
+use crate::service::update::{Update, UpdateOrder, UpdatePolicy};
 use crate::time::Stamp;
-use crate::update::{Update, UpdateOrder, UpdatePolicy};
+use crate::time::cron::TimeZone;
 use crate::volume::VolumePolicy;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -1,5 +1,8 @@
 //! Tasks: each runs one container once.
 
+pub mod assignment;
+pub mod lease;
+
 use crate::id::{NetworkId, NodeId, ServiceId, TaskId, Version};
 use crate::network::ListeningPorts;
 use crate::time::{Stamp, Timestamp};

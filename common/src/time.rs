@@ -1,5 +1,9 @@
 //! Timestamps as plain values. Nothing here reads a clock.
 
+pub mod backoff;
+pub mod calendar;
+pub mod cron;
+
 use serde::{Deserialize, Serialize};
 use std::ops::Add;
 use std::time::Duration;

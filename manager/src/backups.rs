@@ -1,7 +1,8 @@
 //! Backups of the cluster state, and the daily ones that every manager keeps.
 
 use crate::raft::Feed;
-use common::{calendar::rfc3339, secret::Secret};
+use common::secret::Secret;
+use common::time::calendar::rfc3339;
 use manager_core::state::{State, Tables};
 use runtime::autolock::KeyFiles;
 use runtime::codec::{self, CodecError};

@@ -4,7 +4,7 @@
 use crate::local_role::LocalRole;
 use crate::manager::Manager;
 use common::automation::RunState;
-use common::metrics::{Metrics, labels};
+use common::formats::metrics::{Metrics, labels};
 use common::service::Service;
 use common::status::ServiceStatus;
 use manager_core::planner::reported_state::ReportedState;

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use common::tar::{self, Entry, Kind};
+use common::formats::tar::{self, Entry, Kind};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde_json::json;
 

@@ -2,7 +2,7 @@
 
 use crate::ArchiveError;
 use bytes::{Buf as _, Bytes};
-use common::tar::{self, Kind, padding};
+use common::formats::tar::{self, Kind, padding};
 
 const BLOCK: usize = 512;
 /// Extended headers contain little more than a path.

@@ -2,10 +2,10 @@
 
 use crate::health::Health;
 use common::TaskId;
-use common::assignment::Assignment;
 use common::container::ImageShare;
 use common::image::ImageRef;
-use common::platform::Platform;
+use common::image::platform::Platform;
+use common::task::assignment::Assignment;
 use std::fmt;
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! The node's lease for at-most-one tasks: how long they may run without contact to the managers.
 
-use common::lease::LEASE;
+use common::task::lease::LEASE;
 use std::ops::Add;
 use std::time::Duration;
 

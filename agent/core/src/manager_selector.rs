@@ -1,8 +1,8 @@
 //! Selects the manager for the next connection, and the delay before it.
 
-use common::assignment::AssignmentSet;
-use common::backoff;
 use common::node::HEARTBEAT_PERIOD;
+use common::task::assignment::AssignmentSet;
+use common::time::backoff;
 use std::ops::Range;
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Resource usage: parses the kernel's counters, computes loads, and keeps those of the last hour.
 
 use common::ServiceId;
-use common::load::{HISTORY_POINTS, Load};
+use common::node::load::{HISTORY_POINTS, Load};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
@@ -133,7 +133,7 @@ struct Point {
 }
 
 impl History {
-    /// Call this every [`common::load::HISTORY_STEP`].
+    /// Call this every [`common::node::load::HISTORY_STEP`].
     pub fn push(&mut self, loads: &BTreeMap<ServiceId, Load>) {
         for service in loads.keys() {
             if self.0.len() < SERIES_MAX {

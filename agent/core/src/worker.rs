@@ -13,8 +13,8 @@ use crate::task_machine::{
     OperationKind, TaskGoal, forced_end, next_operation, observe, stopping_message,
 };
 use common::TaskId;
-use common::assignment::{Assignment, AssignmentSet};
 use common::network::ListeningPorts;
+use common::task::assignment::{Assignment, AssignmentSet};
 use common::task::{DesiredState, Observation, TaskState};
 use entry::{Entry, PortCheck};
 use std::collections::{BTreeMap, BTreeSet};

@@ -10,10 +10,10 @@ use crate::{
 };
 use agent_core::container::{ContainerId, ImageRequest, Operation, OperationFailure, Outcome};
 use agent_core::{health::Health, lease::GRACE, worker::Input};
-use common::{
-    NetworkId, TaskId, assignment::Assignment, container::ImageShare,
-    placeholder::PlaceholderContext, platform::Platform,
-};
+use common::image::platform::Platform;
+use common::service::placeholder::PlaceholderContext;
+use common::task::assignment::Assignment;
+use common::{NetworkId, TaskId, container::ImageShare};
 use std::collections::{BTreeMap, VecDeque};
 use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::sync::mpsc;

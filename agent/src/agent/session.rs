@@ -7,14 +7,15 @@ use crate::agent::{AgentConfig, DisconnectReason, Membership};
 use crate::engine::watch::{EngineWatchHandle, NodeReport};
 use crate::{agent::streams::StreamRequest, network::address};
 use agent_core::{lease::BootTime, manager_selector::ManagerSelector, reports::ReportBatch};
+use common::ServiceId;
+use common::node::load::ScalingMetrics;
 use common::node::{NodeKind, Role};
 use common::{
     IdGen, NodeId,
-    assignment::{AssignedTasks, AssignmentSet},
     config::ConfigSet,
     network::map::MapUpdate,
+    task::assignment::{AssignedTasks, AssignmentSet},
 };
-use common::{ServiceId, load::ScalingMetrics};
 use proto::v1;
 use runtime::identity::Identity;
 use runtime::net::discovery;

@@ -10,7 +10,8 @@ use crate::{agent::configs::ConfigStore, network::Networks};
 use agent_core::container::{ContainerEvent, ContainerEventKind, ContainerId, Operation};
 use agent_core::worker::{Input, Worker};
 use agent_core::{health::Probe, leased_state};
-use common::{TaskId, network::ListeningPorts, placeholder::PlaceholderContext};
+use common::service::placeholder::PlaceholderContext;
+use common::{TaskId, network::ListeningPorts};
 use std::{path::Path, sync::Arc};
 use tokio::{sync::watch, time::Instant};
 

@@ -1,10 +1,11 @@
 //! The machine's own properties, which need no container engine: addresses, routes, boot time.
 
 use agent_core::{lease::BootTime, worker::AgentStart};
+use common::image::platform::Platform;
+use common::network::Subnet;
 use common::network::{is_own_interface, is_virtual_interface};
+use common::node::resources::{GenericResources, Resources};
 use common::node::{Engine, NodeDescription};
-use common::resources::{GenericResources, Resources};
-use common::{network::Subnet, platform::Platform};
 use std::io::{self, ErrorKind};
 use std::{collections::BTreeSet, net::IpAddr, path::Path};
 

@@ -8,7 +8,8 @@ use crate::engine::{
 use crate::waiting::{Running, Schedule, send_if_new, sleep_until};
 use agent_core::container::{ContainerEvent, ListedContainer};
 use common::network::{Protocol, PublicKey};
-use common::{backoff, image::NodeImage, node::NodeDescription};
+use common::time::backoff;
+use common::{image::NodeImage, node::NodeDescription};
 use overlay::{AddressChanges, WireGuardKeys};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::threads::nearest_timer_tick;

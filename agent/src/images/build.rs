@@ -5,7 +5,7 @@ use super::push::receive;
 use crate::engine::{OperationResult, PullProgress, host};
 use agent_core::container::ImageRequest;
 use common::container::ImageShare;
-use common::platform::Platform;
+use common::image::platform::Platform;
 use proto::{v1, v1::frame};
 use std::time::Duration;
 use tokio::sync::mpsc;

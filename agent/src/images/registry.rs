@@ -4,7 +4,7 @@ use super::Images;
 use crate::engine::{OperationResult, PullProgress};
 use agent_core::container::{ImageRequest, OperationFailure};
 use common::image::ImageRef;
-use common::registry::RegistryCredentials;
+use common::image::registry::RegistryCredentials;
 use common::secret::Secret;
 use proto::{v1, v1::frame};
 use runtime::sealing::{SealingError, SecretsKey};

@@ -2,8 +2,8 @@
 
 use super::Images;
 use crate::engine::docker::FreeSpace;
+use common::formats::units::display_bytes;
 use common::image::ImageRef;
-use common::units::display_bytes;
 use proto::v1;
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -10,8 +10,8 @@ use crate::{
     agent::DisconnectReason, engine::ContainerEngine, engine::host::hostname, network::address,
     node::member::MemberRecord,
 };
+use common::cluster::token::JoinToken;
 use common::node::NodeKind;
-use common::token::JoinToken;
 use proto::v1;
 use runtime::{identity::Identity, supervisor::OnFailure};
 use std::{net::SocketAddr, time::Duration};

@@ -1,7 +1,7 @@
 //! Client of the cluster's certificate authority: joins a cluster and renews the certificate.
 
+use common::cluster::token::{BadToken, JoinToken};
 use common::node::Role;
-use common::token::{BadToken, JoinToken};
 use common::{ClusterId, NodeId, secret::Secret};
 use proto::{v1, v1::ca_client::CaClient, v1::raft_client::RaftClient};
 use runtime::identity::{Identity, IdentityError};

@@ -1,7 +1,7 @@
 //! The counters of one container, from cgroup v1 or v2 and from its network namespace.
 
 use agent_core::usage::{self, CgroupPath, Sample};
-use common::load::ScalingMetrics;
+use common::node::load::ScalingMetrics;
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use super::{RunningTask, Usage, machine};
 use crate::engine::host;
 use agent_core::usage;
-use common::metrics::{Metrics, labels};
+use common::formats::metrics::{Metrics, labels};
 use http::StatusCode;
 use runtime::net::http::{Handler, response};
 use runtime::net::quota::Quota;

@@ -13,7 +13,7 @@ use agent_core::health::Health;
 use common::container::{
     Access, BindMount, ContainerSpec, ImageShare, Mount, MountSource, TmpfsMount, VolumeMount,
 };
-use common::resources::Resources;
+use common::node::resources::Resources;
 use common::service::TaskSpec;
 use std::time::Duration;
 use tokio::sync::mpsc;

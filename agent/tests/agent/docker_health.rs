@@ -7,11 +7,11 @@ use agent::engine::{ContainerEngine, EngineEvent};
 use agent_core::container::{ContainerEventKind, ContainerId, Phase};
 use agent_core::health::{Health, StartupHealth, StartupProbes};
 use common::TaskId;
-use common::assignment::{Assignment, AssignmentSet};
 use common::container::{
     Access, BindMount, ContainerSpec, HealthCheck, Mount, MountSource, Probe, ProbeCommand,
 };
 use common::service::TaskSpec;
+use common::task::assignment::{Assignment, AssignmentSet};
 use common::task::{DesiredState, Failure, TaskState};
 use std::sync::Arc;
 use std::time::Duration;

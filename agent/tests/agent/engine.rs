@@ -4,9 +4,9 @@
 use agent::engine::docker::Docker;
 use agent::engine::{ContainerEngine, LogLine, LogQuery, NetworkAttachments, Owner};
 use agent_core::container::{ContainerId, Exit, Phase};
-use common::assignment::Assignment;
 use common::container::ContainerSpec;
 use common::service::TaskSpec;
+use common::task::assignment::Assignment;
 use common::task::{DesiredState, Slot};
 use common::{IdGen, NodeId, ServiceId, TaskId};
 use std::collections::BTreeMap;

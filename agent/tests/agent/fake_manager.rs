@@ -3,12 +3,12 @@
 use agent::agent::{AgentConfig, AgentHandle};
 use agent::engine::ContainerEngine;
 use agent::engine::fake::FakeEngine;
-use common::assignment::{Assignment, AssignmentSet};
 use common::cluster::CertificateAuthority;
 use common::config::{ConfigKind, ConfigRef, ConfigSet, DeliveredConfig, Extent};
 use common::container::ContainerSpec;
 use common::node::{NodeKind, Role};
 use common::service::TaskSpec;
+use common::task::assignment::{Assignment, AssignmentSet};
 use common::task::{DesiredState, Observation, Slot, TaskState};
 use common::{ClusterId, ConfigId, Name, NodeId, ServiceId, TaskId};
 use manager::ca::{self, Subject};

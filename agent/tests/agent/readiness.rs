@@ -3,8 +3,8 @@
 use crate::fake_manager::{Cluster, FakeManager, all_run, assignment, put};
 use agent::engine::fake::{Call, Check, FakeEngine, Power};
 use common::TaskId;
-use common::assignment::{Assignment, AssignmentSet};
 use common::container::{HealthCheck, Probe};
+use common::task::assignment::{Assignment, AssignmentSet};
 use common::task::{DesiredState, Failure, TaskState};
 use std::sync::Arc;
 use std::time::Duration;

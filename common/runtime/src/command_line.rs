@@ -3,7 +3,7 @@
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, FromArgMatches, Parser};
-use common::units::parse_bytes;
+use common::formats::units::parse_bytes;
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -6,7 +6,7 @@ use crate::clock;
 use crate::codec::{SealContext, SealKey};
 use common::Name;
 use common::config::{Blob, ConfigContent, ConfigKind, Digest, SECRETS_KEY_BYTES};
-use common::registry::{Registry, RegistryCredentials};
+use common::image::registry::{Registry, RegistryCredentials};
 use common::secret::Secret;
 use ring::hmac;
 use std::fmt;

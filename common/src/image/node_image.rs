@@ -1,7 +1,7 @@
 //! An image that a node has.
 
 use super::ImageRef;
-use crate::platform::Platform;
+use crate::image::platform::Platform;
 use crate::time::WallTime;
 use std::collections::BTreeSet;
 

@@ -4,7 +4,7 @@ use super::args::{choices::choice, format::ListFormat};
 use super::{CliError, Target, out, render::automation, warn_if_stale};
 use clap::Subcommand;
 use common::Name;
-use common::alert::ReceiverKind;
+use common::cluster::alert::ReceiverKind;
 use proto::v1;
 
 #[derive(Debug, Subcommand)]

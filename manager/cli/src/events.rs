@@ -6,7 +6,7 @@ use super::progress::{POLL_INTERVAL, UNAVAILABLE_LIMIT};
 use super::render::events;
 use super::{CliError, Target, out, views::convert_all, warn_if_stale};
 use clap::Args;
-use common::event::ClusterEvent;
+use common::cluster::event::ClusterEvent;
 use proto::v1;
 use tokio::time::Instant;
 

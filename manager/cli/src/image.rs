@@ -8,7 +8,7 @@ use super::views::{ImageView, convert_all};
 use super::{CliError, Target, out, render::images, warn_if_stale};
 use clap::{Args, Subcommand};
 use common::Stamp;
-use common::platform::Platform;
+use common::image::platform::Platform;
 use proto::v1;
 
 #[derive(Debug, Subcommand)]

@@ -8,7 +8,7 @@ use super::{CliError, Target, configs, out, warn_if_stale};
 use clap::{ArgAction, Args};
 use common::config::ConfigKind;
 use common::image::ImageRef;
-use common::registry::{Registry, RegistryCredentials};
+use common::image::registry::{Registry, RegistryCredentials};
 use common::{Stamp, secret::Secret};
 use console::Term;
 use proto::v1;

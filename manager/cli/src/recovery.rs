@@ -3,7 +3,8 @@
 use super::cluster::Membership;
 use super::{CliError, Target, out, warn_if_stale};
 use clap::{Args, Subcommand};
-use common::{secret::Secret, units::display_bytes};
+use common::formats::units::display_bytes;
+use common::secret::Secret;
 use console::Term;
 use proto::v1;
 use runtime::backup_file;

@@ -6,12 +6,12 @@
 use common::automation::{AutoUpdate, Autoscale, Schedule};
 use common::container::Mount;
 use common::image::ImageRef;
+use common::image::platform::Platform;
 pub use common::network::{Attachment, Port};
 use common::network::{EndpointMode, ExposedPort, Subnet};
-use common::platform::Platform;
 use common::secret::Secret;
+use common::service::update::UpdatePolicy;
 use common::service::{DependencyCondition, Mode, TaskSpec};
-use common::update::UpdatePolicy;
 use common::volume::VolumePolicy;
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,8 +1,8 @@
 //! Speed and memory use of the planner when it places many tasks: `cargo bench -p manager-core`.
 
 use common::container::ContainerSpec;
+use common::node::resources::Resources;
 use common::node::{Node, NodeKind, NodeSpec, NodeState, Role};
-use common::resources::Resources;
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::{IdGen, NodeId, Stamp, Timestamp, Version, WallTime};
 use manager_core::planner::Planner;

@@ -2,8 +2,8 @@
 
 use crate::Calls;
 use common::Stamp;
-use common::event::ClusterEvent;
-use common::load::Load;
+use common::cluster::event::ClusterEvent;
+use common::node::load::Load;
 use common::service::Service;
 use common::status::{ServiceStatus, TaskView};
 use proto::convert::Malformed;

@@ -3,9 +3,9 @@
 use super::smtp;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use common::ClusterId;
-use common::alert::{AlertStatus, Notification, Receiver, ReceiverKind};
-use common::calendar::rfc3339;
+use common::cluster::alert::{AlertStatus, Notification, Receiver, ReceiverKind};
 use common::secret::Secret;
+use common::time::calendar::rfc3339;
 use http::{Request, header};
 use hyper_util::rt::TokioIo;
 use runtime::net::http::Stream;

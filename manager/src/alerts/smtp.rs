@@ -2,7 +2,7 @@
 
 use super::delivery::{connect, login, start_tls, text};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use common::alert::Notification;
+use common::cluster::alert::Notification;
 use runtime::net::http::Stream;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use url::Url;

@@ -5,7 +5,7 @@ use super::{Reply, status};
 use crate::alerts::delivery;
 use crate::manager::Manager;
 use common::Name;
-use common::alert::{AlertStatus, Notification, Receiver, ReceiverKind};
+use common::cluster::alert::{AlertStatus, Notification, Receiver, ReceiverKind};
 use common::node::NodeState;
 use common::status::Progress;
 use futures_util::future::join_all;

@@ -5,7 +5,7 @@ use super::control::{not_found, refused};
 use super::{Reply, image_reports, image_versions, status};
 use crate::manager::Manager;
 use crate::node_streams::{NodeStream, NodeStreamError, NodeStreams, StreamResult, ToNode};
-use common::platform::Platform;
+use common::image::platform::Platform;
 use common::{Name, NodeId};
 use futures_util::future::join_all;
 use manager_core::requests::images::{self, ClusterImage, Needed, Removal};

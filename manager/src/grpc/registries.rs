@@ -4,7 +4,7 @@ use super::Reply;
 use crate::manager::Manager;
 use common::NodeId;
 use common::image::ImageRef;
-use common::registry::{Registry, RegistryLogin};
+use common::image::registry::{Registry, RegistryLogin};
 use manager_core::state::State;
 use manager_core::state::change::Change;
 use proto::v1;

@@ -1,7 +1,7 @@
 //! Reads the rule of a time zone from the system, for the specs of schedules.
 
 use super::Reply;
-use common::cron::TimeZone;
+use common::time::cron::TimeZone;
 use tonic::Status;
 
 const ZONES: &str = "/usr/share/zoneinfo/";

@@ -4,7 +4,7 @@ use super::Reply;
 use super::control::not_found;
 use crate::manager::Manager;
 use crate::node_streams::{NodeStreamError, StreamResult};
-use common::load::{HISTORY_POINTS, Load};
+use common::node::load::{HISTORY_POINTS, Load};
 use common::task::TaskState;
 use common::{NodeId, TaskId};
 use futures_util::future::join_all;

@@ -177,7 +177,7 @@ impl RaftNode {
 
     /// Whether no other manager can have been elected yet. Valid only on the leader.
     pub fn is_confirmed_leader(&self) -> bool {
-        self.quorum_age() <= common::lease::QUORUM_ACK_AGE_MAX
+        self.quorum_age() <= common::task::lease::QUORUM_ACK_AGE_MAX
     }
 
     /// Resolves once this manager is the leader and has applied all entries that earlier leaders

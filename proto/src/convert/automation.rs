@@ -4,13 +4,13 @@ use super::Malformed;
 use super::field::{Field, enums, same_messages};
 use crate::v1;
 use common::ServiceId;
-use common::alert::{Problem, ReceiverKind};
 use common::automation::{
     AutoUpdate, Automation, Autoscale, FailedMove, Follow, Gap, MissedRuns, Overlap, Run, RunState,
     Schedule, TaskMove,
 };
-use common::cron::TimeZone;
-use common::load::{Load, NodeLoad, ScalingMetrics};
+use common::cluster::alert::{Problem, ReceiverKind};
+use common::node::load::{Load, NodeLoad, ScalingMetrics};
+use common::time::cron::TimeZone;
 use std::collections::BTreeMap;
 use std::fmt;
 

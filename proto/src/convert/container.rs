@@ -5,7 +5,7 @@ use crate::v1::container_spec as container;
 use crate::v1::mount::bind;
 use crate::v1::{self, Empty, StringList, health_check, host_address, kernel, mount, probe};
 use common::container::*;
-use common::platform::Platform;
+use common::image::platform::Platform;
 
 same_messages! {
     "container": ContainerSpec;

@@ -6,12 +6,12 @@
 use super::Malformed;
 use crate::v1;
 use common::config::{Blob, Digest};
-use common::constraint::Constraint;
-use common::cron::Cron;
 use common::image::ImageRef;
 use common::network::{PublicKey, Subnet};
+use common::service::constraint::Constraint;
+use common::service::update::Ratio;
+use common::time::cron::Cron;
 use common::time::millis;
-use common::update::Ratio;
 use common::{ConfigId, Name, NetworkId, NodeId, ServiceId, TaskId, Timestamp, Version, WallTime};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

@@ -30,7 +30,7 @@ pub use config::{ConfigView, read_secrets_key};
 pub use node::availability;
 
 use crate::v1;
-use common::resources::Resources;
+use common::node::resources::Resources;
 use common::{Stamp, Timestamp, WallTime};
 use field::{nested, same_messages};
 use std::fmt::Display;

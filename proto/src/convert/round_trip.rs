@@ -4,25 +4,25 @@ mod container;
 
 use super::Malformed;
 use crate::v1;
-use common::assignment::{Assignment, AssignmentSet};
 use common::automation::{Automation, Autoscale, Schedule};
 use common::container::ContainerSpec;
+use common::image::platform::Platform;
 use common::network::{Attachment, EndpointMode, Port, PortMode, Protocol, PublicKey};
+use common::node::resources::Resources;
 use common::node::{
     Availability, DownReason, Engine, NodeDescription, NodeKind, NodeSpec, NodeState, NodeStatus,
     Role, UnsupportedLimit,
 };
-use common::platform::Platform;
-use common::resources::Resources;
+use common::service::update::{
+    FailureAction, Ratio, Update, UpdateFailure, UpdateOrder, UpdatePolicy, UpdateState,
+};
 use common::service::{
     Dependency, DependencyCondition, Mode, PreviousVersion, RestartCondition, RestartPolicy,
     Service, ServiceEndpoint, ServicePhase, ServiceSpec, TaskSpec,
 };
 use common::status::{Progress, ServiceStatus, TaskView};
+use common::task::assignment::{Assignment, AssignmentSet};
 use common::task::{DesiredState, Failure, Observation, Slot, TaskState};
-use common::update::{
-    FailureAction, Ratio, Update, UpdateFailure, UpdateOrder, UpdatePolicy, UpdateState,
-};
 use common::volume::VolumePolicy;
 use common::{NetworkId, NodeId, ServiceId, Stamp, TaskId, Timestamp, Version, WallTime};
 use container::full_container;

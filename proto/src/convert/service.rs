@@ -6,12 +6,12 @@ use crate::v1::update_failure::TasksFailed;
 use crate::v1::{self, Global, GlobalJob, Replicated, ReplicatedJob};
 use crate::v1::{service_spec, update_failure, update_policy};
 use common::network::{Attachment, EndpointMode, Port, PortMode, Protocol};
+use common::service::update::{
+    FailureAction, Update, UpdateFailure, UpdateOrder, UpdatePolicy, UpdateState,
+};
 use common::service::{
     Dependency, DependencyCondition, Mode, PreviousVersion, RestartCondition, RestartPolicy,
     Service, ServiceEndpoint, ServicePhase, ServiceSpec, TaskSpec,
-};
-use common::update::{
-    FailureAction, Update, UpdateFailure, UpdateOrder, UpdatePolicy, UpdateState,
 };
 use common::volume::VolumePolicy;
 use std::collections::BTreeMap;

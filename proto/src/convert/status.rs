@@ -3,7 +3,7 @@
 use super::field::{enums, messages, oneof_messages, oneofs, same_messages};
 use crate::v1::progress::Failed;
 use crate::v1::{self, Empty, progress};
-use common::event::{ClusterEvent, ObjectKind};
+use common::cluster::event::{ClusterEvent, ObjectKind};
 use common::status::{
     Diagnosis, Finding, Progress, Remedy, ServiceStatus, TaskView, VolumeLocation,
 };

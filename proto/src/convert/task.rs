@@ -4,8 +4,8 @@ use super::Malformed;
 use super::field::{Field, enums, oneof_messages, oneofs, same_messages};
 use crate::v1::failure::{Exited, ImageCopyFailed, NoSuchImage, RegistryUnreachable};
 use crate::v1::{self, Empty, failure, slot};
-use common::assignment::{Assignment, AssignmentSet};
 use common::network::ListeningPorts;
+use common::task::assignment::{Assignment, AssignmentSet};
 use common::task::{DesiredState, Failure, Observation, Slot, TaskState};
 
 same_messages! {

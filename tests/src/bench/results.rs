@@ -98,7 +98,10 @@ impl Results {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let kernel = kernel.split(['-', '\n']).next().unwrap_or_default();
         Results {
-            date: format!("{:.10}", common::calendar::rfc3339(runtime::clock::wall())),
+            date: format!(
+                "{:.10}",
+                common::time::calendar::rfc3339(runtime::clock::wall())
+            ),
             machine: format!("{cores} cores ({model}), Linux {kernel}, {software}"),
             rows: Vec::new(),
         }

@@ -1,6 +1,6 @@
 //! Joining a cluster, and the errors of refused joins.
 
-use common::token::JoinToken;
+use common::cluster::token::JoinToken;
 use proto::v1;
 use tests::inprocess::{Cluster, join_request};
 

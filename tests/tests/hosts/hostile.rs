@@ -2,7 +2,7 @@
 //!
 //! `SKEP_HOSTILE_SECONDS` sets the duration.
 
-use common::token::JoinToken;
+use common::cluster::token::JoinToken;
 use futures_util::future::{join_all, pending};
 use proto::v1::agent_message::Of;
 use proto::v1::{self, ca_client::CaClient, dispatcher_client::DispatcherClient};

@@ -12,9 +12,9 @@ use crate::task_machine::{
     ContainerStatus, EndReason, ImageStatus, OperationKind, TaskGoal, may_run_soon,
 };
 use common::TaskId;
-use common::assignment::Assignment;
 use common::container::ContainerSpec;
 use common::network::ListeningPorts;
+use common::task::assignment::Assignment;
 use common::task::{DesiredState, Failure, Observation, TaskState};
 use std::sync::Arc;
 

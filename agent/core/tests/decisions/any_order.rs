@@ -8,7 +8,7 @@ use agent_core::container::{
 use agent_core::health::{Health, Probe, StartupHealth, StartupProbes};
 use agent_core::reports::TaskReport;
 use agent_core::worker::{Action, AgentStart, Input, Worker};
-use common::assignment::AssignmentSet;
+use common::task::assignment::AssignmentSet;
 use common::task::{DesiredState, Failure, TaskState};
 use common::{IdGen, TaskId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -9,8 +9,8 @@ use super::{Docker, allow_missing};
 use crate::engine::{EngineResult, OperationResult};
 use archive::Digest;
 use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptions};
-use common::assignment::Assignment;
 use common::container::{Access, Mount, MountSource, VolumeMount};
+use common::task::assignment::Assignment;
 use std::collections::HashMap;
 use std::sync::Arc;
 

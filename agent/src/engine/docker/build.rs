@@ -6,7 +6,7 @@ use super::images::has_containerd_store;
 use super::{Docker, convert};
 use bollard::{BollardRequest, ClientVersion, body_full, body_try_stream};
 use bytes::Bytes;
-use common::platform::Platform;
+use common::image::platform::Platform;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::uri::PathAndQuery;
 use http::{Method, Uri};

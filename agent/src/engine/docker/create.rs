@@ -7,7 +7,8 @@ use super::health_checks::{StartIntervals, health_config};
 use crate::engine::{NetworkAttachments, OperationResult, Owner};
 use agent_core::container::{ContainerId, OperationFailure};
 use bollard::query_parameters::CreateContainerOptionsBuilder;
-use common::{assignment::Assignment, container::ContainerSpec};
+use common::container::ContainerSpec;
+use common::task::assignment::Assignment;
 use runtime::threads::run_blocking;
 
 /// `image`: the engine's name of the image.

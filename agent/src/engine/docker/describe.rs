@@ -2,9 +2,9 @@
 
 use crate::engine::host;
 use bollard::models::{SystemInfo, SystemVersion};
+use common::image::platform::Platform;
+use common::node::resources::{GenericResources, Resources};
 use common::node::{Engine, NodeDescription, UnsupportedLimit};
-use common::platform::Platform;
-use common::resources::{GenericResources, Resources};
 
 const NANOS_PER_CPU: u64 = 1_000_000_000;
 

@@ -4,7 +4,7 @@
 use crate::engine::EngineError;
 use agent_core::container::OperationFailure;
 use bollard::errors::Error;
-use common::registry::Registry;
+use common::image::registry::Registry;
 use std::{error::Error as _, io::ErrorKind};
 
 /// The kind of request: the same status code has different meanings.

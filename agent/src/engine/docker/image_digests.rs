@@ -12,8 +12,8 @@ use agent_core::container::OperationFailure;
 use bollard::errors::Error;
 use bollard::models::ImageInspect;
 use bollard::query_parameters::TagImageOptionsBuilder;
+use common::image::registry::RegistryCredentials;
 use common::image::{ImageRef, NodeImage};
-use common::registry::RegistryCredentials;
 use std::time::Duration;
 
 const REGISTRY_LIMIT: Duration = Duration::from_secs(5);

@@ -9,9 +9,9 @@ use bollard::query_parameters::{
     ListContainersOptionsBuilder, ListImagesOptions, RemoveImageOptionsBuilder,
 };
 use common::WallTime;
-use common::calendar::parse_rfc3339;
+use common::image::platform::Platform;
 use common::image::{ImageRef, NodeImage};
-use common::platform::Platform;
+use common::time::calendar::parse_rfc3339;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 

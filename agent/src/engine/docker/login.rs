@@ -4,7 +4,7 @@ use super::Docker;
 use super::error::RegistryError;
 use bollard::auth::DockerCredentials;
 use bollard::models::ErrorResponse;
-use common::registry::{BadRegistry, IDENTITY_TOKEN_USER, Registry, RegistryCredentials};
+use common::image::registry::{BadRegistry, IDENTITY_TOKEN_USER, Registry, RegistryCredentials};
 use common::secret::Secret;
 use proto::v1;
 use std::{io, path::Path, time::Duration};

@@ -34,9 +34,10 @@ use bollard::query_parameters::{
     StopContainerOptionsBuilder,
 };
 use bollard::{API_DEFAULT_VERSION, ClientVersion, errors::Error};
+use common::image::registry::RegistryCredentials;
+use common::task::assignment::Assignment;
 use common::{
-    NetworkId, assignment::Assignment, image::NodeImage, network::map::Segment,
-    node::NodeDescription, registry::RegistryCredentials, volume::is_anonymous,
+    NetworkId, image::NodeImage, network::map::Segment, node::NodeDescription, volume::is_anonymous,
 };
 use error::{Context, engine_error, operation_failure};
 pub(crate) use files::VOLUME_PATH;

@@ -11,9 +11,11 @@ use agent_core::container::{
     OperationFailure, Phase,
 };
 use agent_core::health::Health;
+use common::container::MountSource;
 use common::image::NodeImage;
+use common::node::resources::Resources;
 use common::node::{Engine, NodeDescription};
-use common::{assignment::Assignment, container::MountSource, resources::Resources};
+use common::task::assignment::Assignment;
 use std::{collections::BTreeSet, time::Duration};
 use tokio::sync::{mpsc, watch};
 use tokio::{sync::broadcast::error::RecvError, time::Instant};

@@ -5,7 +5,7 @@ mod archive;
 use super::{Operation, StreamTarget, TaskStream, find_tasks, is_not_found};
 use crate::{CliError, Target, out};
 use clap::Args;
-use common::units::display_bytes;
+use common::formats::units::display_bytes;
 use indicatif::{ProgressBar, ProgressStyle};
 use proto::v1::task_frame::Of;
 use proto::v1::{self, task_request, volume_holder};

@@ -2,7 +2,8 @@
 
 use super::{Invalid, invalid};
 use common::node::{Availability, Role};
-use common::{container::is_volume_name, placeholder::has_placeholders, volume::VolumePolicy};
+use common::service::placeholder::has_placeholders;
+use common::{container::is_volume_name, volume::VolumePolicy};
 
 /// Words and the values that they stand for.
 pub(crate) type Words<T> = &'static [(&'static str, T)];

@@ -2,7 +2,8 @@
 
 use super::choices::{MODES, ModeKind, ROLES, Words, choice, parse_switch};
 use super::{Invalid, invalid, options::any};
-use common::{event::ObjectKind, node::Role, status::DockerDesiredState};
+use common::cluster::event::ObjectKind;
+use common::{node::Role, status::DockerDesiredState};
 use std::str::FromStr;
 
 /// `label=zone` matches every value of the label, `label=zone=west` only that value.

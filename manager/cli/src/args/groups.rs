@@ -17,10 +17,11 @@ use common::container::{
     ContainerSpec, HealthCheck, ImageShare, IpcNamespace, Kernel, Logging, PidNamespace, Probe,
     ProbeCommand, PullPolicy,
 };
+use common::formats::units::{parse_bytes, parse_cpus, parse_duration};
 use common::image::ResolveImage;
+use common::image::platform::Platform;
 use common::service::{Mode, ServiceSpec, TaskSpec};
-use common::units::{parse_bytes, parse_cpus, parse_duration};
-use common::{platform::Platform, volume::VolumePolicy};
+use common::volume::VolumePolicy;
 use policies::{RestartFlags, RollbackPolicyFlags, UpdatePolicyFlags};
 use std::{sync::Arc, time::Duration};
 

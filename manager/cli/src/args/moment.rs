@@ -1,7 +1,9 @@
 //! `--since` and `--until`.
 
 use super::Invalid;
-use common::{WallTime, calendar, units::parse_duration};
+use common::WallTime;
+use common::formats::units::parse_duration;
+use common::time::calendar;
 use std::{str::FromStr, time::Duration};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use common::container::{
     Access, BindMount, MissingPath, Mount, MountSource, Propagation, Recursion, TmpfsMount,
     VolumeMount,
 };
-use common::units::parse_bytes;
+use common::formats::units::parse_bytes;
 
 const NO_IMAGES: &str = "image mounts are not supported: copy the files into a volume";
 

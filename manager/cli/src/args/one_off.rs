@@ -5,9 +5,9 @@ use super::process::ProcessFlags;
 use super::{Invalid, attachments::NetworkFlags, config_refs::ConfigRefFlags, mount::parse_mount};
 use clap::Args;
 use common::Name;
-use common::constraint::Constraint;
 use common::container::{ContainerSpec, Mount};
 use common::image::BadImage;
+use common::service::constraint::Constraint;
 use common::service::{Mode, ONE_OFF_LABEL, ServiceSpec, TaskSpec};
 
 #[derive(Debug, Args)]

@@ -12,11 +12,12 @@ use super::{
     ports::PublishFlags,
 };
 use clap::Args;
+use common::Name;
 use common::container::{ContainerSpec, Device, Mount};
 use common::image::{BadImage, ImageRef, ResolveImage};
 use common::service::RestartCondition;
+use common::service::constraint::Constraint;
 use common::service::{Mode, ServiceSpec, TaskSpec};
-use common::{Name, constraint::Constraint};
 use std::{net::IpAddr, path::PathBuf, sync::Arc};
 
 // The order of the fields is the order of the headings in the help text.

@@ -2,7 +2,7 @@
 
 use super::Invalid;
 use common::container::{Device, HostAddress, Ulimit};
-use common::update::Ratio;
+use common::service::update::Ratio;
 
 fn bad(given: &str, expected: &str) -> Invalid {
     Invalid(format!("`{given}` is not {expected}"))

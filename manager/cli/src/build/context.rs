@@ -1,8 +1,8 @@
 //! The context of an image build: the files of a directory as a tar archive.
 
 use crate::CliError;
+use common::formats::tar::{self, Entry, Kind};
 use common::image::ImageRef;
-use common::tar::{self, Entry, Kind};
 use compose::dockerignore::IgnoreRules;
 use proto::{v1, v1::build_image_request::Of};
 use std::collections::{BTreeMap, BTreeSet};

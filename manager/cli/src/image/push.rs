@@ -3,7 +3,7 @@
 use crate::error::CliError;
 use crate::target::Target;
 use common::image::ImageRef;
-use common::platform::Platform;
+use common::image::platform::Platform;
 use indicatif::{ProgressBar, ProgressStyle};
 use proto::v1;
 use serde_json::Value;
@@ -228,7 +228,7 @@ fn read_file(archive: &mut (impl Read + Seek), name: &str) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::tar::{self, Entry, Kind};
+    use common::formats::tar::{self, Entry, Kind};
     use std::io::Cursor;
 
     fn file(name: &str, content: &str) -> Vec<u8> {

@@ -2,7 +2,7 @@
 
 use crate::CliError;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use common::registry::{IDENTITY_TOKEN_USER, Registry, RegistryCredentials};
+use common::image::registry::{IDENTITY_TOKEN_USER, Registry, RegistryCredentials};
 use common::secret::Secret;
 use serde::Deserialize;
 use std::collections::BTreeMap;

@@ -4,11 +4,11 @@ use super::display_version;
 use super::json::ToJson;
 use super::output::{Column, List};
 use common::Stamp;
-use common::alert::ReceiverKind;
 use common::automation::{AutoUpdate, Automation, Autoscale, Run, Schedule};
-use common::calendar::rfc3339;
+use common::cluster::alert::ReceiverKind;
+use common::formats::units::display_duration;
 use common::service::Service;
-use common::units::display_duration;
+use common::time::calendar::rfc3339;
 use proto::v1::{NewerImage, ReceiverView};
 use std::time::Duration;
 

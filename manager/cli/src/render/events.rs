@@ -4,8 +4,8 @@ use super::output::{Column, List};
 use crate::CliError;
 use crate::args::filter::{EventFilter, passes};
 use crate::args::format::{Format, ListFormat};
-use common::calendar::rfc3339;
-use common::event::{ClusterEvent, ObjectKind};
+use common::cluster::event::{ClusterEvent, ObjectKind};
+use common::time::calendar::rfc3339;
 
 /// So many printed events determine the widths of the columns.
 const PRINTED_MAX: usize = 1_000;

@@ -3,10 +3,10 @@
 use super::display_version;
 use super::output::{Column, List};
 use common::Stamp;
-use common::calendar::rfc3339;
+use common::formats::units::display_age;
+use common::service::update::UpdateState;
 use common::service::{Service, ServiceSpec};
-use common::units::display_age;
-use common::update::UpdateState;
+use common::time::calendar::rfc3339;
 use proto::v1;
 
 /// The number of a version, its start, its spec, its author and a note.

@@ -2,7 +2,7 @@
 
 use super::output::{Column, List};
 use common::Stamp;
-use common::units::display_age;
+use common::formats::units::display_age;
 use proto::v1::LoginView;
 
 pub(crate) fn list(logins: &[LoginView], now: Stamp) -> List {

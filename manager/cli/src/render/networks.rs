@@ -6,8 +6,8 @@ use super::output::{Column, Inspected, List};
 use crate::args::filter::{NetworkFilter, passes};
 use crate::views::NetworkView;
 use common::TaskId;
-use common::calendar::rfc3339;
 use common::network::{AddressPool, INGRESS, Network};
+use common::time::calendar::rfc3339;
 use proto::v1::network_view::AttachedTask;
 use std::collections::BTreeMap;
 

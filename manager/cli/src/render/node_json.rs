@@ -4,8 +4,8 @@ use super::json::{Object, object};
 use super::output::Inspected;
 use super::service_json::{resources, version};
 use crate::views::NodeView;
-use common::calendar::rfc3339;
 use common::node::NodeDescription;
+use common::time::calendar::rfc3339;
 use proto::v1::node_status::State;
 use proto::v1::node_view::ManagerStatus;
 

@@ -1,7 +1,8 @@
 //! Output of `operator ls`.
 
 use super::output::{Column, List};
-use common::{Stamp, calendar::rfc3339};
+use common::Stamp;
+use common::time::calendar::rfc3339;
 use proto::v1::OperatorView;
 
 pub(crate) fn list(operators: &[OperatorView]) -> List {

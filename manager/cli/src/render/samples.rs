@@ -7,14 +7,14 @@ use common::container::{
     MissingPath, Mount, MountSource, PidNamespace, Probe, ProbeCommand, Propagation, PullPolicy,
     Recursion, Swap, TmpfsMount, Ulimit, UserNamespace, UtsNamespace, VolumeMount,
 };
+use common::image::platform::Platform;
 use common::network::{Attachment, EndpointMode, Port, PortMode, Protocol};
+use common::node::resources::Resources;
 use common::node::{Availability, Engine, NodeDescription, NodeSpec, Role, UnsupportedLimit};
-use common::platform::Platform;
-use common::resources::Resources;
+use common::service::update::{Ratio, UpdateOrder};
 use common::service::{Mode, RestartCondition, RestartPolicy, Service, ServiceSpec, TaskSpec};
 use common::status::{Progress, ServiceStatus, TaskView};
 use common::task::{DesiredState, Slot, TaskState};
-use common::update::{Ratio, UpdateOrder};
 use common::{NodeId, ServiceId, Stamp, TaskId, Timestamp, Version, WallTime};
 use proto::v1::node_status::State;
 use proto::v1::node_view::ManagerStatus;

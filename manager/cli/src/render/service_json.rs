@@ -5,12 +5,12 @@ use super::container_json::container;
 use super::json::{Object, object};
 use super::output::Inspected;
 use crate::views::ServiceView;
-use common::calendar::rfc3339;
 use common::container::ContainerNetwork;
 use common::network::{Attachment, Port};
-use common::resources::{GenericResources, Resources};
+use common::node::resources::{GenericResources, Resources};
+use common::service::update::{Update, UpdatePolicy, UpdateState};
 use common::service::{Mode, RestartPolicy, Service, ServiceSpec, TaskSpec};
-use common::update::{Update, UpdatePolicy, UpdateState};
+use common::time::calendar::rfc3339;
 use std::collections::BTreeMap;
 
 pub(crate) fn inspect(services: &[ServiceView]) -> Inspected {
@@ -261,8 +261,8 @@ mod tests {
     use super::*;
     use crate::render::samples::{full_service, odd_service, plain_service};
     use common::Stamp;
+    use common::service::update::UpdateFailure;
     use common::status::Progress;
-    use common::update::UpdateFailure;
     use expect_test::expect_file;
     use std::time::Duration;
 

@@ -4,14 +4,14 @@ use super::automation::{auto_update, autoscale, schedule};
 use super::json::{self, ToJson, page};
 use super::{container_json, display_version};
 use crate::views::ServiceView;
-use common::calendar::rfc3339;
 use common::config::ConfigKind;
 use common::container::*;
+use common::formats::units::{display_bytes, display_duration};
 use common::network::{EndpointMode, Port};
-use common::resources::{Resources, display_cpus};
+use common::node::resources::{Resources, display_cpus};
+use common::service::update::UpdatePolicy;
 use common::service::{Mode, Service, TaskSpec};
-use common::units::{display_bytes, display_duration};
-use common::update::UpdatePolicy;
+use common::time::calendar::rfc3339;
 use std::time::Duration;
 
 /// Lines `NAME:\tVALUE`, like Docker.

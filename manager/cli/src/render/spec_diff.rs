@@ -1,9 +1,9 @@
 //! The differences between two versions of a spec, for `stack plan`.
 
 use super::one_line;
-use common::resources::display_cpus;
-use common::units::{display_bytes, display_duration};
-use common::update::Ratio;
+use common::formats::units::{display_bytes, display_duration};
+use common::node::resources::display_cpus;
+use common::service::update::Ratio;
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -5,10 +5,10 @@ use super::ports::format_ports;
 use super::{display_image, display_version, one_line, wrapped};
 use crate::args::filter::{TaskFilter, passes};
 use common::Stamp;
+use common::formats::units::display_age;
 use common::network::PortMode;
 use common::status::TaskView;
 use common::task::TaskState;
-use common::units::display_age;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 

@@ -1,10 +1,10 @@
 //! Output of `skep why`.
 
 use super::{json_lines, one_line, wrapped};
-use common::calendar::rfc3339;
+use common::formats::units::display_age;
 use common::status::{Diagnosis, Finding, Progress, Remedy, TaskView};
 use common::task::Failure;
-use common::units::display_age;
+use common::time::calendar::rfc3339;
 use common::{Stamp, TaskId};
 use serde_json::json;
 use std::collections::BTreeMap;

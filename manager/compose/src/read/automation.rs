@@ -4,7 +4,7 @@ use super::fields::Fields;
 use common::automation::{
     AutoUpdate, Autoscale, Follow, MissedRuns, Overlap, Schedule, parse_percent, parse_rate,
 };
-use common::cron::{Cron, TimeZone};
+use common::time::cron::{Cron, TimeZone};
 
 pub(super) fn autoscale(fields: &Fields<'_>) -> Option<Autoscale> {
     let percent = |key| fields.value(key, "a percentage such as 60%", |it| parse_percent(it).ok());

@@ -2,11 +2,11 @@
 
 use super::fields::Fields;
 use crate::problem::{Fault, quote};
-use common::constraint::BadConstraint;
 use common::container::{ContainerSpec, DeviceChoice, DeviceRequest};
-use common::resources::Resources;
+use common::node::resources::Resources;
+use common::service::constraint::BadConstraint;
+use common::service::update::{FailureAction, Ratio, UpdateOrder, UpdatePolicy};
 use common::service::{Mode, RestartCondition, RestartPolicy, TaskSpec};
-use common::update::{FailureAction, Ratio, UpdateOrder, UpdatePolicy};
 
 pub(super) fn task(
     service: &Fields<'_>,

@@ -8,7 +8,7 @@ use crate::problem::{Fault, Report, quote};
 use crate::schema::{Key, Object, TOP};
 use crate::shell_words::parse_bool;
 use crate::yaml_node::{Entry, Map, Position, Sources, Style, Value, YamlNode};
-use common::units::{BadQuantity, parse_bytes, parse_cpus, parse_duration};
+use common::formats::units::{BadQuantity, parse_bytes, parse_cpus, parse_duration};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::IpAddr;

@@ -5,7 +5,7 @@ use crate::problem::{Fault, quote};
 use common::container::{
     Access, BindMount, MissingPath, Mount, MountSource, Propagation, TmpfsMount, VolumeMount,
 };
-use common::units::parse_bytes;
+use common::formats::units::parse_bytes;
 use common::volume::VolumePolicy;
 use std::collections::BTreeMap;
 

@@ -6,9 +6,9 @@ use crate::model::{Build, ConfigRef, Dependency, Service};
 use crate::problem::{Fault, quote};
 use crate::yaml_node::YamlNode;
 use common::container::{ContainerSpec, Device, HealthCheck, Logging, Probe, ProbeCommand, Ulimit};
+use common::image::platform::BadPlatform;
 use common::image::{BadImage, ImageRef};
 use common::network::EndpointMode;
-use common::platform::BadPlatform;
 use common::service::DependencyCondition;
 use std::path::PathBuf;
 

@@ -3,7 +3,7 @@
 use crate::load::Loaded;
 use crate::model::Build;
 use common::image::ImageRef;
-use common::platform::Platform;
+use common::image::platform::Platform;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use super::{ServiceConverter, fault, stack_labels};
 use crate::model::Owner;
 use crate::problem::quote;
 use common::container::{BindMount, Mount, MountSource, VolumeMount, is_volume_name};
-use common::placeholder::has_placeholders;
+use common::service::placeholder::has_placeholders;
 use common::volume::VolumePolicy;
 use std::collections::BTreeMap;
 

@@ -7,7 +7,7 @@ use common::ConfigId;
 use common::config::{self, CONFIG_MODE_DEFAULT, ConfigKind};
 use common::container::ContainerSpec;
 use common::service::TaskSpec;
-use common::update::UpdateOrder;
+use common::service::update::UpdateOrder;
 
 impl ServiceConverter<'_> {
     pub(super) fn task(&self) -> TaskSpec {

@@ -4,8 +4,8 @@
 use crate::state::alerts::{AlertChange, Cause};
 use crate::status::{self, ClusterView, Goal};
 use common::Timestamp;
-use common::alert::{Problem, ProblemKind};
-use common::load::NodeLoad;
+use common::cluster::alert::{Problem, ProblemKind};
+use common::node::load::NodeLoad;
 use common::status::ServiceStatus;
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -2,8 +2,8 @@
 
 use crate::planner::anonymous_volumes;
 use crate::state::State;
-use common::assignment::{AssignedTasks, Assignment, AssignmentSet};
 use common::network::Protocol;
+use common::task::assignment::{AssignedTasks, Assignment, AssignmentSet};
 use common::task::{DesiredState, Task};
 use common::{NodeId, ServiceId, TaskId};
 use std::sync::Arc;

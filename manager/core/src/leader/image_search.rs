@@ -2,9 +2,9 @@
 //! node at a time pulls an image, so that a slow line or a rate limit counts only once.
 
 use super::Leader;
+use common::image::platform::Platform;
 use common::image::{ImageRef, NodeImage};
 use common::node::{Node, Role};
-use common::platform::Platform;
 use common::{NodeId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -6,7 +6,7 @@
 use super::assignments;
 use crate::state::State;
 use crate::state::change::Event;
-use common::assignment::AssignedTasks;
+use common::task::assignment::AssignedTasks;
 use common::task::{DesiredState, Observation, TaskState};
 use common::{NodeId, TaskId};
 use std::collections::BTreeMap;

@@ -5,9 +5,9 @@
 
 use crate::state::State;
 use crate::state::lookup;
-use common::calendar::parse_rfc3339;
 use common::service::ServicePhase;
 use common::task::{Task, TaskState};
+use common::time::calendar::parse_rfc3339;
 use common::{NodeId, ServiceId, TaskId};
 use std::collections::BTreeMap;
 use std::sync::Arc;

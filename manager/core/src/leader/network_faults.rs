@@ -5,8 +5,8 @@
 
 use super::{Leader, Output};
 use crate::planner::outage::TOGETHER_WITHIN;
-use common::lease::QUORUM_ACK_AGE_MAX;
 use common::node::{DownReason, NetworkFault, Node};
+use common::task::lease::QUORUM_ACK_AGE_MAX;
 use common::{NodeId, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -8,7 +8,7 @@ use common::network::map::{
     Segment,
 };
 use common::network::{ListeningPorts, Subnet};
-use common::placeholder::has_placeholders;
+use common::service::placeholder::has_placeholders;
 use common::service::{Service, ServicePhase};
 use common::task::{DesiredState, Task, TaskState};
 use common::{NetworkId, NodeId, ServiceId, TaskId};

@@ -3,9 +3,9 @@
 use super::{Leader, SessionId};
 use crate::planner::draft::Draft;
 use crate::state::change::Event;
-use common::backoff::doubled;
 use common::node::{DownReason, Node, NodeDescription, NodeKind, NodeState};
 use common::task::{Observation, TaskState};
+use common::time::backoff::doubled;
 use common::{NodeId, Stamp, TaskId, Timestamp};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -3,7 +3,7 @@
 use crate::state::State;
 use crate::state::change::Event;
 use common::ServiceId;
-use common::load::ScalingMetrics;
+use common::node::load::ScalingMetrics;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]

@@ -3,13 +3,13 @@
 
 use crate::planner::reported_state::ReportedState;
 use crate::state::State;
-use common::backoff::doubled;
 use common::container::ImageShare;
+use common::image::platform::Platform;
 use common::image::{ImageRef, NodeImage};
 use common::node::Node;
-use common::platform::Platform;
 use common::service::Service;
 use common::task::TaskState;
+use common::time::backoff::doubled;
 use common::{NodeId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -8,9 +8,9 @@
 use crate::planner::draft::Draft;
 use crate::planner::scheduler::{PendingReason, add_waiting};
 use crate::state::addresses::fixed_addresses;
-use common::lease::LEASE_WITH_MARGIN;
 use common::node::Node;
 use common::service::{Service, ServicePhase};
+use common::task::lease::LEASE_WITH_MARGIN;
 use common::task::{DesiredState, Slot, Task, TaskState};
 use common::{TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};

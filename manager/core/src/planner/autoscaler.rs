@@ -8,7 +8,7 @@ use super::scheduler;
 use crate::state::automation::AutomationChange;
 use crate::state::change::Change;
 use common::automation::Autoscale;
-use common::load::Load;
+use common::node::load::Load;
 use common::service::{Mode, Service};
 use common::task::TaskState;
 use common::{ServiceId, Timestamp};

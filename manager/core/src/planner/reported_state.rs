@@ -2,9 +2,9 @@
 //! send it to the new leader.
 
 use common::image::{ImageRef, NodeImage};
-use common::lease::LEASE_WITH_MARGIN;
-use common::load::{Load, NodeLoad};
 use common::node::Node;
+use common::node::load::{Load, NodeLoad};
+use common::task::lease::LEASE_WITH_MARGIN;
 use common::task::{Observation, Task, TaskState};
 use common::volume::{PathState, VolumeKind, VolumeName};
 use common::{NodeId, Stamp, TaskId, Timestamp};

@@ -8,9 +8,9 @@ use crate::state::automation::AutomationChange;
 use crate::state::change::Change;
 use common::NodeId;
 use common::container::{ContainerSpec, ImageShare, PullPolicy};
+use common::image::platform::Platform;
 use common::image::{ImageRef, NodeImage, ResolveImage};
 use common::node::{Availability, Node, Role};
-use common::platform::Platform;
 use common::service::{Service, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 

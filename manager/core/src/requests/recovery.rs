@@ -4,9 +4,9 @@ use crate::requests::Answer;
 use crate::state::State;
 use crate::state::change::Change;
 use common::NodeId;
-use common::calendar::rfc3339;
 use common::cluster::FEATURE_LEVEL;
 use common::node::{Node, NodeSpec, Role};
+use common::time::calendar::rfc3339;
 
 #[derive(Debug)]
 pub struct Recovered {

@@ -11,11 +11,11 @@ use crate::requests::configs;
 use crate::state::REPLICAS_MAX;
 use common::automation::{Autoscale, Follow, RUNS_KEPT_MAX};
 use common::container::ContainerNetwork;
+use common::formats::units::display_bytes;
 use common::network::{Attachment, EndpointMode, Port, PortMode};
-use common::resources::display_cpus;
+use common::node::resources::display_cpus;
+use common::service::update::{FailureAction, Ratio, UpdateOrder, UpdatePolicy};
 use common::service::{Mode, ServiceSpec, TaskSpec};
-use common::units::display_bytes;
-use common::update::{FailureAction, Ratio, UpdateOrder, UpdatePolicy};
 use std::collections::BTreeSet;
 
 /// The minimum of Docker Engine.

@@ -4,7 +4,7 @@
 use super::State;
 use super::change::{Conflict, Event, Outcome};
 use common::Name;
-use common::alert::{AlertStatus, Notification, ProblemKind, Receiver};
+use common::cluster::alert::{AlertStatus, Notification, ProblemKind, Receiver};
 use common::service::Service;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};

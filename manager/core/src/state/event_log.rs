@@ -4,14 +4,14 @@
 use super::{alerts::AlertChange, automation::AutomationChange};
 use crate::state::change::{Change, ConfigChange, NetworkChange, VolumeChange};
 use crate::state::{State, lookup};
-use common::calendar::rfc3339;
+use common::cluster::event::{ClusterEvent, ObjectKind};
 use common::config::{ConfigKind, ConfigObject};
-use common::event::{ClusterEvent, ObjectKind};
 use common::node::{Availability, NodeSpec, NodeState, Role};
 use common::service::Service;
+use common::service::update::{UpdateFailure, UpdateState};
 use common::service::{Mode, ServiceSpec};
 use common::task::Failure;
-use common::update::{UpdateFailure, UpdateState};
+use common::time::calendar::rfc3339;
 use common::{NetworkId, NodeId, ServiceId, TaskId, Version};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;

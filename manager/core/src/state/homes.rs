@@ -8,7 +8,7 @@
 use crate::state::State;
 use common::NodeId;
 use common::container::{Access, Mount, MountSource, VolumeMount};
-use common::placeholder::{depends_on_slot, expand_for_slot};
+use common::service::placeholder::{depends_on_slot, expand_for_slot};
 use common::service::{Mode, Service, TaskSpec};
 use common::task::{Slot, Task};
 use common::volume::{Volume, VolumeKind, VolumeName, VolumePolicy, is_system_path, parent_paths};

@@ -4,7 +4,7 @@ use crate::state::State;
 use crate::state::change::{Conflict, Event, Outcome};
 use common::NodeId;
 use common::image::ImageRef;
-use common::registry::{Registry, RegistryLogin};
+use common::image::registry::{Registry, RegistryLogin};
 use common::task::TaskState;
 use std::sync::Arc;
 

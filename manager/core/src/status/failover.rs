@@ -5,7 +5,7 @@ use crate::planner::draft::Draft;
 use crate::planner::eviction::{self, Failover};
 use crate::planner::outage;
 use common::Timestamp;
-use common::alert::{Problem, ProblemKind};
+use common::cluster::alert::{Problem, ProblemKind};
 use common::node::Node;
 use common::task::Task;
 

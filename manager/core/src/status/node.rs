@@ -3,8 +3,8 @@
 use super::ClusterView;
 use crate::state::obstacles;
 use common::image::NodeImage;
-use common::load::NodeLoad;
 use common::node::Node;
+use common::node::load::NodeLoad;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeView {

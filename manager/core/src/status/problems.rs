@@ -3,15 +3,15 @@
 use super::{ClusterView, Goal, failover, rebalancing};
 use crate::planner::crash_loop;
 use common::Version;
-use common::alert::{Problem, ProblemKind};
 use common::automation::RunState;
-use common::event::ObjectKind;
-use common::load::NodeLoad;
+use common::cluster::alert::{Problem, ProblemKind};
+use common::cluster::event::ObjectKind;
+use common::formats::units::{display_age, display_bytes};
+use common::node::load::NodeLoad;
 use common::node::{Availability, Node, NodeState};
 use common::service::Service;
 use common::status::{Progress, ServiceStatus};
 use common::task::{Slot, Task};
-use common::units::{display_age, display_bytes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

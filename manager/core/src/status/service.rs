@@ -8,10 +8,10 @@ use crate::planner::orchestrator::slot::{self, SlotView};
 use crate::planner::orchestrator::{completed_slots, desired_tasks};
 use crate::planner::restart::Restart;
 use common::IdGen;
+use common::service::update::UpdateState;
 use common::service::{RestartCondition, Service};
 use common::status::{Progress, ServiceStatus, TaskView};
 use common::task::{DesiredState, Failure, Slot, Task, TaskState};
-use common::update::UpdateState;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -10,9 +10,9 @@ use common::network::{
 };
 use common::node::{Node, NodeKind, NodeSpec, NodeState, Role};
 use common::secret::Secret;
+use common::service::update::UpdateOrder;
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::task::{Observation, TaskState};
-use common::update::UpdateOrder;
 use common::{IdGen, Name, NodeId, Stamp, TaskId, Version};
 use manager_core::leader::network_map::NetworkMapBuilder;
 use manager_core::leader::{AgentCommand, Hello, Input, Leader, Output, SessionId};

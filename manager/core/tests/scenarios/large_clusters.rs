@@ -1,12 +1,12 @@
 //! What only large clusters reach: limits of a plan, rounds of messages, the second node subnet.
 
 use crate::new_cluster::cluster;
-use common::assignment::{AssignedTasks, AssignmentSet};
 use common::cluster::FEATURE_LEVEL;
 use common::container::ContainerSpec;
 use common::node::{DownReason, Node, NodeKind, NodeSpec, NodeState, Role};
 use common::secret::Secret;
 use common::service::{Mode, ServiceSpec, TaskSpec};
+use common::task::assignment::{AssignedTasks, AssignmentSet};
 use common::task::{Observation, TaskState};
 use common::{IdGen, NodeId, ServiceId, Stamp, Timestamp, Version};
 use manager_core::leader::{AgentCommand, Digests, Hello, Input, Leader, Output, SessionId};

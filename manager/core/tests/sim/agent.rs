@@ -18,7 +18,7 @@ use agent_core::container::{
 use agent_core::leased_state;
 use agent_core::reports::{Outbox, TaskReport};
 use agent_core::worker::{Action, AgentStart, Input as WorkerInput, Worker};
-use common::assignment::{AssignedTasks, AssignmentSet};
+use common::task::assignment::{AssignedTasks, AssignmentSet};
 use common::{NodeId, TaskId, Timestamp};
 use manager_core::leader::{AgentCommand, Digests, Disconnect, Heartbeat, Input, SessionId};
 use std::collections::{BTreeMap, BTreeSet};

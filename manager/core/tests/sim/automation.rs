@@ -3,10 +3,10 @@
 
 use crate::bootstrap;
 use crate::world::{SimEvent, World};
-use common::alert::{Receiver, ReceiverKind};
 use common::automation::{Autoscale, MissedRuns, Overlap, Schedule};
+use common::cluster::alert::{Receiver, ReceiverKind};
 use common::container::ContainerSpec;
-use common::load::{Load, NodeLoad};
+use common::node::load::{Load, NodeLoad};
 use common::service::{Mode, RestartCondition, ServiceSpec, TaskSpec};
 use common::{IdGen, NodeId, ServiceId, TaskId, WallTime};
 use manager_core::leader::Input;

@@ -7,7 +7,6 @@ use crate::bootstrap;
 use crate::checks::Rule;
 use crate::machine::{Machine, Membership};
 use crate::world::World;
-use common::assignment::Assignment;
 use common::container::{
     Access, BindMount, ContainerSpec, Device, Mount, MountSource, VolumeMount,
 };
@@ -15,6 +14,7 @@ use common::node::{Node, NodeKind, NodeSpec, Role};
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::stack::StackSpec;
 use common::task::Slot;
+use common::task::assignment::Assignment;
 use common::volume::VolumePolicy;
 use common::{IdGen, NodeId, TaskId};
 use manager_core::requests::{joining, stacks};

@@ -12,8 +12,8 @@ use agent_core::container::{
     Operation, OperationFailure, Outcome, Phase,
 };
 use agent_core::health::Health;
-use common::assignment::Assignment;
 use common::container::ImageShare;
+use common::task::assignment::Assignment;
 use common::volume::PathState;
 use common::{NodeId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};

@@ -7,8 +7,8 @@ use crate::world::SimEvent;
 use agent_core::worker::AgentStart;
 use common::NodeId;
 use common::image::NodeImage;
+use common::node::resources::Resources;
 use common::node::{NodeDescription, NodeKind};
-use common::resources::Resources;
 use manager_core::leader::Hello;
 use std::collections::BTreeSet;
 

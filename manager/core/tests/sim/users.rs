@@ -8,11 +8,11 @@ use common::container::{Access, ContainerSpec, ImageShare, Mount, MountSource, V
 use common::network::{
     AddressPool, Attachment, EndpointMode, NetworkSpec, Port, PortMode, Protocol,
 };
+use common::node::resources::Resources;
 use common::node::{Availability, NodeSpec};
-use common::resources::Resources;
 use common::secret::Secret;
+use common::service::update::{FailureAction, Ratio, UpdateOrder, UpdatePolicy};
 use common::service::{Dependency, DependencyCondition, Mode, ServiceSpec, TaskSpec};
-use common::update::{FailureAction, Ratio, UpdateOrder, UpdatePolicy};
 use common::volume::{VolumeName, VolumePolicy};
 use common::{IdGen, NodeId};
 use manager_core::requests;

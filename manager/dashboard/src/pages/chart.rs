@@ -2,7 +2,7 @@
 
 use super::widgets::size;
 use crate::api::Api;
-use common::load::{HISTORY_POINTS, HISTORY_STEP, Load};
+use common::node::load::{HISTORY_POINTS, HISTORY_STEP, Load};
 use maud::{Markup, html};
 use proto::v1::read_load_history_request::Of;
 use std::time::Duration;

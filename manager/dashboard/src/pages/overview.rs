@@ -3,8 +3,8 @@
 use super::node;
 use super::widgets::{self, ROWS_MAX};
 use crate::api::{Api, Reply};
-use common::calendar::rfc3339;
 use common::status::TaskView;
+use common::time::calendar::rfc3339;
 use maud::{Markup, html};
 use proto::v1;
 

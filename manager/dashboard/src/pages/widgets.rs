@@ -3,10 +3,10 @@
 use crate::Role;
 use crate::sessions::Session;
 use common::Stamp;
+use common::formats::units::display_age;
 use common::service::Service;
 use common::status::{Progress, ServiceStatus, TaskView};
 use common::task::{DesiredState, Slot, TaskState};
-use common::units::display_age;
 use maud::{Markup, html};
 use proto::v1;
 

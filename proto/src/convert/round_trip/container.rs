@@ -8,7 +8,7 @@ use common::container::{
     MissingPath, Mount, MountSource, PidNamespace, Probe, ProbeCommand, Propagation, PullPolicy,
     Recursion, Swap, TmpfsMount, Ulimit, UserNamespace, UtsNamespace, VolumeMount,
 };
-use common::platform::Platform;
+use common::image::platform::Platform;
 use std::time::Duration;
 
 fn mounts() -> Vec<Mount> {

@@ -3,7 +3,7 @@
 use crate::Verdict;
 use archive::{ArchiveError, Digest, Export, Verifier};
 use bytes::Bytes;
-use common::tar::{self, Entry, Kind};
+use common::formats::tar::{self, Entry, Kind};
 use serde_json::json;
 
 const LAYERS: [&[u8]; 2] = [b"base", b"top"];

@@ -2,9 +2,9 @@
 
 use agent_core::manager_selector::ManagerSelector;
 use anyhow::{Context as _, ensure};
-use common::assignment::AssignedTasks;
+use common::cluster::token::JoinToken;
 use common::node::{HEARTBEAT_PERIOD, Role};
-use common::token::JoinToken;
+use common::task::assignment::AssignedTasks;
 use common::{ClusterId, IdGen, NodeId, TaskId, WallTime};
 use futures_util::TryFutureExt as _;
 use proto::metadata::LEADER;
@@ -254,7 +254,7 @@ impl Agent {
     }
 
     fn hello(&self) -> v1::Hello {
-        let platform = common::platform::Platform::from_machine("linux", "x86_64");
+        let platform = common::image::platform::Platform::from_machine("linux", "x86_64");
         let image = common::image::NodeImage::named("docker.io/library/box:1");
         let image = common::image::NodeImage {
             platform: platform.clone(),

@@ -11,7 +11,8 @@ use common::container::{
     CgroupNamespace, ContainerNetwork, ContainerSpec, Device, DeviceChoice,
     DeviceRequest as DeviceRequestSpec, HostAddress, Kernel, Logging, Swap, Ulimit,
 };
-use common::{assignment::Assignment, network::Port, service::TaskSpec};
+use common::task::assignment::Assignment;
+use common::{network::Port, service::TaskSpec};
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 

@@ -6,15 +6,15 @@ use super::*;
 use agent_core::container::Exit;
 use agent_core::health::Health;
 use bollard::models::ContainerSummary;
-use common::assignment::Assignment;
 use common::container::{
     Access, BindMount, CgroupNamespace, ContainerNetwork, ContainerSpec, Device, DeviceChoice,
     DeviceRequest, Dns, HostAddress, IpcNamespace, Kernel, Logging, MissingPath, Mount,
     MountSource, PidNamespace, Propagation, Recursion, Swap, TmpfsMount, Ulimit, UserNamespace,
     UtsNamespace, VolumeMount,
 };
-use common::resources::Resources;
+use common::node::resources::Resources;
 use common::service::TaskSpec;
+use common::task::assignment::Assignment;
 use common::task::{DesiredState, Slot};
 use common::{ClusterId, NodeId, ServiceId};
 use expect_test::{Expect, expect};

@@ -6,9 +6,9 @@ use clap::Args;
 use common::automation::{
     AutoUpdate, Autoscale, Follow, MissedRuns, Overlap, Schedule, parse_percent, parse_rate,
 };
-use common::cron::{Cron, TimeZone};
+use common::formats::units::parse_duration;
 use common::service::ServiceSpec;
-use common::units::parse_duration;
+use common::time::cron::{Cron, TimeZone};
 use std::time::Duration;
 
 #[derive(Debug, Default, PartialEq, Args)]

@@ -3,9 +3,9 @@
 use super::{set, set_option};
 use crate::args::{choices::choice, headings, values::parse_ratio};
 use clap::Args;
+use common::formats::units::parse_duration;
+use common::service::update::{FailureAction, Ratio, UpdateOrder, UpdatePolicy};
 use common::service::{RestartCondition, TaskSpec};
-use common::units::parse_duration;
-use common::update::{FailureAction, Ratio, UpdateOrder, UpdatePolicy};
 use std::time::Duration;
 
 #[derive(Debug, Args)]

@@ -11,7 +11,8 @@ use crate::args::values::{
 use crate::args::{Invalid, headings, invalid, mount::parse_mount};
 use clap::Args;
 use common::container::{ContainerSpec, Device, HostAddress, Kernel, Mount};
-use common::{constraint::Constraint, service::TaskSpec};
+use common::service::TaskSpec;
+use common::service::constraint::Constraint;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 

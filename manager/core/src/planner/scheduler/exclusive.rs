@@ -4,7 +4,7 @@ use super::filter::Candidate;
 use super::pending_reason::Refusal;
 use crate::planner::draft::Draft;
 use common::network::Port;
-use common::resources::GenericResources;
+use common::node::resources::GenericResources;
 use common::service::TaskSpec;
 
 /// Sets the free generic resources and the used host ports of each node, if the spec requests some.

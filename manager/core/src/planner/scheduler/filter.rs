@@ -8,8 +8,8 @@ use crate::planner::draft::Draft;
 use crate::state::addresses::AllocationError;
 use crate::state::{Load, State, homes};
 use common::network::Port;
+use common::node::resources::{GenericResources, Resources};
 use common::node::{Availability, Node, NodeState};
-use common::resources::{GenericResources, Resources};
 use common::service::{Service, TaskSpec};
 use common::{NodeId, Timestamp};
 

@@ -1,11 +1,11 @@
 //! Why a task is pending, as shown to users.
 
 use crate::state::addresses::AllocationError;
-use common::constraint::Constraint;
+use common::formats::units::display_bytes;
+use common::image::platform::Platform;
 use common::network::Protocol;
-use common::platform::Platform;
-use common::resources::{Resources, Shortage, display_cpus};
-use common::units::display_bytes;
+use common::node::resources::{Resources, Shortage, display_cpus};
+use common::service::constraint::Constraint;
 use common::volume::VolumeName;
 use common::{Name, NodeId, Timestamp};
 use std::collections::BTreeMap;

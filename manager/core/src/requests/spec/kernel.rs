@@ -4,8 +4,8 @@ use super::{Checked, contains, refuse_if};
 use common::container::{
     ContainerNetwork, Device, DeviceChoice, DeviceRequest, IpcNamespace, Kernel, Swap, Ulimit,
 };
+use common::formats::units::display_bytes;
 use common::service::TaskSpec;
-use common::units::display_bytes;
 
 pub(super) fn check(task: &TaskSpec) -> Checked {
     let kernel = &task.container.kernel;

@@ -1,9 +1,9 @@
 //! Validation of placeholders: expands them once with sample values.
 
-use common::assignment::Assignment;
-use common::placeholder::{PlaceholderContext, PlaceholderError};
-use common::platform::Platform;
+use common::image::platform::Platform;
+use common::service::placeholder::{PlaceholderContext, PlaceholderError};
 use common::service::{Mode, ServiceSpec, TaskSpec};
+use common::task::assignment::Assignment;
 use common::task::{DesiredState, Slot};
 use common::{NodeId, ServiceId, TaskId};
 use std::collections::BTreeMap;

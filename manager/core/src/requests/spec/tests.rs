@@ -8,8 +8,8 @@ use common::container::{
     Swap, TmpfsMount, Ulimit, UtsNamespace, VolumeMount,
 };
 use common::network::{EndpointMode, Port, PortMode, Protocol};
+use common::service::update::{FailureAction, Ratio, UpdateOrder};
 use common::service::{Mode, ServiceSpec, TaskSpec};
-use common::update::{FailureAction, Ratio, UpdateOrder};
 use std::sync::Arc;
 use std::time::Duration;
 

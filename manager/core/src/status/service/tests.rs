@@ -2,8 +2,8 @@
 
 use super::*;
 use common::container::ContainerSpec;
+use common::service::update::{Update, UpdateFailure};
 use common::service::{Mode, ServiceSpec, TaskSpec};
-use common::update::{Update, UpdateFailure};
 use common::{ServiceId, Stamp, Version};
 
 fn update(state: UpdateState, has_failed: bool) -> Option<Update> {

@@ -1,8 +1,8 @@
 //! Each cause has one alert and one end, although leaders change.
 
 use super::{Cluster, spec};
-use common::alert::{Receiver, ReceiverKind};
-use common::load::NodeLoad;
+use common::cluster::alert::{Receiver, ReceiverKind};
+use common::node::load::NodeLoad;
 use common::service::Mode;
 use common::{IdGen, NodeId, Stamp};
 use expect_test::expect;

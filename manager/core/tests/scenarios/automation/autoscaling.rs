@@ -2,7 +2,7 @@
 
 use super::{Cluster, NAME, spec};
 use common::automation::Autoscale;
-use common::load::Load;
+use common::node::load::Load;
 use common::service::{Mode, ServiceSpec};
 use common::{IdGen, Stamp};
 use manager_core::requests::{self, automation::Action};

@@ -6,8 +6,8 @@ mod autoscaling;
 mod schedules;
 
 use common::container::ContainerSpec;
+use common::node::resources::Resources;
 use common::node::{DownReason, Node, NodeKind, NodeSpec, NodeState, Role};
-use common::resources::Resources;
 use common::service::{Mode, Service, ServiceSpec, TaskSpec};
 use common::task::{DesiredState, Failure, Observation, Task, TaskState};
 use common::{IdGen, NodeId, Stamp, Version};

@@ -2,8 +2,8 @@
 
 use super::{Cluster, NAME, spec};
 use common::automation::{MissedRuns, Overlap, Schedule};
-use common::cron::TimeZone;
 use common::service::{Mode, RestartCondition};
+use common::time::cron::TimeZone;
 use common::{IdGen, Stamp, WallTime};
 use jiff::civil::DateTime;
 use manager_core::requests::automation::{Action, act};

@@ -6,9 +6,9 @@ mod rebalancing;
 
 use crate::invariants;
 use common::container::ContainerSpec;
-use common::load::NodeLoad;
+use common::node::load::NodeLoad;
+use common::node::resources::Resources;
 use common::node::{Node, NodeDescription, NodeKind, NodeSpec, Role};
-use common::resources::Resources;
 use common::service::{Mode, Service, ServiceSpec, TaskSpec};
 use common::task::{DesiredState, Failure, Observation, Task, TaskState};
 use common::{IdGen, NodeId, Stamp, TaskId, Timestamp, Version, WallTime};

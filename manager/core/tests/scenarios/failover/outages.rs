@@ -3,7 +3,7 @@
 use super::{Cluster, TICK_MS, web};
 use common::NodeId;
 use common::container::{Access, Mount, MountSource, VolumeMount};
-use common::load::NodeLoad;
+use common::node::load::NodeLoad;
 use common::node::{Availability, NodeSpec};
 use common::volume::VolumePolicy;
 use expect_test::expect;

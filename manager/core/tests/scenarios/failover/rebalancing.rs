@@ -3,9 +3,9 @@
 use super::{Cluster, web};
 use common::NodeId;
 use common::container::{Access, BindMount, ContainerNetwork, Mount, MountSource};
-use common::load::NodeLoad;
 use common::network::ListeningPorts;
 use common::node::NodeSpec;
+use common::node::load::NodeLoad;
 use common::service::{ServiceSpec, TaskSpec};
 use common::task::{Observation, TaskState};
 use common::volume::VolumePolicy;

@@ -2,8 +2,8 @@
 
 use super::World;
 use common::TaskId;
+use common::service::update::UpdateFailure;
 use common::task::{DesiredState, Slot, Task};
-use common::update::UpdateFailure;
 use manager_core::leader::builders::{self, BuildTarget, Builder, Builders};
 use manager_core::planner::reported_state::ReportedState;
 use manager_core::state::State;

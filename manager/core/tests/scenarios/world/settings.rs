@@ -1,13 +1,13 @@
 //! Parses the settings of services in a scenario.
 
 use common::container::{Access, BindMount, Device, ImageShare, Mount, MountSource, VolumeMount};
+use common::formats::units::{parse_bytes, parse_duration};
 use common::network::{Port, PortMode, Protocol};
-use common::resources::GenericResources;
+use common::node::resources::GenericResources;
+use common::service::update::{FailureAction, Ratio, UpdateOrder, UpdatePolicy};
 use common::service::{
     Dependency, DependencyCondition, Mode, RestartCondition, ServiceSpec, TaskSpec,
 };
-use common::units::{parse_bytes, parse_duration};
-use common::update::{FailureAction, Ratio, UpdateOrder, UpdatePolicy};
 use common::volume::VolumePolicy;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,8 +3,8 @@
 use super::{Rule, Violation};
 use crate::automation::TARGET_MILLICORES;
 use crate::world::World;
-use common::alert::ProblemKind;
 use common::automation::RunState;
+use common::cluster::alert::ProblemKind;
 use common::service::{Mode, Service};
 use common::task::{Task, TaskState};
 use manager_core::state::State;

@@ -3,11 +3,11 @@
 use super::{Rule, Violation, automation, data, failover, order, work};
 use crate::machine::{Machine, Membership};
 use crate::world::World;
+use common::node::resources::Resources;
 use common::node::{Availability, Node};
-use common::resources::Resources;
+use common::service::update::UpdateState;
 use common::service::{Mode, Service, ServicePhase};
 use common::task::{DesiredState, Slot, Task, TaskState};
-use common::update::UpdateState;
 use common::{NodeId, TaskId};
 use manager_core::planner::orchestrator;
 use manager_core::state::State;

@@ -2,9 +2,9 @@
 
 use super::{Rule, Violation};
 use crate::leader::LeaderProcess;
+use common::service::update::{UpdateOrder, UpdatePolicy};
 use common::service::{Mode, Service};
 use common::task::{DesiredState, Slot, Task, TaskState};
-use common::update::{UpdateOrder, UpdatePolicy};
 use common::{ServiceId, TaskId};
 use manager_core::state::State;
 use manager_core::state::change::{Batch, Change};

@@ -6,8 +6,8 @@ use crate::world::World;
 use agent_core::container::Operation;
 use agent_core::lease::LeaseStatus;
 use agent_core::reports::TaskReport;
-use common::assignment::Assignment;
 use common::task::Failure;
+use common::task::assignment::Assignment;
 use common::{NodeId, TaskId};
 use std::collections::BTreeMap;
 

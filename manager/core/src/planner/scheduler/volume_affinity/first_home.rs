@@ -9,7 +9,7 @@ use crate::planner::scheduler::filter::{self, Candidate};
 use crate::planner::scheduler::pending_reason::Refusal;
 use crate::state::homes::{self, FIRST_SLOT, TaskVolume, Tie};
 use common::NodeId;
-use common::resources::Resources;
+use common::node::resources::Resources;
 use common::service::Service;
 use common::volume::{PathState, VolumeHolderPhase, VolumeKind, VolumeName};
 use std::collections::BTreeSet;

@@ -1,8 +1,8 @@
 //! Placement constraints, such as `node.labels.zone==west`.
 
 use crate::id::NodeId;
+use crate::image::platform::Platform;
 use crate::network::Subnet;
-use crate::platform::Platform;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;

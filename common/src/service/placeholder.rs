@@ -3,11 +3,11 @@
 //! The agent expands them when it creates a task's container. Only the Go templates from the Docker
 //! Swarm manual are supported.
 
-use crate::assignment::Assignment;
 use crate::container::{ContainerSpec, MountSource};
-use crate::platform::Platform;
+use crate::image::platform::Platform;
 use crate::service::Service;
 use crate::task::Slot;
+use crate::task::assignment::Assignment;
 use std::sync::Arc;
 
 const OPEN: &str = "{{";

@@ -230,7 +230,7 @@ impl fmt::Display for Cron {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::calendar::{parse_rfc3339, rfc3339};
+    use crate::time::calendar::{parse_rfc3339, rfc3339};
 
     const BERLIN: &str = "CET-1CEST,M3.5.0,M10.5.0/3";
 
