@@ -1,5 +1,5 @@
 //! Fires, resolves and delivers alerts while this manager leads.
-//! `manager_core::leader::alert_monitor` decides.
+//! `manager_core::features::alert_monitor` decides.
 
 pub(crate) mod delivery;
 mod smtp;
@@ -8,7 +8,7 @@ use crate::leader::LeaderHandle;
 use crate::manager::Manager;
 use common::Name;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use manager_core::leader::alert_monitor::AlertMonitor;
+use manager_core::features::alert_monitor::AlertMonitor;
 use manager_core::state::State;
 use manager_core::state::alerts::AlertChange;
 use manager_core::state::change::Change;

@@ -1,11 +1,11 @@
 //! Requests copies of images that no task waits for yet, while this manager leads.
-//! `manager_core::leader::{spare_copies, prefetch}` decide.
+//! `manager_core::features::{spare_copies, prefetch}` decide.
 
 use crate::leader::LeaderHandle;
 use crate::manager::Manager;
 use crate::node_streams::{NodeStreamError, StreamResult};
-use manager_core::leader::prefetch::Prefetches;
-use manager_core::leader::spare_copies::{ImageCopy, SpareCopies};
+use manager_core::features::prefetch::Prefetches;
+use manager_core::features::spare_copies::{ImageCopy, SpareCopies};
 use proto::v1;
 use proto::v1::open_stream::Request;
 use runtime::supervisor::OnFailure;

@@ -1,12 +1,12 @@
 //! Looks for newer images: for automatic updates while this manager leads, and for `skep outdated`.
-//! `manager_core::leader::image_updates` decides.
+//! `manager_core::features::image_updates` decides.
 
 use crate::grpc::image_versions::{self, Registries};
 use crate::leader::LeaderHandle;
 use crate::manager::Manager;
 use common::image::{ImageRef, ResolveImage};
 use common::service::Service;
-use manager_core::leader::image_updates;
+use manager_core::features::image_updates;
 use manager_core::state::change::Change;
 use std::sync::Arc;
 use std::time::Duration;

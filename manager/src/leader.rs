@@ -4,7 +4,7 @@
 use crate::manager::new_peer_key;
 use crate::raft::{Committed, Leadership, ProposeError, RaftNode};
 use common::{IdGen, NodeId};
-use manager_core::leader::image_search::ImagePulls;
+use manager_core::features::image_search::ImagePulls;
 use manager_core::leader::{AgentCommand, Input, Leader, Output, SessionId, Uplink};
 use manager_core::state::change::{Atomicity, Batch, Change, Event, NetworkChange};
 use runtime::net::link::Link;

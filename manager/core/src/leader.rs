@@ -7,25 +7,18 @@
 //! Only the committed [`State`] survives a change of leader. The agents report everything else to
 //! the new leader, which assumes that the previous leader granted leases until the change.
 
-pub mod alert_monitor;
 pub mod assignments;
-pub mod builders;
 pub mod config_assignments;
-pub mod image_search;
-pub mod image_updates;
 mod inherited_tasks;
 pub mod liveness;
-pub mod log_reader;
 pub mod membership;
 mod network_faults;
 pub mod network_map;
 mod pending_reports;
-pub mod prefetch;
 mod proposal;
 mod rounds;
 mod scaled_services;
 mod sessions;
-pub mod spare_copies;
 
 pub use network_faults::Uplink;
 pub use pending_reports::ReportedNodeState;

@@ -7,6 +7,7 @@
 // Only in crates that match on no third-party enums: those need wildcard arms.
 #![deny(clippy::wildcard_enum_match_arm)]
 
+pub mod features;
 pub mod leader;
 pub mod planner;
 pub mod requests;

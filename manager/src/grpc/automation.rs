@@ -7,7 +7,7 @@ use super::status::select_services;
 use crate::image_updates::{Chooser, newest};
 use crate::manager::Manager;
 use common::service::Service;
-use manager_core::leader::image_updates::{is_newer, was_rejected};
+use manager_core::features::image_updates::{is_newer, was_rejected};
 use manager_core::requests::automation::{self, Action};
 use manager_core::state::lookup;
 use proto::v1;

@@ -1,5 +1,5 @@
 //! Image builds: passes the context on to the nodes, and their output to the client.
-//! `manager_core::leader::builders` chooses the nodes.
+//! `manager_core::features::builders` chooses the nodes.
 
 use super::control::resolve;
 use super::image_versions::{ask_registry, record_builds};
@@ -12,7 +12,7 @@ use common::NodeId;
 use common::image::platform::Platform;
 use common::image::{ImageRef, build_digest};
 use futures_util::future::join_all;
-use manager_core::leader::builders::{self, BuildTarget, Builder, Builders};
+use manager_core::features::builders::{self, BuildTarget, Builder, Builders};
 use manager_core::requests::image_versions;
 use proto::v1;
 use proto::v1::build_image_request::Of as Input;

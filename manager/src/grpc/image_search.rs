@@ -1,4 +1,4 @@
-//! Answers nodes that look for an image. `manager_core::leader::image_search` decides.
+//! Answers nodes that look for an image. `manager_core::features::image_search` decides.
 
 use super::{Reply, registries};
 use crate::leader::LeaderHandle;
@@ -9,8 +9,8 @@ use common::image::{ImageRef, NodeImage};
 use common::network::ports;
 use common::node::Node;
 use common::{NodeId, Timestamp};
+use manager_core::features::image_search::{ImagePulls, PulledImage, WAIT_LIMIT};
 use manager_core::leader::Leader;
-use manager_core::leader::image_search::{ImagePulls, PulledImage, WAIT_LIMIT};
 use proto::v1;
 use runtime::supervisor::OnFailure;
 use std::convert::Infallible;

@@ -1,5 +1,5 @@
 //! Service logs: opens streams to the nodes that have the logs, and forwards the lines to a client.
-//! `manager_core::leader::log_reader` decides which nodes must send which logs.
+//! `manager_core::features::log_reader` decides which nodes must send which logs.
 
 use crate::manager::Manager;
 use crate::node_streams::{NodeStream, NodeStreamError, NodeStreams};
@@ -7,7 +7,7 @@ use crate::raft::ProposeError;
 use common::{NodeId, TaskId};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use manager_core::leader::log_reader::{
+use manager_core::features::log_reader::{
     LineSource, LogReader, MissingLogs, Output, Query, SubscriptionEnd, SubscriptionId, Target,
 };
 use manager_core::state::{State, lookup};

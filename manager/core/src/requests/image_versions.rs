@@ -1,7 +1,7 @@
 //! Decides which version of its image a service gets. A tag can move to a newer version, so the
 //! spec contains the digest of one version: `redis:7@sha256:…`.
 
-use crate::leader::builders::Builder;
+use crate::features::builders::Builder;
 use crate::planner::reported_state::ReportedState;
 use crate::state::State;
 use crate::state::automation::AutomationChange;

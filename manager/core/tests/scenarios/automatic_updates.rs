@@ -6,7 +6,7 @@ use common::automation::{AutoUpdate, Follow};
 use common::image::{ImageRef, NodeImage, build_digest};
 use common::service::Service;
 use common::{IdGen, NodeId, Stamp};
-use manager_core::leader::builders::Builder;
+use manager_core::features::builders::Builder;
 use manager_core::leader::{Hello, Input, Leader, SessionId};
 use manager_core::planner::reported_state::ReportedState;
 use manager_core::requests::create_service;

@@ -5,7 +5,7 @@ use common::node::{DownReason, Node, NodeKind, NodeSpec, NodeState, Role};
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::task::{DesiredState, Observation, Placement, Slot, Task, TaskState, TaskStatus};
 use common::{NodeId, ServiceId, Stamp, TaskId, Timestamp, Version};
-use manager_core::leader::log_reader::{
+use manager_core::features::log_reader::{
     LineSource, LogReader, MissingLogs, Output, Query, SubscriptionEnd, SubscriptionId, Target,
 };
 use manager_core::state::State;

@@ -6,7 +6,7 @@ use common::image::NodeImage;
 use common::node::{DownReason, NodeState};
 use common::service::ServiceSpec;
 use common::{IdGen, NodeId, Timestamp};
-use manager_core::leader::spare_copies::SpareCopies;
+use manager_core::features::spare_copies::SpareCopies;
 use manager_core::planner::reported_state::ReportedState;
 use manager_core::requests;
 use manager_core::state::State;

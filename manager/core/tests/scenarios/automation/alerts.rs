@@ -6,7 +6,7 @@ use common::node::load::NodeLoad;
 use common::service::Mode;
 use common::{IdGen, NodeId, Stamp};
 use expect_test::expect;
-use manager_core::leader::alert_monitor::AlertMonitor;
+use manager_core::features::alert_monitor::AlertMonitor;
 use manager_core::state::alerts::AlertChange;
 use manager_core::state::change::Change;
 use manager_core::status::{ClusterView, Quorum, problems};

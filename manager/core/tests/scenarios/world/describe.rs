@@ -4,7 +4,7 @@ use super::World;
 use common::TaskId;
 use common::service::update::UpdateFailure;
 use common::task::{DesiredState, Slot, Task};
-use manager_core::leader::builders::{self, BuildTarget, Builder, Builders};
+use manager_core::features::builders::{self, BuildTarget, Builder, Builders};
 use manager_core::planner::reported_state::ReportedState;
 use manager_core::state::State;
 use manager_core::state::change::{Change, VolumeChange};

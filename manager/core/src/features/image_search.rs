@@ -1,7 +1,7 @@
 //! Decides where a node gets an image that it lacks: from other nodes, or from the registry. One
 //! node at a time pulls an image, so that a slow line or a rate limit counts only once.
 
-use super::Leader;
+use crate::leader::Leader;
 use common::image::platform::Platform;
 use common::image::{ImageRef, NodeImage};
 use common::node::{Node, Role};
