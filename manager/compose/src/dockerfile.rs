@@ -1,6 +1,6 @@
 //! Finds the images that a Dockerfile uses. Errors are left to the builder.
 
-use crate::interpolate::expand;
+use crate::passes::interpolate::expand;
 use common::image::ImageRef;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,11 @@
 //! Variables for interpolation. The shell's variables override those from `.env` files.
 
-use crate::dotenv;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
+
+/// A name and its value. `None` if the line has no `=`: the value comes from the environment.
+pub(crate) type Assignment = (String, Option<String>);
 
 #[derive(Clone, Default)]
 pub(crate) struct Environment {
@@ -43,9 +45,9 @@ impl Environment {
     /// files override earlier ones.
     pub(crate) fn with_env_files(
         overrides: Rc<Environment>,
-        assignments: Vec<dotenv::Assignment>,
+        assignments: Vec<Assignment>,
     ) -> Environment {
-        let set = |(name, value): dotenv::Assignment| Some((name, value?));
+        let set = |(name, value): Assignment| Some((name, value?));
         let variables = assignments.into_iter().filter_map(set).collect();
         Environment {
             overrides: Some(overrides),

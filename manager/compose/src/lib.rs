@@ -14,32 +14,21 @@
 
 #![deny(clippy::wildcard_enum_match_arm)]
 
-mod budget;
 pub mod dockerfile;
 pub mod dockerignore;
-mod dotenv;
 mod environment;
-mod extends;
-mod include;
-mod interpolate;
 mod load;
-mod loader;
-mod merge;
 pub mod model;
-mod parse;
+mod passes;
 mod problem;
 mod read;
-mod references;
-mod render;
-mod resolve;
+mod request;
 pub mod schema;
-mod select;
 pub mod shell_words;
-mod short_syntax;
+mod source;
 pub mod spec;
-mod yaml_node;
+mod yaml;
 
-pub use load::{
-    FileError, FileReader, Loaded, Merged, Request, STANDARD_INPUT, Strictness, load, merge_only,
-};
+pub use load::{Loaded, Merged, load, merge_only};
 pub use problem::{Problem, Problems};
+pub use request::{FileError, FileReader, Request, STANDARD_INPUT, Strictness};

@@ -1,57 +1,16 @@
 //! Runs all passes: from a [`Request`] to a [`Loaded`] project.
 
 use crate::environment::Environment;
-use crate::loader::{FileContext, Loader, parent};
 use crate::model::Project;
+use crate::passes::loader::{FileContext, Loader, parent};
+use crate::passes::{include, interpolate, merge, references, resolve, select};
 use crate::problem::{Fault, Problem, Problems, Report, quote};
-use crate::yaml_node::{Position, Sources, Value, YamlNode, tidy};
-use crate::{include, interpolate, merge, read, references, render, resolve, schema, select};
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use crate::request::{FileReader, Request, STANDARD_INPUT, Strictness};
+use crate::source::{Position, Sources, tidy};
+use crate::yaml::node::{Value, YamlNode};
+use crate::yaml::render;
+use crate::{read, schema};
 use std::rc::Rc;
-
-/// The file name that means standard input.
-pub const STANDARD_INPUT: &str = "-";
-
-/// Reads files for the loader.
-pub trait FileReader {
-    /// Returns the contents of a file. The loader uses at most `bytes_max` bytes, so the reader may
-    /// truncate longer files. The path is absolute, or [`STANDARD_INPUT`], which is read only once.
-    fn read(&self, path: &Path, bytes_max: usize) -> Result<Vec<u8>, FileError>;
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum FileError {
-    Missing,
-    /// The reason, as part of an error message.
-    Unreadable(String),
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Request {
-    /// Later files override earlier ones. `-` is standard input.
-    pub files: Vec<PathBuf>,
-    /// The user's current directory, as an absolute path.
-    pub current_directory: PathBuf,
-    /// The base directory of relative paths. Default: the directory of the first file.
-    pub project_directory: Option<PathBuf>,
-    pub environment: BTreeMap<String, String>,
-    /// Replaces the `.env` file in the project directory. Later files override earlier ones.
-    pub env_files: Vec<PathBuf>,
-    pub profiles: Vec<String>,
-    /// Selects these services and their dependencies. Empty: all services.
-    pub services: Vec<String>,
-    /// Overrides the top-level `name` of the files.
-    pub stack: Option<String>,
-    pub strictness: Strictness,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Strictness {
-    Lenient,
-    /// Warnings are errors.
-    Strict,
-}
 
 #[derive(Debug)]
 pub struct Loaded {

@@ -1,7 +1,7 @@
 //! Errors and warnings about compose files, each on one line with its source location.
 
-use crate::load::Strictness;
-use crate::yaml_node::{Position, Sources};
+use crate::request::Strictness;
+use crate::source::{Position, Sources};
 use std::cell::RefCell;
 use std::fmt;
 

@@ -9,11 +9,10 @@ mod options;
 mod service;
 mod top;
 
-pub(crate) use options::OPTIONS;
-
 use crate::model::{Project, ServiceNetwork};
 use crate::problem::{Fault, Report};
-use crate::yaml_node::{Sources, YamlNode};
+use crate::source::Sources;
+use crate::yaml::node::YamlNode;
 use fields::Fields;
 
 /// Always returns a project. The report contains an error for each value that could not be read.

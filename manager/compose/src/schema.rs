@@ -8,8 +8,7 @@ mod keys;
 pub(crate) use keys::{INCLUDE, TOP};
 
 use crate::problem::{Fault, Report, quote};
-use crate::shell_words::parse_bool;
-use crate::yaml_node::{Entry, Value, YamlNode};
+use crate::yaml::node::{Entry, Value, YamlNode, is_empty_or_false, parse_bool};
 use std::collections::BTreeMap;
 
 /// A mapping with a fixed set of keys.
@@ -19,7 +18,7 @@ pub struct Object {
     pub(crate) name: &'static str,
     /// Several keys of the same kind are separated by spaces.
     keys: &'static [(&'static str, Key)],
-    /// The keys that `read::options` declares.
+    /// More keys, in the same form: the options of containers.
     options: &'static [(&'static str, Key)],
 }
 
@@ -77,16 +76,6 @@ pub(crate) fn check(node: &YamlNode, object: &'static Object, report: &Report) {
             // `read` reports the wrong type.
             (Key::Value | Key::Flag | Key::Named(_) | Key::List(_), _) => {}
         }
-    }
-}
-
-/// Such a value has no effect, so the key needs no message.
-pub(crate) fn is_empty_or_false(node: &YamlNode) -> bool {
-    match &node.value {
-        Value::Null => true,
-        Value::Text(text) => matches!(text.text.as_str(), "" | "false" | "no"),
-        Value::List(list) => list.is_empty(),
-        Value::Map(map) => map.is_empty(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Splits a command string into words like a shell, and parses booleans.
+//! Splits a command string into words like a shell.
 
 /// Whitespace separates words. Only quotes and backslashes have a special meaning: as in Docker
 /// Compose, `#` does not start a comment. In the crate `shlex`, it does.
@@ -38,15 +38,6 @@ fn double_quoted(rest: &mut std::str::Chars<'_>, word: &mut String) -> Result<()
             },
             c => word.push(c),
         }
-    }
-}
-
-/// Accepts the booleans of YAML 1.1 and 1.2 in any case.
-pub(crate) fn parse_bool(text: &str) -> Option<bool> {
-    match text.to_ascii_lowercase().as_str() {
-        "true" | "yes" | "on" | "y" => Some(true),
-        "false" | "no" | "off" | "n" => Some(false),
-        _ => None,
     }
 }
 

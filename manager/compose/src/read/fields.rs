@@ -6,8 +6,8 @@
 use crate::model::Pairs;
 use crate::problem::{Fault, Report, quote};
 use crate::schema::{Key, Object, TOP};
-use crate::shell_words::parse_bool;
-use crate::yaml_node::{Entry, Map, Position, Sources, Style, Value, YamlNode};
+use crate::source::{Position, Sources};
+use crate::yaml::node::{Entry, Map, Style, Value, YamlNode, parse_bool};
 use common::formats::units::{BadQuantity, parse_bytes, parse_cpus, parse_duration};
 use std::collections::BTreeMap;
 use std::fmt::Display;

@@ -2,9 +2,8 @@
 
 use super::fields::{Fields, parse_address};
 use crate::problem::{Fault, quote};
-use crate::schema::Key;
 use crate::shell_words;
-use crate::yaml_node::Value;
+use crate::yaml::node::Value;
 use common::container::{
     CgroupNamespace, ContainerSpec, HostAddress, ImageShare, IpcNamespace, PidNamespace,
     PullPolicy, STOP_GRACE_DEFAULT, Swap, UserNamespace, UtsNamespace,
@@ -14,71 +13,58 @@ use std::fmt::Display;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-/// Defines `read`, which calls a method of `Fields` for each option, and adds the keys to the
-/// schema.
-macro_rules! options {
-    (@key flag) => { Key::Flag };
-    (@key is_set) => { Key::Flag };
-    (@key $method:ident) => { Key::Value };
-    ($($($field:ident).+ = $method:ident($key:literal $(, $argument:expr)*);)*) => {
-        pub(crate) const OPTIONS: &[(&str, Key)] = &[$(($key, options!(@key $method))),*];
+/// Sets the options. Each key must also be in the schema.
+pub(super) fn read(fields: &Fields<'_>, container: &mut ContainerSpec) {
+    container.pull_policy = fields.pull_policy("pull_policy");
+    container.image_share = fields.choice_or_default("x-image-share", ImageShare::VALUES);
+    container.platform = fields.parsed("platform");
+    container.entrypoint = fields.command("entrypoint");
+    container.args = fields.command("command");
+    container.env = fields.environment("environment");
+    container.labels = fields.pairs("labels");
+    container.annotations = fields.pairs("annotations");
+    container.hostname = fields.non_empty_text("hostname");
+    container.domain_name = fields.non_empty_text("domainname");
+    container.workdir = fields.non_empty_text("working_dir");
+    container.user = fields.non_empty_text("user");
+    container.groups = fields.texts("group_add");
+    container.stop_signal = fields.non_empty_text("stop_signal");
+    container.stop_grace = fields.duration_or("stop_grace_period", STOP_GRACE_DEFAULT);
+    container.init = fields.flag("init");
+    container.tty = fields.is_set("tty");
+    container.stdin_open = fields.is_set("stdin_open");
+    container.read_only = fields.is_set("read_only");
+    container.dns.servers = fields.parsed_list("dns", parse_address);
+    container.dns.search = fields.texts("dns_search");
+    container.dns.options = fields.texts("dns_opt");
+    container.extra_hosts = fields.extra_hosts("extra_hosts");
 
-        pub(super) fn read(fields: &Fields<'_>, container: &mut ContainerSpec) {
-            $(container.$($field).+ = fields.$method($key $(, $argument)*);)*
-        }
-    };
-}
-
-// A new option is one line here.
-options! {
-    pull_policy = pull_policy("pull_policy");
-    image_share = choice_or_default("x-image-share", ImageShare::VALUES);
-    platform = parsed("platform");
-    entrypoint = command("entrypoint");
-    args = command("command");
-    env = environment("environment");
-    labels = pairs("labels");
-    annotations = pairs("annotations");
-    hostname = non_empty_text("hostname");
-    domain_name = non_empty_text("domainname");
-    workdir = non_empty_text("working_dir");
-    user = non_empty_text("user");
-    groups = texts("group_add");
-    stop_signal = non_empty_text("stop_signal");
-    stop_grace = duration_or("stop_grace_period", STOP_GRACE_DEFAULT);
-    init = flag("init");
-    tty = is_set("tty");
-    stdin_open = is_set("stdin_open");
-    read_only = is_set("read_only");
-    dns.servers = parsed_list("dns", parse_address);
-    dns.search = texts("dns_search");
-    dns.options = texts("dns_opt");
-    extra_hosts = extra_hosts("extra_hosts");
-    kernel.privileged = is_set("privileged");
-    kernel.capabilities_added = texts("cap_add");
-    kernel.capabilities_dropped = texts("cap_drop");
-    kernel.security_options = texts("security_opt");
-    kernel.device_cgroup_rules = texts("device_cgroup_rules");
-    kernel.pid = namespace("pid", PidNamespace::VALUES);
-    kernel.ipc = namespace("ipc", IpcNamespace::VALUES);
-    kernel.uts = namespace("uts", UtsNamespace::VALUES);
-    kernel.user_namespace = namespace("userns_mode", UserNamespace::VALUES);
-    kernel.cgroup = namespace("cgroup", CgroupNamespace::VALUES);
-    kernel.cgroup_parent = non_empty_text("cgroup_parent");
-    kernel.runtime = non_empty_text("runtime");
-    kernel.storage_options = pairs("storage_opt");
-    kernel.sysctls = pairs("sysctls");
-    kernel.shm_bytes = bytes("shm_size");
-    kernel.oom_kill_disable = is_set("oom_kill_disable");
-    kernel.oom_score_adjustment = in_range("oom_score_adj", -1000, 1000);
-    kernel.memory_swap = swap("memswap_limit");
-    kernel.memory_swappiness = in_range("mem_swappiness", 0, 100);
-    kernel.cpu_shares = number("cpu_shares");
-    kernel.cpu_period_micros = micros("cpu_period");
-    kernel.cpu_quota_micros = quota("cpu_quota");
-    kernel.cpu_realtime_period_micros = micros("cpu_rt_period");
-    kernel.cpu_realtime_runtime_micros = micros("cpu_rt_runtime");
-    kernel.cpu_set = non_empty_text("cpuset");
+    let kernel = &mut container.kernel;
+    kernel.privileged = fields.is_set("privileged");
+    kernel.capabilities_added = fields.texts("cap_add");
+    kernel.capabilities_dropped = fields.texts("cap_drop");
+    kernel.security_options = fields.texts("security_opt");
+    kernel.device_cgroup_rules = fields.texts("device_cgroup_rules");
+    kernel.pid = fields.namespace("pid", PidNamespace::VALUES);
+    kernel.ipc = fields.namespace("ipc", IpcNamespace::VALUES);
+    kernel.uts = fields.namespace("uts", UtsNamespace::VALUES);
+    kernel.user_namespace = fields.namespace("userns_mode", UserNamespace::VALUES);
+    kernel.cgroup = fields.namespace("cgroup", CgroupNamespace::VALUES);
+    kernel.cgroup_parent = fields.non_empty_text("cgroup_parent");
+    kernel.runtime = fields.non_empty_text("runtime");
+    kernel.storage_options = fields.pairs("storage_opt");
+    kernel.sysctls = fields.pairs("sysctls");
+    kernel.shm_bytes = fields.bytes("shm_size");
+    kernel.oom_kill_disable = fields.is_set("oom_kill_disable");
+    kernel.oom_score_adjustment = fields.in_range("oom_score_adj", -1000, 1000);
+    kernel.memory_swap = fields.swap("memswap_limit");
+    kernel.memory_swappiness = fields.in_range("mem_swappiness", 0, 100);
+    kernel.cpu_shares = fields.number("cpu_shares");
+    kernel.cpu_period_micros = fields.micros("cpu_period");
+    kernel.cpu_quota_micros = fields.quota("cpu_quota");
+    kernel.cpu_realtime_period_micros = fields.micros("cpu_rt_period");
+    kernel.cpu_realtime_runtime_micros = fields.micros("cpu_rt_runtime");
+    kernel.cpu_set = fields.non_empty_text("cpuset");
 }
 
 impl Fields<'_> {

@@ -4,7 +4,7 @@ use super::fields::Fields;
 use super::{automation, deploy, mounts, network, options};
 use crate::model::{Build, ConfigRef, Dependency, Service};
 use crate::problem::{Fault, quote};
-use crate::yaml_node::YamlNode;
+use crate::yaml::node::YamlNode;
 use common::container::{ContainerSpec, Device, HealthCheck, Logging, Probe, ProbeCommand, Ulimit};
 use common::image::platform::BadPlatform;
 use common::image::{BadImage, ImageRef};

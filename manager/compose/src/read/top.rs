@@ -3,8 +3,7 @@
 use super::fields::Fields;
 use crate::model::{AddressPool, ConfigDefinition, Content, Network, Owner, Volume};
 use crate::problem::{Fault, quote};
-use crate::shell_words::parse_bool;
-use crate::yaml_node::Value;
+use crate::yaml::node::{Value, parse_bool};
 use common::secret::Secret;
 use common::volume::VolumePolicy;
 use std::net::IpAddr;

@@ -1,8 +1,7 @@
-//! The tables of keys. `read::options` declares most options of containers.
+//! The tables of keys. Each table is one kind of mapping in a compose file.
 
 use super::Key::{Flag, Ignored, List, Mapping, Named, Refused, Value};
 use super::{Key, Object};
-use crate::read::OPTIONS;
 
 const fn object(name: &'static str) -> Object {
     Object {
@@ -70,6 +69,40 @@ static SECRET: Object = object("a secret").with(&[
     ("driver_opts", Ignored(MANAGER_STORE)),
     ("template_driver", TEMPLATE_DRIVER),
 ]);
+
+/// The keys of a service that `read::options` reads.
+const OPTIONS: &[(&str, Key)] = &[
+    (
+        "pull_policy x-image-share platform entrypoint command",
+        Value,
+    ),
+    ("environment labels annotations hostname domainname", Value),
+    (
+        "working_dir user group_add stop_signal stop_grace_period",
+        Value,
+    ),
+    ("dns dns_search dns_opt extra_hosts cap_add cap_drop", Value),
+    (
+        "security_opt device_cgroup_rules pid ipc uts userns_mode",
+        Value,
+    ),
+    (
+        "cgroup cgroup_parent runtime storage_opt sysctls shm_size",
+        Value,
+    ),
+    (
+        "oom_score_adj memswap_limit mem_swappiness cpu_shares",
+        Value,
+    ),
+    (
+        "cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpuset",
+        Value,
+    ),
+    (
+        "init tty stdin_open read_only privileged oom_kill_disable",
+        Flag,
+    ),
+];
 
 pub(super) static SERVICE: Object = Object {
     name: "a service",

@@ -1,6 +1,6 @@
 //! The configs and secrets of a project, with what is needed to create them.
 
-use super::{parse_name, stack_labels};
+use super::stack::{parse_name, stack_labels};
 use crate::load::Loaded;
 use crate::model::{ConfigDefinition, Content, Named, Pairs};
 use crate::problem::{Problems, Report};

@@ -1,6 +1,6 @@
 //! The specs of the networks that a stack creates.
 
-use super::{NODE_NETWORKS, fault, parse_name, stack, stack_labels};
+use super::stack::{NODE_NETWORKS, fault, parse_name, stack, stack_labels};
 use crate::load::Loaded;
 use crate::model::{self, Owner};
 use crate::problem::{Fault, Report, quote};

@@ -1,8 +1,9 @@
 //! YAML parser: builds the tree, enforces size limits and records the position of every node.
 
-use crate::budget::{Budget, cost_of, cost_of_text};
 use crate::problem::{Fault, quote};
-use crate::yaml_node::{Entry, Map, MergeMode, Position, SourceId, Style, Text, Value, YamlNode};
+use crate::source::{Position, SourceId};
+use crate::yaml::budget::{Budget, cost_of, cost_of_text};
+use crate::yaml::node::{Entry, Map, MergeMode, Style, Text, Value, YamlNode};
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, ScanError, Tag};
 use std::collections::BTreeMap;
 use std::rc::Rc;

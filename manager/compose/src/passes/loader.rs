@@ -1,13 +1,14 @@
 //! Reads and parses files. Holds the state shared by all passes: sources, report and budget.
 
-use crate::budget::{Budget, cost_of_bytes, cost_of_text};
-use crate::dotenv::{self, Assignment};
-use crate::environment::Environment;
-use crate::interpolate::{self, Lookup};
-use crate::load::{FileError, FileReader, Request, STANDARD_INPUT};
+use crate::environment::{Assignment, Environment};
+use crate::passes::interpolate::{self, Lookup};
+use crate::passes::{dotenv, extends, merge, short_syntax};
 use crate::problem::{Fault, Report, quote};
-use crate::yaml_node::{Position, SourceFile, SourceId, Sources, Value, YamlNode, tidy};
-use crate::{extends, merge, parse, short_syntax};
+use crate::request::{FileError, FileReader, Request, STANDARD_INPUT};
+use crate::source::{Position, SourceFile, SourceId, Sources, tidy};
+use crate::yaml::budget::{Budget, cost_of_bytes, cost_of_text};
+use crate::yaml::node::{Value, YamlNode};
+use crate::yaml::parse;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 

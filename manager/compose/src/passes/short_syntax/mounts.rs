@@ -1,7 +1,8 @@
 //! Short syntax of volumes and devices: `SOURCE:TARGET:MODE`.
 
 use crate::problem::{Fault, quote};
-use crate::yaml_node::{Position, YamlNode};
+use crate::source::Position;
+use crate::yaml::node::YamlNode;
 
 const EXPECTED: &str =
     "write [SOURCE:]TARGET[:MODE]; paths that contain colons need the long syntax";

@@ -1,8 +1,9 @@
 //! The options of a task and its container that refer to other parts of the project.
 
-use super::{ServiceConverter, stack_labels};
+use super::ServiceConverter;
 use crate::model::ConfigRef;
 use crate::problem::quote;
+use crate::spec::stack::stack_labels;
 use common::ConfigId;
 use common::config::{self, CONFIG_MODE_DEFAULT, ConfigKind};
 use common::container::ContainerSpec;

@@ -1,7 +1,8 @@
 //! The networks, aliases and published ports of a service.
 
-use super::{NODE_NETWORKS, ServiceConverter};
+use super::ServiceConverter;
 use crate::model::{Attachment, Link, Named, Port, Service, ServiceNetwork};
+use crate::spec::stack::NODE_NETWORKS;
 use common::Name;
 use common::container::ContainerNetwork;
 use common::service::Mode;

@@ -1,16 +1,14 @@
 //! Parser for `.env` files and for the `env_file` of a service.
 
-use crate::interpolate::{Lookup, expand_at};
+use crate::environment::Assignment;
+use crate::passes::interpolate::{Lookup, expand_at};
 use crate::problem::{Fault, Report, quote};
-use crate::yaml_node::{Position, SourceId};
+use crate::source::{Position, SourceId};
 use std::collections::BTreeMap;
 
 pub(crate) const FILE_BYTES_MAX: usize = 1 << 20;
 /// Values can refer to earlier variables, so their size can double with every line.
 const VALUES_BYTES_MAX: usize = 4 << 20;
-
-/// A name and its value. `None` if the line has no `=`: the value comes from the environment.
-pub(crate) type Assignment = (String, Option<String>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
@@ -200,7 +198,7 @@ mod tests {
     use super::*;
 
     fn shown(text: &str, format: Format) -> String {
-        let file = crate::yaml_node::Sources::default().add(crate::yaml_node::SourceFile {
+        let file = crate::source::Sources::default().add(crate::source::SourceFile {
             shown: String::new(),
             directory: Default::default(),
             environment: Default::default(),

@@ -1,9 +1,10 @@
 //! Variable interpolation: `$NAME` and `${NAME:-default}` in values.
 
-use crate::budget::{Budget, cost_of_text};
 use crate::environment::Environment;
 use crate::problem::{Fault, Report, quote};
-use crate::yaml_node::{Position, Value, YamlNode};
+use crate::source::Position;
+use crate::yaml::budget::{Budget, cost_of_text};
+use crate::yaml::node::{Value, YamlNode};
 
 /// Nesting limit for defaults. Each level is a recursive call.
 const DEPTH_MAX: usize = 16;

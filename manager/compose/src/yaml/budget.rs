@@ -3,7 +3,8 @@
 //! Aliases, `extends` and variables can make a small file expand to gigabytes.
 
 use crate::problem::Fault;
-use crate::yaml_node::{Position, Value, YamlNode};
+use crate::source::Position;
+use crate::yaml::node::{Value, YamlNode};
 
 /// A tree of this cost takes a few dozen megabytes. Real stacks need about 1% of it.
 const COST_MAX: usize = 250_000;

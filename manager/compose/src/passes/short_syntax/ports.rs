@@ -1,7 +1,8 @@
 //! Short syntax of ports: expands `127.0.0.1:8000-8001:80-81/tcp` to a list of single ports.
 
 use crate::problem::{Fault, Report, quote};
-use crate::yaml_node::{Entry, Position, Value, YamlNode};
+use crate::source::Position;
+use crate::yaml::node::{Entry, Value, YamlNode};
 
 const EXPECTED: &str = "write [IP:][PUBLISHED:]TARGET[/tcp|udp|sctp] with ports from 1 to 65535 or \
                         ranges such as 8000-8010";

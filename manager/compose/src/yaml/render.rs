@@ -1,7 +1,6 @@
 //! Prints a resolved tree as YAML or JSON, with sorted keys and without variables.
 
-use crate::schema::is_empty_or_false;
-use crate::yaml_node::{Entry, Style, Text, Value, YamlNode};
+use crate::yaml::node::{Entry, Style, Text, Value, YamlNode, is_empty_or_false};
 
 /// The top-level keys in output order.
 const TOP: [&str; 7] = [

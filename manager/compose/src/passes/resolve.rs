@@ -1,11 +1,11 @@
 //! Makes the tree self-contained: absolute paths, variables from env files, image names.
 
-use crate::dotenv::Format;
-use crate::loader::{Loader, Need};
+use crate::passes::dotenv::Format;
+use crate::passes::loader::{Loader, Need};
 use crate::problem::{Fault, quote};
 use crate::schema;
-use crate::shell_words::parse_bool;
-use crate::yaml_node::{Entry, Map, Position, Value, YamlNode};
+use crate::source::Position;
+use crate::yaml::node::{Entry, Map, Value, YamlNode, is_empty_or_false, parse_bool};
 
 pub(crate) fn resolve(
     loader: &mut Loader<'_>,
@@ -123,10 +123,7 @@ fn set_default_image(service: &mut YamlNode, [stack, name]: [&str; 2]) {
     let Some(map) = service.as_map_mut() else {
         return;
     };
-    let is_set = |key| {
-        map.get(key)
-            .is_some_and(|it| !schema::is_empty_or_false(&it.node))
-    };
+    let is_set = |key| map.get(key).is_some_and(|it| !is_empty_or_false(&it.node));
     if is_set("image") || !is_set("build") {
         return;
     }

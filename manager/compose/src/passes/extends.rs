@@ -1,10 +1,11 @@
 //! `extends`: a service inherits the configuration of another service.
 
-use crate::budget::cost_of;
-use crate::loader::{FileContext, Loader, parent};
-use crate::merge::merge_services;
+use crate::passes::loader::{FileContext, Loader, parent};
+use crate::passes::merge::merge_services;
 use crate::problem::{Fault, quote};
-use crate::yaml_node::{MergeMode, Position, YamlNode};
+use crate::source::Position;
+use crate::yaml::budget::cost_of;
+use crate::yaml::node::{MergeMode, YamlNode};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,8 @@
 //! Reports networks, volumes, configs and secrets that services use but that are not defined.
 
 use crate::problem::{Fault, Report, quote};
-use crate::yaml_node::{Position, YamlNode};
+use crate::source::Position;
+use crate::yaml::node::YamlNode;
 
 pub(crate) fn check(tree: &YamlNode, report: &Report) {
     for (_, entry) in tree.map_at("services") {

@@ -1,8 +1,9 @@
 //! The mounts of a service.
 
-use super::{ServiceConverter, fault, stack_labels};
+use super::ServiceConverter;
 use crate::model::Owner;
 use crate::problem::quote;
+use crate::spec::stack::{fault, stack_labels};
 use common::container::{BindMount, Mount, MountSource, VolumeMount, is_volume_name};
 use common::service::placeholder::has_placeholders;
 use common::volume::VolumePolicy;

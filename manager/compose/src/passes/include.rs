@@ -1,10 +1,10 @@
 //! `include`: adds the services, networks, volumes, configs and secrets of other compose files.
 
-use crate::loader::{FileContext, Loader, parent};
-use crate::merge::apply_removals;
+use crate::passes::loader::{FileContext, Loader, parent};
+use crate::passes::merge::apply_removals;
 use crate::problem::{Fault, quote};
 use crate::schema;
-use crate::yaml_node::{Entry, Map, Value, YamlNode};
+use crate::yaml::node::{Entry, Map, Value, YamlNode};
 use std::path::PathBuf;
 
 const DEPTH_MAX: usize = 16;

@@ -4,8 +4,8 @@
 //! that no remaining service uses.
 
 use crate::problem::{Fault, Report, quote};
-use crate::shell_words::parse_bool;
-use crate::yaml_node::{Map, Position, YamlNode};
+use crate::source::Position;
+use crate::yaml::node::{Map, YamlNode, parse_bool};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) fn select(

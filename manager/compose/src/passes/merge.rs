@@ -3,7 +3,7 @@
 //! Both trees use the long syntax. Mappings merge key by key, and lists are appended. The tables
 //! below hold the exceptions.
 
-use crate::yaml_node::{Entry, Map, MergeMode, Value, YamlNode};
+use crate::yaml::node::{Entry, Map, MergeMode, Value, YamlNode};
 
 /// How the lists under one key are merged.
 #[derive(Debug, Clone, Copy)]

@@ -7,7 +7,8 @@ mod mounts;
 mod ports;
 
 use crate::problem::{Fault, Report, quote};
-use crate::yaml_node::{Entry, Map, MergeMode, Position, Value, YamlNode};
+use crate::source::Position;
+use crate::yaml::node::{Entry, Map, MergeMode, Value, YamlNode};
 
 /// Converts the value of one key.
 type Rule = fn(&mut YamlNode, &Report);

@@ -1,0 +1,47 @@
+//! The input of the loader: what to load, and where the files come from.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// The file name that means standard input.
+pub const STANDARD_INPUT: &str = "-";
+
+/// Reads files for the loader.
+pub trait FileReader {
+    /// Returns the contents of a file. The loader uses at most `bytes_max` bytes, so the reader may
+    /// truncate longer files. The path is absolute, or [`STANDARD_INPUT`], which is read only once.
+    fn read(&self, path: &Path, bytes_max: usize) -> Result<Vec<u8>, FileError>;
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum FileError {
+    Missing,
+    /// The reason, as part of an error message.
+    Unreadable(String),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Request {
+    /// Later files override earlier ones. `-` is standard input.
+    pub files: Vec<PathBuf>,
+    /// The user's current directory, as an absolute path.
+    pub current_directory: PathBuf,
+    /// The base directory of relative paths. Default: the directory of the first file.
+    pub project_directory: Option<PathBuf>,
+    pub environment: BTreeMap<String, String>,
+    /// Replaces the `.env` file in the project directory. Later files override earlier ones.
+    pub env_files: Vec<PathBuf>,
+    pub profiles: Vec<String>,
+    /// Selects these services and their dependencies. Empty: all services.
+    pub services: Vec<String>,
+    /// Overrides the top-level `name` of the files.
+    pub stack: Option<String>,
+    pub strictness: Strictness,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Strictness {
+    Lenient,
+    /// Warnings are errors.
+    Strict,
+}

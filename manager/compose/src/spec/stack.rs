@@ -1,0 +1,48 @@
+//! What the specs of one stack have in common: its name, its label and the checks of names.
+
+use crate::load::Loaded;
+use crate::model::Pairs;
+use crate::problem::{Fault, Report, quote};
+use common::Name;
+use common::name::BadName;
+
+/// Docker's label, so that existing tools recognize the stack.
+const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// Networks that exist on every node. Swarm files use them as external networks.
+pub(super) const NODE_NETWORKS: [&str; 2] = ["host", "none"];
+
+pub(super) fn fault(loaded: &Loaded, path: &[&str], text: impl Into<String>) -> Fault {
+    Fault::new(loaded.position(path), text)
+}
+
+/// Reports an invalid name of a resource at this path.
+pub(super) fn parse_name(
+    loaded: &Loaded,
+    report: &Report,
+    path: &[&str],
+    kind: &str,
+    name: &str,
+) -> Option<Name> {
+    report.ok(name.parse::<Name>().map_err(|BadName { given, reason }| {
+        fault(
+            loaded,
+            path,
+            format!("{} is not a valid {kind} name: {reason}", quote(&given)),
+        )
+    }))
+}
+
+pub(super) fn stack(loaded: &Loaded) -> Name {
+    loaded
+        .project
+        .name
+        .parse()
+        .expect("`load` checks the stack name")
+}
+
+/// Adds the stack label, which every resource of a stack has.
+pub(super) fn stack_labels(loaded: &Loaded, own: &Pairs) -> Pairs {
+    let mut labels = own.clone();
+    labels.insert(STACK_LABEL.to_owned(), loaded.project.name.clone());
+    labels
+}
