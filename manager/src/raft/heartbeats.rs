@@ -28,7 +28,8 @@ pub(super) const HEARTBEAT_PERIOD: Duration = Duration::from_millis(400);
 const HEARTBEATS_QUEUED_MAX: usize = 2;
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// A leader is given up after one missing heartbeat, if its node does not respond to this node's
-/// agent either. It may grant leases for a moment longer, which `common::task::lease::MARGIN` covers.
+/// agent either. It may grant leases for a moment longer, which `common::task::lease::MARGIN`
+/// covers.
 const UNRESPONSIVE_LEADER_TIMEOUT: Duration = Duration::from_millis(600);
 /// After this time, the leader reports "no quorum" to users instead of letting them wait.
 pub(super) const QUORUM_LOST_AFTER: Duration = Duration::from_millis(1_500);
