@@ -284,7 +284,7 @@ fn check_netcheck(lab: &Lab) {
         .run(&[
             "sh",
             "-c",
-            &format!("iptables -D {rule}; nft delete table ip skep-5"),
+            &format!("iptables -D {rule}; nft delete table ip skep-6"),
         ])
         .ok();
     let testbox = binary("testbox").display().to_string();

@@ -66,19 +66,19 @@ pub enum RouteEntry {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Element {
     /// Addresses of the cluster: containers, virtual IPs and tunnels.
-    Pool(Subnet),
+    ClusterSubnet(Subnet),
     VirtualIps(Subnet),
     /// An encrypted network: packets from its addresses are accepted only from the encrypted
     /// tunnel.
     Encrypted(Subnet),
     /// A node's address on the host network.
-    Member(Ipv4Addr),
+    NodeAddress(Ipv4Addr),
     /// Another address of a node. Its connections may come from there, but not its tunnel packets.
-    OtherAddress(Ipv4Addr),
+    SecondaryNodeAddress(Ipv4Addr),
     /// One of several devices of this node on its host network. Tunnel packets may arrive on any.
     Uplink(u32),
     /// A bridge, and the tunnel address of another node that has a subnet of its network.
-    Inner(String, Ipv4Addr),
+    BridgePeer(String, Ipv4Addr),
     /// A bridge and its network's subnet.
     BridgeSubnet(String, Subnet),
     /// Address range of containers that are not tasks. They send DNS queries to the engine's name
@@ -107,7 +107,7 @@ pub enum Element {
     /// A limited port that the containers of this node may use.
     OpenToContainers(Protocol, u16),
     /// A node's MAC address in the tunnel, and its number.
-    Origin(MacAddress, u16),
+    IngressNode(MacAddress, u16),
     /// Sticky sessions: a client always reaches the same task.
     Sticky(Frontend),
     /// No task serves at the moment: packets are dropped, so that clients retry.

@@ -124,7 +124,7 @@ struct Plan<'a> {
 impl Plan<'_> {
     fn nodes(&mut self) {
         let peers = self.view.map.peers.values();
-        let members = peers.filter_map(|it| Some(Element::Member(Ipv4Peer::new(it)?.address)));
+        let members = peers.filter_map(|it| Some(Element::NodeAddress(Ipv4Peer::new(it)?.address)));
         self.desired.setup.elements.extend(members);
         self.other_addresses();
         let others = self
@@ -163,7 +163,7 @@ impl Plan<'_> {
             addresses
                 .copied()
                 .filter_map(ipv4)
-                .map(Element::OtherAddress),
+                .map(Element::SecondaryNodeAddress),
         );
 
         if self.host.uplinks.len() > 1 {
@@ -176,7 +176,7 @@ impl Plan<'_> {
             self.desired
                 .setup
                 .elements
-                .insert(Element::Pool(Subnet::single(node.inner.into())));
+                .insert(Element::ClusterSubnet(Subnet::single(node.inner.into())));
         }
         let Some(own) = own else { return };
         let needs_return_paths = self.needs_return_paths();
@@ -212,7 +212,7 @@ impl Plan<'_> {
                     number,
                     through: inner,
                 });
-                setup.elements.insert(Element::Origin(mac, number));
+                setup.elements.insert(Element::IngressNode(mac, number));
             }
         }
     }
@@ -265,7 +265,7 @@ impl Plan<'_> {
                 self.desired
                     .setup
                     .elements
-                    .insert(Element::Pool(segment.subnet));
+                    .insert(Element::ClusterSubnet(segment.subnet));
                 if let Some((name, bridge)) = self.bridge(*id) {
                     self.bridged_network(segment, &name, bridge);
                 }
@@ -372,7 +372,7 @@ impl Plan<'_> {
                 self.desired.setup.entries.insert(entry);
                 let access = self
                     .bridge(network)
-                    .map(|(name, _)| Element::Inner(name, through));
+                    .map(|(name, _)| Element::BridgePeer(name, through));
                 self.desired.setup.elements.extend(access);
             }
         }

@@ -239,24 +239,24 @@ fn nodes_and_networks_are_added_and_removed() {
                 6 sysctls
                 + Neighbor { inner: 10.9.0.2, mac: MacAddress([2, 115, 107, 0, 0, 2]), address: 192.168.0.2 }
                 + Node { inner: 10.9.0.2 }
-                + Pool(10.1.0.0/20)
-                + Pool(10.9.0.1/32)
-                + Pool(10.9.0.2/32)
-                + Member(192.168.0.1)
-                + Member(192.168.0.2)
+                + ClusterSubnet(10.1.0.0/20)
+                + ClusterSubnet(10.9.0.1/32)
+                + ClusterSubnet(10.9.0.2/32)
+                + NodeAddress(192.168.0.1)
+                + NodeAddress(192.168.0.2)
                 + LocalTask(10.1.1.2)
             created the bridge
                 6 sysctls
                 + Block { subnet: 10.1.2.0/24, through: 10.9.0.2 }
                 + VirtualIps { subnet: 10.1.15.0/24, device: 7 }
                 + VirtualIps(10.1.15.0/24)
-                + Inner("sk0000000000001", 10.9.0.2)
+                + BridgePeer("sk0000000000001", 10.9.0.2)
                 + BridgeSubnet("sk0000000000001", 10.1.0.0/20)
                 10.1.15.1 routes to {"10.1.1.2": 30, "10.1.2.2": 30}
             published a port
                 + ReturnPath { number: 2, through: 10.9.0.2 }
                 + PublishedTarget(10.1.1.2, Tcp, 80)
-                + Origin(MacAddress([2, 115, 107, 0, 0, 2]), 2)
+                + IngressNode(MacAddress([2, 115, 107, 0, 0, 2]), 2)
                 Tcp 8080 routes to {"10.1.1.2:80": 30, "10.1.2.2:80": 30}
                 delete conntrack Untranslated(Tcp, 8080)
             other node removed
@@ -267,16 +267,16 @@ fn nodes_and_networks_are_added_and_removed() {
                 - Node { inner: 10.9.0.2 }
                 - Block { subnet: 10.1.2.0/24, through: 10.9.0.2 }
                 - ReturnPath { number: 2, through: 10.9.0.2 }
-                - Pool(10.9.0.2/32)
-                - Member(192.168.0.2)
-                - Inner("sk0000000000001", 10.9.0.2)
-                - Origin(MacAddress([2, 115, 107, 0, 0, 2]), 2)
+                - ClusterSubnet(10.9.0.2/32)
+                - NodeAddress(192.168.0.2)
+                - BridgePeer("sk0000000000001", 10.9.0.2)
+                - IngressNode(MacAddress([2, 115, 107, 0, 0, 2]), 2)
             last network removed
                 - VirtualIps { subnet: 10.1.15.0/24, device: 7 }
-                - Pool(10.1.0.0/20)
-                - Pool(10.9.0.1/32)
+                - ClusterSubnet(10.1.0.0/20)
+                - ClusterSubnet(10.9.0.1/32)
                 - VirtualIps(10.1.15.0/24)
-                - Member(192.168.0.1)
+                - NodeAddress(192.168.0.1)
                 - BridgeSubnet("sk0000000000001", 10.1.0.0/20)
                 - LocalTask(10.1.1.2)
                 - PublishedTarget(10.1.1.2, Tcp, 80)
@@ -418,18 +418,18 @@ fn ports_of_internal_networks_are_not_published() {
                 + Block { subnet: 10.1.2.0/24, through: 10.9.0.2 }
                 + VirtualIps { subnet: 10.1.15.0/24, device: 7 }
                 + ReturnPath { number: 2, through: 10.9.0.2 }
-                + Pool(10.1.0.0/20)
-                + Pool(10.9.0.1/32)
-                + Pool(10.9.0.2/32)
+                + ClusterSubnet(10.1.0.0/20)
+                + ClusterSubnet(10.9.0.1/32)
+                + ClusterSubnet(10.9.0.2/32)
                 + VirtualIps(10.1.15.0/24)
-                + Member(192.168.0.1)
-                + Member(192.168.0.2)
-                + Inner("sk0000000000001", 10.9.0.2)
+                + NodeAddress(192.168.0.1)
+                + NodeAddress(192.168.0.2)
+                + BridgePeer("sk0000000000001", 10.9.0.2)
                 + BridgeSubnet("sk0000000000001", 10.1.0.0/20)
                 + Internal("sk0000000000001")
                 + LocalTask(10.1.1.2)
                 + PublishedTarget(10.1.1.2, Tcp, 80)
-                + Origin(MacAddress([2, 115, 107, 0, 0, 2]), 2)
+                + IngressNode(MacAddress([2, 115, 107, 0, 0, 2]), 2)
                 10.1.15.1 routes to {"10.1.1.2": 30, "10.1.2.2": 30}
         "#]],
     );
@@ -468,12 +468,12 @@ fn encrypted_networks_use_the_encrypted_tunnel() {
                 + ReturnPath { number: 2, through: 10.9.0.2 }
                 + ReturnPath { number: 32770, through: 240.1.0.2 }
                 - Block { subnet: 10.1.2.0/24, through: 10.9.0.2 }
-                + Pool(240.1.0.1/32)
-                + Pool(240.1.0.2/32)
+                + ClusterSubnet(240.1.0.1/32)
+                + ClusterSubnet(240.1.0.2/32)
                 + Encrypted(10.1.0.0/20)
-                + Inner("sk0000000000001", 240.1.0.2)
-                + Origin(MacAddress([2, 115, 107, 0, 128, 2]), 32770)
-                - Inner("sk0000000000001", 10.9.0.2)
+                + BridgePeer("sk0000000000001", 240.1.0.2)
+                + IngressNode(MacAddress([2, 115, 107, 0, 128, 2]), 32770)
+                - BridgePeer("sk0000000000001", 10.9.0.2)
                 WireGuard: ["240.0.0.2 has key 2"]
             the other node has a new key
                 WireGuard: ["240.0.0.2 has key 9"]
@@ -490,12 +490,12 @@ fn encrypted_networks_use_the_encrypted_tunnel() {
                 - Block { subnet: 10.1.2.0/24, through: 240.1.0.2 }
                 - Unreachable { subnet: 10.1.0.0/20 }
                 - ReturnPath { number: 32770, through: 240.1.0.2 }
-                + Inner("sk0000000000001", 10.9.0.2)
-                - Pool(240.1.0.1/32)
-                - Pool(240.1.0.2/32)
+                + BridgePeer("sk0000000000001", 10.9.0.2)
+                - ClusterSubnet(240.1.0.1/32)
+                - ClusterSubnet(240.1.0.2/32)
                 - Encrypted(10.1.0.0/20)
-                - Inner("sk0000000000001", 240.1.0.2)
-                - Origin(MacAddress([2, 115, 107, 0, 128, 2]), 32770)
+                - BridgePeer("sk0000000000001", 240.1.0.2)
+                - IngressNode(MacAddress([2, 115, 107, 0, 128, 2]), 32770)
                 WireGuard: []
         "#]],
     );

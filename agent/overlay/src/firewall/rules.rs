@@ -91,6 +91,9 @@ pub(super) fn tables(
     [(Family::Ip, chains(has_zones))].into_iter().chain(bridge)
 }
 
+/// A chain with a hook is named after the table and the chain that it would have in iptables. Older
+/// kernels limit names to 31 bytes, and `nft` cannot parse a name that is one of its keywords.
+///
 /// The priorities place skep's chains before Docker's. Chains must be defined before rules jump to
 /// them.
 fn chains(has_zones: bool) -> Vec<Chain> {
@@ -113,19 +116,27 @@ fn chains(has_zones: bool) -> Vec<Chain> {
         .not(INPUT, BRIDGES)
         .not(INPUT, &device(Tunnel::Encrypted.device()));
     vec![
-        chain("tunnelled", None, plain_tunnel()),
-        chain("datagrams", None, incoming_udp()),
+        chain("check_vxlan_source", None, check_vxlan_source()),
+        chain("raw_prerouting_udp", None, raw_prerouting_udp()),
         chain(
-            "first",
+            "raw_prerouting",
             filter(NF_INET_PRE_ROUTING, -310),
-            prerouting(has_zones),
+            raw_prerouting(has_zones),
         ),
-        chain("sent", filter(NF_INET_LOCAL_OUT, -310), output()),
-        chain("answers", filter(NF_INET_PRE_ROUTING, -160), replies()),
-        chain("check_source", None, check_source()),
-        chain("lead", nat(NF_INET_PRE_ROUTING, -110), dnat()),
-        chain("lead_own", nat(NF_INET_LOCAL_OUT, -110), dnat_of_host()),
-        chain("in_clear", None, vec![unencrypted.drop()]),
+        chain("raw_output", filter(NF_INET_LOCAL_OUT, -310), raw_output()),
+        chain(
+            "mangle_prerouting",
+            filter(NF_INET_PRE_ROUTING, -160),
+            mangle_prerouting(),
+        ),
+        chain("check_allowed_sources", None, check_allowed_sources()),
+        chain(
+            "nat_prerouting",
+            nat(NF_INET_PRE_ROUTING, -110),
+            nat_prerouting(),
+        ),
+        chain("nat_output", nat(NF_INET_LOCAL_OUT, -110), nat_output()),
+        chain("drop_unencrypted", None, vec![unencrypted.drop()]),
         chain("from_containers", None, from_containers()),
         chain("from_nodes", None, from_nodes()),
         // From outside, containers are only reachable through published ports.
@@ -134,10 +145,14 @@ fn chains(has_zones: bool) -> Vec<Chain> {
             None,
             vec![has_dnat().accept(), rule().drop()],
         ),
-        chain("pass", filter(NF_INET_FORWARD, -10), forward()),
+        chain(
+            "filter_forward",
+            filter(NF_INET_FORWARD, -10),
+            filter_forward(),
+        ),
         // The DNS server only answers containers and the host itself.
         chain(
-            "names",
+            "dns_input",
             None,
             vec![
                 from(BRIDGES).accept(),
@@ -146,16 +161,24 @@ fn chains(has_zones: bool) -> Vec<Chain> {
             ],
         ),
         chain(
-            "refuse",
+            "reject_connection",
             None,
             vec![
                 rule().is(PROTOCOL, &[TCP]).reject_with_reset(),
                 rule().reject(),
             ],
         ),
-        chain("arrive", filter(NF_INET_LOCAL_IN, -10), input()),
-        chain("led", None, snat_after_dnat()),
-        chain("leave", nat(NF_INET_POST_ROUTING, 90), snat()),
+        chain(
+            "filter_input",
+            filter(NF_INET_LOCAL_IN, -10),
+            filter_input(),
+        ),
+        chain("snat_after_dnat", None, snat_after_dnat()),
+        chain(
+            "nat_postrouting",
+            nat(NF_INET_POST_ROUTING, 90),
+            nat_postrouting(),
+        ),
     ]
 }
 
@@ -170,9 +193,9 @@ fn bridge_chains() -> Vec<Chain> {
     };
     let rule = rule().is(Field::Meta(NFT_META_PROTOCOL), &IPV4);
     let rule = rule.is(Field::Meta(NFT_META_PKTTYPE), &[OTHER_HOST]);
-    let rules = vec![rule.redirect_to_host(DESTINATION, "gateways")];
+    let rules = vec![rule.redirect_to_host(DESTINATION, "gateway_macs")];
     vec![Chain {
-        name: "route",
+        name: "filter_prerouting",
         hook: Some(hook),
         rules,
     }]
@@ -209,7 +232,7 @@ pub(super) fn device(name: &str) -> Vec<u8> {
 
 /// Outgoing packets. The encrypted tunnel may only use the WireGuard device, also while that is
 /// missing.
-fn output() -> Vec<RuleBuilder> {
+fn raw_output() -> Vec<RuleBuilder> {
     let encrypted = || is_to_port(rule(), UDP, Tunnel::Encrypted.port());
     vec![
         is_to_port(rule(), UDP, Tunnel::Plain.port())
@@ -221,9 +244,9 @@ fn output() -> Vec<RuleBuilder> {
 }
 
 /// Incoming packets. Every packet passes this chain, and most match no rule.
-fn prerouting(has_zones: bool) -> Vec<RuleBuilder> {
+fn raw_prerouting(has_zones: bool) -> Vec<RuleBuilder> {
     let rules = [
-        rule().is(PROTOCOL, &[UDP]).jump("datagrams"),
+        rule().is(PROTOCOL, &[UDP]).jump("raw_prerouting_udp"),
         // The kernel's own check is not enough. Replies need `route_localnet`, which turns it off
         // for containers. And Docker forwards ports that are bound to 127.0.0.1 before that check,
         // also for other machines.
@@ -242,14 +265,14 @@ fn prerouting(has_zones: bool) -> Vec<RuleBuilder> {
 /// conntrack zone for each node, the kernel sees two connections, and changes the port of one.
 pub(super) fn zone_per_node() -> RuleBuilder {
     from(TUNNELS)
-        .not_in_set(&[SOURCE], "pool")
+        .not_in_set(&[SOURCE], "cluster_subnets")
         .set_original_zone(SOURCE_NODE)
 }
 
-fn incoming_udp() -> Vec<RuleBuilder> {
+fn raw_prerouting_udp() -> Vec<RuleBuilder> {
     let to = |tunnel: Tunnel| rule().is(DESTINATION_PORT, &tunnel.port().to_be_bytes());
     vec![
-        to(Tunnel::Plain).jump("tunnelled"),
+        to(Tunnel::Plain).jump("check_vxlan_source"),
         to(Tunnel::Encrypted)
             .not(INPUT, &device(WIREGUARD_DEVICE))
             .drop(),
@@ -261,28 +284,31 @@ fn incoming_udp() -> Vec<RuleBuilder> {
 /// node's address, so the reverse path is checked: the route to the source must use the device that
 /// the packet came from. The result is cached, because checking every packet would take longer than
 /// all other rules.
-fn plain_tunnel() -> Vec<RuleBuilder> {
+fn check_vxlan_source() -> Vec<RuleBuilder> {
     // The index is faster than the name.
     const DEVICE: Field = Field::Meta(NFT_META_IIF);
     const SENDER: [Field; 2] = [DEVICE, SOURCE];
     let reverse_path = Field::Route(NFT_FIB_RESULT_OIF, BY_SOURCE | SAME_DEVICE | EXISTS);
-    let is_member = || rule().in_set(&[SOURCE], "members").not(reverse_path, &[0]);
+    let is_member = || rule().in_set(&[SOURCE], "node_ips").not(reverse_path, &[0]);
     vec![
-        rule().in_set(&SENDER, "proven").do_not_track().accept(),
-        is_member().add_to_set(&SENDER, "proven"),
+        rule()
+            .in_set(&SENDER, "verified_vxlan_sources")
+            .do_not_track()
+            .accept(),
+        is_member().add_to_set(&SENDER, "verified_vxlan_sources"),
         is_member().do_not_track().accept(),
         // With Ethernet and Wi-Fi on one network, both devices answer ARP requests for both
         // addresses. So packets may arrive on the device that the route does not use.
         rule()
             .in_set(&[DEVICE], "uplinks")
-            .in_set(&[SOURCE], "members")
+            .in_set(&[SOURCE], "node_ips")
             .do_not_track()
             .accept(),
         rule().not(INPUT, &device("lo")).drop(),
     ]
 }
 
-fn replies() -> Vec<RuleBuilder> {
+fn mangle_prerouting() -> Vec<RuleBuilder> {
     // The first reply already ended the connection: it was refused.
     let is_refused = DST_NAT | DYING;
     let client = [
@@ -299,8 +325,8 @@ fn replies() -> Vec<RuleBuilder> {
         // that the client retries after a second and gets another task. A second refusal is passed
         // on. Resets of established connections are passed on at once.
         is_reply(is_refusal)
-            .in_set(&[SOURCE], "pool")
-            .add_to_set(&client, "refused")
+            .in_set(&[SOURCE], "cluster_subnets")
+            .add_to_set(&client, "refused_clients")
             .drop(),
         // Connections that came in through another node must return through it: the client only
         // knows that node's address.
@@ -308,41 +334,43 @@ fn replies() -> Vec<RuleBuilder> {
     ]
 }
 
-fn dnat() -> Vec<RuleBuilder> {
+fn nat_prerouting() -> Vec<RuleBuilder> {
     let is_dns_query = |protocol| is_to_port(from(BRIDGES), protocol, 53);
     let redirect_dns = |protocol| {
         // Only queries to a gateway address: the host's own address may belong to a name server for
         // the local network.
         let rule = is_dns_query(protocol).is(DESTINATION_TYPE, &LOCAL);
         let rule = rule
-            .in_set(&[DESTINATION], "pool")
+            .in_set(&[DESTINATION], "cluster_subnets")
             .not_in_set(&[DESTINATION], "virtual_ips");
         rule.redirect(DNS_PORT)
     };
     // For external containers, only queries to the engine's name servers are redirected: such a
     // container may be a name server itself.
     let redirect_external_dns = |protocol| {
-        let rule = is_dns_query(protocol).in_set(&[SOURCE], "guests");
-        rule.in_set(&[DESTINATION], "resolvers").redirect(DNS_PORT)
+        let rule = is_dns_query(protocol).in_set(&[SOURCE], "external_containers");
+        rule.in_set(&[DESTINATION], "docker_dns_servers")
+            .redirect(DNS_PORT)
     };
     let mut rules = vec![
         from(TUNNELS)
-            .not_in_set(&[SOURCE], "pool")
-            .mark_connection_by(SOURCE_MAC, "origins"),
+            .not_in_set(&[SOURCE], "cluster_subnets")
+            .mark_connection_by(SOURCE_MAC, "ingress_node_marks"),
         redirect_dns(UDP),
         redirect_dns(TCP),
         redirect_external_dns(UDP),
         redirect_external_dns(TCP),
     ];
     rules.extend(to_virtual_ips(|| from(BRIDGES)));
-    rules.push(rule().in_set(&[INPUT], "internal").accept());
-    rules.push(is_to_this_node(rule().in_set(&PORT, "limited_ports")).jump("check_source"));
+    rules.push(rule().in_set(&[INPUT], "internal_bridges").accept());
+    rules
+        .push(is_to_this_node(rule().in_set(&PORT, "limited_ports")).jump("check_allowed_sources"));
     rules.extend(to_published_ports());
     rules
 }
 
 /// For published ports with allowed sources. The node's own programs do not pass this chain.
-fn check_source() -> Vec<RuleBuilder> {
+fn check_allowed_sources() -> Vec<RuleBuilder> {
     let client = [PROTOCOL, DESTINATION_PORT, SOURCE];
     vec![
         from(BRIDGES).not_in_set(&PORT, "open_to_containers").drop(),
@@ -358,7 +386,7 @@ fn is_to_this_node(rule: RuleBuilder) -> RuleBuilder {
         .not_in_set(&[DESTINATION], "virtual_ips")
 }
 
-fn dnat_of_host() -> Vec<RuleBuilder> {
+fn nat_output() -> Vec<RuleBuilder> {
     to_virtual_ips(rule)
         .into_iter()
         .chain([loopback_ports()])
@@ -370,18 +398,18 @@ fn dnat_of_host() -> Vec<RuleBuilder> {
 fn loopback_ports() -> RuleBuilder {
     rule()
         .is(DESTINATION_FIRST_BYTE, &[LOOPBACK])
-        .in_set(&PORT, "private_ports")
+        .in_set(&PORT, "loopback_ports")
         .accept()
 }
 
 fn to_virtual_ips(begin: impl Fn() -> RuleBuilder) -> [RuleBuilder; 2] {
     let dnat = |set, selection| {
         let rule = begin().in_set(&[DESTINATION], set);
-        rule.select_target(&[DESTINATION], selection, "tasks")
+        rule.select_target(&[DESTINATION], selection, "virtual_ip_endpoints")
             .dnat(false)
     };
     [
-        dnat("sticky", SlotSelection::BySource),
+        dnat("sticky_ips", SlotSelection::BySource),
         dnat("virtual_ips", SlotSelection::Random),
     ]
 }
@@ -389,7 +417,7 @@ fn to_virtual_ips(begin: impl Fn() -> RuleBuilder) -> [RuleBuilder; 2] {
 fn to_published_ports() -> [RuleBuilder; 2] {
     let dnat = |rule: RuleBuilder, selection| {
         let rule = is_to_this_node(rule);
-        rule.select_target(&PORT, selection, "ports")
+        rule.select_target(&PORT, selection, "published_port_endpoints")
             .mark_connection(LOCAL_INGRESS_MARK)
             .dnat(true)
     };
@@ -405,21 +433,25 @@ fn to_published_ports() -> [RuleBuilder; 2] {
 /// Forwarded packets. Encrypted networks are checked before the connection state, because a spoofed
 /// packet can claim to belong to a connection. From outside, they are only reachable through
 /// published ports.
-fn forward() -> Vec<RuleBuilder> {
+fn filter_forward() -> Vec<RuleBuilder> {
     let is_return = rule().masked(
         Field::Meta(NFT_META_MARK),
         INGRESS_NODE_MARK,
         INGRESS_NODE_MASK,
     );
     let to_encrypted = rule()
-        .in_set(&[DESTINATION], "encrypted")
+        .in_set(&[DESTINATION], "encrypted_subnets")
         .masked(STATUS, 0, DST_NAT);
     vec![
         // The reply is already routed. Without this, the VXLAN packet around it would inherit the
         // mark and be routed in a loop.
         is_return.set_meta(NFT_META_MARK, &[0; 4]),
-        rule().in_set(&[SOURCE], "encrypted").jump("in_clear"),
-        to_encrypted.is(DIRECTION, &FROM_CLIENT).jump("in_clear"),
+        rule()
+            .in_set(&[SOURCE], "encrypted_subnets")
+            .jump("drop_unencrypted"),
+        to_encrypted
+            .is(DIRECTION, &FROM_CLIENT)
+            .jump("drop_unencrypted"),
         rule().any_of(STATE, ESTABLISHED_OR_RELATED).accept(),
         from(BRIDGES).jump("from_containers"),
         from(TUNNELS).jump("from_nodes"),
@@ -430,20 +462,22 @@ fn forward() -> Vec<RuleBuilder> {
 
 fn from_containers() -> Vec<RuleBuilder> {
     vec![
-        rule().in_set(&[INPUT, DESTINATION], "homes").accept(),
-        rule().in_set(&[INPUT], "internal").drop(),
+        rule()
+            .in_set(&[INPUT, DESTINATION], "bridge_subnets")
+            .accept(),
+        rule().in_set(&[INPUT], "internal_bridges").drop(),
         // These connections would have the node's address, and use up its limits.
         is_to_port(rule(), TCP, ports::MANAGER)
-            .in_set(&[DESTINATION], "members")
+            .in_set(&[DESTINATION], "node_ips")
             .drop(),
         is_to_port(rule(), TCP, ports::IMAGES)
-            .in_set(&[DESTINATION], "members")
+            .in_set(&[DESTINATION], "node_ips")
             .drop(),
         // Published ports are also reachable from other networks.
         has_dnat()
             .not_in_set(&[ORIGINAL_DESTINATION], "virtual_ips")
             .accept(),
-        rule().in_set(&[DESTINATION], "pool").drop(),
+        rule().in_set(&[DESTINATION], "cluster_subnets").drop(),
         to(TUNNELS).drop(),
         rule().accept(),
     ]
@@ -452,13 +486,16 @@ fn from_containers() -> Vec<RuleBuilder> {
 fn from_nodes() -> Vec<RuleBuilder> {
     vec![
         rule().not(OUTPUT, BRIDGES).drop(),
-        rule().in_set(&[OUTPUT, SOURCE], "inners").accept(),
-        rule().in_set(&[OUTPUT, SOURCE], "homes").accept(),
-        rule().in_set(&[OUTPUT], "internal").drop(),
+        rule().in_set(&[OUTPUT, SOURCE], "bridge_peers").accept(),
+        rule().in_set(&[OUTPUT, SOURCE], "bridge_subnets").accept(),
+        rule().in_set(&[OUTPUT], "internal_bridges").drop(),
         // For nodes that are not on this network, and for machines on the local network that forge
         // a tunnel packet with their own address inside.
         rule()
-            .in_set(&[DESTINATION, PROTOCOL, DESTINATION_PORT], "published")
+            .in_set(
+                &[DESTINATION, PROTOCOL, DESTINATION_PORT],
+                "published_targets",
+            )
             .accept(),
         rule()
             .in_set(
@@ -470,20 +507,26 @@ fn from_nodes() -> Vec<RuleBuilder> {
     ]
 }
 
-fn input() -> Vec<RuleBuilder> {
+fn filter_input() -> Vec<RuleBuilder> {
     vec![
         rule()
             .any_of(STATE, ESTABLISHED_OR_RELATED | UNTRACKED)
             .accept(),
-        is_to_port(rule(), UDP, DNS_PORT).jump("names"),
-        is_to_port(rule(), TCP, DNS_PORT).jump("names"),
+        is_to_port(rule(), UDP, DNS_PORT).jump("dns_input"),
+        is_to_port(rule(), TCP, DNS_PORT).jump("dns_input"),
         // Packets to frontends only get here if no task serves: otherwise they were forwarded.
-        rule().in_set(&[DESTINATION], "held").drop(),
-        rule().in_set(&[DESTINATION], "virtual_ips").jump("refuse"),
+        rule().in_set(&[DESTINATION], "no_endpoint_drop_ips").drop(),
+        rule()
+            .in_set(&[DESTINATION], "virtual_ips")
+            .jump("reject_connection"),
         loopback_ports(),
-        rule().in_set(&PORT, "held_ports").drop(),
-        rule().in_set(&PORT, "refused_ports").jump("refuse"),
-        rule().in_set(&[INPUT], "internal").jump("refuse"),
+        rule().in_set(&PORT, "no_endpoint_drop_ports").drop(),
+        rule()
+            .in_set(&PORT, "no_endpoint_reject_ports")
+            .jump("reject_connection"),
+        rule()
+            .in_set(&[INPUT], "internal_bridges")
+            .jump("reject_connection"),
         // Containers have no use for skep's own ports, and could use up their limits.
         is_to_port(from(BRIDGES), TCP, ports::MANAGER).drop(),
         is_to_port(from(BRIDGES), TCP, ports::IMAGES).drop(),
@@ -493,13 +536,13 @@ fn input() -> Vec<RuleBuilder> {
     ]
 }
 
-fn snat() -> Vec<RuleBuilder> {
+fn nat_postrouting() -> Vec<RuleBuilder> {
     let to_outside = rule()
-        .in_set(&[SOURCE], "pool")
-        .not_in_set(&[DESTINATION], "pool");
+        .in_set(&[SOURCE], "cluster_subnets")
+        .not_in_set(&[DESTINATION], "cluster_subnets");
     vec![
-        has_dnat().is(OUTPUT, BRIDGES).jump("led"),
-        has_dnat().is(OUTPUT, TUNNELS).jump("led"),
+        has_dnat().is(OUTPUT, BRIDGES).jump("snat_after_dnat"),
+        has_dnat().is(OUTPUT, TUNNELS).jump("snat_after_dnat"),
         to_outside.masquerade(),
     ]
 }
@@ -507,16 +550,18 @@ fn snat() -> Vec<RuleBuilder> {
 /// Keeps the client's address, unless the reply would not return through this node.
 fn snat_after_dnat() -> Vec<RuleBuilder> {
     vec![
-        rule().in_set(&[SOURCE, DESTINATION], "own").masquerade(),
+        rule()
+            .in_set(&[SOURCE, DESTINATION], "hairpin_pairs")
+            .masquerade(),
         rule().in_set(&[SOURCE], "virtual_ips").masquerade(),
         rule()
             .in_set(&[ORIGINAL_DESTINATION], "virtual_ips")
             .accept(),
         rule().is(SOURCE_FIRST_BYTE, &[LOOPBACK]).masquerade(),
-        rule().in_set(&[SOURCE], "pool").masquerade(),
+        rule().in_set(&[SOURCE], "cluster_subnets").masquerade(),
         // The task may run on the client's node, which drops packets from its own addresses.
-        rule().in_set(&[SOURCE], "members").masquerade(),
-        rule().in_set(&[SOURCE], "other_addresses").masquerade(),
+        rule().in_set(&[SOURCE], "node_ips").masquerade(),
+        rule().in_set(&[SOURCE], "secondary_node_ips").masquerade(),
         rule().is(SOURCE_TYPE, &LOCAL).masquerade(),
     ]
 }

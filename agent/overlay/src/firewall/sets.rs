@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// The name has the version of the rules: a new version is loaded beside the old one and then
 /// replaces it.
-pub(crate) const TABLE: &str = "skep-5";
+pub(crate) const TABLE: &str = "skep-6";
 
 /// How long a client's first refused attempt is remembered. TCP retries after 1 and 3 seconds.
 const RETRY_WINDOW: Duration = Duration::from_secs(10);
@@ -88,43 +88,46 @@ fn ports(name: &'static str, element: fn(Protocol, u16) -> Element) -> KernelSet
 /// All sets and maps. Their names are part of the table's version.
 pub(super) fn all() -> Vec<KernelSet> {
     let mut all = vec![
-        subnets("pool", Element::Pool),
+        subnets("cluster_subnets", Element::ClusterSubnet),
         subnets("virtual_ips", Element::VirtualIps),
-        subnets("encrypted", Element::Encrypted),
-        addresses("members", Element::Member),
-        addresses("other_addresses", Element::OtherAddress),
+        subnets("encrypted_subnets", Element::Encrypted),
+        addresses("node_ips", Element::NodeAddress),
+        addresses("secondary_node_ips", Element::SecondaryNodeAddress),
         of(set("uplinks", &[DEVICE_INDEX]), |it| {
             Some(Element::Uplink(u32::from_ne_bytes(bytes_at(&it.key, 0)?)))
         }),
-        of(set("inners", &[DEVICE, IPV4]), |it| {
-            Some(Element::Inner(text(&it.key)?, address(it.key.get(16..)?)?))
+        of(set("bridge_peers", &[DEVICE, IPV4]), |it| {
+            Some(Element::BridgePeer(
+                text(&it.key)?,
+                address(it.key.get(16..)?)?,
+            ))
         }),
         of(
             Set {
                 has_ranges: true,
-                ..set("homes", &[DEVICE, IPV4])
+                ..set("bridge_subnets", &[DEVICE, IPV4])
             },
             |it| Some(Element::BridgeSubnet(text(&it.key)?, subnet(it, 16)?)),
         ),
-        of(set("internal", &[DEVICE]), |it| {
+        of(set("internal_bridges", &[DEVICE]), |it| {
             text(&it.key).map(Element::Internal)
         }),
-        subnets("guests", Element::ExternalContainers),
-        addresses("resolvers", Element::NameServer),
-        of(set("own", &[IPV4, IPV4]), |it| {
+        subnets("external_containers", Element::ExternalContainers),
+        addresses("docker_dns_servers", Element::NameServer),
+        of(set("hairpin_pairs", &[IPV4, IPV4]), |it| {
             address(&it.key).map(Element::LocalTask)
         }),
         of(
             Set {
                 value: &[MARK],
-                ..set("origins", &[MAC])
+                ..set("ingress_node_marks", &[MAC])
             },
             |it| {
                 let mark = u32::from_ne_bytes(bytes_at(it.value.as_ref()?, 0)?);
-                Some(Element::Origin(mac(&it.key)?, (mark & 0xffff) as u16))
+                Some(Element::IngressNode(mac(&it.key)?, (mark & 0xffff) as u16))
             },
         ),
-        of(set("published", &[IPV4, PROTOCOL, PORT]), |it| {
+        of(set("published_targets", &[IPV4, PROTOCOL, PORT]), |it| {
             let (protocol, port) = port_of(it.key.get(4..)?)?;
             Some(Element::PublishedTarget(address(&it.key)?, protocol, port))
         }),
@@ -156,21 +159,23 @@ pub(super) fn all() -> Vec<KernelSet> {
             },
         ),
         ports("open_to_containers", Element::OpenToContainers),
-        addresses("sticky", |it| Element::Sticky(Frontend::Address(it))),
+        addresses("sticky_ips", |it| Element::Sticky(Frontend::Address(it))),
         ports("sticky_ports", |protocol, it| {
             Element::Sticky(Frontend::Port(protocol, it))
         }),
-        addresses("held", |it| Element::Dropped(Frontend::Address(it))),
-        ports("held_ports", |protocol, it| {
+        addresses("no_endpoint_drop_ips", |it| {
+            Element::Dropped(Frontend::Address(it))
+        }),
+        ports("no_endpoint_drop_ports", |protocol, it| {
             Element::Dropped(Frontend::Port(protocol, it))
         }),
-        ports("refused_ports", Element::Rejected),
-        ports("private_ports", Element::LoopbackPort),
+        ports("no_endpoint_reject_ports", Element::Rejected),
+        ports("loopback_ports", Element::LoopbackPort),
     ];
     let gateways = Set {
         value: &[MAC],
         has_ranges: true,
-        ..set("gateways", &[IPV4])
+        ..set("gateway_macs", &[IPV4])
     };
     let gateways = of(gateways, |it| {
         Some(Element::Gateway(subnet(it, 0)?, mac(it.value.as_ref()?)?))
@@ -197,9 +202,13 @@ fn caches() -> [KernelSet; 2] {
     };
     [
         // Clients whose first attempt was refused.
-        cache("refused", &[IPV4, PORT], RETRY_WINDOW),
+        cache("refused_clients", &[IPV4, PORT], RETRY_WINDOW),
         // Cluster nodes whose tunnel packets were verified recently, with the device.
-        cache("proven", &[DEVICE_INDEX, IPV4], VERIFIED_FOR),
+        cache(
+            "verified_vxlan_sources",
+            &[DEVICE_INDEX, IPV4],
+            VERIFIED_FOR,
+        ),
     ]
 }
 
@@ -210,7 +219,7 @@ fn slots() -> [KernelSet; 2] {
             family: Family::Ip,
             set: Set {
                 value: &[IPV4],
-                ..set("tasks", &[IPV4, MARK])
+                ..set("virtual_ip_endpoints", &[IPV4, MARK])
             },
             decode: Box::new(|it| {
                 let target = Target {
@@ -225,7 +234,7 @@ fn slots() -> [KernelSet; 2] {
             family: Family::Ip,
             set: Set {
                 value: &[IPV4, PORT],
-                ..set("ports", &[PROTOCOL, PORT, MARK])
+                ..set("published_port_endpoints", &[PROTOCOL, PORT, MARK])
             },
             decode: Box::new(|it| {
                 let (value, (protocol, published)) = (it.value.as_ref()?, port_of(&it.key)?);
@@ -244,30 +253,32 @@ fn slots() -> [KernelSet; 2] {
 pub(super) fn encode(element: &Element) -> (&'static str, SetElement) {
     let ipv4 = |address: &Ipv4Addr| key(address.octets());
     match element {
-        Element::Pool(subnet) => ("pool", range(&[], *subnet)),
+        Element::ClusterSubnet(subnet) => ("cluster_subnets", range(&[], *subnet)),
         Element::VirtualIps(subnet) => ("virtual_ips", range(&[], *subnet)),
-        Element::Encrypted(subnet) => ("encrypted", range(&[], *subnet)),
-        Element::Member(address) => ("members", ipv4(address)),
-        Element::OtherAddress(address) => ("other_addresses", ipv4(address)),
+        Element::Encrypted(subnet) => ("encrypted_subnets", range(&[], *subnet)),
+        Element::NodeAddress(address) => ("node_ips", ipv4(address)),
+        Element::SecondaryNodeAddress(address) => ("secondary_node_ips", ipv4(address)),
         Element::Uplink(device) => ("uplinks", key(device.to_ne_bytes())),
-        Element::Inner(bridge, address) => (
-            "inners",
+        Element::BridgePeer(bridge, address) => (
+            "bridge_peers",
             key([rules::device(bridge), ipv4(address).key].concat()),
         ),
-        Element::BridgeSubnet(bridge, subnet) => ("homes", range(&rules::device(bridge), *subnet)),
-        Element::Internal(bridge) => ("internal", key(rules::device(bridge))),
-        Element::ExternalContainers(subnet) => ("guests", range(&[], *subnet)),
-        Element::NameServer(address) => ("resolvers", ipv4(address)),
+        Element::BridgeSubnet(bridge, subnet) => {
+            ("bridge_subnets", range(&rules::device(bridge), *subnet))
+        }
+        Element::Internal(bridge) => ("internal_bridges", key(rules::device(bridge))),
+        Element::ExternalContainers(subnet) => ("external_containers", range(&[], *subnet)),
+        Element::NameServer(address) => ("docker_dns_servers", ipv4(address)),
         Element::Gateway(subnet, mac) => (
-            "gateways",
+            "gateway_macs",
             SetElement {
                 value: Some(mac.0.to_vec()),
                 ..range(&[], *subnet)
             },
         ),
-        Element::LocalTask(address) => ("own", key([address.octets(); 2].as_flattened())),
+        Element::LocalTask(address) => ("hairpin_pairs", key([address.octets(); 2].as_flattened())),
         Element::PublishedTarget(address, protocol, it) => (
-            "published",
+            "published_targets",
             key([ipv4(address).key, port(*protocol, *it).key].concat()),
         ),
         Element::LimitedTarget {
@@ -284,22 +295,24 @@ pub(super) fn encode(element: &Element) -> (&'static str, SetElement) {
             ("allowed_sources", range(&port(*protocol, *it).key, *source))
         }
         Element::OpenToContainers(protocol, it) => ("open_to_containers", port(*protocol, *it)),
-        Element::Origin(mac, number) => {
+        Element::IngressNode(mac, number) => {
             let mark = INGRESS_NODE_MARK | u32::from(*number);
             (
-                "origins",
+                "ingress_node_marks",
                 SetElement {
                     value: Some(mark.to_ne_bytes().to_vec()),
                     ..key(mac.0)
                 },
             )
         }
-        Element::Sticky(Frontend::Address(address)) => ("sticky", ipv4(address)),
+        Element::Sticky(Frontend::Address(address)) => ("sticky_ips", ipv4(address)),
         Element::Sticky(Frontend::Port(protocol, it)) => ("sticky_ports", port(*protocol, *it)),
-        Element::Dropped(Frontend::Address(address)) => ("held", ipv4(address)),
-        Element::Dropped(Frontend::Port(protocol, it)) => ("held_ports", port(*protocol, *it)),
-        Element::Rejected(protocol, it) => ("refused_ports", port(*protocol, *it)),
-        Element::LoopbackPort(protocol, it) => ("private_ports", port(*protocol, *it)),
+        Element::Dropped(Frontend::Address(address)) => ("no_endpoint_drop_ips", ipv4(address)),
+        Element::Dropped(Frontend::Port(protocol, it)) => {
+            ("no_endpoint_drop_ports", port(*protocol, *it))
+        }
+        Element::Rejected(protocol, it) => ("no_endpoint_reject_ports", port(*protocol, *it)),
+        Element::LoopbackPort(protocol, it) => ("loopback_ports", port(*protocol, *it)),
     }
 }
 
@@ -311,11 +324,15 @@ pub(super) fn encode_slot(
     let slot = (slot as u32).to_ne_bytes();
     let address = target.address.octets();
     let (map, mut element, value) = match frontend {
-        Frontend::Address(virtual_ip) => ("tasks", key(virtual_ip.octets()), address.to_vec()),
+        Frontend::Address(virtual_ip) => (
+            "virtual_ip_endpoints",
+            key(virtual_ip.octets()),
+            address.to_vec(),
+        ),
         Frontend::Port(protocol, number) => {
             let target_port = padded(target.port.unwrap_or(number));
             (
-                "ports",
+                "published_port_endpoints",
                 port(protocol, number),
                 [address, target_port].concat(),
             )
