@@ -45,7 +45,7 @@ pub struct PeerObservations {
 pub struct Peers {
     own: NodeId,
     own_number: u16,
-    /// Of the last datagram.
+    /// The nonce of the last datagram that this node has sent.
     nonce: Nonce,
     has_networks: bool,
     peers: BTreeMap<NodeId, PeerState>,
@@ -84,6 +84,7 @@ impl Peers {
         self.check_delay(now);
         self.ended_tasks.update_map(map, now);
         self.has_networks = !map.segments.is_empty();
+
         let mut ring: Vec<(u16, NodeId)> = map
             .peers
             .iter()
@@ -91,23 +92,27 @@ impl Peers {
             .collect();
         ring.sort_unstable();
         let own_position = ring.iter().position(|(_, id)| *id == self.own);
+
         // In a cluster of two nodes, heartbeats only help if tasks of one depend on tasks of the
         // other: otherwise the managers detect a failure as early.
         let is_useful = ring.len() > 2 || ring.len() == 2 && self.has_networks;
+
+        // A node that is not on the map has no peers.
         let mut old_peers = std::mem::take(&mut self.peers);
-        for (position, (number, id)) in ring.iter().enumerate() {
-            let Some(own_position) = own_position else {
-                break;
-            };
-            if position == own_position {
-                self.own_number = *number;
-                continue;
+        if let Some(own_position) = own_position {
+            for (position, (number, id)) in ring.iter().enumerate() {
+                if position == own_position {
+                    self.own_number = *number;
+                    continue;
+                }
+
+                let mut peer = old_peers.remove(id).unwrap_or_default();
+                let is_near = watch::watch_each_other(own_position, position, ring.len());
+                peer.update(*number, is_useful && is_near);
+                self.peers.insert(*id, peer);
             }
-            let mut peer = old_peers.remove(id).unwrap_or_default();
-            let is_near = watch::watch_each_other(own_position, position, ring.len());
-            peer.update(*number, is_useful && is_near);
-            self.peers.insert(*id, peer);
         }
+
         self.heartbeats
             .enable(self.peers.values().any(|it| it.is_watched), now);
     }
@@ -115,24 +120,25 @@ impl Peers {
     /// The datagram must have a valid signature.
     pub fn receive(&mut self, datagram: &Datagram, now: BootTime) {
         self.check_delay(now);
+
         let Some(peer) = self.peers.get_mut(&datagram.from) else {
             return;
         };
         if datagram.to != self.own {
             return;
         }
+
         let is_watched = peer.is_watched;
         let freshness = peer.receive(datagram, self.nonce.incarnation, now);
         if freshness == Freshness::Old {
             return;
         }
-        if datagram
-            .failure_reports
-            .iter()
-            .any(|it| it.node == self.own_number)
-        {
+
+        let reports = &datagram.failure_reports;
+        if reports.iter().any(|it| it.node == self.own_number) {
             self.refute_until = now + REFUTE_FOR;
         }
+
         // A task never restarts, so a replayed announcement of its end is still true.
         peer.acknowledge(&datagram.acknowledged);
         let mut ended = datagram.ended.clone();
@@ -144,6 +150,7 @@ impl Peers {
             self.observations.version + 1,
             now,
         );
+
         match freshness {
             Freshness::Verified => {
                 self.add_failure_reports(&datagram.failure_reports, now);
@@ -170,19 +177,21 @@ impl Peers {
         self.ended_tasks
             .waiting
             .extend(tasks.iter().map(|it| (*it, now)));
-        self.peers.values_mut().for_each(|it| it.queue_ended(tasks));
+        for peer in self.peers.values_mut() {
+            peer.queue_ended(tasks);
+        }
     }
 
     pub fn is_withdrawn(&self, task: TaskId) -> bool {
         !self.ended_tasks.waiting.contains_key(&task)
     }
 
-    /// This node's kernel has applied all observations up to this version.
+    /// Records that this node's kernel has applied all observations up to this version.
     pub fn mark_applied(&mut self, version: u64) {
         self.ended_tasks.applied_version = self.ended_tasks.applied_version.max(version);
     }
 
-    /// The agent stops and will restart soon.
+    /// Returns the datagrams which announce that the agent stops and will restart soon.
     pub fn announce_restart(&mut self, now: BootTime) -> Vec<Datagram> {
         let watched = self.peers.iter().filter(|(_, it)| it.is_watched);
         let watched: Vec<NodeId> = watched.map(|(id, _)| *id).collect();
@@ -193,21 +202,24 @@ impl Peers {
         watched.into_iter().map(datagram).collect()
     }
 
-    /// The nodes to probe now. Call it before [`Peers::poll`].
+    /// Returns the nodes to probe now. Call it before [`Peers::poll`].
     pub fn take_probes(&mut self, now: BootTime) -> Vec<NodeId> {
         self.check_delay(now);
-        self.peers
-            .iter_mut()
-            .filter_map(|(id, it)| it.take_probe(now).then_some(*id))
-            .collect()
+
+        let mut due = Vec::new();
+        for (id, peer) in &mut self.peers {
+            if peer.take_probe(now) {
+                due.push(*id);
+            }
+        }
+        due
     }
 
-    /// The node's kernel has accepted or refused a connection.
+    /// Records that the node's kernel has accepted or refused a connection.
     pub fn probe_answered(&mut self, node: NodeId) {
-        self.peers
-            .get_mut(&node)
-            .into_iter()
-            .for_each(PeerState::probe_answered);
+        if let Some(peer) = self.peers.get_mut(&node) {
+            peer.probe_answered();
+        }
     }
 
     /// Whether a node is being probed. Then timers must be exact.
@@ -220,17 +232,20 @@ impl Peers {
     pub fn poll(&mut self, now: BootTime) -> (Vec<Datagram>, Option<BootTime>) {
         self.check_delay(now);
         self.update_liveness(now);
+
         let is_heartbeat_due = self.heartbeats.next.is_some_and(|it| it <= now);
         if is_heartbeat_due {
             let is_leader = self.heartbeat_leader(now).is_none();
             self.heartbeats.record_sent(now, is_leader);
         }
-        let needs_datagram = |id, it: &PeerState| {
+
+        let needs_datagram = |id, peer: &PeerState| {
             // A node must get the reports about it, so that it can refute them.
             let is_reported = self.observations.unresponsive.contains(id);
-            is_heartbeat_due && (it.is_watched || is_reported || now < self.refute_until)
-                || it.next_send_at().is_some_and(|at| at <= now)
-                || it.has_acknowledgement(|task| self.ended_tasks.is_applied(task))
+            let gets_heartbeats = peer.is_watched || is_reported || now < self.refute_until;
+            (is_heartbeat_due && gets_heartbeats)
+                || peer.next_send_at().is_some_and(|at| at <= now)
+                || peer.has_acknowledgement(|task| self.ended_tasks.is_applied(task))
         };
         let recipients = self.peers.iter().filter(|(id, it)| needs_datagram(*id, it));
         let recipients: Vec<NodeId> = recipients.map(|(id, _)| *id).collect();
@@ -238,7 +253,9 @@ impl Peers {
             .into_iter()
             .map(|id| self.datagram(id, now))
             .collect();
+
         self.stop_waiting(now);
+
         let timers = self
             .peers
             .values()
@@ -253,9 +270,9 @@ impl Peers {
     /// timeouts start again.
     fn check_delay(&mut self, now: BootTime) {
         if self.heartbeats.was_delayed(now) {
-            self.peers
-                .values_mut()
-                .for_each(|it| it.extend_timeout(now));
+            for peer in self.peers.values_mut() {
+                peer.extend_timeout(now);
+            }
         }
     }
 
@@ -279,7 +296,6 @@ impl Peers {
     }
 
     fn update_liveness(&mut self, now: BootTime) {
-        let nodes = self.peers.len() + 1;
         let own = self.own_number;
         self.failure_reports.remove_expired(now);
         for peer in self.peers.values_mut() {
@@ -290,30 +306,8 @@ impl Peers {
                 self.failure_reports.reports.remove(&(peer.number, own));
             }
         }
-        // The other watchers of this peer. This node does not count: it has no observation of the
-        // peer.
-        let watchers = |it: &PeerState| watch::watchers(nodes) - usize::from(it.is_watched);
-        let is_reported = |it: &PeerState| {
-            self.failure_reports.reporters(it.number) * 2 > watchers(it) && !it.refutes_reports(now)
-        };
-        let is_unresponsive =
-            |it: &PeerState| it.is_unresponsive() || it.is_unknown() && is_reported(it);
-        let nodes_where = |which: &dyn Fn(&PeerState) -> bool| -> BTreeSet<NodeId> {
-            self.peers
-                .iter()
-                .filter(|(_, it)| which(it))
-                .map(|(id, _)| *id)
-                .collect()
-        };
-        let watched = self.peers.iter().filter(|(_, it)| it.is_watched);
-        let responds = |it: &PeerState| !it.is_unresponsive() && !it.is_unknown();
-        let observations = PeerObservations {
-            version: self.observations.version,
-            unresponsive: nodes_where(&is_unresponsive),
-            witnessed: nodes_where(&PeerState::is_unresponsive),
-            ended: self.ended_tasks.ended.keys().copied().collect(),
-            watched: watched.map(|(id, it)| (*id, responds(it))).collect(),
-        };
+
+        let observations = self.current_observations(now);
         if observations != self.observations {
             self.observations = PeerObservations {
                 version: observations.version + 1,
@@ -322,22 +316,62 @@ impl Peers {
         }
     }
 
+    /// Computes the observations, with the version of the last ones.
+    fn current_observations(&self, now: BootTime) -> PeerObservations {
+        let mut observations = PeerObservations {
+            version: self.observations.version,
+            ended: self.ended_tasks.ended.keys().copied().collect(),
+            ..PeerObservations::default()
+        };
+
+        for (id, peer) in &self.peers {
+            // Reports count only for a peer of which this node has no observation.
+            if peer.is_unresponsive() {
+                observations.unresponsive.insert(*id);
+                observations.witnessed.insert(*id);
+            } else if peer.is_unknown() && self.is_reported_by_majority(peer, now) {
+                observations.unresponsive.insert(*id);
+            }
+
+            if peer.is_watched {
+                let responds = !peer.is_unresponsive() && !peer.is_unknown();
+                observations.watched.insert(*id, responds);
+            }
+        }
+        observations
+    }
+
+    /// Whether most other watchers of the peer report it, and the peer does not refute that.
+    fn is_reported_by_majority(&self, peer: &PeerState, now: BootTime) -> bool {
+        let nodes = self.peers.len() + 1;
+        let other_watchers = watch::watchers(nodes) - usize::from(peer.is_watched);
+        let reporters = self.failure_reports.reporters(peer.number);
+        reporters * 2 > other_watchers && !peer.refutes_reports(now)
+    }
+
     fn stop_waiting(&mut self, now: BootTime) {
-        let (peers, unresponsive) = (&self.peers, &self.observations.unresponsive);
-        let responsive = || peers.iter().filter(|(id, _)| !unresponsive.contains(id));
+        let unresponsive = &self.observations.unresponsive;
+        let responsive = || {
+            self.peers
+                .iter()
+                .filter(|(id, _)| !unresponsive.contains(id))
+        };
         let is_acknowledged = |task| !responsive().any(|(_, it)| it.awaits_acknowledgement(task));
+
         for task in self.ended_tasks.take_finished(is_acknowledged, now) {
-            self.peers.values_mut().for_each(|it| it.stop_waiting(task));
+            for peer in self.peers.values_mut() {
+                peer.stop_waiting(task);
+            }
         }
     }
 
     fn datagram(&mut self, to: NodeId, now: BootTime) -> Datagram {
         self.nonce.at = now.max(BootTime(self.nonce.at.0 + 1));
-        let (from, nonce) = (self.own, self.nonce);
+
         let mut datagram = Datagram {
-            from,
+            from: self.own,
             to,
-            nonce,
+            nonce: self.nonce,
             ..Datagram::default()
         };
         if let Some(peer) = self.peers.get_mut(&to) {

@@ -48,14 +48,13 @@ pub struct Datagram {
 
 impl Datagram {
     pub fn write(&self) -> Vec<u8> {
-        let mut bytes = vec![
-            VERSION,
-            if self.is_restarting {
-                FLAG_RESTARTING
-            } else {
-                0
-            },
-        ];
+        let flags = if self.is_restarting {
+            FLAG_RESTARTING
+        } else {
+            0
+        };
+
+        let mut bytes = vec![VERSION, flags];
         bytes.extend(self.from.0.to_be_bytes());
         bytes.extend(self.to.0.to_be_bytes());
         write_nonce(&mut bytes, &self.nonce);
@@ -66,11 +65,7 @@ impl Datagram {
             &mut bytes,
             &self.failure_reports,
             FAILURE_REPORTS_MAX,
-            |bytes, it| {
-                for number in [it.node, it.reporter, it.age_millis] {
-                    bytes.extend(number.to_be_bytes());
-                }
-            },
+            write_failure_report,
         );
         bytes
     }
@@ -90,16 +85,15 @@ impl Datagram {
             is_restarting: flags & FLAG_RESTARTING != 0,
             ended: read_list(bytes, |it| read_u64(it).map(TaskId))?,
             acknowledged: read_list(bytes, |it| read_u64(it).map(TaskId))?,
-            failure_reports: read_list(bytes, |it| {
-                let (node, reporter) = (read_u16(it)?, read_u16(it)?);
-                Some(FailureReport {
-                    node,
-                    reporter,
-                    age_millis: read_u16(it)?,
-                })
-            })?,
+            failure_reports: read_list(bytes, read_failure_report)?,
         })
     }
+}
+
+fn write_failure_report(bytes: &mut Vec<u8>, report: &FailureReport) {
+    bytes.extend(report.node.to_be_bytes());
+    bytes.extend(report.reporter.to_be_bytes());
+    bytes.extend(report.age_millis.to_be_bytes());
 }
 
 fn write_nonce(bytes: &mut Vec<u8>, nonce: &Nonce) {
@@ -114,7 +108,9 @@ fn write_task(bytes: &mut Vec<u8>, task: &TaskId) {
 fn write_list<T>(bytes: &mut Vec<u8>, list: &[T], most: usize, write: fn(&mut Vec<u8>, &T)) {
     let list = &list[..list.len().min(most)];
     bytes.push(u8::try_from(list.len()).expect("the maximum length is below 256"));
-    list.iter().for_each(|it| write(bytes, it));
+    for item in list {
+        write(bytes, item);
+    }
 }
 
 fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
@@ -135,6 +131,14 @@ fn read_nonce(bytes: &mut &[u8]) -> Option<Nonce> {
     Some(Nonce {
         incarnation: read_u64(bytes)?,
         at: BootTime(read_u64(bytes)?),
+    })
+}
+
+fn read_failure_report(bytes: &mut &[u8]) -> Option<FailureReport> {
+    Some(FailureReport {
+        node: read_u16(bytes)?,
+        reporter: read_u16(bytes)?,
+        age_millis: read_u16(bytes)?,
     })
 }
 

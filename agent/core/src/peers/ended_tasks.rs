@@ -25,7 +25,7 @@ pub(super) struct EndedTasks {
 
 #[derive(Debug)]
 pub(super) struct Ended {
-    /// `None`: this node.
+    /// `None` means that the task ran on this node.
     announced_by: Option<NodeId>,
     received_at: BootTime,
     /// The first version of this node's observations that contains it.
@@ -51,22 +51,25 @@ impl EndedTasks {
 
     /// A node must not take the tasks of others out of load balancing.
     pub(super) fn may_announce(&self, node: NodeId, task: TaskId) -> bool {
-        self.nodes
-            .get(&task)
-            .map_or(self.ended.len() < UNKNOWN_MAX, |it| *it == node)
+        match self.nodes.get(&task) {
+            Some(owner) => *owner == node,
+            None => self.ended.len() < UNKNOWN_MAX,
+        }
     }
 
     pub(super) fn update_map(&mut self, map: &NetworkMap, now: BootTime) {
         let tasks = map.services.values().flat_map(|it| &it.tasks);
         self.nodes = tasks.clone().map(|it| (it.id, it.node)).collect();
         let serving: BTreeSet<TaskId> = tasks.filter(|it| it.serves).map(|it| it.id).collect();
-        self.ended.retain(|task, it| {
+
+        self.ended.retain(|task, ended| {
             // The task may have been announced before the map showed its node.
-            let is_forged = it
-                .announced_by
-                .zip(self.nodes.get(task))
-                .is_some_and(|(a, b)| a != *b);
-            !is_forged && (serving.contains(task) || it.received_at + MAP_IS_BEHIND > now)
+            let is_forged = match (ended.announced_by, self.nodes.get(task)) {
+                (Some(sender), Some(owner)) => sender != *owner,
+                _ => false,
+            };
+            let is_recent = ended.received_at + MAP_IS_BEHIND > now;
+            !is_forged && (serving.contains(task) || is_recent)
         });
     }
 
@@ -92,6 +95,7 @@ impl EndedTasks {
             .iter()
             .filter(|(task, since)| is_finished(**task, **since));
         let finished: Vec<TaskId> = finished.map(|(task, _)| *task).collect();
+
         self.waiting.retain(|it, _| !finished.contains(it));
         finished
     }

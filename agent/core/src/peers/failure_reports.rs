@@ -25,6 +25,7 @@ impl FailureReports {
         if reported + LIFETIME <= now {
             return false;
         }
+
         let known = self.reports.get(&(report.node, report.reporter)).copied();
         let newest = known.map_or(reported, |it| it.max(reported));
         self.reports.insert((report.node, report.reporter), newest);
@@ -40,7 +41,8 @@ impl FailureReports {
         self.reports.range((node, 0)..=(node, u16::MAX)).count()
     }
 
-    /// The reports about the receiver come first.
+    /// Returns the reports for a datagram. Those about the receiver come first, so that it can
+    /// refute them even if not all reports fit.
     pub(super) fn to_send(&self, receiver: u16, now: BootTime) -> Vec<FailureReport> {
         let report = |(&(node, reporter), reported): (&(u16, u16), &BootTime)| {
             let age_millis = u16::try_from(reported.until(now).as_millis()).unwrap_or(u16::MAX);
@@ -50,6 +52,7 @@ impl FailureReports {
                 age_millis: age_millis.saturating_add(HOP_AGE_MILLIS),
             }
         };
+
         let reports = self
             .reports
             .range((receiver, 0)..)

@@ -24,20 +24,24 @@ pub(super) struct HeartbeatSchedule {
 
 impl HeartbeatSchedule {
     pub(super) fn enable(&mut self, has_watched_peers: bool, now: BootTime) {
-        self.next = has_watched_peers.then(|| self.next.unwrap_or(now));
+        if !has_watched_peers {
+            self.next = None;
+        } else if self.next.is_none() {
+            self.next = Some(now);
+        }
     }
 
     /// Sends a heartbeat now, unless the last one was too recent.
     pub(super) fn synchronize(&mut self, now: BootTime) {
-        if self.last + FOLLOW_AFTER <= now {
-            self.next = self.next.map(|_| now);
+        if self.next.is_some() && self.last + FOLLOW_AFTER <= now {
+            self.next = Some(now);
         }
     }
 
+    /// Sends the next heartbeat early, because it has a new failure report.
     pub(super) fn hurry(&mut self, now: BootTime) {
-        self.next = self
-            .next
-            .map(|it| it.min(now.max(self.last + URGENT_AFTER)));
+        let earliest = now.max(self.last + URGENT_AFTER);
+        self.next = self.next.map(|it| it.min(earliest));
     }
 
     pub(super) fn record_sent(&mut self, now: BootTime, is_leader: bool) {
@@ -46,7 +50,11 @@ impl HeartbeatSchedule {
         } else {
             PERIOD_WITHOUT_LEADER
         };
-        (self.last, self.next) = (now, self.next.map(|_| now + period));
+
+        self.last = now;
+        if let Some(next) = &mut self.next {
+            *next = now + period;
+        }
     }
 
     /// Returns true once for each delay.

@@ -25,6 +25,7 @@ enum Liveness {
     /// firewall, and its tasks may still serve, so the managers' map applies.
     #[default]
     Unknown,
+    /// The last heartbeat arrived at this time.
     Alive(BootTime),
     /// The agent restarts; it has to respond by then.
     Restarting(BootTime),
@@ -48,14 +49,16 @@ pub(super) struct PeerState {
     probes: Probes,
     /// When the last datagram arrived.
     received: Option<BootTime>,
+    /// The nonce of the last datagram that has echoed a recent nonce of this node.
     verified: Nonce,
+    /// The nonce of a later datagram that has not, or the default if there is none.
     unverified: Nonce,
     /// The node did not acknowledge in time and has sent nothing since: tasks do not wait for it.
     is_skipped: bool,
     /// Ended tasks of this node that the other node has not acknowledged yet.
     unacknowledged: BTreeSet<TaskId>,
     last_sent: Option<BootTime>,
-    /// How often they were sent without an acknowledgement.
+    /// How often the unacknowledged tasks were sent.
     attempts: u8,
     /// Ended tasks of the other node that this node still has to acknowledge.
     pub(super) to_acknowledge: BTreeSet<TaskId>,
@@ -64,11 +67,15 @@ pub(super) struct PeerState {
 impl PeerState {
     pub(super) fn update(&mut self, number: u16, is_watched: bool) {
         self.number = number;
-        if self.is_watched != is_watched {
-            // Unwatched nodes send no regular heartbeats, so a timeout would mean nothing.
-            (self.is_watched, self.liveness, self.is_skipped) =
-                (is_watched, Liveness::Unknown, is_watched);
+        if self.is_watched == is_watched {
+            return;
         }
+
+        self.is_watched = is_watched;
+        // Unwatched nodes send no regular heartbeats, so a timeout would mean nothing.
+        self.liveness = Liveness::Unknown;
+        // Tasks wait for a newly watched node only after it has sent a datagram.
+        self.is_skipped = is_watched;
     }
 
     pub(super) fn is_unresponsive(&self) -> bool {
@@ -98,19 +105,27 @@ impl PeerState {
         if nonce.incarnation == self.verified.incarnation && nonce.at <= self.verified.at {
             return Freshness::Old;
         }
-        (self.is_skipped, self.received) = (false, Some(now));
+
+        self.is_skipped = false;
+        self.received = Some(now);
+
         let is_recent =
-            |it: &&Nonce| it.incarnation == own_incarnation && it.at + NONCE_MAX_AGE >= now;
-        if !datagram.echoed.iter().any(|it| is_recent(&it)) {
+            |it: &Nonce| it.incarnation == own_incarnation && it.at + NONCE_MAX_AGE >= now;
+        if !datagram.echoed.iter().any(is_recent) {
             self.unverified = nonce;
             return Freshness::Unverified;
         }
-        (self.verified, self.unverified) = (nonce, Nonce::default());
+
+        self.verified = nonce;
+        self.unverified = Nonce::default();
+
+        // Only a verified datagram counts as a heartbeat, so a replay keeps no node alive.
         if self.is_watched {
             self.probes = Probes::NotSent;
-            self.liveness = match datagram.is_restarting {
-                true => Liveness::Restarting(now + RESTART_TIMEOUT),
-                false => Liveness::Alive(now),
+            self.liveness = if datagram.is_restarting {
+                Liveness::Restarting(now + RESTART_TIMEOUT)
+            } else {
+                Liveness::Alive(now)
             };
         }
         Freshness::Verified
@@ -124,10 +139,12 @@ impl PeerState {
             .collect()
     }
 
-    /// This node was delayed and may not have read the other node's heartbeats yet.
+    /// Restarts the timeout, because this node was delayed and may not have read the heartbeats of
+    /// the other node yet.
     pub(super) fn extend_timeout(&mut self, now: BootTime) {
         if let Liveness::Alive(at) = &mut self.liveness {
-            (*at, self.probes) = (now, Probes::NotSent);
+            *at = now;
+            self.probes = Probes::NotSent;
         }
     }
 
@@ -139,12 +156,13 @@ impl PeerState {
 
     pub(super) fn timeout_at(&self) -> Option<BootTime> {
         match self.liveness {
-            Liveness::Alive(at) => self
-                .probes
-                .timeout_at(at)
-                .into_iter()
-                .chain([at + TIMEOUT])
-                .min(),
+            Liveness::Alive(heartbeat) => {
+                let latest = heartbeat + TIMEOUT;
+                match self.probes.timeout_at(heartbeat) {
+                    Some(probe_timeout) => Some(probe_timeout.min(latest)),
+                    None => Some(latest),
+                }
+            }
             Liveness::Restarting(until) => Some(until),
             Liveness::Unknown | Liveness::Unresponsive => None,
         }
@@ -181,7 +199,7 @@ impl PeerState {
 
     pub(super) fn queue_ended(&mut self, tasks: &[TaskId]) {
         self.unacknowledged.extend(tasks);
-        (self.last_sent, self.attempts) = (None, 0);
+        self.send_at_once();
     }
 
     pub(super) fn acknowledge(&mut self, tasks: &[TaskId]) {
@@ -189,8 +207,14 @@ impl PeerState {
         self.unacknowledged.retain(|it| !tasks.contains(it));
         if self.unacknowledged.len() < before {
             // The next datagram carries the tasks that did not fit into the last one.
-            (self.last_sent, self.attempts) = (None, 0);
+            self.send_at_once();
         }
+    }
+
+    /// Makes the unacknowledged tasks due, with a new count of attempts.
+    fn send_at_once(&mut self) {
+        self.last_sent = None;
+        self.attempts = 0;
     }
 
     /// Stops waiting for the acknowledgement. A node that never sent anything may be about to
@@ -206,9 +230,16 @@ impl PeerState {
         !self.is_skipped && !self.is_unresponsive() && self.unacknowledged.contains(&task)
     }
 
+    /// Returns when to send the unacknowledged tasks, which may be in the past.
     pub(super) fn next_send_at(&self) -> Option<BootTime> {
-        let has_receiver = !self.unacknowledged.is_empty() && !self.is_unresponsive();
-        has_receiver.then(|| self.last_sent.map_or(BootTime(0), |at| at + RESEND_AFTER))
+        if self.unacknowledged.is_empty() || self.is_unresponsive() {
+            return None;
+        }
+
+        match self.last_sent {
+            Some(at) => Some(at + RESEND_AFTER),
+            None => Some(BootTime(0)),
+        }
     }
 
     pub(super) fn ended_to_send(&mut self, now: BootTime) -> Vec<TaskId> {
@@ -222,6 +253,7 @@ impl PeerState {
             self.last_sent = Some(now);
             self.attempts += 1;
         }
+
         if self.attempts == ATTEMPTS_MAX {
             self.unacknowledged.clear();
             self.attempts = 0;
@@ -233,7 +265,8 @@ impl PeerState {
         self.to_acknowledge.iter().any(|it| is_applied(*it))
     }
 
-    /// Acknowledgements that are due. Each is sent once: if it is lost, the other node asks again.
+    /// Removes and returns the acknowledgements that are due. Each is sent once: if it is lost, the
+    /// other node asks again.
     pub(super) fn acknowledgements_to_send(
         &mut self,
         is_applied: impl Fn(TaskId) -> bool,
@@ -244,6 +277,7 @@ impl PeerState {
             .copied()
             .filter(|it| is_applied(*it));
         let ready: Vec<TaskId> = ready.take(TASKS_MAX).collect();
+
         self.to_acknowledge.retain(|it| !ready.contains(it));
         ready
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 /// of 400 ms, as on Wi-Fi, even if that has begun just before the next heartbeat.
 const FIRST_AFTER: Duration = Duration::from_millis(360);
 const LAST_AFTER: Duration = Duration::from_millis(680);
-/// Also the time in which the last probe must be answered.
+/// The time between probes, and the time in which the last one must be answered.
 const PERIOD: Duration = Duration::from_millis(40);
 
 /// The probes since a node's last heartbeat.
@@ -32,7 +32,8 @@ impl Probes {
         }
     }
 
-    /// Counts from when the last probe was really sent, because this node may be delayed itself.
+    /// Returns when the node counts as unresponsive. The time counts from when the last probe was
+    /// really sent, because this node may be delayed itself.
     pub(super) fn timeout_at(self, heartbeat: BootTime) -> Option<BootTime> {
         match self {
             Probes::Unanswered { last } if last >= heartbeat + LAST_AFTER => Some(last + PERIOD),
