@@ -64,6 +64,7 @@ impl NameIndex {
         let Some(client) = self.client(client) else {
             return Answer::Refused;
         };
+
         let name = question
             .name
             .strip_suffix('.')
@@ -104,6 +105,7 @@ impl NameIndex {
         if let Some(found) = self.services(client, name) {
             return self.service_addresses(client, &found, question);
         }
+
         if let Some(service) = name.strip_prefix(TASKS_PREFIX) {
             return match self.services(client, service) {
                 Some(found) => {
@@ -118,6 +120,7 @@ impl NameIndex {
                 None => Answer::NxDomain,
             };
         }
+
         match self.task(client, name) {
             Some(address) => shuffled([&[address][..]].into_iter(), question, TASK_SECONDS),
             None => Answer::Forward,
@@ -138,6 +141,7 @@ impl NameIndex {
         } else {
             TASK_SECONDS
         };
+
         let addresses = found.services.iter().map(|it| match virtual_ip(it) {
             Some(address) => std::slice::from_ref(address),
             None => self.serving(client, *it, found.network),
@@ -149,11 +153,11 @@ impl NameIndex {
         let Some((network, _)) = self.network(address) else {
             return Answer::Forward;
         };
-        let name = self
-            .is_on(client, network)
-            .then(|| self.name(address))
-            .flatten();
-        name.map_or(Answer::NxDomain, Answer::Name)
+        if !self.is_on(client, network) {
+            return Answer::NxDomain;
+        }
+
+        self.name(address).map_or(Answer::NxDomain, Answer::Name)
     }
 
     fn is_on(&self, client: Client<'_>, network: NetworkId) -> bool {
@@ -173,14 +177,17 @@ fn shuffled<'a>(
 ) -> Answer {
     let mut random = IdGen::from_seed(question.seed);
     let mut below = |bound: usize| random.below(bound as u64) as usize;
+
     let mut addresses = Vec::new();
     for list in lists {
         let (before, after) = list.split_at(below(list.len()));
         addresses.extend(after.iter().chain(before).take(ADDRESSES_MAX));
     }
+
     for left in (1..addresses.len()).rev() {
         addresses.swap(left, below(left + 1));
     }
+
     addresses.retain(|it: &IpAddr| match question.kind {
         QueryType::A => it.is_ipv4(),
         QueryType::Aaaa => it.is_ipv6(),

@@ -66,6 +66,7 @@ impl StartupHealth {
         let StartupProbes::Agent { interval } = self.startup_probes else {
             return None;
         };
+
         let configured = match check {
             Some(HealthCheck::Enabled(probe)) => probe.start_interval,
             Some(HealthCheck::Disabled) | None => None,

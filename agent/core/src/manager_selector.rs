@@ -13,12 +13,14 @@ pub struct ManagerSelector {
     managers: Vec<String>,
     next: usize,
     redirect: Option<String>,
-    /// They take turns with the known managers, because any machine can claim to be a manager.
+    /// Addresses found by a search. They take turns with the known managers, because any machine
+    /// can claim to be a manager.
     discovered: Vec<String>,
     /// Redirects in a row. They are limited, because two managers may redirect to each other.
     redirects_in_row: u32,
     failures: u32,
-    /// Zero in small clusters. The heartbeat period grows with the cluster, and this with it.
+    /// The time over which nodes spread their connections. It is zero in small clusters, and grows
+    /// with the heartbeat period.
     stagger: Duration,
     needs_lease: bool,
 }
@@ -85,7 +87,9 @@ impl ManagerSelector {
     /// All nodes lose a leader at the same time. Thousands of them would delay the election with
     /// their handshakes (thundering herd), so they wait for it, and then connect one after another.
     pub fn retry_delay(&self, random: u64) -> Option<Duration> {
-        let delay = backoff::delay(RETRY_FIRST, RETRY_MAX, self.rounds_failed()?, random);
+        let rounds = self.rounds_failed()?;
+        let delay = backoff::delay(RETRY_FIRST, RETRY_MAX, rounds, random);
+
         let turns = if self.failures == 1 {
             FIRST_TURN_PERCENT
         } else {
@@ -99,12 +103,14 @@ impl ManagerSelector {
         Some(delay + self.stagger * u32::try_from(percent).unwrap_or(0) / 100)
     }
 
-    /// How many times all managers have failed. `None`: connect without a delay.
+    /// Returns how many times all managers have failed, or `None` to connect without a delay.
     fn rounds_failed(&self) -> Option<u32> {
-        let managers = u32::try_from(self.managers.len())
-            .unwrap_or(u32::MAX)
-            .max(1);
-        (self.failures > 0 && self.redirect.is_none()).then(|| (self.failures - 1) / managers)
+        if self.failures == 0 || self.redirect.is_some() {
+            return None;
+        }
+
+        let managers = u32::try_from(self.managers.len()).unwrap_or(u32::MAX);
+        Some((self.failures - 1) / managers.max(1))
     }
 
     pub fn set_managers(&mut self, managers: &[String]) {
@@ -128,7 +134,10 @@ impl ManagerSelector {
         if let Some(at) = self.managers.iter().position(|it| it == address) {
             self.next = at;
         }
-        (self.redirect, self.redirects_in_row, self.failures) = (None, 0, 0);
+
+        self.redirect = None;
+        self.redirects_in_row = 0;
+        self.failures = 0;
         self.discovered.clear();
     }
 
@@ -144,10 +153,12 @@ impl ManagerSelector {
     pub fn failed(&mut self) {
         self.failures += 1;
         self.redirects_in_row = 0;
+
         let was_redirect = self.redirect.take().is_some();
         if !was_redirect && !self.managers.is_empty() {
             self.next = (self.next + 1) % self.managers.len();
         }
+
         if self.failures % 2 == 1 {
             self.redirect = self.discovered.pop();
         }

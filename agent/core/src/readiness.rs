@@ -8,11 +8,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const PUBLISHED_LIMIT: Duration = Duration::from_secs(10);
-/// Shorter, because background workers often use the image of a web server.
+/// The wait for exposed ports is shorter, because background workers often use the image of a web
+/// server.
 const EXPOSED_LIMIT: Duration = Duration::from_secs(5);
 /// How long the other published ports are waited for if one is open: some may be unused.
 const ALL_PUBLISHED_LIMIT: Duration = Duration::from_secs(2);
-/// Longer, because other tasks have shown that the application opens these ports.
+/// The wait for the ports of other tasks is longer, because the application is known to open them.
 const OTHER_TASKS_LIMIT: Duration = Duration::from_secs(30);
 /// How long the ports of other tasks are waited for if another one is open: an update may have
 /// changed the port.
@@ -43,8 +44,15 @@ pub struct DeclaredPorts {
     limit: Duration,
 }
 
+/// A listening socket.
+#[derive(Debug, Clone, Copy)]
+struct Listener {
+    is_loopback: bool,
+    port: u16,
+}
+
 impl ExpectedPorts {
-    /// `None`: the task is ready at once.
+    /// Returns `None` if the task is ready at once.
     pub fn new(
         published: &[u16],
         exposed: &[u16],
@@ -92,29 +100,46 @@ impl ExpectedPorts {
 
 impl DeclaredPorts {
     fn check(&self, sockets: &str, waited: Duration) -> Option<String> {
-        let found = sockets
-            .lines()
-            .filter_map(listener)
-            .filter(|(_, it)| self.ports.contains(it));
-        let found: BTreeSet<(bool, u16)> = found.collect();
-        let closed = self.ports.iter().find(|it| !found.contains(&(false, **it)));
-        let ports: Vec<String> = self.ports.iter().map(u16::to_string).collect();
-        match found.first() {
-            Some((false, _)) if waited >= self.all_limit => None,
-            Some((false, _)) => closed.map(|port| format!("port {port} is not open yet")),
-            Some((true, port)) => Some(format!("port {port} is bound to localhost: use 0.0.0.0")),
-            None => Some(format!(
-                "port {} was not open {} s after the start",
-                ports.join(" or "),
-                self.limit.as_secs()
-            )),
+        let mut open = BTreeSet::new();
+        let mut on_loopback = BTreeSet::new();
+        for Listener { is_loopback, port } in sockets.lines().filter_map(listener) {
+            if !self.ports.contains(&port) {
+                continue;
+            }
+            if is_loopback {
+                on_loopback.insert(port);
+            } else {
+                open.insert(port);
+            }
         }
+
+        if !open.is_empty() {
+            if waited >= self.all_limit {
+                return None;
+            }
+            let port = self.ports.difference(&open).next()?;
+            return Some(format!("port {port} is not open yet"));
+        }
+        if let Some(port) = on_loopback.first() {
+            return Some(format!("port {port} is bound to localhost: use 0.0.0.0"));
+        }
+
+        let ports: Vec<String> = self.ports.iter().map(u16::to_string).collect();
+        Some(format!(
+            "port {} was not open {} s after the start",
+            ports.join(" or "),
+            self.limit.as_secs()
+        ))
     }
 }
 
-/// What to report about a running task. `None`: it has no port, but it may still be starting.
+/// Returns the ports of a running task, or `None` if it has none but may still be starting.
 pub fn ports_to_report(sockets: &str, watched: Duration) -> Option<ListeningPorts> {
-    Some(listening_ports(sockets)).filter(|it| !it.tcp.is_empty() || watched >= OTHER_TASKS_LIMIT)
+    let ports = listening_ports(sockets);
+    if ports.tcp.is_empty() && watched < OTHER_TASKS_LIMIT {
+        return None;
+    }
+    Some(ports)
 }
 
 /// When to read the sockets of a running task again. `None`: never, so that idle nodes stay idle.
@@ -153,28 +178,33 @@ fn comparable(ports: &ListeningPorts) -> Vec<u16> {
         .collect()
 }
 
-/// Without loopback addresses, where Docker's DNS resolver listens in every container.
+/// Returns the ports that are not on a loopback address, where Docker's DNS resolver listens in
+/// every container.
 fn listening_ports(sockets: &str) -> ListeningPorts {
     let listeners = sockets.lines().filter_map(listener);
-    let reachable = listeners.filter(|(is_loopback, _)| !is_loopback);
-    ListeningPorts::new(reachable.map(|(_, port)| port).collect())
+    let reachable = listeners.filter(|it| !it.is_loopback);
+    ListeningPorts::new(reachable.map(|it| it.port).collect())
 }
 
-/// For a line of `/proc/net/tcp`.
+/// Whether a line of `/proc/net/tcp` describes a listening socket.
 pub fn is_listener(line: &str) -> bool {
     listener(line).is_some()
 }
 
-/// Whether a listening socket has a loopback address, and its port. Addresses consist of 32-bit
-/// numbers in the machine's byte order.
-fn listener(line: &str) -> Option<(bool, u16)> {
+/// Parses a line of `/proc/net/tcp`, if its socket listens. Addresses consist of 32-bit numbers in
+/// the machine's byte order.
+fn listener(line: &str) -> Option<Listener> {
     let [_, local, _, STATE_LISTEN, ..] = line.split_whitespace().collect::<Vec<_>>()[..] else {
         return None;
     };
     let (address, port) = local.split_once(':')?;
-    let last = u32::from_str_radix(address.get(address.len().checked_sub(8)?..)?, 16).ok()?;
-    let is_loopback = matches!(last.to_ne_bytes(), [127, ..] | [0, 0, 0, 1]);
-    Some((is_loopback, u16::from_str_radix(port, 16).ok()?))
+
+    let last_digits = address.get(address.len().checked_sub(8)?..)?;
+    let last = u32::from_str_radix(last_digits, 16).ok()?;
+    Some(Listener {
+        is_loopback: matches!(last.to_ne_bytes(), [127, ..] | [0, 0, 0, 1]),
+        port: u16::from_str_radix(port, 16).ok()?,
+    })
 }
 
 #[cfg(test)]

@@ -67,6 +67,7 @@ impl Outbox {
                 }
             })
             .collect();
+
         if reports.is_empty() {
             return None;
         }

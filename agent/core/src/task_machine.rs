@@ -106,7 +106,8 @@ pub fn stopping_message(end: &EndReason) -> String {
     }
 }
 
-/// The container's status must be certain, and no operation may be in progress.
+/// Returns the operation that brings the task closer to its goal. The container's status must be
+/// certain, and no operation may be in progress.
 pub fn next_operation(
     goal: TaskGoal,
     container: &ContainerStatus,
@@ -143,6 +144,7 @@ pub fn observe(
 ) -> Observation {
     let is_stopping = matches!(goal, Some(DesiredState::Shutdown | DesiredState::Remove));
     let is_preparing = goal == Some(DesiredState::Ready);
+
     let state = match container {
         ContainerStatus::Ended(..) if is_preparing => {
             return observe_end(&EndReason::StartedExternally);

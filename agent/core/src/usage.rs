@@ -5,7 +5,7 @@ use common::node::load::{HISTORY_POINTS, Load};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// Together at most 550 KiB.
+/// This many series need at most 550 KiB.
 const SERIES_MAX: usize = 128;
 /// The key of the whole machine in the history.
 pub const MACHINE: ServiceId = ServiceId(0);
@@ -35,13 +35,8 @@ impl CgroupPath {
 /// The number after a word at the start of a line, as in `memory.stat`.
 pub fn field(text: &str, name: &str) -> Option<u64> {
     let mut lines = text.lines().filter_map(|it| it.split_once(' '));
-    lines
-        .find(|(key, _)| *key == name)?
-        .1
-        .split_whitespace()
-        .next()?
-        .parse()
-        .ok()
+    let (_, rest) = lines.find(|(key, _)| *key == name)?;
+    rest.split_whitespace().next()?.parse().ok()
 }
 
 /// Read and written bytes of all disks, from `io.stat` or `blkio.throttle.io_service_bytes`.
@@ -59,38 +54,31 @@ pub fn disk_bytes(text: &str) -> [u64; 2] {
 /// Received and sent bytes of each interface but loopback, from `/proc/net/dev`.
 pub fn interfaces(text: &str) -> impl Iterator<Item = (&str, [u64; 2])> {
     text.lines().filter_map(|line| {
-        let (name, numbers) = line
-            .trim_start()
-            .split_once(':')
-            .filter(|it| it.0 != "lo")?;
+        let (name, numbers) = line.trim_start().split_once(':')?;
+        if name == "lo" {
+            return None;
+        }
+
         let number = |column| numbers.split_whitespace().nth(column)?.parse().ok();
         Some((name, [number(0)?, number(8)?]))
     })
 }
 
-/// From `/proc/net/snmp`. It counts IPv6 connections too.
+/// Reads the number of accepted TCP connections, also over IPv6, from `/proc/net/snmp`.
 pub fn accepted_connections(text: &str) -> Option<u64> {
     let mut lines = text
         .lines()
         .filter(|it| it.starts_with("Tcp:"))
         .map(str::split_whitespace);
     let mut columns = lines.next()?.zip(lines.next()?);
-    columns
-        .find(|(name, _)| *name == "PassiveOpens")?
-        .1
-        .parse()
-        .ok()
+    let (_, count) = columns.find(|(name, _)| *name == "PassiveOpens")?;
+    count.parse().ok()
 }
 
 /// How long some processes have waited for a resource, from a file in `/proc/pressure`.
 pub fn pressure(text: &str) -> Option<Duration> {
-    text.lines()
-        .next()?
-        .rsplit_once("total=")?
-        .1
-        .parse()
-        .ok()
-        .map(Duration::from_micros)
+    let (_, total) = text.lines().next()?.rsplit_once("total=")?;
+    total.parse().ok().map(Duration::from_micros)
 }
 
 /// The counters from which a load is computed.
@@ -111,6 +99,7 @@ impl Sample {
             .map(|(now, then)| now.saturating_sub(then));
         let connections = self.connections.zip(earlier.connections);
         let connections = connections.map_or(0, |(now, then)| now.saturating_sub(then));
+
         Load {
             millicores: (cpu.unwrap_or_default().as_secs_f64() * 1e3 / seconds).round() as u32,
             memory_bytes: self.memory_bytes,
@@ -142,6 +131,7 @@ impl History {
                     .or_insert_with(|| VecDeque::with_capacity(HISTORY_POINTS));
             }
         }
+
         self.0.retain(|service, points| {
             let Load {
                 millicores,
@@ -159,7 +149,7 @@ impl History {
         });
     }
 
-    /// The newest first.
+    /// Returns the loads of a service, the newest first.
     pub fn of(&self, service: ServiceId) -> impl Iterator<Item = Load> {
         self.0.get(&service).into_iter().flatten().map(|it| Load {
             millicores: it.millicores,

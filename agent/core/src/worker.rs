@@ -10,7 +10,7 @@ use crate::health::{Health, Probe};
 use crate::lease::LeaseStatus;
 use crate::reports::TaskReport;
 use crate::task_machine::{
-    OperationKind, TaskGoal, forced_end, next_operation, observe, stopping_message,
+    self, OperationKind, TaskGoal, next_operation, observe, stopping_message,
 };
 use common::TaskId;
 use common::network::ListeningPorts;
@@ -126,16 +126,18 @@ impl Worker {
                 self.reconcile(changed, &mut actions);
             }
             Input::Lease(lease) => {
-                if std::mem::replace(&mut self.lease, lease) != lease {
+                if self.lease != lease {
+                    self.lease = lease;
                     let leased = self.tasks.values().filter(|it| it.is_at_most_one());
                     let leased = leased.map(|it| it.task).collect();
                     self.reconcile(leased, &mut actions);
                 }
             }
-            Input::ListingBegun => self
-                .tasks
-                .values_mut()
-                .for_each(|it| it.has_changed = false),
+            Input::ListingBegun => {
+                for entry in self.tasks.values_mut() {
+                    entry.has_changed = false;
+                }
+            }
             Input::Listed(containers) => {
                 self.listed(containers);
                 self.reconcile(self.tasks.keys().copied().collect(), &mut actions);
@@ -143,9 +145,9 @@ impl Worker {
             Input::EngineLost => {
                 self.is_listed = false;
                 self.interrupted = true;
-                self.tasks
-                    .values_mut()
-                    .for_each(|it| it.is_uncertain = true);
+                for entry in self.tasks.values_mut() {
+                    entry.is_uncertain = true;
+                }
             }
             Input::Container(event) => {
                 let task = event.task;
@@ -270,10 +272,11 @@ impl Worker {
         for assignment in put {
             let task = assignment.task;
             changed.insert(task);
-            self.tasks
+            let entry = self
+                .tasks
                 .entry(task)
-                .or_insert_with(|| Entry::new(task, is_uncertain))
-                .assignment = Some(Arc::new(assignment));
+                .or_insert_with(|| Entry::new(task, is_uncertain));
+            entry.assignment = Some(Arc::new(assignment));
         }
         changed
     }
@@ -281,6 +284,7 @@ impl Worker {
     fn listed(&mut self, containers: Vec<ListedContainer>) {
         let interrupted = std::mem::replace(&mut self.interrupted, false);
         self.is_listed = true;
+
         let mut containers: BTreeMap<TaskId, ListedContainer> =
             containers.into_iter().map(|it| (it.task, it)).collect();
         for task in containers.keys().copied() {
@@ -288,6 +292,7 @@ impl Worker {
                 .entry(task)
                 .or_insert_with(|| Entry::new(task, false));
         }
+
         for (task, entry) in &mut self.tasks {
             entry.listed(containers.remove(task), interrupted);
         }
@@ -314,6 +319,7 @@ impl Worker {
                 LeaseStatus::MayStart
             };
             let is_certain = self.is_listed && !entry.is_uncertain;
+
             let entry = self
                 .tasks
                 .get_mut(&task)
@@ -345,8 +351,14 @@ fn reconcile_task(
     actions: &mut Vec<Action>,
 ) {
     entry.detect_lost_container();
-    let forced_end = forced_end(goal, &entry.container, lease).filter(|_| !entry.has_ended());
-    let own_stop = entry.own_stop_reason(goal).filter(|_| !entry.has_ended());
+
+    let mut forced_end = None;
+    let mut own_stop = None;
+    if !entry.has_ended() {
+        forced_end = task_machine::forced_end(goal, &entry.container, lease);
+        own_stop = entry.own_stop_reason(goal);
+    }
+
     if let Some(end) = forced_end.as_ref().or(own_stop.as_ref()) {
         actions.extend(entry.report_message(stopping_message(end)));
     } else {
@@ -359,6 +371,7 @@ fn reconcile_task(
         }
         actions.extend(entry.advance(observation));
     }
+
     if entry.busy.is_some() || entry.awaits_listing {
         return;
     }
@@ -373,6 +386,7 @@ fn reconcile_task(
         Some(_) => Some(OperationKind::Stop),
         None => next_operation(next_goal, &entry.container, entry.image(), lease),
     };
+
     let operation = next.and_then(|it| entry.begin(it, forced_end.unwrap_or_default()));
     if let Some(operation) = operation {
         if let Operation::Pull(request) = &operation {
@@ -396,12 +410,14 @@ fn preparing(message: String) -> Observation {
 
 fn progress(entry: &mut Entry, message: String) -> Option<Action> {
     let is_pulling = entry.busy == Some(OperationKind::Pull) && !entry.has_ended();
-    is_pulling
-        .then(|| entry.advance(preparing(message)))
-        .flatten()
+    if !is_pulling {
+        return None;
+    }
+
+    entry.advance(preparing(message))
 }
 
-/// The task is not assigned and has no container. A pull in progress may finish on its own.
+/// Whether the task is not assigned and has no container. A pull in progress may finish on its own.
 fn can_be_dropped(entry: &Entry) -> bool {
     let is_idle = matches!(entry.busy, None | Some(OperationKind::Pull));
     entry.assignment.is_none() && entry.container.id().is_none() && is_idle

@@ -16,9 +16,15 @@ pub struct NameIndex {
     names: BTreeMap<NetworkId, BTreeMap<String, Vec<usize>>>,
     full_names: BTreeMap<String, usize>,
     virtual_ips: BTreeMap<IpAddr, usize>,
-    /// Task address → (index of the service, index of the task).
-    tasks: BTreeMap<IpAddr, (usize, usize)>,
+    tasks: BTreeMap<IpAddr, TaskPosition>,
     networks: BTreeMap<NetworkId, Arc<Segment>>,
+}
+
+/// The index of a service, and of a task in that service.
+#[derive(Debug, Clone, Copy)]
+struct TaskPosition {
+    service: usize,
+    task: usize,
 }
 
 #[derive(Debug)]
@@ -63,6 +69,7 @@ impl NameIndex {
     fn add(&mut self, view: &LocalView, service: &Arc<MappedService>) {
         let number = self.services.len();
         let name = service.name.as_str().to_ascii_lowercase();
+
         for (network, endpoint) in &service.endpoints {
             let names = self.names.entry(*network).or_default();
             let aliases = endpoint.aliases.iter().map(|it| it.to_ascii_lowercase());
@@ -75,17 +82,22 @@ impl NameIndex {
             self.virtual_ips
                 .extend(endpoint.virtual_ip.map(|it| (it, number)));
         }
+
         for (task_number, task) in service.tasks.iter().enumerate() {
-            self.tasks.extend(
-                task.addresses
-                    .values()
-                    .map(|it| (*it, (number, task_number))),
-            );
+            let position = TaskPosition {
+                service: number,
+                task: task_number,
+            };
+            for address in task.addresses.values() {
+                self.tasks.insert(*address, position);
+            }
         }
+
         let mut serving: BTreeMap<NetworkId, Vec<IpAddr>> = BTreeMap::new();
         for (network, address) in view.serving(service).flat_map(|it| &it.addresses) {
             serving.entry(*network).or_default().push(*address);
         }
+
         self.full_names.insert(name.clone(), number);
         self.services.push(IndexedService {
             service: Arc::clone(service),
@@ -95,13 +107,14 @@ impl NameIndex {
     }
 
     pub(super) fn client(&self, address: IpAddr) -> Option<Client<'_>> {
-        if let Some((service, task)) = self.tasks.get(&address) {
+        if let Some(TaskPosition { service, task }) = self.tasks.get(&address) {
             let service = &self.services[*service];
             return Some(Client::Task {
                 task: &service.service.tasks[*task],
                 service,
             });
         }
+
         match self.network(address) {
             Some((_, network)) if network.gateway == address => Some(Client::Host),
             Some((id, _)) => Some(Client::Container(id)),
@@ -109,13 +122,12 @@ impl NameIndex {
         }
     }
 
-    /// Name servers that the client's service configures. Empty: use those of the host.
+    /// Returns the name servers of the client's service. If it has none, those of the host apply.
     pub fn name_servers(&self, client: IpAddr) -> &[IpAddr] {
-        let service = self
-            .tasks
-            .get(&client)
-            .map(|(service, _)| &self.services[*service].service);
-        service.map_or(&[], |it| &it.name_servers)
+        match self.tasks.get(&client) {
+            Some(position) => &self.services[position.service].service.name_servers,
+            None => &[],
+        }
     }
 
     pub(super) fn network(&self, address: IpAddr) -> Option<(NetworkId, &Segment)> {
@@ -156,6 +168,7 @@ impl NameIndex {
     ) -> Option<NameMatch<'_>> {
         let mut others = None;
         let mut own_stack: Option<(usize, NameMatch<'_>)> = None;
+
         // After a service update, the task may still be on the old networks only.
         let endpoints = client.service.endpoints.iter();
         for (network, endpoint) in endpoints.filter(|(it, _)| task.addresses.contains_key(it)) {
@@ -166,6 +179,7 @@ impl NameIndex {
                 services: std::slice::from_ref(it),
                 network: *network,
             };
+
             let link = endpoint
                 .links
                 .iter()
@@ -178,6 +192,7 @@ impl NameIndex {
                     return Some(only(target));
                 }
             }
+
             let Some(services) = names.get(name) else {
                 continue;
             };
@@ -195,6 +210,7 @@ impl NameIndex {
                 network: *network,
             }));
         }
+
         own_stack.map(|(_, it)| it).or(others)
     }
 
@@ -218,6 +234,7 @@ impl NameIndex {
         let node = slot.parse::<NodeId>().map(Slot::Node).ok();
         let slot = node.or_else(|| slot.parse().map(Slot::Replica).ok())?;
         let NameMatch { services, network } = self.services(client, service)?;
+
         let tasks = services
             .iter()
             .flat_map(|it| &self.services[*it].service.tasks);
@@ -260,7 +277,7 @@ impl NameIndex {
         if let Some(service) = self.virtual_ips.get(&address) {
             return Some(self.services[*service].service.name.to_string());
         }
-        let (service, task) = self.tasks.get(&address)?;
+        let TaskPosition { service, task } = self.tasks.get(&address)?;
         let service = &self.services[*service].service;
         let MappedTask { id, slot, .. } = &service.tasks[*task];
         Some(format!("{}.{slot}.{id}", service.name))

@@ -9,10 +9,13 @@ pub(super) fn address(name: &str) -> Option<IpAddr> {
         let reversed = u32::from(reversed.parse::<Ipv4Addr>().ok()?);
         return Some(Ipv4Addr::from(reversed.swap_bytes()).into());
     }
+
     let digits: Vec<&str> = name.strip_suffix(".ip6.arpa")?.rsplit('.').collect();
     let is_complete = digits.len() == 32 && digits.iter().all(|it| it.len() == 1);
-    let address = u128::from_str_radix(&digits.concat(), 16)
-        .ok()
-        .filter(|_| is_complete)?;
+    if !is_complete {
+        return None;
+    }
+
+    let address = u128::from_str_radix(&digits.concat(), 16).ok()?;
     Some(Ipv6Addr::from(address).into())
 }

@@ -27,20 +27,18 @@ impl ServiceAvailability {
         let empty = services.filter(|(_, it)| view.serving(it).next().is_none());
         let since = |id| (id, self.empty_since.get(&id).copied().unwrap_or(now));
         self.empty_since = empty.map(|(id, _)| since(*id)).collect();
-        let has_expired = |since: BootTime| since + UNAVAILABLE_AFTER <= now;
-        let unavailable = self
-            .empty_since
-            .iter()
-            .filter(|(_, since)| has_expired(**since));
-        let unavailable = unavailable.map(|(id, _)| *id).collect();
-        let waiting = self
-            .empty_since
-            .values()
-            .filter(|since| !has_expired(**since));
-        (
-            unavailable,
-            waiting.min().map(|since| *since + UNAVAILABLE_AFTER),
-        )
+
+        let mut unavailable = BTreeSet::new();
+        let mut next_check = None;
+        for (id, since) in &self.empty_since {
+            let deadline = *since + UNAVAILABLE_AFTER;
+            if deadline <= now {
+                unavailable.insert(*id);
+            } else if next_check.is_none_or(|next| deadline < next) {
+                next_check = Some(deadline);
+            }
+        }
+        (unavailable, next_check)
     }
 }
 

@@ -11,7 +11,7 @@ pub const SLOTS: usize = 60;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Target {
     pub address: Ipv4Addr,
-    /// `None`: keep the connection's destination port.
+    /// `None` keeps the destination port of the connection.
     pub port: Option<u16>,
 }
 
@@ -31,13 +31,18 @@ impl BalancingTable {
         let targets = &targets[..targets.len().min(SLOTS)];
         let mut shares = self.shares(targets);
         let mut slots = BalancingTable::default();
+
         for (slot, old) in slots.0.iter_mut().zip(self.0.iter()) {
             let kept = old.and_then(|old| targets.iter().position(|it| *it == old));
-            if let Some(index) = kept.filter(|index| shares[*index] > 0) {
+            if let Some(index) = kept
+                && shares[index] > 0
+            {
                 shares[index] -= 1;
                 *slot = *old;
             }
         }
+
+        // The other slots go to the targets that do not have their share yet.
         let mut missing = targets
             .iter()
             .zip(shares)
@@ -54,6 +59,7 @@ impl BalancingTable {
         let mut targets = targets.to_vec();
         targets.sort_unstable();
         targets.truncate(SLOTS);
+
         let mut free = BalancingTable::default().shares(&targets);
         let mut slots = BalancingTable::default();
         for (slot, target) in slots.0.iter_mut().enumerate() {
@@ -78,6 +84,7 @@ impl BalancingTable {
             slots.count() > least
         };
         let (larger, smaller): (Vec<_>, Vec<_>) = (0..targets.len()).partition(has_more);
+
         let mut shares = vec![least; targets.len()];
         for index in larger.into_iter().chain(smaller).take(SLOTS % count) {
             shares[index] += 1;

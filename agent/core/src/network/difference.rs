@@ -74,6 +74,7 @@ impl<T: Ord + Clone> Edits<T> {
 impl ActualNetworkState {
     pub fn changes_to(&self, desired: &DesiredNetworkState) -> Changes {
         let tunnels = self.tunnel_changes(desired);
+
         // The kernel removes sysctls and routes together with their device.
         let nothing = NetworkSetup::default();
         let remaining = if tunnels.is_empty() {
@@ -87,6 +88,7 @@ impl ActualNetworkState {
             remove: Edits::between(&self.applied.setup.entries, &desired.setup.entries).remove,
             ..Edits::between(&remaining.entries, &desired.setup.entries)
         };
+
         let frontends = self.changed_frontends(desired);
         let elements = Edits::between(&self.applied.setup.elements, &desired.setup.elements);
         let mut stale_connections = self.stale_connections(desired, &frontends);
@@ -105,12 +107,20 @@ impl ActualNetworkState {
     }
 
     fn tunnel_changes(&self, desired: &DesiredNetworkState) -> BTreeMap<Tunnel, TunnelChange> {
-        let change = |tunnel: Tunnel| {
+        let mut changes = BTreeMap::new();
+        for tunnel in Tunnel::ALL {
             let device = desired.setup.tunnels.get(&tunnel);
-            let change = device.map_or(TunnelChange::Remove, |it| TunnelChange::Create(*it));
-            (self.applied.setup.tunnels.get(&tunnel) != device).then_some((tunnel, change))
-        };
-        Tunnel::ALL.into_iter().filter_map(change).collect()
+            if self.applied.setup.tunnels.get(&tunnel) == device {
+                continue;
+            }
+
+            let change = match device {
+                Some(device) => TunnelChange::Create(*device),
+                None => TunnelChange::Remove,
+            };
+            changes.insert(tunnel, change);
+        }
+        changes
     }
 
     fn changed_frontends(
@@ -121,6 +131,7 @@ impl ActualNetworkState {
         let is_sticky = |setup: &NetworkSetup, frontend: &Frontend| {
             setup.elements.contains(&Element::Sticky(*frontend))
         };
+
         // Most frontends are unchanged, and this comparison is cheap.
         let changed = desired.frontends.iter().filter(|(frontend, targets)| {
             self.applied.frontends.get(frontend) != Some(*targets)
@@ -128,12 +139,14 @@ impl ActualNetworkState {
         });
         let updated = changed.filter_map(|(frontend, targets)| {
             let old = self.frontends.get(frontend).unwrap_or(&none);
-            let new = match is_sticky(&desired.setup, frontend) {
-                true => BalancingTable::sticky(targets),
-                false => old.rebalanced(targets),
+            let new = if is_sticky(&desired.setup, frontend) {
+                BalancingTable::sticky(targets)
+            } else {
+                old.rebalanced(targets)
             };
             (new != *old).then_some((*frontend, new))
         });
+
         let gone = self
             .frontends
             .keys()
@@ -151,6 +164,7 @@ impl ActualNetworkState {
         let gone = self.applied.reachable.difference(&desired.reachable);
         let mut stale: BTreeSet<StaleConnections> =
             gone.map(|it| StaleConnections::To(*it)).collect();
+
         // An unresponsive node may recover: established connections stay.
         let unresponsive = self.applied.responsive.difference(&desired.responsive);
         let unresponsive = unresponsive.filter(|it| desired.reachable.contains(it));
@@ -160,6 +174,7 @@ impl ActualNetworkState {
                 StaleConnections::Datagrams(*it),
             ]
         }));
+
         for (frontend, new) in frontends {
             let Some(old) = self.frontends.get(frontend) else {
                 if let Frontend::Port(protocol, port) = frontend {
@@ -167,6 +182,7 @@ impl ActualNetworkState {
                 }
                 continue;
             };
+
             let left = &old.targets() - &new.targets();
             let left = left
                 .iter()

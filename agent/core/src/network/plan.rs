@@ -7,7 +7,7 @@ use super::tunnel::{self, Tunnel, WIREGUARD_OVERHEAD, WireGuardConfig, WireGuard
 use super::{LocalView, MacAddress, bridge_name, source_limits};
 use common::network::map::{MappedService, Peer, PublishedPort, Segment};
 use common::network::{INGRESS, PublicKey, Subnet};
-use common::{NetworkId, ServiceId};
+use common::{NetworkId, NodeId, ServiceId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -54,14 +54,11 @@ impl DesiredNetworkState {
         if view.map.segments.is_empty() {
             return DesiredNetworkState::default();
         }
+
         let mut plan = Plan {
             view,
             host,
-            own: view
-                .map
-                .peers
-                .get(&view.own)
-                .and_then(|it| Ipv4Peer::new(it)),
+            own: Ipv4Peer::on_map(view, view.own),
             routed: BTreeSet::new(),
             desired: DesiredNetworkState::default(),
         };
@@ -85,13 +82,16 @@ struct Ipv4Peer {
 
 impl Ipv4Peer {
     fn new(peer: &Peer) -> Option<Ipv4Peer> {
-        let (address, inner) = (ipv4(peer.address)?, ipv4(peer.inner)?);
         Some(Ipv4Peer {
-            address,
-            inner,
+            address: ipv4(peer.address)?,
+            inner: ipv4(peer.inner)?,
             number: peer.number,
             public_key: peer.public_key,
         })
+    }
+
+    fn on_map(view: &LocalView, node: NodeId) -> Option<Ipv4Peer> {
+        Ipv4Peer::new(view.map.peers.get(&node)?)
     }
 
     /// The peer's addresses in the encrypted tunnel; `None` if it has no public key.
@@ -127,6 +127,7 @@ impl Plan<'_> {
         let members = peers.filter_map(|it| Some(Element::NodeAddress(Ipv4Peer::new(it)?.address)));
         self.desired.setup.elements.extend(members);
         self.other_addresses();
+
         let others = self
             .view
             .map
@@ -134,9 +135,11 @@ impl Plan<'_> {
             .iter()
             .filter(|(id, _)| **id != self.view.own);
         let others: Vec<Ipv4Peer> = others.filter_map(|(_, it)| Ipv4Peer::new(it)).collect();
+
         let own = self.own;
         let mtu = self.host.tunnel_mtu;
         self.tunnel(Tunnel::Plain, own, &others, mtu);
+
         if self.needs_encryption() {
             let encrypted: Vec<Ipv4Peer> = others.iter().filter_map(|it| it.encrypted()).collect();
             let mtu = mtu.saturating_sub(WIREGUARD_OVERHEAD);
@@ -178,21 +181,20 @@ impl Plan<'_> {
                 .elements
                 .insert(Element::ClusterSubnet(Subnet::single(node.inner.into())));
         }
+
         let Some(own) = own else { return };
         let needs_return_paths = self.needs_return_paths();
         let setup = &mut self.desired.setup;
         if !others.is_empty() {
-            let (local, inner, mac) = (own.address, own.inner, own.mac());
-            setup.tunnels.insert(
-                tunnel,
-                TunnelDevice {
-                    local,
-                    inner,
-                    mac,
-                    mtu,
-                },
-            );
+            let device = TunnelDevice {
+                local: own.address,
+                inner: own.inner,
+                mac: own.mac(),
+                mtu,
+            };
+            setup.tunnels.insert(tunnel, device);
         }
+
         for node in others {
             let Ipv4Peer {
                 address,
@@ -237,15 +239,20 @@ impl Plan<'_> {
             Some((tunnel::wireguard_address(it.number), peer))
         };
         let peers: BTreeMap<Ipv4Addr, WireGuardPeer> = others.iter().filter_map(peer).collect();
-        self.desired.wireguard = self.own.filter(|_| !peers.is_empty()).and_then(|own| {
-            let (address, mtu) = (tunnel::wireguard_address(own.number), self.host.tunnel_mtu);
-            let mtu = (mtu + TUNNEL_OVERHEAD).saturating_sub(WIREGUARD_OVERHEAD);
-            Some(WireGuardConfig {
-                public_key: own.public_key?,
-                address,
-                mtu,
-                peers,
-            })
+        if peers.is_empty() {
+            return;
+        }
+        let Some(own) = self.own else { return };
+        let Some(public_key) = own.public_key else {
+            return;
+        };
+
+        let host_mtu = self.host.tunnel_mtu + TUNNEL_OVERHEAD;
+        self.desired.wireguard = Some(WireGuardConfig {
+            public_key,
+            address: tunnel::wireguard_address(own.number),
+            mtu: host_mtu.saturating_sub(WIREGUARD_OVERHEAD),
+            peers,
         });
     }
 
@@ -292,7 +299,8 @@ impl Plan<'_> {
         Some((name, bridge))
     }
 
-    fn bridged_network(&mut self, segment: &Segment, name: &str, Bridge { device, mac }: Bridge) {
+    fn bridged_network(&mut self, segment: &Segment, name: &str, bridge: Bridge) {
+        let Bridge { device, mac } = bridge;
         let NetworkSetup {
             entries, elements, ..
         } = &mut self.desired.setup;
@@ -308,6 +316,7 @@ impl Plan<'_> {
         if segment.internal {
             elements.insert(Element::Internal(name.to_owned()));
         }
+
         // A task with a reserved address may have one inside another node's subnet.
         let (own, others): (Vec<_>, Vec<_>) = segment
             .blocks
@@ -323,6 +332,7 @@ impl Plan<'_> {
             .map(|(it, _)| *it)
             .filter(is_in_remote_subnet);
         entries.extend(local_subnets.map(|subnet| RouteEntry::LocalSubnet { subnet, device }));
+
         if let Some(range) = segment.external_range(self.view.own) {
             elements.insert(Element::ExternalContainers(range));
             elements.extend(
@@ -348,80 +358,95 @@ impl Plan<'_> {
             });
             elements.insert(Element::Encrypted(segment.subnet));
         }
-        for (block, node) in segment
-            .blocks
-            .iter()
-            .filter(|(_, it)| **it != self.view.own)
-        {
-            let peer = self
-                .view
-                .map
-                .peers
-                .get(node)
-                .and_then(|it| Ipv4Peer::new(it));
-            let peer = if segment.encrypted {
-                peer.and_then(Ipv4Peer::encrypted)
-            } else {
-                peer
+
+        if self.own.is_none() {
+            return;
+        }
+        for (block, node) in &segment.blocks {
+            if *node == self.view.own {
+                continue;
+            }
+
+            let mut peer = Ipv4Peer::on_map(self.view, *node);
+            if segment.encrypted {
+                peer = peer.and_then(Ipv4Peer::encrypted);
+            }
+            let Some(peer) = peer else { continue };
+
+            let route = RouteEntry::Block {
+                subnet: *block,
+                through: peer.inner,
             };
-            if let Some(through) = peer.filter(|_| self.own.is_some()).map(|it| it.inner) {
-                let entry = RouteEntry::Block {
-                    subnet: *block,
-                    through,
-                };
-                self.desired.setup.entries.insert(entry);
-                let access = self
-                    .bridge(network)
-                    .map(|(name, _)| Element::BridgePeer(name, through));
-                self.desired.setup.elements.extend(access);
+            self.desired.setup.entries.insert(route);
+            if let Some((name, _)) = self.bridge(network) {
+                let access = Element::BridgePeer(name, peer.inner);
+                self.desired.setup.elements.insert(access);
             }
         }
     }
 
     fn services(&mut self) {
+        for (id, service) in &self.view.map.services {
+            self.virtual_ips(*id, service);
+            self.published_ports(*id, service);
+            self.tasks(service);
+        }
+    }
+
+    fn virtual_ips(&mut self, id: ServiceId, service: &MappedService) {
+        for (network, endpoint) in &service.endpoints {
+            if let Some(address) = endpoint.virtual_ip.and_then(ipv4)
+                && self.bridge(*network).is_some()
+            {
+                let targets = self.targets(service, *network, None);
+                self.frontend(Frontend::Address(address), id, service.sticky, targets);
+            }
+        }
+    }
+
+    fn published_ports(&mut self, id: ServiceId, service: &MappedService) {
         let view = self.view;
-        let is_published_here = |it: &&PublishedPort| {
-            let segment = view.map.segments.get(&it.network);
-            let is_foreign = view.foreign_ports.contains(&(it.protocol, it.published));
+        let published_here = service.ports.iter().filter(|port| {
+            let segment = view.map.segments.get(&port.network);
+            let is_foreign = view
+                .foreign_ports
+                .contains(&(port.protocol, port.published));
             segment.is_some_and(|it| !it.internal) && !is_foreign
-        };
-        for (id, service) in &view.map.services {
-            for (network, endpoint) in &service.endpoints {
-                let address = endpoint.virtual_ip.and_then(ipv4);
-                if let Some(address) = address.filter(|_| self.bridge(*network).is_some()) {
-                    let targets = self.targets(service, *network, None);
-                    self.frontend(Frontend::Address(address), *id, service.sticky, targets);
-                }
+        });
+
+        for port in published_here.clone() {
+            let frontend = Frontend::Port(port.protocol, port.published);
+            let targets = self.targets(service, port.network, Some(port.target));
+            self.frontend(frontend, id, service.sticky, targets);
+
+            if view
+                .loopback_ports
+                .contains(&(port.protocol, port.published))
+            {
+                let exception = Element::LoopbackPort(port.protocol, port.published);
+                self.desired.setup.elements.insert(exception);
             }
-            for it in service.ports.iter().filter(is_published_here) {
-                let (protocol, port) = (it.protocol, it.published);
-                let targets = self.targets(service, it.network, Some(it.target));
-                self.frontend(Frontend::Port(protocol, port), *id, service.sticky, targets);
-                if view.loopback_ports.contains(&(protocol, port)) {
-                    self.desired
-                        .setup
-                        .elements
-                        .insert(Element::LoopbackPort(protocol, port));
-                }
-            }
-            let published = service.ports.iter().filter(is_published_here);
-            self.desired
-                .setup
-                .elements
-                .extend(source_limits::of_published_ports(view, published));
-            for task in &service.tasks {
-                let addresses = task.addresses.values().copied().filter_map(ipv4);
-                let is_responsive = !view.unresponsive.contains(&task.node);
+        }
+
+        let limits = source_limits::of_published_ports(view, published_here);
+        self.desired.setup.elements.extend(limits);
+    }
+
+    fn tasks(&mut self, service: &MappedService) {
+        for task in &service.tasks {
+            let is_responsive = !self.view.unresponsive.contains(&task.node);
+
+            for address in task.addresses.values().copied().filter_map(ipv4) {
                 if is_responsive {
-                    self.desired.responsive.extend(addresses.clone());
+                    self.desired.responsive.insert(address);
                 }
                 // If the managers also consider the task lost, its connections are cut, so that
                 // clients notice.
                 if is_responsive || task.serves {
-                    self.desired.reachable.extend(addresses.clone());
+                    self.desired.reachable.insert(address);
                 }
-                if task.node == view.own {
-                    addresses.for_each(|it| self.local_task(it, &service.ports));
+                if task.node == self.view.own {
+                    self.local_task(address, &service.ports);
                 }
             }
         }
@@ -445,7 +470,9 @@ impl Plan<'_> {
     ) {
         let elements = &mut self.desired.setup.elements;
         if !targets.is_empty() {
-            elements.extend(is_sticky.then_some(Element::Sticky(frontend)));
+            if is_sticky {
+                elements.insert(Element::Sticky(frontend));
+            }
             self.desired.frontends.insert(frontend, targets);
         } else if !self.view.unavailable.contains(&service) {
             elements.insert(Element::Dropped(frontend));
@@ -466,6 +493,7 @@ impl Plan<'_> {
         let reachable = serving.filter(|it| it.node != self.view.own || is_here);
         let addresses = reachable.filter_map(|it| ipv4(*it.addresses.get(&network)?));
         let mut targets: Vec<Target> = addresses.map(|address| Target { address, port }).collect();
+
         if targets.len() > super::balancing::SLOTS && !service.sticky {
             // Each node leaves out different targets, so that all of them get connections.
             let number = self.own.map_or(0, |it| usize::from(it.number));
@@ -488,6 +516,7 @@ impl Plan<'_> {
         if bridges.is_empty() && tunnels.is_empty() {
             return;
         }
+
         // Replies may take another device than requests, so strict filtering (1) must be off. Loose
         // filtering (2) drops clients to which only the node that they have connected to has a
         // route, as in a VPN. The kernel uses the higher of a device's value and the one for all.
@@ -496,6 +525,7 @@ impl Plan<'_> {
         } else {
             "0"
         };
+
         let mut set = |key: String, value: &str| {
             self.desired.setup.sysctls.insert(key, value.to_owned());
         };
@@ -503,6 +533,7 @@ impl Plan<'_> {
         // Redirects are sent if either this or the device's own setting is on. A container that
         // follows one bypasses the NAT rules.
         set("net/ipv4/conf/all/send_redirects".to_owned(), "0");
+
         for device in bridges.iter().chain(&tunnels) {
             set(format!("net/ipv4/conf/{device}/send_redirects"), "0");
             // For clients on the node that connect to a published port of `localhost`.
@@ -510,6 +541,7 @@ impl Plan<'_> {
             // The firewall has no rules for IPv6, so link-local addresses would bypass it.
             set(format!("net/ipv6/conf/{device}/disable_ipv6"), "1");
         }
+
         for tunnel in &tunnels {
             set(
                 format!("net/ipv4/conf/{tunnel}/rp_filter"),

@@ -6,7 +6,7 @@ use super::tunnel::encrypted_tunnel_address;
 use common::network::map::PublishedPort;
 use common::network::{Protocol, Subnet};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// The entries that check clients on the node to which they connect. The containers of this node
 /// count as the node, because other nodes see them with its address too.
@@ -22,10 +22,9 @@ pub(super) fn of_published_ports<'a>(
     let mut elements = Vec::new();
     for ((protocol, port), sources) in sources_by(ports, |it| it.published) {
         elements.push(Element::LimitedPort(protocol, port));
-        if own_addresses
-            .clone()
-            .any(|own| sources.iter().any(|it| it.contains(*own)))
-        {
+
+        let is_allowed = |own: &IpAddr| sources.iter().any(|it| it.contains(*own));
+        if own_addresses.clone().any(is_allowed) {
             elements.push(Element::OpenToContainers(protocol, port));
         }
         let sources = without_nested(sources).into_iter();

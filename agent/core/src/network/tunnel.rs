@@ -55,7 +55,8 @@ impl Tunnel {
 const WIREGUARD_PREFIX: [u8; 2] = [240, 0];
 const ENCRYPTED_TUNNEL_PREFIX: [u8; 2] = [240, 1];
 
-fn address([first, second]: [u8; 2], number: u16) -> Ipv4Addr {
+fn address(prefix: [u8; 2], number: u16) -> Ipv4Addr {
+    let [first, second] = prefix;
     let [third, fourth] = number.to_be_bytes();
     Ipv4Addr::new(first, second, third, fourth)
 }
@@ -85,6 +86,6 @@ pub struct WireGuardConfig {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WireGuardPeer {
     pub public_key: PublicKey,
-    /// On the host network.
+    /// The address of the peer on the host network.
     pub endpoint: Ipv4Addr,
 }

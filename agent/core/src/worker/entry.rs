@@ -129,32 +129,25 @@ impl Entry {
     /// earlier state.
     pub(super) fn advance(&mut self, observation: Observation) -> Option<Action> {
         self.assignment.as_ref()?;
-        let has_changed = self.observed.as_ref().is_none_or(|before| {
-            let has_new_message =
-                !observation.message.is_empty() && observation.message != before.message;
-            let has_new_ports = observation.listening_ports.is_some()
-                && observation.listening_ports != before.listening_ports;
-            let is_news = has_new_message || has_new_ports;
-            let is_newer =
-                observation.state > before.state || observation.state == before.state && is_news;
-            is_newer && !before.state.is_terminal()
-        });
-        has_changed.then(|| {
-            self.observed = Some(observation.clone());
-            Action::Report(TaskReport {
-                task: self.task,
-                observation,
-            })
-        })
+        if let Some(before) = &self.observed
+            && !supersedes(&observation, before)
+        {
+            return None;
+        }
+
+        self.observed = Some(observation.clone());
+        Some(Action::Report(TaskReport {
+            task: self.task,
+            observation,
+        }))
     }
 
     /// The reason of a stop that the agent itself decided and that is still in progress.
     pub(super) fn own_stop_reason(&self, goal: TaskGoal) -> Option<EndReason> {
         let is_stopping = self.busy == Some(OperationKind::Stop) && self.is_running();
-        let reason = Some(&self.stop_reason).filter(|it| **it != EndReason::Stopped);
-        reason
-            .filter(|_| is_stopping && goal == Some(DesiredState::Running))
-            .cloned()
+        let is_own_decision =
+            self.stop_reason != EndReason::Stopped && goal == Some(DesiredState::Running);
+        (is_stopping && is_own_decision).then(|| self.stop_reason.clone())
     }
 
     /// Reports a message without changing the state.
@@ -171,7 +164,9 @@ impl Entry {
 
     /// Marks the operation as in progress. `end` is the end reason if it is a stop.
     pub(super) fn begin(&mut self, kind: OperationKind, end: EndReason) -> Option<Operation> {
-        let (assignment, id) = (self.assignment.as_ref(), self.container.id().cloned());
+        let assignment = self.assignment.as_ref();
+        let id = self.container.id().cloned();
+
         let operation = match kind {
             OperationKind::Pull => {
                 let container = &assignment?.spec.container;
@@ -188,6 +183,7 @@ impl Entry {
             OperationKind::Stop => Operation::Stop(id?),
             OperationKind::Remove => Operation::Remove(id?),
         };
+
         if kind == OperationKind::Stop {
             self.stop_reason = end;
         }
@@ -209,6 +205,7 @@ impl Entry {
             }
             return;
         };
+
         let has_reason = matches!(&self.container, ContainerStatus::Ended(it, _) if *it == id);
         self.container = match phase {
             Phase::Created => ContainerStatus::Created(id),
@@ -231,6 +228,7 @@ impl Entry {
         {
             return;
         }
+
         self.container = match (&self.container, kind) {
             // The create request is still in progress: the next step detects the removal.
             (ContainerStatus::None, Removed) => return,
@@ -254,8 +252,10 @@ impl Entry {
         if self.busy != Some(operation) {
             return None;
         }
+
         self.busy = None;
         self.has_changed = true;
+
         match outcome {
             Outcome::Pulled(Err(failure))
             | Outcome::Created(Err(failure))
@@ -315,8 +315,10 @@ impl Entry {
         if self.probing.is_some() || was_running {
             return None;
         }
-        let after =
-            startup.probe_after(self.assignment.as_ref()?.spec.container.health.as_ref())?;
+
+        let check = self.container_spec()?.health.as_ref();
+        let after = startup.probe_after(check)?;
+
         self.probes += 1;
         self.probing = Some(self.probes);
         Some(Probe {
@@ -341,10 +343,12 @@ impl Entry {
         if *was_running || target_ports.is_empty() && addresses.is_empty() {
             return None;
         }
+
         if let PortCheck::Done { remark } = &self.port {
             observation.message = remark.clone().unwrap_or_default();
             return None;
         }
+
         observation.state = TaskState::Starting;
         let is_due = std::mem::replace(&mut self.port, PortCheck::Running) == PortCheck::Due;
         is_due.then(|| Action::WaitForPort {
@@ -404,6 +408,7 @@ impl Entry {
         if self.probing != Some(number) {
             return;
         }
+
         self.probing = None;
         if let ContainerStatus::Running(id, Health::Starting(_)) = &self.container
             && let Ok(health) = found
@@ -445,6 +450,7 @@ impl Entry {
             | OperationFailure::BindSourceMissing { .. }
             | OperationFailure::Refused { .. } => {}
         }
+
         // A task is a single attempt: a failed pull, create or start ends it.
         let state = match operation {
             OperationKind::Stop | OperationKind::Remove => {
@@ -463,11 +469,28 @@ impl Entry {
             assignment.desired,
             DesiredState::Ready | DesiredState::Running
         );
+        if !is_desired {
+            return None;
+        }
+
         let failure = reason(failure, assignment);
-        is_desired
-            .then(|| self.advance(Observation::failed(state, failure)))
-            .flatten()
+        self.advance(Observation::failed(state, failure))
     }
+}
+
+/// Whether an observation has a later state than the one before, or new details about the same one.
+fn supersedes(new: &Observation, before: &Observation) -> bool {
+    if before.state.is_terminal() {
+        return false;
+    }
+    if new.state != before.state {
+        return new.state > before.state;
+    }
+
+    let has_new_message = !new.message.is_empty() && new.message != before.message;
+    let has_new_ports =
+        new.listening_ports.is_some() && new.listening_ports != before.listening_ports;
+    has_new_message || has_new_ports
 }
 
 fn end_reason(exit: Exit, interrupted: bool) -> EndReason {
