@@ -16,31 +16,44 @@ const WITHDRAWN_DELAY: Duration = Duration::from_millis(250);
 
 /// Tasks that have left load balancing, until their unanswered connections are deleted.
 #[derive(Debug, Default)]
-pub(crate) struct Withdrawn(Vec<(Instant, Ipv4Addr)>);
+pub(crate) struct Withdrawn(Vec<WithdrawnTask>);
+
+#[derive(Debug)]
+struct WithdrawnTask {
+    address: Ipv4Addr,
+    due_at: Instant,
+}
 
 impl Withdrawn {
     /// Remembers the withdrawn tasks, and returns the entries to delete now.
     pub(crate) fn update(&mut self, changes: &Changes) -> BTreeSet<StaleConnections> {
-        let (now, mut stale) = (Instant::now(), changes.stale_connections.clone());
+        let now = Instant::now();
+
+        // A task that is back in load balancing keeps its connections.
         let targets: BTreeSet<Ipv4Addr> = changes
             .frontends
             .values()
             .flat_map(|it| it.targets())
             .map(|it| it.address)
             .collect();
-        self.0.retain(|(_, address)| !targets.contains(address));
-        for it in &changes.stale_connections {
-            if let StaleConnections::Withdrawn(address) = it {
-                self.0.push((now + WITHDRAWN_DELAY, *address));
+        self.0.retain(|it| !targets.contains(&it.address));
+
+        for connections in &changes.stale_connections {
+            if let StaleConnections::Withdrawn(address) = *connections {
+                let due_at = now + WITHDRAWN_DELAY;
+                self.0.push(WithdrawnTask { address, due_at });
             }
         }
-        let due = self.0.extract_if(.., |(at, _)| *at <= now);
-        stale.extend(due.map(|(_, address)| StaleConnections::Unanswered(address)));
+
+        let due = self.0.extract_if(.., |it| it.due_at <= now);
+        let mut stale = changes.stale_connections.clone();
+        stale.extend(due.map(|it| StaleConnections::Unanswered(it.address)));
         stale
     }
 
+    /// All tasks have the same delay, so the first one is due first.
     pub(crate) fn next_at(&self) -> Option<Instant> {
-        self.0.first().map(|(at, _)| *at)
+        self.0.first().map(|it| it.due_at)
     }
 }
 
@@ -52,10 +65,10 @@ pub(crate) async fn delete(which: &BTreeSet<StaleConnections>) -> Result<(), Ker
     }
     conntrack::delete(&filters)
         .await
-        .of("delete conntrack entries")
+        .context("delete conntrack entries")
 }
 
-/// To be called before a task stops, when it gets no new connections any more.
+/// Deletes the closed connections of a task that gets no new ones and is about to stop.
 ///
 /// After the stop, Docker Engine lists the entries of the task, and deletes them one by one. If a
 /// client uses the source port of a closed connection again in between, its new connection to
@@ -69,7 +82,7 @@ pub async fn forget_closed_connections(task: Ipv4Addr) -> Result<(), KernelError
     };
     conntrack::delete_if_closed(filter)
         .await
-        .of("delete conntrack entries")
+        .context("delete conntrack entries")
 }
 
 fn filter(which: &StaleConnections) -> Option<Filter> {
@@ -78,6 +91,7 @@ fn filter(which: &StaleConnections) -> Option<Filter> {
         ..Filter::default()
     };
     let udp = Some(protocol_number(Protocol::Udp));
+
     Some(match which {
         StaleConnections::To(address) => to(address),
         StaleConnections::Unanswered(address) => Filter {

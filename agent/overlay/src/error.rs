@@ -52,11 +52,11 @@ pub enum KernelError {
 
 pub(crate) trait Context<T> {
     /// Adds the failed action, such as "list routes".
-    fn of(self, action: &'static str) -> Result<T, KernelError>;
+    fn context(self, action: &'static str) -> Result<T, KernelError>;
 }
 
 impl<T> Context<T> for netlink::Result<T> {
-    fn of(self, action: &'static str) -> Result<T, KernelError> {
+    fn context(self, action: &'static str) -> Result<T, KernelError> {
         self.map_err(|source| {
             if matches!(source.errno, Errno::EPERM | Errno::EACCES) {
                 KernelError::NotAllowed(source)

@@ -2,6 +2,7 @@
 
 mod rule_builder;
 mod rules;
+mod set_names;
 mod sets;
 
 pub(crate) use rules::{INGRESS_MARK_MASK, INGRESS_NODE_MARK, LOCAL_INGRESS_MARK};
@@ -12,7 +13,7 @@ use agent_core::network::balancing::BalancingTable;
 use agent_core::network::difference::{Changes, Edits};
 use agent_core::network::kernel_state::{ActualNetworkState, Element, Frontend};
 use netlink::nftables::{Element as SetElement, Family, Nftables, Table, Transaction};
-use sets::{KernelSet, ParsedElement};
+use sets::{EncodedElement, KernelSet, ParsedElement};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::OnceCell;
 
@@ -30,16 +31,20 @@ pub(crate) struct Firewall {
 
 impl Firewall {
     pub(crate) fn open() -> Result<Firewall, KernelError> {
-        let nftables = Nftables::open().of("open a netlink socket for nftables")?;
+        let nftables = Nftables::open().context("open a netlink socket for nftables")?;
         Ok(Firewall {
             nftables,
             has_zones: OnceCell::new(),
         })
     }
 
-    /// skep's tables of all versions.
+    /// Lists skep's tables of all versions.
     pub(crate) async fn tables(&self) -> Result<Vec<Table>, KernelError> {
-        let mut tables = self.nftables.tables().await.of("list nftables tables")?;
+        let mut tables = self
+            .nftables
+            .tables()
+            .await
+            .context("list nftables tables")?;
         tables.retain(|it| it.name.starts_with(TABLE_PREFIX));
         Ok(tables)
     }
@@ -58,6 +63,7 @@ impl Firewall {
                     .map_err(error)?;
             }
         }
+
         self.remove(|it| has_bridge_netfilter && *it == table(Family::Bridge))
             .await
     }
@@ -86,13 +92,14 @@ impl Firewall {
                 hook: None,
                 rules: vec![rules::zone_per_node()],
             };
+
             let loaded = self.load_table(&table, vec![chain], false).await;
             loaded.is_ok() && self.remove(|it| *it == table).await.is_ok()
         };
         *self.has_zones.get_or_init(probe).await
     }
 
-    /// Compares the number of rules, because other programs may have flushed the table.
+    /// Whether the table has all its rules. Other programs may have flushed it.
     async fn has_rules(
         &self,
         family: Family,
@@ -101,11 +108,12 @@ impl Firewall {
         if !self.tables().await?.contains(&table(family)) {
             return Ok(false);
         }
+
         let rules = self
             .nftables
             .count_rules(&table(family))
             .await
-            .of("list nftables rules")?;
+            .context("list nftables rules")?;
         Ok(rules == chains.iter().map(|it| it.rules.len()).sum::<usize>())
     }
 
@@ -120,16 +128,19 @@ impl Firewall {
         if exists {
             transaction.delete_table(table);
         }
+
         transaction.add_table(table);
         for it in sets::all().iter().filter(|it| it.family == table.family) {
             transaction.add_set(table, &it.set);
         }
+
         for rules::Chain { name, hook, rules } in chains {
             transaction.add_chain(table, name, hook);
             for rule in rules {
                 transaction.add_rule(table, name, &rule.0);
             }
         }
+
         self.nftables.commit(transaction).await
     }
 
@@ -150,7 +161,7 @@ impl Firewall {
         self.nftables
             .commit(transaction)
             .await
-            .of("remove nftables tables")
+            .context("remove nftables tables")
     }
 
     pub(crate) async fn read(
@@ -158,19 +169,29 @@ impl Firewall {
     ) -> Result<(BTreeSet<Element>, BTreeMap<Frontend, BalancingTable>), KernelError> {
         let mut elements = BTreeSet::new();
         let mut frontends = BTreeMap::<Frontend, BalancingTable>::new();
+
         let tables = self.tables().await?;
-        for it in sets::all()
-            .into_iter()
-            .filter(|it| tables.contains(&table(it.family)))
+        for KernelSet {
+            family,
+            set,
+            decode,
+        } in sets::all()
         {
-            let found = self.nftables.elements(&table(it.family), &it.set).await;
-            for parsed in found
-                .of("list nftables set elements")?
-                .iter()
-                .filter_map(&it.decode)
-            {
+            let table = table(family);
+            if !tables.contains(&table) {
+                continue;
+            }
+
+            let found = self
+                .nftables
+                .elements(&table, &set)
+                .await
+                .context("list nftables set elements")?;
+            for parsed in found.iter().filter_map(&decode) {
                 match parsed {
-                    ParsedElement::Element(element) => elements.extend([element]),
+                    ParsedElement::Element(element) => {
+                        elements.insert(element);
+                    }
                     ParsedElement::Slot(frontend, slot, target) => {
                         frontends.entry(frontend).or_default().set(slot, target);
                     }
@@ -180,14 +201,15 @@ impl Firewall {
         Ok((elements, frontends))
     }
 
-    /// Uses a single transaction if it is small enough. The changes of one frontend always go
-    /// together.
+    /// Applies the changes of the sets, in a single transaction if they are few enough. The changes
+    /// of one frontend always go together.
     pub(crate) async fn apply(
         &self,
         actual: &ActualNetworkState,
         changes: &Changes,
     ) -> Result<(), KernelError> {
         let mut batch = Batch::default();
+
         // A port that is no longer published keeps its limit until it has no targets.
         let (limits, others): (Vec<&Element>, Vec<&Element>) = changes
             .elements
@@ -202,18 +224,14 @@ impl Firewall {
             batch.put(sets::encode(element));
             self.send(&mut batch, ELEMENTS_PER_TRANSACTION).await?;
         }
+
         let none = BalancingTable::default();
         for (frontend, slots) in &changes.frontends {
             let old = actual.frontends.get(frontend).unwrap_or(&none);
-            let slots = old.iter().zip(slots.iter()).enumerate();
-            for (slot, (old, new)) in slots.filter(|(_, (old, new))| old != new) {
-                old.into_iter()
-                    .for_each(|it| batch.remove(sets::encode_slot(*frontend, slot, it)));
-                new.into_iter()
-                    .for_each(|it| batch.put(sets::encode_slot(*frontend, slot, it)));
-            }
+            batch.change_slots(*frontend, old, slots);
             self.send(&mut batch, ELEMENTS_PER_TRANSACTION).await?;
         }
+
         for element in limits {
             batch.remove(sets::encode(element));
             self.send(&mut batch, ELEMENTS_PER_TRANSACTION).await?;
@@ -226,11 +244,11 @@ impl Firewall {
         if batch.count < min {
             return Ok(());
         }
-        let transaction = std::mem::take(batch).into();
+        let transaction = std::mem::take(batch).into_transaction();
         self.nftables
             .commit(transaction)
             .await
-            .of("change nftables set elements")
+            .context("change nftables set elements")
     }
 }
 
@@ -245,22 +263,40 @@ fn table(family: Family) -> Table {
 #[derive(Default)]
 struct Batch {
     count: usize,
-    /// By the name of the set.
+    /// The changes of each set, by its name.
     sets: BTreeMap<&'static str, Edits<SetElement>>,
 }
 
 impl Batch {
-    fn remove(&mut self, (set, element): (&'static str, SetElement)) {
+    fn remove(&mut self, encoded: EncodedElement) {
         self.count += 1;
-        self.sets.entry(set).or_default().remove.push(element);
+        let edits = self.sets.entry(encoded.set).or_default();
+        edits.remove.push(encoded.element);
     }
 
-    fn put(&mut self, (set, element): (&'static str, SetElement)) {
+    fn put(&mut self, encoded: EncodedElement) {
         self.count += 1;
-        self.sets.entry(set).or_default().put.push(element);
+        let edits = self.sets.entry(encoded.set).or_default();
+        edits.put.push(encoded.element);
     }
 
-    fn into(self) -> Transaction {
+    /// Adds the slots that differ between two tables of a frontend.
+    fn change_slots(&mut self, frontend: Frontend, old: &BalancingTable, new: &BalancingTable) {
+        for (slot, (old, new)) in old.iter().zip(new.iter()).enumerate() {
+            if old == new {
+                continue;
+            }
+            if let Some(target) = old {
+                self.remove(sets::encode_slot(frontend, slot, target));
+            }
+            if let Some(target) = new {
+                self.put(sets::encode_slot(frontend, slot, target));
+            }
+        }
+    }
+
+    /// In each set, removals come first: a new element may have the key of an old one.
+    fn into_transaction(self) -> Transaction {
         let mut transaction = Transaction::default();
         for KernelSet { family, set, .. } in sets::all() {
             let Some(Edits { put, remove }) = self.sets.get(set.name) else {

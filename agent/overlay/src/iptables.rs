@@ -25,9 +25,12 @@ impl Iptables {
     pub(crate) async fn allow(&mut self) {
         let mut is_complete = true;
         for rule in forward_rules() {
-            is_complete &=
-                run(&["-C", DOCKER_USER], &rule).await || append(DOCKER_USER, &rule).await;
+            let exists = run(&["-C", DOCKER_USER], &rule).await;
+            if !exists {
+                is_complete &= append(DOCKER_USER, &rule).await;
+            }
         }
+
         if !is_complete && !self.has_warned {
             tracing::warn!(
                 "iptables has no chain {DOCKER_USER} (yet): if Docker drops forwarded packets, \
@@ -35,6 +38,7 @@ impl Iptables {
             );
         }
         self.has_warned = !is_complete;
+
         if has_input_rules().await {
             for rule in input_rules() {
                 if !run(&["-C", INPUT], &rule).await {
@@ -64,7 +68,8 @@ fn forward_rules() -> Vec<String> {
 }
 
 fn input_rules() -> Vec<String> {
-    let (plain, encrypted) = (Tunnel::Plain, Tunnel::Encrypted.port());
+    let plain = Tunnel::Plain;
+    let encrypted_port = Tunnel::Encrypted.port();
     vec![
         format!("-i {BRIDGE_PREFIX}+ -p udp --dport {DNS_PORT}"),
         format!("-i {BRIDGE_PREFIX}+ -p tcp --dport {DNS_PORT}"),
@@ -73,7 +78,7 @@ fn input_rules() -> Vec<String> {
         // The nftables rules have already dropped packets from other hosts than cluster nodes.
         format!("-p udp --dport {}", plain.port()),
         format!("-p udp --dport {WIREGUARD_PORT}"),
-        format!("-i {WIREGUARD_DEVICE} -p udp --dport {encrypted}"),
+        format!("-i {WIREGUARD_DEVICE} -p udp --dport {encrypted_port}"),
     ]
 }
 
@@ -83,6 +88,7 @@ async fn has_input_rules() -> bool {
     let Some(rules) = output(&["-w", "-S", INPUT]).await else {
         return false;
     };
+
     let foreign = rules
         .lines()
         .filter(|it| !it.contains(&format!("--comment {COMMENT} ")));
@@ -104,7 +110,13 @@ fn position_at_end(chain: &str, rules: &str) -> usize {
     let ends_with_return = rules
         .last()
         .is_some_and(|it| **it == format!("-A {chain} -j RETURN"));
-    rules.len() + usize::from(!ends_with_return)
+
+    // Positions begin at 1.
+    if ends_with_return {
+        rules.len()
+    } else {
+        rules.len() + 1
+    }
 }
 
 async fn run(verb: &[&str], rule: &str) -> bool {
@@ -115,7 +127,7 @@ async fn run(verb: &[&str], rule: &str) -> bool {
     output(&arguments).await.is_some()
 }
 
-/// `None` if the program fails or is not installed.
+/// Runs `iptables` and returns its output, or `None` if it fails or is not installed.
 async fn output(arguments: &[&str]) -> Option<String> {
     let output = Command::new(PROGRAM)
         .args(arguments)
@@ -123,10 +135,11 @@ async fn output(arguments: &[&str]) -> Option<String> {
         .output()
         .await
         .ok()?;
-    output
-        .status
-        .success()
-        .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+    if !output.status.success() {
+        return None;
+    }
+
+    Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 #[cfg(test)]

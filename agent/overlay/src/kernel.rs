@@ -41,6 +41,14 @@ struct LastState {
     has_bridge_netfilter: bool,
 }
 
+impl LastState {
+    /// Whether it still describes the kernel: no bridge was replaced, and the rules are the same.
+    fn is_valid(&self, bridges: &BTreeMap<String, Bridge>, has_bridge_netfilter: bool) -> bool {
+        let is_same = |(name, bridge)| bridges.get(name).is_none_or(|it| it == bridge);
+        self.has_bridge_netfilter == has_bridge_netfilter && self.bridges.iter().all(is_same)
+    }
+}
+
 impl std::fmt::Debug for KernelNetwork {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("KernelNetwork").finish_non_exhaustive()
@@ -90,6 +98,7 @@ impl KernelNetwork {
         if view.map.segments.is_empty() && self.firewall.tables().await?.is_empty() {
             return Ok(());
         }
+
         self.wireguard.invalidate();
         self.reconcile(view).await?;
         self.firewall.remove_outdated().await?;
@@ -106,38 +115,41 @@ impl KernelNetwork {
         let devices = self.routes.devices().await?;
         let (tunnels, entries) = self.routes.read(&devices).await?;
         let setup = &last.actual.applied.setup;
-        Ok((&tunnels, &entries) == (&setup.tunnels, &setup.entries)
-            && self.firewall.is_complete(last.has_bridge_netfilter).await?)
+        if tunnels != setup.tunnels || entries != setup.entries {
+            return Ok(false);
+        }
+
+        self.firewall.is_complete(last.has_bridge_netfilter).await
     }
 
     /// Lists everything that skep has configured, for users.
     pub async fn describe(&mut self) -> Result<Vec<String>, KernelError> {
         let devices = self.routes.devices().await?;
         let (tunnels, entries) = self.routes.read(&devices).await?;
-        let bridges = devices.bridges();
-        let tunnels = tunnels.keys().map(|it| format!("device {}", it.device()));
-        let mut added: Vec<String> = tunnels.collect();
-        added.extend(
-            self.wireguard
-                .is_active()
-                .then(|| format!("device {WIREGUARD_DEVICE}")),
-        );
-        added.extend(
-            bridges
-                .keys()
-                .map(|it| format!("device {it} (Docker bridge)")),
-        );
+
+        let mut added = Vec::new();
+        for tunnel in tunnels.keys() {
+            added.push(format!("device {}", tunnel.device()));
+        }
+        if self.wireguard.is_active() {
+            added.push(format!("device {WIREGUARD_DEVICE}"));
+        }
+        for bridge in devices.bridges().keys() {
+            added.push(format!("device {bridge} (Docker bridge)"));
+        }
         if !entries.is_empty() {
             added.push(format!(
                 "{} routes, rules and neighbors (protocol 73)",
                 entries.len()
             ));
         }
+
         let tables = self.firewall.tables().await?.into_iter();
         added.extend(tables.map(|it| format!("nft table {it}")));
         if !added.is_empty() {
             added.push("iptables rules with the comment `skep`".to_owned());
         }
+
         added.extend(self.sysctls.changed());
         Ok(added)
     }
@@ -145,10 +157,12 @@ impl KernelNetwork {
     /// Removes everything that skep has configured and restores the original settings.
     pub async fn clear(&mut self) -> Result<(), KernelError> {
         self.last = None;
+
         // UDP flows without pauses would keep their NAT target forever.
         let (_, frontends) = self.firewall.read().await.unwrap_or_default();
         let targets = frontends.values().flat_map(|it| it.targets());
         let stale = targets.map(|it| StaleConnections::To(it.address)).collect();
+
         self.iptables.clear().await;
         let devices = self.routes.devices().await?;
         let (_, entries) = self.routes.read(&devices).await?;
@@ -160,6 +174,7 @@ impl KernelNetwork {
                 .change_tunnel(tunnel, TunnelChange::Remove)
                 .await?;
         }
+
         self.wireguard.remove().await?;
         self.firewall.clear().await?;
         self.sysctls.clear()?;
@@ -170,15 +185,13 @@ impl KernelNetwork {
         let has_bridge_netfilter = Sysctls::read(BRIDGE_NETFILTER).is_some_and(|it| it == "1");
         let devices = self.routes.devices().await?;
         let bridges = devices.bridges();
+
         // The state is only put back on success: after a failure, everything is read again.
-        let last = self.last.take().filter(|last| {
-            let is_same = |(name, number)| bridges.get(name).is_none_or(|it| it == number);
-            last.has_bridge_netfilter == has_bridge_netfilter && last.bridges.iter().all(is_same)
-        });
-        let mut actual = match last {
-            Some(last) => last.actual,
-            None => self.read(&devices, has_bridge_netfilter).await?,
+        let mut actual = match self.last.take() {
+            Some(last) if last.is_valid(&bridges, has_bridge_netfilter) => last.actual,
+            _ => self.read(&devices, has_bridge_netfilter).await?,
         };
+
         let mut host = HostNetwork {
             bridges: bridges.clone(),
             has_bridge_netfilter,
@@ -189,6 +202,7 @@ impl KernelNetwork {
             host.tunnel_mtu = self.routes.tunnel_mtu(&devices, own.address).await?;
             host.uplinks = self.routes.uplinks(&devices, own.address).await?;
         }
+
         let desired = DesiredNetworkState::new(view, &host);
         let changes = actual.changes_to(&desired);
         self.apply(&actual, &changes).await?;
@@ -197,6 +211,7 @@ impl KernelNetwork {
         if has_bridge_netfilter {
             self.routes.enable_hairpin(&devices).await?;
         }
+
         actual.record(changes, desired);
         self.last = Some(LastState {
             actual,
@@ -216,6 +231,7 @@ impl KernelNetwork {
         let (elements, frontends) = self.firewall.read().await?;
         let targets = frontends.values().flat_map(|it| it.targets());
         let reachable: BTreeSet<_> = targets.map(|it| it.address).collect();
+
         // `Sysctls::set` reads the actual values itself.
         let setup = NetworkSetup {
             tunnels,
@@ -243,6 +259,7 @@ impl KernelNetwork {
             self.routes.change_tunnel(*tunnel, *change).await?;
         }
         self.sysctls.set(&changes.sysctls)?;
+
         let (neighbors, others): (Vec<RouteEntry>, Vec<RouteEntry>) = changes
             .entries
             .remove
@@ -256,8 +273,10 @@ impl KernelNetwork {
         for entry in &changes.entries.put {
             self.routes.put(*entry).await?;
         }
+
         self.firewall.apply(actual, changes).await?;
         conntrack::delete(&self.withdrawn.update(changes)).await?;
+
         for entry in others {
             self.routes.remove(entry).await?;
         }

@@ -32,14 +32,14 @@ impl WireGuardKeys {
         if all.is_empty() || self.is_old() {
             all.insert(0, clock::random_bytes().into());
             all.truncate(2);
-            match (self.write(&all), all.get(1)) {
-                (Ok(()), _) => {}
+
+            if let Err(error) = self.write(&all) {
                 // If the new key cannot be stored, the old one stays in use.
-                (Err(error), Some(last)) => {
-                    tracing::warn!(%error, "cannot renew the WireGuard key; trying again later");
-                    return Ok(public(last));
-                }
-                (Err(error), None) => return Err(error),
+                let Some(old) = all.get(1) else {
+                    return Err(error);
+                };
+                tracing::warn!(%error, "cannot renew the WireGuard key; trying again later");
+                return Ok(public(old));
             }
         }
         Ok(public(&all[0]))
@@ -58,7 +58,7 @@ impl WireGuardKeys {
         Ok(self.read()?.into_iter().find(|it| public(it) == of))
     }
 
-    /// Call it after the node has left the cluster.
+    /// Erases the keys, after the node has left the cluster.
     pub fn forget(&self) -> io::Result<()> {
         files::erase(&self.path)
     }
@@ -69,8 +69,9 @@ impl WireGuardKeys {
         Ok(all.iter().map(|it| (*it).into()).collect())
     }
 
-    /// Also true if the clock was set back: WireGuard peers ignore handshakes with older
-    /// timestamps, unless the key is new. Other clock changes do no harm.
+    /// Whether the newest key has to be replaced. That is also so if the clock was set back:
+    /// WireGuard peers ignore handshakes with older timestamps, unless the key is new. Other clock
+    /// changes do no harm.
     fn is_old(&self) -> bool {
         let modified = std::fs::metadata(&self.path).and_then(|it| it.modified());
         modified.is_ok_and(|it| it.elapsed().map_or(true, |age| age >= KEY_LIFETIME))

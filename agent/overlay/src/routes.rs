@@ -39,20 +39,20 @@ pub(crate) struct Devices(Vec<Device>);
 impl Devices {
     /// skep's bridges by name.
     pub(crate) fn bridges(&self) -> BTreeMap<String, Bridge> {
-        let bridges = self
-            .0
-            .iter()
-            .filter(|it| it.kind == "bridge" && it.name.starts_with(BRIDGE_PREFIX));
-        let bridge = |it: &Device| {
-            Some((
-                it.name.clone(),
-                Bridge {
-                    device: it.index,
-                    mac: MacAddress(it.mac?),
-                },
-            ))
-        };
-        bridges.filter_map(bridge).collect()
+        let mut bridges = BTreeMap::new();
+        for device in &self.0 {
+            if device.kind == "bridge"
+                && device.name.starts_with(BRIDGE_PREFIX)
+                && let Some(mac) = device.mac
+            {
+                let bridge = Bridge {
+                    device: device.index,
+                    mac: MacAddress(mac),
+                };
+                bridges.insert(device.name.clone(), bridge);
+            }
+        }
+        bridges
     }
 
     /// Ports of skep's bridges without hairpin mode.
@@ -76,6 +76,7 @@ impl Devices {
 fn has_gro(device: &Path) -> bool {
     let bus = std::fs::read_link(device.join("device/subsystem")).unwrap_or_default();
     let is_usb_or_wifi = bus.ends_with("usb") || device.join("phy80211").exists();
+
     let all = std::fs::read_dir(device).into_iter().flatten().flatten();
     let mut lower = all.filter(|it| it.file_name().as_encoded_bytes().starts_with(b"lower_"));
     !is_usb_or_wifi && !device.join("tun_flags").exists() && lower.all(|it| has_gro(&it.path()))
@@ -83,7 +84,7 @@ fn has_gro(device: &Path) -> bool {
 
 impl Routes {
     pub(crate) fn open() -> Result<Routes, KernelError> {
-        let socket = RouteSocket::open().of("open a netlink socket for routes")?;
+        let socket = RouteSocket::open().context("open a netlink socket for routes")?;
         Ok(Routes {
             socket,
             tunnels: BTreeMap::new(),
@@ -91,7 +92,7 @@ impl Routes {
     }
 
     pub(crate) async fn devices(&mut self) -> Result<Devices, KernelError> {
-        let devices = Devices(self.socket.list().await.of("list devices")?);
+        let devices = Devices(self.socket.list().await.context("list devices")?);
         let found = |it: Tunnel| Some((it, devices.named(it.device())?.index));
         self.tunnels = Tunnel::ALL.into_iter().filter_map(found).collect();
         Ok(devices)
@@ -145,7 +146,7 @@ impl Routes {
     }
 
     async fn addresses(&self) -> Result<Vec<Address>, KernelError> {
-        self.socket.list().await.of("list addresses")
+        self.socket.list().await.context("list addresses")
     }
 
     /// Enables hairpin mode: a container that connects to itself through its service's virtual IP
@@ -155,7 +156,7 @@ impl Routes {
             self.socket
                 .enable_hairpin(port)
                 .await
-                .of("enable hairpin mode")?;
+                .context("enable hairpin mode")?;
         }
         Ok(())
     }
@@ -165,27 +166,36 @@ impl Routes {
         tunnel: Tunnel,
         change: TunnelChange,
     ) -> Result<(), KernelError> {
-        let name = tunnel.device().to_owned();
         let old = Device {
-            name: name.clone(),
+            name: tunnel.device().to_owned(),
             ..Device::default()
         };
         self.socket
             .remove(&old)
             .await
-            .of("remove the tunnel device")?;
+            .context("remove the tunnel device")?;
         self.tunnels.remove(&tunnel);
-        let TunnelChange::Create(TunnelDevice {
+
+        match change {
+            TunnelChange::Create(settings) => self.create_tunnel(tunnel, settings).await,
+            TunnelChange::Remove => Ok(()),
+        }
+    }
+
+    async fn create_tunnel(
+        &mut self,
+        tunnel: Tunnel,
+        settings: TunnelDevice,
+    ) -> Result<(), KernelError> {
+        let TunnelDevice {
             local,
             inner,
             mac,
             mtu,
-        }) = change
-        else {
-            return Ok(());
-        };
+        } = settings;
         let port = tunnel.port();
         let device = Device {
+            name: tunnel.device().to_owned(),
             kind: "vxlan".to_owned(),
             is_up: true,
             mac: Some(mac.0),
@@ -195,14 +205,15 @@ impl Routes {
                 local,
                 port,
             }),
-            ..old
+            ..Device::default()
         };
         self.socket
             .put(&device)
             .await
             .map_err(KernelError::NoTunnel)?;
+
         let devices = self.devices().await?;
-        let Some(index) = devices.named(&name).map(|it| it.index) else {
+        let Some(index) = devices.named(tunnel.device()).map(|it| it.index) else {
             return Ok(());
         };
         let address = Address {
@@ -213,7 +224,8 @@ impl Routes {
         self.socket
             .put(&address)
             .await
-            .of("set the tunnel's address")?;
+            .context("set the tunnel's address")?;
+
         // If the device below the tunnel already merges packets (GRO), the tunnel need not try it
         // again, which costs time for every small packet. USB and Wi-Fi devices mostly do not
         // merge.
@@ -239,28 +251,31 @@ impl Routes {
             self.socket
                 .put(&arp_entry)
                 .await
-                .of("add a neighbor entry")?;
-            self.socket.put(&fdb_entry).await.of("add an FDB entry")?;
+                .context("add a neighbor entry")?;
+            self.socket
+                .put(&fdb_entry)
+                .await
+                .context("add an FDB entry")?;
         }
         if let RouteEntry::ReturnPath { number, .. } = entry {
             self.socket
                 .put(&return_rule(number))
                 .await
-                .of("add a routing rule")?;
+                .context("add a routing rule")?;
         }
         match self.route(entry) {
-            Some(route) => self.socket.put(&route).await.of("add a route"),
+            Some(route) => self.socket.put(&route).await.context("add a route"),
             None => Ok(()),
         }
     }
 
-    /// Entries that the kernel has removed with their device are not an error.
+    /// Removes an entry. It is not an error if the kernel has removed it together with its device.
     pub(crate) async fn remove(&self, entry: RouteEntry) -> Result<(), KernelError> {
         if let RouteEntry::ReturnPath { number, .. } = entry {
             self.socket
                 .remove(&return_rule(number))
                 .await
-                .of("remove a routing rule")?;
+                .context("remove a routing rule")?;
         }
         if let RouteEntry::Neighbor {
             inner,
@@ -273,14 +288,14 @@ impl Routes {
             self.socket
                 .remove(&arp_entry)
                 .await
-                .of("remove a neighbor entry")?;
+                .context("remove a neighbor entry")?;
             self.socket
                 .remove(&fdb_entry)
                 .await
-                .of("remove an FDB entry")?;
+                .context("remove an FDB entry")?;
         }
         match self.route(entry) {
-            Some(route) => self.socket.remove(&route).await.of("remove a route"),
+            Some(route) => self.socket.remove(&route).await.context("remove a route"),
             None => Ok(()),
         }
     }
@@ -302,6 +317,7 @@ impl Routes {
             device: Some(self.device_to(node)),
             ..route
         };
+
         Some(match entry {
             RouteEntry::Neighbor { .. } => return None,
             RouteEntry::Node { inner } => Route {
@@ -331,14 +347,11 @@ impl Routes {
                 number,
                 through: node,
             } => {
-                let default = route(Ipv4Addr::UNSPECIFIED, 0);
-                through(
-                    Route {
-                        table: return_table(number),
-                        ..default
-                    },
-                    node,
-                )
+                let default = Route {
+                    table: return_table(number),
+                    ..route(Ipv4Addr::UNSPECIFIED, 0)
+                };
+                through(default, node)
             }
         })
     }
@@ -348,15 +361,18 @@ impl Routes {
         &self,
         devices: &Devices,
     ) -> Result<(BTreeMap<Tunnel, TunnelDevice>, BTreeSet<RouteEntry>), KernelError> {
-        let routes: Vec<Route> = self.socket.list().await.of("list routes")?;
-        let rules: Vec<Rule> = self.socket.list().await.of("list routing rules")?;
+        let routes: Vec<Route> = self.socket.list().await.context("list routes")?;
+        let rules: Vec<Rule> = self.socket.list().await.context("list routing rules")?;
+
         let ours = rules.iter().filter(|it| it.protocol == PROTOCOL);
         let return_tables: BTreeSet<u32> = ours.map(|it| it.table).collect();
+
         let ours = routes.iter().filter(|it| it.protocol == PROTOCOL);
         let mut entries: BTreeSet<RouteEntry> = ours
             .filter_map(|it| read_route(it, &return_tables, &self.tunnels))
             .collect();
         entries.extend(self.neighbors().await?);
+
         let addresses = self.addresses().await?;
         let read = |tunnel: Tunnel| {
             let device = devices.named(tunnel.device())?;
@@ -371,13 +387,15 @@ impl Routes {
 
     async fn neighbors(&self) -> Result<Vec<RouteEntry>, KernelError> {
         let mut arp_entries: Vec<ArpEntry> =
-            self.socket.list().await.of("list neighbor entries")?;
+            self.socket.list().await.context("list neighbor entries")?;
         arp_entries.retain(|it| self.tunnels.values().any(|tunnel| *tunnel == it.device));
-        let fdb_entries: Vec<FdbEntry> = self.socket.list().await.of("list FDB entries")?;
+
+        let fdb_entries: Vec<FdbEntry> = self.socket.list().await.context("list FDB entries")?;
         let addresses: BTreeMap<_, _> = fdb_entries
             .iter()
             .map(|it| ((it.device, it.mac), it.address))
             .collect();
+
         let entries = arp_entries.iter().filter_map(|it| {
             let address = *addresses.get(&(it.device, it.mac))?;
             Some(RouteEntry::Neighbor {
@@ -393,21 +411,20 @@ impl Routes {
 fn neighbor(
     device: u32,
     inner: Ipv4Addr,
-    MacAddress(mac): MacAddress,
+    mac: MacAddress,
     address: Ipv4Addr,
 ) -> (ArpEntry, FdbEntry) {
-    (
-        ArpEntry {
-            device,
-            address: inner,
-            mac,
-        },
-        FdbEntry {
-            device,
-            address,
-            mac,
-        },
-    )
+    let arp_entry = ArpEntry {
+        device,
+        address: inner,
+        mac: mac.0,
+    };
+    let fdb_entry = FdbEntry {
+        device,
+        address,
+        mac: mac.0,
+    };
+    (arp_entry, fdb_entry)
 }
 
 fn route(to: Ipv4Addr, prefix_bits: u8) -> Route {
@@ -428,10 +445,9 @@ fn return_table(number: u16) -> u32 {
 }
 
 fn return_rule(number: u16) -> Rule {
-    let (mark, table) = (INGRESS_NODE_MARK | u32::from(number), return_table(number));
     Rule {
-        mark,
-        table,
+        mark: INGRESS_NODE_MARK | u32::from(number),
+        table: return_table(number),
         priority: RULE_PRIORITY,
         protocol: PROTOCOL,
     }
@@ -446,6 +462,7 @@ fn read_route(
     if route.kind == RTN_UNREACHABLE {
         return Some(RouteEntry::Unreachable { subnet });
     }
+
     let device = route.device?;
     if route.table == TABLE_LOCAL {
         return Some(RouteEntry::VirtualIps { subnet, device });
@@ -460,6 +477,7 @@ fn read_route(
     if let Some(through) = route.gateway {
         return Some(RouteEntry::Block { subnet, through });
     }
+
     let is_node = tunnels.values().any(|it| *it == device);
     Some(if is_node {
         RouteEntry::Node { inner: route.to }
@@ -472,11 +490,14 @@ fn read_route(
 fn read_tunnel(tunnel: Tunnel, device: &Device, inner: Ipv4Addr) -> Option<TunnelDevice> {
     let Vxlan { id, local, port } = device.vxlan?;
     let is_ours = device.is_up && port == tunnel.port() && id == u32::from(port);
-    let (mac, mtu) = (MacAddress(device.mac?), device.mtu?);
-    is_ours.then_some(TunnelDevice {
+    if !is_ours {
+        return None;
+    }
+
+    Some(TunnelDevice {
         local,
         inner,
-        mac,
-        mtu,
+        mac: MacAddress(device.mac?),
+        mtu: device.mtu?,
     })
 }

@@ -23,6 +23,7 @@ impl Sysctls {
     pub(crate) fn open(file: &Path) -> Result<Sysctls, KernelError> {
         let text = files::if_exists(fs::read_to_string(file));
         let text = text.map_err(failed(file))?.unwrap_or_default();
+
         let pairs = text.lines().filter_map(|line| line.split_once('='));
         let original = pairs
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
@@ -33,7 +34,7 @@ impl Sysctls {
         })
     }
 
-    /// `None` if the kernel has no such value.
+    /// Reads a value. Returns `None` if the kernel has no such key.
     pub(crate) fn read(key: &str) -> Option<String> {
         let text = fs::read_to_string(Path::new(ROOT).join(key)).ok()?;
         Some(text.trim_end().to_owned())
@@ -47,7 +48,8 @@ impl Sysctls {
                 .all(|it| !key.contains(&format!("/{it}")))
         });
         other_devices.filter_map(|(key, original)| {
-            let (name, now) = (key.replace('/', "."), Sysctls::read(key)?);
+            let name = key.replace('/', ".");
+            let now = Sysctls::read(key)?;
             Some(format!("sysctl {name} = {now} (original: {original})"))
         })
     }
@@ -64,13 +66,17 @@ impl Sysctls {
         if changes.is_empty() {
             return Ok(());
         }
+
         // The settings of removed devices are gone.
         self.original
             .retain(|key, _| Path::new(ROOT).join(key).exists());
+        // The original values are saved first, so that a crash cannot lose them.
         self.save()?;
-        changes
-            .into_iter()
-            .try_for_each(|(key, value)| write(key, value))
+
+        for (key, value) in changes {
+            write(key, value)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn clear(&mut self) -> Result<(), KernelError> {
@@ -81,6 +87,7 @@ impl Sysctls {
                 write(key, value)?;
             }
         }
+
         self.original.clear();
         files::erase(&self.file).map_err(failed(&self.file))
     }

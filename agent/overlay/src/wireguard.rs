@@ -54,6 +54,7 @@ impl WireGuard {
         let Some(config) = desired else {
             return self.remove().await;
         };
+
         let private_key = self
             .keys
             .private_key(config.public_key)
@@ -62,6 +63,7 @@ impl WireGuard {
         let Some(private_key) = private_key else {
             return Ok(());
         };
+
         let implementation = match self.active.take() {
             Some((it, _)) if !it.has_ended() => it,
             // Drop the stopped one first: the new one needs the same device.
@@ -70,11 +72,13 @@ impl WireGuard {
                 open().await?
             }
         };
+
         let device = configure_device(config).await?;
         match &implementation {
             Implementation::Kernel => kernel_module::apply(device, config, &private_key).await?,
             Implementation::Userspace(userspace) => userspace.apply(config, private_key),
         }
+
         self.active = Some((implementation, config.clone()));
         self.is_known = true;
         Ok(())
@@ -94,14 +98,14 @@ impl WireGuard {
         routes()?
             .remove(&device())
             .await
-            .of("remove the WireGuard device")?;
+            .context("remove the WireGuard device")?;
         self.is_known = true;
         Ok(())
     }
 }
 
 fn routes() -> Result<RouteSocket, KernelError> {
-    RouteSocket::open().of("open a netlink socket for devices")
+    RouteSocket::open().context("open a netlink socket for devices")
 }
 
 fn device() -> Device {
@@ -112,7 +116,7 @@ fn device() -> Device {
 }
 
 async fn find_device() -> Result<Option<Device>, KernelError> {
-    let devices: Vec<Device> = routes()?.list().await.of("list devices")?;
+    let devices: Vec<Device> = routes()?.list().await.context("list devices")?;
     Ok(devices.into_iter().find(|it| it.name == WIREGUARD_DEVICE))
 }
 
@@ -132,7 +136,7 @@ async fn open() -> Result<Implementation, KernelError> {
     Ok(Implementation::Userspace(UserspaceWireGuard::open().await?))
 }
 
-/// Settings for both implementations. Returns the device's index.
+/// Applies the settings that both implementations need. Returns the device's index.
 async fn configure_device(config: &WireGuardConfig) -> Result<u32, KernelError> {
     let routes = routes()?;
     let settings = Device {
@@ -143,13 +147,17 @@ async fn configure_device(config: &WireGuardConfig) -> Result<u32, KernelError> 
     routes
         .put(&settings)
         .await
-        .of("activate the WireGuard device")?;
+        .context("activate the WireGuard device")?;
+
     let index = find_device().await?.unwrap_or_default().index;
     let address = Address {
         device: index,
         address: config.address,
         prefix_bits: PREFIX_BITS,
     };
-    routes.put(&address).await.of("set WireGuard's address")?;
+    routes
+        .put(&address)
+        .await
+        .context("set WireGuard's address")?;
     Ok(index)
 }

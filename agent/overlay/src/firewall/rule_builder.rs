@@ -81,11 +81,11 @@ impl RuleBuilder {
     }
 
     pub(super) fn is(self, field: Field, value: &[u8]) -> RuleBuilder {
-        self.load(&[field]).0.compare(NFT_CMP_EQ, value)
+        self.load(&[field]).compare(NFT_CMP_EQ, value)
     }
 
     pub(super) fn not(self, field: Field, value: &[u8]) -> RuleBuilder {
-        self.load(&[field]).0.compare(NFT_CMP_NEQ, value)
+        self.load(&[field]).compare(NFT_CMP_NEQ, value)
     }
 
     /// Matches if at least one of the bits is set.
@@ -99,7 +99,7 @@ impl RuleBuilder {
     }
 
     fn mask(self, field: Field, bits: u32) -> RuleBuilder {
-        let rule = self.load(&[field]).0;
+        let rule = self.load(&[field]);
         rule.with_all("bitwise", |it| {
             let it = it.numbers(1, &[FIRST, FIRST, 4]);
             it.constant(4, bits.to_ne_bytes()).constant(5, [0; 4])
@@ -117,22 +117,23 @@ impl RuleBuilder {
         })
     }
 
-    /// Loads fields into consecutive registers and returns the next free register.
-    fn load(self, fields: &[Field]) -> (RuleBuilder, i32) {
-        fields
-            .iter()
-            .fold((self, FIRST), |(rule, register), field| {
-                (rule.load_field(*field, register), register + field.words())
-            })
+    /// Loads fields into consecutive registers, beginning with the first one.
+    fn load(mut self, fields: &[Field]) -> RuleBuilder {
+        let mut register = FIRST;
+        for field in fields {
+            self = self.load_field(*field, register);
+            register += field.words();
+        }
+        self
     }
 
     pub(super) fn in_set(self, fields: &[Field], set: &str) -> RuleBuilder {
-        let rule = self.load(fields).0;
+        let rule = self.load(fields);
         rule.with_all("lookup", |it| it.put(1, set).numbers(2, &[FIRST]))
     }
 
     pub(super) fn not_in_set(self, fields: &[Field], set: &str) -> RuleBuilder {
-        let rule = self.load(fields).0;
+        let rule = self.load(fields);
         let lookup = |it: Attributes| {
             it.put(1, set)
                 .numbers(2, &[FIRST])
@@ -163,7 +164,10 @@ impl RuleBuilder {
         map: &str,
     ) -> RuleBuilder {
         const SLOTS: i32 = agent_core::network::balancing::SLOTS as i32;
-        let (rule, slot) = self.load(fields);
+
+        // The slot is the last field of the key.
+        let slot = FIRST + fields.iter().map(|it| it.words()).sum::<i32>();
+        let rule = self.load(fields);
         let rule = match selection {
             SlotSelection::Random => rule.with("numgen", &[slot, SLOTS, NFT_NG_RANDOM]),
             SlotSelection::BySource => {
@@ -178,10 +182,12 @@ impl RuleBuilder {
 
     /// DNAT to the looked-up address, and to the port that follows it.
     pub(super) fn dnat(self, has_port: bool) -> RuleBuilder {
-        // Ranges of addresses and ports.
-        let (address, port) = (FIRST, FIRST + 1);
-        let attributes = [NFT_NAT_DNAT, NFPROTO_IPV4, address, address, port, port];
-        self.with("nat", &attributes[..if has_port { 6 } else { 4 }])
+        // The kernel expects the first and the last register of each range.
+        let mut attributes = vec![NFT_NAT_DNAT, NFPROTO_IPV4, FIRST, FIRST];
+        if has_port {
+            attributes.extend([FIRST + 1, FIRST + 1]);
+        }
+        self.with("nat", &attributes)
     }
 
     pub(super) fn mark_connection(self, mark: u32) -> RuleBuilder {
@@ -192,13 +198,13 @@ impl RuleBuilder {
     }
 
     pub(super) fn mark_connection_by(self, field: Field, map: &str) -> RuleBuilder {
-        self.load(&[field]).0.look_up(map).store_mark(FIRST)
+        self.load(&[field]).look_up(map).store_mark(FIRST)
     }
 
     /// Sets the conntrack zone for packets from the client.
     pub(super) fn set_original_zone(self, field: Field) -> RuleBuilder {
         const NFT_CT_ZONE: i32 = 17;
-        let rule = self.load(&[field]).0;
+        let rule = self.load(&[field]);
         rule.with_all("ct", |it| {
             it.numbers(2, &[NFT_CT_ZONE])
                 .put(3, [0])
@@ -214,7 +220,6 @@ impl RuleBuilder {
 
     pub(super) fn mark_packet_as_connection(self) -> RuleBuilder {
         self.load(&[Field::Connection(NFT_CT_MARK)])
-            .0
             .store_meta(NFT_META_MARK)
     }
 
@@ -228,7 +233,7 @@ impl RuleBuilder {
 
     /// Makes the bridge deliver the frame to the host instead of forwarding it.
     pub(super) fn redirect_to_host(self, destination: Field, map: &str) -> RuleBuilder {
-        let rule = self.load(&[destination]).0.look_up(map);
+        let rule = self.load(&[destination]).look_up(map);
         // Replaces the MAC address at the start of the frame.
         let set_mac = [NFT_PAYLOAD_LL_HEADER, 0, 6, FIRST];
         let rule = rule.with_all("payload", |it| it.numbers(2, &set_mac));
@@ -254,7 +259,7 @@ impl RuleBuilder {
         self.with("reject", &[NFT_REJECT_TCP_RST])
     }
 
-    /// With the ICMP error "port unreachable".
+    /// Rejects the packet with the ICMP error "port unreachable".
     pub(super) fn reject(self) -> RuleBuilder {
         const PORT_UNREACHABLE: u8 = 3;
         let reject = |it: Attributes| {

@@ -3,6 +3,14 @@
 //! packet.
 
 use super::rule_builder::{Field, RuleBuilder, SlotSelection};
+use super::set_names::{
+    ALLOWED_SOURCES, BRIDGE_PEERS, BRIDGE_SUBNETS, CLUSTER_SUBNETS, DOCKER_DNS_SERVERS,
+    ENCRYPTED_SUBNETS, EXTERNAL_CONTAINERS, GATEWAY_MACS, HAIRPIN_PAIRS, INGRESS_NODE_MARKS,
+    INTERNAL_BRIDGES, LIMITED_PORTS, LIMITED_TARGETS, LOOPBACK_PORTS, NO_ENDPOINT_DROP_IPS,
+    NO_ENDPOINT_DROP_PORTS, NO_ENDPOINT_REJECT_PORTS, NODE_IPS, OPEN_TO_CONTAINERS,
+    PUBLISHED_PORT_ENDPOINTS, PUBLISHED_TARGETS, REFUSED_CLIENTS, SECONDARY_NODE_IPS, STICKY_IPS,
+    STICKY_PORTS, UPLINKS, VERIFIED_VXLAN_SOURCES, VIRTUAL_IP_ENDPOINTS, VIRTUAL_IPS,
+};
 use agent_core::network::tunnel::{Tunnel, WIREGUARD_DEVICE};
 use agent_core::network::{BRIDGE_PREFIX, DNS_PORT};
 use common::network::ports;
@@ -82,13 +90,41 @@ pub(super) struct Chain {
     pub(super) rules: Vec<RuleBuilder>,
 }
 
+impl Chain {
+    fn regular(name: &'static str, rules: Vec<RuleBuilder>) -> Chain {
+        Chain {
+            name,
+            hook: None,
+            rules,
+        }
+    }
+
+    fn filter(name: &'static str, point: i32, priority: i32, rules: Vec<RuleBuilder>) -> Chain {
+        let hook = Some(Hook {
+            kind: "filter",
+            point,
+            priority,
+        });
+        Chain { name, hook, rules }
+    }
+
+    fn nat(name: &'static str, point: i32, priority: i32, rules: Vec<RuleBuilder>) -> Chain {
+        let hook = Some(Hook {
+            kind: "nat",
+            point,
+            priority,
+        });
+        Chain { name, hook, rules }
+    }
+}
+
 /// The desired tables. The one for bridges is only needed without `br_netfilter`.
-pub(super) fn tables(
-    has_bridge_netfilter: bool,
-    has_zones: bool,
-) -> impl Iterator<Item = (Family, Vec<Chain>)> {
-    let bridge = (!has_bridge_netfilter).then(|| (Family::Bridge, bridge_chains()));
-    [(Family::Ip, chains(has_zones))].into_iter().chain(bridge)
+pub(super) fn tables(has_bridge_netfilter: bool, has_zones: bool) -> Vec<(Family, Vec<Chain>)> {
+    let mut tables = vec![(Family::Ip, chains(has_zones))];
+    if !has_bridge_netfilter {
+        tables.push((Family::Bridge, bridge_chains()));
+    }
+    tables
 }
 
 /// A chain with a hook is named after the table and the chain that it would have in iptables. Older
@@ -97,86 +133,43 @@ pub(super) fn tables(
 /// The priorities place skep's chains before Docker's. Chains must be defined before rules jump to
 /// them.
 fn chains(has_zones: bool) -> Vec<Chain> {
-    let filter = |point, priority| {
-        Some(Hook {
-            kind: "filter",
-            point,
-            priority,
-        })
-    };
-    let nat = |point, priority| {
-        Some(Hook {
-            kind: "nat",
-            point,
-            priority,
-        })
-    };
-    let chain = |name, hook, rules| Chain { name, hook, rules };
-    let unencrypted = rule()
-        .not(INPUT, BRIDGES)
-        .not(INPUT, &device(Tunnel::Encrypted.device()));
     vec![
-        chain("check_vxlan_source", None, check_vxlan_source()),
-        chain("raw_prerouting_udp", None, raw_prerouting_udp()),
-        chain(
+        Chain::regular("check_vxlan_source", check_vxlan_source()),
+        Chain::regular("raw_prerouting_udp", raw_prerouting_udp()),
+        Chain::filter(
             "raw_prerouting",
-            filter(NF_INET_PRE_ROUTING, -310),
+            NF_INET_PRE_ROUTING,
+            -310,
             raw_prerouting(has_zones),
         ),
-        chain("raw_output", filter(NF_INET_LOCAL_OUT, -310), raw_output()),
-        chain(
+        Chain::filter("raw_output", NF_INET_LOCAL_OUT, -310, raw_output()),
+        Chain::filter(
             "mangle_prerouting",
-            filter(NF_INET_PRE_ROUTING, -160),
+            NF_INET_PRE_ROUTING,
+            -160,
             mangle_prerouting(),
         ),
-        chain("check_allowed_sources", None, check_allowed_sources()),
-        chain(
+        Chain::regular("check_allowed_sources", check_allowed_sources()),
+        Chain::nat(
             "nat_prerouting",
-            nat(NF_INET_PRE_ROUTING, -110),
+            NF_INET_PRE_ROUTING,
+            -110,
             nat_prerouting(),
         ),
-        chain("nat_output", nat(NF_INET_LOCAL_OUT, -110), nat_output()),
-        chain("drop_unencrypted", None, vec![unencrypted.drop()]),
-        chain("from_containers", None, from_containers()),
-        chain("from_nodes", None, from_nodes()),
-        // From outside, containers are only reachable through published ports.
-        chain(
-            "from_outside",
-            None,
-            vec![has_dnat().accept(), rule().drop()],
-        ),
-        chain(
-            "filter_forward",
-            filter(NF_INET_FORWARD, -10),
-            filter_forward(),
-        ),
-        // The DNS server only answers containers and the host itself.
-        chain(
-            "dns_input",
-            None,
-            vec![
-                from(BRIDGES).accept(),
-                from(&device("lo")).accept(),
-                rule().drop(),
-            ],
-        ),
-        chain(
-            "reject_connection",
-            None,
-            vec![
-                rule().is(PROTOCOL, &[TCP]).reject_with_reset(),
-                rule().reject(),
-            ],
-        ),
-        chain(
-            "filter_input",
-            filter(NF_INET_LOCAL_IN, -10),
-            filter_input(),
-        ),
-        chain("snat_after_dnat", None, snat_after_dnat()),
-        chain(
+        Chain::nat("nat_output", NF_INET_LOCAL_OUT, -110, nat_output()),
+        Chain::regular("drop_unencrypted", drop_unencrypted()),
+        Chain::regular("from_containers", from_containers()),
+        Chain::regular("from_nodes", from_nodes()),
+        Chain::regular("from_outside", from_outside()),
+        Chain::filter("filter_forward", NF_INET_FORWARD, -10, filter_forward()),
+        Chain::regular("dns_input", dns_input()),
+        Chain::regular("reject_connection", reject_connection()),
+        Chain::filter("filter_input", NF_INET_LOCAL_IN, -10, filter_input()),
+        Chain::regular("snat_after_dnat", snat_after_dnat()),
+        Chain::nat(
             "nat_postrouting",
-            nat(NF_INET_POST_ROUTING, 90),
+            NF_INET_POST_ROUTING,
+            90,
             nat_postrouting(),
         ),
     ]
@@ -186,19 +179,16 @@ fn chains(has_zones: bool) -> Vec<Chain> {
 /// rules, so a client of a virtual IP would see an unknown sender. Therefore the host routes their
 /// packets.
 fn bridge_chains() -> Vec<Chain> {
-    let hook = Hook {
-        kind: "filter",
-        point: NF_INET_PRE_ROUTING,
-        priority: -300,
-    };
-    let rule = rule().is(Field::Meta(NFT_META_PROTOCOL), &IPV4);
-    let rule = rule.is(Field::Meta(NFT_META_PKTTYPE), &[OTHER_HOST]);
-    let rules = vec![rule.redirect_to_host(DESTINATION, "gateway_macs")];
-    vec![Chain {
-        name: "filter_prerouting",
-        hook: Some(hook),
-        rules,
-    }]
+    let to_host = rule()
+        .is(Field::Meta(NFT_META_PROTOCOL), &IPV4)
+        .is(Field::Meta(NFT_META_PKTTYPE), &[OTHER_HOST])
+        .redirect_to_host(DESTINATION, GATEWAY_MACS);
+    vec![Chain::filter(
+        "filter_prerouting",
+        NF_INET_PRE_ROUTING,
+        -300,
+        vec![to_host],
+    )]
 }
 
 fn rule() -> RuleBuilder {
@@ -245,7 +235,7 @@ fn raw_output() -> Vec<RuleBuilder> {
 
 /// Incoming packets. Every packet passes this chain, and most match no rule.
 fn raw_prerouting(has_zones: bool) -> Vec<RuleBuilder> {
-    let rules = [
+    let mut rules = vec![
         rule().is(PROTOCOL, &[UDP]).jump("raw_prerouting_udp"),
         // The kernel's own check is not enough. Replies need `route_localnet`, which turns it off
         // for containers. And Docker forwards ports that are bound to 127.0.0.1 before that check,
@@ -255,17 +245,17 @@ fn raw_prerouting(has_zones: bool) -> Vec<RuleBuilder> {
             .not(INPUT, &device("lo"))
             .drop(),
     ];
+    if has_zones {
+        rules.push(zone_per_node());
+    }
     rules
-        .into_iter()
-        .chain(has_zones.then(zone_per_node))
-        .collect()
 }
 
 /// A client may use the same source port for two nodes, which both choose the same task. With a
 /// conntrack zone for each node, the kernel sees two connections, and changes the port of one.
 pub(super) fn zone_per_node() -> RuleBuilder {
     from(TUNNELS)
-        .not_in_set(&[SOURCE], "cluster_subnets")
+        .not_in_set(&[SOURCE], CLUSTER_SUBNETS)
         .set_original_zone(SOURCE_NODE)
 }
 
@@ -289,19 +279,19 @@ fn check_vxlan_source() -> Vec<RuleBuilder> {
     const DEVICE: Field = Field::Meta(NFT_META_IIF);
     const SENDER: [Field; 2] = [DEVICE, SOURCE];
     let reverse_path = Field::Route(NFT_FIB_RESULT_OIF, BY_SOURCE | SAME_DEVICE | EXISTS);
-    let is_member = || rule().in_set(&[SOURCE], "node_ips").not(reverse_path, &[0]);
+    let is_member = || rule().in_set(&[SOURCE], NODE_IPS).not(reverse_path, &[0]);
     vec![
         rule()
-            .in_set(&SENDER, "verified_vxlan_sources")
+            .in_set(&SENDER, VERIFIED_VXLAN_SOURCES)
             .do_not_track()
             .accept(),
-        is_member().add_to_set(&SENDER, "verified_vxlan_sources"),
+        is_member().add_to_set(&SENDER, VERIFIED_VXLAN_SOURCES),
         is_member().do_not_track().accept(),
         // With Ethernet and Wi-Fi on one network, both devices answer ARP requests for both
         // addresses. So packets may arrive on the device that the route does not use.
         rule()
-            .in_set(&[DEVICE], "uplinks")
-            .in_set(&[SOURCE], "node_ips")
+            .in_set(&[DEVICE], UPLINKS)
+            .in_set(&[SOURCE], NODE_IPS)
             .do_not_track()
             .accept(),
         rule().not(INPUT, &device("lo")).drop(),
@@ -325,8 +315,8 @@ fn mangle_prerouting() -> Vec<RuleBuilder> {
         // that the client retries after a second and gets another task. A second refusal is passed
         // on. Resets of established connections are passed on at once.
         is_reply(is_refusal)
-            .in_set(&[SOURCE], "cluster_subnets")
-            .add_to_set(&client, "refused_clients")
+            .in_set(&[SOURCE], CLUSTER_SUBNETS)
+            .add_to_set(&client, REFUSED_CLIENTS)
             .drop(),
         // Connections that came in through another node must return through it: the client only
         // knows that node's address.
@@ -334,6 +324,7 @@ fn mangle_prerouting() -> Vec<RuleBuilder> {
     ]
 }
 
+/// Routes new connections to the DNS server or to a task.
 fn nat_prerouting() -> Vec<RuleBuilder> {
     let is_dns_query = |protocol| is_to_port(from(BRIDGES), protocol, 53);
     let redirect_dns = |protocol| {
@@ -341,91 +332,90 @@ fn nat_prerouting() -> Vec<RuleBuilder> {
         // the local network.
         let rule = is_dns_query(protocol).is(DESTINATION_TYPE, &LOCAL);
         let rule = rule
-            .in_set(&[DESTINATION], "cluster_subnets")
-            .not_in_set(&[DESTINATION], "virtual_ips");
+            .in_set(&[DESTINATION], CLUSTER_SUBNETS)
+            .not_in_set(&[DESTINATION], VIRTUAL_IPS);
         rule.redirect(DNS_PORT)
     };
+
     // For external containers, only queries to the engine's name servers are redirected: such a
     // container may be a name server itself.
     let redirect_external_dns = |protocol| {
-        let rule = is_dns_query(protocol).in_set(&[SOURCE], "external_containers");
-        rule.in_set(&[DESTINATION], "docker_dns_servers")
+        let rule = is_dns_query(protocol).in_set(&[SOURCE], EXTERNAL_CONTAINERS);
+        rule.in_set(&[DESTINATION], DOCKER_DNS_SERVERS)
             .redirect(DNS_PORT)
     };
+
     let mut rules = vec![
         from(TUNNELS)
-            .not_in_set(&[SOURCE], "cluster_subnets")
-            .mark_connection_by(SOURCE_MAC, "ingress_node_marks"),
+            .not_in_set(&[SOURCE], CLUSTER_SUBNETS)
+            .mark_connection_by(SOURCE_MAC, INGRESS_NODE_MARKS),
         redirect_dns(UDP),
         redirect_dns(TCP),
         redirect_external_dns(UDP),
         redirect_external_dns(TCP),
     ];
     rules.extend(to_virtual_ips(|| from(BRIDGES)));
-    rules.push(rule().in_set(&[INPUT], "internal_bridges").accept());
-    rules
-        .push(is_to_this_node(rule().in_set(&PORT, "limited_ports")).jump("check_allowed_sources"));
+    rules.push(rule().in_set(&[INPUT], INTERNAL_BRIDGES).accept());
+    rules.push(is_to_this_node(rule().in_set(&PORT, LIMITED_PORTS)).jump("check_allowed_sources"));
     rules.extend(to_published_ports());
     rules
 }
 
-/// For published ports with allowed sources. The node's own programs do not pass this chain.
+/// Checks the clients of published ports with allowed sources. The programs of the node itself do
+/// not pass this chain.
 fn check_allowed_sources() -> Vec<RuleBuilder> {
     let client = [PROTOCOL, DESTINATION_PORT, SOURCE];
     vec![
-        from(BRIDGES).not_in_set(&PORT, "open_to_containers").drop(),
+        from(BRIDGES).not_in_set(&PORT, OPEN_TO_CONTAINERS).drop(),
         rule()
             .not(INPUT, BRIDGES)
-            .not_in_set(&client, "allowed_sources")
+            .not_in_set(&client, ALLOWED_SOURCES)
             .drop(),
     ]
 }
 
 fn is_to_this_node(rule: RuleBuilder) -> RuleBuilder {
     rule.is(DESTINATION_TYPE, &LOCAL)
-        .not_in_set(&[DESTINATION], "virtual_ips")
+        .not_in_set(&[DESTINATION], VIRTUAL_IPS)
 }
 
+/// Routes the connections of the node's own programs to tasks.
 fn nat_output() -> Vec<RuleBuilder> {
-    to_virtual_ips(rule)
-        .into_iter()
-        .chain([loopback_ports()])
-        .chain(to_published_ports())
-        .collect()
+    let mut rules = Vec::from(to_virtual_ips(rule));
+    rules.push(loopback_ports());
+    rules.extend(to_published_ports());
+    rules
 }
 
 /// Ports of `localhost` where another program of the host listens are left alone.
 fn loopback_ports() -> RuleBuilder {
     rule()
         .is(DESTINATION_FIRST_BYTE, &[LOOPBACK])
-        .in_set(&PORT, "loopback_ports")
+        .in_set(&PORT, LOOPBACK_PORTS)
         .accept()
 }
 
 fn to_virtual_ips(begin: impl Fn() -> RuleBuilder) -> [RuleBuilder; 2] {
     let dnat = |set, selection| {
         let rule = begin().in_set(&[DESTINATION], set);
-        rule.select_target(&[DESTINATION], selection, "virtual_ip_endpoints")
+        rule.select_target(&[DESTINATION], selection, VIRTUAL_IP_ENDPOINTS)
             .dnat(false)
     };
     [
-        dnat("sticky_ips", SlotSelection::BySource),
-        dnat("virtual_ips", SlotSelection::Random),
+        dnat(STICKY_IPS, SlotSelection::BySource),
+        dnat(VIRTUAL_IPS, SlotSelection::Random),
     ]
 }
 
 fn to_published_ports() -> [RuleBuilder; 2] {
     let dnat = |rule: RuleBuilder, selection| {
         let rule = is_to_this_node(rule);
-        rule.select_target(&PORT, selection, "published_port_endpoints")
+        rule.select_target(&PORT, selection, PUBLISHED_PORT_ENDPOINTS)
             .mark_connection(LOCAL_INGRESS_MARK)
             .dnat(true)
     };
     [
-        dnat(
-            rule().in_set(&PORT, "sticky_ports"),
-            SlotSelection::BySource,
-        ),
+        dnat(rule().in_set(&PORT, STICKY_PORTS), SlotSelection::BySource),
         dnat(rule(), SlotSelection::Random),
     ]
 }
@@ -440,14 +430,14 @@ fn filter_forward() -> Vec<RuleBuilder> {
         INGRESS_NODE_MASK,
     );
     let to_encrypted = rule()
-        .in_set(&[DESTINATION], "encrypted_subnets")
+        .in_set(&[DESTINATION], ENCRYPTED_SUBNETS)
         .masked(STATUS, 0, DST_NAT);
     vec![
         // The reply is already routed. Without this, the VXLAN packet around it would inherit the
         // mark and be routed in a loop.
         is_return.set_meta(NFT_META_MARK, &[0; 4]),
         rule()
-            .in_set(&[SOURCE], "encrypted_subnets")
+            .in_set(&[SOURCE], ENCRYPTED_SUBNETS)
             .jump("drop_unencrypted"),
         to_encrypted
             .is(DIRECTION, &FROM_CLIENT)
@@ -460,24 +450,32 @@ fn filter_forward() -> Vec<RuleBuilder> {
     ]
 }
 
+/// Packets of encrypted networks may only come from a bridge or from the encrypted tunnel.
+fn drop_unencrypted() -> Vec<RuleBuilder> {
+    let unencrypted = rule()
+        .not(INPUT, BRIDGES)
+        .not(INPUT, &device(Tunnel::Encrypted.device()));
+    vec![unencrypted.drop()]
+}
+
 fn from_containers() -> Vec<RuleBuilder> {
     vec![
         rule()
-            .in_set(&[INPUT, DESTINATION], "bridge_subnets")
+            .in_set(&[INPUT, DESTINATION], BRIDGE_SUBNETS)
             .accept(),
-        rule().in_set(&[INPUT], "internal_bridges").drop(),
+        rule().in_set(&[INPUT], INTERNAL_BRIDGES).drop(),
         // These connections would have the node's address, and use up its limits.
         is_to_port(rule(), TCP, ports::MANAGER)
-            .in_set(&[DESTINATION], "node_ips")
+            .in_set(&[DESTINATION], NODE_IPS)
             .drop(),
         is_to_port(rule(), TCP, ports::IMAGES)
-            .in_set(&[DESTINATION], "node_ips")
+            .in_set(&[DESTINATION], NODE_IPS)
             .drop(),
         // Published ports are also reachable from other networks.
         has_dnat()
-            .not_in_set(&[ORIGINAL_DESTINATION], "virtual_ips")
+            .not_in_set(&[ORIGINAL_DESTINATION], VIRTUAL_IPS)
             .accept(),
-        rule().in_set(&[DESTINATION], "cluster_subnets").drop(),
+        rule().in_set(&[DESTINATION], CLUSTER_SUBNETS).drop(),
         to(TUNNELS).drop(),
         rule().accept(),
     ]
@@ -486,27 +484,49 @@ fn from_containers() -> Vec<RuleBuilder> {
 fn from_nodes() -> Vec<RuleBuilder> {
     vec![
         rule().not(OUTPUT, BRIDGES).drop(),
-        rule().in_set(&[OUTPUT, SOURCE], "bridge_peers").accept(),
-        rule().in_set(&[OUTPUT, SOURCE], "bridge_subnets").accept(),
-        rule().in_set(&[OUTPUT], "internal_bridges").drop(),
+        rule().in_set(&[OUTPUT, SOURCE], BRIDGE_PEERS).accept(),
+        rule().in_set(&[OUTPUT, SOURCE], BRIDGE_SUBNETS).accept(),
+        rule().in_set(&[OUTPUT], INTERNAL_BRIDGES).drop(),
         // For nodes that are not on this network, and for machines on the local network that forge
         // a tunnel packet with their own address inside.
         rule()
             .in_set(
                 &[DESTINATION, PROTOCOL, DESTINATION_PORT],
-                "published_targets",
+                PUBLISHED_TARGETS,
             )
             .accept(),
         rule()
             .in_set(
                 &[DESTINATION, PROTOCOL, DESTINATION_PORT, SOURCE],
-                "limited_targets",
+                LIMITED_TARGETS,
             )
             .accept(),
         rule().drop(),
     ]
 }
 
+/// From outside, containers are only reachable through published ports.
+fn from_outside() -> Vec<RuleBuilder> {
+    vec![has_dnat().accept(), rule().drop()]
+}
+
+/// The DNS server only answers containers and the host itself.
+fn dns_input() -> Vec<RuleBuilder> {
+    vec![
+        from(BRIDGES).accept(),
+        from(&device("lo")).accept(),
+        rule().drop(),
+    ]
+}
+
+fn reject_connection() -> Vec<RuleBuilder> {
+    vec![
+        rule().is(PROTOCOL, &[TCP]).reject_with_reset(),
+        rule().reject(),
+    ]
+}
+
+/// Filters the packets for the node itself.
 fn filter_input() -> Vec<RuleBuilder> {
     vec![
         rule()
@@ -515,17 +535,17 @@ fn filter_input() -> Vec<RuleBuilder> {
         is_to_port(rule(), UDP, DNS_PORT).jump("dns_input"),
         is_to_port(rule(), TCP, DNS_PORT).jump("dns_input"),
         // Packets to frontends only get here if no task serves: otherwise they were forwarded.
-        rule().in_set(&[DESTINATION], "no_endpoint_drop_ips").drop(),
+        rule().in_set(&[DESTINATION], NO_ENDPOINT_DROP_IPS).drop(),
         rule()
-            .in_set(&[DESTINATION], "virtual_ips")
+            .in_set(&[DESTINATION], VIRTUAL_IPS)
             .jump("reject_connection"),
         loopback_ports(),
-        rule().in_set(&PORT, "no_endpoint_drop_ports").drop(),
+        rule().in_set(&PORT, NO_ENDPOINT_DROP_PORTS).drop(),
         rule()
-            .in_set(&PORT, "no_endpoint_reject_ports")
+            .in_set(&PORT, NO_ENDPOINT_REJECT_PORTS)
             .jump("reject_connection"),
         rule()
-            .in_set(&[INPUT], "internal_bridges")
+            .in_set(&[INPUT], INTERNAL_BRIDGES)
             .jump("reject_connection"),
         // Containers have no use for skep's own ports, and could use up their limits.
         is_to_port(from(BRIDGES), TCP, ports::MANAGER).drop(),
@@ -538,8 +558,8 @@ fn filter_input() -> Vec<RuleBuilder> {
 
 fn nat_postrouting() -> Vec<RuleBuilder> {
     let to_outside = rule()
-        .in_set(&[SOURCE], "cluster_subnets")
-        .not_in_set(&[DESTINATION], "cluster_subnets");
+        .in_set(&[SOURCE], CLUSTER_SUBNETS)
+        .not_in_set(&[DESTINATION], CLUSTER_SUBNETS);
     vec![
         has_dnat().is(OUTPUT, BRIDGES).jump("snat_after_dnat"),
         has_dnat().is(OUTPUT, TUNNELS).jump("snat_after_dnat"),
@@ -551,17 +571,15 @@ fn nat_postrouting() -> Vec<RuleBuilder> {
 fn snat_after_dnat() -> Vec<RuleBuilder> {
     vec![
         rule()
-            .in_set(&[SOURCE, DESTINATION], "hairpin_pairs")
+            .in_set(&[SOURCE, DESTINATION], HAIRPIN_PAIRS)
             .masquerade(),
-        rule().in_set(&[SOURCE], "virtual_ips").masquerade(),
-        rule()
-            .in_set(&[ORIGINAL_DESTINATION], "virtual_ips")
-            .accept(),
+        rule().in_set(&[SOURCE], VIRTUAL_IPS).masquerade(),
+        rule().in_set(&[ORIGINAL_DESTINATION], VIRTUAL_IPS).accept(),
         rule().is(SOURCE_FIRST_BYTE, &[LOOPBACK]).masquerade(),
-        rule().in_set(&[SOURCE], "cluster_subnets").masquerade(),
+        rule().in_set(&[SOURCE], CLUSTER_SUBNETS).masquerade(),
         // The task may run on the client's node, which drops packets from its own addresses.
-        rule().in_set(&[SOURCE], "node_ips").masquerade(),
-        rule().in_set(&[SOURCE], "secondary_node_ips").masquerade(),
+        rule().in_set(&[SOURCE], NODE_IPS).masquerade(),
+        rule().in_set(&[SOURCE], SECONDARY_NODE_IPS).masquerade(),
         rule().is(SOURCE_TYPE, &LOCAL).masquerade(),
     ]
 }

@@ -1,6 +1,14 @@
 //! The nftables sets and maps, and the encoding of their elements.
 
 use super::rules::{self, INGRESS_NODE_MARK};
+use super::set_names::{
+    ALLOWED_SOURCES, BRIDGE_PEERS, BRIDGE_SUBNETS, CLUSTER_SUBNETS, DOCKER_DNS_SERVERS,
+    ENCRYPTED_SUBNETS, EXTERNAL_CONTAINERS, GATEWAY_MACS, HAIRPIN_PAIRS, INGRESS_NODE_MARKS,
+    INTERNAL_BRIDGES, LIMITED_PORTS, LIMITED_TARGETS, LOOPBACK_PORTS, NO_ENDPOINT_DROP_IPS,
+    NO_ENDPOINT_DROP_PORTS, NO_ENDPOINT_REJECT_PORTS, NODE_IPS, OPEN_TO_CONTAINERS,
+    PUBLISHED_PORT_ENDPOINTS, PUBLISHED_TARGETS, REFUSED_CLIENTS, SECONDARY_NODE_IPS, STICKY_IPS,
+    STICKY_PORTS, UPLINKS, VERIFIED_VXLAN_SOURCES, VIRTUAL_IP_ENDPOINTS, VIRTUAL_IPS,
+};
 use agent_core::network::MacAddress;
 use agent_core::network::balancing::Target;
 use agent_core::network::kernel_state::{Element, Frontend};
@@ -45,6 +53,12 @@ pub(super) enum ParsedElement {
     Slot(Frontend, usize, Target),
 }
 
+/// An element as the kernel stores it, with the name of its set.
+pub(super) struct EncodedElement {
+    pub(super) set: &'static str,
+    pub(super) element: SetElement,
+}
+
 fn set(name: &'static str, key: &'static [Type]) -> Set {
     Set {
         name,
@@ -55,7 +69,21 @@ fn set(name: &'static str, key: &'static [Type]) -> Set {
     }
 }
 
-fn of(
+fn range_set(name: &'static str, key: &'static [Type]) -> Set {
+    Set {
+        has_ranges: true,
+        ..set(name, key)
+    }
+}
+
+fn map(name: &'static str, key: &'static [Type], value: &'static [Type]) -> Set {
+    Set {
+        value,
+        ..set(name, key)
+    }
+}
+
+fn with_decoder(
     set: Set,
     decode: impl Fn(&SetElement) -> Option<Element> + Send + Sync + 'static,
 ) -> KernelSet {
@@ -68,19 +96,16 @@ fn of(
 }
 
 fn subnets(name: &'static str, element: fn(Subnet) -> Element) -> KernelSet {
-    let set = Set {
-        has_ranges: true,
-        ..set(name, &[IPV4])
-    };
-    of(set, move |it| subnet(it, 0).map(element))
+    let set = range_set(name, &[IPV4]);
+    with_decoder(set, move |it| subnet(it, 0).map(element))
 }
 
 fn addresses(name: &'static str, element: fn(Ipv4Addr) -> Element) -> KernelSet {
-    of(set(name, &[IPV4]), move |it| address(&it.key).map(element))
+    with_decoder(set(name, &[IPV4]), move |it| address(&it.key).map(element))
 }
 
 fn ports(name: &'static str, element: fn(Protocol, u16) -> Element) -> KernelSet {
-    of(set(name, &[PROTOCOL, PORT]), move |it| {
+    with_decoder(set(name, &[PROTOCOL, PORT]), move |it| {
         port_of(&it.key).map(|(protocol, number)| element(protocol, number))
     })
 }
@@ -88,54 +113,41 @@ fn ports(name: &'static str, element: fn(Protocol, u16) -> Element) -> KernelSet
 /// All sets and maps. Their names are part of the table's version.
 pub(super) fn all() -> Vec<KernelSet> {
     let mut all = vec![
-        subnets("cluster_subnets", Element::ClusterSubnet),
-        subnets("virtual_ips", Element::VirtualIps),
-        subnets("encrypted_subnets", Element::Encrypted),
-        addresses("node_ips", Element::NodeAddress),
-        addresses("secondary_node_ips", Element::SecondaryNodeAddress),
-        of(set("uplinks", &[DEVICE_INDEX]), |it| {
+        subnets(CLUSTER_SUBNETS, Element::ClusterSubnet),
+        subnets(VIRTUAL_IPS, Element::VirtualIps),
+        subnets(ENCRYPTED_SUBNETS, Element::Encrypted),
+        addresses(NODE_IPS, Element::NodeAddress),
+        addresses(SECONDARY_NODE_IPS, Element::SecondaryNodeAddress),
+        with_decoder(set(UPLINKS, &[DEVICE_INDEX]), |it| {
             Some(Element::Uplink(u32::from_ne_bytes(bytes_at(&it.key, 0)?)))
         }),
-        of(set("bridge_peers", &[DEVICE, IPV4]), |it| {
+        with_decoder(set(BRIDGE_PEERS, &[DEVICE, IPV4]), |it| {
             Some(Element::BridgePeer(
                 text(&it.key)?,
                 address(it.key.get(16..)?)?,
             ))
         }),
-        of(
-            Set {
-                has_ranges: true,
-                ..set("bridge_subnets", &[DEVICE, IPV4])
-            },
-            |it| Some(Element::BridgeSubnet(text(&it.key)?, subnet(it, 16)?)),
-        ),
-        of(set("internal_bridges", &[DEVICE]), |it| {
+        with_decoder(range_set(BRIDGE_SUBNETS, &[DEVICE, IPV4]), |it| {
+            Some(Element::BridgeSubnet(text(&it.key)?, subnet(it, 16)?))
+        }),
+        with_decoder(set(INTERNAL_BRIDGES, &[DEVICE]), |it| {
             text(&it.key).map(Element::Internal)
         }),
-        subnets("external_containers", Element::ExternalContainers),
-        addresses("docker_dns_servers", Element::NameServer),
-        of(set("hairpin_pairs", &[IPV4, IPV4]), |it| {
+        subnets(EXTERNAL_CONTAINERS, Element::ExternalContainers),
+        addresses(DOCKER_DNS_SERVERS, Element::NameServer),
+        with_decoder(set(HAIRPIN_PAIRS, &[IPV4, IPV4]), |it| {
             address(&it.key).map(Element::LocalTask)
         }),
-        of(
-            Set {
-                value: &[MARK],
-                ..set("ingress_node_marks", &[MAC])
-            },
-            |it| {
-                let mark = u32::from_ne_bytes(bytes_at(it.value.as_ref()?, 0)?);
-                Some(Element::IngressNode(mac(&it.key)?, (mark & 0xffff) as u16))
-            },
-        ),
-        of(set("published_targets", &[IPV4, PROTOCOL, PORT]), |it| {
+        with_decoder(map(INGRESS_NODE_MARKS, &[MAC], &[MARK]), |it| {
+            let mark = u32::from_ne_bytes(bytes_at(it.value.as_ref()?, 0)?);
+            Some(Element::IngressNode(mac(&it.key)?, (mark & 0xffff) as u16))
+        }),
+        with_decoder(set(PUBLISHED_TARGETS, &[IPV4, PROTOCOL, PORT]), |it| {
             let (protocol, port) = port_of(it.key.get(4..)?)?;
             Some(Element::PublishedTarget(address(&it.key)?, protocol, port))
         }),
-        of(
-            Set {
-                has_ranges: true,
-                ..set("limited_targets", &[IPV4, PROTOCOL, PORT, IPV4])
-            },
+        with_decoder(
+            range_set(LIMITED_TARGETS, &[IPV4, PROTOCOL, PORT, IPV4]),
             |it| {
                 let task = address(&it.key)?;
                 let (protocol, port) = port_of(it.key.get(4..)?)?;
@@ -147,43 +159,39 @@ pub(super) fn all() -> Vec<KernelSet> {
                 })
             },
         ),
-        ports("limited_ports", Element::LimitedPort),
-        of(
-            Set {
-                has_ranges: true,
-                ..set("allowed_sources", &[PROTOCOL, PORT, IPV4])
-            },
-            |it| {
-                let (protocol, port) = port_of(&it.key)?;
-                Some(Element::AllowedSource(protocol, port, subnet(it, 8)?))
-            },
-        ),
-        ports("open_to_containers", Element::OpenToContainers),
-        addresses("sticky_ips", |it| Element::Sticky(Frontend::Address(it))),
-        ports("sticky_ports", |protocol, it| {
+        ports(LIMITED_PORTS, Element::LimitedPort),
+        with_decoder(range_set(ALLOWED_SOURCES, &[PROTOCOL, PORT, IPV4]), |it| {
+            let (protocol, port) = port_of(&it.key)?;
+            Some(Element::AllowedSource(protocol, port, subnet(it, 8)?))
+        }),
+        ports(OPEN_TO_CONTAINERS, Element::OpenToContainers),
+        addresses(STICKY_IPS, |it| Element::Sticky(Frontend::Address(it))),
+        ports(STICKY_PORTS, |protocol, it| {
             Element::Sticky(Frontend::Port(protocol, it))
         }),
-        addresses("no_endpoint_drop_ips", |it| {
+        addresses(NO_ENDPOINT_DROP_IPS, |it| {
             Element::Dropped(Frontend::Address(it))
         }),
-        ports("no_endpoint_drop_ports", |protocol, it| {
+        ports(NO_ENDPOINT_DROP_PORTS, |protocol, it| {
             Element::Dropped(Frontend::Port(protocol, it))
         }),
-        ports("no_endpoint_reject_ports", Element::Rejected),
-        ports("loopback_ports", Element::LoopbackPort),
+        ports(NO_ENDPOINT_REJECT_PORTS, Element::Rejected),
+        ports(LOOPBACK_PORTS, Element::LoopbackPort),
     ];
+
     let gateways = Set {
         value: &[MAC],
         has_ranges: true,
-        ..set("gateway_macs", &[IPV4])
+        ..set(GATEWAY_MACS, &[IPV4])
     };
-    let gateways = of(gateways, |it| {
+    let gateways = with_decoder(gateways, |it| {
         Some(Element::Gateway(subnet(it, 0)?, mac(it.value.as_ref()?)?))
     });
     all.push(KernelSet {
         family: Family::Bridge,
         ..gateways
     });
+
     all.extend(caches());
     all.extend(slots());
     all
@@ -192,7 +200,7 @@ pub(super) fn all() -> Vec<KernelSet> {
 /// Sets that the kernel fills.
 fn caches() -> [KernelSet; 2] {
     let cache = |name, key, lifetime| {
-        of(
+        with_decoder(
             Set {
                 cache: Some((lifetime, CACHED_MAX)),
                 ..set(name, key)
@@ -202,13 +210,9 @@ fn caches() -> [KernelSet; 2] {
     };
     [
         // Clients whose first attempt was refused.
-        cache("refused_clients", &[IPV4, PORT], RETRY_WINDOW),
+        cache(REFUSED_CLIENTS, &[IPV4, PORT], RETRY_WINDOW),
         // Cluster nodes whose tunnel packets were verified recently, with the device.
-        cache(
-            "verified_vxlan_sources",
-            &[DEVICE_INDEX, IPV4],
-            VERIFIED_FOR,
-        ),
+        cache(VERIFIED_VXLAN_SOURCES, &[DEVICE_INDEX, IPV4], VERIFIED_FOR),
     ]
 }
 
@@ -217,10 +221,7 @@ fn slots() -> [KernelSet; 2] {
     [
         KernelSet {
             family: Family::Ip,
-            set: Set {
-                value: &[IPV4],
-                ..set("virtual_ip_endpoints", &[IPV4, MARK])
-            },
+            set: map(VIRTUAL_IP_ENDPOINTS, &[IPV4, MARK], &[IPV4]),
             decode: Box::new(|it| {
                 let target = Target {
                     address: address(it.value.as_ref()?)?,
@@ -232,12 +233,14 @@ fn slots() -> [KernelSet; 2] {
         },
         KernelSet {
             family: Family::Ip,
-            set: Set {
-                value: &[IPV4, PORT],
-                ..set("published_port_endpoints", &[PROTOCOL, PORT, MARK])
-            },
+            set: map(
+                PUBLISHED_PORT_ENDPOINTS,
+                &[PROTOCOL, PORT, MARK],
+                &[IPV4, PORT],
+            ),
             decode: Box::new(|it| {
-                let (value, (protocol, published)) = (it.value.as_ref()?, port_of(&it.key)?);
+                let value = it.value.as_ref()?;
+                let (protocol, published) = port_of(&it.key)?;
                 let target = Target {
                     address: address(value)?,
                     port: Some(port_at(value, 4)?),
@@ -249,36 +252,36 @@ fn slots() -> [KernelSet; 2] {
     ]
 }
 
-/// The name of the element's set, and the element.
-pub(super) fn encode(element: &Element) -> (&'static str, SetElement) {
+pub(super) fn encode(element: &Element) -> EncodedElement {
     let ipv4 = |address: &Ipv4Addr| key(address.octets());
-    match element {
-        Element::ClusterSubnet(subnet) => ("cluster_subnets", range(&[], *subnet)),
-        Element::VirtualIps(subnet) => ("virtual_ips", range(&[], *subnet)),
-        Element::Encrypted(subnet) => ("encrypted_subnets", range(&[], *subnet)),
-        Element::NodeAddress(address) => ("node_ips", ipv4(address)),
-        Element::SecondaryNodeAddress(address) => ("secondary_node_ips", ipv4(address)),
-        Element::Uplink(device) => ("uplinks", key(device.to_ne_bytes())),
+
+    let (set, element) = match element {
+        Element::ClusterSubnet(subnet) => (CLUSTER_SUBNETS, range(&[], *subnet)),
+        Element::VirtualIps(subnet) => (VIRTUAL_IPS, range(&[], *subnet)),
+        Element::Encrypted(subnet) => (ENCRYPTED_SUBNETS, range(&[], *subnet)),
+        Element::NodeAddress(address) => (NODE_IPS, ipv4(address)),
+        Element::SecondaryNodeAddress(address) => (SECONDARY_NODE_IPS, ipv4(address)),
+        Element::Uplink(device) => (UPLINKS, key(device.to_ne_bytes())),
         Element::BridgePeer(bridge, address) => (
-            "bridge_peers",
+            BRIDGE_PEERS,
             key([rules::device(bridge), ipv4(address).key].concat()),
         ),
         Element::BridgeSubnet(bridge, subnet) => {
-            ("bridge_subnets", range(&rules::device(bridge), *subnet))
+            (BRIDGE_SUBNETS, range(&rules::device(bridge), *subnet))
         }
-        Element::Internal(bridge) => ("internal_bridges", key(rules::device(bridge))),
-        Element::ExternalContainers(subnet) => ("external_containers", range(&[], *subnet)),
-        Element::NameServer(address) => ("docker_dns_servers", ipv4(address)),
+        Element::Internal(bridge) => (INTERNAL_BRIDGES, key(rules::device(bridge))),
+        Element::ExternalContainers(subnet) => (EXTERNAL_CONTAINERS, range(&[], *subnet)),
+        Element::NameServer(address) => (DOCKER_DNS_SERVERS, ipv4(address)),
         Element::Gateway(subnet, mac) => (
-            "gateway_macs",
+            GATEWAY_MACS,
             SetElement {
                 value: Some(mac.0.to_vec()),
                 ..range(&[], *subnet)
             },
         ),
-        Element::LocalTask(address) => ("hairpin_pairs", key([address.octets(); 2].as_flattened())),
+        Element::LocalTask(address) => (HAIRPIN_PAIRS, key([address.octets(); 2].as_flattened())),
         Element::PublishedTarget(address, protocol, it) => (
-            "published_targets",
+            PUBLISHED_TARGETS,
             key([ipv4(address).key, port(*protocol, *it).key].concat()),
         ),
         Element::LimitedTarget {
@@ -288,64 +291,48 @@ pub(super) fn encode(element: &Element) -> (&'static str, SetElement) {
             source,
         } => {
             let target = [ipv4(task).key, port(*protocol, *number).key].concat();
-            ("limited_targets", range(&target, *source))
+            (LIMITED_TARGETS, range(&target, *source))
         }
-        Element::LimitedPort(protocol, it) => ("limited_ports", port(*protocol, *it)),
+        Element::LimitedPort(protocol, it) => (LIMITED_PORTS, port(*protocol, *it)),
         Element::AllowedSource(protocol, it, source) => {
-            ("allowed_sources", range(&port(*protocol, *it).key, *source))
+            (ALLOWED_SOURCES, range(&port(*protocol, *it).key, *source))
         }
-        Element::OpenToContainers(protocol, it) => ("open_to_containers", port(*protocol, *it)),
+        Element::OpenToContainers(protocol, it) => (OPEN_TO_CONTAINERS, port(*protocol, *it)),
         Element::IngressNode(mac, number) => {
             let mark = INGRESS_NODE_MARK | u32::from(*number);
             (
-                "ingress_node_marks",
+                INGRESS_NODE_MARKS,
                 SetElement {
                     value: Some(mark.to_ne_bytes().to_vec()),
                     ..key(mac.0)
                 },
             )
         }
-        Element::Sticky(Frontend::Address(address)) => ("sticky_ips", ipv4(address)),
-        Element::Sticky(Frontend::Port(protocol, it)) => ("sticky_ports", port(*protocol, *it)),
-        Element::Dropped(Frontend::Address(address)) => ("no_endpoint_drop_ips", ipv4(address)),
+        Element::Sticky(Frontend::Address(address)) => (STICKY_IPS, ipv4(address)),
+        Element::Sticky(Frontend::Port(protocol, it)) => (STICKY_PORTS, port(*protocol, *it)),
+        Element::Dropped(Frontend::Address(address)) => (NO_ENDPOINT_DROP_IPS, ipv4(address)),
         Element::Dropped(Frontend::Port(protocol, it)) => {
-            ("no_endpoint_drop_ports", port(*protocol, *it))
+            (NO_ENDPOINT_DROP_PORTS, port(*protocol, *it))
         }
-        Element::Rejected(protocol, it) => ("no_endpoint_reject_ports", port(*protocol, *it)),
-        Element::LoopbackPort(protocol, it) => ("loopback_ports", port(*protocol, *it)),
-    }
+        Element::Rejected(protocol, it) => (NO_ENDPOINT_REJECT_PORTS, port(*protocol, *it)),
+        Element::LoopbackPort(protocol, it) => (LOOPBACK_PORTS, port(*protocol, *it)),
+    };
+    EncodedElement { set, element }
 }
 
-pub(super) fn encode_slot(
-    frontend: Frontend,
-    slot: usize,
-    target: Target,
-) -> (&'static str, SetElement) {
-    let slot = (slot as u32).to_ne_bytes();
-    let address = target.address.octets();
-    let (map, mut element, value) = match frontend {
-        Frontend::Address(virtual_ip) => (
-            "virtual_ip_endpoints",
-            key(virtual_ip.octets()),
-            address.to_vec(),
-        ),
+pub(super) fn encode_slot(frontend: Frontend, slot: usize, target: Target) -> EncodedElement {
+    let mut value = target.address.octets().to_vec();
+    let (set, mut element) = match frontend {
+        Frontend::Address(virtual_ip) => (VIRTUAL_IP_ENDPOINTS, key(virtual_ip.octets())),
         Frontend::Port(protocol, number) => {
-            let target_port = padded(target.port.unwrap_or(number));
-            (
-                "published_port_endpoints",
-                port(protocol, number),
-                [address, target_port].concat(),
-            )
+            value.extend(padded(target.port.unwrap_or(number)));
+            (PUBLISHED_PORT_ENDPOINTS, port(protocol, number))
         }
     };
-    element.key.extend(slot);
-    (
-        map,
-        SetElement {
-            value: Some(value),
-            ..element
-        },
-    )
+
+    element.key.extend((slot as u32).to_ne_bytes());
+    element.value = Some(value);
+    EncodedElement { set, element }
 }
 
 fn key(key: impl Into<Vec<u8>>) -> SetElement {
@@ -365,10 +352,10 @@ fn range(fields: &[u8], subnet: Subnet) -> SetElement {
         .checked_shr(subnet.prefix_bits().into())
         .unwrap_or(0);
     let last = Ipv4Addr::from(u32::from(first) | host_bits);
-    let [first, last] = [first, last].map(|it| [fields, &it.octets()].concat());
+
     SetElement {
-        key: first,
-        end: Some(last),
+        key: [fields, &first.octets()].concat(),
+        end: Some([fields, &last.octets()].concat()),
         value: None,
     }
 }
@@ -403,8 +390,10 @@ fn mac(bytes: &[u8]) -> Option<MacAddress> {
 }
 
 fn subnet(element: &SetElement, at: usize) -> Option<Subnet> {
-    let (first, last) = (&element.key, element.end.as_ref().unwrap_or(&element.key));
-    let (first, last) = (address(first.get(at..)?)?, address(last.get(at..)?)?);
+    let end = element.end.as_ref().unwrap_or(&element.key);
+    let first = address(element.key.get(at..)?)?;
+    let last = address(end.get(at..)?)?;
+
     let size = u32::from(last).checked_sub(first.into())?;
     Subnet::new(first.into(), u8::try_from(size.leading_zeros()).ok()?)
 }
@@ -417,10 +406,8 @@ fn text(bytes: &[u8]) -> Option<String> {
 fn port_of(key: &[u8]) -> Option<(Protocol, u16)> {
     let number = *key.first()?;
     let mut protocols = [Protocol::Tcp, Protocol::Udp, Protocol::Sctp].into_iter();
-    Some((
-        protocols.find(|it| protocol_number(*it) == number)?,
-        port_at(key, 4)?,
-    ))
+    let protocol = protocols.find(|it| protocol_number(*it) == number)?;
+    Some((protocol, port_at(key, 4)?))
 }
 
 fn port_at(bytes: &[u8], at: usize) -> Option<u16> {

@@ -20,8 +20,12 @@ pub(super) async fn apply(
 ) -> Result<(), KernelError> {
     let wireguard = WireGuard::open(device)
         .await
-        .of("open a netlink socket for WireGuard")?;
-    let (public_key, actual) = wireguard.read().await.of("read the WireGuard device")?;
+        .context("open a netlink socket for WireGuard")?;
+    let (public_key, actual) = wireguard
+        .read()
+        .await
+        .context("read the WireGuard device")?;
+
     // A new private key resets all sessions, and so does setting the same key again.
     let is_new_key = public_key != Some(config.public_key.0);
     let private_key = is_new_key.then(|| private_key.to_bytes());
@@ -32,8 +36,9 @@ pub(super) async fn apply(
         Err(error) if error.errno == Errno::EADDRINUSE => {
             return Err(KernelError::WireGuardPort(ErrorKind::AddrInUse.into()));
         }
-        set => set.of("set WireGuard's key and port")?,
+        set => set.context("set WireGuard's key and port")?,
     }
+
     let desired = config.peers.iter().map(|(address, peer)| Peer {
         public_key: peer.public_key.0,
         endpoint: Some(SocketAddrV4::new(peer.endpoint, WIREGUARD_PORT)),
@@ -41,17 +46,19 @@ pub(super) async fn apply(
     });
     let (kept, new): (Vec<Peer>, Vec<Peer>) =
         desired.partition(|it| !is_new_key && actual.contains(it));
+
     for peer in actual.iter().filter(|it| !kept.contains(it)) {
         wireguard
             .remove_peer(peer)
             .await
-            .of("remove a WireGuard peer")?;
+            .context("remove a WireGuard peer")?;
     }
+
     for keepalive in [KEEPALIVE_SECONDS, 0] {
         wireguard
             .put_peers(&new, keepalive)
             .await
-            .of("add WireGuard peers")?;
+            .context("add WireGuard peers")?;
     }
     Ok(())
 }

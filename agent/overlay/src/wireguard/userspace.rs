@@ -34,6 +34,7 @@ impl UserspaceWireGuard {
     pub(super) async fn open() -> Result<UserspaceWireGuard, KernelError> {
         let socket = std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, WIREGUARD_PORT));
         let socket = socket.map_err(KernelError::WireGuardPort)?;
+
         let (config, config_changes) = watch::channel(None);
         let (opened, is_open) = oneshot::channel();
         let run = move || {
@@ -45,6 +46,7 @@ impl UserspaceWireGuard {
             .name("wireguard".to_owned())
             .spawn(run);
         let thread = thread.map_err(KernelError::WireGuardPort)?;
+
         // Without a result, the thread has ended, and is restarted soon.
         is_open
             .await
@@ -83,24 +85,24 @@ fn run(
     opened: oneshot::Sender<tokio_tun::Result<()>>,
 ) -> io::Result<()> {
     socket.set_nonblocking(true)?;
-    Builder::new_current_thread()
-        .enable_all()
-        .build()?
-        .block_on(async {
-            let device = Tun::builder().name(WIREGUARD_DEVICE).persist().build();
-            let (device, result) = match device {
-                Ok(mut devices) => (devices.pop(), Ok(())),
-                Err(error) => (None, Err(error)),
-            };
-            // The agent may have stopped waiting.
-            drop(opened.send(result));
-            let Some(device) = device else { return Ok(()) };
-            let packet_loop = PacketLoop {
-                device,
-                socket: UdpSocket::from_std(socket)?,
-            };
-            packet_loop.run(config).await
-        })
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+
+    runtime.block_on(async {
+        let device = Tun::builder().name(WIREGUARD_DEVICE).persist().build();
+        let (device, result) = match device {
+            Ok(mut devices) => (devices.pop(), Ok(())),
+            Err(error) => (None, Err(error)),
+        };
+        // The agent may have stopped waiting.
+        drop(opened.send(result));
+        let Some(device) = device else { return Ok(()) };
+
+        let packet_loop = PacketLoop {
+            device,
+            socket: UdpSocket::from_std(socket)?,
+        };
+        packet_loop.run(config).await
+    })
 }
 
 struct PacketLoop {
@@ -113,11 +115,13 @@ impl PacketLoop {
         let mut packet = vec![0; PACKET_BYTES_MAX];
         // `try_send_to` only works after tokio has seen the socket as writable.
         self.socket.writable().await?;
+
         let Some((desired, key)) = next_config(&mut config).await else {
             return Ok(());
         };
         let mut peers = PeerTunnels::new(&desired, &key);
         peers.apply(&desired, &key, &self.socket);
+
         let mut next_timer = Instant::now();
         loop {
             tokio::select! {
@@ -163,7 +167,7 @@ impl PacketLoop {
     }
 }
 
-/// Waits for a change. `None`: stop.
+/// Waits for a change. `None` means that the thread has to stop.
 async fn next_config(config: &mut watch::Receiver<DesiredConfig>) -> DesiredConfig {
     config.changed().await.ok()?;
     config.borrow_and_update().clone()

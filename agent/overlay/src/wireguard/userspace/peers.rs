@@ -40,13 +40,12 @@ impl PeerTunnels {
     pub(super) fn new(config: &WireGuardConfig, private_key: &StaticSecret) -> PeerTunnels {
         let public_key = PublicKey::from(config.public_key.0);
         let limiter = RateLimiter::new(&public_key, HANDSHAKES_MAX);
-        let (private_key, buffer) = (private_key.clone(), vec![0; PACKET_BYTES_MAX]);
         PeerTunnels {
-            private_key,
+            private_key: private_key.clone(),
             public_key,
             limiter,
             peers: BTreeMap::new(),
-            buffer,
+            buffer: vec![0; PACKET_BYTES_MAX],
         }
     }
 
@@ -63,18 +62,22 @@ impl PeerTunnels {
         }
         self.peers
             .retain(|address, it| config.peers.get(address) == Some(&it.peer));
+
         let unlimited = Arc::new(RateLimiter::new(&self.public_key, u64::MAX));
         for (address, peer) in &config.peers {
             if self.peers.contains_key(address) {
                 continue;
             }
-            let (private_key, key) = (self.private_key.clone(), PublicKey::from(peer.public_key.0));
+
+            let private_key = self.private_key.clone();
+            let key = PublicKey::from(peer.public_key.0);
             let unlimited = Some(Arc::clone(&unlimited));
             let tunnel = Tunn::new(private_key, key, None, None, index(*address), unlimited);
             let mut new = PeerTunnel {
                 peer: *peer,
                 tunnel,
             };
+
             let handshake = new
                 .tunnel
                 .format_handshake_initiation(&mut self.buffer, false);
@@ -117,6 +120,7 @@ impl PeerTunnels {
         let Some(peer) = self.peers.get_mut(&address) else {
             return;
         };
+
         let mut result = peer
             .tunnel
             .decapsulate(Some(from.ip()), packet, &mut self.buffer);
@@ -125,6 +129,7 @@ impl PeerTunnels {
             peer.send(&result, socket);
             result = peer.tunnel.decapsulate(None, &[], &mut self.buffer);
         }
+
         if let TunnResult::WriteToTunnelV4(decrypted, source) = result
             && source == address
         {
@@ -133,11 +138,12 @@ impl PeerTunnels {
         }
     }
 
+    /// Returns the address of the peer that has sent the packet.
     fn sender(&mut self, packet: &[u8], from: SocketAddr, socket: &UdpSocket) -> Option<Ipv4Addr> {
-        let receiver = match self
+        let verified = self
             .limiter
-            .verify_packet(Some(from.ip()), packet, &mut self.buffer)
-        {
+            .verify_packet(Some(from.ip()), packet, &mut self.buffer);
+        let receiver = match verified {
             Ok(Packet::HandshakeInit(handshake)) => {
                 let handshake =
                     parse_handshake_anon(&self.private_key, &self.public_key, &handshake).ok()?;
@@ -157,6 +163,7 @@ impl PeerTunnels {
                 return None;
             }
         };
+
         self.peers
             .keys()
             .copied()
@@ -164,7 +171,7 @@ impl PeerTunnels {
     }
 }
 
-/// Lost packets are allowed, as on every network.
+/// Sends the packet of a result, if it has one. It may be lost, as on every network.
 fn send(result: &TunnResult<'_>, socket: &UdpSocket, to: SocketAddr) {
     if let TunnResult::WriteToNetwork(packet) = result {
         drop(socket.try_send_to(packet, to));
