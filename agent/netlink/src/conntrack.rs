@@ -36,7 +36,7 @@ pub struct Filter {
     pub target: Option<Ipv4Addr>,
     /// IP protocol number.
     pub protocol: Option<u8>,
-    /// Before NAT. Only together with the protocol.
+    /// The destination port before NAT. It needs the protocol too.
     pub port: Option<u16>,
     /// Status bits that the connections do not have.
     pub without: u32,
@@ -44,9 +44,24 @@ pub struct Filter {
 
 impl Filter {
     fn write(&self) -> Attributes {
-        // These flags are in the kernel's `nf_internals.h`: compare source address, protocol, port.
-        let reply_flags = self.target.map_or(0, |_| 1_u32);
-        let flags = self.protocol.map_or(0, |_| 1 << 3) | self.port.map_or(0, |_| 1_u32 << 5);
+        // These flags are from the kernel's `nf_internals.h`. They select the fields to compare.
+        const COMPARE_SOURCE: u32 = 1 << 0;
+        const COMPARE_PROTOCOL: u32 = 1 << 3;
+        const COMPARE_PORT: u32 = 1 << 5;
+
+        let reply_flags = if self.target.is_some() {
+            COMPARE_SOURCE
+        } else {
+            0
+        };
+        let mut flags = 0;
+        if self.protocol.is_some() {
+            flags |= COMPARE_PROTOCOL;
+        }
+        if self.port.is_some() {
+            flags |= COMPARE_PORT;
+        }
+
         // With version 1, the kernel does not ignore the address family.
         let filter = Attributes::after(&[[2, 1, 0, 0]])
             .list(CTA_TUPLE_ORIG, self.protocol, |it, protocol| {
@@ -65,6 +80,7 @@ impl Filter {
         if self.without == 0 {
             return filter;
         }
+
         filter
             .put(CTA_STATUS, [0; 4])
             .put(CTA_STATUS_MASK, self.without.to_be_bytes())
@@ -90,6 +106,7 @@ pub async fn delete(filters: &[Filter]) -> Result<()> {
     if filters.len() <= FILTERS_MAX && delete_atomically(&socket, filters).await? {
         return Ok(());
     }
+
     for entry in socket.dump(GET, Attributes::after(&[[2, 0, 0, 0]])).await? {
         // A new connection may have replaced a closed one by now, and would be deleted instead.
         if tcp_state(&entry) != Some(TCP_TIME_WAIT) && filters.iter().any(|it| it.matches(&entry)) {
@@ -108,6 +125,7 @@ pub async fn delete_if_closed(filter: Filter) -> Result<()> {
     let mut entries = socket.dump(GET, filter.write()).await?;
     // Before Linux 5.8, the kernel returns all connections.
     entries.retain(|it| filter.matches(it));
+
     let mut states = entries.iter().map(|it| tcp_state(it));
     if !entries.is_empty() && states.all(|it| matches!(it, Some(TCP_TIME_WAIT | TCP_CLOSE))) {
         delete_atomically(&socket, &[filter]).await?;

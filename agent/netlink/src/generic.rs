@@ -23,12 +23,14 @@ impl Subsystem {
             content,
         };
         let replies = socket.send(&[request]).await?;
+
         let id = replies
             .first()
             .and_then(|it| array(it.get(4..)?, CTRL_ATTR_FAMILY_ID as u16));
+        let id = id.ok_or(Errno::ENOENT)?;
         Ok(Subsystem {
             socket,
-            id: u16::from_ne_bytes(id.ok_or(Errno::ENOENT)?),
+            id: u16::from_ne_bytes(id),
         })
     }
 

@@ -81,6 +81,8 @@ impl Attributes {
         let start = self.0.len();
         self.0.extend([0; 4]);
         let Attributes(mut bytes) = fill(self);
+
+        // The header is written last, when the length is known.
         let length = u16::try_from(bytes.len() - start).expect("callers split long lists");
         bytes[start..start + 2].copy_from_slice(&length.to_ne_bytes());
         bytes[start + 2..start + 4].copy_from_slice(&number.to_ne_bytes());
@@ -92,11 +94,13 @@ impl Attributes {
 /// Reads a list of attributes: numbers and values.
 pub(crate) fn attributes(mut bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     std::iter::from_fn(move || {
-        let [length, number] = [0, 2].map(|at| Some([*bytes.get(at)?, *bytes.get(at + 1)?]));
-        let length = usize::from(u16::from_ne_bytes(length?));
+        let header: &[u8; 4] = bytes.first_chunk()?;
+        let length = usize::from(u16::from_ne_bytes([header[0], header[1]]));
+        let number = u16::from_ne_bytes([header[2], header[3]]);
+
         let value = bytes.get(4..length)?;
         bytes = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();
-        Some((u16::from_ne_bytes(number?) & !NESTED, value))
+        Some((number & !NESTED, value))
     })
 }
 

@@ -82,37 +82,69 @@ impl Set {
         self.has_ranges && self.key.len() == 1
     }
 
-    fn write(&self, table: &Table) -> Attributes {
+    /// Whether a range is one element, whose key has several fields.
+    fn concatenates(&self) -> bool {
+        self.has_ranges && !self.splits_ranges()
+    }
+
+    fn flags(&self) -> i32 {
         const NFT_SET_CONCAT: i32 = 0x80;
-        let concatenates = self.has_ranges && !self.splits_ranges();
-        let flags = [
-            (self.has_ranges, NFT_SET_INTERVAL),
-            (!self.value.is_empty(), NFT_SET_MAP),
-            (self.cache.is_some(), NFT_SET_TIMEOUT | NFT_SET_EVAL),
-            (concatenates, NFT_SET_CONCAT),
-        ];
-        let flags = flags.iter().filter(|it| it.0).map(|it| it.1).sum();
-        let [(key, key_bytes), (value, value_bytes)] = [self.key, self.value].map(type_and_size);
-        let fields = |it: Attributes| {
-            it.list(ITEM, self.key, |it, Type(_, bytes)| {
-                it.numbers(1, &[*bytes])
-            })
-        };
-        let description = |it: Attributes| {
-            let it = it.put_some(1, self.cache.map(|(_, size)| size.to_be_bytes()));
-            if concatenates { it.nest(2, fields) } else { it }
-        };
+
+        let mut flags = 0;
+        if self.has_ranges {
+            flags |= NFT_SET_INTERVAL;
+        }
+        if !self.value.is_empty() {
+            flags |= NFT_SET_MAP;
+        }
+        if self.cache.is_some() {
+            flags |= NFT_SET_TIMEOUT | NFT_SET_EVAL;
+        }
+        if self.concatenates() {
+            flags |= NFT_SET_CONCAT;
+        }
+        flags
+    }
+
+    fn write(&self, table: &Table) -> Attributes {
+        // The type and the size of the key follow the flags. The size of a value follows its type.
+        const NFTA_SET_FLAGS: u16 = 3;
+        const NFTA_SET_DATA_TYPE: u16 = 6;
+        const NFTA_SET_DESC: u16 = 9;
+        const NFTA_SET_ID: u16 = 10;
+        const NFTA_SET_TIMEOUT: u16 = 11;
+
+        let (key_type, key_bytes) = type_and_size(self.key);
+        let mut content =
+            named(table, self.name).numbers(NFTA_SET_FLAGS, &[self.flags(), key_type, key_bytes]);
+        if !self.value.is_empty() {
+            let (value_type, value_bytes) = type_and_size(self.value);
+            content = content.numbers(NFTA_SET_DATA_TYPE, &[value_type, value_bytes]);
+        }
+
         let lifetime = self.cache.map(|(lifetime, _)| lifetime.as_millis() as u64);
         // The kernel needs an ID, but skep refers to sets by their names.
-        named(table, self.name)
-            .numbers(3, &[flags, key, key_bytes])
-            .numbers(
-                6,
-                &[value, value_bytes][..if self.value.is_empty() { 0 } else { 2 }],
-            )
-            .nest(9, description)
-            .numbers(10, &[1])
-            .put_some(11, lifetime.map(u64::to_be_bytes))
+        content
+            .nest(NFTA_SET_DESC, |it| self.write_description(it))
+            .numbers(NFTA_SET_ID, &[1])
+            .put_some(NFTA_SET_TIMEOUT, lifetime.map(u64::to_be_bytes))
+    }
+
+    /// Writes the maximum number of elements, and the sizes of the key's fields.
+    fn write_description(&self, description: Attributes) -> Attributes {
+        const NFTA_SET_DESC_SIZE: u16 = 1;
+        const NFTA_SET_DESC_CONCAT: u16 = 2;
+        const NFTA_SET_FIELD_LEN: u16 = 1;
+
+        let size = self.cache.map(|(_, size)| size.to_be_bytes());
+        let description = description.put_some(NFTA_SET_DESC_SIZE, size);
+        if !self.concatenates() {
+            return description;
+        }
+
+        let field =
+            |it: Attributes, Type(_, bytes): &Type| it.numbers(NFTA_SET_FIELD_LEN, &[*bytes]);
+        description.nest(NFTA_SET_DESC_CONCAT, |it| it.list(ITEM, self.key, field))
     }
 }
 
@@ -182,7 +214,7 @@ impl Transaction {
         self.push(NFT_MSG_NEWRULE, CREATE | APPEND, content);
     }
 
-    /// At most about 1,000 elements: an attribute is limited to 64 KiB.
+    /// Adds at most about 1,000 elements, because an attribute is limited to 64 KiB.
     pub fn add_elements(&mut self, table: &Table, set: &Set, elements: &[Element]) {
         self.push(
             NFT_MSG_NEWSETELEM,
@@ -253,13 +285,12 @@ fn neighbor(address: &[u8], distance: i32) -> Option<Vec<u8>> {
 fn join_ranges(elements: Vec<(Element, bool)>) -> Vec<Element> {
     let (ends, mut ranges): (Vec<_>, Vec<_>) = elements.into_iter().partition(|it| it.1);
     let ends: BTreeSet<Vec<u8>> = ends.into_iter().map(|(it, _)| it.key).collect();
+
     for (range, _) in &mut ranges {
         let after = neighbor(&range.key, 1).and_then(|it| ends.range(it..).next());
-        range.end = Some(
-            after
-                .and_then(|it| neighbor(it, -1))
-                .unwrap_or_else(|| vec![0xff; 4]),
-        );
+        // A range that includes the last address has no element after it.
+        let end = after.and_then(|it| neighbor(it, -1));
+        range.end = Some(end.unwrap_or_else(|| vec![0xff; 4]));
     }
     ranges.into_iter().map(|it| it.0).collect()
 }
@@ -272,19 +303,22 @@ impl Nftables {
         Socket::open(NETLINK_NETFILTER).map(Nftables)
     }
 
-    pub async fn commit(&self, Transaction(mut messages): Transaction) -> Result<()> {
+    pub async fn commit(&self, transaction: Transaction) -> Result<()> {
+        let Transaction(mut messages) = transaction;
         let Some(last) = messages.last_mut() else {
             return Ok(());
         };
         last.flags |= ACK;
+
         let content = Attributes::after(&[[0, 0, 0, NFNL_SUBSYS_NFTABLES as u8]]);
-        let [begin, end] = [NFNL_MSG_BATCH_BEGIN, NFNL_MSG_BATCH_END].map(|it| Message {
-            kind: it as u16,
+        let marker = |kind: i32| Message {
+            kind: kind as u16,
             flags: 0,
             content: content.clone(),
-        });
-        messages.insert(0, begin);
-        messages.push(end);
+        };
+        messages.insert(0, marker(NFNL_MSG_BATCH_BEGIN));
+        messages.push(marker(NFNL_MSG_BATCH_END));
+
         self.0.send(&messages).await.map(drop)
     }
 
@@ -292,8 +326,8 @@ impl Nftables {
         let replies = self.0.dump(kind(NFT_MSG_GETTABLE), header(0)).await?;
         let read = |reply: &Vec<u8>| {
             let (header, attributes) = reply.split_at_checked(4)?;
-            let family = [Family::Ip, Family::Bridge].into_iter();
-            let family = family.clone().find(|it| *it as u8 == header[0])?;
+            let mut families = [Family::Ip, Family::Bridge].into_iter();
+            let family = families.find(|it| *it as u8 == header[0])?;
             Some(Table {
                 family,
                 name: text(attributes, 1)?,
@@ -312,6 +346,7 @@ impl Nftables {
             .0
             .dump(kind(NFT_MSG_GETSETELEM), named(table, set.name))
             .await?;
+
         let lists = replies.iter().filter_map(|it| find(it.get(4..)?, 3));
         let elements = lists
             .flat_map(attributes)

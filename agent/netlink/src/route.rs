@@ -45,6 +45,7 @@ impl RouteSocket {
         let mut header = vec![0; T::HEADER_BYTES];
         header[0] = T::FAMILY;
         let replies = self.0.dump(T::ADD + 2, Attributes(header)).await?;
+
         let entries = replies
             .iter()
             .filter_map(|it| it.split_at_checked(T::HEADER_BYTES));
@@ -111,6 +112,24 @@ pub struct Vxlan {
     pub port: u16,
 }
 
+impl Vxlan {
+    fn write(attributes: Attributes, vxlan: Vxlan) -> Attributes {
+        attributes
+            .put(IFLA_VXLAN_ID, vxlan.id.to_ne_bytes())
+            .put(IFLA_VXLAN_LOCAL, vxlan.local.octets())
+            .put(IFLA_VXLAN_LEARNING, [0])
+            .put(IFLA_VXLAN_PORT, vxlan.port.to_be_bytes())
+    }
+
+    fn read(attributes: &[u8]) -> Option<Vxlan> {
+        Some(Vxlan {
+            id: number(attributes, IFLA_VXLAN_ID)?,
+            local: ipv4(attributes, IFLA_VXLAN_LOCAL)?,
+            port: array(attributes, IFLA_VXLAN_PORT).map(u16::from_be_bytes)?,
+        })
+    }
+}
+
 impl Entry for Device {
     const ADD: u16 = RTM_NEWLINK;
     const FLAGS: u16 = CREATE;
@@ -118,13 +137,6 @@ impl Entry for Device {
     const HEADER_BYTES: usize = 16;
 
     fn write(&self) -> Attributes {
-        let vxlan = |it: Attributes, vxlan: Vxlan| {
-            let it = it.put(IFLA_VXLAN_ID, vxlan.id.to_ne_bytes());
-            let it = it
-                .put(IFLA_VXLAN_LOCAL, vxlan.local.octets())
-                .put(IFLA_VXLAN_LEARNING, [0]);
-            it.put(IFLA_VXLAN_PORT, vxlan.port.to_be_bytes())
-        };
         let flags = if self.is_up { IFF_UP } else { 0 }.to_ne_bytes();
         // The second copy selects the flags to change.
         let content = Attributes::after(&[[0; 4], self.index.to_ne_bytes(), flags, flags])
@@ -134,9 +146,10 @@ impl Entry for Device {
         if self.kind.is_empty() {
             return content;
         }
+
         content.nest(IFLA_LINKINFO, |it| {
             it.put(IFLA_INFO_KIND, &self.kind)
-                .list(IFLA_INFO_DATA, self.vxlan, vxlan)
+                .list(IFLA_INFO_DATA, self.vxlan, Vxlan::write)
         })
     }
 
@@ -144,15 +157,12 @@ impl Entry for Device {
         let info = find(attributes, IFLA_LINKINFO).unwrap_or_default();
         let kind = text(info, IFLA_INFO_KIND).unwrap_or_default();
         let port = find(info, IFLA_INFO_SLAVE_DATA).unwrap_or_default();
-        let vxlan = find(info, IFLA_INFO_DATA)
-            .filter(|_| kind == "vxlan")
-            .and_then(|it| {
-                Some(Vxlan {
-                    id: number(it, IFLA_VXLAN_ID)?,
-                    local: ipv4(it, IFLA_VXLAN_LOCAL)?,
-                    port: array(it, IFLA_VXLAN_PORT).map(u16::from_be_bytes)?,
-                })
-            });
+        let vxlan = if kind == "vxlan" {
+            find(info, IFLA_INFO_DATA).and_then(Vxlan::read)
+        } else {
+            None
+        };
+
         Some(Device {
             index: number_at(header, 4),
             name: text(attributes, IFLA_IFNAME)?,
@@ -186,10 +196,9 @@ impl Entry for Address {
     }
 
     fn read(header: &[u8], attributes: &[u8]) -> Option<Address> {
-        let (device, address) = (number_at(header, 4), ipv4(attributes, IFA_LOCAL)?);
         Some(Address {
-            device,
-            address,
+            device: number_at(header, 4),
+            address: ipv4(attributes, IFA_LOCAL)?,
             prefix_bits: header[1],
         })
     }
@@ -220,9 +229,9 @@ impl Entry for Route {
             (RTN_UNICAST, None) => RT_SCOPE_LINK,
             _ => RT_SCOPE_UNIVERSE,
         };
-        let flags = self.gateway.map_or(0, |_| ONLINK).to_ne_bytes();
+        let flags = if self.gateway.is_some() { ONLINK } else { 0 };
         let kind = [0, self.protocol, scope, self.kind];
-        Attributes::after(&[[AF_INET, self.prefix_bits, 0, 0], kind, flags])
+        Attributes::after(&[[AF_INET, self.prefix_bits, 0, 0], kind, flags.to_ne_bytes()])
             .put(RTA_DST, self.to.octets())
             .put(RTA_TABLE, self.table.to_ne_bytes())
             .put_some(RTA_OIF, self.device.map(u32::to_ne_bytes))
@@ -311,11 +320,14 @@ impl<const FAMILY: u8> Entry for Neighbor<FAMILY> {
 
     fn read(header: &[u8], attributes: &[u8]) -> Option<Self> {
         let is_permanent = u16::from_ne_bytes([header[8], header[9]]) & NUD_PERMANENT != 0;
-        let (address, mac) = (ipv4(attributes, NDA_DST)?, array(attributes, NDA_LLADDR)?);
-        is_permanent.then_some(Neighbor {
+        if !is_permanent {
+            return None;
+        }
+
+        Some(Neighbor {
             device: number_at(header, 4),
-            address,
-            mac,
+            address: ipv4(attributes, NDA_DST)?,
+            mac: array(attributes, NDA_LLADDR)?,
         })
     }
 }

@@ -71,14 +71,12 @@ impl Socket {
         content: Attributes,
         ignored: &[Errno],
     ) -> Result<()> {
-        match self
-            .send(&[Message {
-                kind,
-                flags: flags | ACK,
-                content,
-            }])
-            .await
-        {
+        let request = Message {
+            kind,
+            flags: flags | ACK,
+            content,
+        };
+        match self.send(&[request]).await {
             Err(error) if !ignored.contains(&error.errno) => Err(error),
             _ => Ok(()),
         }
@@ -104,27 +102,15 @@ impl Socket {
     pub(crate) async fn send(&self, messages: &[Message]) -> Result<Vec<Vec<u8>>> {
         let sequence = self.sequence.fetch_add(1, Ordering::Relaxed);
         let mut bytes = Vec::new();
-        for Message {
-            kind,
-            flags,
-            content,
-        } in messages
-        {
-            const REQUEST: u16 = 1;
-            let length = (HEADER_BYTES + content.0.len()) as u32;
-            bytes.extend(length.to_ne_bytes());
-            bytes.extend(
-                [*kind, flags | REQUEST]
-                    .map(u16::to_ne_bytes)
-                    .as_flattened(),
-            );
-            bytes.extend([sequence, 0].map(u32::to_ne_bytes).as_flattened());
-            bytes.extend(&content.0);
+        for message in messages {
+            write_message(&mut bytes, message, sequence);
         }
-        let sent = self.socket.send(&bytes, 0);
-        let replies = sent
-            .map_err(Error::from)
-            .and_then(|_| self.receive(sequence));
+
+        let replies = match self.socket.send(&bytes, 0) {
+            Ok(_) => self.receive(sequence),
+            Err(error) => Err(error.into()),
+        };
+
         // The kernel does everything while it is called, which can take long.
         tokio::task::yield_now().await;
         replies
@@ -133,34 +119,54 @@ impl Socket {
     /// Never waits: the kernel has replied before `send` returns, and prepares the next part of a
     /// table while the previous one is read.
     fn receive(&self, sequence: u32) -> Result<Vec<Vec<u8>>> {
-        let (mut replies, mut is_interrupted) = (Vec::new(), false);
+        let mut replies = Vec::new();
+        let mut is_interrupted = false;
         let mut datagram = Vec::with_capacity(DATAGRAM_BYTES_MAX);
         loop {
             datagram.clear();
             self.socket.recv(&mut datagram, 0)?;
+
             let mut rest = &datagram[..];
             while let Some((header, after)) = rest.split_first_chunk::<HEADER_BYTES>() {
-                let number = |at| u16::from_ne_bytes([header[at], header[at + 1]]);
+                let kind = u16::from_ne_bytes([header[4], header[5]]);
+                let flags = u16::from_ne_bytes([header[6], header[7]]);
                 let length = number_at(header, 0) as usize;
                 let length = length.saturating_sub(HEADER_BYTES).min(after.len());
                 let content = &after[..length];
                 rest = after.get(length.next_multiple_of(4)..).unwrap_or_default();
+
                 // Other replies belong to an earlier transaction with several errors.
                 if number_at(header, 8) != sequence {
                     continue;
                 }
-                is_interrupted |= number(6) & INTERRUPTED != 0;
-                match number(4) {
-                    kind @ (ERROR | DONE) => {
-                        result(kind, content)?;
-                        let complete = (!is_interrupted).then_some(replies);
-                        return complete.ok_or(Errno::EINTR.into());
-                    }
-                    _ => replies.push(content.to_vec()),
+                is_interrupted |= flags & INTERRUPTED != 0;
+                if kind != ERROR && kind != DONE {
+                    replies.push(content.to_vec());
+                    continue;
                 }
+
+                result(kind, content)?;
+                if is_interrupted {
+                    return Err(Errno::EINTR.into());
+                }
+                return Ok(replies);
             }
         }
     }
+}
+
+/// Appends a request: a `struct nlmsghdr`, then the content.
+fn write_message(bytes: &mut Vec<u8>, message: &Message, sequence: u32) {
+    const REQUEST: u16 = 1;
+    const PORT_ID: u32 = 0;
+    let length = (HEADER_BYTES + message.content.0.len()) as u32;
+
+    bytes.extend(length.to_ne_bytes());
+    bytes.extend(message.kind.to_ne_bytes());
+    bytes.extend((message.flags | REQUEST).to_ne_bytes());
+    bytes.extend(sequence.to_ne_bytes());
+    bytes.extend(PORT_ID.to_ne_bytes());
+    bytes.extend(&message.content.0);
 }
 
 /// The result of a request: a negative error code, a copy of the request's header (only in errors)
@@ -171,6 +177,7 @@ fn result(kind: u16, content: &[u8]) -> Result<()> {
     if code == 0 {
         return Ok(());
     }
+
     let start = if kind == ERROR { 4 + HEADER_BYTES } else { 4 };
     let explanation = text(content.get(start..).unwrap_or_default(), MESSAGE);
     let explanation = explanation.map(|it| format!(" ({it})")).unwrap_or_default();

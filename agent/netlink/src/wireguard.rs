@@ -107,14 +107,10 @@ fn write_peers(request: Attributes, peers: &[Peer], keepalive_seconds: u16) -> A
         it.put(WGALLOWEDIP_A_IPADDR, address.octets())
             .put(WGALLOWEDIP_A_CIDR_MASK, [32])
     };
-    let endpoint = |it: SocketAddrV4| {
-        let ([a, b], [c, d]) = (AF_INET.to_ne_bytes(), it.port().to_be_bytes());
-        [[a, b, c, d], it.ip().octets(), [0; 4], [0; 4]].concat()
-    };
     let peer = |it: Attributes, peer: &Peer| {
         it.put(WGPEER_A_PUBLIC_KEY, peer.public_key)
             .put(WGPEER_A_FLAGS, REPLACE_ALLOWED_IPS.to_ne_bytes())
-            .put_some(WGPEER_A_ENDPOINT, peer.endpoint.map(endpoint))
+            .put_some(WGPEER_A_ENDPOINT, peer.endpoint.map(write_endpoint))
             .put(
                 WGPEER_A_PERSISTENT_KEEPALIVE_INTERVAL,
                 keepalive_seconds.to_ne_bytes(),
@@ -122,6 +118,15 @@ fn write_peers(request: Attributes, peers: &[Peer], keepalive_seconds: u16) -> A
             .nest(WGPEER_A_ALLOWEDIPS, |it| it.list(0, peer.address, address))
     };
     request.nest(WGDEVICE_A_PEERS, |it| it.list(0, peers, peer))
+}
+
+/// Encodes an address as a `struct sockaddr_in`.
+fn write_endpoint(endpoint: SocketAddrV4) -> Vec<u8> {
+    let mut bytes = Vec::from(AF_INET.to_ne_bytes());
+    bytes.extend(endpoint.port().to_be_bytes());
+    bytes.extend(endpoint.ip().octets());
+    bytes.extend([0; 8]);
+    bytes
 }
 
 fn read_peers(replies: &[&[u8]]) -> Vec<Peer> {
@@ -145,6 +150,7 @@ fn read_peer(peer: &[u8]) -> Option<Peer> {
     let endpoint = array::<16>(peer, WGPEER_A_ENDPOINT).map(|[_, _, high, low, a, b, c, d, ..]| {
         SocketAddrV4::new([a, b, c, d].into(), u16::from_be_bytes([high, low]))
     });
+
     let lists = attributes(peer).filter(|it| it.0 == WGPEER_A_ALLOWEDIPS);
     let addresses: Vec<&[u8]> = lists
         .flat_map(|it| attributes(it.1))
@@ -154,6 +160,7 @@ fn read_peer(peer: &[u8]) -> Option<Peer> {
         [it] if array(it, WGALLOWEDIP_A_CIDR_MASK) == Some([32]) => ipv4(it, WGALLOWEDIP_A_IPADDR),
         _ => None,
     };
+
     Some(Peer {
         public_key: key(peer)?,
         endpoint,
