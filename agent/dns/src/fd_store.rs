@@ -31,43 +31,43 @@ impl InheritedSockets {
         let mut inherited = ListenFd::from_env();
         let mut sockets = InheritedSockets::default();
         for number in 0..inherited.len() {
-            sockets
-                .sockets
-                .extend(inherited.take_udp_socket(number).ok().flatten());
-            sockets
-                .listeners
-                .extend(inherited.take_tcp_listener(number).ok().flatten());
+            if let Ok(Some(socket)) = inherited.take_udp_socket(number) {
+                sockets.sockets.push(socket);
+            }
+            if let Ok(Some(listener)) = inherited.take_tcp_listener(number) {
+                sockets.listeners.push(listener);
+            }
         }
         sockets
     }
 
     pub(crate) fn socket(&mut self, address: SocketAddr) -> Option<UdpSocket> {
         let has_address = |it: &UdpSocket| it.local_addr().is_ok_and(|it| it == address);
-        self.sockets
-            .iter()
-            .position(has_address)
-            .map(|index| self.sockets.swap_remove(index))
+        let index = self.sockets.iter().position(has_address)?;
+        Some(self.sockets.swap_remove(index))
     }
 
     pub(crate) fn listener(&mut self, address: SocketAddr) -> Option<TcpListener> {
         let has_address = |it: &TcpListener| it.local_addr().is_ok_and(|it| it == address);
-        self.listeners
-            .iter()
-            .position(has_address)
-            .map(|index| self.listeners.swap_remove(index))
+        let index = self.listeners.iter().position(has_address)?;
+        Some(self.listeners.swap_remove(index))
     }
 }
 
 /// Stores the sockets in systemd, which ignores those that it already has.
 pub(crate) fn store(sockets: &Sockets) -> io::Result<()> {
-    env::var_os(NOTIFY_SOCKET).map_or(Ok(()), |manager| send_to_systemd(&manager, sockets))
+    let Some(manager) = env::var_os(NOTIFY_SOCKET) else {
+        return Ok(());
+    };
+    send_to_systemd(&manager, sockets)
 }
 
 /// Removes the sockets from systemd: this node no longer runs a DNS server.
 pub fn release() {
-    let released =
-        env::var_os(NOTIFY_SOCKET).map_or(Ok(()), |manager| notify(&manager, REMOVE_MESSAGE, &[]));
-    if let Err(error) = released {
+    let Some(manager) = env::var_os(NOTIFY_SOCKET) else {
+        return;
+    };
+    if let Err(error) = notify(&manager, REMOVE_MESSAGE, &[]) {
         tracing::warn!(%error, "port {DNS_PORT} stays in use until the agent restarts");
     }
 }

@@ -46,6 +46,7 @@ pub fn serve(
         if token.run_until_cancelled(has_network).await != Some(true) {
             return Ok(());
         }
+
         let resolver = Arc::new(Resolver::new(tasks.clone(), view, name_servers));
         for socket in sockets.datagrams {
             let socket = Arc::new(UdpSocket::from_std(socket)?);
@@ -57,6 +58,7 @@ pub fn serve(
             let server = tcp::serve(Arc::clone(&resolver), listener);
             tasks.spawn("dns tcp", OnFailure::StopScope, server);
         }
+
         token.cancelled().await;
         Ok::<(), io::Error>(())
     });

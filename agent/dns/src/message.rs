@@ -31,7 +31,7 @@ pub enum Reply {
     Ignore,
 }
 
-/// `seed` as in [`Question`].
+/// Decides how to react to a message from a client. The seed orders the addresses of the answer.
 pub fn reply(
     index: &NameIndex,
     client: IpAddr,
@@ -54,6 +54,7 @@ pub fn reply(
     if question.qclass() != Class::IN {
         return Reply::Send(error_response(message, Rcode::REFUSED));
     }
+
     let kind = match question.qtype() {
         Rtype::A => QueryType::A,
         Rtype::AAAA => QueryType::Aaaa,
@@ -61,37 +62,41 @@ pub fn reply(
         _ => QueryType::Other,
     };
     let name = text(question.qname());
-    let answer = index.answer(
-        client.to_canonical(),
-        &Question {
-            name: &name,
-            kind,
-            seed,
-        },
-    );
+    let lookup = Question {
+        name: &name,
+        kind,
+        seed,
+    };
+    let answer = index.answer(client.to_canonical(), &lookup);
     if answer == Answer::Forward {
         return Reply::Forward;
     }
+
     let reply = write(message, question.qname(), &answer, transport);
     Reply::Send(reply.unwrap_or_else(|| error_response(message, Rcode::SERVFAIL)))
 }
 
-/// SERVFAIL: no upstream name server answered.
+/// Returns the answer SERVFAIL, for a query that no upstream name server has answered.
 pub fn server_failure(query: &[u8]) -> Vec<u8> {
     let message = Message::from_slice(query).expect("only valid queries are forwarded");
     error_response(message, Rcode::SERVFAIL)
 }
 
+/// Whether a message is the answer to this query.
 pub fn is_answer(answer: &[u8], query: &[u8]) -> bool {
-    let (Ok(answer), Ok(query)) = (Message::from_slice(answer), Message::from_slice(query)) else {
+    let Ok(answer) = Message::from_slice(answer) else {
         return false;
     };
-    let (header, counts) = (answer.header(), answer.header_counts());
+    let Ok(query) = Message::from_slice(query) else {
+        return false;
+    };
+
     // Some servers omit the question in error responses.
+    let header = answer.header();
     let is_error = header.qr()
         && header.id() == query.header().id()
         && header.rcode() != Rcode::NOERROR
-        && counts.qdcount() == 0;
+        && answer.header_counts().qdcount() == 0;
     is_error || answer.is_answer(query)
 }
 
@@ -124,18 +129,16 @@ fn error_response(message: &Message<[u8]>, code: Rcode) -> Vec<u8> {
 fn text(name: &ParsedName<&[u8]>) -> String {
     let mut text = String::with_capacity(64);
     for label in name.iter().filter(|it| !it.is_root()) {
-        let is_plain = |it: &u8| it.is_ascii_graphic() && *it != b'.';
-        text.extend(
-            label
-                .iter()
-                .map(|it| if is_plain(&it) { char::from(it) } else { '?' }),
-        );
+        for byte in label.iter() {
+            let is_plain = byte.is_ascii_graphic() && byte != b'.';
+            text.push(if is_plain { char::from(byte) } else { '?' });
+        }
         text.push('.');
     }
     text
 }
 
-/// `None` if the answer cannot be written.
+/// Encodes an answer. If its records do not fit, it has none and is marked as truncated.
 fn write(
     message: &Message<[u8]>,
     name: &ParsedName<&[u8]>,
@@ -145,6 +148,7 @@ fn write(
     if *answer == Answer::Refused {
         return Some(error_response(message, Rcode::REFUSED));
     }
+
     let code = if *answer == Answer::NxDomain {
         Rcode::NXDOMAIN
     } else {
@@ -155,15 +159,18 @@ fn write(
         .ok()?
         .start_answer(message, code)
         .ok()?;
+
     let header = builder.header_mut();
     // Docker's resolver tries the next server if these flags are missing.
     header.set_aa(true);
     header.set_ra(true);
+
     builder.set_push_limit(bytes_max(message, transport) - EDNS_BYTES);
     let builder = match push(&mut builder, name, answer) {
         Ok(()) => builder,
         Err(_) => builder.tc_rewind_into(),
     };
+
     let mut builder = builder.additional();
     builder.clear_push_limit();
     Some(with_edns(builder, message).finish().into_target())

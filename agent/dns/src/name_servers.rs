@@ -26,6 +26,7 @@ pub fn engine_name_servers() -> BTreeSet<Ipv4Addr> {
     if servers.is_empty() {
         return ENGINE_DEFAULTS.into();
     }
+
     let ipv4 = servers.iter().filter_map(|it| match it.ip() {
         // The engine queries loopback servers from the host, so those packets never leave a
         // container.
@@ -62,7 +63,9 @@ fn read(path: &Path) -> Vec<SocketAddr> {
 fn parse(text: &str) -> Vec<SocketAddr> {
     let servers = text.lines().filter_map(|line| {
         let mut words = line.split_whitespace();
-        words.next().filter(|it| *it == "nameserver")?;
+        if words.next()? != "nameserver" {
+            return None;
+        }
         server(words.next()?)
     });
     servers.take(SERVERS_MAX).collect()
@@ -72,13 +75,21 @@ fn server(address: &str) -> Option<SocketAddr> {
     let Some((address, interface)) = address.split_once('%') else {
         return Some(SocketAddr::new(address.parse::<IpAddr>().ok()?, PORT));
     };
+
     // Home routers often announce link-local addresses, which need an interface.
     let address: Ipv6Addr = address.parse().ok()?;
-    let number = interface.parse().ok().or_else(|| {
-        let number = fs::read_to_string(format!("/sys/class/net/{interface}/ifindex")).ok()?;
-        number.trim().parse().ok()
-    })?;
-    Some(SocketAddrV6::new(address, PORT, 0, number).into())
+    let index = interface_index(interface)?;
+    Some(SocketAddrV6::new(address, PORT, 0, index).into())
+}
+
+/// An interface is given by its index or by its name.
+fn interface_index(interface: &str) -> Option<u32> {
+    if let Ok(index) = interface.parse() {
+        return Some(index);
+    }
+
+    let index = fs::read_to_string(format!("/sys/class/net/{interface}/ifindex")).ok()?;
+    index.trim().parse().ok()
 }
 
 #[cfg(test)]

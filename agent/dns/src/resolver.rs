@@ -45,7 +45,8 @@ impl Resolver {
             .await
     }
 
-    /// Rebuilt on the first query after a change, so that changes without queries cost nothing.
+    /// Returns the current index. It is rebuilt on the first query after a change, so that changes
+    /// without queries cost nothing.
     pub(crate) fn index(&self) -> Arc<NameIndex> {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         let (view, index) = &mut *current;

@@ -50,6 +50,7 @@ pub fn open(addresses: &[SocketAddr]) -> Result<Sockets, OpenError> {
         sockets.datagrams.push(socket);
         sockets.listeners.push(listener);
     }
+
     if let Err(error) = fd_store::store(&sockets) {
         tracing::warn!(%error, "DNS queries will be lost while the agent restarts");
     }
@@ -60,14 +61,18 @@ fn open_one(
     address: SocketAddr,
     inherited: &mut InheritedSockets,
 ) -> io::Result<(UdpSocket, TcpListener)> {
-    let socket = inherited
-        .socket(address)
-        .map_or_else(|| UdpSocket::bind(address), Ok)?;
+    let socket = match inherited.socket(address) {
+        Some(socket) => socket,
+        None => UdpSocket::bind(address)?,
+    };
+
     // With port 0, TCP has to use the port that UDP got.
     let address = socket.local_addr()?;
-    let listener = inherited
-        .listener(address)
-        .map_or_else(|| TcpListener::bind(address), Ok)?;
+    let listener = match inherited.listener(address) {
+        Some(listener) => listener,
+        None => TcpListener::bind(address)?,
+    };
+
     socket.set_nonblocking(true)?;
     listener.set_nonblocking(true)?;
     Ok((socket, listener))

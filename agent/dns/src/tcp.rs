@@ -31,6 +31,7 @@ pub(crate) async fn serve(
     let token = resolver.scope.token();
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let clients = Quota::new(CONNECTIONS_PER_CLIENT_MAX);
+
     loop {
         // Further connections wait until one closes.
         let permit = Arc::clone(&permits).acquire_owned();
@@ -45,6 +46,7 @@ pub(crate) async fn serve(
         let Some(share) = clients.acquire(client.ip()) else {
             continue;
         };
+
         let own = Arc::clone(&resolver);
         resolver
             .scope
@@ -67,13 +69,9 @@ async fn answer_queries(
     let mut random = IdGen::from_seed(clock::seed());
     loop {
         let query = timeout(IDLE_LIMIT, read_message(&mut stream, QUERY_BYTES_MAX)).await??;
-        let answer = match reply(
-            &resolver.index(),
-            client,
-            &query,
-            Transport::Tcp,
-            random.next_u64(),
-        ) {
+
+        let seed = random.next_u64();
+        let answer = match reply(&resolver.index(), client, &query, Transport::Tcp, seed) {
             Reply::Send(answer) => answer,
             Reply::Forward => match resolver.upstream.permit(client) {
                 Some(_permit) => resolver.forward(client, &query, Transport::Tcp).await,
@@ -81,6 +79,7 @@ async fn answer_queries(
             },
             Reply::Ignore => return Ok(()),
         };
+
         timeout(IDLE_LIMIT, write_message(&mut stream, &answer)).await??;
     }
 }
@@ -90,6 +89,7 @@ pub(crate) async fn read_message(stream: &mut TcpStream, bytes_max: usize) -> io
     if length > bytes_max {
         return Err(io::ErrorKind::InvalidData.into());
     }
+
     let mut message = vec![0; length];
     stream.read_exact(&mut message).await?;
     Ok(message)

@@ -20,11 +20,13 @@ pub(crate) async fn serve(resolver: Arc<Resolver>, socket: Arc<UdpSocket>) -> io
     let token = resolver.scope.token();
     let mut random = IdGen::from_seed(clock::seed());
     let mut query = vec![0; QUERY_BYTES_MAX];
+
     loop {
         match token.run_until_cancelled(socket.readable()).await {
             Some(ready) => ready?,
             None => return Ok(()),
         }
+
         for _ in 0..BATCH_MAX {
             let (length, client) = match socket.try_recv_from(&mut query) {
                 Ok(received) => received,
@@ -32,14 +34,10 @@ pub(crate) async fn serve(resolver: Arc<Resolver>, socket: Arc<UdpSocket>) -> io
                 // An ICMP error for an earlier answer.
                 Err(_) => continue,
             };
+
             let query = &query[..length];
-            match reply(
-                &resolver.index(),
-                client.ip(),
-                query,
-                Transport::Udp,
-                random.next_u64(),
-            ) {
+            let seed = random.next_u64();
+            match reply(&resolver.index(), client.ip(), query, Transport::Udp, seed) {
                 Reply::Send(reply) => send(&socket, &reply, client),
                 Reply::Forward => forward(&resolver, &socket, query, client),
                 Reply::Ignore => {}
@@ -53,18 +51,21 @@ fn forward(resolver: &Arc<Resolver>, socket: &Arc<UdpSocket>, query: &[u8], clie
     let Some(permit) = resolver.upstream.permit(client.ip()) else {
         return send(socket, &server_failure(query), client);
     };
-    let (own, socket, query) = (Arc::clone(resolver), Arc::clone(socket), query.to_vec());
-    resolver
-        .scope
-        .spawn("dns upstream query", OnFailure::Log, async move {
-            send(
-                &socket,
-                &own.forward(client.ip(), &query, Transport::Udp).await,
-                client,
-            );
+
+    let task = {
+        let resolver = Arc::clone(resolver);
+        let socket = Arc::clone(socket);
+        let query = query.to_vec();
+        async move {
+            let answer = resolver.forward(client.ip(), &query, Transport::Udp).await;
+            send(&socket, &answer, client);
             drop(permit);
             Ok::<(), Infallible>(())
-        });
+        }
+    };
+    resolver
+        .scope
+        .spawn("dns upstream query", OnFailure::Log, task);
 }
 
 /// If sending fails, the client retries.

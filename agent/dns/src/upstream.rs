@@ -42,10 +42,9 @@ impl Upstream {
 
     /// Hold the permit while a query is in progress. `None` if there are too many queries.
     pub(crate) fn permit(&self, client: IpAddr) -> Option<(Permit, OwnedSemaphorePermit)> {
-        Some((
-            self.clients.acquire(client)?,
-            Arc::clone(&self.permits).try_acquire_owned().ok()?,
-        ))
+        let of_client = self.clients.acquire(client)?;
+        let of_all = Arc::clone(&self.permits).try_acquire_owned().ok()?;
+        Some((of_client, of_all))
     }
 
     /// Returns a server's answer, or SERVFAIL if none answers. `chosen` are the name servers of the
@@ -62,6 +61,7 @@ impl Upstream {
         };
         let tries = servers.len().max(TRIES_MIN);
         let limit = TIMEOUT / u32::try_from(tries).unwrap_or(u32::MAX);
+
         let mut last = None;
         // Always starts with the first server: a home router may know local names that other
         // servers do not.
@@ -80,6 +80,7 @@ impl Upstream {
 async fn exchange(server: SocketAddr, query: &[u8], transport: Transport) -> io::Result<Vec<u8>> {
     let mut sent = query.to_vec();
     sent[..2].copy_from_slice(&clock::random_bytes::<2>());
+
     let mut answer = exchange_udp(server, &sent).await?;
     // A UDP client gets the truncated answer and retries over TCP.
     if transport == Transport::Tcp && is_truncated(&answer) {
@@ -90,6 +91,8 @@ async fn exchange(server: SocketAddr, query: &[u8], transport: Transport) -> io:
             return Err(io::ErrorKind::InvalidData.into());
         }
     }
+
+    // The client expects the ID of its own query.
     answer[..2].copy_from_slice(&query[..2]);
     Ok(answer)
 }
@@ -102,6 +105,7 @@ async fn exchange_udp(server: SocketAddr, sent: &[u8]) -> io::Result<Vec<u8>> {
     let socket = UdpSocket::bind(own).await?;
     socket.connect(server).await?;
     socket.send(sent).await?;
+
     let mut answer = vec![0; DATAGRAM_BYTES_MAX];
     loop {
         let length = socket.recv(&mut answer).await?;
