@@ -86,11 +86,11 @@ pub enum Operation {
     Pull(ImageRequest),
     Create(Arc<Assignment>),
     Start(ContainerId),
-    /// With the container's own stop timeout.
+    /// Stops the container with its own stop timeout.
     Stop(ContainerId),
-    /// With a very short stop timeout, because the lease is about to expire.
+    /// Stops it with a very short timeout, because the lease is about to expire.
     StopQuickly(ContainerId),
-    /// Includes its anonymous volumes.
+    /// Removes the container and its anonymous volumes.
     Remove(ContainerId),
 }
 
@@ -98,7 +98,7 @@ pub enum Operation {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImageRequest {
     pub image: ImageRef,
-    /// `None`: the node's own platform.
+    /// `None` means the node's own platform.
     pub platform: Option<Platform>,
     /// The registry may have a newer version than the nodes: ask it first.
     pub is_update: bool,
@@ -110,7 +110,7 @@ pub struct ImageRequest {
 pub enum Outcome {
     Pulled(Result<(), OperationFailure>),
     Created(Result<ContainerId, OperationFailure>),
-    /// With the health status so far.
+    /// A started container has the health status so far.
     Started(Result<Health, OperationFailure>),
     Stopped(Result<(), OperationFailure>),
     Removed(Result<(), OperationFailure>),

@@ -23,7 +23,7 @@ const TASKS_PREFIX: &str = "tasks.";
 
 #[derive(Debug, Clone, Copy)]
 pub struct Question<'a> {
-    /// With or without the trailing dot.
+    /// The name, with or without the trailing dot.
     pub name: &'a str,
     pub kind: QueryType,
     /// Seed for the order of the addresses.
@@ -42,7 +42,7 @@ pub enum QueryType {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
-    /// Never empty.
+    /// The list of addresses is never empty.
     Addresses {
         addresses: Vec<IpAddr>,
         ttl_seconds: u32,

@@ -32,7 +32,7 @@ impl Add<Duration> for BootTime {
 /// The lease of the whole node. Each answered heartbeat renews it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Lease {
-    /// Zero if there never was a lease.
+    /// When the lease expires, or zero if there never was one.
     ends: BootTime,
 }
 

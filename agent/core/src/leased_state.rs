@@ -25,8 +25,8 @@ impl LeasedState {
         )
     }
 
-    /// Also true for a prevented start: the engine completes a start request after its client is
-    /// gone.
+    /// Whether the container may still start. That includes a prevented start: the engine completes
+    /// a start request after its client is gone.
     fn is_starting(self) -> bool {
         matches!(self, LeasedState::Starting | LeasedState::StartPrevented)
     }

@@ -117,7 +117,7 @@ impl Peers {
             .enable(self.peers.values().any(|it| it.is_watched), now);
     }
 
-    /// The datagram must have a valid signature.
+    /// Handles a datagram. The caller must have verified its signature.
     pub fn receive(&mut self, datagram: &Datagram, now: BootTime) {
         self.check_delay(now);
 
@@ -227,8 +227,8 @@ impl Peers {
         self.peers.values().any(PeerState::is_probed)
     }
 
-    /// Call it after all pending datagrams have been received. Returns the datagrams to send, and
-    /// when to call it again.
+    /// Returns the datagrams to send, and when to call it again. Call it after all pending
+    /// datagrams have been received.
     pub fn poll(&mut self, now: BootTime) -> (Vec<Datagram>, Option<BootTime>) {
         self.check_delay(now);
         self.update_liveness(now);
@@ -301,9 +301,9 @@ impl Peers {
         for peer in self.peers.values_mut() {
             peer.update_liveness(now);
             if peer.is_unresponsive() {
-                self.failure_reports.reports.insert((peer.number, own), now);
+                self.failure_reports.renew(peer.number, own, now);
             } else {
-                self.failure_reports.reports.remove(&(peer.number, own));
+                self.failure_reports.withdraw(peer.number, own);
             }
         }
 

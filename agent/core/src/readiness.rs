@@ -88,8 +88,8 @@ impl ExpectedPorts {
         }
     }
 
-    /// `sockets`: the container's `/proc/net/tcp` and `tcp6`. Returns the remark for `service ps`,
-    /// or `None` if the task is ready.
+    /// Checks the text of the container's `/proc/net/tcp` and `tcp6`. Returns the remark for
+    /// `service ps`, or `None` if the task is ready.
     pub fn check(&self, sockets: &str, waited: Duration) -> Option<String> {
         match self {
             ExpectedPorts::Declared(declared) => declared.check(sockets, waited),

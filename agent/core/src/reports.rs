@@ -82,8 +82,8 @@ impl Outbox {
             .retain(|_, it| it.sent.is_none_or(|sent| sent > number));
     }
 
-    /// After a connection to a new manager: sends every unacknowledged report again, and the
-    /// current state of every task.
+    /// Prepares for a new manager, which gets every unacknowledged report again, and the current
+    /// state of every task.
     pub fn resync(&mut self, current: impl IntoIterator<Item = TaskReport>) {
         for queued in self.queue.values_mut() {
             queued.sent = None;

@@ -14,8 +14,14 @@ use tokio::sync::watch;
 pub(crate) struct Resolver {
     pub(crate) scope: Scope,
     pub(crate) upstream: Upstream,
-    /// The view, and the index of its last version.
-    current: Mutex<(watch::Receiver<Arc<LocalView>>, Arc<NameIndex>)>,
+    current: Mutex<CachedIndex>,
+}
+
+/// The view, and the index of the version that was seen last.
+#[derive(Debug)]
+struct CachedIndex {
+    view: watch::Receiver<Arc<LocalView>>,
+    index: Arc<NameIndex>,
 }
 
 impl Resolver {
@@ -25,7 +31,7 @@ impl Resolver {
         name_servers: NameServers,
     ) -> Resolver {
         let index = Arc::new(NameIndex::of(&view.borrow_and_update()));
-        let current = Mutex::new((view, index));
+        let current = Mutex::new(CachedIndex { view, index });
         Resolver {
             scope,
             upstream: Upstream::new(name_servers),
@@ -49,7 +55,8 @@ impl Resolver {
     /// without queries cost nothing.
     pub(crate) fn index(&self) -> Arc<NameIndex> {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        let (view, index) = &mut *current;
+        let CachedIndex { view, index } = &mut *current;
+
         // After the sender is gone, the last view stays valid.
         if view.has_changed().unwrap_or(false) {
             let view = Arc::clone(&view.borrow_and_update());

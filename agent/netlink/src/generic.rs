@@ -13,7 +13,7 @@ pub(crate) struct Subsystem {
 }
 
 impl Subsystem {
-    /// `name` ends with a zero byte.
+    /// Looks up the subsystem by its name, which has to end with a zero byte.
     pub(crate) async fn open(name: &str) -> Result<Subsystem> {
         let socket = Socket::open(NETLINK_GENERIC)?;
         let content = header(CTRL_CMD_GETFAMILY as u8).put(CTRL_ATTR_FAMILY_NAME as u16, name);
@@ -60,12 +60,22 @@ fn header(command: u8) -> Attributes {
 /// Stops a device from merging received packets (GRO).
 pub async fn disable_gro(device: u32) -> Result<()> {
     const SET_FEATURES: u8 = 12;
+    const FEATURES_HEADER: u16 = 1;
+    const HEADER_DEV_INDEX: u16 = 1;
+    const FEATURES_WANTED: u16 = 3;
+    const BITSET_BITS: u16 = 3;
+    const BITS_BIT: u16 = 1;
+    const BIT_NAME: u16 = 2;
+
     // A feature without a value is switched off.
-    let feature = |it: Attributes| it.put(2, "rx-gro\0");
+    let feature = |it: Attributes| it.put(BIT_NAME, "rx-gro\0");
+    let features = |it: Attributes| it.nest(BITSET_BITS, |it| it.nest(BITS_BIT, feature));
+    let target = |it: Attributes| it.put(HEADER_DEV_INDEX, device.to_ne_bytes());
     let request = |it: Attributes| {
-        let it = it.nest(1, |it| it.put(1, device.to_ne_bytes()));
-        it.nest(3, |it| it.nest(3, |it| it.nest(1, feature)))
+        it.nest(FEATURES_HEADER, target)
+            .nest(FEATURES_WANTED, features)
     };
+
     Subsystem::open("ethtool\0")
         .await?
         .change(SET_FEATURES, request)

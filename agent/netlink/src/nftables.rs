@@ -17,6 +17,11 @@ use std::time::Duration;
 
 /// Number of the attributes in a list.
 const ITEM: u16 = 1;
+/// Number of the table in most messages, and of the chain or set that follows it.
+const TABLE: u16 = 1;
+const NAME: u16 = 2;
+/// Number of the list in a message about the elements of a set.
+const ELEMENTS: u16 = 3;
 /// Number of a value in the attribute for a key or a constant.
 const VALUE: u16 = 1;
 
@@ -45,9 +50,9 @@ impl Display for Table {
 /// Where a chain is called by the kernel.
 #[derive(Debug, Clone, Copy)]
 pub struct Hook {
-    /// `filter` or `nat`.
+    /// The type of the chain: `filter` or `nat`.
     pub kind: &'static str,
-    /// `NF_INET_…`
+    /// One of the constants `NF_INET_…`.
     pub point: i32,
     pub priority: i32,
 }
@@ -63,8 +68,15 @@ pub struct Set {
     pub key: &'static [Type],
     pub value: &'static [Type],
     pub has_ranges: bool,
-    /// For sets that rules fill: the lifetime of elements, and their maximum number.
-    pub cache: Option<(Duration, u32)>,
+    /// The limits of a set that the rules fill.
+    pub cache: Option<Cache>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct Cache {
+    /// The kernel removes an element after this time.
+    pub lifetime: Duration,
+    pub elements_max: u32,
 }
 
 /// Every field but the last is padded to a multiple of four bytes.
@@ -122,7 +134,7 @@ impl Set {
             content = content.numbers(NFTA_SET_DATA_TYPE, &[value_type, value_bytes]);
         }
 
-        let lifetime = self.cache.map(|(lifetime, _)| lifetime.as_millis() as u64);
+        let lifetime = self.cache.map(|it| it.lifetime.as_millis() as u64);
         // The kernel needs an ID, but skep refers to sets by their names.
         content
             .nest(NFTA_SET_DESC, |it| self.write_description(it))
@@ -136,7 +148,7 @@ impl Set {
         const NFTA_SET_DESC_CONCAT: u16 = 2;
         const NFTA_SET_FIELD_LEN: u16 = 1;
 
-        let size = self.cache.map(|(_, size)| size.to_be_bytes());
+        let size = self.cache.map(|it| it.elements_max.to_be_bytes());
         let description = description.put_some(NFTA_SET_DESC_SIZE, size);
         if !self.concatenates() {
             return description;
@@ -160,7 +172,9 @@ fn type_and_size(fields: &[Type]) -> (i32, i32) {
 
 /// The table and the name are the first attributes of most messages.
 fn named(table: &Table, name: &str) -> Attributes {
-    header(table.family as u8).put(1, &table.name).put(2, name)
+    header(table.family as u8)
+        .put(TABLE, &table.name)
+        .put(NAME, name)
 }
 
 fn header(family: u8) -> Attributes {
@@ -185,12 +199,12 @@ impl Transaction {
     }
 
     pub fn add_table(&mut self, table: &Table) {
-        let content = header(table.family as u8).put(1, &table.name);
+        let content = header(table.family as u8).put(TABLE, &table.name);
         self.push(NFT_MSG_NEWTABLE, CREATE, content);
     }
 
     pub fn delete_table(&mut self, table: &Table) {
-        let content = header(table.family as u8).put(1, &table.name);
+        let content = header(table.family as u8).put(TABLE, &table.name);
         self.push(NFT_MSG_DELTABLE, 0, content);
     }
 
@@ -200,17 +214,28 @@ impl Transaction {
 
     /// Without a hook, the chain is only reached by `jump`.
     pub fn add_chain(&mut self, table: &Table, name: &str, hook: Option<Hook>) {
-        let content = header(table.family as u8).put(1, &table.name).put(3, name);
-        let content = content.put_some(7, hook.map(|it| it.kind));
-        let content = content.list(4, hook, |it, hook| {
-            it.numbers(1, &[hook.point, hook.priority])
-        });
+        const NFTA_CHAIN_NAME: u16 = 3;
+        const NFTA_CHAIN_HOOK: u16 = 4;
+        const NFTA_CHAIN_TYPE: u16 = 7;
+
+        let mut content = header(table.family as u8)
+            .put(TABLE, &table.name)
+            .put(NFTA_CHAIN_NAME, name);
+        if let Some(hook) = hook {
+            content = content
+                .put(NFTA_CHAIN_TYPE, hook.kind)
+                .nest(NFTA_CHAIN_HOOK, |it| {
+                    it.numbers(1, &[hook.point, hook.priority])
+                });
+        }
         self.push(NFT_MSG_NEWCHAIN, CREATE | EXCLUSIVE, content);
     }
 
-    /// For the rule, see [`add_expression`].
+    /// Appends a rule that was built with [`add_expression`].
     pub fn add_rule(&mut self, table: &Table, chain: &str, rule: &Attributes) {
-        let content = named(table, chain).put(4, &rule.0);
+        const NFTA_RULE_EXPRESSIONS: u16 = 4;
+
+        let content = named(table, chain).put(NFTA_RULE_EXPRESSIONS, &rule.0);
         self.push(NFT_MSG_NEWRULE, CREATE | APPEND, content);
     }
 
@@ -223,7 +248,7 @@ impl Transaction {
         );
     }
 
-    /// See [`Transaction::add_elements`].
+    /// Deletes elements, with the same limit as [`Transaction::add_elements`].
     pub fn delete_elements(&mut self, table: &Table, set: &Set, elements: &[Element]) {
         self.push(NFT_MSG_DELSETELEM, 0, write_elements(table, set, elements));
     }
@@ -260,7 +285,7 @@ fn write_elements(table: &Table, set: &Set, elements: &[Element]) -> Attributes 
                 .numbers(FLAGS, &[NFT_SET_ELEM_INTERVAL_END])
         })
     };
-    named(table, set.name).nest(3, |it| elements.iter().fold(it, write))
+    named(table, set.name).nest(ELEMENTS, |it| elements.iter().fold(it, write))
 }
 
 /// An element, and whether it is the first one after a range.
@@ -330,14 +355,14 @@ impl Nftables {
             let family = families.find(|it| *it as u8 == header[0])?;
             Some(Table {
                 family,
-                name: text(attributes, 1)?,
+                name: text(attributes, TABLE)?,
             })
         };
         Ok(replies.iter().filter_map(read).collect())
     }
 
     pub async fn count_rules(&self, table: &Table) -> Result<usize> {
-        let content = header(table.family as u8).put(1, &table.name);
+        let content = header(table.family as u8).put(TABLE, &table.name);
         Ok(self.0.dump(kind(NFT_MSG_GETRULE), content).await?.len())
     }
 
@@ -347,7 +372,7 @@ impl Nftables {
             .dump(kind(NFT_MSG_GETSETELEM), named(table, set.name))
             .await?;
 
-        let lists = replies.iter().filter_map(|it| find(it.get(4..)?, 3));
+        let lists = replies.iter().filter_map(|it| find(it.get(4..)?, ELEMENTS));
         let elements = lists
             .flat_map(attributes)
             .filter_map(|(_, it)| read_element(it));

@@ -66,7 +66,7 @@ impl RouteSocket {
             .await
     }
 
-    /// Does nothing if the entry or its device does not exist.
+    /// Removes the entry. It is not an error if the entry or its device does not exist.
     pub async fn remove<T: Entry>(&self, entry: &T) -> Result<()> {
         self.0.change(T::ADD + 1, 0, entry.write(), &MISSING).await
     }
@@ -93,7 +93,7 @@ const IFLA_VXLAN_PORT: u16 = 15;
 pub struct Device {
     pub index: u32,
     pub name: String,
-    /// Such as `bridge`. Empty for hardware.
+    /// The type of a virtual device, such as `bridge`. It is empty for hardware.
     pub kind: String,
     pub is_up: bool,
     pub mac: Option<[u8; 6]>,
@@ -208,10 +208,10 @@ impl Entry for Address {
 pub struct Route {
     pub to: Ipv4Addr,
     pub prefix_bits: u8,
-    /// Such as `RTN_UNICAST`.
+    /// The type of the route, such as `RTN_UNICAST`.
     pub kind: u8,
     pub device: Option<u32>,
-    /// Reachable on the device, even without a route to it.
+    /// The gateway counts as reachable on the device, even without a route to it.
     pub gateway: Option<Ipv4Addr>,
     pub metric: Option<u32>,
     pub table: u32,

@@ -116,8 +116,8 @@ impl Socket {
         replies
     }
 
-    /// Never waits: the kernel has replied before `send` returns, and prepares the next part of a
-    /// table while the previous one is read.
+    /// Reads the replies to a request. It never waits: the kernel has replied before `send`
+    /// returns, and prepares the next part of a table while the previous one is read.
     fn receive(&self, sequence: u32) -> Result<Vec<Vec<u8>>> {
         let mut replies = Vec::new();
         let mut is_interrupted = false;

@@ -20,11 +20,11 @@ const DEFAULT_MTU: u32 = 1_500;
 /// The kernel's routing tables.
 const TABLE_MAIN: u32 = 254;
 const TABLE_LOCAL: u32 = 255;
-/// Plus a node's number: the routing table for replies through that node.
+/// The routing table for replies through a node has this number plus the node's number.
 const TABLE_RETURN: u32 = 737_500_000;
-/// Before the kernel's default rules, and before those of a VPN.
+/// skep's rules come before the kernel's default rules, and before those of a VPN.
 const RULE_PRIORITY: u32 = 737;
-/// Lower priority than every usable route.
+/// An unreachable route has a lower priority than every usable one.
 const UNREACHABLE_METRIC: u32 = 737_500;
 
 pub(crate) struct Routes {
@@ -486,7 +486,7 @@ fn read_route(
     })
 }
 
-/// `None` if the device has other settings than skep's.
+/// Reads the settings of a tunnel. Returns `None` if the device has other settings than skep's.
 fn read_tunnel(tunnel: Tunnel, device: &Device, inner: Ipv4Addr) -> Option<TunnelDevice> {
     let Vxlan { id, local, port } = device.vxlan?;
     let is_ours = device.is_up && port == tunnel.port() && id == u32::from(port);

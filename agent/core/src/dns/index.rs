@@ -30,7 +30,7 @@ struct TaskPosition {
 #[derive(Debug)]
 pub(super) struct IndexedService {
     pub(super) service: Arc<MappedService>,
-    /// In lower case.
+    /// The name of the service in lower case.
     name: String,
     /// Addresses of the tasks that serve.
     serving: BTreeMap<NetworkId, Vec<IpAddr>>,
@@ -158,8 +158,8 @@ impl NameIndex {
         }
     }
 
-    /// Priority: the client's own links, then services of its own stack, then all services with the
-    /// name.
+    /// Resolves a name for a task. Its own links come first, then the services of its own stack,
+    /// then all services with the name.
     fn for_task(
         &self,
         task: &MappedTask,
@@ -254,7 +254,8 @@ impl NameIndex {
             .as_ref()
     }
 
-    /// While none serves, a task finds itself: some programs listen on their service's name.
+    /// Returns the addresses of the serving tasks. While there are none, a task of the service
+    /// finds itself: some programs listen on their service's name.
     pub(super) fn serving<'a>(
         &'a self,
         client: Client<'a>,

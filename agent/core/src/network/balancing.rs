@@ -53,8 +53,8 @@ impl BalancingTable {
         slots
     }
 
-    /// For sticky sessions: rendezvous hashing, so that every node computes the same table,
-    /// independently of earlier targets.
+    /// Builds the table for sticky sessions. With rendezvous hashing, every node computes the same
+    /// table, independently of earlier targets.
     pub fn sticky(targets: &[Target]) -> BalancingTable {
         let mut targets = targets.to_vec();
         targets.sort_unstable();

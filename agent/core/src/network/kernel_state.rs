@@ -11,7 +11,7 @@ use std::net::Ipv4Addr;
 /// Actual state of the kernel: what was read at the start, plus all changes since.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ActualNetworkState {
-    /// Its frontends are empty before the first update.
+    /// The state that was applied last. Its frontends are empty before the first update.
     pub applied: DesiredNetworkState,
     pub frontends: BTreeMap<Frontend, BalancingTable>,
 }
@@ -19,7 +19,7 @@ pub struct ActualNetworkState {
 /// Everything except the load-balancing tables.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NetworkSetup {
-    /// Empty if there are no other nodes.
+    /// The VXLAN devices. A node without peers has none.
     pub tunnels: BTreeMap<Tunnel, TunnelDevice>,
     /// Files below `/proc/sys` and their values.
     pub sysctls: BTreeMap<String, String>,

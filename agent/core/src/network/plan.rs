@@ -49,7 +49,7 @@ pub struct Bridge {
 }
 
 impl DesiredNetworkState {
-    /// Empty if the cluster has no networks.
+    /// Computes the desired state. It is empty if the cluster has no networks.
     pub fn new(view: &LocalView, host: &HostNetwork) -> DesiredNetworkState {
         if view.map.segments.is_empty() {
             return DesiredNetworkState::default();
@@ -229,7 +229,8 @@ impl Plan<'_> {
             .any(|it| it.encrypted)
     }
 
-    /// The other nodes use the public key on the map, even if this node already has a newer one.
+    /// Configures WireGuard with the public key on the map. The other nodes use that one, even if
+    /// this node already has a newer one.
     fn wireguard(&mut self, others: &[Ipv4Peer]) {
         let peer = |it: &Ipv4Peer| {
             let peer = WireGuardPeer {
@@ -292,7 +293,7 @@ impl Plan<'_> {
             .collect()
     }
 
-    /// `None` if the bridge does not exist yet or was deleted.
+    /// Returns the bridge of a network and its name, unless it does not exist yet or was deleted.
     fn bridge(&self, network: NetworkId) -> Option<(String, Bridge)> {
         let name = bridge_name(network);
         let bridge = *self.host.bridges.get(&name)?;

@@ -51,7 +51,7 @@ impl Tunnel {
     }
 }
 
-/// From 240.0.0.0/4, which is reserved and therefore used on no other network.
+/// The prefixes are from 240.0.0.0/4, which is reserved and therefore used on no other network.
 const WIREGUARD_PREFIX: [u8; 2] = [240, 0];
 const ENCRYPTED_TUNNEL_PREFIX: [u8; 2] = [240, 1];
 
@@ -79,7 +79,7 @@ pub struct WireGuardConfig {
     /// Address of the WireGuard device.
     pub address: Ipv4Addr,
     pub mtu: u32,
-    /// By their addresses on the WireGuard device, the only allowed IPs.
+    /// The peers by their addresses on the WireGuard device, which are their only allowed IPs.
     pub peers: BTreeMap<Ipv4Addr, WireGuardPeer>,
 }
 

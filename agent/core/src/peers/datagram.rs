@@ -70,7 +70,7 @@ impl Datagram {
         bytes
     }
 
-    /// `None` if the datagram has another version or is damaged.
+    /// Parses a datagram. Returns `None` if it has another version or is damaged.
     pub fn read(mut bytes: &[u8]) -> Option<Datagram> {
         let bytes = &mut bytes;
         let [version, flags] = take(bytes)?;

@@ -49,7 +49,8 @@ impl EndedTasks {
         }
     }
 
-    /// A node must not take the tasks of others out of load balancing.
+    /// Whether the node may announce the end of the task. It must not take the tasks of other nodes
+    /// out of load balancing.
     pub(super) fn may_announce(&self, node: NodeId, task: TaskId) -> bool {
         match self.nodes.get(&task) {
             Some(owner) => *owner == node,

@@ -13,8 +13,8 @@ const HOP_AGE_MILLIS: u16 = 20;
 
 #[derive(Debug, Default)]
 pub(super) struct FailureReports {
-    /// (unresponsive node, reporting node) → time of the report.
-    pub(super) reports: BTreeMap<(u16, u16), BootTime>,
+    /// The time of each report, by the numbers of the unresponsive and of the reporting node.
+    reports: BTreeMap<(u16, u16), BootTime>,
 }
 
 impl FailureReports {
@@ -30,6 +30,15 @@ impl FailureReports {
         let newest = known.map_or(reported, |it| it.max(reported));
         self.reports.insert((report.node, report.reporter), newest);
         known.is_none()
+    }
+
+    /// Adds or renews a report of this node itself.
+    pub(super) fn renew(&mut self, node: u16, reporter: u16, now: BootTime) {
+        self.reports.insert((node, reporter), now);
+    }
+
+    pub(super) fn withdraw(&mut self, node: u16, reporter: u16) {
+        self.reports.remove(&(node, reporter));
     }
 
     pub(super) fn remove_expired(&mut self, now: BootTime) {

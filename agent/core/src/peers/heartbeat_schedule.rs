@@ -16,7 +16,7 @@ const DELAY_TOLERATED: Duration = Duration::from_millis(250);
 #[derive(Debug, Default)]
 pub(super) struct HeartbeatSchedule {
     last: BootTime,
-    /// `None` if no other node is watched.
+    /// When the next heartbeat is due, or `None` if no other node is watched.
     pub(super) next: Option<BootTime>,
     /// When this node asked to wake up.
     pub(super) expected: Option<BootTime>,
@@ -57,7 +57,7 @@ impl HeartbeatSchedule {
         }
     }
 
-    /// Returns true once for each delay.
+    /// Whether this node has woken up much later than it asked to. It is true once for each delay.
     pub(super) fn was_delayed(&mut self, now: BootTime) -> bool {
         self.expected
             .take()

@@ -52,7 +52,7 @@ struct PortWatch {
     has_begun: bool,
 }
 
-/// See [`crate::readiness`].
+/// The progress of the wait for the task to listen. See [`crate::readiness`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) enum PortCheck {
     #[default]
@@ -217,7 +217,8 @@ impl Entry {
         };
     }
 
-    /// A restarted engine reports late which containers stopped with it: `interrupted` is set then.
+    /// Applies an event. `interrupted` is set after a restart of the engine, which reports late
+    /// which containers stopped with it.
     pub(super) fn handle_event(&mut self, event: ContainerEvent, interrupted: bool) {
         use ContainerEventKind::{Checked, Died, KilledByWatchdog, Removed, Started};
         let ContainerEvent { id, kind, .. } = event;
@@ -290,8 +291,8 @@ impl Entry {
         None
     }
 
-    /// The engine keeps the output of its own checks; the output of the agent's probes is kept
-    /// here.
+    /// Returns the status of a running container. It keeps the output of the agent's last probe,
+    /// because the engine only has that of its own checks.
     fn running(&self, id: ContainerId, mut health: Health) -> ContainerStatus {
         if let ContainerStatus::Running(_, Health::Starting(before)) = &self.container
             && let Health::Starting(startup) = &mut health
@@ -403,7 +404,7 @@ impl Entry {
         }
     }
 
-    /// A failed probe has no effect; the next one follows.
+    /// Applies the result of a probe. A failed probe has no effect, and the next one follows.
     pub(super) fn probed(&mut self, number: u64, found: Result<Health, OperationFailure>) {
         if self.probing != Some(number) {
             return;

@@ -13,7 +13,7 @@ use agent_core::network::MacAddress;
 use agent_core::network::balancing::Target;
 use agent_core::network::kernel_state::{Element, Frontend};
 use common::network::{Protocol, Subnet};
-use netlink::nftables::{Element as SetElement, Family, Set, Type};
+use netlink::nftables::{Cache, Element as SetElement, Family, Set, Type};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
@@ -202,7 +202,10 @@ fn caches() -> [KernelSet; 2] {
     let cache = |name, key, lifetime| {
         with_decoder(
             Set {
-                cache: Some((lifetime, CACHED_MAX)),
+                cache: Some(Cache {
+                    lifetime,
+                    elements_max: CACHED_MAX,
+                }),
                 ..set(name, key)
             },
             |_| None,

@@ -23,10 +23,14 @@ const TIMER_INTERVAL: Duration = Duration::from_secs(1);
 const BATCH_MAX: usize = 64;
 const PACKET_BYTES_MAX: usize = 65_536;
 
-type DesiredConfig = Option<(WireGuardConfig, StaticSecret)>;
+#[derive(Clone)]
+struct Settings {
+    config: WireGuardConfig,
+    private_key: StaticSecret,
+}
 
 pub(super) struct UserspaceWireGuard {
-    config: watch::Sender<DesiredConfig>,
+    config: watch::Sender<Option<Settings>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -63,8 +67,11 @@ impl UserspaceWireGuard {
     }
 
     pub(super) fn apply(&self, config: &WireGuardConfig, private_key: StaticSecret) {
-        self.config
-            .send_replace(Some((config.clone(), private_key)));
+        let settings = Settings {
+            config: config.clone(),
+            private_key,
+        };
+        self.config.send_replace(Some(settings));
     }
 }
 
@@ -81,7 +88,7 @@ impl Drop for UserspaceWireGuard {
 
 fn run(
     socket: std::net::UdpSocket,
-    config: watch::Receiver<DesiredConfig>,
+    config: watch::Receiver<Option<Settings>>,
     opened: oneshot::Sender<tokio_tun::Result<()>>,
 ) -> io::Result<()> {
     socket.set_nonblocking(true)?;
@@ -111,23 +118,23 @@ struct PacketLoop {
 }
 
 impl PacketLoop {
-    async fn run(&self, mut config: watch::Receiver<DesiredConfig>) -> io::Result<()> {
+    async fn run(&self, mut config: watch::Receiver<Option<Settings>>) -> io::Result<()> {
         let mut packet = vec![0; PACKET_BYTES_MAX];
         // `try_send_to` only works after tokio has seen the socket as writable.
         self.socket.writable().await?;
 
-        let Some((desired, key)) = next_config(&mut config).await else {
+        let Some(settings) = next_config(&mut config).await else {
             return Ok(());
         };
-        let mut peers = PeerTunnels::new(&desired, &key);
-        peers.apply(&desired, &key, &self.socket);
+        let mut peers = PeerTunnels::new(&settings.config, &settings.private_key);
+        peers.apply(&settings.config, &settings.private_key, &self.socket);
 
         let mut next_timer = Instant::now();
         loop {
             tokio::select! {
                 next = next_config(&mut config) => {
-                    let Some((desired, key)) = next else { return Ok(()) };
-                    peers.apply(&desired, &key, &self.socket);
+                    let Some(settings) = next else { return Ok(()) };
+                    peers.apply(&settings.config, &settings.private_key, &self.socket);
                 }
                 length = self.device.recv(&mut packet) => {
                     peers.encrypt(&packet[..length?], &self.socket);
@@ -168,7 +175,7 @@ impl PacketLoop {
 }
 
 /// Waits for a change. `None` means that the thread has to stop.
-async fn next_config(config: &mut watch::Receiver<DesiredConfig>) -> DesiredConfig {
+async fn next_config(config: &mut watch::Receiver<Option<Settings>>) -> Option<Settings> {
     config.changed().await.ok()?;
     config.borrow_and_update().clone()
 }

@@ -20,7 +20,7 @@ pub(super) struct PeerTunnels {
     public_key: PublicKey,
     /// Rejects senders that do not have this node's public key, before any expensive computation.
     limiter: RateLimiter,
-    /// By the peer's address on the WireGuard device.
+    /// The sessions, by the peer's address on the WireGuard device.
     peers: BTreeMap<Ipv4Addr, PeerTunnel>,
     buffer: Vec<u8>,
 }
