@@ -11,9 +11,22 @@ pub struct Problem {
     pub kind: ProblemKind,
     /// The name of the node or service. Empty: the whole cluster.
     pub subject: String,
-    pub text: String,
-    /// Shows more, or mends it.
+    /// What is wrong, in skep's own words. Alerts send it out of the cluster.
+    pub summary: String,
+    /// The cause. It can contain the output of a container, so alerts never include it.
+    pub reason: Option<String>,
+    /// A command that shows more, or mends the problem.
     pub command: String,
+}
+
+impl Problem {
+    /// Returns the summary and the reason as one line, for users who have access to the cluster.
+    pub fn text(&self) -> String {
+        match &self.reason {
+            Some(reason) => format!("{}: {reason}", self.summary),
+            None => self.summary.clone(),
+        }
+    }
 }
 
 string_enum! {

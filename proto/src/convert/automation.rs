@@ -40,21 +40,13 @@ enums! {
 }
 
 impl From<Problem> for v1::Problem {
-    fn from(
-        Problem {
-            kind,
-            subject,
-            text,
-            command,
-        }: Problem,
-    ) -> v1::Problem {
-        let is_of_service = kind.is_of_service();
+    fn from(problem: Problem) -> v1::Problem {
         v1::Problem {
-            kind: kind.to_string(),
-            subject,
-            text,
-            command,
-            is_of_service,
+            kind: problem.kind.to_string(),
+            text: problem.text(),
+            subject: problem.subject,
+            command: problem.command,
+            is_of_service: problem.kind.is_of_service(),
         }
     }
 }

@@ -28,7 +28,7 @@ impl AlertMonitor {
         let new = new
             .filter(|(it, _)| !is_explained(view, it))
             .filter_map(|(cause, it)| {
-                let (text, command) = (summary(it).to_owned(), it.command.clone());
+                let (text, command) = (it.summary.clone(), it.command.clone());
                 let fire = AlertChange::Fire {
                     cause: cause.clone(),
                     text,
@@ -80,16 +80,6 @@ fn delays(kind: ProblemKind) -> Option<(Duration, Duration)> {
         | ProblemKind::Versions => return None,
     };
     Some((Duration::from_secs(fire), Duration::from_secs(resolve)))
-}
-
-/// Without the reason: it can contain the output of a container, which must not leave the cluster.
-fn summary(problem: &Problem) -> &str {
-    let has_reason = problem.kind.is_of_service() || problem.kind == ProblemKind::NodeDown;
-    problem
-        .text
-        .split_once(": ")
-        .filter(|_| has_reason)
-        .map_or(&problem.text, |(it, _)| it)
 }
 
 /// A crash loop needs no second alert about its missing replicas.

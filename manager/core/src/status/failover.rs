@@ -70,7 +70,8 @@ pub(super) fn problem(view: ClusterView<'_>) -> Option<Problem> {
     Some(Problem {
         kind: ProblemKind::FailoverDelayed,
         subject: String::new(),
-        text: format!("the network may have failed: skep {action} (a drain does it now)"),
+        summary: format!("the network may have failed: skep {action} (a drain does it now)"),
+        reason: None,
         command: format!("skep node update --availability drain {}", names.first()?),
     })
 }

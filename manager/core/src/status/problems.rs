@@ -50,11 +50,18 @@ pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
     problems
 }
 
-fn problem(kind: ProblemKind, subject: &str, text: String, command: impl Into<String>) -> Problem {
+/// Returns a problem without a reason. The summary must not quote a container or an engine.
+fn problem(
+    kind: ProblemKind,
+    subject: &str,
+    summary: String,
+    command: impl Into<String>,
+) -> Problem {
     Problem {
         kind,
         subject: subject.to_owned(),
-        text,
+        summary,
+        reason: None,
         command: command.into(),
     }
 }
@@ -95,8 +102,11 @@ fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
     let mut problems = status.load.map(|it| of_load(name, it)).unwrap_or_default();
     if let NodeState::Down(reason) = &node.status.state {
         let age = display_age(node.status.since.age(view.now)).to_lowercase();
-        let text = format!("node {name} has been down for {age}: {reason}");
-        problems.push(about(ProblemKind::NodeDown, text));
+        let text = format!("node {name} has been down for {age}");
+        problems.push(Problem {
+            reason: Some(reason.to_string()),
+            ..about(ProblemKind::NodeDown, text)
+        });
     }
     let offset = status.clock_offset_millis.map(i64::unsigned_abs);
     let clock = offset.filter(|it| *it > CLOCK_OFFSET_MILLIS_MAX).map(|it| {
@@ -188,8 +198,11 @@ fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
                 ProblemKind::Progressing
             }
         };
-        let text = format!("service {name} runs {running} of {desired} tasks: {reason}");
-        problems.push(problem(kind, name, text, format!("skep why {name}")));
+        let text = format!("service {name} runs {running} of {desired} tasks");
+        problems.push(Problem {
+            reason: Some(reason.to_string()),
+            ..problem(kind, name, text, format!("skep why {name}"))
+        });
     }
     problems.extend(rebalancing::problem(view, service));
     let rollback = update.filter(|it| {
@@ -198,9 +211,12 @@ fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
             && it.since.age(view.now) < ROLLBACK_SHOWN_FOR
     });
     if let Some(reason) = rollback.and_then(|it| it.trouble.as_ref()) {
-        let text = format!("the update of service {name} was rolled back: {reason}");
+        let text = format!("the update of service {name} was rolled back");
         let command = format!("skep service history {name}");
-        problems.push(problem(ProblemKind::UpdateFailed, name, text, command));
+        problems.push(Problem {
+            reason: Some(reason.to_string()),
+            ..problem(ProblemKind::UpdateFailed, name, text, command)
+        });
     }
     if let Some(wanted) = service.automation.replicas_wanted {
         let text = format!("service {name} wants {wanted} replicas, but has room for {desired}");
@@ -227,13 +243,12 @@ fn of_schedule(service: &Service) -> Option<Problem> {
     } else {
         "was skipped"
     };
-    let text = format!("run {} of job {name} {outcome}: {}", run.number, run.detail);
-    Some(problem(
-        ProblemKind::JobFailed,
-        name,
-        text,
-        format!("skep cron logs {name}"),
-    ))
+    let text = format!("run {} of job {name} {outcome}", run.number);
+    let command = format!("skep cron logs {name}");
+    Some(Problem {
+        reason: Some(run.detail.to_string()),
+        ..problem(ProblemKind::JobFailed, name, text, command)
+    })
 }
 
 fn is_in_crash_loop(view: ClusterView<'_>, service: &Service) -> bool {

@@ -72,14 +72,15 @@ pub(super) fn problem(view: ClusterView<'_>, service: &Service) -> Option<Proble
         nodes.len() > 1 && BTreeSet::from_iter(nodes).len() == 1
     };
 
-    let text = match &service.automation.failed_move {
-        Some(failed) => format!(
-            "service {name} is spread unevenly: cannot move {}",
-            failed.reason
+    let (summary, reason) = match &service.automation.failed_move {
+        Some(failed) => (
+            format!("service {name} is spread unevenly"),
+            Some(format!("cannot move {}", failed.reason)),
         ),
-        None if service.spec.no_rebalance && is_on_one_node() => {
-            format!("service {name} runs all tasks on one node: automatic rebalancing is off")
-        }
+        None if service.spec.no_rebalance && is_on_one_node() => (
+            format!("service {name} runs all tasks on one node"),
+            Some("automatic rebalancing is off".to_owned()),
+        ),
         None => return None,
     };
 
@@ -90,7 +91,8 @@ pub(super) fn problem(view: ClusterView<'_>, service: &Service) -> Option<Proble
     has_moves.then(|| Problem {
         kind: ProblemKind::Unbalanced,
         subject: name.to_string(),
-        text,
+        summary,
+        reason,
         command: format!("skep rebalance {name}"),
     })
 }

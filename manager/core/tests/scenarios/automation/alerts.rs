@@ -1,7 +1,7 @@
 //! Each cause has one alert and one end, although leaders change.
 
 use super::{Cluster, spec};
-use common::cluster::alert::{Receiver, ReceiverKind};
+use common::cluster::alert::{Problem, ProblemKind, Receiver, ReceiverKind};
 use common::node::load::NodeLoad;
 use common::service::Mode;
 use common::{IdGen, NodeId, Stamp};
@@ -108,4 +108,32 @@ fn each_cause_fires_once_and_is_resolved_once() {
     "#]]
     .assert_eq(&first);
     (1..20).for_each(|seed| assert_eq!(play(seed), first, "seed {seed}"));
+}
+
+#[test]
+fn an_alert_has_the_whole_summary_and_never_the_reason() {
+    let cluster = Cluster::new(spec(Mode::Replicated { replicas: 1 }), Stamp::default());
+    let view = ClusterView {
+        state: &cluster.state,
+        reported: &cluster.reported,
+        waiting: &BTreeMap::new(),
+        now: cluster.now,
+    };
+
+    for kind in [ProblemKind::CrashLoop, ProblemKind::UnderVoltage] {
+        let problem = Problem {
+            kind,
+            subject: "web".to_owned(),
+            summary: "web: broken".to_owned(),
+            reason: Some("password=hush".to_owned()),
+            command: "skep why web".to_owned(),
+        };
+        assert_eq!(problem.text(), "web: broken: password=hush");
+
+        let changes = AlertMonitor::default().check(view, &[problem]);
+        let [AlertChange::Fire { text, .. }] = &changes[..] else {
+            panic!("{kind} fires no alert");
+        };
+        assert_eq!(text, "web: broken");
+    }
 }

@@ -196,7 +196,7 @@ impl Cluster {
         let problems = status::problems(self.view(), quorum).into_iter();
         problems
             .filter(|it| it.kind.as_str() == kind)
-            .map(|it| it.text)
+            .map(|it| it.text())
             .collect()
     }
 
