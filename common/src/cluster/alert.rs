@@ -54,6 +54,15 @@ string_enum! {
     }
 }
 
+/// The part of the cluster in which a kind of problem is found.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ProblemOrigin {
+    Cluster,
+    Node,
+    NodeLoad,
+    Service,
+}
+
 /// Where alerts are sent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receiver {
@@ -99,7 +108,32 @@ string_enum! {
 
 impl ProblemKind {
     pub fn is_of_service(self) -> bool {
-        (ProblemKind::CrashLoop..=ProblemKind::NoRoom).contains(&self)
+        self.origin() == ProblemOrigin::Service
+    }
+
+    /// Whether the problem is derived from the load that a node reports. A new leader cannot see
+    /// such a problem until the node has reported again.
+    pub fn is_measured(self) -> bool {
+        self.origin() == ProblemOrigin::NodeLoad
+    }
+
+    fn origin(self) -> ProblemOrigin {
+        use ProblemKind as Kind;
+
+        match self {
+            Kind::Quorum | Kind::FailoverDelayed | Kind::Versions => ProblemOrigin::Cluster,
+            Kind::NodeDown | Kind::NodeWarning => ProblemOrigin::Node,
+            Kind::DiskFull | Kind::TooHot | Kind::UnderVoltage | Kind::Certificate => {
+                ProblemOrigin::NodeLoad
+            }
+            Kind::CrashLoop
+            | Kind::UpdateFailed
+            | Kind::JobFailed
+            | Kind::ReplicasMissing
+            | Kind::Progressing
+            | Kind::Unbalanced
+            | Kind::NoRoom => ProblemOrigin::Service,
+        }
     }
 }
 

@@ -99,7 +99,7 @@ fn is_unchanged(
     problems: &BTreeMap<Cause, &Problem>,
 ) -> bool {
     let (kind, subject) = cause;
-    let is_measured = (ProblemKind::DiskFull..=ProblemKind::Certificate).contains(kind);
+    let is_measured = kind.is_measured();
     let node = view.state.node_named(subject).filter(|_| is_measured);
     let is_unknown = |load: NodeLoad| *kind == ProblemKind::DiskFull && load.disk_bytes == 0;
     let is_unknown = node.is_some_and(|it| status::node(view, it).load.is_none_or(is_unknown));

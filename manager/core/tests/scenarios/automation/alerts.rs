@@ -111,6 +111,25 @@ fn each_cause_fires_once_and_is_resolved_once() {
 }
 
 #[test]
+fn kinds_of_problems_are_classified_by_their_origin() {
+    let names = |is_selected: fn(ProblemKind) -> bool| {
+        let selected = ProblemKind::VALUES.iter().filter(|it| is_selected(it.1));
+        let mut names: Vec<&str> = selected.map(|it| it.0).collect();
+        names.sort_unstable();
+        names.join(" ")
+    };
+
+    assert_eq!(
+        names(ProblemKind::is_measured),
+        "certificate disk-full too-hot under-voltage"
+    );
+    assert_eq!(
+        names(ProblemKind::is_of_service),
+        "crash-loop job-failed no-room progressing replicas-missing unbalanced update-failed"
+    );
+}
+
+#[test]
 fn an_alert_has_the_whole_summary_and_never_the_reason() {
     let cluster = Cluster::new(spec(Mode::Replicated { replicas: 1 }), Stamp::default());
     let view = ClusterView {
