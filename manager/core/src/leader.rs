@@ -168,6 +168,7 @@ impl Leader {
         for node in state.nodes() {
             liveness.watch(node.id, node.spec.down_after, now.at);
         }
+
         match previous_leader {
             Some(PreviousLeader::Silent { node, last_heard }) => {
                 liveness.set_last_heartbeat(node, last_heard)
@@ -189,6 +190,7 @@ impl Leader {
         let mut planner = Planner::new(CREATED_PER_PLAN_MAX);
         planner.on_event(&state, Event::Resync);
         planner.spread_checks(&state, now.at);
+
         let sessions = Sessions::new(&state);
         Leader {
             state,
@@ -302,6 +304,7 @@ impl Leader {
             Input::QuorumConfirmed { at } => self.network.quorum_confirmed(at),
             Input::UplinkChecked(uplink) => self.network.uplink_checked(uplink),
         }
+
         std::mem::take(&mut self.sessions.out)
     }
 
@@ -318,8 +321,10 @@ impl Leader {
         tasks: Vec<(TaskId, Load)>,
         now: Stamp,
     ) {
-        load.into_iter()
-            .for_each(|it| self.reported.set_node_load(node, it));
+        if let Some(load) = load {
+            self.reported.set_node_load(node, load);
+        }
+
         for (id, load) in tasks {
             if let Some(task) = self
                 .state
@@ -337,6 +342,7 @@ impl Leader {
         let Some(node) = self.sessions.begin_disconnect(session) else {
             return;
         };
+
         match disconnect {
             Disconnect::Restart => self.liveness.expect_restart(node),
             Disconnect::Down(reason) => {
@@ -367,7 +373,9 @@ impl Leader {
                         .map(|it| it.id)
                         .chain(self.liveness.nodes());
                     let nodes: BTreeSet<NodeId> = nodes.collect();
-                    nodes.into_iter().for_each(|it| self.node_changed(it, now));
+                    for node in nodes {
+                        self.node_changed(node, now);
+                    }
                 }
                 Event::ServiceChanged(_)
                 | Event::ClusterChanged
@@ -378,6 +386,7 @@ impl Leader {
                 | Event::VolumesChanged => {}
             }
         }
+
         self.finish_proposal();
     }
 
@@ -403,25 +412,30 @@ impl Leader {
             self.sessions.close(session);
             return;
         };
+
         self.reported.set_up_to_date(id, false);
         self.reported.forget_paths(id);
         match hello.images {
             Some(images) => self.reported.set_images(id, images),
             None => self.reported.forget_node(id),
         }
+
         if let Some(names) = hello.volumes {
             self.volumes_reported(id, names);
         }
+
         self.liveness.connected(id, now.at);
         let period = self.liveness.heartbeat_period(id);
         self.sessions
             .open(session, &state, node, period, hello.digests);
+
         self.node_is_up(id, UpSignal::Connected);
         self.node_described(id, hello.description, Some((hello.kind, hello.address)));
         self.plan_due = true;
     }
 
-    /// `kind_and_address`: None where they have not changed.
+    /// Queues the description for the next plan if it differs from the stored one. Only a new
+    /// session has a `kind_and_address`: they cannot change while it is open.
     fn node_described(
         &mut self,
         id: NodeId,
@@ -431,11 +445,13 @@ impl Leader {
         let Some(node) = self.state.node(id) else {
             return;
         };
+
         // WireGuard has one peer for each key, so a copied key would disconnect its owner.
         let mut others = self.state.nodes().filter(|it| it.id != id);
         description
             .public_key
             .take_if(|key| others.any(|it| it.description.public_key == Some(*key)));
+
         let (kind, address) = kind_and_address.unwrap_or((node.kind, node.address));
         if (&node.description, node.kind, node.address) != (&description, kind, address) {
             self.pending_reports
@@ -449,16 +465,20 @@ impl Leader {
         let Some(node) = self.sessions.node(session) else {
             return;
         };
+
         let lease = self.may_grant_lease(node, heartbeat.quorum_at, now.at);
         if lease {
             self.reported.grant_lease(node, now.at);
         }
+
         let number = heartbeat.number;
         self.sessions
             .send(session, AgentCommand::HeartbeatAck { number, lease });
+
         let period = self.liveness.heartbeat_period(node);
         self.sessions
             .set_heartbeat_period(session, &self.state, period);
+
         self.reported.set_up_to_date(node, true);
         self.liveness
             .on_heartbeat(node, &heartbeat.engine_failure, now.at);
@@ -467,6 +487,7 @@ impl Leader {
         if !self.liveness.is_own(node) {
             self.check_gateway(now.at);
         }
+
         if number.is_multiple_of(HEARTBEATS_PER_STUCK_CHECK) {
             let is_stuck =
                 |it: &&Arc<Task>| it.is_live() && eviction::is_stuck(&self.reported, it, now.at);
@@ -475,9 +496,11 @@ impl Leader {
                 self.plan_due = true;
             }
         }
+
         let offset = i128::from(heartbeat.wall.0) - i128::from(now.wall.0);
         self.reported
             .set_clock_offset(node, i64::try_from(offset).unwrap_or(i64::MAX));
+
         if heartbeat.engine_failure.is_empty() && !self.sessions.is_disconnecting(session) {
             self.node_is_up(node, UpSignal::HealthyEngine);
         }
@@ -500,6 +523,7 @@ impl Leader {
         let Some(node) = self.state.node(id) else {
             return;
         };
+
         let is_change = match &node.status.state {
             NodeState::Ready => {
                 self.pending_reports.reports_silent(id) || self.proposal.reports_silent(id)
@@ -511,7 +535,10 @@ impl Leader {
             }
             NodeState::Down(_) => true,
         };
-        self.plan_due |= is_change && self.pending_reports.node(id, ReportedNodeState::Up);
+
+        if is_change {
+            self.plan_due |= self.pending_reports.node(id, ReportedNodeState::Up);
+        }
     }
 
     /// Plans, proposes, and sends changes to agents. To be called when all queued inputs have been
@@ -521,9 +548,11 @@ impl Leader {
         if self.is_plan_due(now.at) {
             self.plan(now);
         }
+
         if matches!(self.proposal, ProposalState::Idle) && self.pending_reports.is_empty() {
             self.sessions.acknowledge_received();
         }
+
         let round_at = self
             .sessions
             .send_changes(&self.state, self.has_backlog, now.at);
@@ -555,17 +584,19 @@ impl Leader {
         }
     }
 
-    /// Returns when to check again.
+    /// Queues the nodes that have failed for the next plan. Returns when to check again.
     fn report_failed_nodes(&mut self, now: Stamp) -> Option<Timestamp> {
         if let Some(until) = self.liveness.paused_until(now.at) {
             return Some(until);
         }
+
         let overdue = self.liveness.overdue(now.at);
         for (id, reason) in self.judge(overdue, now.at) {
             self.plan_due |= self
                 .pending_reports
                 .node(id, ReportedNodeState::Down(reason));
         }
+
         self.liveness.next_check_at(|id| self.state.is_up(id))
     }
 
@@ -573,30 +604,34 @@ impl Leader {
         // Later than every earlier stamp, so that creation times order the tasks of a slot.
         let at = now.at.max(self.state.clock().at + Duration::from_millis(1));
         let stamp = Stamp { at, ..now };
+
         let pending_reports = std::mem::take(&mut self.pending_reports);
         let state = Arc::clone(&self.state);
         let mut draft = Draft::new(&state, &self.reported, stamp, &mut self.ids);
         for event in pending_reports.apply_to_nodes(&mut draft) {
             self.planner.on_event(&state, event);
         }
+
         for (task, node, observed) in pending_reports.observed_by_service() {
             match draft.observe(task, node, observed) {
                 ObservationResult::Accepted(service) => self.planner.mark_dirty(service),
                 ObservationResult::Stale | ObservationResult::Unknown => {}
             }
         }
+
         let plan = self.planner.plan(draft);
         plan.update_waiting(&mut self.waiting, &state);
         self.reported.inspect(plan.inspected, now.at);
         self.sessions.inspect_paths(self.reported.inspected_paths());
+
         self.plan_at = plan.wake_at;
-        (self.plan_due, self.has_backlog) = (plan.unfinished, plan.has_backlog);
+        self.plan_due = plan.unfinished;
+        self.has_backlog = plan.has_backlog;
+
         if !plan.changes.is_empty() {
             self.sessions.proposal_started();
-            let (atomicity, changes) = (Atomicity::BestEffort, plan.changes);
-            self.sessions
-                .out
-                .push(Output::Propose(Batch::new(stamp, atomicity, changes)));
+            let batch = Batch::new(stamp, Atomicity::BestEffort, plan.changes);
+            self.sessions.out.push(Output::Propose(batch));
             self.proposal = ProposalState::Proposed(pending_reports);
         }
     }

@@ -10,7 +10,8 @@ use common::status::ServiceStatus;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Only the leader has it. After an election, the delays start again.
+/// Compares the problems with the alerts that fire. Only the leader has a monitor, so the delays
+/// start again after an election.
 #[derive(Debug, Default)]
 pub struct AlertMonitor {
     /// Since when a problem exists without an alert, or an alert without its problem.
@@ -18,53 +19,66 @@ pub struct AlertMonitor {
 }
 
 impl AlertMonitor {
+    /// Returns the changes of alerts whose delay has passed.
     pub fn check(&mut self, view: ClusterView<'_>, problems: &[Problem]) -> Vec<AlertChange> {
-        let (firing, now) = (&view.state.alerts().firing, view.now.at);
+        let firing = &view.state.alerts().firing;
+        let now = view.now.at;
         let problems: BTreeMap<Cause, &Problem> = problems
             .iter()
             .map(|it| ((it.kind, it.subject.clone()), it))
             .collect();
-        let new = problems.iter().filter(|(it, _)| !firing.contains_key(it));
-        let new = new
-            .filter(|(it, _)| !is_explained(view, it))
-            .filter_map(|(cause, it)| {
-                let (text, command) = (it.summary.clone(), it.command.clone());
-                let fire = AlertChange::Fire {
-                    cause: cause.clone(),
-                    text,
-                    command,
-                };
-                Some((cause, delays(cause.0)?.0, fire))
-            });
-        let gone = firing
-            .keys()
-            .filter(|it| !is_unchanged(view, it, &problems));
-        let gone = gone.map(|cause| {
-            let delay = delays(cause.0).unwrap_or_default().1;
-            (
-                cause,
-                delay,
-                AlertChange::Resolve {
-                    cause: cause.clone(),
-                },
-            )
-        });
+
+        // Only a cause that still waits keeps its time. So an alert that changes back needs its
+        // own delay.
         let before = std::mem::take(&mut self.differs_since);
-        let due = new.chain(gone).filter(|(cause, delay, _)| {
+        let mut is_due = |cause: &Cause, delay: Duration| {
             let since = before.get(cause).copied().unwrap_or(now);
-            self.differs_since.insert((*cause).clone(), since);
-            now.since(since) >= *delay
-        });
-        let due: Vec<_> = due.collect();
-        // An alert that changes back needs its own delay.
-        self.differs_since
-            .retain(|it, _| due.iter().all(|(cause, ..)| *cause != it));
-        due.into_iter().map(|(.., change)| change).collect()
+            let is_due = now.since(since) >= delay;
+            if !is_due {
+                self.differs_since.insert(cause.clone(), since);
+            }
+            is_due
+        };
+
+        let mut changes = Vec::new();
+        for (cause, problem) in &problems {
+            if firing.contains_key(cause) || is_explained(view, cause) {
+                continue;
+            }
+            if let Some(delays) = delays(problem.kind)
+                && is_due(cause, delays.fire)
+            {
+                changes.push(AlertChange::Fire {
+                    cause: cause.clone(),
+                    text: problem.summary.clone(),
+                    command: problem.command.clone(),
+                });
+            }
+        }
+
+        for cause in firing.keys() {
+            let delay = delays(cause.0).unwrap_or_default().resolve;
+            if !is_unchanged(view, cause, &problems) && is_due(cause, delay) {
+                changes.push(AlertChange::Resolve {
+                    cause: cause.clone(),
+                });
+            }
+        }
+
+        changes
     }
 }
 
-/// How long a problem must exist before its alert fires, and be gone before it is resolved.
-fn delays(kind: ProblemKind) -> Option<(Duration, Duration)> {
+#[derive(Debug, Default)]
+struct Delays {
+    /// How long a problem must exist before its alert fires.
+    fire: Duration,
+    /// How long the problem must be gone before its alert is resolved.
+    resolve: Duration,
+}
+
+/// Returns `None` for the kinds of problems that never become alerts.
+fn delays(kind: ProblemKind) -> Option<Delays> {
     let (fire, resolve) = match kind {
         ProblemKind::Quorum | ProblemKind::NodeDown => (10, 10),
         ProblemKind::UpdateFailed | ProblemKind::JobFailed => (0, 10),
@@ -79,17 +93,19 @@ fn delays(kind: ProblemKind) -> Option<(Duration, Duration)> {
         | ProblemKind::NodeWarning
         | ProblemKind::Versions => return None,
     };
-    Some((Duration::from_secs(fire), Duration::from_secs(resolve)))
+
+    Some(Delays {
+        fire: Duration::from_secs(fire),
+        resolve: Duration::from_secs(resolve),
+    })
 }
 
 /// A crash loop needs no second alert about its missing replicas.
-fn is_explained(view: ClusterView<'_>, (kind, subject): &Cause) -> bool {
+fn is_explained(view: ClusterView<'_>, cause: &Cause) -> bool {
+    let (kind, subject) = cause;
+    let firing = &view.state.alerts().firing;
     *kind == ProblemKind::ReplicasMissing
-        && view
-            .state
-            .alerts()
-            .firing
-            .contains_key(&(ProblemKind::CrashLoop, subject.clone()))
+        && firing.contains_key(&(ProblemKind::CrashLoop, subject.clone()))
 }
 
 /// Whether the problem of an alert still exists, or may exist for all that the leader has received.
@@ -99,21 +115,23 @@ fn is_unchanged(
     problems: &BTreeMap<Cause, &Problem>,
 ) -> bool {
     let (kind, subject) = cause;
-    let is_measured = kind.is_measured();
-    let node = view.state.node_named(subject).filter(|_| is_measured);
-    let is_unknown = |load: NodeLoad| *kind == ProblemKind::DiskFull && load.disk_bytes == 0;
-    let is_unknown = node.is_some_and(|it| status::node(view, it).load.is_none_or(is_unknown));
+
+    // A new leader has no measurements until the node has reported them.
+    let node = view.state.node_named(subject);
+    let lacks_value = |load: NodeLoad| *kind == ProblemKind::DiskFull && load.disk_bytes == 0;
+    let is_unknown = kind.is_measured()
+        && node.is_some_and(|it| status::node(view, it).load.is_none_or(lacks_value));
+
     // The problem of a service can change its kind without an end.
-    let of_service = [ProblemKind::CrashLoop, ProblemKind::ReplicasMissing];
-    let service = view
-        .state
-        .service_named(subject)
-        .filter(|_| of_service.contains(kind));
-    let is_still_broken = service.is_some_and(|service| {
-        let ServiceStatus {
-            running, desired, ..
-        } = status::service(view, service, Goal::Spec);
-        running < desired || problems.contains_key(&(ProblemKind::CrashLoop, subject.clone()))
-    });
+    let is_about_replicas = matches!(kind, ProblemKind::CrashLoop | ProblemKind::ReplicasMissing);
+    let service = view.state.service_named(subject);
+    let is_still_broken = is_about_replicas
+        && service.is_some_and(|service| {
+            let ServiceStatus {
+                running, desired, ..
+            } = status::service(view, service, Goal::Spec);
+            running < desired || problems.contains_key(&(ProblemKind::CrashLoop, subject.clone()))
+        });
+
     problems.contains_key(cause) || is_unknown || is_still_broken
 }

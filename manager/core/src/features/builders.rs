@@ -71,6 +71,7 @@ pub fn choose(
             warnings: Vec::new(),
         });
     }
+
     let is_active = |it: &&Arc<Node>| {
         it.status.state == NodeState::Ready && it.spec.availability == Availability::Active
     };
@@ -82,6 +83,7 @@ pub fn choose(
             .collect(),
         false => target.platforms.iter().cloned().collect(),
     };
+
     // Prefers a node that has built the image before: its cache makes the build faster.
     let has_built = |node| {
         let mut built = reported.images(node).filter(|it| !it.is_copy);
@@ -90,10 +92,12 @@ pub fn choose(
             .as_ref()
             .is_some_and(|image| built.any(|it| it.is(image)))
     };
+
     // No user checks what an automatic update runs on all nodes, so a worker is the second choice.
     let prefers_managers = image_versions::is_taken_automatically(state, target.image.as_slice());
     let order = |node: &&&Arc<Node>| {
-        let (load, memory) = (state.load(node.id), node.description.resources.memory_bytes);
+        let load = state.load(node.id);
+        let memory = node.description.resources.memory_bytes;
         let memory_free = memory.saturating_sub(load.reserved.memory_bytes);
         let is_second_choice = prefers_managers && node.spec.role != Role::Manager;
         (
@@ -104,6 +108,7 @@ pub fn choose(
             node.id,
         )
     };
+
     let mut chosen = Builders::default();
     let mut last_error = BuildError::NoNodes;
     // The newest processors first, because their nodes can also build for older ones.
@@ -126,6 +131,7 @@ pub fn choose(
             chosen.builders.push(builder(node, platform.clone()));
             continue;
         }
+
         let small: Vec<&str> = suited.iter().map(|it| it.name.as_str()).collect();
         let error = match small.is_empty() {
             true => BuildError::NoNode {
@@ -135,14 +141,17 @@ pub fn choose(
                 nodes: small.join(", "),
             },
         };
+
         if !target.platforms.is_empty() {
             return Err(error);
         }
+
         chosen
             .warnings
             .push(format!("the image is not built for {platform}: {error}"));
         last_error = error;
     }
+
     chosen.builders.reverse();
     if chosen.builders.is_empty() {
         Err(last_error)
@@ -157,6 +166,7 @@ fn only_builder(node: &Node, platforms: &[Platform]) -> Result<Builder, BuildErr
             node: node.name.to_string(),
         });
     }
+
     match platforms {
         [] => Ok(builder(node, node.description.platform.clone())),
         [platform] => Ok(builder(node, platform.clone())),

@@ -42,6 +42,7 @@ impl ImagePulls {
         if self.is_under_way(image, now) {
             return false;
         }
+
         self.0.insert(
             image.clone(),
             Pull {
@@ -101,6 +102,7 @@ impl Leader {
         let Some(wanted) = platform.or(own) else {
             return Vec::new();
         };
+
         let sources = self
             .reported()
             .image_sources(state.nodes().map(|it| &**it), image);
@@ -121,6 +123,7 @@ impl Leader {
                 source.spec.role == Role::Manager || image.digest() == Some(it.version.as_str())
             });
         }
+
         sources
     }
 
@@ -176,10 +179,8 @@ mod tests {
             ..NodeImage::default()
         };
         image.add_name(&"redis@sha256:d7".parse().unwrap());
-        let (spec, address) = (
-            NodeSpec::of_role(Role::Worker),
-            ([10, 0, 0, 1], 7373).into(),
-        );
+        let spec = NodeSpec::of_role(Role::Worker);
+        let address = ([10, 0, 0, 1], 7373).into();
         let mut source = Node::joining(
             NodeId(1),
             "a".parse().unwrap(),
@@ -201,7 +202,8 @@ mod tests {
 
     #[test]
     fn one_node_at_a_time_pulls_an_image() {
-        let (mut pulls, image) = (ImagePulls::default(), redis());
+        let mut pulls = ImagePulls::default();
+        let image = redis();
         let at = |seconds: u64| Timestamp(seconds * 1_000);
         assert!(pulls.begin(NODE, &image, at(0)));
         assert!(!pulls.begin(NODE, &image, at(1)));
@@ -224,7 +226,8 @@ mod tests {
 
     #[test]
     fn waiting_nodes_get_the_answer_of_the_registry() {
-        let (mut pulls, image) = (ImagePulls::default(), redis());
+        let mut pulls = ImagePulls::default();
+        let image = redis();
         let at = |seconds: u64| Timestamp(seconds * 1_000);
         pulls.begin(NODE, &image, at(0));
         pulls.refuse(NODE, &image, "no such tag".to_owned());
@@ -244,7 +247,8 @@ mod tests {
 
     #[test]
     fn a_node_that_must_not_pull_waits_for_others() {
-        let (mut pulls, image) = (ImagePulls::default(), redis());
+        let mut pulls = ImagePulls::default();
+        let image = redis();
         let at = |seconds: u64| Timestamp(seconds * 1_000);
         assert!(
             pulls.is_expected(&image, at(5), at(5)),

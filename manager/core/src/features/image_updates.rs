@@ -49,6 +49,7 @@ pub fn next_patches(service: &Service, tag: &ImageRef) -> Vec<ImageRef> {
     let Some((before, patch, after)) = tag.patch().filter(|_| follows) else {
         return Vec::new();
     };
+
     let patches = (1..=PATCHES_AHEAD)
         .rev()
         .filter_map(|it| patch.checked_add(it));

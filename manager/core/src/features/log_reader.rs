@@ -127,6 +127,7 @@ impl LogReader {
         if self.is_started && !self.query.follow {
             return Vec::new();
         }
+
         let is_available = |node| is_connected(node) && state.is_up(node);
         let mut wanted: BTreeMap<(NodeId, Query), Vec<&Arc<Task>>> = BTreeMap::new();
         let mut missing: BTreeMap<NodeId, Vec<TaskId>> = BTreeMap::new();
@@ -158,6 +159,7 @@ impl LogReader {
                 }
             }
         }
+
         let missing = missing
             .into_iter()
             .map(|(node, tasks)| MissingLogs { node, tasks });
@@ -165,6 +167,7 @@ impl LogReader {
         for ((node, query), tasks) in wanted {
             out.push(self.subscribe(node, query, &tasks, state));
         }
+
         self.is_started = true;
         out
     }
@@ -196,10 +199,8 @@ impl LogReader {
         let subscribed = |task: &&Arc<Task>| {
             let previous = self.progress.insert(task.id, TaskLogState::Subscribed);
             let is_reported = previous == Some(TaskLogState::Missing);
-            let (name, seen) = (
-                lookup::slot_name(state, task),
-                self.seen.get(&task.id).cloned(),
-            );
+            let name = lookup::slot_name(state, task);
+            let seen = self.seen.get(&task.id).cloned();
             (
                 task.id,
                 SubscribedTask {
@@ -209,6 +210,7 @@ impl LogReader {
                 },
             )
         };
+
         let tasks: BTreeMap<TaskId, SubscribedTask> = tasks.iter().map(subscribed).collect();
         self.last_subscription += 1;
         let subscription = SubscriptionId(self.last_subscription);
@@ -253,6 +255,7 @@ impl LogReader {
                 seen.push_str(written);
             }
         }
+
         Some(LineSource {
             task_name: &subscribed.name,
             node_name: &subscription.node_name,
@@ -271,6 +274,7 @@ impl LogReader {
             SubscriptionEnd::Interrupted if self.query.follow => TaskLogState::Interrupted,
             SubscriptionEnd::Interrupted | SubscriptionEnd::NotOpened => TaskLogState::Missing,
         };
+
         self.progress.extend(tasks.keys().map(|it| (*it, state)));
         // A node that opens no stream gets a new subscription every few seconds.
         let new = tasks.into_iter().filter(|(_, it)| !it.is_reported);
@@ -291,6 +295,7 @@ impl LogReader {
                     || self.progress.get(task) == Some(&TaskLogState::Complete)
             }
         };
+
         let may_continue = self.query.follow && !self.targets.iter().all(has_ended);
         !may_continue && self.subscriptions.is_empty()
     }

@@ -36,6 +36,7 @@ impl Prefetches {
                 );
             }
         }
+
         copies
     }
 
@@ -57,6 +58,7 @@ fn waiting_nodes(state: &State, service: &Service) -> impl Iterator<Item = NodeI
             .task_spec(task)
             .is_some_and(|it| it.constraints == service.spec.task.constraints)
     };
+
     let updated = nodes_with(state, service, |it| it.template == service.template);
     (&nodes_with(state, service, has_same_constraints) - &updated).into_iter()
 }

@@ -68,6 +68,7 @@ impl SpareCopies {
         if is_task_waiting(state, reported) {
             return None;
         }
+
         let attempts = self
             .0
             .entry((copy.node, copy.image.full().to_owned()))
@@ -96,6 +97,7 @@ impl SpareCopies {
         {
             return None;
         }
+
         // There may be one version for each platform.
         let is_only = |it: &&&NodeImage| {
             sources
@@ -104,6 +106,7 @@ impl SpareCopies {
                 .nth(1)
                 .is_none()
         };
+
         sources.iter().filter(is_only).find_map(|it| {
             let is_suitable = |node: &Node| !has_image(node) && self.may_try(node.id, image, now);
             let node = state.least_busy_node(&it.platform, is_suitable)?;

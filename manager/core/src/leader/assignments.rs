@@ -54,7 +54,8 @@ pub(super) fn difference(
     mut tasks: Vec<DirtyTask>,
     AssignedTasks(sent): &mut AssignedTasks,
 ) -> Option<AssignmentSet> {
-    let (mut put, mut remove) = (Vec::new(), Vec::new());
+    let mut put = Vec::new();
+    let mut remove = Vec::new();
     tasks.retain(|it| sent.get(&it.id) != it.desired.as_ref());
     tasks.sort_unstable_by_key(|it| it.id);
     for DirtyTask { id, service, .. } in &tasks {
@@ -64,6 +65,7 @@ pub(super) fn difference(
             Some(task) => put.extend(assignment(state, task)),
         }
     }
+
     (!put.is_empty() || !remove.is_empty()).then_some(AssignmentSet::Changes { put, remove })
 }
 

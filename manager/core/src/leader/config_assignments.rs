@@ -23,6 +23,7 @@ pub fn difference(state: &State, node: NodeId, sent: &mut SentConfigs) -> Option
     if needed == *sent {
         return None;
     }
+
     let before = std::mem::replace(sent, needed);
     let remove = before.difference(sent).copied().collect();
     Some(set(
@@ -48,6 +49,7 @@ fn needed(state: &State, node: NodeId) -> BTreeSet<ConfigId> {
     if state.tables.configs.is_empty() {
         return BTreeSet::new();
     }
+
     let tasks = state.tasks_on(node).filter(|it| needs_configs(it));
     let specs = tasks.filter_map(|it| state.task_spec(it));
     let config_refs = specs.flat_map(|it| it.container.config_refs.iter());

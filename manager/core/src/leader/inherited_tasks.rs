@@ -29,12 +29,15 @@ impl InheritedTasks {
             let Some(node) = task.placement.node() else {
                 continue;
             };
-            let (id, desired, state) = (task.id, assignments::desired(task), task.status.state);
+            let id = task.id;
+            let desired = assignments::desired(task);
+            let state = task.status.state;
             nodes
                 .entry(node)
                 .or_default()
                 .push(InheritedTask { id, desired, state });
         }
+
         nodes
             .values_mut()
             .for_each(|tasks| tasks.sort_unstable_by_key(|it| it.id));

@@ -129,6 +129,7 @@ impl Watched {
         for step in 0..passed {
             self.lateness[((window - step) % WINDOWS as u64) as usize] = Duration::ZERO;
         }
+
         self.window = window;
         let worst = &mut self.lateness[(window % WINDOWS as u64) as usize];
         *worst = late.max(*worst);
@@ -150,6 +151,7 @@ impl Watched {
         } else {
             period
         };
+
         let reconnect_grace = common_period * RECONNECT_GRACE_PERIODS;
         match (self.down_after, self.connected) {
             (_, _) if self.restarting => RESTART_GRACE,
@@ -209,6 +211,7 @@ impl Watched {
         } else {
             self.overdue_since = None;
         }
+
         let failure = self.engine_failure.as_ref();
         let (_, detail) = failure.filter(|(since, _)| *since + ENGINE_DOWN_AFTER <= now)?;
         Some(DownReason::EngineUnavailable {
@@ -232,7 +235,8 @@ impl Liveness {
     }
 
     fn periods(&self) -> impl Fn(NodeId) -> Duration + use<> {
-        let (own, period) = (self.own, period_for(self.nodes.len()));
+        let own = self.own;
+        let period = period_for(self.nodes.len());
         move |node| {
             if node == own {
                 period.max(OWN_HEARTBEAT_PERIOD)
@@ -245,7 +249,8 @@ impl Liveness {
     /// Monitors a node from now on, or changes its fixed timeout.
     pub fn watch(&mut self, node: NodeId, down_after: Option<Duration>, now: Timestamp) {
         let watched = self.nodes.entry(node).or_insert_with(|| Watched::new(now));
-        (watched.down_after, watched.is_own) = (down_after, node == self.own);
+        watched.down_after = down_after;
+        watched.is_own = node == self.own;
     }
 
     /// For the previous leader: this manager has received its Raft heartbeats until `last_heard`.
@@ -258,7 +263,9 @@ impl Liveness {
             .saturating_sub(common::time::millis(DOWN_AFTER_AGREED));
         let last_heard = last_heard.max(Timestamp(earliest));
         if let Some(watched) = self.nodes.get_mut(&node) {
-            (watched.last_seen, watched.connected, watched.may_be_late) = (last_heard, true, true);
+            watched.last_seen = last_heard;
+            watched.connected = true;
+            watched.may_be_late = true;
         }
     }
 
@@ -298,6 +305,7 @@ impl Liveness {
         let Some(watched) = self.nodes.get(&node) else {
             return false;
         };
+
         let period = self.heartbeat_period(node);
 
         watched.is_silent(period, now)
@@ -310,7 +318,9 @@ impl Liveness {
         let period = self.heartbeat_period(node);
         if let Some(watched) = self.nodes.get_mut(&node) {
             watched.note_end_of_silence(period, now);
-            (watched.last_seen, watched.connected, watched.restarting) = (now, true, false);
+            watched.last_seen = now;
+            watched.connected = true;
+            watched.restarting = false;
         }
     }
 
@@ -319,12 +329,16 @@ impl Liveness {
         let Some(watched) = self.nodes.get_mut(&node) else {
             return;
         };
+
         watched.note_end_of_silence(period, now);
         // The time of a restart does not count as lateness.
         if watched.connected && !watched.restarting {
             watched.record_lateness(now.since(watched.last_seen).saturating_sub(period), now);
         }
-        (watched.last_seen, watched.connected, watched.restarting) = (now, true, false);
+
+        watched.last_seen = now;
+        watched.connected = true;
+        watched.restarting = false;
         watched.may_be_late = watched.is_confirmed_by_peers;
         let since = watched
             .engine_failure
@@ -347,11 +361,13 @@ impl Liveness {
         if self.nodes.values().all(is_unsuspected) {
             return;
         }
+
         let period = self.periods();
         let is_up = |id: NodeId, it: &Watched| {
             it.connected && it.last_seen + period(id) + DOWN_AFTER_AGREED > now
         };
-        let (mut up, mut witnesses) = (0, BTreeMap::<NodeId, usize>::new());
+        let mut up = 0;
+        let mut witnesses = BTreeMap::<NodeId, usize>::new();
         for (_, witness) in self.nodes.iter().filter(|(id, it)| is_up(**id, it)) {
             up += 1;
             witness
@@ -359,6 +375,7 @@ impl Liveness {
                 .iter()
                 .for_each(|it| *witnesses.entry(*it).or_default() += 1);
         }
+
         let watchers_max = watch::watchers(self.nodes.len());
         for (id, watched) in &mut self.nodes {
             let watchers = (up - usize::from(is_up(*id, watched))).min(watchers_max);
@@ -388,6 +405,7 @@ impl Liveness {
                 }
             }
         }
+
         self.last_check = now;
         self.count_witnesses(now);
         let period = self.periods();
@@ -406,6 +424,7 @@ impl Liveness {
                 next = Some(due);
             }
         }
+
         let next = next.map(|it| it.max(self.last_check + Duration::from_millis(10)));
         self.expected_check = next.unwrap_or(Timestamp(u64::MAX));
         next

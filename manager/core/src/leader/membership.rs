@@ -63,6 +63,7 @@ pub fn next_step(state: &State, raft: &Voters) -> Option<MembershipChange> {
     if raft.is_joint {
         return Some(MembershipChange::LeaveJointConsensus);
     }
+
     let demoted = raft.voters.iter().filter(|it| !is_manager(state, **it));
     // A cluster that has lost its quorum could not undo the change.
     if let Some(demoted) = demoted.copied().find(|it| raft.has_majority_without(*it)) {
@@ -71,9 +72,11 @@ pub fn next_step(state: &State, raft: &Voters) -> Option<MembershipChange> {
             false => MembershipChange::RemoveVoter(demoted),
         });
     }
+
     if let Some(demoted) = raft.learners.iter().find(|it| !is_manager(state, **it)) {
         return Some(MembershipChange::RemoveLearner(*demoted));
     }
+
     let ready = raft.lags.iter().find(|(_, lag)| **lag <= LAG_MAX);
     ready.map(|(learner, _)| MembershipChange::PromoteLearner(*learner))
 }

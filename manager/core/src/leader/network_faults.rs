@@ -124,6 +124,7 @@ impl Leader {
                 *reason = DownReason::Unreachable(fault);
             }
         }
+
         overdue
     }
 
@@ -147,6 +148,7 @@ impl Leader {
             }
             false => silent.contains(&node.id) || self.liveness.was_silent(node.id, since, now),
         };
+
         let affected = self.state.nodes().filter(|it| is_affected(it)).count();
         let share = self.state.node_count() * SEVERAL_NODES_PERCENT_MIN / 100;
         if affected >= SEVERAL_NODES_MIN.max(share) {
@@ -164,6 +166,7 @@ impl Leader {
         if self.state.nodes().any(|it| is_witness(it)) {
             return Ok(None);
         }
+
         self.uplink_fault(since, now)
     }
 

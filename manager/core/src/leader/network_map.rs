@@ -116,6 +116,7 @@ impl NetworkMapBuilder {
                     .extend(networks::attachments(&new.spec.task).map(|(id, _)| id));
             }
         }
+
         let services = edits(services, &self.map.services, |id| {
             let stored = state.service(id)?;
             let mapped = service(state, stored)?;
@@ -133,9 +134,11 @@ impl NetworkMapBuilder {
             services,
             ..MapUpdate::default()
         };
+
         if update == MapUpdate::default() {
             return None;
         }
+
         self.map.update(update.clone());
         if update.peers != Edits::default() {
             let mut hasher = DefaultHasher::new();
@@ -143,6 +146,7 @@ impl NetworkMapBuilder {
             self.peers_digest = hasher.finish();
             update.peers_digest = Some(self.peers_digest);
         }
+
         Some(update)
     }
 
@@ -180,6 +184,7 @@ fn edits<K: Ord + Copy, V: PartialEq>(
             (None, None) => {}
         }
     }
+
     edits
 }
 
@@ -203,7 +208,8 @@ fn peer(state: &State, id: NodeId) -> Option<Peer> {
 }
 
 fn segment(state: &State, id: NetworkId) -> Option<Segment> {
-    let (network, allocation) = (state.network(id)?, state.allocation(id)?);
+    let network = state.network(id)?;
+    let allocation = state.allocation(id)?;
     let spec = &network.spec;
     let mut blocks = allocation.blocks.clone();
     // Fixed addresses are on the nodes of their tasks. During an update the old task keeps the
@@ -235,6 +241,7 @@ fn service(state: &State, service: &Service) -> Option<MappedService> {
     if is_removing && state.service_named(service.spec.name.as_str()).is_some() {
         return None;
     }
+
     let is_mapped = |it: &&Arc<Task>| !it.addresses.is_empty() && !it.status.state.is_terminal();
     let mut tasks: Vec<&Arc<Task>> = state.tasks_of(service.id).filter(is_mapped).collect();
     tasks.sort_by_key(|it| (it.slot, it.id));
@@ -242,16 +249,20 @@ fn service(state: &State, service: &Service) -> Option<MappedService> {
     if is_removing && tasks.is_empty() {
         return None;
     }
+
     let endpoints = endpoints(service, &tasks);
     let ports = if is_removing {
         Vec::new()
     } else {
         ports(state, service, &tasks)
     };
+
     if endpoints.is_empty() && ports.is_empty() {
         return None;
     }
-    let (name, sticky) = (service.spec.name.clone(), service.spec.sticky);
+
+    let name = service.spec.name.clone();
+    let sticky = service.spec.sticky;
     let name_servers = service.spec.task.container.dns.servers.clone();
     Some(MappedService {
         name,
@@ -267,7 +278,9 @@ fn service(state: &State, service: &Service) -> Option<MappedService> {
 fn task(state: &State, task: &Task) -> Option<MappedTask> {
     let node = task.placement.node()?;
     let runs = task.status.state == TaskState::Running && task.desired == DesiredState::Running;
-    let (id, slot, addresses) = (task.id, task.slot, task.addresses.clone());
+    let id = task.id;
+    let slot = task.slot;
+    let addresses = task.addresses.clone();
     Some(MappedTask {
         id,
         slot,
@@ -290,7 +303,8 @@ fn endpoints(service: &Service, tasks: &[MappedTask]) -> BTreeMap<NetworkId, Map
                 continue;
             }
             let virtual_ip = service.endpoint.virtual_ips.get(&network).copied();
-            let (mut aliases, links) = (attachment.aliases.clone(), attachment.links.clone());
+            let mut aliases = attachment.aliases.clone();
+            let links = attachment.links.clone();
             // An engine resolves a container's host name only on its own node. As an alias it
             // works on all nodes.
             if let Some(host_name) = &spec.task.container.hostname
@@ -299,6 +313,7 @@ fn endpoints(service: &Service, tasks: &[MappedTask]) -> BTreeMap<NetworkId, Map
             {
                 aliases.push(host_name.clone());
             }
+
             endpoints.insert(
                 network,
                 MappedEndpoint {
@@ -309,6 +324,7 @@ fn endpoints(service: &Service, tasks: &[MappedTask]) -> BTreeMap<NetworkId, Map
             );
         }
     }
+
     endpoints
 }
 
@@ -316,6 +332,7 @@ fn ports(state: &State, service: &Service, tasks: &[MappedTask]) -> Vec<Publishe
     let Some(network) = port_network(state, service, tasks) else {
         return Vec::new();
     };
+
     let ports = service
         .ingress_ports()
         .map(|(published, port)| PublishedPort {
@@ -348,5 +365,6 @@ fn port_network(state: &State, service: &Service, tasks: &[MappedTask]) -> Optio
             .filter(|it| it.serves && it.addresses.contains_key(network))
             .count()
     };
+
     external.max_by_key(|it| (serving(it), priorities.get(it).copied(), *it))
 }

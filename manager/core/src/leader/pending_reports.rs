@@ -91,6 +91,7 @@ impl PendingReports {
         for (task, (node, observed)) in newer.observed {
             self.observe(task, node, observed);
         }
+
         self.is_retry = true;
     }
 
@@ -99,6 +100,7 @@ impl PendingReports {
         for (id, (description, kind, address)) in &self.descriptions {
             draft.describe_node(*id, description, *kind, *address);
         }
+
         for (id, reported) in &self.nodes {
             let node = draft.node(*id).filter(|it| !is_known(it, reported));
             let Some(node) = node else { continue };
@@ -106,6 +108,7 @@ impl PendingReports {
             draft.set_node_state(*id, state, schedulable_at, flaps);
             events.push(Event::NodeChanged(*id));
         }
+
         events
     }
 }
@@ -121,6 +124,7 @@ impl Leader {
         let Some(node) = self.sessions.node(session) else {
             return;
         };
+
         for (task, observed) in reports {
             // An earlier report to this leader may have had a message, which this one ends.
             if self.sessions.inherited.has(node, task, &observed) && !self.reported.has_report(task)
@@ -136,22 +140,26 @@ impl Leader {
             if let Some(ports) = &observed.listening_ports {
                 self.sessions.map.set_listening_ports(known, ports);
             }
+
             self.reported.observe(task, observed.clone(), now);
             // Agents report all tasks to a new leader.
             if observed.state == known.status.state {
                 self.reported.forget_stored(known);
                 continue;
             }
+
             // The planner may start a task that has become ready.
             if observed.state == TaskState::Ready {
                 self.planner.mark_dirty(known.service);
                 self.plan_due = true;
             }
+
             if observed.state.is_persisted() {
                 self.pending_reports.observe(task, node, observed);
                 self.plan_due = true;
             }
         }
+
         self.sessions.received(session, number);
     }
 }

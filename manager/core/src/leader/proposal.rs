@@ -52,6 +52,7 @@ impl Leader {
             self.last_plan_was_partial = false;
             return;
         }
+
         self.planner.on_event(&self.state, Event::Resync);
         match std::mem::replace(&mut self.last_plan_was_partial, true) {
             false => self.plan_due = true,

@@ -202,10 +202,12 @@ impl Sessions {
         if let Some(old) = self.of_node(node.id) {
             self.close(old);
         }
+
         // Only tasks need the newest map. Otherwise each join would start a round.
         if state.load(node.id).tasks > 0 {
             self.send_map(state);
         }
+
         let membership = self.memberships(state)[node.spec.role as usize].clone();
         let (configs, sent_configs) = config_assignments::complete(state, node.id);
         let (set, sent_assignments) = self.first_assignments(state, node.id, digests.assignments);
@@ -222,6 +224,7 @@ impl Sessions {
             is_ack_due: false,
             disconnect: DisconnectState::No,
         };
+
         let node_name = node.name.to_string();
         self.send(
             id,
@@ -238,6 +241,7 @@ impl Sessions {
                 AgentCommand::NetworkMap(self.map.complete(digests.peers)),
             );
         }
+
         self.send(id, AgentCommand::Assignments(set));
         self.sessions.insert(id, session);
         self.by_node.insert(node.id, id);
@@ -248,6 +252,7 @@ impl Sessions {
                 AgentCommand::ScaledServices(self.scaled.services.clone()),
             );
         }
+
         if !self.inspected_paths.is_empty() {
             self.send(id, AgentCommand::InspectPaths(self.inspected_paths.clone()));
         }
@@ -257,10 +262,12 @@ impl Sessions {
         if paths == self.inspected_paths {
             return;
         }
+
         for session in self.sessions.keys().copied() {
             let message = AgentCommand::InspectPaths(paths.clone());
             self.out.push(Output::Send { session, message });
         }
+
         self.inspected_paths = paths;
     }
 
@@ -294,7 +301,8 @@ impl Sessions {
             && std::mem::replace(&mut session.heartbeat_period, period) != period
             && let Some(node) = state.node(session.node)
         {
-            let (node_name, membership) = (node.name.to_string(), session.membership.clone());
+            let node_name = node.name.to_string();
+            let membership = session.membership.clone();
             self.send(
                 id,
                 AgentCommand::Welcome {
@@ -350,8 +358,10 @@ impl Sessions {
             event,
             Event::NodeChanged(_) | Event::ClusterChanged | Event::Resync
         ) {
-            (self.members_changed, self.memberships) = (true, None);
+            self.members_changed = true;
+            self.memberships = None;
         }
+
         if let Event::TaskChanged {
             node: Some(node),
             service,
@@ -394,6 +404,7 @@ impl Sessions {
         let Some(services) = self.scaled.take_change() else {
             return;
         };
+
         for session in self.sessions.keys().copied() {
             let message = AgentCommand::ScaledServices(services.clone());
             self.out.push(Output::Send { session, message });
@@ -404,6 +415,7 @@ impl Sessions {
         let Some(update) = self.map.update(state) else {
             return;
         };
+
         for session in self.sessions.keys().copied() {
             let message = AgentCommand::NetworkMap(update.clone());
             self.out.push(Output::Send { session, message });
@@ -436,7 +448,8 @@ impl Sessions {
                 return false;
             };
             if session.in_proposal > session.acknowledged {
-                (session.acknowledged, session.is_ack_due) = (session.in_proposal, true);
+                session.acknowledged = session.in_proposal;
+                session.is_ack_due = true;
                 self.changed.entry(session.node).or_default();
             }
             if session.disconnect == DisconnectState::InProposal {
@@ -447,6 +460,7 @@ impl Sessions {
                     }));
                 done.push(*id);
             }
+
             session.received > session.acknowledged || session.disconnect != DisconnectState::No
         });
         done.into_iter().for_each(|session| self.close(session));
@@ -477,6 +491,7 @@ impl Sessions {
             self.rounds
                 .sent((self.out.len() - before).min(self.sessions.len()), now);
         }
+
         paused_until
     }
 
@@ -497,6 +512,7 @@ impl Sessions {
             if let Some(removals) = &removals {
                 session.sent_volume_removals.clone_from(removals);
             }
+
             let messages = [
                 session.take_ack(),
                 configs.map(AgentCommand::Configs),
@@ -508,6 +524,7 @@ impl Sessions {
                 .flatten()
                 .for_each(|it| self.send(id, it));
         }
+
         if std::mem::take(&mut self.members_changed) {
             let of_role = self.memberships(state).clone();
             for (id, session) in &mut self.sessions {

@@ -8,7 +8,7 @@ use super::task::task as task_view;
 use crate::planner::scheduler::{PendingReason, Refusal, filter};
 use crate::state::{homes, lookup};
 use common::formats::units::display_bytes;
-use common::node::resources::display_cpus;
+use common::node::resources::{Resources, display_cpus};
 use common::node::{Node, NodeState};
 use common::service::{Mode, Service};
 use common::status::{Diagnosis, Finding, Progress};
@@ -24,7 +24,7 @@ const FINDINGS_MAX: usize = 10;
 /// The failures of a slot are history once its task has run for so long.
 const RECOVERED_AFTER: Duration = Duration::from_secs(60);
 
-/// `slot`: leaves out the other slots.
+/// Explains the state of a service. If `slot` is given, the other slots are left out.
 pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) -> Diagnosis {
     let status = super::service(view, service, Goal::Spec);
     let remedies = Remedies {
@@ -32,6 +32,7 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
         service,
         status: &status,
     };
+
     let mut failures: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
     for task in view
         .state
@@ -40,6 +41,7 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
     {
         failures.entry(task.slot).or_default().push(task);
     }
+
     let recovered_at = recoveries(view, service);
     let mut findings: Vec<Finding> = of_service(&remedies).into_iter().collect();
     for (task, is_converged) in shown_tasks(view, service) {
@@ -50,11 +52,12 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
         failures.sort_by_key(|it| Reverse((it.status.since.at, it.id)));
         let recovered_at = recovered_at.get(&task.slot).copied();
         failures.retain(|it| Some(it.status.since.at) >= recovered_at);
-        let finding = of_task(view, &remedies, (task, is_converged), &failures);
-        finding
-            .into_iter()
-            .for_each(|it| add(&mut findings, it, task_name(view, task)));
+
+        if let Some(finding) = of_task(view, &remedies, task, is_converged, &failures) {
+            add(&mut findings, finding, task_name(view, task));
+        }
     }
+
     let volumes = super::volume_locations(view, service);
     Diagnosis {
         service: service.spec.name.to_string(),
@@ -72,7 +75,7 @@ fn has_failed(service: &Service, task: &Task) -> bool {
     task.status.failure.is_some() && is_current
 }
 
-/// The start of the last task in each slot that has run for long enough.
+/// Returns for each slot the start of its last task that has run for long enough.
 fn recoveries(view: ClusterView<'_>, service: &Service) -> BTreeMap<Slot, Timestamp> {
     let mut starts = BTreeMap::new();
     for task in view.state.tasks_of(service.id) {
@@ -86,6 +89,7 @@ fn recoveries(view: ClusterView<'_>, service: &Service) -> BTreeMap<Slot, Timest
             *latest = start.max(*latest);
         }
     }
+
     starts
 }
 
@@ -136,6 +140,7 @@ fn of_service(remedies: &Remedies<'_>) -> Option<Finding> {
             ..Finding::default()
         });
     }
+
     if service.spec.mode == (Mode::Replicated { replicas: 0 }) {
         let cause = "the service is scaled to 0".to_owned();
         return Some(Finding {
@@ -144,21 +149,26 @@ fn of_service(remedies: &Remedies<'_>) -> Option<Finding> {
             ..Finding::default()
         });
     }
+
+    if !service.spec.mode.is_per_node() || status.desired > 0 {
+        return None;
+    }
+
     let refusal = |node: &Node| {
         let unmet = filter::check_constraints(node, &service.spec.task).err();
         let inactive = filter::check_availability(node).err();
         Some((node.id, unmet.or(inactive)?))
     };
-    (service.spec.mode.is_per_node() && status.desired == 0).then(|| {
-        let refusals: Vec<_> = state.nodes().filter_map(|it| refusal(it)).collect();
-        without_node(remedies, &refusals)
-    })
+
+    let refusals: Vec<_> = state.nodes().filter_map(|it| refusal(it)).collect();
+    Some(without_node(remedies, &refusals))
 }
 
 fn of_task(
     view: ClusterView<'_>,
     remedies: &Remedies<'_>,
-    (task, is_converged): (&Task, bool),
+    task: &Task,
+    is_converged: bool,
     failures: &[&Task],
 ) -> Option<Finding> {
     let shown = task_view(view, task);
@@ -167,6 +177,7 @@ fn of_task(
     } else {
         failures
     };
+
     let failure = failures
         .first()
         .and_then(|it| Some((*it, it.status.failure.as_ref()?)));
@@ -215,18 +226,16 @@ fn of_task(
             } else {
                 &shown.remark
             };
-            let on = if shown.node_name.is_empty() {
-                ""
+            let cause = if shown.node_name.is_empty() {
+                activity.to_owned()
             } else {
-                "on "
+                format!("on {}: {activity}", shown.node_name)
             };
-            let cause = format!("{on}{}: {activity}", shown.node_name);
-            (
-                cause.trim_start_matches(": ").to_owned(),
-                remedies.of_slow_start(shown.state),
-            )
+
+            (cause, remedies.of_slow_start(shown.state))
         }
     };
+
     let failures = failures
         .iter()
         .take(FAILURES_MAX)
@@ -244,6 +253,7 @@ fn waits_for_reports(reason: &PendingReason) -> bool {
     let PendingReason::NoSuitableNode { refusals } = reason else {
         return false;
     };
+
     refusals
         .iter()
         .any(|(_, it)| matches!(it, Refusal::VolumesNotReported { .. }))
@@ -257,6 +267,7 @@ fn without_node(remedies: &Remedies<'_>, refusals: &[(NodeId, Refusal)]) -> Find
             with_numbers(remedies.service, node, refusal),
         ))
     };
+
     Finding {
         cause: "no suitable node".to_owned(),
         nodes: refusals.iter().filter_map(reason).collect(),
@@ -266,24 +277,26 @@ fn without_node(remedies: &Remedies<'_>, refusals: &[(NodeId, Refusal)]) -> Find
 }
 
 fn with_numbers(service: &Service, node: &Node, refusal: &Refusal) -> String {
-    let (needed, total) = (service.spec.task.reservations, node.description.resources);
     if let Refusal::Resources { shortage, free } = refusal {
-        let [memory, cpus] = [
-            [needed, *free, total].map(|it| display_bytes(it.memory_bytes).to_string()),
-            [needed, *free, total].map(|it| format!("{} CPUs", display_cpus(it.cpu_nanos))),
-        ];
-        let [needed, free, total] = if shortage.memory_bytes > 0 {
-            memory
-        } else {
-            cpus
+        let amount = |resources: Resources| {
+            if shortage.memory_bytes > 0 {
+                display_bytes(resources.memory_bytes).to_string()
+            } else {
+                format!("{} CPUs", display_cpus(resources.cpu_nanos))
+            }
         };
+        let needed = amount(service.spec.task.reservations);
+        let free = amount(*free);
+        let total = amount(node.description.resources);
         return format!("{refusal}: needs {needed}, but {free} of {total} are unreserved");
     }
+
     if let Refusal::Generic { needed, free, .. } = refusal {
         return format!("{refusal}: needs {needed}, but {free} are unreserved");
     }
     if let (Refusal::Down, NodeState::Down(reason)) = (refusal, &node.status.state) {
         return format!("down: {reason}");
     }
+
     refusal.to_string()
 }

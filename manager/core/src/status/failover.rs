@@ -62,6 +62,7 @@ pub(super) fn problem(view: ClusterView<'_>) -> Option<Problem> {
         1 => format!("1 task of {nodes}"),
         _ => format!("{tasks} tasks of {nodes}"),
     };
+
     let action = match seconds_left {
         0 => format!("replaces {tasks} slowly, and only where a node has room"),
         _ => format!("waits {seconds_left} s before it replaces {tasks}"),

@@ -35,7 +35,7 @@ pub struct Quorum {
     pub has_leader: bool,
 }
 
-/// The most urgent first.
+/// Returns all problems of the cluster, the most urgent first.
 pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
     let mut problems = Vec::from_iter(of_quorum(quorum));
     problems.extend(view.state.nodes().flat_map(|it| of_node(view, it)));
@@ -66,13 +66,12 @@ fn problem(
     }
 }
 
-fn of_quorum(
-    Quorum {
+fn of_quorum(quorum: Quorum) -> Option<Problem> {
+    let Quorum {
         reachable,
         voters,
         has_leader,
-    }: Quorum,
-) -> Option<Problem> {
+    } = quorum;
     let needed = voters / 2 + 1;
     let text = if reachable < needed || !has_leader {
         format!("no leader: changes and failover need {needed} of {voters} managers")
@@ -81,6 +80,7 @@ fn of_quorum(
     } else {
         return None;
     };
+
     Some(problem(
         ProblemKind::Quorum,
         "",
@@ -90,7 +90,8 @@ fn of_quorum(
 }
 
 fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
-    let (name, status) = (node.name.as_str(), super::node(view, node));
+    let name = node.name.as_str();
+    let status = super::node(view, node);
     let about = |kind, text| {
         problem(
             kind,
@@ -99,6 +100,7 @@ fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
             format!("skep node inspect --pretty {name}"),
         )
     };
+
     let mut problems = status.load.map(|it| of_load(name, it)).unwrap_or_default();
     if let NodeState::Down(reason) = &node.status.state {
         let age = display_age(node.status.since.age(view.now)).to_lowercase();
@@ -108,6 +110,7 @@ fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
             ..about(ProblemKind::NodeDown, text)
         });
     }
+
     let offset = status.clock_offset_millis.map(i64::unsigned_abs);
     let clock = offset.filter(|it| *it > CLOCK_OFFSET_MILLIS_MAX).map(|it| {
         format!(
@@ -122,10 +125,12 @@ fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
 }
 
 fn of_availability(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
-    let (name, availability) = (node.name.as_str(), node.spec.availability);
+    let name = node.name.as_str();
+    let availability = node.spec.availability;
     if availability == Availability::Active {
         return None;
     }
+
     let change = view
         .state
         .events_after(Version::default())
@@ -133,6 +138,7 @@ fn of_availability(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
         .rfind(|it| {
             it.kind == ObjectKind::Node && it.name == name && it.action == availability.as_str()
         });
+
     let since = change.map_or(String::new(), |it| {
         let age = display_age(it.stamp.age(view.now)).to_lowercase();
         format!(", set by {} {age} ago", it.author)
@@ -145,12 +151,15 @@ fn of_availability(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
 fn of_load(name: &str, load: NodeLoad) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut add = |kind, text, command: &str| problems.push(problem(kind, name, text, command));
-    let (free, total) = (load.disk_free_bytes, load.disk_bytes);
+    let free = load.disk_free_bytes;
+    let total = load.disk_bytes;
     if free < (total / 100 * DISK_FREE_PERCENT_MIN).min(DISK_FREE_BYTES_MIN) {
-        let [free, total] = [free, total].map(display_bytes);
+        let free = display_bytes(free);
+        let total = display_bytes(total);
         let text = format!("the disk of node {name} is almost full: {free} of {total} are free");
         add(ProblemKind::DiskFull, text, "skep image prune --all");
     }
+
     if let Some(celsius) = load
         .temperature_celsius
         .filter(|it| *it >= TEMPERATURE_CELSIUS_MAX)
@@ -161,6 +170,7 @@ fn of_load(name: &str, load: NodeLoad) -> Vec<Problem> {
             "skep top",
         );
     }
+
     if load.is_under_voltage {
         let text = format!("the voltage of node {name} is too low: check its power supply");
         add(
@@ -169,12 +179,14 @@ fn of_load(name: &str, load: NodeLoad) -> Vec<Problem> {
             &format!("ssh {name} vcgencmd get_throttled"),
         );
     }
+
     let days = (load.certificate_seconds_left / 86_400).max(0);
     if days < CERTIFICATE_DAYS_MIN {
         let text = format!("node {name} has not renewed its certificate: {days} days are left");
         let command = format!("ssh {name} journalctl -u 'skep*' --grep certificate");
         add(ProblemKind::Certificate, text, &command);
     }
+
     problems
 }
 
@@ -186,7 +198,9 @@ fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
         progress,
         ..
     } = super::service(view, service, Goal::Spec);
-    let (is_job, update) = (service.spec.mode.is_job(), service.update.as_ref());
+    let is_job = service.spec.mode.is_job();
+    let update = service.update.as_ref();
+
     let mut problems = Vec::from_iter(of_schedule(service));
     if let Progress::Progressing { reason } | Progress::Failed { reason, .. } = &progress {
         let kind = match progress {
@@ -198,13 +212,16 @@ fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
                 ProblemKind::Progressing
             }
         };
+
         let text = format!("service {name} runs {running} of {desired} tasks");
         problems.push(Problem {
             reason: Some(reason.to_string()),
             ..problem(kind, name, text, format!("skep why {name}"))
         });
     }
+
     problems.extend(rebalancing::problem(view, service));
+
     let rollback = update.filter(|it| {
         it.state.is_rollback()
             && !it.state.is_paused()
@@ -218,6 +235,7 @@ fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
             ..problem(ProblemKind::UpdateFailed, name, text, command)
         });
     }
+
     if let Some(wanted) = service.automation.replicas_wanted {
         let text = format!("service {name} wants {wanted} replicas, but has room for {desired}");
         problems.push(problem(
@@ -227,10 +245,11 @@ fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
             "skep stats --by node",
         ));
     }
+
     problems
 }
 
-/// The last run has failed, or takes so long that the next one was skipped.
+/// Returns a problem if the last run has failed, or takes so long that the next one was skipped.
 fn of_schedule(service: &Service) -> Option<Problem> {
     let name = service.spec.name.as_str();
     let is_result = |state| matches!(state, RunState::Succeeded | RunState::Failed);
@@ -243,6 +262,7 @@ fn of_schedule(service: &Service) -> Option<Problem> {
     } else {
         "was skipped"
     };
+
     let text = format!("run {} of job {name} {outcome}", run.number);
     let command = format!("skep cron logs {name}");
     Some(Problem {
@@ -257,9 +277,10 @@ fn is_in_crash_loop(view: ClusterView<'_>, service: &Service) -> bool {
         .state
         .tasks_of(service.id)
         .filter(|it| it.template == service.template);
-    current
-        .filter(|it| !it.is_live())
-        .for_each(|it| slots.entry(it.slot).or_default().push(it));
+    for task in current.filter(|it| !it.is_live()) {
+        slots.entry(task.slot).or_default().push(task);
+    }
+
     slots.into_values().any(|mut history| {
         history.sort_by_key(|it| (it.created.at, it.id));
         let next = crash_loop::next_start(&history, |it| view.state.node(it).map(|it| &**it));
@@ -268,19 +289,17 @@ fn is_in_crash_loop(view: ClusterView<'_>, service: &Service) -> bool {
 }
 
 fn of_versions(view: ClusterView<'_>) -> Option<Problem> {
-    let versions = view
+    let reported = view
         .state
         .nodes()
         .map(|it| it.description.program_version.as_str());
-    let versions = Vec::from_iter(
-        versions
-            .filter(|it| !it.is_empty())
-            .collect::<BTreeSet<_>>(),
-    );
-    let text = format!(
-        "the nodes run different versions of skep: {}",
-        versions.join(", ")
-    );
+    let versions: BTreeSet<&str> = reported.filter(|it| !it.is_empty()).collect();
+    if versions.len() <= 1 {
+        return None;
+    }
+
+    let versions = Vec::from_iter(versions).join(", ");
+    let text = format!("the nodes run different versions of skep: {versions}");
     let command = "skep node inspect --pretty $(skep node ls -q)";
-    (versions.len() > 1).then(|| problem(ProblemKind::Versions, "", text, command))
+    Some(problem(ProblemKind::Versions, "", text, command))
 }

@@ -62,6 +62,7 @@ pub fn service(view: ClusterView<'_>, service: &Service, goal: Goal) -> ServiceS
             && it.status.state == TaskState::Running
             && view.is_on_up_node(it)
     };
+
     let desired = desired_tasks(view.state, service) + slots.ended_on_down_nodes;
     let count = |it: usize| u32::try_from(it).unwrap_or(u32::MAX);
     ServiceStatus {
@@ -85,6 +86,7 @@ pub fn slots(view: ClusterView<'_>, service: &Service) -> Vec<TaskView> {
             .map(|it| task_view(view, it))
             .collect();
     }
+
     shown
         .into_iter()
         .map(|(task, _)| task_view(view, task))
@@ -101,11 +103,13 @@ pub fn combined(services: &[(&str, &Progress)]) -> Progress {
     if let [(_, only)] = services {
         return (*only).clone();
     }
+
     let mut combined = Progress::Converged;
     for (name, progress) in services {
         match (progress, &combined) {
             (Progress::Failed { reason, exit_code }, _) => {
-                let (reason, exit_code) = (format!("{name}: {reason}"), *exit_code);
+                let reason = format!("{name}: {reason}");
+                let exit_code = *exit_code;
                 return Progress::Failed { reason, exit_code };
             }
             (Progress::Progressing { reason }, Progress::Converged) => {
@@ -116,6 +120,7 @@ pub fn combined(services: &[(&str, &Progress)]) -> Progress {
             (Progress::Progressing { .. } | Progress::Converged, _) => {}
         }
     }
+
     combined
 }
 
@@ -125,7 +130,8 @@ impl<'a> Slots<'a> {
         let mut ids = IdGen::from_seed(0);
         let draft = Draft::new(view.state, view.reported, view.now, &mut ids);
         let planned = slot::slots(&draft, service);
-        let (mut newest, mut replacements) = (BTreeMap::new(), BTreeMap::new());
+        let mut newest = BTreeMap::new();
+        let mut replacements = BTreeMap::new();
         let mut stopping = 0;
         for task in view.state.tasks_of(service.id) {
             let tasks_by_slot = match task.desired {
@@ -137,13 +143,16 @@ impl<'a> Slots<'a> {
                     continue;
                 }
             };
+
             let entry: &mut &Task = tasks_by_slot.entry(task.slot).or_insert(task);
             if (task.created.at, task.id) > (entry.created.at, entry.id) {
                 *entry = task;
             }
         }
+
         let is_per_node = service.spec.mode.is_per_node();
-        let (mut current, mut ended_on_down_nodes) = (Vec::new(), 0);
+        let mut current = Vec::new();
+        let mut ended_on_down_nodes = 0;
         for task in newest.into_values() {
             let Some(slot) = planned.get(&task.slot) else {
                 continue;
@@ -156,8 +165,10 @@ impl<'a> Slots<'a> {
                 }
                 ended_on_down_nodes += 1;
             }
+
             current.push((task, state));
         }
+
         Slots {
             current,
             replacements,
@@ -182,6 +193,7 @@ impl<'a> Slots<'a> {
                 Some(_) | None => shown.push((*task, is_converged)),
             }
         }
+
         shown.extend(replacements.into_values().map(|it| (it, false)));
         shown
     }
@@ -205,6 +217,7 @@ fn slot_state(
     if is_job && !planned.last_is_current {
         return SlotState::Progressing;
     }
+
     let (observed, since) = observed(view, task);
     let may_complete = is_job || service.spec.task.restart.condition != RestartCondition::Any;
     if observed.state == TaskState::Running && !is_job && view.is_on_up_node(task) {
@@ -215,14 +228,17 @@ fn slot_state(
             SlotState::JustStarted
         };
     }
+
     if observed.state == TaskState::Complete && may_complete {
         return SlotState::Converged;
     }
+
     // While the end of the task is not stored, the planner still counts it as live.
     let has_ended = task.status.state.is_terminal() && planned.live.is_empty();
     if has_ended && planned.restart == Restart::Never {
         return SlotState::Failed;
     }
+
     SlotState::Progressing
 }
 
@@ -239,10 +255,12 @@ fn progress(
             exit_code: None,
         };
     }
+
     // A deployment does not wait for a scheduled run.
     if service.spec.schedule.is_some() {
         return Progress::Converged;
     }
+
     let update = service
         .update
         .as_ref()
@@ -257,6 +275,7 @@ fn progress(
             .find(|(_, state)| *state == SlotState::Failed);
         return failed.map_or(Progress::Converged, |(task, _)| failed_task(view, task));
     }
+
     let reason = stall_reason(view, service).unwrap_or_else(|| {
         if let Some(task) = slots.first_unconverged() {
             let task = task_view(view, task);
@@ -286,6 +305,7 @@ fn failed_task(view: ClusterView<'_>, task: &Task) -> Progress {
     } else {
         &task.remark
     };
+
     let reason = format!("{} failed and is not restarted: {why}", task.name());
     Progress::Failed { reason, exit_code }
 }
@@ -319,10 +339,12 @@ fn failed_update(service: &Service, goal: Goal) -> Option<String> {
             is_under_way,
         } => (number, is_under_way),
     };
+
     if service.number == number {
         // Otherwise, the service had the requested version already when the update failed.
         return paused.filter(|_| is_under_way);
     }
+
     // An automatic rollback has a reason, unlike one that a user requests.
     let rollback = failure.filter(|(it, _)| service.number == number + 1 && it.is_rollback());
     match rollback {

@@ -38,6 +38,7 @@ pub fn stall_reason(view: ClusterView<'_>, service: &Service) -> Option<String> 
     {
         tasks_by_slot.entry(task.slot).or_default().push(task);
     }
+
     let is_new =
         |it: &&&Task| it.template == service.template && it.created.at >= update.started.at;
     let new = tasks_by_slot
@@ -51,6 +52,7 @@ pub fn stall_reason(view: ClusterView<'_>, service: &Service) -> Option<String> 
     if stalled_for < STALLED_AFTER {
         return None;
     }
+
     // If all slots are updated, only the monitoring period is left.
     let mut all_updated = true;
     let mut slots_by_reason: Vec<(String, Vec<String>)> = Vec::new();
@@ -66,6 +68,7 @@ pub fn stall_reason(view: ClusterView<'_>, service: &Service) -> Option<String> 
             None => slots_by_reason.push((reason, vec![slot])),
         }
     }
+
     (!all_updated).then(|| describe(stalled_for, slots_by_reason))
 }
 
@@ -80,6 +83,7 @@ fn describe(stalled_for: Duration, slots_by_reason: Vec<(String, Vec<String>)>) 
         };
         text += &format!("; {}{others}: {reason}", slots[0]);
     }
+
     match count.saturating_sub(REASONS_MAX) {
         0 => text,
         more => text + &format!("; and {more} more reasons"),
@@ -112,11 +116,13 @@ fn slot_progress(view: ClusterView<'_>, service: &Service, tasks: &[&Task]) -> S
             return SlotProgress::Stalled(why);
         }
     }
+
     let is_stopping = |it: &&&Task| {
         it.desired > DesiredState::Running
             && !it.status.state.is_terminal()
             && view.is_on_up_node(it)
     };
+
     let stopping_on = tasks
         .iter()
         .find(is_stopping)
@@ -125,6 +131,7 @@ fn slot_progress(view: ClusterView<'_>, service: &Service, tasks: &[&Task]) -> S
         let on = lookup::node_name(view.state, node);
         return SlotProgress::Stalled(format!("the previous task has not stopped on {on} yet"));
     }
+
     let newest = tasks.iter().max_by_key(|it| (it.created.at, it.id));
     match newest.filter(|it| rolling_update::update_failure(service, it).is_some()) {
         Some(failed) if replacement.is_none() => {
@@ -148,6 +155,7 @@ fn replacement_delay(view: ClusterView<'_>, task: &Task, state: TaskState) -> Op
     if task.desired == DesiredState::Ready && state >= TaskState::Ready {
         return None;
     }
+
     let node = lookup::node_name(view.state, task.placement.node()?);
     let latest = view.reported.newer_than(task.id, task.status.state);
     let activity = latest

@@ -49,6 +49,7 @@ pub(super) fn observed(view: ClusterView<'_>, task: &Task) -> (Observation, Stam
     if stored.state < TaskState::Pending && view.waiting.contains_key(&task.id) {
         return (Observation::of(TaskState::Pending), task.created);
     }
+
     if let Some(since) = replaced_before_placement(view, task) {
         let message = "replaced before it had a node".to_owned();
         return (
@@ -59,6 +60,7 @@ pub(super) fn observed(view: ClusterView<'_>, task: &Task) -> (Observation, Stam
             since,
         );
     }
+
     let failure = stored.failure.clone();
     (
         Observation {
@@ -76,6 +78,7 @@ fn replaced_before_placement(view: ClusterView<'_>, task: &Task) -> Option<Stamp
     if !is_unplaced || task.desired <= DesiredState::Running {
         return None;
     }
+
     let same_slot = view
         .state
         .tasks_of(task.service)
@@ -99,6 +102,7 @@ fn with_back_off(view: ClusterView<'_>, task: &Task, remark: String) -> String {
     if task.is_live() || view.now.at.since(task.created.at) > crash_loop::INTERVAL_MAX {
         return remark;
     }
+
     let slot = view
         .state
         .tasks_of(task.service)
@@ -110,11 +114,13 @@ fn with_back_off(view: ClusterView<'_>, task: &Task, remark: String) -> String {
     let Some(wait) = next.map(|it| it.since(view.now.at).as_secs() + 1) else {
         return remark;
     };
+
     let cause = if remark.is_empty() {
         "its node went down"
     } else {
         &remark
     };
+
     format!("crash loop, no restart for {wait} s: {cause}")
 }
 
@@ -128,6 +134,7 @@ fn remark(view: ClusterView<'_>, task: &Task, observed: &Observation) -> String 
     if let Some(reason) = view.waiting.get(&task.id) {
         return reason.describe(view.now.at);
     }
+
     let node_id = task
         .placement
         .node()
@@ -138,6 +145,7 @@ fn remark(view: ClusterView<'_>, task: &Task, observed: &Observation) -> String 
     let Some(node) = view.state.node(node_id) else {
         return "its node was removed".to_owned();
     };
+
     if task.is_live() {
         let spec = view.state.task_spec(task);
         let remark = spec
@@ -147,6 +155,7 @@ fn remark(view: ClusterView<'_>, task: &Task, observed: &Observation) -> String 
             return remark;
         }
     }
+
     match &node.status.state {
         NodeState::Down(reason) => format!("its node is down: {reason}"),
         NodeState::Joining | NodeState::Ready => String::new(),
@@ -163,11 +172,13 @@ fn remark_of_live(view: ClusterView<'_>, task: &Task, spec: &TaskSpec, node: &No
             volume.describe()
         );
     }
+
     if let NodeState::Down(reason) = &node.status.state
         && let Some(delay) = failover::of_task(view, task, node)
     {
         return format!("{delay}: {reason}");
     }
+
     let limits = spec.limits;
     let unsupported = node
         .description

@@ -24,6 +24,7 @@ pub fn volume_locations(view: ClusterView<'_>, service: &Service) -> Vec<VolumeL
     } else {
         "each task starts with an empty one"
     };
+
     for target in anonymous_volumes::all(view.reported, &service.spec.task) {
         locations.push(VolumeLocation {
             volume: format!("anonymous volume {target}"),
@@ -31,6 +32,7 @@ pub fn volume_locations(view: ClusterView<'_>, service: &Service) -> Vec<VolumeL
             explanation: format!("{fate}; if it holds data, mount a named volume there"),
         });
     }
+
     locations
 }
 
@@ -39,6 +41,7 @@ pub(super) fn home_of_task(state: &State, task: &Task) -> String {
     if !task.is_live() {
         return String::new();
     }
+
     let volumes = homes::volumes_of_task(state, task);
     let mut tied = volumes.iter().filter(|it| it.tie == Tie::Home);
     let Some((volume, home)) = tied.find_map(|it| Some((&it.name, state.home(&it.name)?))) else {
@@ -50,6 +53,7 @@ pub(super) fn home_of_task(state: &State, task: &Task) -> String {
     } else {
         ""
     };
+
     format!(
         "{}{removed} ({})",
         state.holder_name(volume, home),
@@ -84,6 +88,7 @@ fn location(state: &State, service: &Service, volume: &TaskVolume<'_>) -> Option
         }
         Tie::Shared => "shared storage; two tasks can write at the same time".to_owned(),
     };
+
     let home = home
         .map(|it| state.holder_name(name, it.node))
         .unwrap_or_default();

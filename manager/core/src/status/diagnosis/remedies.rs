@@ -58,6 +58,7 @@ fn other_home(node: &Node, refusal: &Refusal) -> Option<Remedy> {
     let Refusal::VolumeOnOtherNode { volume, .. } = refusal else {
         return None;
     };
+
     let purpose = format!("use {}, after you have copied the data there", node.name);
     Some(remedy(
         purpose,
@@ -132,6 +133,7 @@ impl Remedies<'_> {
                 format!("skep why {name}"),
             ),
         };
+
         self.service
             .spec
             .depends_on
@@ -186,6 +188,7 @@ impl Remedies<'_> {
             | Failure::NodeLost
             | Failure::CutOff => return again.into_iter().collect(),
         };
+
         remedies
             .into_iter()
             .chain(self.rollback())
@@ -234,6 +237,7 @@ impl Remedies<'_> {
         if let Some(remedies) = refusals.iter().find_map(|(_, it)| self.of_removed_home(it)) {
             return remedies;
         }
+
         let known = refusals
             .iter()
             .filter_map(|(id, it)| Some((&**self.state.node(*id)?, it)));
@@ -250,6 +254,7 @@ impl Remedies<'_> {
             candidates = excluded;
             candidates.retain(|(_, it)| matches!(it, Refusal::Constraint(_)));
         }
+
         candidates.sort_by_key(|(node, it)| (matches!(it, Refusal::Down), &node.name));
         let mut remedies: Vec<Remedy> = Vec::new();
         for new in candidates
@@ -261,6 +266,7 @@ impl Remedies<'_> {
                 remedies.push(new);
             }
         }
+
         remedies.extend(other_home.filter(|_| is_home_excluded));
         remedies
     }
@@ -269,6 +275,7 @@ impl Remedies<'_> {
         let Refusal::VolumeOnOtherNode { volume, .. } = refusal else {
             return None;
         };
+
         let home = self
             .state
             .home(volume)
@@ -368,16 +375,19 @@ impl Remedies<'_> {
 
     /// A reservation with which all missing tasks fit on the node.
     fn reserve_less(&self, shortage: Resources, free: Resources) -> Option<Remedy> {
-        let (tasks, mut flags) = (u64::from(self.missing()), Vec::new());
+        let tasks = u64::from(self.missing());
+        let mut flags = Vec::new();
         if shortage.memory_bytes > 0 {
             let mebibytes = free.memory_bytes / tasks / MEBIBYTE;
             let mebibytes = Some(mebibytes).filter(|it| *it >= MEMORY_MEBIBYTES_MIN)?;
             flags.push(format!("--reserve-memory {mebibytes}M"));
         }
+
         if shortage.cpu_nanos > 0 {
             let nanos = free.cpu_nanos / tasks / CPU_NANOS_STEP * CPU_NANOS_STEP;
             flags.push(format!("--reserve-cpu {}", display_cpus(nanos)));
         }
+
         Some(self.update("reserve only what is free", &flags.join(" ")))
     }
 
