@@ -70,18 +70,18 @@ impl Usage {
         let node = self.0.borrow().node;
         let tasks = tasks.iter().zip(before).map(|(task, before)| {
             let load = task.cgroup.sample(ScalingMetrics::ALL).load_since(&before);
-            let ([received_bytes, sent_bytes], [read_bytes, written_bytes]) =
-                (task.cgroup.network_bytes(), task.cgroup.disk_bytes());
+            let network = task.cgroup.network_bytes();
+            let disk = task.cgroup.disk_bytes();
             let limit = Some(task.assignment.spec.limits.memory_bytes).filter(|it| *it > 0);
             let usage = v1::Usage {
                 cpu_percent: f64::from(load.millicores) / 10.0,
                 memory_bytes: load.memory_bytes.unwrap_or(0),
                 is_memory_unknown: load.memory_bytes.is_none(),
                 memory_limit_bytes: limit.unwrap_or(node.memory_total_bytes),
-                received_bytes,
-                sent_bytes,
-                read_bytes,
-                written_bytes,
+                received_bytes: network.received,
+                sent_bytes: network.sent,
+                read_bytes: disk.read,
+                written_bytes: disk.written,
                 processes: task.cgroup.processes().unwrap_or(0),
             };
             v1::TaskUsage {

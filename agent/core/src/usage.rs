@@ -39,20 +39,35 @@ pub fn field(text: &str, name: &str) -> Option<u64> {
     rest.split_whitespace().next()?.parse().ok()
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskBytes {
+    pub read: u64,
+    pub written: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct NetworkBytes {
+    pub received: u64,
+    pub sent: u64,
+}
+
 /// Read and written bytes of all disks, from `io.stat` or `blkio.throttle.io_service_bytes`.
-pub fn disk_bytes(text: &str) -> [u64; 2] {
-    [["rbytes", "Read"], ["wbytes", "Write"]].map(|names| {
-        let words = text.split([' ', '=', '\n']);
-        let pairs = words
-            .clone()
-            .zip(words.skip(1))
-            .filter(|(name, _)| names.contains(name));
-        pairs.filter_map(|(_, it)| it.parse::<u64>().ok()).sum()
-    })
+pub fn disk_bytes(text: &str) -> DiskBytes {
+    let words = text.split([' ', '=', '\n']);
+    let sum_after = |names: &[&str]| {
+        let pairs = words.clone().zip(words.clone().skip(1));
+        let counters = pairs.filter(|(name, _)| names.contains(name));
+        counters.filter_map(|(_, it)| it.parse::<u64>().ok()).sum()
+    };
+
+    DiskBytes {
+        read: sum_after(&["rbytes", "Read"]),
+        written: sum_after(&["wbytes", "Write"]),
+    }
 }
 
 /// Received and sent bytes of each interface but loopback, from `/proc/net/dev`.
-pub fn interfaces(text: &str) -> impl Iterator<Item = (&str, [u64; 2])> {
+pub fn interfaces(text: &str) -> impl Iterator<Item = (&str, NetworkBytes)> {
     text.lines().filter_map(|line| {
         let (name, numbers) = line.trim_start().split_once(':')?;
         if name == "lo" {
@@ -60,7 +75,11 @@ pub fn interfaces(text: &str) -> impl Iterator<Item = (&str, [u64; 2])> {
         }
 
         let number = |column| numbers.split_whitespace().nth(column)?.parse().ok();
-        Some((name, [number(0)?, number(8)?]))
+        let bytes = NetworkBytes {
+            received: number(0)?,
+            sent: number(8)?,
+        };
+        Some((name, bytes))
     })
 }
 
@@ -177,11 +196,17 @@ mod tests {
         assert_eq!(CgroupPath::of(v2, "memory"), Some(expected));
         assert_eq!(
             disk_bytes("8:0 Read 5\n8:0 Write 7\n8:1 Read 1\n8:0 Total 12\nTotal 13"),
-            [6, 7]
+            DiskBytes {
+                read: 6,
+                written: 7
+            }
         );
         assert_eq!(
             disk_bytes("8:0 rbytes=5 wbytes=7 rios=1\n8:1 rbytes=1 wbytes=0"),
-            [6, 7]
+            DiskBytes {
+                read: 6,
+                written: 7
+            }
         );
         assert_eq!(
             field("active_file 1\ninactive_file 2\n", "inactive_file"),

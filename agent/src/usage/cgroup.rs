@@ -1,6 +1,6 @@
 //! The counters of one container, from cgroup v1 or v2 and from its network namespace.
 
-use agent_core::usage::{self, CgroupPath, Sample};
+use agent_core::usage::{self, CgroupPath, DiskBytes, NetworkBytes, Sample};
 use common::node::load::ScalingMetrics;
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -71,16 +71,20 @@ impl Cgroup {
         self.read("pids", ["pids.current"; 2])?.trim().parse().ok()
     }
 
-    /// Read and written.
-    pub(super) fn disk_bytes(&self) -> [u64; 2] {
+    pub(super) fn disk_bytes(&self) -> DiskBytes {
         let text = self.read("blkio", ["blkio.throttle.io_service_bytes", "io.stat"]);
         usage::disk_bytes(&text.unwrap_or_default())
     }
 
-    /// Received and sent.
-    pub(super) fn network_bytes(&self) -> [u64; 2] {
+    pub(super) fn network_bytes(&self) -> NetworkBytes {
         let text = self.read_network("dev").unwrap_or_default();
-        usage::interfaces(&text).fold([0, 0], |sum, (_, it)| [sum[0] + it[0], sum[1] + it[1]])
+
+        let mut sum = NetworkBytes::default();
+        for (_, bytes) in usage::interfaces(&text) {
+            sum.received += bytes.received;
+            sum.sent += bytes.sent;
+        }
+        sum
     }
 
     pub(super) fn connections(&self) -> Option<u64> {

@@ -43,12 +43,12 @@ const OF_TASKS: [(&str, &str, Reader); 11] = [
     (
         "container_network_receive_bytes_total",
         "Received data.",
-        |it| Some(it.cgroup.network_bytes()[0] as f64),
+        |it| Some(it.cgroup.network_bytes().received as f64),
     ),
     (
         "container_network_transmit_bytes_total",
         "Sent data.",
-        |it| Some(it.cgroup.network_bytes()[1] as f64),
+        |it| Some(it.cgroup.network_bytes().sent as f64),
     ),
     (
         "container_network_accepted_connections_total",
@@ -58,12 +58,12 @@ const OF_TASKS: [(&str, &str, Reader); 11] = [
     (
         "container_fs_reads_bytes_total",
         "Data read from disks.",
-        |it| Some(it.cgroup.disk_bytes()[0] as f64),
+        |it| Some(it.cgroup.disk_bytes().read as f64),
     ),
     (
         "container_fs_writes_bytes_total",
         "Data written to disks.",
-        |it| Some(it.cgroup.disk_bytes()[1] as f64),
+        |it| Some(it.cgroup.disk_bytes().written as f64),
     ),
     ("container_threads", "Processes and threads.", |it| {
         Some(it.cgroup.processes()? as f64)
@@ -176,12 +176,15 @@ fn of_machine(metrics: &mut Metrics, usage: &Usage) {
 
 fn of_network(metrics: &mut Metrics) {
     let table = read("/proc/net/dev");
-    for (column, direction) in ["receive", "transmit"].into_iter().enumerate() {
+    let mut add = |direction: &str, counter: fn(usage::NetworkBytes) -> u64| {
         let devices = usage::interfaces(&table).filter(|(name, _)| !name.starts_with("veth"));
-        let samples = devices.map(|(name, it)| (labels(&[("device", name)]), it[column] as f64));
+        let samples = devices.map(|(name, it)| (labels(&[("device", name)]), counter(it) as f64));
         let name = format!("skep_node_network_{direction}_bytes_total");
         metrics.add(&name, "Data of an interface, bridge or tunnel.", samples);
-    }
+    };
+    add("receive", |it| it.received);
+    add("transmit", |it| it.sent);
+
     let number = |name| machine::number(&Path::new("/proc/sys/net/netfilter").join(name));
     let [count, max] =
         ["nf_conntrack_count", "nf_conntrack_max"].map(|it| number(it).map(f64::from));
