@@ -1,6 +1,5 @@
 //! Errors of commands, and their exit codes.
 
-use super::args::Invalid;
 use runtime::net::ConnectError;
 use std::{error::Error, io, path::Path, process::ExitCode};
 use tonic::{Code, Status};
@@ -37,12 +36,6 @@ pub(super) enum CliError {
     OutputClosed,
     #[error("{0:#}")]
     Daemon(anyhow::Error),
-}
-
-impl From<Invalid> for CliError {
-    fn from(error: Invalid) -> CliError {
-        CliError::Usage(error.to_string())
-    }
 }
 
 impl CliError {

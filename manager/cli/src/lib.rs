@@ -1,247 +1,26 @@
-//! The `skep` command line: a module for each command group, arguments in `args`, output in
-//! `render`. The managers make all decisions.
+//! The `skep` command line.
+//!
+//! A module imports only from those to its left, and none imports from this file:
+//!
+//! `error` ← `args` ← `render` ← `terminal` ← `commands`
+//!
+//! - `args` parses flags, and converts them to specs.
+//! - `render` turns answers into tables, pages and JSON.
+//! - `terminal` prints, asks questions and shows progress.
+//! - `commands` has a module for each group of commands.
 
-mod access;
-mod alert;
 mod args;
-mod autolock;
-mod build;
-mod ca;
-mod cluster;
-mod configs;
-mod confirmation;
-mod context;
-mod cron;
-mod dashboard;
+mod commands;
 mod error;
-mod events;
-mod help;
-mod image;
-mod install;
-mod login;
-mod network;
-mod node;
-mod operator;
-mod out;
-mod progress;
-mod raw_mode;
-mod rebalance;
-mod recovery;
 mod render;
-mod service;
-mod service_logs;
-mod stack;
-mod stats;
-mod swarm;
 mod target;
-mod template;
-mod top;
+mod terminal;
 mod views;
-mod volume;
-mod why;
 
-use args::format::ListFormat;
-use args::{format::Format, objects::describe_names};
-use clap::{CommandFactory, Parser, Subcommand};
-use common::config::ConfigKind;
-use common::image::registry::Registry;
 use error::CliError;
-use runtime::command_line::DaemonOptions;
+use runtime::command_line::{DaemonOptions, parse_command};
 use std::process::ExitCode;
-use target::{Address, Target, warn_if_stale};
-
-/// Run containers on a cluster of small machines
-#[derive(Debug, Parser)]
-#[command(
-    name = "skep",
-    version,
-    max_term_width = 100,
-    after_help = "Run `skep COMMAND --help` for more information on a command."
-)]
-struct Arguments {
-    /// Daemon to connect to: ssh://USER@HOST, operator://FILE, or a socket [default:
-    /// /run/skep/skep.sock]
-    #[arg(long, short = 'H', env = "SKEP_HOST")]
-    host: Option<Address>,
-    /// Name of the context to use; overrides --host and `skep context use` [env: `SKEP_CONTEXT`]
-    #[arg(long, short)]
-    context: Option<String>,
-    #[command(subcommand)]
-    command: Command,
-}
-
-// With `defer`, clap only builds the options of the command that runs. A doc comment on a struct of
-// options would then replace the description of its command.
-#[derive(Debug, Subcommand)]
-#[command(defer = true)]
-enum Command {
-    #[command(flatten)]
-    Cluster(cluster::ClusterCommand),
-    /// Docker's names for `skep init`, `join` and other commands
-    #[command(subcommand, hide = true)]
-    Swarm(swarm::SwarmCommand),
-    #[command(flatten)]
-    Autolock(autolock::AutolockCommand),
-    #[command(flatten)]
-    Recovery(recovery::RecoveryCommand),
-    #[command(flatten)]
-    Install(install::InstallCommand),
-    /// Manage the certificate authority of the cluster
-    #[command(subcommand)]
-    Ca(ca::CaCommand),
-    /// Manage operators: users that connect with a certificate instead of SSH
-    #[command(subcommand)]
-    Operator(operator::OperatorCommand),
-    /// Manage nodes
-    #[command(
-        subcommand,
-        mut_subcommands(|it| describe_names(it, "NODE", "Name, ID or ID prefix of a node, or `self`"))
-    )]
-    Node(node::NodeCommand),
-    /// Manage services
-    Service(service::Subcommands),
-    /// Build an image from a Dockerfile on the nodes of the cluster
-    Build(Box<build::Build>),
-    #[command(flatten)]
-    Access(access::AccessCommand),
-    /// Manage networks
-    #[command(
-        subcommand,
-        mut_subcommands(|it| describe_names(it, "NETWORK", "Name, ID or ID prefix of a network"))
-    )]
-    Network(network::NetworkCommand),
-    /// Show the health of the cluster, and what needs attention
-    #[command(after_help = "\
-Examples:
-  skep status
-  skep status --format json")]
-    Status {
-        /// Output format: table or json
-        #[arg(long, default_value = "table")]
-        format: Format,
-    },
-    /// List what has happened in the cluster, and who did it
-    #[command(after_help = "\
-Examples:
-  skep events --since 1h
-  skep events -f --filter type=node --filter type=task")]
-    Events(events::Events),
-    /// Explain why a service or task is not running, and how to fix it
-    #[command(after_help = "\
-Examples:
-  skep why                # all services that have a problem
-  skep why web
-  skep why web.2")]
-    Why(why::Why),
-    /// Show the CPU, memory, network and disk usage of tasks
-    Stats(stats::Stats),
-    /// Watch the resource usage of nodes, services and tasks
-    Top,
-    /// Print the logs of services or tasks, merged by time
-    #[command(after_help = "\
-Examples:
-  skep logs -f web
-  skep logs --tail 100 --since 10m web db")]
-    Logs(service_logs::Logs),
-    /// Start the web dashboard, and print an address to log in
-    Dashboard(dashboard::Dashboard),
-    /// Manage the receivers of alerts: ntfy, Gotify, webhooks and email
-    #[command(subcommand)]
-    Alert(alert::AlertCommand),
-    /// Manage scheduled jobs
-    ///
-    /// To create one, use `skep service create --schedule`, or `x-schedule` in a Compose file.
-    #[command(subcommand)]
-    Cron(cron::CronCommand),
-    /// Spread the tasks of stateless services evenly over the nodes
-    ///
-    /// One task moves at a time, and its replacement starts first. skep also does this by itself, a
-    /// minute after a node has returned or joined.
-    #[command(after_help = "\
-Examples:
-  skep rebalance --dry-run
-  skep rebalance web")]
-    Rebalance(rebalance::Rebalance),
-    /// List the services whose image has a newer version
-    Outdated {
-        #[arg(long, default_value = "table", help = ListFormat::HELP)]
-        format: ListFormat,
-    },
-    /// Test the connections between all nodes, and show how to open blocked ports
-    Netcheck {
-        /// Also list the network interfaces, routes and firewall rules that skep created on each
-        /// node
-        #[arg(long)]
-        added: bool,
-        /// Output format: table or json
-        #[arg(long, default_value = "table")]
-        format: Format,
-    },
-    /// Manage configs: files for containers
-    #[command(subcommand)]
-    Config(configs::ConfigCommand),
-    /// Manage secrets: confidential files for containers
-    #[command(subcommand, mut_subcommands(configs::describe_secrets))]
-    Secret(configs::ConfigCommand),
-    /// Manage stacks: applications described by Compose files
-    #[command(subcommand)]
-    Stack(stack::StackCommand),
-    /// Manage the volumes of services
-    #[command(
-        subcommand,
-        mut_subcommands(|it| describe_names(it, "VOLUME", "Name of a volume"))
-    )]
-    Volume(volume::VolumeCommand),
-    /// Manage images on all nodes
-    #[command(
-        subcommand,
-        mut_subcommands(|it| describe_names(it, "IMAGE", "Name or ID of an image"))
-    )]
-    Image(image::ImageCommand),
-    /// Docker's other name for `skep image ls`
-    #[command(hide = true)]
-    Images(image::ListImages),
-    /// Log in to a registry, so that all nodes can pull its private images
-    #[command(after_help = "\
-Examples:
-  skep login ghcr.io                                  # with your Docker login
-  skep login -u USER --password-stdin ghcr.io < token.txt
-  skep login --ls")]
-    Login(login::Login),
-    /// Log out from a registry
-    Logout {
-        /// Address of the registry
-        #[arg(default_value = "docker.io")]
-        registry: Registry,
-    },
-    /// Manage contexts: saved connections to clusters
-    #[command(subcommand)]
-    Context(context::ContextCommand),
-    /// Connect standard input and output to the daemon, for `--host ssh://`
-    #[command(hide = true)]
-    DialStdio,
-    /// Print the completion script for a shell
-    #[command(after_help = "Example:\n  source <(skep completion bash)")]
-    Completion {
-        /// Name of the shell
-        shell: clap_complete::Shell,
-    },
-    /// Write the manual pages into a directory
-    #[command(hide = true)]
-    Manual { directory: std::path::PathBuf },
-    /// Run the daemon in the foreground; normally systemd starts it
-    Daemon(DaemonOptions),
-    /// Show the versions of the client and the daemon
-    Version {
-        /// Output format: table or json
-        #[arg(long, short, default_value = "table")]
-        format: Format,
-    },
-}
-
-fn command() -> clap::Command {
-    help::group_commands(Arguments::command())
-}
+use terminal::out;
 
 /// Runs the command that the process was started with. The caller passes the daemon, so that this
 /// crate does not depend on it.
@@ -250,80 +29,16 @@ where
     D: FnOnce(DaemonOptions) -> F,
     F: Future<Output = anyhow::Result<()>>,
 {
-    let arguments: Arguments = match runtime::command_line::parse_command(command()) {
+    let arguments = match parse_command(commands::command()) {
         Ok(arguments) => arguments,
         Err(code) => return code,
     };
-    let Arguments {
-        host,
-        context,
-        command,
-    } = arguments;
-    let result = match command {
-        Command::Daemon(given) => daemon(given).await.map_err(CliError::Daemon),
-        Command::Context(given) => context::run(context, host, given),
-        Command::Completion { shell } => help::completion(shell),
-        Command::Manual { directory } => help::manual(&directory),
-        Command::DialStdio => target::ssh::dial_stdio(host.unwrap_or_default()).await,
-        command => {
-            async { call(&Target::new(context::address(context, host)?), command).await }.await
-        }
+
+    let Err(error) = commands::run(arguments, daemon).await else {
+        return ExitCode::SUCCESS;
     };
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            if !matches!(error, CliError::OutputClosed | CliError::Process(_)) {
-                out::error(&error.to_string());
-            }
-            error.exit_code()
-        }
+    if !matches!(error, CliError::OutputClosed | CliError::Process(_)) {
+        out::error(&error.to_string());
     }
+    error.exit_code()
 }
-
-async fn call(target: &Target, command: Command) -> Result<(), CliError> {
-    match command {
-        Command::Cluster(given) => cluster::run(target, given).await,
-        Command::Swarm(given) => swarm::run(target, given).await,
-        Command::Autolock(given) => autolock::run(target, given).await,
-        Command::Recovery(given) => recovery::run(target, given).await,
-        Command::Ca(given) => ca::run(target, given).await,
-        Command::Operator(given) => operator::run(target, given).await,
-        Command::Install(given) => Box::pin(install::run(target, given)).await,
-        Command::Node(given) => node::run(target, given).await,
-        Command::Service(given) => Box::pin(service::run(target, given.command)).await,
-        Command::Build(given) => Box::pin(build::run(target, *given)).await,
-        Command::Access(given) => access::run(target, given).await,
-        Command::Network(given) => network::run(target, given).await,
-        Command::Status { format } => Box::pin(cluster::status(target, format)).await,
-        Command::Events(given) => events::run(target, given).await,
-        Command::Why(given) => why::run(target, given).await,
-        Command::Stats(given) => stats::run(target, given).await,
-        Command::Top => Box::pin(top::run(target)).await,
-        Command::Logs(given) => service_logs::run(target, given).await,
-        Command::Dashboard(given) => dashboard::run(target, given).await,
-        Command::Alert(given) => alert::run(target, given).await,
-        Command::Cron(given) => Box::pin(cron::run(target, given)).await,
-        Command::Rebalance(given) => Box::pin(rebalance::run(target, given)).await,
-        Command::Outdated { format } => service::outdated(target, &format).await,
-        Command::Netcheck { added, format } => cluster::netcheck(target, added, format).await,
-        Command::Config(given) => configs::run(target, ConfigKind::Config, given).await,
-        Command::Secret(given) => configs::run(target, ConfigKind::Secret, given).await,
-        Command::Stack(given) => Box::pin(stack::run(target, given)).await,
-        Command::Volume(given) => volume::run(target, given).await,
-        Command::Image(given) => image::run(target, given).await,
-        Command::Images(given) => image::list(target, given).await,
-        Command::Login(given) => login::login(target, given).await,
-        Command::Logout { registry } => login::logout(target, &registry).await,
-        Command::Version { format } => cluster::version(target, format).await,
-        Command::Daemon(_)
-        | Command::Context(_)
-        | Command::DialStdio
-        | Command::Completion { .. }
-        | Command::Manual { .. } => {
-            unreachable!("these commands need no connection")
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests;

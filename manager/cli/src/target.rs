@@ -2,7 +2,8 @@
 
 pub(super) mod ssh;
 
-use super::{error::CliError, out};
+use crate::error::CliError;
+use crate::terminal::out;
 use proto::{metadata::STALE, v1::control_client::ControlClient, v1::local_client::LocalClient};
 use std::{fmt, path::PathBuf, str::FromStr};
 use tokio::sync::Mutex;
@@ -95,7 +96,9 @@ impl Target {
     async fn connect(&self) -> Result<Channel, CliError> {
         let destination = match &self.address {
             Address::Socket(path) => return Ok(runtime::net::connect_local(path).await?),
-            Address::Operator(file) => return Box::pin(crate::operator::connect(file)).await,
+            Address::Operator(file) => {
+                return Box::pin(crate::commands::operator::connect(file)).await;
+            }
             Address::Ssh(destination) => destination,
         };
         let mut tunnel = self.tunnel.lock().await;

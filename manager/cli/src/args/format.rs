@@ -1,7 +1,7 @@
 //! `--format`.
 
 use super::{Invalid, invalid};
-use crate::template::Template;
+use crate::args::template::Template;
 use std::str::FromStr;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -24,13 +24,22 @@ mod random_name;
 pub(super) mod scale;
 pub(super) mod service;
 pub(super) mod service_update;
+pub(super) mod template;
 pub(super) mod unsupported_flags;
 mod values;
+
+use crate::error::CliError;
 
 /// Why a flag is invalid. For a single value, clap adds the value and its flag.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Invalid(String);
+
+impl From<Invalid> for CliError {
+    fn from(error: Invalid) -> CliError {
+        CliError::Usage(error.to_string())
+    }
+}
 
 fn invalid<T>(reason: impl Into<String>) -> Result<T, Invalid> {
     Err(Invalid(reason.into()))

@@ -1,9 +1,9 @@
 //! Output of `skep events`.
 
 use super::output::{Column, List};
-use crate::CliError;
 use crate::args::filter::{EventFilter, passes};
 use crate::args::format::{Format, ListFormat};
+use crate::error::CliError;
 use common::cluster::event::{ClusterEvent, ObjectKind};
 use common::time::calendar::rfc3339;
 

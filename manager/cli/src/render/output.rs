@@ -1,9 +1,9 @@
 //! The results of `ls`, `ps` and `inspect`, in the format that `--format` selects.
 
 use super::{align, json_lines, table};
-use crate::CliError;
 use crate::args::format::{Format, InspectFormat, ListFormat};
-use crate::template::{self, Template};
+use crate::args::template::{self, Template};
+use crate::error::CliError;
 use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
 

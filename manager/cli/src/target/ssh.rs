@@ -2,7 +2,8 @@
 //! `skep dial-stdio` connects its standard input and output to the daemon's socket.
 
 use super::{Address, BadAddress, DEFAULT_SOCKET};
-use crate::{CliError, out};
+use crate::error::CliError;
+use crate::terminal::out;
 use std::io::{self, Read as _};
 use std::{fmt, net::Shutdown, path::Path, process::Stdio, str::FromStr};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};

@@ -1,0 +1,91 @@
+//! Connects this terminal, or standard input and output, to a process in a task.
+
+use super::{Input, TaskStream};
+use crate::error::CliError;
+use crate::terminal::out;
+use crate::terminal::raw_mode::RawMode;
+use clap::Args;
+use nix::sys::signal::Signal;
+use proto::v1::task_frame::{Of, TerminalSize};
+use std::io::{self, IsTerminal as _};
+use tokio::signal::unix::{SignalKind, signal};
+
+#[derive(Debug, Clone, Copy, Args)]
+pub(super) struct TerminalFlags {
+    /// Pass standard input to the command
+    #[arg(long, short)]
+    pub(super) interactive: bool,
+    /// Allocate a pseudo-terminal
+    #[arg(long, short)]
+    pub(super) tty: bool,
+}
+
+impl TerminalFlags {
+    pub(super) fn check(self) -> Result<(), CliError> {
+        if self.interactive && self.tty && !io::stdin().is_terminal() {
+            return Err(CliError::Usage(
+                "the input is not a terminal: leave out -t".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Returns when the process has exited. Its exit code becomes the command's.
+pub(super) async fn attach(mut stream: TaskStream, flags: TerminalFlags) -> Result<(), CliError> {
+    let _raw_mode = (flags.interactive && flags.tty).then(RawMode::enter);
+    let input = stream.input.clone();
+    if flags.tty {
+        send_size(&input).await;
+    }
+    if flags.interactive {
+        let input = input.clone();
+        // A read cannot be cancelled, so the thread ends with the program.
+        std::thread::spawn(move || input.send_all(io::stdin()));
+    }
+    let exit_code = stream.until_exit(|it| out::write(it), out::to_stderr);
+    tokio::select! {
+        code = exit_code => CliError::of_process(code?),
+        result = forward_signals(&input, flags) => result,
+    }
+}
+
+async fn send_size(input: &Input) {
+    if let Some((rows, columns)) = console::Term::stdout().size_checked() {
+        let size = TerminalSize {
+            rows: rows.into(),
+            columns: columns.into(),
+        };
+        input.send(Of::Resize(size)).await;
+    }
+}
+
+/// A second SIGINT or SIGTERM disconnects, which kills a process that has ignored the first.
+async fn forward_signals(input: &Input, flags: TerminalFlags) -> Result<(), CliError> {
+    let kinds = [
+        SignalKind::interrupt(),
+        SignalKind::terminate(),
+        SignalKind::window_change(),
+    ];
+    let [Ok(mut interrupt), Ok(mut terminate), Ok(mut resize)] = kinds.map(signal) else {
+        return Err(CliError::Failed("cannot handle signals".to_owned()));
+    };
+    let mut is_signalled = false;
+    loop {
+        let signal = tokio::select! {
+            _ = interrupt.recv() => Signal::SIGINT,
+            _ = terminate.recv() => Signal::SIGTERM,
+            _ = resize.recv(), if flags.tty => {
+                send_size(input).await;
+                continue;
+            }
+        };
+        let is_sent = input
+            .frames
+            .try_send(Of::Signal(signal as i32).into())
+            .is_ok();
+        if std::mem::replace(&mut is_signalled, true) || !is_sent {
+            return CliError::of_process(128 + signal as i32);
+        }
+    }
+}

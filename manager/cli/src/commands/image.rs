@@ -1,0 +1,163 @@
+//! `skep image …`: the images of all nodes.
+
+mod push;
+
+use crate::args::filter::ImageFilter;
+use crate::args::objects::{InspectJson, Ls};
+use crate::error::CliError;
+use crate::render::images;
+use crate::target::{Target, warn_if_stale};
+use crate::terminal::out;
+use crate::views::{ImageView, convert_all};
+use clap::{Args, Subcommand};
+use common::Stamp;
+use common::image::platform::Platform;
+use proto::v1;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum ImageCommand {
+    /// List the images of all nodes, and the services that use them
+    #[command(alias = "list", mut_arg("quiet", |it| it.help("Only print image IDs")))]
+    Ls(ListImages),
+    /// Show detailed information about images
+    Inspect(InspectJson),
+    /// Remove images from all nodes
+    ///
+    /// Without --force, it refuses to remove an image that is in use or needed for a rollback.
+    #[command(alias = "remove")]
+    Rm {
+        /// Remove images even if a service, a stopped container or a rollback needs them
+        #[arg(long, short)]
+        force: bool,
+        /// Name or ID of an image
+        #[arg(value_name = "IMAGE", required = true)]
+        names: Vec<String>,
+    },
+    /// Remove unused images from all nodes
+    ///
+    /// Without --all, this removes only untagged images, and images that skep downloaded for a
+    /// service that no longer uses them. Images that are needed for a rollback are always kept.
+    Prune {
+        /// Also remove unused images that you have built, pushed, or pulled with `docker pull`
+        #[arg(long, short)]
+        all: bool,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        force: bool,
+    },
+    /// Copy an image from this machine to the cluster
+    ///
+    /// One node receives the image. The other nodes copy it from there when they need it.
+    #[command(after_help = "\
+Examples:
+  skep image push app:1                     # from Docker Engine on this machine
+  skep image push ./app.tar                 # a file that `docker save` has written
+  docker save app:1 | ssh rasp1 skep image push -")]
+    Push {
+        /// Platform of the image, such as linux/arm/v7, if skep cannot detect it
+        #[arg(long)]
+        platform: Option<Platform>,
+        /// Name of an image, or an archive; `-` is standard input
+        #[arg(value_name = "IMAGE|FILE|-")]
+        source: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ListImages {
+    #[command(flatten)]
+    list: Ls<ImageFilter>,
+    /// Do not truncate image IDs
+    #[arg(long)]
+    no_trunc: bool,
+}
+
+pub(super) async fn run(target: &Target, command: ImageCommand) -> Result<(), CliError> {
+    match command {
+        ImageCommand::Ls(given) => list(target, given).await,
+        ImageCommand::Inspect(given) => {
+            out::write(images::inspect(&find(target, given.names).await?.0).render(&given.format)?)
+        }
+        ImageCommand::Rm { force, names } => {
+            let request = v1::RemoveImagesRequest {
+                images: names,
+                force,
+            };
+            let answer = warn_if_stale(target.control().await?.remove_images(request).await?);
+            out::lines(images::removed(&answer.nodes).into_iter())?;
+            check_failures(&answer)
+        }
+        ImageCommand::Prune { all, force } => {
+            let which = if all {
+                "all images"
+            } else {
+                "all images from skep"
+            };
+            let warning = format!("This removes {which} that no container or service uses");
+            if !force && !out::confirm_prune(&warning)? {
+                return Ok(());
+            }
+            let request = v1::PruneImagesRequest { all };
+            let answer = warn_if_stale(target.control().await?.prune_images(request).await?);
+            out::write(images::pruned(&answer.nodes))?;
+            check_failures(&answer)
+        }
+        ImageCommand::Push { platform, source } => {
+            let v1::PushImageResponse { node_name, images } =
+                Box::pin(push::push(target, &source, platform)).await?;
+            out::lines(
+                images
+                    .iter()
+                    .map(|it| format!("Loaded image on {node_name}: {it}")),
+            )
+        }
+    }
+}
+
+pub(super) async fn list(target: &Target, given: ListImages) -> Result<(), CliError> {
+    let ListImages {
+        list: Ls {
+            quiet,
+            filters,
+            format,
+        },
+        no_trunc,
+    } = given;
+    let (mut found, now) = find(target, Vec::new()).await?;
+    found.retain(|it| images::matches(it, &filters));
+    let width = if no_trunc {
+        images::Width::Full
+    } else {
+        images::Width::Truncated
+    };
+    if quiet {
+        return out::lines(found.iter().map(|it| images::version(it, width)));
+    }
+    out::write(images::list(&found, now, width).render(&format)?)
+}
+
+/// Also returns the time of the response.
+async fn find(target: &Target, images: Vec<String>) -> Result<(Vec<ImageView>, Stamp), CliError> {
+    let request = v1::ListImagesRequest {
+        images,
+        only_available: false,
+    };
+    let answer = warn_if_stale(target.control().await?.list_images(request).await?);
+    Ok((
+        convert_all(answer.images)?,
+        answer.now.map(Stamp::from).unwrap_or_default(),
+    ))
+}
+
+fn check_failures(answer: &v1::RemoveImagesResponse) -> Result<(), CliError> {
+    let failures = answer.nodes.iter().flat_map(|node| {
+        node.failures
+            .iter()
+            .map(move |failure| format!("{}: {failure}", node.node_name))
+    });
+    let failures: Vec<String> = failures.collect();
+    match failures.is_empty() {
+        true => Ok(()),
+        false => Err(CliError::Failed(failures.join("; "))),
+    }
+}

@@ -1,0 +1,133 @@
+//! `skep rebalance`: asks the leader to spread services evenly, and shows its progress.
+
+use super::progress::{POLL_INTERVAL, UNAVAILABLE_LIMIT, Verbosity, WaitFlags};
+use super::service;
+use crate::args::format::{Format, ListFormat};
+use crate::error::CliError;
+use crate::render::rebalancing;
+use crate::target::Target;
+use crate::terminal::out;
+use clap::Args;
+use proto::v1::{self, automate_service_request::Action};
+use std::time::Duration;
+use tokio::time::Instant;
+
+#[derive(Debug, Args)]
+pub(super) struct Rebalance {
+    /// Only show which tasks would move
+    #[arg(long)]
+    dry_run: bool,
+    /// Output format: table or json
+    #[arg(long, default_value = "table")]
+    format: Format,
+    #[command(flatten)]
+    waiting: WaitFlags,
+    /// Name, ID or ID prefix of a service [default: all services that have not turned it off]
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+}
+
+pub(super) async fn run(target: &Target, given: Rebalance) -> Result<(), CliError> {
+    let services = list(target, &given.services).await?;
+    let is_table = given.format == Format::Table;
+
+    if !is_table || services.iter().any(|it| !it.moves.is_empty()) {
+        out::write(rebalancing::moves(&services).render(&ListFormat::Plain(given.format))?)?;
+    }
+    for skipped in services.iter().filter(|it| !it.obstacle.is_empty()) {
+        out::note(&format!(
+            "{} is not rebalanced: {}",
+            skipped.service, skipped.obstacle
+        ));
+    }
+
+    let uneven = services
+        .iter()
+        .filter(|it| !it.moves.is_empty() || it.current.is_some());
+    let uneven: Vec<String> = uneven.map(|it| it.service.clone()).collect();
+    if uneven.is_empty() {
+        return if is_table {
+            out::line("No task has to move.")
+        } else {
+            Ok(())
+        };
+    }
+    if given.dry_run {
+        return Ok(());
+    }
+
+    for name in &uneven {
+        service::automate(target, name, Action::Rebalance).await?;
+    }
+    if given.waiting.detach {
+        return Ok(());
+    }
+
+    let limit = given.waiting.limit().unwrap_or(Duration::MAX);
+    let finished = tokio::time::timeout(limit, wait(target, &uneven, given.waiting.verbosity()));
+    finished.await.unwrap_or_else(|_| {
+        Err(CliError::Failed(
+            "timed out; the rebalancing continues in the background".to_owned(),
+        ))
+    })
+}
+
+async fn list(target: &Target, services: &[String]) -> Result<Vec<v1::Rebalancing>, CliError> {
+    let request = v1::ListRebalancingRequest {
+        services: services.to_vec(),
+    };
+    let answer = target.control().await?.list_rebalancing(request).await?;
+    Ok(answer.into_inner().services)
+}
+
+async fn wait(target: &Target, names: &[String], verbosity: Verbosity) -> Result<(), CliError> {
+    let mut shown = None;
+    let mut answered_at = Instant::now();
+
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let services = match list(target, names).await {
+            Err(error)
+                if error.is_lost_connection() && answered_at.elapsed() < UNAVAILABLE_LIMIT =>
+            {
+                continue;
+            }
+            result => result?,
+        };
+        answered_at = Instant::now();
+
+        let current = services.iter().find_map(|it| it.current.clone());
+        if let Some(next) = current.as_ref().filter(|_| current != shown)
+            && verbosity == Verbosity::Progress
+        {
+            out::note(&format!(
+                "Moving {} from {} to {}",
+                next.task, next.from, next.to
+            ));
+        }
+        shown = current;
+
+        if shown.is_none() && services.iter().all(|it| !it.is_requested) {
+            services.iter().try_for_each(check_result)?;
+            if verbosity == Verbosity::Progress {
+                out::note("Rebalancing is complete.");
+            }
+            return Ok(());
+        }
+    }
+}
+
+fn check_result(service: &v1::Rebalancing) -> Result<(), CliError> {
+    let name = &service.service;
+
+    if !service.failure.is_empty() {
+        return Err(CliError::Failed(format!("cannot move {}", service.failure)));
+    }
+    if !service.obstacle.is_empty() {
+        let cause = &service.obstacle;
+        return Err(CliError::Failed(format!(
+            "{name} is not rebalanced: {cause} (see `skep why {name}`)"
+        )));
+    }
+    Ok(())
+}

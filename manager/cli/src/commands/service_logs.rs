@@ -1,0 +1,218 @@
+//! `skep logs`, `service logs` and `stack logs`. They reconnect if a manager fails.
+
+mod merge;
+
+use crate::args::format::Format;
+use crate::args::moment::Moment;
+use crate::error::CliError;
+use crate::render::logs::{self, LineStyle};
+use crate::target::{Target, warn_if_stale};
+use crate::terminal::out;
+use clap::Args;
+use merge::Merger;
+use proto::{v1, v1::log_chunk::Stream};
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::Instant;
+
+/// How long `--follow` tries to reconnect.
+const RESUME_LIMIT: Duration = Duration::from_secs(30);
+const RESUME_RETRY: Duration = Duration::from_millis(500);
+/// Maximum number of tasks whose position is kept. The task with the oldest line is dropped first,
+/// since it has most likely stopped.
+const POSITIONS_MAX: usize = 4_096;
+
+#[derive(Debug, Default, Args)]
+pub(super) struct LogFlags {
+    /// Keep printing new lines
+    #[arg(long, short)]
+    follow: bool,
+    /// Number of lines to print from the end of each task's log, or `all`
+    #[arg(long, short = 'n', value_name = "LINES", default_value = "all")]
+    #[arg(allow_negative_numbers = true, value_parser = parse_tail)]
+    tail: Tail,
+    /// Only print lines since a time, such as 2026-03-01T12:00:00Z or 10m (10 minutes ago)
+    #[arg(long, value_name = "TIME")]
+    since: Option<Moment>,
+    /// Only print lines before a time
+    #[arg(long, value_name = "TIME", conflicts_with = "follow")]
+    until: Option<Moment>,
+    /// Print the time of each line
+    #[arg(long, short)]
+    timestamps: bool,
+    /// Omit task IDs
+    #[arg(long)]
+    no_task_ids: bool,
+    /// Print the lines without task and node names
+    #[arg(long)]
+    raw: bool,
+    /// Print the IDs of the node, service and task before each line
+    #[arg(long)]
+    details: bool,
+    /// Print IDs instead of the names of services and nodes
+    #[arg(long)]
+    no_resolve: bool,
+    /// Output format: table (plain lines) or json (one object per line)
+    #[arg(long, default_value = "table")]
+    format: Format,
+    /// Accepted for compatibility with Docker; skep never truncates IDs
+    #[arg(long, hide = true)]
+    no_trunc: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Logs {
+    #[command(flatten)]
+    flags: LogFlags,
+    /// Name or ID of a service, or ID of a task
+    #[arg(value_name = "SERVICE|TASK", required = true)]
+    targets: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Tail(Option<u32>);
+
+fn parse_tail(text: &str) -> Result<Tail, &'static str> {
+    match (text, text.parse()) {
+        ("all", _) => Ok(Tail(None)),
+        (_, Ok(lines)) => Ok(Tail(Some(lines))),
+        (_, Err(_)) => Err("expected a number of lines or `all`"),
+    }
+}
+
+pub(super) async fn run(target: &Target, given: Logs) -> Result<(), CliError> {
+    print(target, given.targets, &given.flags).await
+}
+
+/// Prints the log until it ends. With `--follow`, continues if a manager fails.
+pub(super) async fn print(
+    target: &Target,
+    targets: Vec<String>,
+    given: &LogFlags,
+) -> Result<(), CliError> {
+    let now = runtime::clock::wall();
+    let seconds = |moment: Option<Moment>| moment.map_or(0, |it| it.seconds(now));
+    let mut request = v1::ServiceLogsRequest {
+        targets,
+        follow: given.follow,
+        tail: given.tail.0,
+        since_seconds: seconds(given.since),
+        until_seconds: seconds(given.until),
+        resume_after: Vec::new(),
+    };
+    let mut stream = LogStream {
+        format: given.format,
+        style: LineStyle {
+            is_raw: given.raw,
+            has_timestamps: given.timestamps,
+            has_task_ids: !given.no_task_ids,
+            has_details: given.details,
+            has_names: !given.no_resolve,
+        },
+        merger: Merger::new(given.follow),
+        positions: BTreeMap::new(),
+        last_response: None,
+        is_disconnected: false,
+    };
+    loop {
+        let result = stream.read(target, &request).await;
+        stream.flush()?;
+        let Err(error) = result else { return Ok(()) };
+        if !request.follow || !stream.may_resume(&error) {
+            return Err(error);
+        }
+        stream.warn_once(&error);
+        tokio::time::sleep(RESUME_RETRY).await;
+        let positions = stream.positions.iter();
+        let positions = positions.map(|(task, it)| v1::LogPosition {
+            task: *task,
+            timestamp: it.clone(),
+        });
+        request.resume_after = positions.collect();
+    }
+}
+
+struct LogStream {
+    format: Format,
+    style: LineStyle,
+    merger: Merger,
+    /// The timestamp of the last line of each task.
+    positions: BTreeMap<u64, String>,
+    /// `None` before the first response.
+    last_response: Option<Instant>,
+    /// The connection is lost, and a warning was printed.
+    is_disconnected: bool,
+}
+
+impl LogStream {
+    async fn read(
+        &mut self,
+        target: &Target,
+        request: &v1::ServiceLogsRequest,
+    ) -> Result<(), CliError> {
+        let mut control = target.control().await?;
+        let mut chunks = warn_if_stale(control.service_logs(request.clone()).await?);
+        (self.last_response, self.is_disconnected) = (Some(Instant::now()), false);
+        loop {
+            let next = match self.merger.due_at() {
+                Some(at) if at <= Instant::now() => Err(()),
+                Some(at) => tokio::time::timeout_at(at, chunks.message())
+                    .await
+                    .map_err(drop),
+                None => Ok(chunks.message().await),
+            };
+            let Ok(next) = next else {
+                self.flush()?;
+                continue;
+            };
+            self.last_response = Some(Instant::now());
+            let Some(chunk) = next? else { return Ok(()) };
+            if request.follow && !chunk.timestamp.is_empty() {
+                self.save_position(chunk.task, chunk.timestamp.clone());
+            }
+            self.merger.add(chunk, Instant::now());
+        }
+    }
+
+    fn flush(&mut self) -> Result<(), CliError> {
+        self.merger
+            .take()
+            .into_iter()
+            .try_for_each(|it| self.show(&it))
+    }
+
+    fn save_position(&mut self, task: u64, timestamp: String) {
+        self.positions.insert(task, timestamp);
+        if self.positions.len() > POSITIONS_MAX {
+            let oldest = self.positions.iter().min_by_key(|(_, it)| it.as_str());
+            let oldest = oldest.map(|(task, _)| *task);
+            oldest.map(|it| self.positions.remove(&it));
+        }
+    }
+
+    fn show(&self, chunk: &v1::LogChunk) -> Result<(), CliError> {
+        match (self.format, chunk.stream()) {
+            (Format::Json, _) => return out::write(logs::object(chunk)),
+            (Format::Table, Stream::Stdout | Stream::Unspecified) => {
+                out::write(logs::line(chunk, self.style))?;
+            }
+            (Format::Table, Stream::Stderr) => out::to_stderr(&logs::line(chunk, self.style)),
+            (Format::Table, Stream::Notice) => out::warning(&logs::notice(chunk)),
+        }
+        Ok(())
+    }
+
+    fn warn_once(&mut self, error: &CliError) {
+        if !std::mem::replace(&mut self.is_disconnected, true) {
+            out::warning(&format!("{error}; connecting to another manager"));
+        }
+    }
+
+    /// Resumes only after connection errors, only if the stream had started, and only for a limited
+    /// time.
+    fn may_resume(&self, error: &CliError) -> bool {
+        error.is_lost_connection()
+            && self
+                .last_response
+                .is_some_and(|it| it.elapsed() < RESUME_LIMIT)
+    }
+}

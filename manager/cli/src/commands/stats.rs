@@ -1,0 +1,58 @@
+//! `skep stats`.
+
+use crate::args::format::ListFormat;
+use crate::error::CliError;
+use crate::render::usage::{self, Level};
+use crate::target::Target;
+use crate::terminal::out;
+use clap::Args;
+use common::node::UnsupportedLimit;
+use proto::v1;
+
+#[derive(Debug, Args)]
+pub(super) struct Stats {
+    /// What each row shows
+    #[arg(long, default_value = "task")]
+    by: Level,
+    #[arg(long, default_value = "table", help = ListFormat::HELP)]
+    format: ListFormat,
+    /// Accepted for compatibility with Docker; `skep top` shows live figures
+    #[arg(long, hide = true)]
+    no_stream: bool,
+    /// Only list rows whose name begins with this
+    #[arg(value_name = "NAME")]
+    names: Vec<String>,
+}
+
+pub(super) async fn run(target: &Target, given: Stats) -> Result<(), CliError> {
+    let nodes = read(target, v1::ReadUsageRequest { with_tasks: true }).await?;
+    for node in nodes.iter().filter(|it| !it.failure.is_empty()) {
+        out::warning(&format!("no figures of {}: {}", node.name, node.failure));
+    }
+    let lacks_memory = |it: &v1::TaskUsage| it.usage.is_some_and(|it| it.is_memory_unknown);
+    for node in nodes.iter().filter(|it| it.tasks.iter().any(lacks_memory)) {
+        let remedy = UnsupportedLimit::MemoryLimit;
+        out::warning(&format!(
+            "{} does not count the memory of tasks, and {remedy}",
+            node.name
+        ));
+    }
+    let mut rows = usage::rows(&nodes, given.by);
+    rows.retain(|row| {
+        given.names.is_empty() || given.names.iter().any(|it| row.name.starts_with(it))
+    });
+    out::write(usage::list(&rows, given.by).render(&given.format)?)
+}
+
+pub(super) async fn read(
+    target: &Target,
+    request: v1::ReadUsageRequest,
+) -> Result<Vec<v1::NodeUsage>, CliError> {
+    Ok(target
+        .control()
+        .await?
+        .read_usage(request)
+        .await?
+        .into_inner()
+        .nodes)
+}

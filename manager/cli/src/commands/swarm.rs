@@ -1,0 +1,66 @@
+//! `skep swarm …`: Docker's names for commands that skep has at the top level.
+
+use super::{autolock, ca, cluster};
+use crate::args::choices::parse_switch;
+use crate::error::CliError;
+use crate::target::Target;
+use clap::{ArgAction, Subcommand};
+use proto::v1::autolock_request::Action;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum SwarmCommand {
+    #[command(flatten)]
+    Cluster(cluster::ClusterCommand),
+    #[command(flatten)]
+    Autolock(autolock::AutolockCommand),
+    /// Change the settings of the cluster
+    Update {
+        #[command(flatten)]
+        unsupported: crate::args::unsupported_flags::UnsupportedClusterFlags,
+        /// Turn autolock on or off
+        #[arg(long, action = ArgAction::Set, value_parser = parse_switch, num_args = 0..=1)]
+        #[arg(require_equals = true, default_missing_value = "true", required = true)]
+        autolock: bool,
+    },
+    /// Print or replace the certificate authority (CA) of the cluster
+    Ca {
+        #[command(flatten)]
+        unsupported: crate::args::unsupported_flags::UnsupportedClusterFlags,
+        /// Accepted for compatibility with Docker
+        #[arg(long, short, hide = true)]
+        quiet: bool,
+        /// Replace the CA, the certificates of all nodes, and the join tokens
+        #[arg(long)]
+        rotate: bool,
+        #[command(flatten)]
+        options: ca::Rotate,
+    },
+}
+
+pub(super) async fn run(target: &Target, command: SwarmCommand) -> Result<(), CliError> {
+    match command {
+        SwarmCommand::Cluster(given) => cluster::run(target, given).await,
+        SwarmCommand::Autolock(given) => autolock::run(target, given).await,
+        SwarmCommand::Update { autolock, .. } => {
+            autolock::set(
+                target,
+                if autolock {
+                    Action::Enable
+                } else {
+                    Action::Disable
+                },
+            )
+            .await
+        }
+        SwarmCommand::Ca {
+            rotate, options, ..
+        } => {
+            let given = if rotate {
+                ca::CaCommand::Rotate(options)
+            } else {
+                ca::CaCommand::Show
+            };
+            ca::run(target, given).await
+        }
+    }
+}
