@@ -1,7 +1,6 @@
 //! The agent's event loop: passes events to the `Worker`, which decides, and carries out the
 //! worker's actions.
 
-mod access;
 pub(crate) mod configs;
 mod handle;
 pub(crate) mod logs;
@@ -11,12 +10,13 @@ mod paths;
 pub(crate) mod session;
 pub(crate) mod streams;
 mod task_executor;
+mod task_io;
 
 pub use handle::{AgentHandle, DisconnectReason, Membership};
 
-use crate::agent::access::Access;
 use crate::agent::session::{SessionEvent, SessionHandle};
 use crate::agent::streams::{Answer, StreamRequest, Streams};
+use crate::agent::task_io::TaskIo;
 use crate::engine::docker::Docker;
 use crate::engine::watch::{
     self as engine_watch, EngineRequest, EngineWatchEvent, EngineWatchHandle,
@@ -115,14 +115,14 @@ pub fn start<C: ContainerEngine>(
             own_images,
         )
     });
-    let access = containers
+    let task_io = containers
         .docker()
-        .map(|it| Access::start(scope, it, run_dir));
-    let extras = images.clone().zip(access.clone());
+        .map(|it| TaskIo::start(scope, it, run_dir));
+    let extras = images.clone().zip(task_io.clone());
     let agent = Agent {
         worker: Worker::new(host::boot_mark(run_dir)),
         images,
-        access,
+        task_io,
         executor: TaskExecutor::new(
             &containers,
             extras,
@@ -195,7 +195,7 @@ struct Agent<C> {
     containers: Arc<C>,
     /// `None`: a fake engine.
     images: Option<Images>,
-    access: Option<Access>,
+    task_io: Option<TaskIo>,
     engine: EngineWatchHandle,
     session: SessionHandle,
     stops: mpsc::Receiver<Done>,
@@ -377,7 +377,7 @@ impl<C: ContainerEngine> Agent<C> {
         }
     }
 
-    fn container_of(&self, request: &v1::TaskRequest) -> Option<access::TaskContainer> {
+    fn container_of(&self, request: &v1::TaskRequest) -> Option<task_io::TaskContainer> {
         let Some(v1::task_request::Target::Task(task)) = request.target else {
             return None;
         };
@@ -407,9 +407,9 @@ impl<C: ContainerEngine> Agent<C> {
             },
             Some(Request::AccessTask(request)) => {
                 let request = Box::new((request.clone(), self.container_of(request)));
-                self.access
+                self.task_io
                     .clone()
-                    .map_or(Answer::Unsupported, |it| Answer::Access(it, request))
+                    .map_or(Answer::Unsupported, |it| Answer::TaskIo(it, request))
             }
             Some(Request::Usage(request)) => Answer::Usage(self.usage.clone(), request.clone()),
             Some(Request::LoadHistory(service)) => {

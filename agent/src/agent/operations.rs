@@ -1,7 +1,7 @@
 //! Runs container operations in three lanes, each with its own limit of concurrent operations. So
 //! stops do not wait for hanging starts, and neither of them waits for an image registry.
 
-use crate::agent::access::Access;
+use crate::agent::task_io::TaskIo;
 use crate::engine::{ContainerEngine, OperationResult, Owner, PullProgress};
 use crate::images::Images;
 use crate::{
@@ -59,7 +59,7 @@ struct Queue {
 type ImageKey = (String, Option<Platform>, ImageShare);
 
 /// What a fake engine does not have.
-pub(crate) type DockerExtras = (Images, Access);
+pub(crate) type DockerExtras = (Images, TaskIo);
 
 type Finished = (Lane, TaskId, Operation, Outcome);
 
@@ -82,11 +82,11 @@ impl<C: ContainerEngine> Operations<C> {
         engine: mpsc::Sender<EngineRequest>,
     ) -> Operations<C> {
         let (sender, progress) = mpsc::channel(PROGRESS_MAX);
-        let (images, access) = extras.unzip();
+        let (images, task_io) = extras.unzip();
         let executor = Executor {
             containers,
             images,
-            access,
+            task_io,
             networks,
             owner,
             progress: sender,
@@ -205,7 +205,7 @@ struct Executor<C> {
     containers: Arc<C>,
     /// `None`: a fake engine, which exchanges no images with other nodes.
     images: Option<Images>,
-    access: Option<Access>,
+    task_io: Option<TaskIo>,
     networks: Networks,
     owner: Owner,
     progress: mpsc::Sender<PullProgress>,
@@ -273,8 +273,8 @@ impl<C: ContainerEngine> Executor<C> {
                 .connect_networks(id, &networks.attachments_for(addresses).await?)
                 .await?;
         }
-        if let Some(access) = self.access.as_ref().filter(|_| job.is_one_off) {
-            access
+        if let Some(task_io) = self.task_io.as_ref().filter(|_| job.is_one_off) {
+            task_io
                 .wait_for_client(id)
                 .await
                 .map_err(|detail| OperationFailure::Refused { detail })?;

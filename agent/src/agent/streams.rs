@@ -1,7 +1,7 @@
 //! Streams to managers: logs, network checks, images and access to tasks. Each has its own
 //! connection, so that a slow reader delays nothing else.
 
-use crate::agent::access::{Access, TaskContainer};
+use crate::agent::task_io::{TaskContainer, TaskIo};
 use crate::agent::{logs::Logs, netcheck};
 use crate::engine::{ContainerEngine, docker::Docker};
 use crate::images::Images;
@@ -38,7 +38,7 @@ pub(crate) enum Answer<C> {
         managers: Vec<String>,
     },
     Images(Box<Images>, Box<open_stream::Request>),
-    Access(Access, Box<(v1::TaskRequest, Option<TaskContainer>)>),
+    TaskIo(TaskIo, Box<(v1::TaskRequest, Option<TaskContainer>)>),
     Usage(Usage, v1::UsageRequest),
     LoadHistory(v1::LoadHistory),
     CreateVolume(Docker, Box<v1::CreateVolumeRequest>),
@@ -132,8 +132,8 @@ async fn run<C: ContainerEngine>(
         Answer::Images(images, request) => {
             Box::pin(with_images(&images, *request, from_manager, to_manager)).await
         }
-        Answer::Access(access, request) => {
-            Box::pin(access.answer(*request, from_manager, to_manager)).await
+        Answer::TaskIo(task_io, request) => {
+            Box::pin(task_io.answer(*request, from_manager, to_manager)).await
         }
         Answer::Usage(usage, request) => frame::Of::Usage(usage.measure(request).await),
         Answer::LoadHistory(history) => frame::Of::LoadHistory(history),

@@ -1,4 +1,5 @@
-//! A user's access to a task on this node: `skep exec`, `run`, `cp` and `forward`.
+//! Connects a user to the processes, files and ports of a task on this node: `skep exec`, `run`,
+//! `cp` and `forward`.
 
 mod cleanup;
 mod copy;
@@ -27,7 +28,7 @@ const DISCONNECTED: &str = "the client has disconnected";
 type Outcome<T = ()> = Result<T, String>;
 
 #[derive(Clone)]
-pub(crate) struct Access {
+pub(crate) struct TaskIo {
     docker: Docker,
     cleanup: Cleanup,
 }
@@ -82,10 +83,10 @@ impl Output<'_> {
     }
 }
 
-impl Access {
-    pub(crate) fn start(scope: &Scope, docker: &Docker, run_dir: &Path) -> Access {
+impl TaskIo {
+    pub(crate) fn start(scope: &Scope, docker: &Docker, run_dir: &Path) -> TaskIo {
         let cleanup = Cleanup::start(scope, docker.clone(), run_dir.join("access"));
-        Access {
+        TaskIo {
             docker: docker.clone(),
             cleanup,
         }

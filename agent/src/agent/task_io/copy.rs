@@ -1,7 +1,7 @@
 //! `skep cp`: tar archives from and to a task or a volume.
 
 use super::cleanup::Resource;
-use super::{Access, Input, Outcome, Output};
+use super::{Input, Outcome, Output, TaskIo};
 use crate::engine::docker::VOLUME_PATH;
 use agent_core::container::ContainerId;
 use futures_util::StreamExt as _;
@@ -13,7 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 const PIECES_MAX: usize = 2;
 
-impl Access {
+impl TaskIo {
     pub(super) async fn copy_volume(
         &self,
         volume: &str,

@@ -1,7 +1,7 @@
 //! `skep exec` and `skep run`: connects the client to the standard streams of a process.
 
 use super::cleanup::Resource;
-use super::{Access, Input, Outcome, Output};
+use super::{Input, Outcome, Output, TaskIo};
 use crate::engine::docker::{Attached, Process};
 use agent_core::container::ContainerId;
 use futures_util::StreamExt as _;
@@ -17,7 +17,7 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 const RESIZE_ATTEMPTS: usize = 100;
 const RESIZE_RETRY: Duration = Duration::from_millis(50);
 
-impl Access {
+impl TaskIo {
     pub(super) async fn exec(
         &self,
         id: &ContainerId,
