@@ -8,11 +8,14 @@ pub(crate) mod netcheck;
 pub(crate) mod operations;
 mod paths;
 pub(crate) mod session;
+mod settings;
 pub(crate) mod streams;
 mod task_executor;
 mod task_io;
 
-pub use handle::{AgentHandle, DisconnectReason, Membership};
+pub use crate::membership::Membership;
+pub use handle::{AgentHandle, DisconnectReason};
+pub use settings::AgentConfig;
 
 use crate::agent::session::{SessionEvent, SessionHandle};
 use crate::agent::streams::{Answer, StreamRequest, Streams};
@@ -22,41 +25,23 @@ use crate::engine::watch::{
     self as engine_watch, EngineRequest, EngineWatchEvent, EngineWatchHandle,
 };
 use crate::engine::{ContainerEngine, Owner, host, own_images::OwnImages};
-use crate::images::{self, Images};
+use crate::images::Images;
 use crate::network::{self, Networks};
+use crate::transfer::{Bandwidth, Peers};
 use crate::usage::{Usage, sampler::Sampler, sampler::Targets};
 use crate::{agent::logs::Logs, agent::task_executor::TaskExecutor, waiting::send_if_new};
 use agent_core::reports::Outbox;
 use agent_core::worker::{Action, Input, Worker};
 use common::task::assignment::AssignmentSet;
-use common::{ClusterId, NodeId, node::NodeKind};
 use handle::Done;
 use proto::{v1, v1::open_stream::Request};
-use runtime::command_line::ImageOptions;
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::Credentials;
-use std::{net::SocketAddr, path::PathBuf, sync::Arc};
+use std::{path::PathBuf, sync::Arc};
 use tokio::sync::{mpsc, watch};
 
 /// So many pending events are handled before the results are reported in one message.
 const EVENTS_AT_ONCE_MAX: usize = 256;
-
-#[derive(Debug, Clone)]
-pub struct AgentConfig {
-    pub node: NodeId,
-    pub cluster: ClusterId,
-    pub kind: NodeKind,
-    /// Where other nodes reach this node.
-    pub address: SocketAddr,
-    /// Must be on a tmpfs, so that a reboot empties it.
-    pub run_dir: PathBuf,
-    /// Survives a reboot.
-    pub data_dir: PathBuf,
-    pub managers: Vec<String>,
-    pub images: ImageOptions,
-    pub usage: Usage,
-    pub unresponsive_peers: network::UnresponsivePeers,
-}
 
 /// Runs the agent until `scope` is stopped. The containers keep running after that.
 pub fn start<C: ContainerEngine>(
@@ -104,16 +89,25 @@ pub fn start<C: ContainerEngine>(
     );
     let membership = watch::Sender::new(session::membership(&config, &credentials));
     let is_removed = watch::Sender::new(false);
-    let members = membership.subscribe();
-    let images = (containers.docker()).map(|it| {
-        images::start(
-            scope,
-            &config,
-            (it, &networks),
-            &credentials,
-            members,
+
+    let images = containers.docker().map(|docker| {
+        let peers = Peers::new(credentials.clone(), networks.clone());
+        let images = Images::new(
+            docker.clone(),
+            peers.clone(),
+            membership.subscribe(),
             own_images,
-        )
+            config.images.min_free_space,
+        );
+
+        let bandwidth = Bandwidth::new(config.images.image_bandwidth);
+        peers.serve(scope, config.address.ip(), images.routes(scope, bandwidth));
+        scope.spawn_until_cancelled(
+            "free space",
+            OnFailure::Log,
+            images.clone().keep_space_free(),
+        );
+        images
     });
     let task_io = containers
         .docker()

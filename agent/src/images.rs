@@ -1,37 +1,34 @@
 //! Gets missing images: copies them from other nodes, or pulls them from a registry.
 
-mod bandwidth;
 mod build;
 mod finder;
 mod push;
 mod receiver;
 mod registry;
+mod relay;
 mod removal;
 mod sender;
 mod space;
-mod transfers;
 
-use crate::agent::{AgentConfig, Membership};
 use crate::engine::docker::Docker;
 use crate::engine::own_images::OwnImages;
 use crate::engine::{OperationResult, PullProgress};
-use crate::network::Networks;
+use crate::membership::Membership;
+use crate::transfer::{self, Peers};
 use agent_core::container::{ImageRequest, OperationFailure};
 use archive::Digest;
-use bandwidth::Bandwidth;
+use common::container::ImageShare;
 use common::image::platform::Platform;
 use common::image::{ImageRef, NodeImage};
-use common::{container::ImageShare, network::ports};
 use proto::v1;
 use receiver::CopyError;
-use runtime::{supervisor::OnFailure, supervisor::Scope, tls::Credentials};
+use relay::Transfers;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Mutex, mpsc, watch};
 use tonic::Streaming;
-use transfers::Transfers;
 
 /// Pieces of an archive that wait for the engine. Each has up to 64 KiB.
 const PIECES_MAX: usize = 4;
@@ -46,7 +43,7 @@ const NEVER_PULLED: &str = "the service never pulls it: build it on a node, or u
 #[derive(Clone)]
 pub(crate) struct Images {
     docker: Docker,
-    credentials: Credentials,
+    peers: Peers,
     membership: watch::Receiver<Membership>,
     transfers: Transfers,
     own_images: OwnImages,
@@ -59,50 +56,28 @@ pub(crate) struct Images {
     free_bytes_min: u64,
 }
 
-/// Also sends this node's images to others.
-pub(crate) fn start(
-    scope: &Scope,
-    config: &AgentConfig,
-    (docker, networks): (&Docker, &Networks),
-    credentials: &Credentials,
-    membership: watch::Receiver<Membership>,
-    own_images: OwnImages,
-) -> Images {
-    let transfers = Transfers::default();
-    let any: IpAddr = match config.address {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let listen = SocketAddr::new(any, ports::IMAGES);
-    let bandwidth = Bandwidth::new(config.images.image_bandwidth);
-    let images = (
-        docker.clone(),
-        transfers.clone(),
-        bandwidth,
-        networks.clone(),
-    );
-    sender::start(scope, listen, credentials.clone(), images);
-    let images = Images {
-        docker: docker.clone(),
-        credentials: credentials.clone(),
-        membership,
-        transfers,
-        own_images,
-        tagging: Arc::default(),
-        prefetching: Arc::default(),
-        kept: Arc::default(),
-        arriving: Arc::default(),
-        free_bytes_min: config.images.min_free_space,
-    };
-    scope.spawn_until_cancelled(
-        "free space",
-        OnFailure::Log,
-        images.clone().keep_space_free(),
-    );
-    images
-}
-
 impl Images {
+    pub(crate) fn new(
+        docker: Docker,
+        peers: Peers,
+        membership: watch::Receiver<Membership>,
+        own_images: OwnImages,
+        free_bytes_min: u64,
+    ) -> Images {
+        Images {
+            docker,
+            peers,
+            membership,
+            transfers: Transfers::default(),
+            own_images,
+            tagging: Arc::default(),
+            prefetching: Arc::default(),
+            kept: Arc::default(),
+            arriving: Arc::default(),
+            free_bytes_min,
+        }
+    }
+
     /// Gets the image from other nodes or from its registry. Without a `login`, asks the leader for
     /// one.
     pub(crate) async fn get(
@@ -164,8 +139,8 @@ impl Images {
     }
 
     fn own_peer(&self) -> v1::ImagePeer {
-        let address = SocketAddr::new(self.membership.borrow().address.ip(), ports::IMAGES);
-        let node = self.credentials.current().node.0;
+        let address = SocketAddr::new(self.membership.borrow().address.ip(), transfer::PORT);
+        let node = self.peers.credentials().current().node.0;
         v1::ImagePeer {
             node,
             address: address.to_string(),

@@ -5,8 +5,10 @@
 pub mod agent;
 pub mod engine;
 mod images;
+mod membership;
 mod network;
 pub mod node;
+mod transfer;
 pub mod usage;
 mod waiting;
 pub mod watchdog;

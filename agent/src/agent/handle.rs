@@ -1,33 +1,10 @@
 //! The handle with which the daemon controls and observes the agent.
 
+use crate::membership::Membership;
 use crate::{agent::session::Disconnect, network::Networks, waiting::send_and_wait};
-use common::{node::Role, secret::Secret};
 pub use proto::v1::disconnect::Reason as DisconnectReason;
-use std::{convert::Infallible, net::SocketAddr, time::Duration};
+use std::{convert::Infallible, time::Duration};
 use tokio::sync::{mpsc, oneshot, watch};
-
-/// This node's membership, as the managers report it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Membership {
-    /// Empty until a manager has sent it.
-    pub node_name: String,
-    /// The address that the agent has reported.
-    pub address: SocketAddr,
-    pub managers: Vec<String>,
-    /// The desired role. The certificate may still contain the previous one.
-    pub role: Role,
-    /// A certificate with a lower serial number must be renewed, because the CA is rotated.
-    pub first_serial: u64,
-    /// Only for managers, if autolock is on.
-    pub unlock_key: Option<Secret>,
-}
-
-impl Membership {
-    /// Until the first session, the values come from this node's own files.
-    pub fn is_from_manager(&self) -> bool {
-        !self.node_name.is_empty()
-    }
-}
 
 /// Dropped when no container is left.
 pub(super) type Done = oneshot::Sender<Infallible>;

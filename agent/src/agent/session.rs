@@ -3,8 +3,9 @@
 mod stream;
 
 use crate::agent::paths::{self, PathStates};
-use crate::agent::{AgentConfig, DisconnectReason, Membership};
+use crate::agent::settings::AgentConfig;
 use crate::engine::watch::{EngineWatchHandle, NodeReport};
+use crate::membership::Membership;
 use crate::{agent::streams::StreamRequest, network::address};
 use agent_core::{lease::BootTime, manager_selector::ManagerSelector, reports::ReportBatch};
 use common::ServiceId;
@@ -17,6 +18,7 @@ use common::{
     task::assignment::{AssignedTasks, AssignmentSet},
 };
 use proto::v1;
+use proto::v1::disconnect::Reason as DisconnectReason;
 use runtime::identity::Identity;
 use runtime::net::discovery;
 use runtime::supervisor::{OnFailure, Scope};

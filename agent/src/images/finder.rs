@@ -33,7 +33,7 @@ impl Images {
     {
         let (managers, own) = (
             self.membership.borrow().managers.clone(),
-            Some(&self.credentials),
+            Some(self.peers.credentials()),
         );
         for manager in &managers {
             let channel = runtime::net::connect(manager, Expect::Manager, own, CONNECT_LIMIT);

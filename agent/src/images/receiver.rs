@@ -1,6 +1,6 @@
 //! Copies an image from other nodes into this node's engine.
 
-use super::transfers::{Transfer, TransferKey};
+use super::relay::{Transfer, TransferKey};
 use super::{Images, PIECES_MAX, parse_layers, sender, space};
 use crate::engine::PullProgress;
 use archive::{Verifier, common_layers};
@@ -11,14 +11,12 @@ use futures_util::future::join_all;
 use proto::v1;
 use proto::v1::export_part;
 use proto::v1::image_source_client::ImageSourceClient;
-use runtime::tls::Expect;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status, Streaming};
 
-const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 /// A source that sends nothing for so long is given up. It may export other images first, and
 /// Docker Engine writes the whole image to its disk before it exports the first byte. Pings detect
 /// a dead source much earlier.
@@ -128,9 +126,7 @@ impl Images {
     }
 
     async fn connect(&self, peer: &v1::ImagePeer) -> Result<ImageSourceClient<Channel>, String> {
-        let expect = Expect::Node(NodeId(peer.node));
-        let credentials = Some(&self.credentials);
-        let channel = runtime::net::connect(&peer.address, expect, credentials, CONNECT_LIMIT);
+        let channel = self.peers.connect(NodeId(peer.node), &peer.address);
         Ok(ImageSourceClient::new(
             channel.await.map_err(|error| error.to_string())?,
         ))

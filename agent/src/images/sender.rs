@@ -1,10 +1,9 @@
-//! The server that sends this node's images to other nodes.
+//! The gRPC service that sends this node's images to other nodes.
 
-use super::bandwidth::Bandwidth;
-use super::transfers::{Joined, Piece, Transfer, TransferKey, Transfers};
-use super::{PIECES_MAX, parse_layers, space};
+use super::relay::{Joined, Piece, Transfer, TransferKey, Transfers};
+use super::{Images, PIECES_MAX, parse_layers, space};
 use crate::engine::docker::Docker;
-use crate::network::Networks;
+use crate::transfer::{Bandwidth, Peers, REQUEST_BYTES_MAX};
 use archive::{ArchiveError, Export};
 use bytes::{Buf as _, Bytes};
 use common::image::ImageRef;
@@ -13,24 +12,17 @@ use proto::v1;
 use proto::v1::export_part;
 use proto::v1::image_source_server::{ImageSource, ImageSourceServer};
 use runtime::supervisor::{OnFailure, Scope};
-use runtime::tls::{Caller, Credentials};
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, service::Routes};
 
 /// Each export costs the engine a copy of the image on the disk.
 const EXPORTS_MAX: usize = 2;
 /// Nodes that start tasks at the same moment share one export.
 const JOIN_TIME: Duration = Duration::from_millis(200);
-const BIND_RETRY: Duration = Duration::from_secs(5);
-/// The caller is checked only after its request was read, so requests must be small and few.
-const REQUEST_BYTES_MAX: usize = 4 << 10;
-const STREAMS_MAX: u32 = 16;
 const PARTS_MAX: usize = 2;
 /// The export of an image without its layers is smaller.
 const EMPTY_EXPORT_MAX: usize = 64 << 10;
@@ -39,56 +31,25 @@ struct Source {
     docker: Docker,
     transfers: Transfers,
     bandwidth: Bandwidth,
-    networks: Networks,
+    peers: Peers,
     exports: Arc<Semaphore>,
     scope: Scope,
 }
 
-/// Serves until the scope is stopped.
-pub(super) fn start(
-    scope: &Scope,
-    address: SocketAddr,
-    credentials: Credentials,
-    (docker, transfers, bandwidth, networks): (Docker, Transfers, Bandwidth, Networks),
-) {
-    let (exports, parent) = (Arc::new(Semaphore::new(EXPORTS_MAX)), scope.clone());
-    let nodes = networks.clone();
-    let is_node = move |address| nodes.is_member_address(address);
-    let source = Source {
-        docker,
-        transfers,
-        bandwidth,
-        networks,
-        exports,
-        scope: scope.clone(),
-    };
-    let server = ImageSourceServer::new(source).max_decoding_message_size(REQUEST_BYTES_MAX);
-    scope.spawn_until_cancelled("image source", OnFailure::Log, async move {
-        let listener = bind(address).await;
-        let incoming = runtime::net::tls_incoming(&parent, listener, credentials, is_node);
-        let mut limited = runtime::net::server().max_concurrent_streams(STREAMS_MAX);
-        let served = limited
-            .add_service(server)
-            .serve_with_incoming(incoming)
-            .await;
-        if let Err(error) = served {
-            tracing::warn!(%error, "this node no longer sends images to others");
-        }
-    });
-}
+impl Images {
+    /// Returns the service for the transfer server. Its exports run in `scope`.
+    pub(crate) fn routes(&self, scope: &Scope, bandwidth: Bandwidth) -> Routes {
+        let source = Source {
+            docker: self.docker.clone(),
+            transfers: self.transfers.clone(),
+            bandwidth,
+            peers: self.peers.clone(),
+            exports: Arc::new(Semaphore::new(EXPORTS_MAX)),
+            scope: scope.clone(),
+        };
 
-async fn bind(address: SocketAddr) -> TcpListener {
-    let mut is_logged = false;
-    loop {
-        match TcpListener::bind(address).await {
-            Ok(listener) => return listener,
-            Err(error) if !is_logged => {
-                tracing::warn!(%error, %address, "cannot send images to other nodes; trying again");
-                is_logged = true;
-            }
-            Err(_) => {}
-        }
-        tokio::time::sleep(BIND_RETRY).await;
+        let service = ImageSourceServer::new(source).max_decoding_message_size(REQUEST_BYTES_MAX);
+        Routes::new(service)
     }
 }
 
@@ -100,7 +61,8 @@ impl ImageSource for Source {
         &self,
         request: Request<v1::ImageName>,
     ) -> Result<Response<v1::StoredImage>, Status> {
-        check_caller(&request, &self.networks)?;
+        check_caller(&request, &self.peers)?;
+
         let found = self.docker.stored_image(&request.get_ref().reference).await;
         let found = found.map_err(|error| Status::unavailable(error.to_string()))?;
         let exports = (EXPORTS_MAX - self.exports.available_permits()) as u32;
@@ -112,7 +74,8 @@ impl ImageSource for Source {
     type ExportStream = Parts;
 
     async fn export(&self, request: Request<v1::ExportRequest>) -> Result<Response<Parts>, Status> {
-        check_caller(&request, &self.networks)?;
+        check_caller(&request, &self.peers)?;
+
         let v1::ExportRequest {
             id,
             skipped_layers,
@@ -204,17 +167,13 @@ impl Source {
     }
 }
 
-fn check_caller<T>(request: &Request<T>, networks: &Networks) -> Result<(), Status> {
-    match &runtime::net::Client::of(request.extensions()).caller {
-        Caller::Member(it) if networks.is_member(it) => Ok(()),
-        Caller::Member(_)
-        | Caller::Local
-        | Caller::Unknown
-        | Caller::Expired(_)
-        | Caller::Operator(_) => Err(Status::unauthenticated(
+fn check_caller<T>(request: &Request<T>, peers: &Peers) -> Result<(), Status> {
+    if !peers.is_from_member(request) {
+        return Err(Status::unauthenticated(
             "only nodes of the cluster can copy images",
-        )),
+        ));
     }
+    Ok(())
 }
 
 /// Ends early if no receiver is left.

@@ -26,7 +26,7 @@ pub(super) fn missing_bytes(image: &v1::StoredImage, known_layers: usize) -> u64
 
 impl Images {
     /// Volumes and logs fill the disk too.
-    pub(super) async fn keep_space_free(self) {
+    pub(crate) async fn keep_space_free(self) {
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
             Box::pin(self.remove_unused(0)).await;

@@ -1,4 +1,4 @@
-//! Limits how fast this node sends images, so that its services keep a part of the connection.
+//! Limits how fast this node sends data, so that its services keep a part of the connection.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -6,15 +6,15 @@ use tokio::time::Instant;
 
 /// Clones share the limit.
 #[derive(Debug, Clone)]
-pub(super) struct Bandwidth {
-    /// `None`: no limit.
+pub(crate) struct Bandwidth {
+    /// `None` means that there is no limit.
     bytes_per_second: Option<u64>,
     /// When all bytes so far are sent.
     free_at: Arc<Mutex<Instant>>,
 }
 
 impl Bandwidth {
-    pub(super) fn new(bytes_per_second: Option<u64>) -> Bandwidth {
+    pub(crate) fn new(bytes_per_second: Option<u64>) -> Bandwidth {
         let bytes_per_second = bytes_per_second.filter(|it| *it > 0);
         Bandwidth {
             bytes_per_second,
@@ -23,13 +23,13 @@ impl Bandwidth {
     }
 
     /// Waits until the node may send so many bytes.
-    pub(super) async fn wait(&self, bytes: usize) {
+    pub(crate) async fn wait(&self, bytes: usize) {
         if let Some(start) = self.reserve(bytes, Instant::now()) {
             tokio::time::sleep_until(start).await;
         }
     }
 
-    /// Returns when the node may send the bytes. `None`: at once.
+    /// Returns when the node may send the bytes. `None` means at once.
     fn reserve(&self, bytes: usize, now: Instant) -> Option<Instant> {
         let duration = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second? as f64);
         // Each change is complete, so the value is valid even after a panic.

@@ -1,0 +1,24 @@
+//! The settings with which a node starts its agent.
+
+use crate::network::UnresponsivePeers;
+use crate::usage::Usage;
+use common::{ClusterId, NodeId, node::NodeKind};
+use runtime::command_line::ImageOptions;
+use std::{net::SocketAddr, path::PathBuf};
+
+#[derive(Debug, Clone)]
+pub struct AgentConfig {
+    pub node: NodeId,
+    pub cluster: ClusterId,
+    pub kind: NodeKind,
+    /// Where other nodes reach this node.
+    pub address: SocketAddr,
+    /// Must be on a tmpfs, so that a reboot empties it.
+    pub run_dir: PathBuf,
+    /// Survives a reboot.
+    pub data_dir: PathBuf,
+    pub managers: Vec<String>,
+    pub images: ImageOptions,
+    pub usage: Usage,
+    pub unresponsive_peers: UnresponsivePeers,
+}
