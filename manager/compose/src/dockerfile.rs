@@ -4,8 +4,8 @@ use crate::passes::interpolate::expand;
 use common::image::ImageRef;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The images in `FROM`, `COPY --from`, `RUN --mount` and `# syntax`, up to the stage `target`.
-/// `arguments`: the values of `--build-arg`.
+/// Returns the images in `FROM`, `COPY --from`, `RUN --mount` and `# syntax`, up to the stage
+/// `target`. `arguments` are the values of `--build-arg`.
 pub fn base_images(
     dockerfile: &str,
     arguments: &BTreeMap<String, String>,
@@ -23,8 +23,9 @@ pub fn base_images(
         let Some((command, words)) = words.split_first() else {
             continue;
         };
-        let (flags, words) =
-            words.split_at(words.iter().take_while(|it| it.starts_with("--")).count());
+
+        let flag_count = words.iter().take_while(|it| it.starts_with("--")).count();
+        let (flags, words) = words.split_at(flag_count);
         let is_image =
             |it: &&str| !stages.contains(&it.to_lowercase()) && it.parse::<u32>().is_err();
         match (command.to_uppercase().as_str(), words) {
@@ -39,8 +40,12 @@ pub fn base_images(
             ("FROM", [_, "import", ..]) => {}
             ("FROM", _) if stages.contains(&target.to_lowercase()) => break,
             ("FROM", [image, stage @ ..]) => {
-                names.extend(Some(*image).filter(is_image).map(str::to_owned));
-                stages.extend(stage.last().map(|it| it.to_lowercase()));
+                if is_image(image) {
+                    names.push((*image).to_owned());
+                }
+                if let Some(stage) = stage.last() {
+                    stages.insert(stage.to_lowercase());
+                }
             }
             ("COPY" | "RUN", _) => {
                 let options = flags.iter().flat_map(|it| it.split(','));
@@ -50,10 +55,11 @@ pub fn base_images(
             _ => {}
         }
     }
+
     names.iter().filter_map(|it| it.parse().ok()).collect()
 }
 
-/// The image that reads the Dockerfile.
+/// Returns the image that interprets the Dockerfile, from the directive `# syntax=IMAGE`.
 fn syntax(dockerfile: &str) -> Option<String> {
     let mut directives = dockerfile
         .lines()
@@ -63,6 +69,7 @@ fn syntax(dockerfile: &str) -> Option<String> {
         .map(|(_, image)| image.trim().to_owned())
 }
 
+/// Removes comments, and joins the lines that end with a backslash.
 fn instructions(dockerfile: &str) -> Vec<String> {
     let lines = dockerfile
         .lines()

@@ -45,7 +45,7 @@ impl IgnoreRules {
         )
     }
 
-    /// `path`: relative to the context, with `/` between its names.
+    /// The path must be relative to the context, with `/` between its names.
     pub fn is_ignored(&self, path: &str) -> bool {
         let matching = self.0.iter().rev().find(|rule| {
             let parents = path.match_indices('/').map(|(at, _)| &path[..at]);
@@ -80,8 +80,13 @@ impl Rule {
                 name => names.push(name),
             }
         }
+
         let pattern = names.join("/");
-        (!pattern.is_empty()).then(|| Rule {
+        if pattern.is_empty() {
+            return None;
+        }
+
+        Some(Rule {
             parts: parts(&pattern),
             pattern,
             is_exception,
@@ -121,6 +126,7 @@ fn parts(pattern: &str) -> Vec<Part> {
             other => Part::Character(other),
         });
     }
+
     parts
 }
 
@@ -135,7 +141,7 @@ fn one_of(rest: &mut Peekable<Chars<'_>>) -> Part {
 }
 
 impl Part {
-    /// The positions behind this part, from the positions before it.
+    /// Returns which positions of the path can be reached behind this part, given those before it.
     fn advance(&self, reached: &[bool], path: &[char]) -> Vec<bool> {
         let single = |is_match: &dyn Fn(char) -> bool| -> Vec<bool> {
             let next = path
@@ -144,6 +150,7 @@ impl Part {
                 .map(|(it, reached)| *reached && is_match(*it));
             std::iter::once(false).chain(next).collect()
         };
+
         match self {
             Part::Character(character) => single(&|it| it == *character),
             Part::AnyCharacter => single(&|it| it != '/'),

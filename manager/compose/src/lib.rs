@@ -3,11 +3,15 @@
 //! Contract: no IO, no clock, no random numbers, no async. The caller provides files through
 //! [`FileReader`] and variables through [`Request`].
 //!
-//! Each pass is a module. In order: `parse` (YAML with aliases and `<<`), `interpolate`,
-//! `short_syntax` (converts the short syntax to the long syntax), `extends`, `merge` (several
-//! files), `include`, `select` (profiles and selected services), `references` (undefined names),
-//! `schema` (unknown and unsupported keys), `resolve` (paths and env files), `read` (types) and
-//! `spec` (service specs for the cluster).
+//! The folders follow the way of a file:
+//!
+//! 1. `yaml` parses it, with aliases and `<<`.
+//! 2. `passes` makes one self-contained tree: `interpolate`, `short_syntax`, `extends`, `merge`,
+//!    `include`, `select` (profiles and services), `references` (undefined names) and `resolve`
+//!    (paths and env files).
+//! 3. `schema` reports unknown and unsupported keys.
+//! 4. `read` converts the tree to the types of `model`.
+//! 5. `spec` converts the model to specs for the cluster.
 //!
 //! Every YAML node keeps its source position. The position also determines the base directory of
 //! relative paths and the variables of its file. `KEYS.md` lists the supported keys.

@@ -7,9 +7,10 @@ use crate::passes::{include, interpolate, merge, references, resolve, select};
 use crate::problem::{Fault, Problem, Problems, Report, quote};
 use crate::request::{FileReader, Request, STANDARD_INPUT, Strictness};
 use crate::source::{Position, Sources, tidy};
-use crate::yaml::node::{Value, YamlNode};
+use crate::yaml::node::YamlNode;
 use crate::yaml::render;
 use crate::{read, schema};
+use std::path::Path;
 use std::rc::Rc;
 
 #[derive(Debug)]
@@ -42,18 +43,19 @@ impl Loaded {
         let mut node = &self.resolved;
         let mut at = node.at;
         for key in path {
-            (node, at) = match &node.value {
-                Value::Map(map) => match map.get(*key) {
-                    Some(entry) => (&entry.node, entry.at),
-                    None => break,
-                },
-                Value::List(list) => match key.parse().ok().and_then(|it: usize| list.get(it)) {
-                    Some(item) => (item, item.at),
-                    None => break,
-                },
-                Value::Null | Value::Text(_) => break,
-            };
+            if let Some(entry) = node.as_map().and_then(|map| map.get(*key)) {
+                node = &entry.node;
+                at = entry.at;
+            } else if let Ok(index) = key.parse::<usize>()
+                && let Some(item) = node.as_list().and_then(|list| list.get(index))
+            {
+                node = item;
+                at = item.at;
+            } else {
+                break;
+            }
         }
+
         at
     }
 
@@ -72,6 +74,7 @@ pub fn load(request: &Request, files: &dyn FileReader) -> Result<Loaded, Problem
     } = loader;
     let outcome = report.ok(outcome);
     let warnings = report.finish(&sources, request.strictness)?;
+
     // A failed load adds an error to the report, and `finish` returns errors.
     let (project, resolved) = outcome.expect("a load without errors returns a project");
     Ok(Loaded {
@@ -102,40 +105,49 @@ fn unescape(text: &str) -> String {
     text.replace("$$", "$")
 }
 
-/// Without the values of variables, nothing can be checked. `extends` is not resolved.
+/// Only merges the files. Without the values of variables, nothing can be checked, and `extends`
+/// is not resolved.
 pub fn merge_only(request: &Request, files: &dyn FileReader) -> Result<Merged, Problems> {
     let mut loader = Loader::new(request, files);
-    let tree = file_context(&mut loader, request).and_then(|context| {
-        let files = request
-            .files
-            .iter()
-            .map(|it| loader.parsed(&loader.absolute(it), &context, None));
-        let files: Vec<YamlNode> = files.collect::<Result<_, _>>()?;
-        Ok(files
-            .into_iter()
-            .reduce(merge::merge_files)
-            .expect("`file_context` requires a file"))
-    });
-    let tree = loader.report.ok(tree);
+    let outcome = parse_and_merge(&mut loader, request);
+    let tree = loader.report.ok(outcome);
     loader.report.finish(&loader.sources, request.strictness)?;
+
     let mut tree = tree.expect("a failure is an error in the report");
     merge::apply_removals(&mut tree);
     Ok(Merged(tree))
 }
 
+fn parse_and_merge(loader: &mut Loader<'_>, request: &Request) -> Result<YamlNode, Fault> {
+    let context = file_context(loader, request)?;
+
+    let mut files = Vec::new();
+    for path in &request.files {
+        let path = loader.absolute(path);
+        files.push(loader.parsed(&path, &context, None)?);
+    }
+
+    let merged = files.into_iter().reduce(merge::merge_files);
+    Ok(merged.expect("`file_context` requires a file"))
+}
+
 fn project(loader: &mut Loader<'_>, request: &Request) -> Result<(Project, YamlNode), Fault> {
     let context = file_context(loader, request)?;
     let (context, name) = name(loader, request, context)?;
+
     let mut tree = loader.merged(&request.files, &context, None)?;
     include::include(loader, &mut tree, &context, &[])?;
     merge::apply_removals(&mut tree);
+
     let profiles = profiles(request, &context.environment);
     select::select(&mut tree, &request.services, &profiles, &loader.report);
     references::check(&tree, &loader.report);
     select::drop_unused(&mut tree);
+
     schema::check(&tree, &schema::TOP, &loader.report);
     resolve::resolve(loader, &mut tree, &name)?;
     let project = read::project(&tree, &name, &loader.sources, &loader.report);
+
     schema::prune(&mut tree, &schema::TOP);
     resolve::remove_profiles(&mut tree);
     Ok((project, tree))
@@ -145,6 +157,7 @@ fn file_context(loader: &mut Loader<'_>, request: &Request) -> Result<FileContex
     let Some(first) = request.files.first() else {
         return Err(Fault::named_at(None, "no compose file given").hint("pass one with -c FILE"));
     };
+
     let first_directory = match first.to_str() {
         Some(STANDARD_INPUT) => request.current_directory.clone(),
         Some(_) | None => parent(&request.current_directory.join(first)),
@@ -172,26 +185,12 @@ fn name(
         Some(stack) => Some((stack.clone(), None)),
         None => name_in_files(loader, request, &context)?,
     };
-    let from_variable = || {
-        context
-            .environment
-            .get("COMPOSE_PROJECT_NAME")
-            .map(|it| (it.to_owned(), None))
-    };
-    let from_directory = || {
-        let name = context
-            .directory
-            .file_name()?
-            .to_string_lossy()
-            .to_lowercase();
-        let name = name.replace(
-            |it: char| !it.is_ascii_alphanumeric() && !"-_".contains(it),
-            "",
-        );
-        let name = name.trim_matches(['-', '_']);
-        (!name.is_empty()).then(|| (name.to_owned(), None))
-    };
-    let Some((name, at)) = given.or_else(from_variable).or_else(from_directory) else {
+    let (name, at) = given.unzip();
+    let at = at.flatten();
+
+    let variable = context.environment.get("COMPOSE_PROJECT_NAME");
+    let name = name.or_else(|| variable.map(str::to_owned));
+    let Some(name) = name.or_else(|| name_of_directory(&context.directory)) else {
         let hint = "pass it on the command line, or set a top-level `name:` in the compose file";
         return Err(Fault::named_at(None, "the stack has no name").hint(hint));
     };
@@ -199,12 +198,22 @@ fn name(
         let text = format!("{} is not a valid stack name: {}", quote(&name), bad.reason);
         return Err(Fault::named_at(at, text));
     }
+
     let environment = Rc::new(context.environment.with("COMPOSE_PROJECT_NAME", &name));
     let context = FileContext {
         environment,
         directory: context.directory,
     };
     Ok((context, name))
+}
+
+/// Derives a stack name from the name of a directory, by leaving out the invalid characters.
+fn name_of_directory(directory: &Path) -> Option<String> {
+    let mut name = directory.file_name()?.to_string_lossy().to_lowercase();
+    name.retain(|it| it.is_ascii_alphanumeric() || "-_".contains(it));
+
+    let name = name.trim_matches(['-', '_']);
+    (!name.is_empty()).then(|| name.to_owned())
 }
 
 fn name_in_files(
@@ -224,11 +233,12 @@ fn name_in_files(
         if report.has_errors() {
             loader.report.append(report);
         }
-        found = name
-            .as_text()
-            .map(|text| (text.to_owned(), Some(name.at)))
-            .or(found);
+
+        if let Some(text) = name.as_text() {
+            found = Some((text.to_owned(), Some(name.at)));
+        }
     }
+
     Ok(found)
 }
 
@@ -236,6 +246,7 @@ fn profiles(request: &Request, environment: &Environment) -> Vec<String> {
     if !request.profiles.is_empty() {
         return request.profiles.clone();
     }
+
     let given = environment.get("COMPOSE_PROFILES").unwrap_or_default();
     given
         .split(',')

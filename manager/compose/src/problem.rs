@@ -36,6 +36,7 @@ impl fmt::Display for Problem {
         if let Some(location) = &self.at {
             write!(f, "{location}: ")?;
         }
+
         f.write_str(&self.text)?;
         match &self.hint {
             Some(hint) => write!(f, "; {hint}"),
@@ -124,7 +125,13 @@ impl Report {
 
     /// Reports the error, if there is one.
     pub(crate) fn ok<T>(&self, result: Result<T, Fault>) -> Option<T> {
-        result.map_err(|fault| self.error(fault)).ok()
+        match result {
+            Ok(value) => Some(value),
+            Err(fault) => {
+                self.error(fault);
+                None
+            }
+        }
     }
 
     pub(crate) fn append(&self, other: Report) {
@@ -155,20 +162,25 @@ impl Report {
                 .map(|it| it.into_problem(sources))
                 .collect()
         };
-        let (mut errors, mut warnings) = (self.errors.into_inner(), self.warnings.into_inner());
+
+        let mut errors = self.errors.into_inner();
+        let mut warnings = self.warnings.into_inner();
         if strictness == Strictness::Strict {
             errors.append(&mut warnings);
         }
+
         warnings.sort();
         warnings.dedup();
         if errors.is_empty() {
             return Ok(located(warnings));
         }
+
         // If several passes report the same position, the first error is closest to the cause.
         errors.sort_by_key(|it| it.at);
         errors.dedup_by(|later, first| {
             later == first || (later.at.is_some() && later.at == first.at)
         });
+
         let left_out = errors.len().saturating_sub(PROBLEMS_MAX);
         errors.truncate(PROBLEMS_MAX);
         warnings.truncate(PROBLEMS_MAX);

@@ -3,6 +3,7 @@
 mod automation;
 mod deploy;
 mod fields;
+mod invalid_value;
 mod mounts;
 mod network;
 mod options;
@@ -23,6 +24,7 @@ pub(crate) fn project(tree: &YamlNode, name: &str, sources: &Sources, report: &R
         let fault = Fault::new(top.at, "the compose file defines no services");
         report.error(fault.hint("add them under `services:`"));
     }
+
     let mut project = Project {
         name: name.to_owned(),
         context: top.non_empty_text("x-context"),
@@ -32,6 +34,7 @@ pub(crate) fn project(tree: &YamlNode, name: &str, sources: &Sources, report: &R
         configs: top.each("configs", |key, it| top::config(name, key, it)),
         secrets: top.each("secrets", |key, it| top::config(name, key, it)),
     };
+
     let needs_default = project.services.values().any(|service| {
         matches!(&service.network, ServiceNetwork::Attached { networks, .. }
             if networks.contains_key("default"))
@@ -40,5 +43,6 @@ pub(crate) fn project(tree: &YamlNode, name: &str, sources: &Sources, report: &R
         let network = top::network(name, "default", &top.empty("networks"));
         project.networks.insert("default".to_owned(), network);
     }
+
     project
 }

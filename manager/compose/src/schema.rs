@@ -68,10 +68,14 @@ pub(crate) fn check(node: &YamlNode, object: &'static Object, report: &Report) {
             (Key::Ignored(reason), _) => report.warn(fault(format!("ignored: {reason}"))),
             (Key::Mapping(below), _) => check(&entry.node, below, report),
             (Key::Named(below), Value::Map(map)) => {
-                map.values().for_each(|it| check(&it.node, below, report));
+                for named in map.values() {
+                    check(&named.node, below, report);
+                }
             }
             (Key::List(below), Value::List(list)) => {
-                list.iter().for_each(|it| check(it, below, report));
+                for item in list {
+                    check(item, below, report);
+                }
             }
             // `read` reports the wrong type.
             (Key::Value | Key::Flag | Key::Named(_) | Key::List(_), _) => {}
@@ -89,13 +93,18 @@ pub(crate) fn prune(node: &mut YamlNode, object: &'static Object) {
             (Some(Key::Flag), _) => normalize_flag(&mut entry.node),
             (Some(Key::Mapping(below)), _) => prune(&mut entry.node, below),
             (Some(Key::Named(below)), Value::Map(map)) => {
-                map.values_mut().for_each(|it| prune(&mut it.node, below));
+                for named in map.values_mut() {
+                    prune(&mut named.node, below);
+                }
             }
             (Some(Key::List(below)), Value::List(list)) => {
-                list.iter_mut().for_each(|it| prune(it, below));
+                for item in list {
+                    prune(item, below);
+                }
             }
             (Some(Key::Value | Key::Named(_) | Key::List(_)), _) => {}
         }
+
         true
     });
 }
@@ -111,6 +120,7 @@ fn report_unknown(name: &str, entry: &Entry, object: &'static Object, report: &R
     if report.is_full() {
         return;
     }
+
     let names = object.keys().map(|(name, _)| name);
     if name.starts_with("x-") {
         // Any extension is allowed. One that resembles an extension of skep is probably a typo.
@@ -122,6 +132,7 @@ fn report_unknown(name: &str, entry: &Entry, object: &'static Object, report: &R
         }
         return;
     }
+
     let mut fault = Fault::new(
         entry.at,
         format!("unknown key {} in {}", quote(name), object.name),
@@ -131,6 +142,7 @@ fn report_unknown(name: &str, entry: &Entry, object: &'static Object, report: &R
     if let Some(parent) = parents.into_iter().find(|it| it.key(name).is_some()) {
         fault = fault.hint(format!("it belongs in {}", parent.name));
     }
+
     fault = fault.suggest(name, names);
     // In version 1 files, services were top-level keys.
     let is_service = entry
@@ -138,9 +150,10 @@ fn report_unknown(name: &str, entry: &Entry, object: &'static Object, report: &R
         .get("image")
         .or(entry.node.get("build"))
         .is_some();
-    if object.name == TOP.name && is_service {
+    if std::ptr::eq(object, &TOP) && is_service {
         fault = fault.hint("to define a service, put it under `services:`");
     }
+
     report.error(fault);
 }
 
@@ -162,6 +175,7 @@ fn collect_keys(object: &'static Object, path: &str, found: &mut BTreeMap<String
         if let Some((below, separator)) = below {
             collect_keys(below, &format!("{path}{name}{separator}"), found);
         }
+
         found.insert(format!("{path}{name}"), key);
     }
 }

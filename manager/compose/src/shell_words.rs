@@ -23,6 +23,7 @@ pub fn split(text: &str) -> Result<Vec<String>, &'static str> {
             c => word.get_or_insert_default().push(c),
         }
     }
+
     words.extend(word);
     Ok(words)
 }

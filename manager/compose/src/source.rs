@@ -95,5 +95,6 @@ pub(crate) fn tidy(path: &Path) -> PathBuf {
             | Component::Normal(_) => clean.push(component),
         }
     }
+
     clean
 }

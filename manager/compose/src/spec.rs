@@ -44,13 +44,16 @@ pub fn services(loaded: &Loaded, node: Option<NodeId>) -> Result<Specs, Problems
         }
         .spec()
     };
+
     let services: Vec<ServiceSpec> = loaded.project.services.iter().filter_map(convert).collect();
+
     let networks = networks::networks(loaded, &report);
     let unsupported_options = networks.iter().flat_map(|it| it.unsupported_options());
     let unsupported_options: BTreeSet<String> = unsupported_options.collect();
-    unsupported_options
-        .into_iter()
-        .for_each(|it| report.warn(Fault::named_at(None, it)));
+    for text in unsupported_options {
+        report.warn(Fault::named_at(None, text));
+    }
+
     let warnings = loaded.finish(report)?;
     Ok(Specs {
         services,

@@ -29,20 +29,22 @@ pub(crate) fn parse(
     if bytes.len() > FILE_BYTES_MAX {
         return Err(Fault::new(file.start(), "the file is larger than 1 MiB"));
     }
+
     let text = std::str::from_utf8(bytes)
         .map_err(|_| Fault::new(file.start(), "the file is not UTF-8"))?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let (assignments, variables) = (Vec::new(), BTreeMap::new());
-    Reader {
+
+    let reader = Reader {
         file,
         format,
         environment,
         report,
-        assignments,
-        variables,
+        assignments: Vec::new(),
+        variables: BTreeMap::new(),
         size_bytes: 0,
-    }
-    .run(text)
+    };
+
+    reader.run(text)
 }
 
 struct Reader<'a> {
@@ -69,16 +71,18 @@ impl Reader<'_> {
             line += rest[..length].matches('\n').count() as u32;
             rest = &rest[length..];
         }
+
         Ok(self.assignments)
     }
 
     /// Reads one line, or several if a quoted value spans lines. Returns the number of bytes read.
     fn read_assignment(&mut self, text: &str, at: Position) -> Result<usize, Fault> {
-        let end = text.find('\n').map_or(text.len(), |end| end + 1);
+        let end = line_end(text, 0);
         let line = text[..end].trim();
         if line.is_empty() || line.starts_with('#') {
             return Ok(end);
         }
+
         let line = line.strip_prefix("export ").unwrap_or(line);
         let (name, is_set) = match line.split_once('=') {
             Some((name, _)) => (name.trim(), true),
@@ -91,10 +95,12 @@ impl Reader<'_> {
                     .hint("write NAME=value, or start a comment with #"),
             );
         }
+
         if !is_set {
             self.assignments.push((name.to_owned(), None));
             return Ok(end);
         }
+
         let begin = text.find('=').map_or(end, |equals| equals + 1);
         let (value, length) = match self.format {
             Format::Raw => (
@@ -103,55 +109,67 @@ impl Reader<'_> {
             ),
             Format::Compose => self.value(text, begin, at)?,
         };
+
         self.size_bytes += name.len() + value.len();
         if self.size_bytes > VALUES_BYTES_MAX {
             let text = "the values are larger than 4 MiB after expanding variables";
             return Err(Fault::new(at, text));
         }
+
         self.variables.insert(name.to_owned(), value.clone());
         self.assignments.push((name.to_owned(), Some(value)));
         Ok(length)
     }
 
+    /// Reads the value that starts at `begin`. Returns it with the end of its last line.
     fn value(&self, text: &str, begin: usize, at: Position) -> Result<(String, usize), Fault> {
         let blanks = text[begin..].find(|c| c != ' ' && c != '\t').unwrap_or(0);
         let begin = begin + blanks;
-        let quoted = text[begin..]
-            .chars()
-            .next()
-            .filter(|first| matches!(first, '"' | '\''));
-        let Some(quote_mark) = quoted else {
-            let end = text[begin..]
-                .find('\n')
-                .map_or(text.len(), |end| begin + end + 1);
-            let plain = text[begin..end].trim_end();
-            let comment = [" #", "\t#"].iter().filter_map(|it| plain.find(it)).min();
-            let plain = comment.map_or(plain, |comment| plain[..comment].trim_end());
-            let plain = if plain.starts_with('#') && blanks > 0 {
-                ""
-            } else {
-                plain
-            };
-            return Ok((self.interpolated(plain, at)?, end));
+        if let Some(quote_mark @ ('"' | '\'')) = text[begin..].chars().next() {
+            return self.quoted_value(text, begin, quote_mark, at);
+        }
+
+        // A `#` starts a comment only after a blank.
+        let end = line_end(text, begin);
+        let mut plain = text[begin..end].trim_end();
+        if blanks > 0 && plain.starts_with('#') {
+            plain = "";
+        } else if let Some(comment) = [" #", "\t#"].iter().filter_map(|it| plain.find(it)).min() {
+            plain = plain[..comment].trim_end();
+        }
+
+        Ok((self.interpolated(plain, at)?, end))
+    }
+
+    /// `begin` is the index of the opening quote.
+    fn quoted_value(
+        &self,
+        text: &str,
+        begin: usize,
+        quote_mark: char,
+        at: Position,
+    ) -> Result<(String, usize), Fault> {
+        let Some(length) = closing_quote(&text[begin + 1..], quote_mark) else {
+            return Err(Fault::new(at, "missing closing quote"));
         };
-        let length = closing_quote(&text[begin + 1..], quote_mark)
-            .ok_or_else(|| Fault::new(at, "missing closing quote"))?;
+
         let inner = &text[begin + 1..begin + 1 + length];
+
         let after = begin + length + 2;
-        let end = text[after..]
-            .find('\n')
-            .map_or(text.len(), |end| after + end + 1);
+        let end = line_end(text, after);
         let tail = text[after..end].trim();
         if !tail.is_empty() && !tail.starts_with('#') {
             let text = format!("unexpected {} after the closing quote", quote(tail));
             return Err(Fault::new(at, text));
         }
-        let value = match quote_mark {
-            // `\$` is a literal dollar sign, which interpolation writes as `$$`.
-            '"' => unescape(&self.interpolated(&inner.replace("\\$", "$$"), at)?),
-            _ => inner.replace("\\'", "'"),
-        };
-        Ok((value, end))
+
+        if quote_mark == '\'' {
+            return Ok((inner.replace("\\'", "'"), end));
+        }
+
+        // `\$` is a literal dollar sign, which interpolation writes as `$$`.
+        let expanded = self.interpolated(&inner.replace("\\$", "$$"), at)?;
+        Ok((unescape(&expanded), end))
     }
 
     fn interpolated(&self, value: &str, at: Position) -> Result<String, Fault> {
@@ -162,6 +180,13 @@ impl Reader<'_> {
     }
 }
 
+/// Returns the index behind the first line break after `from`, or the length of the text.
+fn line_end(text: &str, from: usize) -> usize {
+    text[from..]
+        .find('\n')
+        .map_or(text.len(), |it| from + it + 1)
+}
+
 fn closing_quote(text: &str, quote_mark: char) -> Option<usize> {
     let mut escaped = false;
     for (at, c) in text.char_indices() {
@@ -170,26 +195,29 @@ fn closing_quote(text: &str, quote_mark: char) -> Option<usize> {
         }
         escaped = c == '\\' && !escaped;
     }
+
     None
 }
 
 fn unescape(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
-    let mut rest = text.chars();
+    let mut rest = text.chars().peekable();
     while let Some(c) = rest.next() {
-        match (c, if c == '\\' { rest.clone().next() } else { None }) {
-            ('\\', Some(escape @ ('n' | 'r' | 't' | '\\' | '"'))) => {
-                rest.next();
-                plain.push(match escape {
-                    'n' => '\n',
-                    'r' => '\r',
-                    't' => '\t',
-                    other => other,
-                });
-            }
-            (c, _) => plain.push(c),
+        if c != '\\' {
+            plain.push(c);
+            continue;
         }
+
+        let escape = rest.next_if(|it| matches!(it, 'n' | 'r' | 't' | '\\' | '"'));
+        plain.push(match escape {
+            Some('n') => '\n',
+            Some('r') => '\r',
+            Some('t') => '\t',
+            Some(other) => other,
+            None => '\\',
+        });
     }
+
     plain
 }
 

@@ -20,6 +20,7 @@ pub(crate) fn include(
     let Some(include) = tree.as_map_mut().and_then(|map| map.remove("include")) else {
         return Ok(());
     };
+
     let list = match &include.node.value {
         Value::List(list) => list.as_slice(),
         Value::Null => &[],
@@ -27,6 +28,7 @@ pub(crate) fn include(
             return Err(Fault::new(include.at, "`include` must be a list of files"));
         }
     };
+
     for entry in list {
         schema::check(entry, &schema::INCLUDE, &loader.report);
         let mut included = load(loader, entry, context, chain)?;
@@ -37,6 +39,7 @@ pub(crate) fn include(
         // Report the remaining keys: they would be dropped without a message.
         schema::check(&included, &schema::TOP, &loader.report);
     }
+
     Ok(())
 }
 
@@ -49,18 +52,18 @@ fn load(
     let sources = &loader.sources;
     let resolve = |key: &str| -> Option<Vec<PathBuf>> {
         let node = entry.get(key)?;
-        Some(
-            texts(node)
-                .into_iter()
-                .map(|text| sources.resolve(node.at, text))
-                .collect(),
-        )
+        let given = texts(node).into_iter();
+        Some(given.map(|it| sources.resolve(node.at, it)).collect())
     };
+
     let paths = resolve("path").unwrap_or_default();
-    let (directories, env_files) = (resolve("project_directory"), resolve("env_file"));
+    let directories = resolve("project_directory");
+    let env_files = resolve("env_file");
+
     let Some(first) = paths.first() else {
         return Err(Fault::new(entry.at, "an `include` entry needs a `path`"));
     };
+
     if let Some(again) = paths.iter().find(|path| chain.contains(path)) {
         let name = again
             .file_name()
@@ -70,10 +73,12 @@ fn load(
         let text = format!("circular `include`: {} includes itself", quote(&name));
         return Err(Fault::new(entry.at, text));
     }
+
     if chain.len() > DEPTH_MAX {
         let text = format!("`include` is nested more than {DEPTH_MAX} levels deep");
         return Err(Fault::new(entry.at, text));
     }
+
     let directory = directories
         .unwrap_or_default()
         .pop()
@@ -81,6 +86,7 @@ fn load(
     // The variables of the including project override those in the env files of the included one.
     let context = loader.context(&context.environment, directory, env_files, Some(entry.at))?;
     let mut tree = loader.merged(&paths, &context, Some(entry.at))?;
+
     let mut chain = chain.to_vec();
     chain.extend(paths);
     include(loader, &mut tree, &context, &chain)?;
@@ -106,10 +112,12 @@ fn move_resources(
     let Some(source) = included.as_map_mut().and_then(|map| map.remove(kind)) else {
         return;
     };
+
     let at = source.at;
     let Value::Map(source) = source.node.value else {
         return;
     };
+
     let Some(map) = tree.as_map_mut() else { return };
     let empty = || Entry {
         at,
@@ -119,9 +127,11 @@ fn move_resources(
     if target.node.is_null() {
         target.node.value = Value::Map(Map::new());
     }
+
     let Some(target) = target.node.as_map_mut() else {
         return;
     };
+
     for (name, entry) in source {
         match target.get(&name) {
             // The same file can be included more than once.

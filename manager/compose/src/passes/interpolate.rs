@@ -5,6 +5,7 @@ use crate::problem::{Fault, Report, quote};
 use crate::source::Position;
 use crate::yaml::budget::{Budget, cost_of_text};
 use crate::yaml::node::{Value, YamlNode};
+use std::fmt;
 
 /// Nesting limit for defaults. Each level is a recursive call.
 const DEPTH_MAX: usize = 16;
@@ -26,8 +27,8 @@ pub(crate) fn interpolate(
             }
             let lookup = |name: &str| environment.get(name).map(str::to_owned);
             let hint = "defaulting to a blank string";
-            if let Some(expanded) = report.ok(expand_at(node.at, &text.text, &lookup, hint, report))
-            {
+            let outcome = expand_at(node.at, &text.text, &lookup, hint, report);
+            if let Some(expanded) = report.ok(outcome) {
                 budget.spend(node.at, cost_of_text(&expanded))?;
                 text.text = expanded;
             }
@@ -43,6 +44,7 @@ pub(crate) fn interpolate(
             }
         }
     }
+
     Ok(())
 }
 
@@ -54,7 +56,7 @@ pub(crate) fn expand_at(
     hint: &str,
     report: &Report,
 ) -> Result<String, Fault> {
-    let expanded = expand(text, lookup).map_err(|reason| Fault::new(at, reason))?;
+    let expanded = expand(text, lookup).map_err(|error| Fault::new(at, error.to_string()))?;
     for name in expanded.unset {
         let text = format!("variable {} is not set", quote(&name));
         report.warn(Fault::new(at, text).hint(hint));
@@ -69,10 +71,51 @@ pub(crate) struct Expanded {
     unset: Vec<String>,
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ExpandError {
+    #[error("variable defaults are nested more than {DEPTH_MAX} levels deep")]
+    TooDeep,
+    #[error("the value is longer than 1 MiB after expanding variables")]
+    TooLong,
+    #[error("missing closing brace in {}", quote(.0))]
+    UnclosedBrace(String),
+    #[error(
+        "invalid interpolation format {}; use ${{A}}, ${{A:-default}}, ${{A:?error}}, \
+         ${{A:+replacement}}, or $$ for a literal $",
+        quote(.0)
+    )]
+    InvalidFormat(String),
+    #[error(transparent)]
+    Missing(MissingVariable),
+}
+
+/// The variable of `${NAME?message}` or `${NAME:?message}` has no value.
+#[derive(Debug, thiserror::Error)]
+pub(crate) struct MissingVariable {
+    name: String,
+    empty_is_unset: bool,
+    message: String,
+}
+
+impl fmt::Display for MissingVariable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "required variable {} is not set", quote(&self.name))?;
+        if self.empty_is_unset {
+            f.write_str(" or is empty")?;
+        }
+
+        if !self.message.is_empty() {
+            write!(f, ": {}", quote(&self.message).trim_matches('`'))?;
+        }
+
+        Ok(())
+    }
+}
+
 /// Returns the value of a variable.
 pub(crate) type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-pub(crate) fn expand(text: &str, lookup: Lookup<'_>) -> Result<Expanded, String> {
+pub(crate) fn expand(text: &str, lookup: Lookup<'_>) -> Result<Expanded, ExpandError> {
     let mut expanded = Expanded::default();
     expand_into(text, lookup, &mut expanded, 0)?;
     Ok(expanded)
@@ -83,12 +126,11 @@ fn expand_into(
     lookup: Lookup<'_>,
     expanded: &mut Expanded,
     depth: usize,
-) -> Result<(), String> {
+) -> Result<(), ExpandError> {
     if depth > DEPTH_MAX {
-        return Err(format!(
-            "variable defaults are nested more than {DEPTH_MAX} levels deep"
-        ));
+        return Err(ExpandError::TooDeep);
     }
+
     let mut rest = text;
     while let Some(dollar) = rest.find('$') {
         push(expanded, &rest[..dollar])?;
@@ -97,8 +139,9 @@ fn expand_into(
             push(expanded, "$")?;
             after
         } else if let Some(braced) = after.strip_prefix('{') {
-            let end = closing_brace(braced)
-                .ok_or_else(|| format!("missing closing brace in {}", quote(&rest[dollar..])))?;
+            let Some(end) = closing_brace(braced) else {
+                return Err(ExpandError::UnclosedBrace(rest[dollar..].to_owned()));
+            };
             expand_braced(&braced[..end], lookup, expanded, depth)?;
             &braced[end + 1..]
         } else {
@@ -111,13 +154,15 @@ fn expand_into(
             &after[length..]
         };
     }
+
     push(expanded, rest)
 }
 
-fn push(expanded: &mut Expanded, text: &str) -> Result<(), String> {
+fn push(expanded: &mut Expanded, text: &str) -> Result<(), ExpandError> {
     if expanded.text.len() + text.len() > TEXT_BYTES_MAX {
-        return Err("the value is longer than 1 MiB after expanding variables".to_owned());
+        return Err(ExpandError::TooLong);
     }
+
     expanded.text.push_str(text);
     Ok(())
 }
@@ -146,13 +191,19 @@ fn closing_brace(text: &str) -> Option<usize> {
             (b'}', _) => open -= 1,
             (_, _) => {}
         }
+
         at += 1;
     }
+
     None
 }
 
 /// An unset variable without a default expands to an empty string and is added to `unset`.
-fn expand_plain(name: &str, lookup: Lookup<'_>, expanded: &mut Expanded) -> Result<(), String> {
+fn expand_plain(
+    name: &str,
+    lookup: Lookup<'_>,
+    expanded: &mut Expanded,
+) -> Result<(), ExpandError> {
     match lookup(name) {
         Some(value) => push(expanded, &value),
         None => {
@@ -167,26 +218,22 @@ fn expand_braced(
     lookup: Lookup<'_>,
     expanded: &mut Expanded,
     depth: usize,
-) -> Result<(), String> {
+) -> Result<(), ExpandError> {
     let (name, rest) = inner.split_at(name_length(inner));
-    let invalid = || {
-        let given = quote(&format!("${{{inner}}}"));
-        Err(format!(
-            "invalid interpolation format {given}; use ${{A}}, ${{A:-default}}, ${{A:?error}}, \
-             ${{A:+replacement}}, or $$ for a literal $"
-        ))
-    };
+    let invalid = || Err(ExpandError::InvalidFormat(format!("${{{inner}}}")));
     if name.is_empty() {
         return invalid();
     }
-    let (colon, operation) = match rest.strip_prefix(':') {
+
+    let (empty_is_unset, operation) = match rest.strip_prefix(':') {
         Some(operation) => (true, operation),
         None => (false, rest),
     };
-    let value = lookup(name).filter(|value| !(colon && value.is_empty()));
+    let value = lookup(name).filter(|value| !(empty_is_unset && value.is_empty()));
     if rest.is_empty() {
         return expand_plain(name, lookup, expanded);
     }
+
     // The operator is one byte long. The default, error or replacement follows it.
     match (operation.chars().next(), value) {
         (Some('-' | '?'), Some(value)) => push(expanded, &value),
@@ -197,16 +244,11 @@ fn expand_braced(
         (Some('?'), None) => {
             let mut message = Expanded::default();
             expand_into(&operation[1..], lookup, &mut message, depth + 1)?;
-            let state = if colon {
-                "is not set or is empty"
-            } else {
-                "is not set"
-            };
-            let missing = format!("required variable {} {state}", quote(name));
-            match message.text.as_str() {
-                "" => Err(missing),
-                reason => Err(format!("{missing}: {}", quote(reason).trim_matches('`'))),
-            }
+            Err(ExpandError::Missing(MissingVariable {
+                name: name.to_owned(),
+                empty_is_unset,
+                message: message.text,
+            }))
         }
         (Some(_) | None, _) => invalid(),
     }

@@ -68,6 +68,7 @@ impl<'a> Loader<'a> {
                 None => file,
             });
         }
+
         Ok(merged.expect("the callers pass at least one file"))
     }
 
@@ -117,6 +118,7 @@ impl<'a> Loader<'a> {
             let text = format!("the project refers to more than {FILES_MAX} files");
             return Err(Fault::named_at(referenced_by, text));
         }
+
         let near = path.strip_prefix(&self.current_directory).unwrap_or(path);
         let shown = match near.to_str() {
             Some(STANDARD_INPUT) => "(standard input)".to_owned(),
@@ -125,6 +127,7 @@ impl<'a> Loader<'a> {
                 .to_string()
                 .replace(|c: char| c.is_control(), "\u{fffd}"),
         };
+
         let FileContext {
             directory,
             environment,
@@ -155,6 +158,7 @@ impl<'a> Loader<'a> {
         if path.to_str() != Some(STANDARD_INPUT) {
             return self.files.read(path, bytes_max);
         }
+
         if self.standard_input.is_none() {
             self.standard_input = Some(self.files.read(path, bytes_max)?);
         }
@@ -174,12 +178,14 @@ impl<'a> Loader<'a> {
         } else {
             Need::Optional
         };
+
         let lookup = |name: &str| outer.get(name).map(str::to_owned);
         let mut assignments = Vec::new();
         for path in &env_files.unwrap_or_else(|| vec![directory.join(".env")]) {
             let format = dotenv::Format::Compose;
             assignments.extend(self.read_env_file(path, format, need, &lookup, referenced_by)?);
         }
+
         let environment = Rc::new(Environment::with_env_files(outer.clone(), assignments));
         Ok(FileContext {
             directory,

@@ -67,12 +67,15 @@ pub(crate) fn apply_removals(node: &mut YamlNode) {
         Value::Null | Value::Text(_) => {}
         Value::List(list) => {
             list.retain(|item| item.merge_mode != MergeMode::Remove);
-            list.iter_mut().for_each(apply_removals);
+            for item in list {
+                apply_removals(item);
+            }
         }
         Value::Map(map) => {
             map.retain(|_, entry| entry.node.merge_mode != MergeMode::Remove);
-            map.values_mut()
-                .for_each(|entry| apply_removals(&mut entry.node));
+            for entry in map.values_mut() {
+                apply_removals(&mut entry.node);
+            }
         }
     }
 }
@@ -81,33 +84,23 @@ fn merge(base: YamlNode, over: YamlNode, path: &mut Vec<String>) -> YamlNode {
     if over.merge_mode != MergeMode::Merge || base.merge_mode == MergeMode::Remove {
         return over;
     }
-    let YamlNode {
-        at,
-        merge_mode,
-        value,
-    } = base;
-    match (value, over.value) {
+
+    let value = match (base.value, over.value) {
         // A key without a value keeps the earlier list or mapping.
-        (value, Value::Null) if !matches!(value, Value::Text(_)) => YamlNode {
-            at,
-            merge_mode,
-            value,
-        },
-        (Value::Map(base), Value::Map(map)) => YamlNode {
-            at: over.at,
-            merge_mode,
-            value: Value::Map(merge_maps(base, map, path)),
-        },
-        (Value::List(base), Value::List(list)) => YamlNode {
-            at: over.at,
-            merge_mode,
-            value: Value::List(merge_lists(base, list, path)),
-        },
-        (_, value) => YamlNode {
-            at: over.at,
-            merge_mode,
-            value,
-        },
+        (value @ (Value::Null | Value::List(_) | Value::Map(_)), Value::Null) => {
+            return YamlNode { value, ..base };
+        }
+        (Value::Map(earlier), Value::Map(later)) => Value::Map(merge_maps(earlier, later, path)),
+        (Value::List(earlier), Value::List(later)) => {
+            Value::List(merge_lists(earlier, later, path))
+        }
+        (_, later) => later,
+    };
+
+    YamlNode {
+        at: over.at,
+        merge_mode: base.merge_mode,
+        value,
     }
 }
 
@@ -116,6 +109,7 @@ fn merge_maps(mut base: Map, over: Map, path: &mut Vec<String>) -> Map {
         // The options belong to the earlier driver.
         base.remove("options");
     }
+
     for (key, entry) in over {
         let merged = match base.remove(&key) {
             Some(earlier) => {
@@ -126,14 +120,18 @@ fn merge_maps(mut base: Map, over: Map, path: &mut Vec<String>) -> Map {
             }
             None => entry,
         };
+
         base.insert(key, merged);
     }
+
     base
 }
 
+/// Whether both mappings have a value for the key, and the values differ.
 fn changes(base: &Map, over: &Map, key: &str) -> bool {
-    let texts = [base, over].map(|map| map.get(key)?.node.as_text());
-    matches!(texts, [Some(before), Some(after)] if before != after)
+    let before = base.get(key).and_then(|it| it.node.as_text());
+    let after = over.get(key).and_then(|it| it.node.as_text());
+    before.is_some() && after.is_some() && before != after
 }
 
 fn merge_lists(
@@ -149,12 +147,14 @@ fn merge_lists(
             return base;
         }
     };
+
     let mut indexes = std::collections::BTreeMap::new();
     for (index, node) in base.iter().enumerate() {
         if let Some(key) = key_of(node) {
             indexes.entry(key).or_insert(index);
         }
     }
+
     path.push("[]".to_owned());
     for item in over {
         match key_of(&item).and_then(|key| indexes.get(&key)) {
@@ -165,6 +165,7 @@ fn merge_lists(
             None => base.push(item),
         }
     }
+
     path.pop();
     base
 }
@@ -183,6 +184,7 @@ fn rule_for(path: &[String]) -> Option<ListMergeRule> {
         [top, _, rest @ ..] if top == "networks" => (NETWORK_LISTS, rest),
         _ => return None,
     };
+
     let is_here = |path: &str| {
         let keys: Vec<&str> = path.split('.').collect();
         keys.len() == rest.len()
@@ -191,6 +193,7 @@ fn rule_for(path: &[String]) -> Option<ListMergeRule> {
                 .zip(rest)
                 .all(|(key, it)| *key == "*" || key == it)
     };
+
     table
         .iter()
         .find(|(paths, _)| paths.split(' ').any(is_here))

@@ -11,7 +11,7 @@ pub(crate) fn check(tree: &YamlNode, report: &Report) {
             .map_at("networks")
             .filter(|(name, _)| *name != "default")
         {
-            check_defined(tree, "networks", (name, it.at), report);
+            check_defined(tree, "networks", name, it.at, report);
         }
         for kind in ["volumes", "configs", "secrets"] {
             // `volumes` also lists bind mounts and tmpfs mounts, which need no definition.
@@ -20,23 +20,25 @@ pub(crate) fn check(tree: &YamlNode, report: &Report) {
             let items = service.list_at(kind).iter().filter(needs_definition);
             for source in items.filter_map(|it| it.get("source")) {
                 if let Some(name) = source.as_text() {
-                    check_defined(tree, kind, (name, source.at), report);
+                    check_defined(tree, kind, name, source.at, report);
                 }
             }
         }
     }
 }
 
-fn check_defined(tree: &YamlNode, kind: &str, (name, at): (&str, Position), report: &Report) {
+fn check_defined(tree: &YamlNode, kind: &str, name: &str, at: Position, report: &Report) {
     let known = tree.get(kind).and_then(YamlNode::as_map);
     if report.is_full() || name.is_empty() || known.is_some_and(|known| known.contains_key(name)) {
         return;
     }
+
     let hint = if name.contains('/') {
         format!("for a relative path, write {}", quote(&format!("./{name}")))
     } else {
         format!("define it under the top-level `{kind}`")
     };
+
     let names = known.into_iter().flatten().map(|(name, _)| name.as_str());
     let text = format!("undefined {} {}", kind.trim_end_matches('s'), quote(name));
     report.error(Fault::new(at, text).hint(hint).suggest(name, names));

@@ -23,18 +23,25 @@ pub(crate) fn resolve(
             },
         );
     }
+
     let services = tree.get_mut("services").and_then(|it| it.node.as_map_mut());
     for (service_name, entry) in services.into_iter().flatten() {
         service(loader, &mut entry.node)?;
-        set_default_image(&mut entry.node, [name, service_name]);
+        set_default_image(&mut entry.node, name, service_name);
     }
+
     for kind in ["configs", "secrets"] {
-        tree.values_at_mut(kind)
-            .for_each(|it| make_absolute(loader, it, "file"));
+        for config in tree.values_at_mut(kind) {
+            make_absolute(loader, config, "file");
+        }
     }
+
     for kind in ["networks", "volumes", "configs", "secrets"] {
-        tree.values_at_mut(kind).for_each(normalize_external);
+        for resource in tree.values_at_mut(kind) {
+            normalize_external(resource);
+        }
     }
+
     Ok(())
 }
 
@@ -44,6 +51,7 @@ fn normalize_external(resource: &mut YamlNode) {
     let Some(entry) = resource.get_mut("external") else {
         return;
     };
+
     if entry.node.as_map().is_some_and(Map::is_empty) {
         entry.node = YamlNode::plain(entry.node.at, "true");
     }
@@ -64,12 +72,14 @@ fn service(loader: &mut Loader<'_>, service: &mut YamlNode) -> Result<(), Fault>
     let Some(map) = service.as_map_mut() else {
         return Ok(());
     };
+
     merge_env_files(loader, map, "env_file", "environment")?;
     merge_env_files(loader, map, "label_file", "labels")?;
     inherit_variables(loader, map, "environment");
     if let Some(Entry { at, node }) = map.get_mut("build") {
         resolve_build(loader, *at, node);
     }
+
     if let Some(Value::List(mounts)) = map.get_mut("volumes").map(|it| &mut it.node.value) {
         for mount in mounts
             .iter_mut()
@@ -79,6 +89,7 @@ fn service(loader: &mut Loader<'_>, service: &mut YamlNode) -> Result<(), Fault>
             make_absolute(loader, mount, "source");
         }
     }
+
     Ok(())
 }
 
@@ -87,6 +98,7 @@ fn inherit_variables(loader: &Loader<'_>, map: &mut Map, key: &str) {
     let Some(variables) = map.get_mut(key).and_then(|it| it.node.as_map_mut()) else {
         return;
     };
+
     for (name, entry) in variables
         .iter_mut()
         .filter(|(_, entry)| entry.node.is_null())
@@ -95,6 +107,7 @@ fn inherit_variables(loader: &Loader<'_>, map: &mut Map, key: &str) {
             entry.node = YamlNode::quoted(entry.at, value);
         }
     }
+
     variables.retain(|_, entry| !entry.node.is_null());
 }
 
@@ -102,6 +115,7 @@ fn resolve_build(loader: &Loader<'_>, at: Position, build: &mut YamlNode) {
     let Some(map) = build.as_map_mut().filter(|it| !it.is_empty()) else {
         return;
     };
+
     inherit_variables(loader, map, "args");
     let here = || Entry {
         at,
@@ -119,10 +133,11 @@ fn resolve_build(loader: &Loader<'_>, at: Position, build: &mut YamlNode) {
 
 /// A service with `build` but without `image` uses the image name that Docker Compose would give
 /// it.
-fn set_default_image(service: &mut YamlNode, [stack, name]: [&str; 2]) {
+fn set_default_image(service: &mut YamlNode, stack: &str, name: &str) {
     let Some(map) = service.as_map_mut() else {
         return;
     };
+
     let is_set = |key| map.get(key).is_some_and(|it| !is_empty_or_false(&it.node));
     if is_set("image") || !is_set("build") {
         return;
@@ -130,6 +145,7 @@ fn set_default_image(service: &mut YamlNode, [stack, name]: [&str; 2]) {
     let Some(at) = map.get("build").map(|it| it.at) else {
         return;
     };
+
     let image = YamlNode::quoted(at, format!("{stack}-{name}"));
     map.insert("image".to_owned(), Entry { at, node: image });
 }
@@ -140,6 +156,7 @@ fn mark_relative_source(mount: &mut YamlNode) {
     let Some(source) = mount.get("source") else {
         return;
     };
+
     let at = source.at;
     if source.as_text().is_none_or(|it| it.starts_with('/')) {
         return;
@@ -147,6 +164,7 @@ fn mark_relative_source(mount: &mut YamlNode) {
     let Some(map) = mount.as_map_mut() else {
         return;
     };
+
     let bind = &mut map
         .entry("bind".to_owned())
         .or_insert_with(|| null(at))
@@ -154,6 +172,7 @@ fn mark_relative_source(mount: &mut YamlNode) {
     if bind.is_null() {
         *bind = YamlNode::map_of(at, Vec::new());
     }
+
     if let Some(options) = bind.as_map_mut() {
         let this_node = Entry {
             at,
@@ -174,6 +193,7 @@ fn make_absolute(loader: &Loader<'_>, node: &mut YamlNode, key: &str) {
     let Some(node) = node.get_mut(key).map(|it| &mut it.node) else {
         return;
     };
+
     if let Some(path) = node.as_text()
         && let Some(path) = loader.sources.resolve(node.at, path).to_str()
     {
@@ -194,10 +214,12 @@ fn merge_env_files(
     let Value::List(files) = &entry.node.value else {
         return Ok(());
     };
+
     let mut pairs = Map::new();
     for file in files {
         read_env_file(loader, file, key, &mut pairs)?;
     }
+
     let at = entry.at;
     let own = &mut service
         .entry(into.to_owned())
@@ -213,6 +235,7 @@ fn merge_env_files(
         // `read` reports the wrong type.
         Value::Text(_) | Value::List(_) => {}
     }
+
     Ok(())
 }
 
@@ -229,6 +252,7 @@ fn read_env_file(
             .error(Fault::new(at, format!("`{key}` must be a file path")));
         return Ok(());
     };
+
     let need = match file.text_at("required").and_then(parse_bool) {
         Some(false) => Need::Optional,
         Some(true) | None => Need::Required,
@@ -244,6 +268,7 @@ fn read_env_file(
             return Ok(());
         }
     };
+
     let path = loader.sources.resolve(at, path);
     let environment = loader.sources.of(at).environment.clone();
     let lookup = |name: &str| environment.get(name).map(str::to_owned);
@@ -252,5 +277,6 @@ fn read_env_file(
         let node = value.map_or_else(|| YamlNode::null(at), |value| YamlNode::quoted(at, value));
         pairs.insert(name, Entry { at, node });
     }
+
     Ok(())
 }

@@ -17,6 +17,7 @@ pub(crate) fn select(
     let Some(services) = tree.get("services").and_then(YamlNode::as_map) else {
         return;
     };
+
     let selected = selected_services(services, selection, profiles, report);
     let Some(entry) = tree.get_mut("services") else {
         return;
@@ -24,14 +25,17 @@ pub(crate) fn select(
     let Some(services) = entry.node.as_map_mut() else {
         return;
     };
+
     services.retain(|name, _| selected.contains(name));
     for entry in services.values_mut() {
         drop_absent_dependencies(&mut entry.node, &selected);
     }
+
     if services.is_empty() && !report.has_errors() {
         let hint = "define a service, or enable its profile with --profile";
         report.error(Fault::new(entry.at, "no service selected").hint(hint));
     }
+
     check_cycles(services, report);
 }
 
@@ -52,6 +56,7 @@ fn selected_services(
             None => report.error(no_service(name, None, services)),
         }
     }
+
     let enabled = |node: &YamlNode| {
         let own = profiles_of(node);
         own.is_empty() || profiles.contains("*") || own.iter().any(|it| profiles.contains(it))
@@ -60,6 +65,7 @@ fn selected_services(
         let all = services.iter().filter(|(_, entry)| enabled(&entry.node));
         pending.extend(all.map(|(name, _)| (name.clone(), None)));
     }
+
     let mut selected = BTreeSet::new();
     while let Some((name, named_at)) = pending.pop() {
         let Some(entry) = services.get(&name) else {
@@ -68,7 +74,9 @@ fn selected_services(
             }
             continue;
         };
-        if let Some(at) = named_at.filter(|_| !enabled(&entry.node)) {
+        if let Some(at) = named_at
+            && !enabled(&entry.node)
+        {
             let text = format!(
                 "service {} is required, but its profile is not enabled",
                 quote(&name)
@@ -77,14 +85,17 @@ fn selected_services(
             report.error(Fault::new(at, text).hint(hint));
             continue;
         }
+
         if selected.insert(name) {
             let all = dependencies(&entry.node).chain(links(&entry.node));
-            let needed = all.filter(|(name, _, required)| {
-                *required || services.get(*name).is_some_and(|it| enabled(&it.node))
+            let needed = all.filter(|dependency| {
+                let service = services.get(dependency.name);
+                dependency.is_required || service.is_some_and(|it| enabled(&it.node))
             });
-            pending.extend(needed.map(|(name, at, _)| (name.to_owned(), Some(at))));
+            pending.extend(needed.map(|it| (it.name.to_owned(), Some(it.at))));
         }
     }
+
     selected
 }
 
@@ -101,8 +112,12 @@ fn profiles_of(service: &YamlNode) -> Vec<&str> {
         .collect()
 }
 
-/// The name of a service, where it is named, and whether it is required.
-type ServiceDependency<'a> = (&'a str, Position, bool);
+/// A service that another one names in `depends_on` or `links`.
+struct ServiceDependency<'a> {
+    name: &'a str,
+    at: Position,
+    is_required: bool,
+}
 
 fn dependencies(service: &YamlNode) -> impl Iterator<Item = ServiceDependency<'_>> {
     service.map_at("depends_on").map(|(name, entry)| {
@@ -111,19 +126,31 @@ fn dependencies(service: &YamlNode) -> impl Iterator<Item = ServiceDependency<'_
             .text_at("required")
             .and_then(parse_bool)
             .unwrap_or(true);
-        (name.as_str(), entry.at, required)
+        ServiceDependency {
+            name,
+            at: entry.at,
+            is_required: required,
+        }
     })
 }
 
 fn links(service: &YamlNode) -> impl Iterator<Item = ServiceDependency<'_>> {
     let links = service.list_at("links").iter();
-    links.filter_map(|link| Some((link.as_text()?.split(':').next()?, link.at, true)))
+    links.filter_map(|link| {
+        let name = link.as_text()?.split(':').next()?;
+        Some(ServiceDependency {
+            name,
+            at: link.at,
+            is_required: true,
+        })
+    })
 }
 
 fn drop_absent_dependencies(service: &mut YamlNode, selected: &BTreeSet<String>) {
     let Some(service) = service.as_map_mut() else {
         return;
     };
+
     let dependencies = service.get_mut("depends_on");
     if let Some(map) = dependencies.and_then(|entry| entry.node.as_map_mut()) {
         map.retain(|name, _| selected.contains(name));
@@ -135,7 +162,8 @@ fn drop_absent_dependencies(service: &mut YamlNode, selected: &BTreeSet<String>)
 
 /// Reports a dependency cycle, because its services could never start.
 fn check_cycles(services: &Map, report: &Report) {
-    let (mut visited, mut finished) = (BTreeSet::new(), BTreeSet::new());
+    let mut visited = BTreeSet::new();
+    let mut finished = BTreeSet::new();
     for first in services.keys().map(String::as_str) {
         if !visited.insert(first) {
             continue;
@@ -167,10 +195,10 @@ fn check_cycles(services: &Map, report: &Report) {
 /// itself is only an alias.
 fn start_dependencies<'a>(services: &'a Map, name: &str) -> BTreeMap<&'a str, Position> {
     let service = &services[name].node;
-    let linked = links(service).filter(|(linked, _, _)| *linked != name);
+    let linked = links(service).filter(|it| it.name != name);
     let all = linked.chain(dependencies(service));
-    all.filter(|(name, _, _)| services.contains_key(*name))
-        .map(|(name, at, _)| (name, at))
+    all.filter(|it| services.contains_key(it.name))
+        .map(|it| (it.name, it.at))
         .collect()
 }
 
@@ -187,6 +215,7 @@ pub(crate) fn drop_unused(tree: &mut YamlNode) {
         {
             networks.insert("default".to_owned());
         }
+
         for kind in ["volumes", "configs", "secrets"] {
             let sources = service
                 .list_at(kind)
@@ -197,6 +226,7 @@ pub(crate) fn drop_unused(tree: &mut YamlNode) {
                 .extend(sources.map(str::to_owned));
         }
     }
+
     for (kind, names) in used {
         if let Some(map) = tree.get_mut(kind).and_then(|it| it.node.as_map_mut()) {
             map.retain(|name, _| names.contains(name));

@@ -133,6 +133,7 @@ fn to_map(
     let Value::List(list) = &node.value else {
         return;
     };
+
     let entry = |item: &YamlNode| {
         let Some(text) = item.as_text() else {
             let text = format!("expected {expected}, not {}", item.kind());
@@ -146,6 +147,7 @@ fn to_map(
         };
         Some((key, Entry { at: item.at, node }))
     };
+
     // As in Docker, the last duplicate overrides the others. Real files rely on it.
     node.value = Value::Map(list.iter().filter_map(entry).collect());
 }
@@ -165,6 +167,7 @@ fn items(node: &mut YamlNode, report: &Report, read: impl Fn(YamlNode) -> Result
     let Value::List(list) = &mut node.value else {
         return;
     };
+
     let convert = |item: YamlNode| {
         if item.as_text().is_none() {
             return Some(item);
@@ -176,6 +179,7 @@ fn items(node: &mut YamlNode, report: &Report, read: impl Fn(YamlNode) -> Result
         }))?;
         Some(YamlNode { merge_mode, ..long })
     };
+
     *list = std::mem::take(list)
         .into_iter()
         .filter_map(convert)
@@ -194,11 +198,15 @@ fn sources(node: &mut YamlNode, report: &Report) {
 /// Accepts `HOST:IP`, `HOST=IP` or a mapping. A host can have several addresses.
 fn extra_hosts(node: &mut YamlNode, report: &Report) {
     if let Some(map) = node.as_map_mut() {
-        map.values_mut().for_each(|entry| to_list(&mut entry.node));
+        for entry in map.values_mut() {
+            to_list(&mut entry.node);
+        }
     }
+
     let Value::List(list) = &node.value else {
         return;
     };
+
     let mut map = Map::new();
     for item in list {
         let text = item.as_text().unwrap_or_default();
@@ -210,6 +218,7 @@ fn extra_hosts(node: &mut YamlNode, report: &Report) {
             report.error(Fault::new(item.at, text).hint(hint));
             continue;
         };
+
         let empty = || Entry {
             at: item.at,
             node: YamlNode::new(item.at, Value::List(Vec::new())),
@@ -219,6 +228,7 @@ fn extra_hosts(node: &mut YamlNode, report: &Report) {
             addresses.push(YamlNode::quoted(item.at, address.trim_matches(['[', ']'])));
         }
     }
+
     node.value = Value::Map(map);
 }
 
@@ -237,6 +247,7 @@ fn ulimits(node: &mut YamlNode, report: &Report) {
         } else {
             report.error(invalid_ulimit(name, text, entry.node.at));
         }
+
         is_number
     });
 }

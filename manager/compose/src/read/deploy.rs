@@ -4,7 +4,7 @@ use super::fields::Fields;
 use crate::problem::{Fault, quote};
 use common::container::{ContainerSpec, DeviceChoice, DeviceRequest};
 use common::node::resources::Resources;
-use common::service::constraint::BadConstraint;
+
 use common::service::update::{FailureAction, Ratio, UpdateOrder, UpdatePolicy};
 use common::service::{Mode, RestartCondition, RestartPolicy, TaskSpec};
 
@@ -16,10 +16,9 @@ pub(super) fn task(
 ) -> TaskSpec {
     let placement = deploy.section("placement");
     let resources = deploy.section("resources");
-    let (limits, reserved) = (
-        resources.section("limits"),
-        resources.section("reservations"),
-    );
+    let limits = resources.section("limits");
+    let reserved = resources.section("reservations");
+
     let cpus = either(
         service,
         "cpus",
@@ -27,14 +26,18 @@ pub(super) fn task(
         "deploy.resources.limits.cpus",
         Fields::cpus,
     );
-    let memory = "deploy.resources.limits.memory";
-    let memory = either(service, "mem_limit", &limits, memory, Fields::bytes);
-    let reserved_memory = "deploy.resources.reservations.memory";
+    let memory = either(
+        service,
+        "mem_limit",
+        &limits,
+        "deploy.resources.limits.memory",
+        Fields::bytes,
+    );
     let reserved_memory = either(
         service,
         "mem_reservation",
         &reserved,
-        reserved_memory,
+        "deploy.resources.reservations.memory",
         Fields::bytes,
     );
     let pids_max = either(
@@ -44,6 +47,7 @@ pub(super) fn task(
         "deploy.resources.limits.pids",
         pids,
     );
+
     let devices = reserved
         .items("devices")
         .filter_map(|it| device_request(&it, &[]));
@@ -51,6 +55,7 @@ pub(super) fn task(
         .items("gpus")
         .filter_map(|it| device_request(&it, &["gpu"]));
     container.kernel.device_requests = devices.chain(gpus).collect();
+
     TaskSpec {
         limits: Resources {
             cpu_nanos: cpus.unwrap_or_default(),
@@ -65,9 +70,7 @@ pub(super) fn task(
             .filter_map(|it| generic_resource(&it))
             .collect(),
         restart: restart_policy(service, deploy, mode),
-        constraints: placement.parsed_list("constraints", |text| {
-            text.parse().map_err(|bad: BadConstraint| bad.to_string())
-        }),
+        constraints: placement.parsed_list("constraints", str::parse),
         replicas_max_per_node: placement
             .number("max_replicas_per_node")
             .filter(|most| *most > 0),
@@ -107,6 +110,7 @@ pub(super) fn mode(service: &Fields<'_>, deploy: &Fields<'_>) -> Mode {
         let hint = "remove `replicas` or use `mode: replicated`";
         service.report.error(Fault::new(at, text).hint(hint));
     }
+
     if service.node("x-schedule").is_some() {
         mode.as_job()
     } else {
@@ -124,13 +128,15 @@ fn either<'a, T: PartialEq>(
     read: impl Fn(&Fields<'a>, &'static str) -> Option<T>,
 ) -> Option<T> {
     let newer_key = path.rsplit('.').next().unwrap_or(path);
-    let (old, new) = (read(service, key), read(newer, newer_key));
+    let old = read(service, key);
+    let new = read(newer, newer_key);
     if old.is_some() && new.is_some() && old != new {
         let text = format!("`{key}` and `{path}` have different values");
         service
             .report
             .error(Fault::new(service.at(key), text).hint(format!("remove `{key}`")));
     }
+
     new.or(old)
 }
 
@@ -141,6 +147,7 @@ fn spread(fields: &Fields<'_>) -> Option<String> {
     if label.starts_with("node.labels.") || label.starts_with("engine.labels.") {
         return Some(label);
     }
+
     // Swarm ignores these two as well.
     if matches!(label.as_str(), "node.hostname" | "node.id") {
         let text = format!("`spread: {label}` is ignored: tasks are always spread over nodes");
@@ -151,6 +158,7 @@ fn spread(fields: &Fields<'_>) -> Option<String> {
             .report
             .error(fault.hint("use node.labels.NAME or engine.labels.NAME"));
     }
+
     None
 }
 
@@ -180,12 +188,14 @@ fn device_request(fields: &Fields<'_>, implied: &[&str]) -> Option<DeviceRequest
             capabilities.push((*capability).to_owned());
         }
     }
+
     if capabilities.is_empty() {
         let text = "a device request needs `capabilities`";
         let hint = "for example `capabilities: [gpu]`";
         fields.report.error(Fault::new(fields.at, text).hint(hint));
         return None;
     }
+
     let ids = fields.texts("device_ids");
     let count = fields.node("count").and_then(|it| it.as_text());
     let choice = match (count, ids.is_empty()) {
@@ -200,6 +210,7 @@ fn device_request(fields: &Fields<'_>, implied: &[&str]) -> Option<DeviceRequest
         (None | Some("all" | "-1"), true) => DeviceChoice::All,
         (Some(_), true) => DeviceChoice::Count(fields.number("count")?),
     };
+
     let options = fields.pairs("options");
     Some(DeviceRequest {
         capabilities,
@@ -212,29 +223,21 @@ fn device_request(fields: &Fields<'_>, implied: &[&str]) -> Option<DeviceRequest
 /// `deploy.restart_policy` overrides `restart`. Files that are also used with Docker Compose have
 /// both.
 fn restart_policy(service: &Fields<'_>, deploy: &Fields<'_>, mode: Mode) -> RestartPolicy {
-    let default = RestartPolicy::default();
-    // A job that has completed successfully must not restart.
-    let condition = if mode.is_job() {
-        RestartCondition::OnFailure
-    } else {
-        default.condition
-    };
-    // As with cron, the next run is the next attempt.
-    let is_scheduled = service.node("x-schedule").is_some();
-    let condition = if is_scheduled {
-        RestartCondition::Never
-    } else {
-        condition
-    };
-    let default = RestartPolicy {
-        condition,
-        ..default
-    };
-    // Always parsed, to report its errors.
+    let mut default = RestartPolicy::default();
+    if service.node("x-schedule").is_some() {
+        // As with cron, the next run is the next attempt.
+        default.condition = RestartCondition::Never;
+    } else if mode.is_job() {
+        // A job that has completed successfully must not restart.
+        default.condition = RestartCondition::OnFailure;
+    }
+
+    // The older key is parsed even if it is overridden, to report its errors.
     let restart = restart(service, &default);
     let Some(fields) = deploy.object("restart_policy") else {
         return restart.unwrap_or(default);
     };
+
     // The values of `restart` are often used here as well.
     let aliases = [
         ("no", RestartCondition::Never),
@@ -250,6 +253,7 @@ fn restart_policy(service: &Fields<'_>, deploy: &Fields<'_>, mode: Mode) -> Rest
         attempts_max: fields.number("max_attempts"),
         window: fields.duration_or("window", default.window),
     };
+
     if let Some(restart) = restart
         && (restart.condition != policy.condition
             || restart.attempts_max.is_some() && restart.attempts_max != policy.attempts_max)
@@ -259,10 +263,11 @@ fn restart_policy(service: &Fields<'_>, deploy: &Fields<'_>, mode: Mode) -> Rest
             .report
             .warn(Fault::new(service.at("restart"), text).hint("remove one of them"));
     }
+
     policy
 }
 
-/// `no`, `always`, `unless-stopped` or `on-failure[:COUNT]`.
+/// Parses `no`, `always`, `unless-stopped` or `on-failure[:COUNT]`.
 fn restart(service: &Fields<'_>, default: &RestartPolicy) -> Option<RestartPolicy> {
     let text = service.text("restart")?;
     let (condition, attempts_max) = match text.as_str() {
@@ -281,6 +286,7 @@ fn restart(service: &Fields<'_>, default: &RestartPolicy) -> Option<RestartPolic
             (RestartCondition::OnFailure, attempts)
         }
     };
+
     Some(RestartPolicy {
         condition,
         attempts_max,

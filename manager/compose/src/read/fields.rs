@@ -3,6 +3,7 @@
 //! A method that finds an invalid value reports an error and returns `None` or an empty value, so
 //! that one run reports all errors. Reading a key that is not in the schema is a bug in this crate.
 
+use super::invalid_value::InvalidValue;
 use crate::model::Pairs;
 use crate::problem::{Fault, Report, quote};
 use crate::schema::{Key, Object, TOP};
@@ -48,6 +49,7 @@ impl<'a> Fields<'a> {
                 return None;
             }
         };
+
         Some(Fields {
             at: node.at,
             map,
@@ -139,12 +141,12 @@ impl<'a> Fields<'a> {
         self.value(key, "true or false", parse_bool)
     }
 
-    /// A flag that is off by default.
-    /// For a key that only some kinds of objects have.
+    /// Whether the key has a value. Unlike `node`, it accepts a key that this kind of object lacks.
     pub(super) fn is_given(&self, key: &'static str) -> bool {
         self.object.key(key).is_some() && self.node(key).is_some()
     }
 
+    /// Reads a flag that is off by default.
     pub(super) fn is_set(&self, key: &'static str) -> bool {
         self.flag(key).unwrap_or(false)
     }
@@ -222,6 +224,7 @@ impl<'a> Fields<'a> {
                 let hint = format!("write 0{digits} for an octal mode");
                 self.report.warn(Fault::new(self.at(key), text).hint(hint));
             }
+
             Some(mode)
         })
     }
@@ -230,6 +233,7 @@ impl<'a> Fields<'a> {
         let Some(node) = self.node(key) else {
             return &[];
         };
+
         node.as_list().unwrap_or_else(|| {
             self.wrong(node, key, "a list");
             &[]
@@ -240,6 +244,7 @@ impl<'a> Fields<'a> {
         let Some(node) = self.node(key) else {
             return &EMPTY;
         };
+
         node.as_map().unwrap_or_else(|| {
             self.wrong(node, key, expected);
             &EMPTY
@@ -247,26 +252,31 @@ impl<'a> Fields<'a> {
     }
 
     pub(super) fn texts(&self, key: &'static str) -> Vec<String> {
-        self.parsed_list(key, |text| Ok(text.to_owned()))
+        self.parsed_list(key, str::parse)
     }
 
     /// Parses each item of a list. Invalid items are reported and left out.
-    pub(super) fn parsed_list<T>(
+    pub(super) fn parsed_list<T, E: Display>(
         &self,
         key: &'static str,
-        parse: impl Fn(&str) -> Result<T, String>,
+        parse: impl Fn(&str) -> Result<T, E>,
     ) -> Vec<T> {
-        let read = |item: &YamlNode| {
-            let parsed = item.as_text().map(&parse).unwrap_or_else(|| {
-                Err(format!(
-                    "an item of `{key}` must be a single value, not {}",
-                    item.kind()
-                ))
-            });
-            self.report
-                .ok(parsed.map_err(|reason| Fault::new(item.at, reason)))
-        };
-        self.list(key).iter().filter_map(read).collect()
+        let mut values = Vec::new();
+        for item in self.list(key) {
+            let Some(text) = item.as_text() else {
+                let kind = item.kind();
+                let text = format!("an item of `{key}` must be a single value, not {kind}");
+                self.report.error(Fault::new(item.at, text));
+                continue;
+            };
+
+            match parse(text) {
+                Ok(value) => values.push(value),
+                Err(error) => self.report.error(Fault::new(item.at, error.to_string())),
+            }
+        }
+
+        values
     }
 
     /// A mapping of names to values. A missing value becomes an empty string.
@@ -280,6 +290,7 @@ impl<'a> Fields<'a> {
                 None
             }
         };
+
         self.map(key, "a mapping of names to values")
             .iter()
             .filter_map(read)
@@ -319,31 +330,33 @@ impl<'a> Fields<'a> {
         key: &'static str,
         read: impl Fn(&str, &Fields<'a>) -> Option<T>,
     ) -> BTreeMap<String, T> {
-        let read = |(name, entry): (&String, &'a Entry)| {
-            let fields = self.below(&entry.node, self.object_of(key))?;
-            Some((
-                name.clone(),
-                read(
-                    name,
-                    &Fields {
-                        at: entry.at,
-                        ..fields
-                    },
-                )?,
-            ))
-        };
-        self.map(key, "a mapping").iter().filter_map(read).collect()
+        let mut values = BTreeMap::new();
+        for (name, entry) in self.map(key, "a mapping") {
+            let Some(mut fields) = self.below(&entry.node, self.object_of(key)) else {
+                continue;
+            };
+
+            // Errors about the whole mapping point to its name.
+            fields.at = entry.at;
+            if let Some(value) = read(name, &fields) {
+                values.insert(name.clone(), value);
+            }
+        }
+
+        values
     }
 }
 
-pub(super) fn parse_address(text: &str) -> Result<IpAddr, String> {
+pub(super) fn parse_address(text: &str) -> Result<IpAddr, InvalidValue> {
     text.parse()
-        .map_err(|_| format!("{} is not an IP address", quote(text)))
+        .map_err(|_| InvalidValue::Address(text.to_owned()))
 }
 
 /// Whether the mode is plausible. `440` in decimal is 0670, which is probably a mistake for 0440.
 fn is_usual(mode: u32) -> bool {
-    let (owner, group, others) = (mode >> 6, mode >> 3 & 7, mode & 7);
+    let owner = mode >> 6;
+    let group = mode >> 3 & 7;
+    let others = mode & 7;
     let is_readable_if_writable = |it: u32| it & 2 == 0 || it & 4 != 0;
     mode <= 0o777
         && [owner, group, others]

@@ -1,6 +1,7 @@
 //! `volumes` and `tmpfs` of a service.
 
 use super::fields::Fields;
+use super::invalid_value::InvalidValue;
 use crate::problem::{Fault, quote};
 use common::container::{
     Access, BindMount, MissingPath, Mount, MountSource, Propagation, TmpfsMount, VolumeMount,
@@ -38,6 +39,7 @@ fn mount(fields: &Fields<'_>) -> Option<Mount> {
         let fault = Fault::new(fields.at, "a mount needs a `type`");
         fields.report.error(fault.hint("use bind, volume or tmpfs"));
     }
+
     let target = fields.non_empty_text("target");
     match &target {
         Some(target) if target.starts_with('/') => {}
@@ -49,7 +51,9 @@ fn mount(fields: &Fields<'_>) -> Option<Mount> {
         }
         None => fields.error("a mount needs a `target`"),
     }
-    let source = fields.choice("type", &types)?(fields)?;
+
+    let read_source = fields.choice("type", &types)?;
+    let source = read_source(fields)?;
     let access = access(fields.is_set("read_only"));
     Some(Mount {
         target: target?,
@@ -71,6 +75,7 @@ fn bind(fields: &Fields<'_>) -> Option<MountSource> {
         fields.error("a bind mount needs a `source`");
         return None;
     };
+
     let options = fields.section("bind");
     let is_relative = options.is_set("x-this-node");
     let create = options.flag("create_host_path").unwrap_or(true);
@@ -79,6 +84,7 @@ fn bind(fields: &Fields<'_>) -> Option<MountSource> {
     } else {
         MissingPath::Reject
     };
+
     let propagation = options.choice("propagation", Propagation::VALUES);
     let bind = BindMount {
         missing,
@@ -86,52 +92,60 @@ fn bind(fields: &Fields<'_>) -> Option<MountSource> {
         is_relative,
         ..BindMount::of_path(source)
     };
+
     Some(MountSource::Bind(bind))
 }
 
 fn volume(fields: &Fields<'_>) -> Option<MountSource> {
     let options = fields.section("volume");
-    let (nocopy, subpath) = (options.is_set("nocopy"), options.non_empty_text("subpath"));
+    let nocopy = options.is_set("nocopy");
+    let subpath = options.non_empty_text("subpath");
     let name = fields.non_empty_text("source");
     if name.is_none() && subpath.is_some() {
         fields.error("`subpath` needs a named volume: add its name as `source`");
         return None;
     }
+
     let volume = VolumeMount {
         name,
         nocopy,
         subpath,
         ..VolumeMount::default()
     };
+
     Some(MountSource::Volume(volume))
 }
 
 fn tmpfs(fields: &Fields<'_>) -> Option<MountSource> {
     let options = fields.section("tmpfs");
-    let (size_bytes, mode) = (options.bytes("size"), options.mode("mode"));
+    let size_bytes = options.bytes("size");
+    let mode = options.mode("mode");
     let tmpfs = TmpfsMount {
         size_bytes,
         mode,
         options: Vec::new(),
     };
+
     Some(MountSource::Tmpfs(tmpfs))
 }
 
 /// Parses `/run:size=64m,mode=1777,noexec`.
-fn parse_tmpfs(text: &str) -> Result<Mount, String> {
+fn parse_tmpfs(text: &str) -> Result<Mount, InvalidValue> {
     let (target, settings) = text.split_once(':').unwrap_or((text, ""));
     if !target.starts_with('/') {
-        return Err(format!("the tmpfs path {} is not absolute", quote(target)));
+        return Err(InvalidValue::TmpfsPath(target.to_owned()));
     }
-    let (mut tmpfs, mut is_read_only) = (TmpfsMount::default(), false);
+
+    let mut tmpfs = TmpfsMount::default();
+    let mut is_read_only = false;
     for setting in settings.split(',').filter(|it| !it.is_empty()) {
         match setting.split_once('=') {
             Some(("size", size)) => {
-                let invalid = |_| format!("{} is not a tmpfs size such as 64m", quote(size));
+                let invalid = |_| InvalidValue::TmpfsSize(size.to_owned());
                 tmpfs.size_bytes = Some(parse_bytes(size).map_err(invalid)?);
             }
             Some(("mode", octal)) => {
-                let invalid = |_| format!("{} is not an octal mode such as 1777", quote(octal));
+                let invalid = |_| InvalidValue::TmpfsMode(octal.to_owned());
                 tmpfs.mode = Some(u32::from_str_radix(octal, 8).map_err(invalid)?);
             }
             None if setting == "ro" => is_read_only = true,
@@ -139,10 +153,10 @@ fn parse_tmpfs(text: &str) -> Result<Mount, String> {
             Some(_) | None => tmpfs.options.push(setting.to_owned()),
         }
     }
-    let (target, access) = (target.to_owned(), access(is_read_only));
+
     Ok(Mount {
-        target,
-        access,
+        target: target.to_owned(),
+        access: access(is_read_only),
         source: MountSource::Tmpfs(tmpfs),
     })
 }

@@ -1,6 +1,7 @@
 //! Networks, links, ports and extra hosts of a service.
 
 use super::fields::Fields;
+use super::invalid_value::InvalidValue;
 use crate::model::{Link, ServiceNetwork};
 use crate::problem::{Fault, quote};
 use common::network::{Attachment, ExposedPort, Port, PortMode, Protocol, Subnet};
@@ -28,15 +29,18 @@ pub(super) fn network(fields: &Fields<'_>) -> ServiceNetwork {
             None
         }
     };
+
     if standalone.is_some() && !networks.is_empty() {
         let text = "`network_mode` and `networks` cannot be used together";
         fields
             .report
             .error(Fault::new(at, text).hint("remove one of them"));
     }
+
     if networks.is_empty() {
         networks.insert("default".to_owned(), Attachment::default());
     }
+
     standalone.unwrap_or(ServiceNetwork::Attached { networks, links })
 }
 
@@ -49,14 +53,12 @@ fn attachment(fields: &Fields<'_>) -> Attachment {
     }
 }
 
-fn parse_link(text: &str) -> Result<Link, String> {
+fn parse_link(text: &str) -> Result<Link, InvalidValue> {
     let (service, alias) = text.split_once(':').unwrap_or((text, text));
     if service.is_empty() || alias.is_empty() {
-        return Err(format!(
-            "{} is not a valid link: write SERVICE or SERVICE:ALIAS",
-            quote(text)
-        ));
+        return Err(InvalidValue::Link(text.to_owned()));
     }
+
     Ok(Link {
         service: service.to_owned(),
         alias: alias.to_owned(),
@@ -68,12 +70,14 @@ pub(super) fn port(fields: &Fields<'_>) -> Option<Port> {
         fields.error("a port needs a `target`, the port in the container");
         return None;
     }
+
     let number = |key| {
         let port: u16 = fields.number(key)?;
         fields.value(key, "a port from 1 to 65535", |_| {
             (port > 0).then_some(port)
         })
     };
+
     // Docker treats an empty published port as a missing one.
     let published = fields
         .node("published")
@@ -90,6 +94,7 @@ pub(super) fn port(fields: &Fields<'_>) -> Option<Port> {
         host_ip: fields.address("host_ip"),
         allowed_sources: allowed_sources(fields),
     };
+
     // A port bound to one IP address, such as 127.0.0.1, must not be open on every node.
     if let Some(address) = port.bind_address()
         && port.mode == PortMode::Ingress
@@ -104,6 +109,7 @@ pub(super) fn port(fields: &Fields<'_>) -> Option<Port> {
             .warn(Fault::new(fields.at("host_ip"), text).hint(hint));
         port.mode = PortMode::Host;
     }
+
     Some(port)
 }
 
@@ -122,13 +128,11 @@ fn allowed_sources(fields: &Fields<'_>) -> Vec<Subnet> {
             .error(fault.hint("list the subnets, or remove the key to allow all clients"));
     }
 
-    fields.parsed_list(KEY, |text| {
-        Subnet::parse_subnet_or_address(text).map_err(|it| it.to_string())
-    })
+    fields.parsed_list(KEY, Subnet::parse_subnet_or_address)
 }
 
 /// Parses `80` or `80-90/udp`.
-pub(super) fn parse_exposed_port(text: &str) -> Result<ExposedPort, String> {
+pub(super) fn parse_exposed_port(text: &str) -> Result<ExposedPort, InvalidValue> {
     let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
     let protocol = Protocol::VALUES.iter().find(|(name, _)| *name == protocol);
@@ -140,9 +144,6 @@ pub(super) fn parse_exposed_port(text: &str) -> Result<ExposedPort, String> {
                 protocol: *protocol,
             })
         }
-        (_, _, _) => Err(format!(
-            "{} is not a port such as 80 or 80-90/udp",
-            quote(text)
-        )),
+        (_, _, _) => Err(InvalidValue::ExposedPort(text.to_owned())),
     }
 }

@@ -3,7 +3,7 @@
 use super::fields::{Fields, parse_address};
 use crate::problem::{Fault, quote};
 use crate::shell_words;
-use crate::yaml::node::Value;
+use crate::yaml::node::{Value, YamlNode};
 use common::container::{
     CgroupNamespace, ContainerSpec, HostAddress, ImageShare, IpcNamespace, PidNamespace,
     PullPolicy, STOP_GRACE_DEFAULT, Swap, UserNamespace, UtsNamespace,
@@ -93,14 +93,13 @@ impl Fields<'_> {
     pub(super) fn command(&self, key: &'static str) -> Option<Vec<String>> {
         let node = self.node(key)?;
         match &node.value {
-            Value::Text(text) => self
-                .report
-                .ok(shell_words::split(&text.text).map_err(|reason| {
-                    Fault::new(
-                        node.at,
-                        format!("`{key}`: {reason} in {}", quote(&text.text)),
-                    )
-                })),
+            Value::Text(line) => {
+                let words = shell_words::split(&line.text).map_err(|reason| {
+                    let text = format!("`{key}`: {reason} in {}", quote(&line.text));
+                    Fault::new(node.at, text)
+                });
+                self.report.ok(words)
+            }
             Value::List(_) => Some(self.texts(key)),
             Value::Null | Value::Map(_) => {
                 self.wrong(node, key, "a string or a list of strings");
@@ -117,33 +116,27 @@ impl Fields<'_> {
     }
 
     fn extra_hosts(&self, key: &'static str) -> BTreeMap<String, Vec<HostAddress>> {
-        let hosts = self
-            .map(key, "a list or mapping of hosts to IP addresses")
-            .iter();
-        let addresses = hosts.map(|(host, entry)| {
-            let addresses = entry
-                .node
-                .as_list()
-                .unwrap_or_default()
-                .iter()
-                .filter_map(|item| {
-                    let text = item.as_text().unwrap_or_default();
-                    if text == "host-gateway" {
-                        return Some(HostAddress::HostGateway);
-                    }
-                    let address = text
-                        .trim_matches(['[', ']'])
-                        .parse::<IpAddr>()
-                        .map(HostAddress::Ip);
-                    self.report.ok(address.map_err(|_| {
-                        let text =
-                            format!("{} is not an IP address or `host-gateway`", quote(text));
-                        Fault::new(item.at, text)
-                    }))
-                });
-            (host.clone(), addresses.collect())
-        });
-        addresses.collect()
+        let mut hosts = BTreeMap::new();
+        for (host, entry) in self.map(key, "a list or mapping of hosts to IP addresses") {
+            let items = entry.node.as_list().unwrap_or_default();
+            let addresses = items.iter().filter_map(|it| self.host_address(it));
+            hosts.insert(host.clone(), addresses.collect());
+        }
+        hosts
+    }
+
+    fn host_address(&self, item: &YamlNode) -> Option<HostAddress> {
+        let given = item.as_text().unwrap_or_default();
+        if given == "host-gateway" {
+            return Some(HostAddress::HostGateway);
+        }
+        if let Ok(address) = given.trim_matches(['[', ']']).parse::<IpAddr>() {
+            return Some(HostAddress::Ip(address));
+        }
+
+        let text = format!("{} is not an IP address or `host-gateway`", quote(given));
+        self.report.error(Fault::new(item.at, text));
+        None
     }
 
     /// A namespace mode. An empty value gives the container its own namespace.
@@ -158,6 +151,7 @@ impl Fields<'_> {
             self.report.error(Fault::new(node.at, text));
             return None;
         }
+
         self.choice(key, known)
     }
 

@@ -6,8 +6,8 @@ use crate::model::{Build, ConfigRef, Dependency, Service};
 use crate::problem::{Fault, quote};
 use crate::yaml::node::YamlNode;
 use common::container::{ContainerSpec, Device, HealthCheck, Logging, Probe, ProbeCommand, Ulimit};
-use common::image::platform::BadPlatform;
-use common::image::{BadImage, ImageRef};
+
+use common::image::ImageRef;
 use common::network::EndpointMode;
 use common::service::DependencyCondition;
 use std::path::PathBuf;
@@ -20,6 +20,7 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
             bad.reason
         ));
     }
+
     let image: Option<ImageRef> = fields.parsed("image");
     if fields
         .node("image")
@@ -27,12 +28,15 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
     {
         fields.error(format!("service {} has no `image`", quote(name)));
     }
+
     // Only validated here: `select` has already applied the profiles.
     fields.texts("profiles");
+
     // Reads all keys even if the image is missing, to report all errors at once.
     let has_image = image.is_some();
     let placeholder = || "none".parse().expect("`none` is an image reference");
     let container = container(image.unwrap_or_else(placeholder), fields);
+
     let deploy = fields.section("deploy");
     let mode = deploy::mode(fields, &deploy);
     let service = Service {
@@ -72,12 +76,14 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
         secrets: config_refs(fields, "secrets"),
         build: fields.object("build").and_then(|it| build(fields, &it)),
     };
+
     if service.auto_update.is_some() && service.before_update.is_some() {
         let text = "`x-update` would start a new image without running `x-before-update`";
         fields
             .report
             .error(Fault::new(fields.at("x-update"), text).hint("remove one of them"));
     }
+
     has_image.then_some(service)
 }
 
@@ -87,6 +93,7 @@ fn build(service: &Fields<'_>, fields: &Fields<'_>) -> Option<Build> {
     if context.is_none() {
         fields.error("`build` needs a `context`");
     }
+
     Some(Build {
         context: context?,
         dockerfile: fields.non_empty_text("dockerfile").map(PathBuf::from),
@@ -94,12 +101,8 @@ fn build(service: &Fields<'_>, fields: &Fields<'_>) -> Option<Build> {
         args: fields.pairs("args"),
         target: fields.non_empty_text("target"),
         labels: fields.pairs("labels"),
-        platforms: fields.parsed_list("platforms", |it| {
-            it.parse().map_err(|it: BadPlatform| it.to_string())
-        }),
-        tags: fields.parsed_list("tags", |it| {
-            it.parse().map_err(|it: BadImage| it.to_string())
-        }),
+        platforms: fields.parsed_list("platforms", str::parse),
+        tags: fields.parsed_list("tags", str::parse),
         network: fields.non_empty_text("network"),
         no_cache: fields.is_set("no_cache"),
         pull: fields.is_set("pull"),
@@ -142,6 +145,7 @@ fn health(fields: &Fields<'_>) -> HealthCheck {
             None
         }
     };
+
     let probe = Probe {
         test,
         interval: fields.duration("interval"),
@@ -150,6 +154,7 @@ fn health(fields: &Fields<'_>) -> HealthCheck {
         start_period: fields.duration("start_period"),
         start_interval: fields.duration("start_interval"),
     };
+
     let is_off = fields.is_set("disable") || words == ["NONE"];
     if is_off {
         HealthCheck::Disabled
@@ -163,6 +168,7 @@ fn device(fields: &Fields<'_>) -> Option<Device> {
         fields.error("a device needs a `source`");
         return None;
     };
+
     if !source.starts_with('/') {
         let hint = if is_cdi_name(&source) {
             "request a CDI device under `deploy.resources.reservations.devices`: {driver: cdi, \
@@ -174,6 +180,7 @@ fn device(fields: &Fields<'_>) -> Option<Device> {
         fields.report.error(Fault::new(fields.at, text).hint(hint));
         return None;
     }
+
     Some(Device {
         target: fields
             .non_empty_text("target")
@@ -199,7 +206,9 @@ fn ulimit(name: &str, fields: &Fields<'_>) -> Option<Ulimit> {
             quote(name)
         ));
     }
-    let (soft, hard) = (fields.number("soft"), fields.number("hard"));
+
+    let soft = fields.number("soft");
+    let hard = fields.number("hard");
     Some(Ulimit {
         soft: soft?,
         hard: hard?,
@@ -225,6 +234,7 @@ fn config_ref(fields: &Fields<'_>, key: &'static str) -> Option<ConfigRef> {
     if fields.node("source").is_none() {
         fields.error(format!("an item of `{key}` needs a `source`"));
     }
+
     let source = fields.non_empty_text("source")?;
     // Configs are mounted at `/`. A secret's relative path starts at `/run/secrets`.
     let default = if key == "configs" {
@@ -232,6 +242,7 @@ fn config_ref(fields: &Fields<'_>, key: &'static str) -> Option<ConfigRef> {
     } else {
         source.clone()
     };
+
     Some(ConfigRef {
         target: fields.non_empty_text("target").unwrap_or(default),
         source,

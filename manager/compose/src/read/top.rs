@@ -81,6 +81,7 @@ fn content(key: &str, fields: &Fields<'_>) -> Option<Content> {
         fields.report.error(Fault::new(fields.at, text).hint(hint));
         return None;
     }
+
     if is_generated {
         return fields.choice("x-generate", &[("password", Content::GeneratedPassword)]);
     }
@@ -90,6 +91,7 @@ fn content(key: &str, fields: &Fields<'_>) -> Option<Content> {
     if let Some(content) = fields.text("content") {
         return Some(Content::Inline(Secret::new(content.into_bytes())));
     }
+
     let variable = fields.non_empty_text("environment")?;
     let at = fields.at("environment");
     let value = fields
@@ -117,10 +119,12 @@ fn owner(stack: &str, key: &str, fields: &Fields<'_>) -> Owner {
         ),
         Some(Value::Null | Value::List(_)) => (None, None),
     };
+
     if is_external.is_none() {
         let fault = Fault::new(fields.at("external"), "`external` must be true or false");
         fields.report.error(fault);
     }
+
     if is_external == Some(true) {
         check_external_keys(fields);
         Owner::External {

@@ -31,7 +31,7 @@ pub struct DueBuild<'a> {
     pub platform: Option<&'a Platform>,
 }
 
-/// `existing`: the full names of the images on the nodes.
+/// Decides which images to build. `existing` has the full names of the images on the nodes.
 pub fn builds<'a>(loaded: &'a Loaded, mode: BuildMode, existing: &BTreeSet<String>) -> Builds<'a> {
     let services = loaded.project.services.values();
     let images = services.filter_map(|it| Some((&it.task.container, it.build.as_ref()?)));
@@ -39,7 +39,8 @@ pub fn builds<'a>(loaded: &'a Loaded, mode: BuildMode, existing: &BTreeSet<Strin
     let images: BTreeMap<&str, _> = images.map(|it| (it.0.image.full(), it)).collect();
     let mut builds = Builds::default();
     for (name, (container, build)) in images {
-        let (image, platform) = (&container.image, container.platform.as_ref());
+        let image = &container.image;
+        let platform = container.platform.as_ref();
         let is_missing = !existing.contains(name);
         let is_due = match mode {
             BuildMode::Always => true,
@@ -56,5 +57,6 @@ pub fn builds<'a>(loaded: &'a Loaded, mode: BuildMode, existing: &BTreeSet<Strin
             builds.pulled.push(image);
         }
     }
+
     builds
 }

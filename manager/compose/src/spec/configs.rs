@@ -40,6 +40,7 @@ pub fn configs(loaded: &Loaded) -> Result<Vec<DeclaredConfig>, Problems> {
             });
         }
     }
+
     // This step reports no warnings.
     loaded.finish(report)?;
     Ok(found)

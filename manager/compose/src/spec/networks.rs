@@ -17,6 +17,7 @@ pub(super) fn networks(loaded: &Loaded, report: &Report) -> Vec<NetworkSpec> {
         }
         .spec()
     };
+
     loaded.project.networks.iter().filter_map(spec).collect()
 }
 
@@ -36,9 +37,14 @@ impl NetworkConverter<'_> {
         if is_external && NODE_NETWORKS.contains(&name) {
             return None;
         }
+
         let path = ["networks", self.key, "name"];
         let name = parse_name(self.loaded, self.report, &path, "network", name);
-        let name = name.filter(|_| !is_external)?;
+        let name = name?;
+        if is_external {
+            return None;
+        }
+
         self.warn_about_ignored_keys();
         let mut spec = NetworkSpec {
             labels: stack_labels(self.loaded, &network.labels),
@@ -54,10 +60,12 @@ impl NetworkConverter<'_> {
                 .collect(),
             ..NetworkSpec::new(name)
         };
+
         if let Err(bad) = spec.set_options(network.driver_options.clone()) {
             self.report
                 .error(self.fault(&["driver_opts", "encrypted"], bad.to_string()));
         }
+
         Some(spec)
     }
 
@@ -65,12 +73,14 @@ impl NetworkConverter<'_> {
         let Some(given) = self.network.driver.as_deref() else {
             return NetworkDriver::default();
         };
+
         if let Some((_, driver)) = NetworkDriver::VALUES
             .iter()
             .find(|(word, _)| *word == given)
         {
             return *driver;
         }
+
         if given == "bridge" {
             let text = "`driver: bridge` is ignored: stack networks use the `overlay` driver";
             self.report.warn(self.fault(&["driver"], text));
@@ -79,6 +89,7 @@ impl NetworkConverter<'_> {
             let fault = self.fault(&["driver"], text);
             self.report.error(fault.hint("use `overlay`, the default"));
         }
+
         NetworkDriver::default()
     }
 
@@ -93,12 +104,12 @@ impl NetworkConverter<'_> {
             let text = "`ipam.config` has addresses but no `subnet`";
             self.report.error(self.fault(&["ipam", "config"], text));
         }
-        let (range, gateway, taken) = (*range, *gateway, taken.clone());
+
         Some(AddressPool {
             subnet: (*subnet)?,
-            range,
-            gateway,
-            taken,
+            range: *range,
+            gateway: *gateway,
+            taken: taken.clone(),
         })
     }
 
@@ -107,6 +118,7 @@ impl NetworkConverter<'_> {
             let text = "`enable_ipv4: false` is ignored: every network has IPv4 addresses";
             self.report.warn(self.fault(&["enable_ipv4"], text));
         }
+
         let driver = self.network.ipam_driver.as_deref();
         let ignored = [
             ("driver", driver.is_some_and(|it| it != "default")),

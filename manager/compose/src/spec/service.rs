@@ -59,6 +59,7 @@ impl ServiceConverter<'_> {
         if read.at_most_one.is_none() && spec.is_at_most_one_by_default() {
             Arc::make_mut(&mut spec.task).at_most_one = true;
         }
+
         Some(spec)
     }
 
@@ -83,6 +84,7 @@ impl ServiceConverter<'_> {
                 required,
             })
         };
+
         all.into_iter().filter_map(dependency).collect()
     }
 

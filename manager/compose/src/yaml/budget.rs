@@ -48,5 +48,6 @@ pub(crate) fn cost_of(node: &YamlNode) -> usize {
             .map(|(key, entry)| cost_of_text(key) + cost_of(&entry.node))
             .sum(),
     };
+
     inner + 1
 }

@@ -195,7 +195,7 @@ pub(crate) fn parse_bool(text: &str) -> Option<bool> {
     }
 }
 
-/// Such a value has no effect, so the key needs no message.
+/// Whether the value has no effect, so that an unsupported key needs no message.
 pub(crate) fn is_empty_or_false(node: &YamlNode) -> bool {
     match &node.value {
         Value::Null => true,

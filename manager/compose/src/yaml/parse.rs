@@ -47,6 +47,7 @@ pub(crate) fn parse(file: SourceId, bytes: &[u8], budget: &mut Budget) -> Result
     if bytes.len() > FILE_BYTES_MAX {
         return Err(Fault::new(file.start(), "the file is larger than 4 MiB"));
     }
+
     let text = decode(file, bytes)?;
     let builder = Builder {
         file,
@@ -56,6 +57,7 @@ pub(crate) fn parse(file: SourceId, bytes: &[u8], budget: &mut Budget) -> Result
         anchors: BTreeMap::new(),
         done: None,
     };
+
     builder.run()
 }
 
@@ -81,10 +83,12 @@ struct Builder<'a> {
     text: &'a str,
     budget: &'a mut Budget,
     open: Vec<Open>,
+    /// The node of each anchor, and the cost of a copy of it.
     anchors: BTreeMap<usize, (Rc<YamlNode>, usize)>,
     done: Option<YamlNode>,
 }
 
+/// A list or mapping whose end has not been read yet.
 struct Open {
     at: Position,
     anchor: usize,
@@ -117,8 +121,10 @@ impl Builder<'_> {
                     );
                 }
             }
+
             self.handle(event, at)?;
         }
+
         Ok(self
             .done
             .unwrap_or_else(|| YamlNode::null(self.file.start())))
@@ -143,6 +149,7 @@ impl Builder<'_> {
         if blank.contains('\t') {
             return Fault::new(at, "this line is indented with a tab").hint("use spaces");
         }
+
         let known = ERROR_TEXTS
             .iter()
             .find(|(original, _)| error.info().contains(original));
@@ -172,21 +179,18 @@ impl Builder<'_> {
                 let merge_mode = merge_mode_of(tag.as_deref(), at)?;
                 let is_text = tag.as_deref().is_some_and(|tag| tag.suffix == "str");
                 let value = scalar(text.into_owned(), style, is_text);
-                self.finish(
-                    YamlNode {
-                        at,
-                        merge_mode,
-                        value,
-                    },
-                    anchor,
-                )
+                let node = YamlNode {
+                    at,
+                    merge_mode,
+                    value,
+                };
+
+                self.finish(node, anchor)
             }
-            Event::SequenceStart(anchor, tag) => self.enter(
-                at,
-                anchor,
-                merge_mode_of(tag.as_deref(), at)?,
-                Part::List(Vec::new()),
-            ),
+            Event::SequenceStart(anchor, tag) => {
+                let merge_mode = merge_mode_of(tag.as_deref(), at)?;
+                self.enter(at, anchor, merge_mode, Part::List(Vec::new()))
+            }
             Event::MappingStart(anchor, tag) => {
                 let part = Part::Map {
                     map: Map::new(),
@@ -210,6 +214,7 @@ impl Builder<'_> {
         if self.open.len() == DEPTH_MAX {
             return Err(Fault::new(at, TOO_DEEP));
         }
+
         self.open.push(Open {
             at,
             anchor,
@@ -223,6 +228,7 @@ impl Builder<'_> {
         let Some(open) = self.open.pop() else {
             return Ok(());
         };
+
         let value = match open.part {
             Part::List(list) => Value::List(list),
             Part::Map {
@@ -234,14 +240,14 @@ impl Builder<'_> {
                 Value::Map(map)
             }
         };
-        self.finish(
-            YamlNode {
-                at: open.at,
-                merge_mode: open.merge_mode,
-                value,
-            },
-            open.anchor,
-        )
+
+        let node = YamlNode {
+            at: open.at,
+            merge_mode: open.merge_mode,
+            value,
+        };
+
+        self.finish(node, open.anchor)
     }
 
     fn finish(&mut self, node: YamlNode, anchor: usize) -> Result<(), Fault> {
@@ -252,6 +258,7 @@ impl Builder<'_> {
             self.budget.spend(at, cost)?;
             self.anchors.insert(anchor, (Rc::new(node.clone()), cost));
         }
+
         self.place(node, at)
     }
 
@@ -264,6 +271,7 @@ impl Builder<'_> {
             self.done = Some(node);
             return Ok(());
         };
+
         match &mut open.part {
             Part::List(list) => list.push(node),
             Part::Map { map, key, merged } => match key.take() {
@@ -277,6 +285,7 @@ impl Builder<'_> {
                 Some((name, key_at)) => add(map, name, Entry { at: key_at, node })?,
             },
         }
+
         Ok(())
     }
 }
@@ -305,7 +314,7 @@ fn key_of(node: &YamlNode, at: Position) -> Result<String, Fault> {
     }
 }
 
-/// `<<: *map` and `<<: [*one, *other]`. Earlier mappings override later ones.
+/// Applies `<<: *map` or `<<: [*one, *other]`. Earlier mappings override later ones.
 fn merge_in(map: &mut Map, node: YamlNode, at: Position) -> Result<(), Fault> {
     match node.value {
         Value::Null => {}
@@ -326,6 +335,7 @@ fn merge_in(map: &mut Map, node: YamlNode, at: Position) -> Result<(), Fault> {
             );
         }
     }
+
     Ok(())
 }
 
@@ -342,6 +352,7 @@ fn merge_mode_of(tag: Option<&Tag>, at: Position) -> Result<MergeMode, Fault> {
     let Some(tag) = tag else {
         return Ok(MergeMode::Merge);
     };
+
     match (tag.handle.as_str(), tag.suffix.as_str()) {
         ("!", "reset") => Ok(MergeMode::Remove),
         ("!", "override") => Ok(MergeMode::Replace),
@@ -357,6 +368,7 @@ fn scalar(text: String, style: ScalarStyle, is_text: bool) -> Value {
     if plain && matches!(text.as_str(), "" | "~" | "null" | "Null" | "NULL") {
         return Value::Null;
     }
+
     Value::Text(Text {
         text,
         style: if plain { Style::Plain } else { Style::Quoted },

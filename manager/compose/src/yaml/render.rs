@@ -42,21 +42,23 @@ fn json_value(node: &YamlNode, depth: usize) -> String {
         Value::Map(map) => json_object(map.iter().map(|(key, it)| (key.as_str(), &it.node)), depth),
         Value::List(list) => {
             let items = list.iter().map(|it| json_value(it, depth + 1));
-            json_lines(['[', ']'], items.collect(), depth)
+            json_lines('[', ']', items.collect(), depth)
         }
     }
 }
 
 fn json_object<'a>(entries: impl Iterator<Item = (&'a str, &'a YamlNode)>, depth: usize) -> String {
     let entry = |(key, node)| format!("{}: {}", quoted(key), json_value(node, depth + 1));
-    json_lines(['{', '}'], entries.map(entry).collect(), depth)
+    json_lines('{', '}', entries.map(entry).collect(), depth)
 }
 
-fn json_lines([open, close]: [char; 2], items: Vec<String>, depth: usize) -> String {
+fn json_lines(open: char, close: char, items: Vec<String>, depth: usize) -> String {
     if items.is_empty() {
         return format!("{open}{close}");
     }
-    let (outer, inner) = (indent(depth), indent(depth + 1));
+
+    let outer = indent(depth);
+    let inner = indent(depth + 1);
     format!(
         "{open}\n{inner}{}\n{outer}{close}",
         items.join(&format!(",\n{inner}"))
@@ -92,32 +94,45 @@ fn value(node: &YamlNode, depth: usize) -> String {
         Value::List(list) if list.is_empty() => " []\n".to_owned(),
         Value::Map(map) if map.is_empty() => " {}\n".to_owned(),
         Value::List(list) => {
-            let item = |item: &YamlNode| {
-                let text = value(item, depth + 1);
-                // The dash replaces the indentation of the first key.
-                let first_key = text.strip_prefix('\n').filter(|_| item.as_map().is_some());
-                match first_key {
-                    Some(keys) => format!("{}- {}", indent(depth), keys.trim_start_matches(' ')),
-                    None => format!("{}-{text}", indent(depth)),
-                }
-            };
-            format!("\n{}", list.iter().map(item).collect::<String>())
+            let items: String = list.iter().map(|it| list_item(it, depth)).collect();
+            format!("\n{items}")
         }
         Value::Map(map) => {
-            let entry = |(key, it): (&String, &Entry)| {
-                let key = if is_plain(key) {
-                    key.clone()
-                } else {
-                    quoted(key)
-                };
-                let key = match key.len() > SIMPLE_KEY_BYTES_MAX {
-                    true => format!("? {key}\n{}", indent(depth)),
-                    false => key,
-                };
-                format!("{}{key}:{}", indent(depth), value(&it.node, depth + 1))
-            };
-            format!("\n{}", map.iter().map(entry).collect::<String>())
+            let entries: String = map
+                .iter()
+                .map(|(key, it)| map_entry(key, it, depth))
+                .collect();
+            format!("\n{entries}")
         }
+    }
+}
+
+fn list_item(item: &YamlNode, depth: usize) -> String {
+    let text = value(item, depth + 1);
+    if item.as_map().is_some()
+        && let Some(keys) = text.strip_prefix('\n')
+    {
+        // The dash replaces the indentation of the first key.
+        return format!("{}- {}", indent(depth), keys.trim_start_matches(' '));
+    }
+
+    format!("{}-{text}", indent(depth))
+}
+
+fn map_entry(key: &str, entry: &Entry, depth: usize) -> String {
+    let indent = indent(depth);
+    let key = if is_plain(key) {
+        key.to_owned()
+    } else {
+        quoted(key)
+    };
+
+    let value = value(&entry.node, depth + 1);
+
+    if key.len() > SIMPLE_KEY_BYTES_MAX {
+        format!("{indent}? {key}\n{indent}:{value}")
+    } else {
+        format!("{indent}{key}:{value}")
     }
 }
 
@@ -176,6 +191,7 @@ fn quoted(text: &str) -> String {
             c => line.push(c),
         }
     }
+
     line.push('"');
     line
 }

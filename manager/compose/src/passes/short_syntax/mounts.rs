@@ -7,6 +7,18 @@ use crate::yaml::node::YamlNode;
 const EXPECTED: &str =
     "write [SOURCE:]TARGET[:MODE]; paths that contain colons need the long syntax";
 
+#[derive(Debug, thiserror::Error)]
+enum InvalidVolume {
+    #[error("too many colons")]
+    TooManyColons,
+    #[error("the source is empty")]
+    EmptySource,
+    #[error("the target must be an absolute path")]
+    RelativeTarget,
+    #[error("unknown mode {}", quote(.0))]
+    UnknownMode(String),
+}
+
 pub(super) fn volume(item: YamlNode) -> Result<YamlNode, Fault> {
     let given = item.as_text().unwrap_or_default();
     read_volume(item.at, given).map_err(|reason| {
@@ -15,7 +27,7 @@ pub(super) fn volume(item: YamlNode) -> Result<YamlNode, Fault> {
     })
 }
 
-fn read_volume(at: Position, given: &str) -> Result<YamlNode, String> {
+fn read_volume(at: Position, given: &str) -> Result<YamlNode, InvalidVolume> {
     let is_modes = |text: &str| text.split(',').all(|mode| key_of(mode).is_some());
     let parts: Vec<&str> = given.split(':').collect();
     let (source, target, modes) = match parts[..] {
@@ -24,26 +36,33 @@ fn read_volume(at: Position, given: &str) -> Result<YamlNode, String> {
         [target, modes] if target.starts_with('/') && is_modes(modes) => (None, target, modes),
         [source, target] => (Some(source), target, ""),
         [source, target, modes] => (Some(source), target, modes),
-        _ => return Err("too many colons".to_owned()),
+        _ => return Err(InvalidVolume::TooManyColons),
     };
+
     if source == Some("") {
-        return Err("the source is empty".to_owned());
+        return Err(InvalidVolume::EmptySource);
     }
     if !target.starts_with('/') {
-        return Err("the target must be an absolute path".to_owned());
+        return Err(InvalidVolume::RelativeTarget);
     }
+
     let is_path = source.is_some_and(|it| it.starts_with(['/', '.', '~']));
     let text = |text: &str| YamlNode::quoted(at, text);
     let mut entries = vec![
         ("type", text(if is_path { "bind" } else { "volume" })),
         ("target", text(target)),
     ];
-    entries.extend(source.map(|source| ("source", text(source))));
-    let (mut bind, mut volume) = (Vec::new(), Vec::new());
+    if let Some(source) = source {
+        entries.push(("source", text(source)));
+    }
+
+    let mut bind = Vec::new();
+    let mut volume = Vec::new();
     // Always set, so that `rw` in a later file overrides `ro` in an earlier one.
     let mut read_only = "false";
     for mode in modes.split(',').filter(|mode| !mode.is_empty()) {
-        match key_of(mode).ok_or_else(|| format!("unknown mode {}", quote(mode)))? {
+        let key = key_of(mode).ok_or_else(|| InvalidVolume::UnknownMode(mode.to_owned()))?;
+        match key {
             "read_only" if mode == "ro" => read_only = "true",
             "read_only" => {}
             "nocopy" => volume.push(("nocopy", YamlNode::plain(at, "true"))),
@@ -51,17 +70,21 @@ fn read_volume(at: Position, given: &str) -> Result<YamlNode, String> {
             key => bind.push((key, text(mode))),
         }
     }
+
     entries.push(("read_only", YamlNode::plain(at, read_only)));
     if is_path {
         bind.push(("create_host_path", YamlNode::plain(at, "true")));
     }
+
     // Also set for named volumes, so that an ignored option such as `z` causes a warning.
     if !bind.is_empty() {
         entries.push(("bind", YamlNode::map_of(at, bind)));
     }
+
     if !is_path && !volume.is_empty() {
         entries.push(("volume", YamlNode::map_of(at, volume)));
     }
+
     Ok(YamlNode::map_of(at, entries))
 }
 
@@ -87,11 +110,13 @@ pub(super) fn device(item: YamlNode) -> Result<YamlNode, Fault> {
         [source, target, permissions] => (source, target, permissions),
         _ => ("", "", ""),
     };
+
     if source.is_empty() || target.is_empty() {
         let text = format!("{} is not a valid device", quote(given));
         let hint = "write SOURCE[:TARGET[:PERMISSIONS]], for example /dev/ttyUSB0:/dev/modem:rw";
         return Err(Fault::new(item.at, text).hint(hint));
     }
+
     let parts = [
         ("source", source),
         ("target", target),

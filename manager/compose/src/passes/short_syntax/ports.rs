@@ -13,6 +13,7 @@ pub(super) fn expand(node: &mut YamlNode, report: &Report) {
     let Value::List(list) = &mut node.value else {
         return;
     };
+
     let mut ports = Vec::new();
     for item in std::mem::take(list) {
         let found = match &item.value {
@@ -36,6 +37,7 @@ pub(super) fn expand(node: &mut YamlNode, report: &Report) {
             Err(fault) => report.error(fault),
         }
     }
+
     *list = ports;
 }
 
@@ -49,6 +51,7 @@ fn short(at: Position, text: &str) -> Result<Vec<YamlNode>, Fault> {
     ) {
         return Err(invalid());
     }
+
     let (left, target) = match ports.rsplit_once(':') {
         Some((left, target)) => (Some(left), target),
         None => (None, ports),
@@ -62,6 +65,7 @@ fn short(at: Position, text: &str) -> Result<Vec<YamlNode>, Fault> {
         Some((left, None)) if left.contains('.') => (Some(left), ""),
         Some((left, None)) => (None, left),
     };
+
     let target = range(target).ok_or_else(invalid)?;
     let published = match published {
         "" => None,
@@ -75,6 +79,7 @@ fn short(at: Position, text: &str) -> Result<Vec<YamlNode>, Fault> {
         address.parse::<std::net::IpAddr>().map_err(|_| invalid())?;
         base.push(("host_ip", YamlNode::quoted(at, address)));
     }
+
     map_ports(YamlNode::map_of(at, base), target, published)
 }
 
@@ -91,47 +96,71 @@ fn long(item: YamlNode) -> Result<Vec<YamlNode>, Fault> {
         let text = format!("{} is not a valid port or port range", quote(published));
         return Err(Fault::new(item.at, text).hint(EXPECTED));
     };
+
     map_ports(item, target, Some(ports))
 }
 
-fn range(text: &str) -> Option<(u16, u16)> {
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
+/// The ports from `first` to `last`, including both. `first` is never above `last`.
+#[derive(Clone, Copy)]
+struct PortRange {
+    first: u16,
+    last: u16,
+}
+
+impl PortRange {
+    fn count(self) -> u16 {
+        // This cannot overflow, because port 0 is invalid.
+        self.last - self.first + 1
+    }
+}
+
+fn range(text: &str) -> Option<PortRange> {
     let number = |text: &str| {
-        let digits = !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit());
-        text.parse().ok().filter(|port: &u16| digits && *port > 0)
+        let is_digits = text.bytes().all(|it| it.is_ascii_digit());
+        text.parse()
+            .ok()
+            .filter(|port: &u16| is_digits && *port > 0)
     };
-    let (first, last) = (number(first)?, number(last)?);
-    (first <= last).then_some((first, last))
+
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    let first = number(first)?;
+    let last = number(last)?;
+    (first <= last).then_some(PortRange { first, last })
 }
 
 /// Copies a port for each number in the ranges.
 fn map_ports(
     port: YamlNode,
-    target: (u16, u16),
-    published: Option<(u16, u16)>,
+    target: PortRange,
+    published: Option<PortRange>,
 ) -> Result<Vec<YamlNode>, Fault> {
     let at = port.at;
-    let count = target.1 - target.0;
-    if let Some((first, last)) = published
-        && last - first != count
+    if let Some(published) = published
+        && published.count() != target.count()
     {
         let text = format!(
             "the published range has {} ports, but the container range has {}",
-            u32::from(last - first) + 1,
-            u32::from(count) + 1
+            published.count(),
+            target.count()
         );
         return Err(Fault::new(at, text).hint("both ranges must have the same length"));
     }
-    let one = |offset: u16| {
+
+    let entry = |number: u16| Entry {
+        at,
+        node: YamlNode::plain(at, number.to_string()),
+    };
+    let copy = |offset: u16| {
         let mut port = port.clone();
-        let numbers = [("target", Some(target)), ("published", published)];
-        for (key, range) in numbers {
-            if let (Some(map), Some((first, _))) = (port.as_map_mut(), range) {
-                let node = YamlNode::plain(at, (first + offset).to_string());
-                map.insert(key.to_owned(), Entry { at, node });
+        if let Some(map) = port.as_map_mut() {
+            map.insert("target".to_owned(), entry(target.first + offset));
+            if let Some(published) = published {
+                map.insert("published".to_owned(), entry(published.first + offset));
             }
         }
         port
     };
-    Ok((0..=count).take(PORTS_MAX + 1).map(one).collect())
+
+    // One port above the limit is enough for the caller to report it.
+    Ok((0..target.count()).take(PORTS_MAX + 1).map(copy).collect())
 }

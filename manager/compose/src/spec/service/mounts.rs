@@ -25,7 +25,8 @@ impl ServiceConverter<'_> {
                 subpath,
                 ..
             }) => {
-                let (nocopy, subpath) = (*nocopy, subpath.clone());
+                let nocopy = *nocopy;
+                let subpath = subpath.clone();
                 MountSource::Volume(VolumeMount {
                     nocopy,
                     subpath,
@@ -36,6 +37,7 @@ impl ServiceConverter<'_> {
                 mount.source.clone()
             }
         };
+
         if let MountSource::Bind(BindMount {
             path,
             is_relative: true,
@@ -51,6 +53,7 @@ impl ServiceConverter<'_> {
             self.report
                 .error(self.fault(&["volumes", index, "source"], text).hint(hint));
         }
+
         Mount {
             source,
             ..mount.clone()

@@ -38,11 +38,13 @@ impl ServiceConverter<'_> {
             }
             ContainerNetwork::None => "the service has no network",
         };
+
         if !self.service.ports.is_empty() {
             let fault = self.fault(&["ports"], format!("`ports` is ignored: {reason}"));
             let hint = "remove it, or connect the service to the stack's networks";
             self.report.warn(fault.hint(hint));
         }
+
         Vec::new()
     }
 
@@ -50,7 +52,7 @@ impl ServiceConverter<'_> {
         self.loaded.project.networks[key].owner.name()
     }
 
-    /// By their names in the cluster.
+    /// Returns the attachments by the names that their networks have in the cluster.
     pub(super) fn networks(&self) -> BTreeMap<String, Attachment> {
         let attached = |(key, given): (&String, &Attachment)| {
             (
@@ -58,6 +60,7 @@ impl ServiceConverter<'_> {
                 self.attachment(key, given),
             )
         };
+
         let all = attachments(self.service)
             .into_iter()
             .flatten()
@@ -75,6 +78,7 @@ impl ServiceConverter<'_> {
                 aliases.push(alias.to_owned());
             }
         }
+
         let links = self
             .links()
             .iter()
@@ -99,6 +103,7 @@ impl ServiceConverter<'_> {
             },
             Mode::Global | Mode::GlobalJob => "one task per node".to_owned(),
         };
+
         if given.ipv4_address.is_some() {
             let text = format!("`ipv4_address` needs a single task, but this service has {tasks}");
             let fault = self.fault(&["networks", network, "ipv4_address"], text);

@@ -24,14 +24,15 @@ impl ServiceConverter<'_> {
 
     /// `start-first` runs the old and the new task at the same time.
     fn reject_start_first(&self) {
+        if self.service.at_most_one != Some(true) {
+            return;
+        }
+
         let policies = [
             ("update_config", &self.service.update),
             ("rollback_config", &self.service.rollback),
         ];
-        for (key, policy) in policies
-            .into_iter()
-            .filter(|_| self.service.at_most_one == Some(true))
-        {
+        for (key, policy) in policies {
             if policy.order == UpdateOrder::StartFirst {
                 let text = "`start-first` runs two tasks at a time, which `x-at-most-one` forbids";
                 let fault = self.fault(&["deploy", key, "order"], text);
@@ -56,22 +57,25 @@ impl ServiceConverter<'_> {
             (ConfigKind::Config, "configs", &self.service.configs),
             (ConfigKind::Secret, "secrets", &self.service.secrets),
         ];
-        let config_refs = kinds.into_iter().flat_map(|(kind, plural, config_refs)| {
-            config_refs
-                .iter()
-                .enumerate()
-                .filter_map(move |(index, config_ref)| {
-                    self.config_ref(kind, config_ref, [plural, &index.to_string()])
-                })
-        });
-        config_refs.collect()
+
+        let mut config_refs = Vec::new();
+        for (kind, plural, all_given) in kinds {
+            for (index, given) in all_given.iter().enumerate() {
+                if let Some(found) = self.config_ref(kind, given, plural, &index.to_string()) {
+                    config_refs.push(found);
+                }
+            }
+        }
+
+        config_refs
     }
 
     fn config_ref(
         &self,
         kind: ConfigKind,
         given: &ConfigRef,
-        [plural, index]: [&str; 2],
+        plural: &str,
+        index: &str,
     ) -> Option<config::ConfigRef> {
         let project = &self.loaded.project;
         let configs = match kind {
@@ -87,7 +91,9 @@ impl ServiceConverter<'_> {
                 self.fault(&[plural, index, key], text)
             }))
         };
-        let (uid, gid) = (owner("uid", &given.uid), owner("gid", &given.gid));
+
+        let uid = owner("uid", &given.uid);
+        let gid = owner("gid", &given.gid);
         Some(config::ConfigRef {
             file: ConfigId::default(),
             kind,
