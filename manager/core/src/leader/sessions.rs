@@ -105,6 +105,22 @@ pub struct Membership {
     pub unlock_key: Option<Secret>,
 }
 
+/// What the nodes of each role receive about the cluster.
+#[derive(Debug, Clone)]
+struct Memberships {
+    worker: Membership,
+    manager: Membership,
+}
+
+impl Memberships {
+    fn of(&self, role: Role) -> &Membership {
+        match role {
+            Role::Worker => &self.worker,
+            Role::Manager => &self.manager,
+        }
+    }
+}
+
 #[derive(Debug)]
 struct Session {
     node: NodeId,
@@ -148,8 +164,8 @@ pub(super) struct Sessions {
     /// Sessions with reports, or a disconnect, that wait for a commit.
     unacknowledged: BTreeSet<SessionId>,
     members_changed: bool,
-    /// Of workers and of managers. `None`: outdated.
-    memberships: Option<[Membership; 2]>,
+    /// A cache, which is cleared whenever a node or the cluster changes.
+    memberships: Option<Memberships>,
     scaled: ScaledServices,
     /// What all agents were asked to inspect.
     inspected_paths: BTreeSet<String>,
@@ -208,7 +224,7 @@ impl Sessions {
             self.send_map(state);
         }
 
-        let membership = self.memberships(state)[node.spec.role as usize].clone();
+        let membership = self.memberships(state).of(node.spec.role).clone();
         let (configs, sent_configs) = config_assignments::complete(state, node.id);
         let (set, sent_assignments) = self.first_assignments(state, node.id, digests.assignments);
         let session = Session {
@@ -395,9 +411,11 @@ impl Sessions {
         }
     }
 
-    fn memberships(&mut self, state: &State) -> &[Membership; 2] {
-        let of_roles = || [Role::Worker, Role::Manager].map(|it| membership(state, it));
-        self.memberships.get_or_insert_with(of_roles)
+    fn memberships(&mut self, state: &State) -> &Memberships {
+        self.memberships.get_or_insert_with(|| Memberships {
+            worker: membership(state, Role::Worker),
+            manager: membership(state, Role::Manager),
+        })
     }
 
     fn send_scaled_services(&mut self) {
@@ -526,12 +544,12 @@ impl Sessions {
         }
 
         if std::mem::take(&mut self.members_changed) {
-            let of_role = self.memberships(state).clone();
+            let memberships = self.memberships(state).clone();
             for (id, session) in &mut self.sessions {
                 let Some(node) = state.node(session.node) else {
                     continue;
                 };
-                let membership = &of_role[node.spec.role as usize];
+                let membership = memberships.of(node.spec.role);
                 if *membership != session.membership {
                     session.membership = membership.clone();
                     let message = AgentCommand::Membership(membership.clone());
