@@ -3,7 +3,7 @@
 mod remedies;
 
 use super::ClusterView;
-use super::service::{Goal, shown_tasks};
+use super::service::{Goal, paused_update, shown_tasks};
 use super::task::task as task_view;
 use crate::planner::scheduler::{PendingReason, Refusal, filter};
 use crate::state::{homes, lookup};
@@ -130,10 +130,8 @@ fn of_service(remedies: &Remedies<'_>) -> Option<Finding> {
     if let Progress::Failed { reason, .. } = &status.progress
         && is_paused
     {
-        let cause = reason
-            .rsplit_once("; `")
-            .map_or(&**reason, |(cause, _)| cause)
-            .to_owned();
+        // The remedies take the place of the advice in the status.
+        let cause = paused_update(service).map_or_else(|| reason.clone(), |it| it.cause);
         return Some(Finding {
             cause,
             remedies: remedies.of_paused_update(),

@@ -310,27 +310,38 @@ fn failed_task(view: ClusterView<'_>, task: &Task) -> Progress {
     Progress::Failed { reason, exit_code }
 }
 
+/// Explains an update or a rollback that was paused after a failure.
+pub(super) struct PausedUpdate {
+    pub(super) cause: String,
+    advice: String,
+}
+
+pub(super) fn paused_update(service: &Service) -> Option<PausedUpdate> {
+    let update = service.update.as_ref().filter(|it| it.state.is_paused())?;
+    let reason = update.trouble.as_ref()?;
+    let name = &service.spec.name;
+
+    if update.state.is_rollback() {
+        Some(PausedUpdate {
+            cause: format!("rollback paused: {reason}"),
+            advice: format!("`skep service history {name}` lists versions"),
+        })
+    } else {
+        Some(PausedUpdate {
+            cause: format!("update paused: {reason}"),
+            advice: format!("`skep service rollback {name}` undoes it"),
+        })
+    }
+}
+
 /// Why an update will not reach the goal.
 fn failed_update(service: &Service, goal: Goal) -> Option<String> {
     let failure = service
         .update
         .as_ref()
         .and_then(|it| Some((it.state, it.trouble.as_ref()?)));
-    let paused = failure
-        .filter(|(state, _)| state.is_paused())
-        .map(|(state, reason)| {
-            let name = &service.spec.name;
-            match state.is_rollback() {
-                true => {
-                    format!(
-                        "rollback paused: {reason}; `skep service history {name}` lists versions"
-                    )
-                }
-                false => {
-                    format!("update paused: {reason}; `skep service rollback {name}` undoes it")
-                }
-            }
-        });
+    let paused = paused_update(service).map(|it| format!("{}; {}", it.cause, it.advice));
+
     let (number, is_under_way) = match goal {
         Goal::Spec => return paused,
         Goal::Replicas => return None,
