@@ -28,7 +28,8 @@ pub type PulledImage = (String, Platform);
 #[derive(Debug, Clone)]
 struct Pull {
     node: NodeId,
-    /// `None`: it is running. If no node reports the image after the end, the pull has failed.
+    /// `None` means that the pull is running. If no node reports the image after the end, the pull
+    /// has failed.
     ended: Option<Timestamp>,
     /// Why the registry gives the image to no node.
     refusal: Option<String>,
@@ -65,12 +66,14 @@ impl ImagePulls {
     /// Why a node that has been waiting since `asked` cannot pull the image either.
     pub fn refusal(&self, image: &PulledImage, asked: Timestamp) -> Option<String> {
         let pull = self.0.get(image)?;
-        pull.refusal
-            .clone()
-            .filter(|_| pull.ended.is_some_and(|at| at >= asked))
+        if pull.ended? < asked {
+            // The image may have been pushed since that answer.
+            return None;
+        }
+        pull.refusal.clone()
     }
 
-    /// Whether a node may report the image soon. `asked`: when another node began to wait for it.
+    /// Whether a node may report the image soon. `asked` is when another node began to wait for it.
     /// The image may have been built just before that.
     pub fn is_expected(&self, image: &PulledImage, asked: Timestamp, now: Timestamp) -> bool {
         now.since(asked) < REPORT_TIME || self.is_under_way(image, now)
@@ -90,7 +93,7 @@ impl ImagePulls {
 
 impl Leader {
     /// The nodes from which `node` can copy the image, and what they have under its name.
-    /// `platform`: another one than the node's own.
+    /// If `platform` is given, it takes the place of the node's own.
     pub fn image_sources(
         &self,
         node: NodeId,

@@ -14,19 +14,27 @@ const PATCHES_AHEAD: u32 = 2;
 /// The services that must look for a newer image now, or have no time for that yet. The change
 /// sets the next time.
 pub fn due(state: &State, now: WallTime) -> Vec<(Arc<Service>, AutomationChange)> {
-    let due = state.active_services().filter_map(|service| {
+    let mut due = Vec::new();
+    for service in state.active_services() {
+        let Some(policy) = &service.spec.auto_update else {
+            continue;
+        };
         // A job is updated after its run.
-        let policy = service
-            .spec
-            .auto_update
-            .as_ref()
-            .filter(|_| !service.automation.is_running())?;
-        let next = policy.at.next(&policy.zone, now);
+        if service.automation.is_running() {
+            continue;
+        }
+
         // The planned time also differs after the clock was set back.
-        let change = AutomationChange::PlanImageCheck { next };
-        (service.automation.next_image_check != next).then(|| (Arc::clone(service), change))
-    });
-    due.collect()
+        let next = policy.at.next(&policy.zone, now);
+        if service.automation.next_image_check != next {
+            due.push((
+                Arc::clone(service),
+                AutomationChange::PlanImageCheck { next },
+            ));
+        }
+    }
+
+    due
 }
 
 /// A service is left alone while it changes, or waits for a user's decision.
@@ -46,7 +54,10 @@ pub fn next_patches(service: &Service, tag: &ImageRef) -> Vec<ImageRef> {
         .auto_update
         .as_ref()
         .is_some_and(|it| it.follow == Follow::Patch);
-    let Some((before, patch, after)) = tag.patch().filter(|_| follows) else {
+    if !follows {
+        return Vec::new();
+    }
+    let Some((before, patch, after)) = tag.patch() else {
         return Vec::new();
     };
 

@@ -60,7 +60,8 @@ fn waiting_nodes(state: &State, service: &Service) -> impl Iterator<Item = NodeI
     };
 
     let updated = nodes_with(state, service, |it| it.template == service.template);
-    (&nodes_with(state, service, has_same_constraints) - &updated).into_iter()
+    let suitable = nodes_with(state, service, has_same_constraints);
+    (&suitable - &updated).into_iter()
 }
 
 fn nodes_with(
@@ -78,7 +79,7 @@ fn nodes_with(
         .collect()
 }
 
-/// `None`: the node has the image, or no node has it for this processor.
+/// Returns `None` if the node has the image, or if no node has it for this processor.
 fn copy(
     state: &State,
     reported: &ReportedState,

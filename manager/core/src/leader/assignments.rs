@@ -37,7 +37,7 @@ pub(super) struct DirtyTask {
 }
 
 impl DirtyTask {
-    /// `task`: `None` if it was removed.
+    /// `task` is `None` if the task was removed.
     pub(super) fn new(id: TaskId, task: Option<&Arc<Task>>) -> DirtyTask {
         let service = task.map(|it| it.service).unwrap_or_default();
         DirtyTask {
@@ -48,7 +48,7 @@ impl DirtyTask {
     }
 }
 
-/// The changes of these tasks since `sent`, which is updated. None: nothing has changed.
+/// Returns the changes of these tasks since `sent`, if there are any, and updates `sent`.
 pub(super) fn difference(
     state: &State,
     mut tasks: Vec<DirtyTask>,

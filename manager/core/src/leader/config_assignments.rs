@@ -17,7 +17,7 @@ pub fn complete(state: &State, node: NodeId) -> (ConfigSet, SentConfigs) {
     (set, needed)
 }
 
-/// The changes since `sent`, which is updated. None: nothing has changed.
+/// Returns the changes since `sent`, if there are any, and updates `sent`.
 pub fn difference(state: &State, node: NodeId, sent: &mut SentConfigs) -> Option<ConfigSet> {
     let needed = needed(state, node);
     if needed == *sent {
@@ -37,12 +37,15 @@ fn set(state: &State, extent: Extent, configs: impl Iterator<Item = ConfigId>) -
     let configs = configs.filter_map(|it| state.config(it));
     let put: Vec<DeliveredConfig> = configs.map(|it| DeliveredConfig::from(&**it)).collect();
     let is_sealed = put.iter().any(|it| it.content.kind() == ConfigKind::Secret);
-    let key = state.cluster().and_then(|it| it.secrets_key.clone());
-    ConfigSet {
-        extent,
-        key: key.filter(|_| is_sealed),
-        put,
-    }
+
+    // A node gets the key only together with a secret.
+    let key = if is_sealed {
+        state.cluster().and_then(|it| it.secrets_key.clone())
+    } else {
+        None
+    };
+
+    ConfigSet { extent, key, put }
 }
 
 fn needed(state: &State, node: NodeId) -> BTreeSet<ConfigId> {

@@ -38,9 +38,11 @@ impl InheritedTasks {
                 .push(InheritedTask { id, desired, state });
         }
 
-        nodes
-            .values_mut()
-            .for_each(|tasks| tasks.sort_unstable_by_key(|it| it.id));
+        // `has` finds a task by binary search.
+        for tasks in nodes.values_mut() {
+            tasks.sort_unstable_by_key(|it| it.id);
+        }
+
         InheritedTasks(nodes)
     }
 
@@ -56,13 +58,9 @@ impl InheritedTasks {
     }
 
     pub(super) fn assigned_to(&self, node: NodeId) -> Option<AssignedTasks> {
-        Some(AssignedTasks(
-            self.0
-                .get(&node)?
-                .iter()
-                .map(|it| (it.id, it.desired))
-                .collect(),
-        ))
+        let tasks = self.0.get(&node)?;
+        let desired = tasks.iter().map(|it| (it.id, it.desired));
+        Some(AssignedTasks(desired.collect()))
     }
 
     /// Whether the state has everything that this report says.

@@ -356,6 +356,7 @@ impl Liveness {
         }
     }
 
+    /// Decides for each node whether enough other nodes confirm that it does not respond.
     fn count_witnesses(&mut self, now: Timestamp) {
         let is_unsuspected = |it: &Watched| it.silent_peers.is_empty() && !it.is_confirmed_by_peers;
         if self.nodes.values().all(is_unsuspected) {
@@ -370,10 +371,9 @@ impl Liveness {
         let mut witnesses = BTreeMap::<NodeId, usize>::new();
         for (_, witness) in self.nodes.iter().filter(|(id, it)| is_up(**id, it)) {
             up += 1;
-            witness
-                .silent_peers
-                .iter()
-                .for_each(|it| *witnesses.entry(*it).or_default() += 1);
+            for peer in &witness.silent_peers {
+                *witnesses.entry(*peer).or_default() += 1;
+            }
         }
 
         let watchers_max = watch::watchers(self.nodes.len());
@@ -384,7 +384,7 @@ impl Liveness {
         }
     }
 
-    /// `None`: [`Liveness::overdue`] may be called now.
+    /// Returns the end of the pause, or `None` if [`Liveness::overdue`] may be called now.
     pub fn paused_until(&self, now: Timestamp) -> Option<Timestamp> {
         let pause = Duration::from_millis(self.nodes.len() as u64 * CHECK_PAUSE_MILLIS / 1_000);
         Some(self.last_check + pause.min(CHECK_PAUSE_MAX)).filter(|it| now < *it)

@@ -44,7 +44,7 @@ impl NetworkMapBuilder {
         !self.peers.is_empty() || !self.segments.is_empty() || !self.services.is_empty()
     }
 
-    /// Without the peers if the agent has them already.
+    /// Returns the whole map. The peers are left out if the agent has them already.
     pub fn complete(&self, known_peers: Option<u64>) -> MapUpdate {
         let complete = self.map.complete(known_peers == Some(self.peers_digest));
         MapUpdate {
@@ -233,9 +233,9 @@ fn segment(state: &State, id: NetworkId) -> Option<Segment> {
     })
 }
 
-/// None: the service is not reachable. A service that is being removed stays in the map until its
-/// last task has ended, because services that are removed with it may still need it. It leaves the
-/// map earlier if a new service has its name.
+/// Returns `None` if the service is not reachable. A service that is being removed stays in the map
+/// until its last task has ended, because services that are removed with it may still need it. It
+/// leaves the map earlier if a new service has its name.
 fn service(state: &State, service: &Service) -> Option<MappedService> {
     let is_removing = service.phase == ServicePhase::Removing;
     if is_removing && state.service_named(service.spec.name.as_str()).is_some() {

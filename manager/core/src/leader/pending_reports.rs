@@ -71,7 +71,8 @@ impl PendingReports {
         }
     }
 
-    /// In this order, the state is read with fewer cache misses.
+    /// Returns the observations grouped by service, so that the state is read with fewer cache
+    /// misses.
     pub(super) fn observed_by_service(&self) -> Vec<(TaskId, NodeId, &Observation)> {
         let mut all: Vec<_> = self
             .observed
@@ -104,8 +105,8 @@ impl PendingReports {
         for (id, reported) in &self.nodes {
             let node = draft.node(*id).filter(|it| !is_known(it, reported));
             let Some(node) = node else { continue };
-            let (state, schedulable_at, flaps) = transition(node, reported, draft.now.at);
-            draft.set_node_state(*id, state, schedulable_at, flaps);
+            let next = transition(node, reported, draft.now.at);
+            draft.set_node_state(*id, next.state, next.schedulable_at, next.flaps);
             events.push(Event::NodeChanged(*id));
         }
 
@@ -173,29 +174,36 @@ fn is_known(node: &Node, reported: &ReportedNodeState) -> bool {
     }
 }
 
-/// The node's new state, when it may get tasks again, and its number of failures.
-fn transition(
-    node: &Node,
-    reported: &ReportedNodeState,
-    now: Timestamp,
-) -> (NodeState, Timestamp, u32) {
+/// What a report changes in the status of a node.
+struct NodeTransition {
+    state: NodeState,
+    /// When the node may get tasks again.
+    schedulable_at: Timestamp,
+    /// The number of the node's recent failures.
+    flaps: u32,
+}
+
+fn transition(node: &Node, reported: &ReportedNodeState, now: Timestamp) -> NodeTransition {
     let status = &node.status;
     match reported {
         ReportedNodeState::Down(reason) => {
-            let recent = now.since(status.since.at) < FLAPS_COUNT_FOR;
-            let before = if recent { status.flaps } else { 0 };
-            let flaps = before.saturating_add(u32::from(!reason.is_orderly()));
-            (NodeState::Down(reason.clone()), now, flaps)
+            let is_recent = now.since(status.since.at) < FLAPS_COUNT_FOR;
+            let before = if is_recent { status.flaps } else { 0 };
+            NodeTransition {
+                state: NodeState::Down(reason.clone()),
+                schedulable_at: now,
+                flaps: before.saturating_add(u32::from(!reason.is_orderly())),
+            }
         }
         ReportedNodeState::Up => {
             let has_failed = matches!(&status.state, NodeState::Down(it) if !it.is_orderly());
             let doublings = status.flaps.saturating_sub(FLAPS_FORGIVEN);
             let pause = doubled(STABLE_AFTER_MIN, STABLE_AFTER_MAX, doublings);
-            (
-                NodeState::Ready,
-                if has_failed { now + pause } else { now },
-                status.flaps,
-            )
+            NodeTransition {
+                state: NodeState::Ready,
+                schedulable_at: if has_failed { now + pause } else { now },
+                flaps: status.flaps,
+            }
         }
     }
 }

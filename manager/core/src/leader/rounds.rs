@@ -12,12 +12,12 @@ const PAUSE_WITH_BACKLOG: Duration = Duration::from_millis(120);
 #[derive(Debug, Default)]
 pub(super) struct Rounds {
     last: Timestamp,
-    /// Of the last round.
+    /// The size of the last round.
     hundreds_of_receivers: u32,
 }
 
 impl Rounds {
-    /// `None`: the next round may begin.
+    /// Returns the end of the pause, or `None` if the next round may begin.
     pub(super) fn paused_until(&self, has_backlog: bool, now: Timestamp) -> Option<Timestamp> {
         let pause = if has_backlog {
             PAUSE_WITH_BACKLOG

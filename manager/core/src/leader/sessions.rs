@@ -31,17 +31,17 @@ pub struct SessionId(pub u64);
 #[derive(Debug, Clone)]
 pub struct Hello {
     pub description: NodeDescription,
-    /// None: the agent has not listed them yet.
+    /// `None` means that the agent has not listed its images yet.
     pub images: Option<Vec<NodeImage>>,
-    /// None: the agent has not listed them yet.
+    /// `None` means that the agent has not listed its volumes yet.
     pub volumes: Option<BTreeSet<String>>,
     pub kind: NodeKind,
     pub address: SocketAddr,
     pub digests: Digests,
 }
 
-/// Of what an agent has received in earlier sessions. If that is still valid, it is not sent again:
-/// after an election, all nodes connect at the same time.
+/// The digests of what an agent has received in earlier sessions. If that is still valid, it is not
+/// sent again: after an election, all nodes connect at the same time.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Digests {
     pub peers: Option<u64>,
@@ -241,15 +241,13 @@ impl Sessions {
             disconnect: DisconnectState::No,
         };
 
-        let node_name = node.name.to_string();
-        self.send(
-            id,
-            AgentCommand::Welcome {
-                node_name,
-                heartbeat_period,
-                membership,
-            },
-        );
+        let welcome = AgentCommand::Welcome {
+            node_name: node.name.to_string(),
+            heartbeat_period,
+            membership,
+        };
+
+        self.send(id, welcome);
         self.send(id, AgentCommand::Configs(configs));
         if self.map.map().key.is_some() {
             self.send(
@@ -299,16 +297,15 @@ impl Sessions {
             .assigned_to(node)
             .filter(|it| digest == Some(it.digest()));
         let sent = inherited.unwrap_or_else(|| assignments::assigned_to(state, node));
-        match digest == Some(sent.digest()) {
-            true => (
-                AssignmentSet::Changes {
-                    put: Vec::new(),
-                    remove: Vec::new(),
-                },
-                sent,
-            ),
-            false => (assignments::complete(state, node), sent),
+        if digest != Some(sent.digest()) {
+            return (assignments::complete(state, node), sent);
         }
+
+        let no_changes = AssignmentSet::Changes {
+            put: Vec::new(),
+            remove: Vec::new(),
+        };
+        (no_changes, sent)
     }
 
     /// The period grows with the cluster. Then the agent gets another welcome.
@@ -317,16 +314,12 @@ impl Sessions {
             && std::mem::replace(&mut session.heartbeat_period, period) != period
             && let Some(node) = state.node(session.node)
         {
-            let node_name = node.name.to_string();
-            let membership = session.membership.clone();
-            self.send(
-                id,
-                AgentCommand::Welcome {
-                    node_name,
-                    heartbeat_period: period,
-                    membership,
-                },
-            );
+            let welcome = AgentCommand::Welcome {
+                node_name: node.name.to_string(),
+                heartbeat_period: period,
+                membership: session.membership.clone(),
+            };
+            self.send(id, welcome);
         }
     }
 
@@ -387,25 +380,17 @@ impl Sessions {
             let task = DirtyTask::new(task, state.task_of(service, task));
             self.changed.entry(node).or_default().push(task);
         } else if matches!(event, Event::VolumesChanged | Event::Resync) {
-            for Session {
-                node,
-                sent_assignments,
-                ..
-            } in self.sessions.values()
-            {
-                let tasks = self.changed.entry(*node).or_default();
+            for session in self.sessions.values() {
+                // An entry without tasks is enough to compare the volumes in the next round.
+                let tasks = self.changed.entry(session.node).or_default();
                 if event == Event::Resync {
-                    let removed = sent_assignments
-                        .0
-                        .keys()
-                        .filter(|it| state.task(**it).is_none());
+                    let sent = session.sent_assignments.0.keys();
+                    let removed = sent.filter(|it| state.task(**it).is_none());
+                    let existing = state.tasks_on(session.node);
+
                     tasks.clear();
                     tasks.extend(removed.map(|it| DirtyTask::new(*it, None)));
-                    tasks.extend(
-                        state
-                            .tasks_on(*node)
-                            .map(|it| DirtyTask::new(it.id, Some(it))),
-                    );
+                    tasks.extend(existing.map(|it| DirtyTask::new(it.id, Some(it))));
                 }
             }
         }
@@ -471,17 +456,21 @@ impl Sessions {
                 self.changed.entry(session.node).or_default();
             }
             if session.disconnect == DisconnectState::InProposal {
-                self.out
-                    .extend(session.take_ack().map(|message| Output::Send {
+                if let Some(message) = session.take_ack() {
+                    self.out.push(Output::Send {
                         session: *id,
                         message,
-                    }));
+                    });
+                }
                 done.push(*id);
             }
 
             session.received > session.acknowledged || session.disconnect != DisconnectState::No
         });
-        done.into_iter().for_each(|session| self.close(session));
+
+        for session in done {
+            self.close(session);
+        }
     }
 
     /// Acknowledges reports that have changed nothing that is stored.
@@ -506,8 +495,8 @@ impl Sessions {
         if paused_until.is_none() {
             let before = self.out.len();
             self.send_round(state);
-            self.rounds
-                .sent((self.out.len() - before).min(self.sessions.len()), now);
+            let receivers = (self.out.len() - before).min(self.sessions.len());
+            self.rounds.sent(receivers, now);
         }
 
         paused_until
@@ -516,48 +505,66 @@ impl Sessions {
     fn send_round(&mut self, state: &State) {
         self.send_map(state);
         self.send_scaled_services();
-        for (node, tasks) in std::mem::take(&mut self.changed) {
-            let Some(id) = self.of_node(node) else {
-                continue;
-            };
-            let Some(session) = self.sessions.get_mut(&id) else {
-                continue;
-            };
-            let configs = config_assignments::difference(state, node, &mut session.sent_configs);
-            let set = assignments::difference(state, tasks, &mut session.sent_assignments);
-            let removals = volumes::volumes_to_remove(state, node);
-            let removals = (removals != session.sent_volume_removals).then_some(removals);
-            if let Some(removals) = &removals {
-                session.sent_volume_removals.clone_from(removals);
-            }
 
-            let messages = [
-                session.take_ack(),
-                configs.map(AgentCommand::Configs),
-                set.map(AgentCommand::Assignments),
-                removals.map(AgentCommand::RemoveVolumes),
-            ];
-            messages
-                .into_iter()
-                .flatten()
-                .for_each(|it| self.send(id, it));
+        for (node, tasks) in std::mem::take(&mut self.changed) {
+            self.send_changes_of_node(state, node, tasks);
         }
 
         if std::mem::take(&mut self.members_changed) {
-            let memberships = self.memberships(state).clone();
-            for (id, session) in &mut self.sessions {
-                let Some(node) = state.node(session.node) else {
-                    continue;
-                };
-                let membership = memberships.of(node.spec.role);
-                if *membership != session.membership {
-                    session.membership = membership.clone();
-                    let message = AgentCommand::Membership(membership.clone());
-                    self.out.push(Output::Send {
-                        session: *id,
-                        message,
-                    });
-                }
+            self.send_memberships(state);
+        }
+    }
+
+    fn send_changes_of_node(&mut self, state: &State, node: NodeId, tasks: Vec<DirtyTask>) {
+        let Some(id) = self.of_node(node) else {
+            return;
+        };
+        let Some(session) = self.sessions.get_mut(&id) else {
+            return;
+        };
+
+        let mut send = |message| {
+            self.out.push(Output::Send {
+                session: id,
+                message,
+            })
+        };
+
+        if let Some(ack) = session.take_ack() {
+            send(ack);
+        }
+
+        // The agent needs the configs before the assignments that use them.
+        if let Some(set) = config_assignments::difference(state, node, &mut session.sent_configs) {
+            send(AgentCommand::Configs(set));
+        }
+
+        if let Some(set) = assignments::difference(state, tasks, &mut session.sent_assignments) {
+            send(AgentCommand::Assignments(set));
+        }
+
+        let removals = volumes::volumes_to_remove(state, node);
+        if removals != session.sent_volume_removals {
+            session.sent_volume_removals.clone_from(&removals);
+            send(AgentCommand::RemoveVolumes(removals));
+        }
+    }
+
+    fn send_memberships(&mut self, state: &State) {
+        let memberships = self.memberships(state).clone();
+        for (id, session) in &mut self.sessions {
+            let Some(node) = state.node(session.node) else {
+                continue;
+            };
+
+            let membership = memberships.of(node.spec.role);
+            if *membership != session.membership {
+                session.membership = membership.clone();
+                let message = AgentCommand::Membership(membership.clone());
+                self.out.push(Output::Send {
+                    session: *id,
+                    message,
+                });
             }
         }
     }
@@ -565,13 +572,15 @@ impl Sessions {
 
 fn membership(state: &State, role: Role) -> Membership {
     let managers = state.nodes().filter(|it| it.spec.role == Role::Manager);
+    let unlock_key = match role {
+        Role::Manager => state.unlock_key().cloned(),
+        Role::Worker => None,
+    };
+
     Membership {
         managers: managers.map(|it| it.address).collect(),
         role,
         first_serial: state.ca_rotation().first_serial,
-        unlock_key: state
-            .unlock_key()
-            .filter(|_| role == Role::Manager)
-            .cloned(),
+        unlock_key,
     }
 }

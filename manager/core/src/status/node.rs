@@ -9,11 +9,11 @@ use common::node::load::NodeLoad;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeView {
     pub images: Vec<String>,
-    /// `None`: the node is not connected.
+    /// `None` means that the node is not connected.
     pub clock_offset_millis: Option<i64>,
     /// Conflicts on the node with the cluster's networks and ports.
     pub obstacles: Vec<String>,
-    /// `None`: the node is down, or has not reported it yet.
+    /// `None` means that the node is down, or has not reported its load yet.
     pub load: Option<NodeLoad>,
 }
 
@@ -22,6 +22,13 @@ pub fn node(view: ClusterView<'_>, node: &Node) -> NodeView {
     let mut obstacles = obstacles::of_networks(view.state, node, networks);
     let ports = node.description.foreign_ports.iter().copied();
     obstacles.extend(obstacles::of_ports(view.state, ports));
+
+    let load = if view.state.is_up(node.id) {
+        view.reported.node_load(node.id)
+    } else {
+        None
+    };
+
     NodeView {
         images: view
             .reported
@@ -31,9 +38,6 @@ pub fn node(view: ClusterView<'_>, node: &Node) -> NodeView {
             .collect(),
         clock_offset_millis: view.reported.clock_offset_millis(node.id),
         obstacles,
-        load: view
-            .reported
-            .node_load(node.id)
-            .filter(|_| view.state.is_up(node.id)),
+        load,
     }
 }

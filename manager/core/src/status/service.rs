@@ -75,7 +75,7 @@ pub fn service(view: ClusterView<'_>, service: &Service, goal: Goal) -> ServiceS
     }
 }
 
-/// The most interesting task of each slot.
+/// Returns the task that best explains the state of each slot.
 pub fn slots(view: ClusterView<'_>, service: &Service) -> Vec<TaskView> {
     let slots = Slots::of(view, service);
     let shown = slots.shown();
@@ -93,7 +93,7 @@ pub fn slots(view: ClusterView<'_>, service: &Service) -> Vec<TaskView> {
         .collect()
 }
 
-/// The most interesting task of each slot, and whether the slot has converged.
+/// Returns the task that best explains each slot, and whether the slot has converged.
 pub(super) fn shown_tasks<'a>(view: ClusterView<'a>, service: &Service) -> Vec<(&'a Task, bool)> {
     Slots::of(view, service).shown()
 }
@@ -130,6 +130,7 @@ impl<'a> Slots<'a> {
         let mut ids = IdGen::from_seed(0);
         let draft = Draft::new(view.state, view.reported, view.now, &mut ids);
         let planned = slot::slots(&draft, service);
+
         let mut newest = BTreeMap::new();
         let mut replacements = BTreeMap::new();
         let mut stopping = 0;
@@ -276,22 +277,32 @@ fn progress(
         return failed.map_or(Progress::Converged, |(task, _)| failed_task(view, task));
     }
 
-    let reason = stall_reason(view, service).unwrap_or_else(|| {
-        if let Some(task) = slots.first_unconverged() {
-            let task = task_view(view, task);
-            let colon = if task.remark.is_empty() { "" } else { ": " };
-            return format!("{}{colon}{}", task.summary(), task.remark);
-        }
-        match (update, slots.stopping) {
-            (_, 1) => "1 task is stopping".to_owned(),
-            (_, 2..) => format!("{} tasks are stopping", slots.stopping),
-            (Some(update), _) if update.is_rollback() => "rollback in progress".to_owned(),
-            (Some(_), _) => "update in progress".to_owned(),
-            (None, _) if slots.current.len() == desired => "the tasks have just started".to_owned(),
-            (None, _) => "the number of tasks is changing".to_owned(),
-        }
-    });
+    let reason = stall_reason(view, service)
+        .unwrap_or_else(|| current_activity(view, slots, update, desired));
     Progress::Progressing { reason }
+}
+
+/// Describes what a service that has not converged is waiting for.
+fn current_activity(
+    view: ClusterView<'_>,
+    slots: &Slots<'_>,
+    update: Option<UpdateState>,
+    desired: usize,
+) -> String {
+    if let Some(task) = slots.first_unconverged() {
+        let task = task_view(view, task);
+        let colon = if task.remark.is_empty() { "" } else { ": " };
+        return format!("{}{colon}{}", task.summary(), task.remark);
+    }
+
+    match (update, slots.stopping) {
+        (_, 1) => "1 task is stopping".to_owned(),
+        (_, 2..) => format!("{} tasks are stopping", slots.stopping),
+        (Some(update), _) if update.is_rollback() => "rollback in progress".to_owned(),
+        (Some(_), _) => "update in progress".to_owned(),
+        (None, _) if slots.current.len() == desired => "the tasks have just started".to_owned(),
+        (None, _) => "the number of tasks is changing".to_owned(),
+    }
 }
 
 fn failed_task(view: ClusterView<'_>, task: &Task) -> Progress {
@@ -334,7 +345,7 @@ pub(super) fn paused_update(service: &Service) -> Option<PausedUpdate> {
     }
 }
 
-/// Why an update will not reach the goal.
+/// Returns why an update will not reach the goal, or `None` if it still can.
 fn failed_update(service: &Service, goal: Goal) -> Option<String> {
     let failure = service
         .update
@@ -352,8 +363,8 @@ fn failed_update(service: &Service, goal: Goal) -> Option<String> {
     };
 
     if service.number == number {
-        // Otherwise, the service had the requested version already when the update failed.
-        return paused.filter(|_| is_under_way);
+        // Without an update of its own, the command found a failure that existed before.
+        return if is_under_way { paused } else { None };
     }
 
     // An automatic rollback has a reason, unlike one that a user requests.

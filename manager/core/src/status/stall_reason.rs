@@ -24,7 +24,8 @@ enum SlotProgress {
     Stalled(String),
 }
 
-/// `None`: no update is in progress, or it made progress recently.
+/// Returns why an update is stalled. `None` means that no update is in progress, or that it has
+/// made progress recently.
 pub fn stall_reason(view: ClusterView<'_>, service: &Service) -> Option<String> {
     let update = service
         .update

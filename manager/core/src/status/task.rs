@@ -52,23 +52,18 @@ pub(super) fn observed(view: ClusterView<'_>, task: &Task) -> (Observation, Stam
 
     if let Some(since) = replaced_before_placement(view, task) {
         let message = "replaced before it had a node".to_owned();
-        return (
-            Observation {
-                message,
-                ..Observation::of(TaskState::Shutdown)
-            },
-            since,
-        );
+        let observed = Observation {
+            message,
+            ..Observation::of(TaskState::Shutdown)
+        };
+        return (observed, since);
     }
 
-    let failure = stored.failure.clone();
-    (
-        Observation {
-            failure,
-            ..Observation::of(stored.state)
-        },
-        stored.since,
-    )
+    let observed = Observation {
+        failure: stored.failure.clone(),
+        ..Observation::of(stored.state)
+    };
+    (observed, stored.since)
 }
 
 /// No agent reports the end of a task that never had a node. It ended when its replacement was
@@ -90,7 +85,11 @@ fn replaced_before_placement(view: ClusterView<'_>, task: &Task) -> Option<Stamp
 }
 
 fn host_ports(view: ClusterView<'_>, task: &Task) -> Vec<Port> {
-    let service = view.state.service(task.service).filter(|_| task.is_live());
+    if !task.is_live() {
+        return Vec::new();
+    }
+
+    let service = view.state.service(task.service);
     let ports = service.into_iter().flat_map(|it| &it.spec.ports);
     ports
         .filter(|it| it.mode == PortMode::Host)
@@ -98,6 +97,7 @@ fn host_ports(view: ClusterView<'_>, task: &Task) -> Vec<Port> {
         .collect()
 }
 
+/// Adds the time until the next restart to the remark of the last task of a slot in a crash loop.
 fn with_back_off(view: ClusterView<'_>, task: &Task, remark: String) -> String {
     if task.is_live() || view.now.at.since(task.created.at) > crash_loop::INTERVAL_MAX {
         return remark;
@@ -135,11 +135,11 @@ fn remark(view: ClusterView<'_>, task: &Task, observed: &Observation) -> String 
         return reason.describe(view.now.at);
     }
 
-    let node_id = task
-        .placement
-        .node()
-        .filter(|_| !observed.state.is_terminal());
-    let Some(node_id) = node_id else {
+    if observed.state.is_terminal() {
+        return String::new();
+    }
+
+    let Some(node_id) = task.placement.node() else {
         return String::new();
     };
     let Some(node) = view.state.node(node_id) else {
@@ -190,10 +190,12 @@ fn remark_of_live(view: ClusterView<'_>, task: &Task, spec: &TaskSpec, node: &No
             UnsupportedLimit::CpuLimit => limits.cpu_nanos > 0,
             UnsupportedLimit::PidsLimit => spec.pids_max.is_some(),
         });
+
     let mut remarks: Vec<String> = unsupported.map(ToString::to_string).collect();
     remarks.extend(view.reported.message(task.id, task.status.state).cloned());
     let networks = task.addresses.keys().copied();
     remarks.extend(obstacles::of_networks(view.state, node, networks));
+
     let service = view.state.service(task.service).into_iter();
     let ports = service
         .flat_map(|it| it.ingress_ports())

@@ -63,10 +63,12 @@ pub(super) fn home_of_task(state: &State, task: &Task) -> String {
 
 fn location(state: &State, service: &Service, volume: &TaskVolume<'_>) -> Option<VolumeLocation> {
     let name = &volume.name;
-    let home = state
-        .volume(name)
-        .and_then(|it| it.home)
-        .filter(|_| volume.tie.sets_home());
+    let home = if volume.tie.sets_home() {
+        state.volume(name).and_then(|it| it.home)
+    } else {
+        None
+    };
+
     let place = match home {
         Some(home) => format!(
             "on {}, {}",

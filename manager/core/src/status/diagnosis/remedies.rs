@@ -33,7 +33,7 @@ fn remedy(purpose: impl Into<String>, command: String) -> Remedy {
     }
 }
 
-/// For a shell.
+/// Quotes a word for a shell.
 fn quoted(word: impl ToString) -> String {
     let word = word.to_string();
     let is_plain = word
@@ -267,7 +267,10 @@ impl Remedies<'_> {
             }
         }
 
-        remedies.extend(other_home.filter(|_| is_home_excluded));
+        if is_home_excluded && let Some(remedy) = other_home {
+            remedies.push(remedy);
+        }
+
         remedies
     }
 
