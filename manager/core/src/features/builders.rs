@@ -19,7 +19,7 @@ const MEMORY_BYTES_MIN: u64 = 800 << 20;
 pub struct BuildTarget {
     /// The name of the image, if it has one.
     pub image: Option<ImageRef>,
-    /// Empty: the platforms of all nodes that can run tasks.
+    /// An empty list means the platforms of all nodes that can run tasks.
     pub platforms: Vec<Platform>,
     /// The name, ID or ID prefix of the only node.
     pub node: Option<String>,
@@ -76,12 +76,13 @@ pub fn choose(
         it.status.state == NodeState::Ready && it.spec.availability == Availability::Active
     };
     let nodes: Vec<&Arc<Node>> = state.nodes().filter(is_active).collect();
-    let platforms: BTreeSet<Platform> = match target.platforms.is_empty() {
-        true => nodes
+    let platforms: BTreeSet<Platform> = if target.platforms.is_empty() {
+        nodes
             .iter()
             .map(|it| it.description.platform.normalized())
-            .collect(),
-        false => target.platforms.iter().cloned().collect(),
+            .collect()
+    } else {
+        target.platforms.iter().cloned().collect()
     };
 
     // Prefers a node that has built the image before: its cache makes the build faster.
@@ -119,6 +120,7 @@ pub fn choose(
         let suited: Vec<&Arc<Node>> = suited
             .filter(|it| it.description.platform.runs(&platform))
             .collect();
+
         let is_large = |it: &&&Arc<Node>| it.description.resources.memory_bytes >= MEMORY_BYTES_MIN;
         let is_foreign = |node: &Node| !is_native(&node.description.platform, &platform);
         let large = suited.iter().filter(is_large);
@@ -133,13 +135,14 @@ pub fn choose(
         }
 
         let small: Vec<&str> = suited.iter().map(|it| it.name.as_str()).collect();
-        let error = match small.is_empty() {
-            true => BuildError::NoNode {
+        let error = if small.is_empty() {
+            BuildError::NoNode {
                 platform: platform.clone(),
-            },
-            false => BuildError::SmallNodes {
+            }
+        } else {
+            BuildError::SmallNodes {
                 nodes: small.join(", "),
-            },
+            }
         };
 
         if !target.platforms.is_empty() {

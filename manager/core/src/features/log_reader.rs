@@ -19,9 +19,9 @@ pub struct SubscriptionId(pub u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Query {
     pub follow: bool,
-    /// None: all lines.
+    /// The number of last lines to send. `None` means all lines.
     pub tail: Option<u32>,
-    /// Seconds since 1970. 0: no limit.
+    /// Both limits are seconds since 1970. Zero means that there is no limit.
     pub since_seconds: i64,
     pub until_seconds: i64,
 }
@@ -75,7 +75,7 @@ pub struct LogReader {
     query: Query,
     /// The engine's timestamp of the last line that the client has of each task.
     seen: BTreeMap<TaskId, String>,
-    /// No entry: there was no subscription to the task yet.
+    /// A task has no entry until it was subscribed to, or reported as missing.
     progress: BTreeMap<TaskId, TaskLogState>,
     /// Whether the tasks that existed at the start have subscriptions.
     is_started: bool,
@@ -131,10 +131,12 @@ impl LogReader {
         let is_available = |node| is_connected(node) && state.is_up(node);
         let mut wanted: BTreeMap<(NodeId, Query), Vec<&Arc<Task>>> = BTreeMap::new();
         let mut missing: BTreeMap<NodeId, Vec<TaskId>> = BTreeMap::new();
+
         // A task may belong to several targets.
         let tasks = self.targets.iter().flat_map(|it| tasks_of(state, *it));
         let tasks: BTreeMap<TaskId, &Arc<Task>> = tasks.map(|it| (it.id, it)).collect();
         self.forget_removed_tasks(tasks.len(), state);
+
         for task in tasks.into_values() {
             let Some(node) = task.placement.node() else {
                 continue;
@@ -196,34 +198,27 @@ impl LogReader {
         tasks: &[&Arc<Task>],
         state: &State,
     ) -> Output {
-        let subscribed = |task: &&Arc<Task>| {
+        let mut subscribed = BTreeMap::new();
+        for task in tasks {
             let previous = self.progress.insert(task.id, TaskLogState::Subscribed);
-            let is_reported = previous == Some(TaskLogState::Missing);
-            let name = lookup::slot_name(state, task);
-            let seen = self.seen.get(&task.id).cloned();
-            (
-                task.id,
-                SubscribedTask {
-                    name,
-                    seen,
-                    is_reported,
-                },
-            )
-        };
+            let entry = SubscribedTask {
+                name: lookup::slot_name(state, task),
+                seen: self.seen.get(&task.id).cloned(),
+                is_reported: previous == Some(TaskLogState::Missing),
+            };
+            subscribed.insert(task.id, entry);
+        }
 
-        let tasks: BTreeMap<TaskId, SubscribedTask> = tasks.iter().map(subscribed).collect();
         self.last_subscription += 1;
         let subscription = SubscriptionId(self.last_subscription);
-        let task_ids = tasks.keys().copied().collect();
-        let node_name = lookup::node_name(state, node);
-        self.subscriptions.insert(
-            subscription,
-            Subscription {
-                node,
-                node_name,
-                tasks,
-            },
-        );
+        let task_ids = subscribed.keys().copied().collect();
+        let entry = Subscription {
+            node,
+            node_name: lookup::node_name(state, node),
+            tasks: subscribed,
+        };
+
+        self.subscriptions.insert(subscription, entry);
         Output::Subscribe {
             subscription,
             node,

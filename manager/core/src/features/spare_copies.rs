@@ -60,11 +60,13 @@ impl SpareCopies {
                 && (now.since(service.updated.at) >= DEPLOYMENT_TIME
                     || is_deployed(state, service, now))
                 && checked.insert(container.image.full());
-            is_due
-                .then(|| self.copy_of(&container.image, state, reported, now))
-                .flatten()
+            if !is_due {
+                return None;
+            }
+            self.copy_of(&container.image, state, reported, now)
         })?;
-        // Last, because it reads all tasks.
+
+        // This check comes last, because it reads all tasks.
         if is_task_waiting(state, reported) {
             return None;
         }
@@ -73,10 +75,8 @@ impl SpareCopies {
             .0
             .entry((copy.node, copy.image.full().to_owned()))
             .or_default();
-        *attempts = Attempts {
-            count: attempts.count + 1,
-            latest: now,
-        };
+        attempts.count += 1;
+        attempts.latest = now;
         Some(copy)
     }
 
@@ -119,12 +119,12 @@ impl SpareCopies {
     }
 
     fn may_try(&self, node: NodeId, image: &ImageRef, now: Timestamp) -> bool {
-        self.0
-            .get(&(node, image.full().to_owned()))
-            .is_none_or(|it| {
-                now.since(it.latest)
-                    >= doubled(BACKOFF_FIRST, BACKOFF_MAX, it.count.saturating_sub(1))
-            })
+        let Some(attempts) = self.0.get(&(node, image.full().to_owned())) else {
+            return true;
+        };
+
+        let pause = doubled(BACKOFF_FIRST, BACKOFF_MAX, attempts.count.saturating_sub(1));
+        now.since(attempts.latest) >= pause
     }
 }
 

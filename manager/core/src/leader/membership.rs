@@ -67,10 +67,10 @@ pub fn next_step(state: &State, raft: &Voters) -> Option<MembershipChange> {
     let demoted = raft.voters.iter().filter(|it| !is_manager(state, **it));
     // A cluster that has lost its quorum could not undo the change.
     if let Some(demoted) = demoted.copied().find(|it| raft.has_majority_without(*it)) {
-        return Some(match demoted == raft.leader {
-            true => MembershipChange::TransferLeadership,
-            false => MembershipChange::RemoveVoter(demoted),
-        });
+        if demoted == raft.leader {
+            return Some(MembershipChange::TransferLeadership);
+        }
+        return Some(MembershipChange::RemoveVoter(demoted));
     }
 
     if let Some(demoted) = raft.learners.iter().find(|it| !is_manager(state, **it)) {

@@ -94,7 +94,8 @@ impl Leader {
         }
     }
 
-    /// The reasons with which to mark the overdue nodes as down. Empty if it is too early for that.
+    /// Returns the reasons with which to mark the overdue nodes as down, or nothing if it is too
+    /// early.
     pub(super) fn judge(
         &mut self,
         mut overdue: Vec<(NodeId, DownReason)>,
@@ -128,7 +129,7 @@ impl Leader {
         overdue
     }
 
-    /// The sign that the network is the reason why these nodes send no heartbeats.
+    /// Looks for a sign that the network is the reason why these nodes send no heartbeats.
     fn network_fault(
         &mut self,
         silent: &BTreeSet<NodeId>,
@@ -141,12 +142,14 @@ impl Leader {
             return Ok(None);
         };
 
-        let is_affected = |node: &Node| match node.status.state.is_down() {
-            true => {
-                node.status.state.is_without_heartbeats()
-                    && now.since(node.status.since.at) <= TOGETHER_WITHIN
+        let is_affected = |node: &Node| {
+            let status = &node.status;
+            if status.state.is_down() {
+                status.state.is_without_heartbeats()
+                    && now.since(status.since.at) <= TOGETHER_WITHIN
+            } else {
+                silent.contains(&node.id) || self.liveness.was_silent(node.id, since, now)
             }
-            false => silent.contains(&node.id) || self.liveness.was_silent(node.id, since, now),
         };
 
         let affected = self.state.nodes().filter(|it| is_affected(it)).count();

@@ -75,7 +75,9 @@ impl NetworkMapBuilder {
                     self.listening_ports.remove(&task);
                 }
             }
-            Event::NetworkChanged(network) => self.segments.extend([network]),
+            Event::NetworkChanged(network) => {
+                self.segments.insert(network);
+            }
             Event::NodeChanged(node) => {
                 self.peers.insert(node);
                 self.services.extend(state.services_on(node));
@@ -100,7 +102,7 @@ impl NetworkMapBuilder {
         }
     }
 
-    /// The changes since the last map. None: nothing has changed.
+    /// Returns the changes since the last map, if there are any.
     pub fn update(&mut self, state: &State) -> Option<MapUpdate> {
         let key = state.cluster()?.peer_key.clone()?;
         let services = std::mem::take(&mut self.services);
@@ -125,6 +127,7 @@ impl NetworkMapBuilder {
                 ..mapped
             })
         });
+
         let peers = std::mem::take(&mut self.peers);
         let segments = std::mem::take(&mut self.segments);
         let mut update = MapUpdate {
@@ -168,6 +171,7 @@ fn is_live(state: &State, task: TaskId) -> bool {
     state.task(task).is_some_and(|it| it.is_live())
 }
 
+/// Builds the entries of the changed keys again, and returns how they differ from the known ones.
 fn edits<K: Ord + Copy, V: PartialEq>(
     changed: BTreeSet<K>,
     known: &BTreeMap<K, Arc<V>>,
@@ -211,15 +215,16 @@ fn segment(state: &State, id: NetworkId) -> Option<Segment> {
     let network = state.network(id)?;
     let allocation = state.allocation(id)?;
     let spec = &network.spec;
+
     let mut blocks = allocation.blocks.clone();
     // Fixed addresses are on the nodes of their tasks. During an update the old task keeps the
     // address until its replacement is started.
-    blocks.extend(
-        state
-            .fixed_holders(id)
-            .into_iter()
-            .filter_map(|(address, task)| Some((Subnet::single(address), task.placement.node()?))),
-    );
+    for (address, task) in state.fixed_holders(id) {
+        if let Some(node) = task.placement.node() {
+            blocks.insert(Subnet::single(address), node);
+        }
+    }
+
     Some(Segment {
         name: spec.name.clone(),
         subnet: allocation.subnet,
@@ -261,16 +266,13 @@ fn service(state: &State, service: &Service) -> Option<MappedService> {
         return None;
     }
 
-    let name = service.spec.name.clone();
-    let sticky = service.spec.sticky;
-    let name_servers = service.spec.task.container.dns.servers.clone();
     Some(MappedService {
-        name,
+        name: service.spec.name.clone(),
         endpoints,
         ports,
-        sticky,
+        sticky: service.spec.sticky,
         tasks,
-        name_servers,
+        name_servers: service.spec.task.container.dns.servers.clone(),
         listening_ports: None,
     })
 }
@@ -278,20 +280,17 @@ fn service(state: &State, service: &Service) -> Option<MappedService> {
 fn task(state: &State, task: &Task) -> Option<MappedTask> {
     let node = task.placement.node()?;
     let runs = task.status.state == TaskState::Running && task.desired == DesiredState::Running;
-    let id = task.id;
-    let slot = task.slot;
-    let addresses = task.addresses.clone();
     Some(MappedTask {
-        id,
-        slot,
+        id: task.id,
+        slot: task.slot,
         node,
         serves: runs && state.is_up(node),
-        addresses,
+        addresses: task.addresses.clone(),
     })
 }
 
-/// The endpoints on all networks of the current spec. During an update also those on networks of
-/// previous versions, as long as tasks are attached to them.
+/// Returns the endpoints on all networks of the current spec. During an update, it includes those
+/// on the networks of previous versions, as long as tasks are attached to them.
 fn endpoints(service: &Service, tasks: &[MappedTask]) -> BTreeMap<NetworkId, MappedEndpoint> {
     let mut endpoints = BTreeMap::new();
     let previous = service.history.iter().rev().map(|it| &*it.spec);
@@ -302,6 +301,7 @@ fn endpoints(service: &Service, tasks: &[MappedTask]) -> BTreeMap<NetworkId, Map
             if endpoints.contains_key(&network) || !(is_current || has_tasks()) {
                 continue;
             }
+
             let virtual_ip = service.endpoint.virtual_ips.get(&network).copied();
             let mut aliases = attachment.aliases.clone();
             let links = attachment.links.clone();
@@ -314,14 +314,13 @@ fn endpoints(service: &Service, tasks: &[MappedTask]) -> BTreeMap<NetworkId, Map
                 aliases.push(host_name.clone());
             }
 
-            endpoints.insert(
-                network,
-                MappedEndpoint {
-                    virtual_ip,
-                    aliases,
-                    links,
-                },
-            );
+            let endpoint = MappedEndpoint {
+                virtual_ip,
+                aliases,
+                links,
+            };
+
+            endpoints.insert(network, endpoint);
         }
     }
 

@@ -54,13 +54,14 @@ impl Leader {
         }
 
         self.planner.on_event(&self.state, Event::Resync);
-        match std::mem::replace(&mut self.last_plan_was_partial, true) {
-            false => self.plan_due = true,
-            true => {
-                let at = now.at + RETRY_AFTER;
-                self.plan_at = Some(self.plan_at.map_or(at, |it| it.min(at)));
-            }
+        if self.last_plan_was_partial {
+            let at = now.at + RETRY_AFTER;
+            self.plan_at = Some(self.plan_at.map_or(at, |it| it.min(at)));
+        } else {
+            self.plan_due = true;
         }
+
+        self.last_plan_was_partial = true;
     }
 
     pub(super) fn proposal_failed(&mut self, now: Stamp) {

@@ -27,7 +27,9 @@ impl ScaledServices {
         if let Event::ServiceChanged(id) = event {
             let new = metrics(state, id);
             self.has_changed |= self.services.remove(&id) != new;
-            self.services.extend(new.map(|it| (id, it)));
+            if let Some(new) = new {
+                self.services.insert(id, new);
+            }
         } else if event == Event::Resync {
             let services = ScaledServices::new(state).services;
             self.has_changed |= services != self.services;

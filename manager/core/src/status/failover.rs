@@ -16,23 +16,25 @@ pub(super) fn of_task(view: ClusterView<'_>, task: &Task, node: &Node) -> Option
         return Some("waits for its node, because a migration must not run twice".to_owned());
     }
 
-    view.with_draft(
-        |draft| match eviction::failover(draft, service, task, node) {
-            Failover::Now | Failover::Never => None,
-            Failover::At(at) => Some(format!(
-                "waits {} s for its node, because the job may still run",
-                seconds(draft, at)
-            )),
-            Failover::AfterOutage => {
-                Some(match seconds(draft, outage::waits_until(draft, node)?) {
-                    0 => "waits for its node, or for its turn on another node with room".to_owned(),
-                    left => {
-                        format!("waits {left} s for its node, because the network may have failed")
-                    }
-                })
+    view.with_draft(|draft| {
+        let remark = match eviction::failover(draft, service, task, node) {
+            Failover::Now | Failover::Never => return None,
+            Failover::At(at) => {
+                let left = seconds(draft, at);
+                format!("waits {left} s for its node, because the job may still run")
             }
-        },
-    )
+            Failover::AfterOutage => {
+                let left = seconds(draft, outage::waits_until(draft, node)?);
+                if left == 0 {
+                    "waits for its node, or for its turn on another node with room".to_owned()
+                } else {
+                    format!("waits {left} s for its node, because the network may have failed")
+                }
+            }
+        };
+
+        Some(remark)
+    })
 }
 
 /// One problem for all nodes whose tasks wait for the end of a network outage.

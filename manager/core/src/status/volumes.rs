@@ -36,7 +36,8 @@ pub fn volume_locations(view: ClusterView<'_>, service: &Service) -> Vec<VolumeL
     locations
 }
 
-/// `rasp2 (volume shop_data)`. Empty: the task is not tied to a node, or it has ended.
+/// Returns a text such as `rasp2 (volume shop_data)`. It is empty if the task is not tied to a
+/// node, or has ended.
 pub(super) fn home_of_task(state: &State, task: &Task) -> String {
     if !task.is_live() {
         return String::new();

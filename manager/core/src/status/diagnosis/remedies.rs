@@ -149,7 +149,11 @@ impl Remedies<'_> {
     }
 
     pub(super) fn of_slow_start(&self, state: TaskState) -> Vec<Remedy> {
-        Vec::from_iter((state >= TaskState::Starting).then(|| self.logs()))
+        if state < TaskState::Starting {
+            // There are no logs before the container starts.
+            return Vec::new();
+        }
+        vec![self.logs()]
     }
 
     pub(super) fn of_failure(&self, task: &Task, failure: &Failure) -> Vec<Remedy> {
@@ -160,6 +164,7 @@ impl Remedies<'_> {
         );
         let again = (has_given_up || spec.restart.condition == RestartCondition::Never)
             .then(|| self.update("start it again", "--force"));
+
         let remedies = match failure {
             Failure::Exited {
                 out_of_memory: true,
@@ -244,6 +249,7 @@ impl Remedies<'_> {
         let (mut candidates, excluded): (Vec<_>, Vec<_>) = known.partition(|(node, _)| {
             filter::check_constraints(node, &self.service.spec.task).is_ok()
         });
+
         // Nothing helps on a node without the data.
         let other_home = candidates
             .iter()
@@ -329,9 +335,11 @@ impl Remedies<'_> {
             }
             Refusal::VolumeMissing { volume } => vec![forget_volume(volume)],
             Refusal::DeviceMissing { device } => {
+                if self.state.home(device).is_none() {
+                    return Vec::new();
+                }
                 let command = format!("skep volume rm --forget {}", quoted(device));
-                let has_home = self.state.home(device).is_some();
-                Vec::from_iter(has_home.then(|| remedy("look for it on other nodes", command)))
+                vec![remedy("look for it on other nodes", command)]
             }
             Refusal::VolumeOfFirstReplica { volume } => {
                 let flags = format!("--volume-policy {}=strict", quoted(volume.source()));
@@ -382,7 +390,9 @@ impl Remedies<'_> {
         let mut flags = Vec::new();
         if shortage.memory_bytes > 0 {
             let mebibytes = free.memory_bytes / tasks / MEBIBYTE;
-            let mebibytes = Some(mebibytes).filter(|it| *it >= MEMORY_MEBIBYTES_MIN)?;
+            if mebibytes < MEMORY_MEBIBYTES_MIN {
+                return None;
+            }
             flags.push(format!("--reserve-memory {mebibytes}M"));
         }
 
