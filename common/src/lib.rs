@@ -8,7 +8,6 @@
 #[macro_use]
 mod macros;
 
-pub mod automation;
 pub mod cluster;
 pub mod config;
 pub mod container;

@@ -1,18 +1,25 @@
 //! Services: the desired state that users request.
 
+pub mod autoscaling;
 pub mod constraint;
+pub mod image_updates;
 pub mod placeholder;
+pub mod rebalancing;
+pub mod schedule;
 pub mod update;
 
-use crate::automation::{AutoUpdate, Automation, Autoscale, Schedule};
 use crate::container::{Access, ContainerSpec, HealthCheck, MountSource};
 use crate::id::{NetworkId, ServiceId, Version};
 use crate::name::Name;
 use crate::network::{Attachment, EndpointMode, INGRESS, Port, PortMode, Protocol};
 use crate::node::Node;
 use crate::node::resources::{GenericResources, Resources};
+use crate::service::autoscaling::{Autoscale, AutoscalingState};
 use crate::service::constraint::Constraint;
+use crate::service::image_updates::{AutoUpdate, ImageUpdateState};
 use crate::service::placeholder::depends_on_slot;
+use crate::service::rebalancing::RebalancingState;
+use crate::service::schedule::{Schedule, ScheduleState};
 use crate::service::update::{Update, UpdateOrder, UpdatePolicy};
 use crate::time::Stamp;
 use crate::time::cron::TimeZone;
@@ -91,10 +98,6 @@ impl ServiceSpec {
         [&self.update, &self.rollback]
             .iter()
             .any(|it| it.order == UpdateOrder::StartFirst)
-    }
-
-    pub fn has_automation(&self) -> bool {
-        self.autoscale.is_some() || self.schedule.is_some() || self.auto_update.is_some()
     }
 
     pub fn time_zones_mut(&mut self) -> impl Iterator<Item = &mut TimeZone> {
@@ -328,8 +331,14 @@ pub struct Service {
     #[serde(default)]
     #[serde(alias = "endowment")]
     pub endpoint: ServiceEndpoint,
-    #[serde(default, skip_serializing_if = "Automation::is_unused")]
-    pub automation: Automation,
+    #[serde(default, skip_serializing_if = "AutoscalingState::is_unused")]
+    pub autoscaling: AutoscalingState,
+    #[serde(default, skip_serializing_if = "ScheduleState::is_unused")]
+    pub schedule: ScheduleState,
+    #[serde(default, skip_serializing_if = "ImageUpdateState::is_unused")]
+    pub image_updates: ImageUpdateState,
+    #[serde(default, skip_serializing_if = "RebalancingState::is_unused")]
+    pub rebalancing: RebalancingState,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -374,7 +383,10 @@ impl Service {
             update: None,
             phase: ServicePhase::Active,
             endpoint: ServiceEndpoint::default(),
-            automation: Automation::default(),
+            autoscaling: AutoscalingState::default(),
+            schedule: ScheduleState::default(),
+            image_updates: ImageUpdateState::default(),
+            rebalancing: RebalancingState::default(),
         }
     }
 
@@ -414,8 +426,8 @@ impl Service {
         let Autoscale { min, max, .. } = self.spec.autoscale.as_ref()?;
         Some(
             match (
-                self.automation.is_scaling_held,
-                self.automation.replicas_wanted,
+                self.autoscaling.is_paused,
+                self.autoscaling.replicas_wanted,
                 self.spec.mode,
             ) {
                 (true, ..) => format!("{min}–{max}, paused"),
@@ -429,12 +441,12 @@ impl Service {
 
     /// Whether the current spec is from an automatic update.
     pub fn is_updated_automatically(&self) -> bool {
-        self.automation.image_update == Some(self.number)
+        self.image_updates.spec_number == Some(self.number)
     }
 
     /// Whether a task of a scheduled job belongs to an earlier run.
     pub fn is_of_earlier_run(&self, created: Stamp) -> bool {
-        let started = || self.automation.current_run().and_then(|it| it.started);
+        let started = || self.schedule.current_run().and_then(|it| it.started);
         self.spec.schedule.is_some() && started().is_none_or(|it| created.at <= it.at)
     }
 

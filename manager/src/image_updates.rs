@@ -36,7 +36,7 @@ pub(crate) async fn run(manager: Manager, _: LeaderHandle) {
                     }
                 }
             }
-            let changes = changes.into_iter().map(|change| Change::Automate {
+            let changes = changes.into_iter().map(|change| Change::ImageUpdate {
                 service: service.id,
                 change,
             });

@@ -3,9 +3,9 @@
 
 use crate::local_role::LocalRole;
 use crate::manager::Manager;
-use common::automation::RunState;
 use common::formats::metrics::{Metrics, labels};
 use common::service::Service;
+use common::service::schedule::RunState;
 use common::status::ServiceStatus;
 use manager_core::planner::reported_state::ReportedState;
 use manager_core::status::{self, ClusterView, Goal};
@@ -33,7 +33,7 @@ const OF_SERVICES: [(&str, &str, Reader); 6] = [
     (
         "skep_job_next_run_timestamp_seconds",
         "The next run.",
-        |it, _| Some((it.automation.next_run?.0 / 1000) as f64),
+        |it, _| Some((it.schedule.next_run?.0 / 1000) as f64),
     ),
     (
         "skep_job_last_success_timestamp_seconds",
@@ -124,7 +124,7 @@ fn of_cluster(metrics: &mut Metrics, manager: &Manager) {
 
 fn last_success(service: &Service, _: &ServiceStatus) -> Option<f64> {
     let run = service
-        .automation
+        .schedule
         .runs
         .iter()
         .rfind(|it| it.state == RunState::Succeeded)?;

@@ -3,13 +3,15 @@
 //! Paths are absolute. `None` means that the files set no value: the cluster or the image provides
 //! the default.
 
-use common::automation::{AutoUpdate, Autoscale, Schedule};
 use common::container::Mount;
 use common::image::ImageRef;
 use common::image::platform::Platform;
 pub use common::network::{Attachment, Port};
 use common::network::{EndpointMode, ExposedPort, Subnet};
 use common::secret::Secret;
+use common::service::autoscaling::Autoscale;
+use common::service::image_updates::AutoUpdate;
+use common::service::schedule::Schedule;
 use common::service::update::UpdatePolicy;
 use common::service::{DependencyCondition, Mode, TaskSpec};
 use common::volume::VolumePolicy;

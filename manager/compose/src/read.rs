@@ -1,12 +1,14 @@
 //! Converts the resolved tree to the typed model. Reports invalid values with their position.
 
-mod automation;
+mod autoscaling;
 mod deploy;
 mod fields;
+mod image_updates;
 mod invalid_value;
 mod mounts;
 mod network;
 mod options;
+mod schedule;
 mod service;
 mod top;
 

@@ -1,14 +1,17 @@
 //! User requests: validated against the state and converted to changes.
 
-pub mod automation;
+pub mod autoscaling;
 pub mod configs;
 mod edit;
+pub mod image_updates;
 pub mod image_versions;
 pub mod images;
 pub mod joining;
 pub mod networks;
+pub mod rebalancing;
 pub mod recovery;
 pub mod risks;
+pub mod schedule;
 mod spec;
 pub mod stacks;
 pub mod volumes;
@@ -93,7 +96,7 @@ pub fn create_service(
 ) -> Answer<CreatedService> {
     configs::resolve(state, &mut spec)?;
     check_spec(&spec)?;
-    automation::limit_replicas(&mut spec);
+    autoscaling::limit_replicas(&mut spec);
     if state.service_named(spec.name.as_str()).is_some() {
         return name_exists("service", &spec.name);
     }
@@ -175,7 +178,7 @@ pub fn scale(state: &State, scales: &[(String, u32)]) -> Answer<Vec<Change>> {
             }
         }
         check_spec(&spec)?;
-        let hold = automation::hold_scaling(service);
+        let hold = autoscaling::pause(service);
         let (service, base, spec) = (service.id, service.version, Box::new(spec));
         changes.extend(
             [Change::SetServiceSpec {

@@ -2,7 +2,7 @@
 
 use crate::api::{Api, Reply};
 use crate::pages::View;
-use proto::v1::{self, automate_service_request::Action};
+use proto::v1;
 use std::collections::BTreeMap;
 use tonic::Status;
 
@@ -34,18 +34,17 @@ pub(crate) async fn run(api: &Api, view: &View, form: &Form) -> Reply<()> {
             control.roll_back_service(request).await.map(drop)
         }
         (View::Service(name), "restart") => Box::pin(restart(api, name.as_str())).await,
-        (View::Service(name), action @ ("autoscale" | "run")) => {
-            let action = if action == "run" {
-                Action::Run
-            } else {
-                Action::ResumeScaling
-            }
-            .into();
-            let request = v1::AutomateServiceRequest {
+        (View::Service(name), "autoscale") => {
+            let request = v1::ServiceName {
                 service: name.to_string(),
-                action,
             };
-            control.automate_service(request).await.map(drop)
+            control.resume_autoscaling(request).await.map(drop)
+        }
+        (View::Service(name), "run") => {
+            let request = v1::ServiceName {
+                service: name.to_string(),
+            };
+            control.run_job(request).await.map(drop)
         }
         (View::Node(name), action @ ("drain" | "activate")) => {
             use v1::Availability::{Active, Drain};

@@ -94,8 +94,8 @@ const RULES: &[Rule] = &[
             DeployStack RemoveStacks CreateConfig SetConfigLabels RemoveConfigs GetSealingKey \
             RemoveVolumes CreateNetwork RemoveNetworks PruneNetworks UpdateNode RemoveNode \
             GetJoinToken RemoveImages PruneImages Login Logout RotateCa Autolock RollBackStack \
-            CreateVolume UpdateVolume AddOperator RemoveOperators AutomateService AddReceiver \
-            RemoveReceivers TestReceivers",
+            CreateVolume UpdateVolume AddOperator RemoveOperators AddReceiver RemoveReceivers \
+            TestReceivers ResumeAutoscaling RunJob PauseSchedule ResumeSchedule RebalanceService",
         access: Access::Users,
         target: CallTarget::Leader,
         effect: Effect::Privileged,

@@ -6,7 +6,7 @@ use super::{
     Reply, Services, builds, configs, dry_run, image_versions, images, logs, network_checks,
     networks, registries, risks, stacks,
 };
-use super::{alerts, automation, dashboard, rebalancing, redaction};
+use super::{alerts, autoscaling, dashboard, image_updates, rebalancing, redaction, schedule};
 use super::{
     autolock, ca_rotation, events, operators, status, status_stream, task_access, usage, volumes,
 };
@@ -73,9 +73,13 @@ control_service! {
         read_usage(ReadUsageRequest) -> ReadUsageResponse = usage::read;
         list_events(ListEventsRequest) -> ListEventsResponse = events::list;
         read_load_history(ReadLoadHistoryRequest) -> LoadHistory = usage::history;
-        automate_service(AutomateServiceRequest) -> AutomateServiceResponse = automation::act;
+        resume_autoscaling(ServiceName) -> Empty = autoscaling::resume;
+        run_job(ServiceName) -> RunJobResponse = schedule::run_job;
+        pause_schedule(ServiceName) -> Empty = schedule::pause;
+        resume_schedule(ServiceName) -> Empty = schedule::resume;
+        rebalance_service(ServiceName) -> Empty = rebalancing::request;
         list_rebalancing(ListRebalancingRequest) -> ListRebalancingResponse = rebalancing::list;
-        list_newer_images(Empty) -> ListNewerImagesResponse = automation::newer_images;
+        list_newer_images(Empty) -> ListNewerImagesResponse = image_updates::newer_images;
         list_problems(Empty) -> ListProblemsResponse = alerts::list_problems;
         add_receiver(AddReceiverRequest) -> Empty = alerts::add;
         list_receivers(Empty) -> ListReceiversResponse = alerts::list;

@@ -1,11 +1,20 @@
-//! Lists the moves of `skep rebalance`, and their progress.
+//! The calls of `skep rebalance`: they request the moves, and list them with their progress.
 
 use super::Reply;
+use super::control::refused;
 use super::status::{read, select_services};
 use crate::manager::Manager;
 use common::service::{Mode, Service};
+use manager_core::requests;
 use manager_core::status::{self, ClusterView, MoveView};
 use proto::v1;
+
+pub(super) async fn request(manager: &Manager, request: v1::ServiceName) -> Reply<v1::Empty> {
+    let change =
+        requests::rebalancing::request(&manager.state(), &request.service).map_err(refused)?;
+    manager.commit(vec![change]).await?;
+    Ok(v1::Empty {})
+}
 
 pub(super) async fn list(
     manager: &Manager,
@@ -56,11 +65,11 @@ fn of_services(view: ClusterView<'_>, services: &[&Service]) -> Vec<v1::Rebalanc
     let planned = status::planned_moves(view, services);
 
     let of_service = |service: &&Service| {
-        let automation = &service.automation;
-        let failure = automation.failed_move.as_ref().map(|it| it.reason.clone());
+        let rebalancing = &service.rebalancing;
+        let failure = rebalancing.failed_move.as_ref().map(|it| it.reason.clone());
         let mut listed = v1::Rebalancing {
             service: service.spec.name.to_string(),
-            is_requested: automation.is_rebalance_requested,
+            is_requested: rebalancing.is_requested,
             current: status::current_move(view.state, service).map(planned_move),
             failure: failure.unwrap_or_default(),
             ..v1::Rebalancing::default()
@@ -68,7 +77,7 @@ fn of_services(view: ClusterView<'_>, services: &[&Service]) -> Vec<v1::Rebalanc
 
         match planned
             .get(&service.id)
-            .filter(|_| automation.task_move.is_none())
+            .filter(|_| rebalancing.task_move.is_none())
         {
             Some(Ok(moves)) => listed.moves = moves.iter().cloned().map(planned_move).collect(),
             Some(Err(obstacle)) => listed.obstacle = obstacle.to_string(),

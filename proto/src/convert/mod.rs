@@ -3,13 +3,18 @@
 //! They check every message: enums have a known value, required fields exist, and strings are
 //! valid. Other modules do not need protobuf types.
 
-mod automation;
+mod alert;
+mod autoscaling;
 mod config;
 mod container;
 mod field;
+mod image_updates;
+mod load;
 mod map;
 mod network;
 mod node;
+mod rebalancing;
+mod schedule;
 mod service;
 mod stack;
 mod status;

@@ -4,7 +4,6 @@ mod container;
 
 use super::Malformed;
 use crate::v1;
-use common::automation::{Automation, Autoscale, Schedule};
 use common::container::ContainerSpec;
 use common::image::platform::Platform;
 use common::network::{Attachment, EndpointMode, Port, PortMode, Protocol, PublicKey};
@@ -13,6 +12,10 @@ use common::node::{
     Availability, DownReason, Engine, NodeDescription, NodeKind, NodeSpec, NodeState, NodeStatus,
     Role, UnsupportedLimit,
 };
+use common::service::autoscaling::{Autoscale, AutoscalingState};
+use common::service::image_updates::ImageUpdateState;
+use common::service::rebalancing::RebalancingState;
+use common::service::schedule::{Schedule, ScheduleState};
 use common::service::update::{
     FailureAction, Ratio, Update, UpdateFailure, UpdateOrder, UpdatePolicy, UpdateState,
 };
@@ -228,9 +231,12 @@ fn services() {
             number: 2,
             renewed: STAMP,
             author: "alice".to_owned(),
-            automation: Automation {
+            autoscaling: AutoscalingState::default(),
+            image_updates: ImageUpdateState::default(),
+            rebalancing: RebalancingState::default(),
+            schedule: ScheduleState {
                 next_run: Some(STAMP.wall),
-                ..Automation::default()
+                ..ScheduleState::default()
             },
             history: vec![PreviousVersion {
                 author: "pi@rasp1".to_owned(),

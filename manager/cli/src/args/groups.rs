@@ -1,16 +1,17 @@
 //! Flags that `service create` and `service update` share. A flag that is not given leaves the spec
 //! unchanged.
 
-mod automation;
+mod autoscaling;
 mod capabilities;
 mod policies;
+mod schedule;
 
 use super::choices::{choice, parse_volume_policy};
 use super::{
     Invalid, headings, invalid, pairs::parse_label, scale::parse_replicas,
     unsupported_flags::UnsupportedFlags,
 };
-use automation::{AutoscaleFlags, ScheduleFlags};
+use autoscaling::AutoscaleFlags;
 use capabilities::CapabilityFlags;
 use clap::{Arg, Args};
 use common::container::{
@@ -23,6 +24,7 @@ use common::image::platform::Platform;
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::volume::VolumePolicy;
 use policies::{RestartFlags, RollbackPolicyFlags, UpdatePolicyFlags};
+use schedule::ScheduleFlags;
 use std::{sync::Arc, time::Duration};
 
 const NOT_GLOBAL: &str = "requires --mode replicated: a global service has one task per node";

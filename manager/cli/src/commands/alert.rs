@@ -3,7 +3,7 @@
 use crate::args::choices::choice;
 use crate::args::format::ListFormat;
 use crate::error::CliError;
-use crate::render::automation;
+use crate::render::alerts;
 use crate::target::{Target, warn_if_stale};
 use crate::terminal::out;
 use clap::Subcommand;
@@ -78,7 +78,7 @@ pub(super) async fn run(target: &Target, command: AlertCommand) -> Result<(), Cl
         }
         AlertCommand::Ls { format } => {
             let receivers = warn_if_stale(control.list_receivers(v1::Empty {}).await?).receivers;
-            out::write(automation::receivers(&receivers).render(&format)?)
+            out::write(alerts::receivers(&receivers).render(&format)?)
         }
         AlertCommand::Rm { names } => {
             control

@@ -1,18 +1,18 @@
 //! `skep cron …`: jobs with a schedule.
 
 use super::progress::POLL_INTERVAL;
-use super::service::{automate, find, find_one};
+use super::service::{find, find_one};
 use super::service_logs::{self, LogFlags};
 use crate::args::format::ListFormat;
 use crate::error::CliError;
-use crate::render::automation;
+use crate::render;
 use crate::target::{Target, warn_if_stale};
 use crate::terminal::out;
 use crate::views::convert_all;
 use clap::Subcommand;
-use common::automation::RunState;
+use common::service::schedule::RunState;
 use common::status::TaskView;
-use proto::v1::{self, automate_service_request::Action};
+use proto::v1;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum CronCommand {
@@ -64,16 +64,23 @@ pub(super) async fn run(target: &Target, command: CronCommand) -> Result<(), Cli
     match command {
         CronCommand::Ls { format } => {
             let (found, now) = find(target, v1::ListServicesRequest::default()).await?;
-            out::write(automation::jobs(found.iter().map(|it| &it.service), now).render(&format)?)
+            out::write(
+                render::schedule::jobs(found.iter().map(|it| &it.service), now).render(&format)?,
+            )
         }
         CronCommand::History { format, job } => {
             let (found, now) = find_one(target, job.clone()).await?;
             let schedule = found.service.spec.schedule.as_ref();
             let schedule = schedule.ok_or_else(|| failed(format!("{job} has no schedule")))?;
-            out::write(automation::runs(schedule, &found.service.automation, now).render(&format)?)
+            out::write(
+                render::schedule::runs(schedule, &found.service.schedule, now).render(&format)?,
+            )
         }
         CronCommand::Run { detach, job } => {
-            let number = automate(target, &job, Action::Run).await?;
+            let request = v1::ServiceName {
+                service: job.clone(),
+            };
+            let number = warn_if_stale(target.control().await?.run_job(request).await?).run;
             out::line(&format!("{job}: run {number}"))?;
             if detach {
                 Ok(())
@@ -81,12 +88,20 @@ pub(super) async fn run(target: &Target, command: CronCommand) -> Result<(), Cli
                 wait(target, &job, number).await
             }
         }
-        CronCommand::Pause { job } => automate(target, &job, Action::PauseSchedule)
-            .await
-            .and_then(|_| out::line(&job)),
-        CronCommand::Resume { job } => automate(target, &job, Action::ResumeSchedule)
-            .await
-            .and_then(|_| out::line(&job)),
+        CronCommand::Pause { job } => {
+            let request = v1::ServiceName {
+                service: job.clone(),
+            };
+            warn_if_stale(target.control().await?.pause_schedule(request).await?);
+            out::line(&job)
+        }
+        CronCommand::Resume { job } => {
+            let request = v1::ServiceName {
+                service: job.clone(),
+            };
+            warn_if_stale(target.control().await?.resume_schedule(request).await?);
+            out::line(&job)
+        }
         CronCommand::Logs { run, flags, job } => {
             service_logs::print(target, tasks_of_run(target, job, run).await?, &flags).await
         }
@@ -104,7 +119,7 @@ async fn wait(target: &Target, job: &str, number: u32) -> Result<(), CliError> {
             .await?
             .0
             .service
-            .automation
+            .schedule
             .runs;
         let run = runs.iter().find(|it| it.number == number);
         let run = run.ok_or_else(|| failed(format!("run {number} is no longer listed")))?;
@@ -127,15 +142,15 @@ async fn tasks_of_run(
     job: String,
     number: Option<u32>,
 ) -> Result<Vec<String>, CliError> {
-    let automation = find_one(target, job.clone()).await?.0.service.automation;
+    let schedule = find_one(target, job.clone()).await?.0.service.schedule;
     let request = v1::ListTasksRequest {
         services: vec![job.clone()],
         ..Default::default()
     };
     let tasks = warn_if_stale(target.control().await?.list_tasks(request).await?).tasks;
-    let number = number.or(automation.current_run().map(|it| it.number));
+    let number = number.or(schedule.current_run().map(|it| it.number));
     let mut tasks: Vec<TaskView> = convert_all(tasks)?;
-    tasks.retain(|it| number.is_some() && automation.run_of(it.created) == number);
+    tasks.retain(|it| number.is_some() && schedule.run_of(it.created) == number);
     if tasks.is_empty() {
         let text =
             format!("{job} has no such run, or no task of it (see `skep cron history {job}`)");

@@ -1,14 +1,13 @@
 //! `skep rebalance`: asks the leader to spread services evenly, and shows its progress.
 
 use super::progress::{POLL_INTERVAL, UNAVAILABLE_LIMIT, Verbosity, WaitFlags};
-use super::service;
 use crate::args::format::{Format, ListFormat};
 use crate::error::CliError;
 use crate::render::rebalancing;
-use crate::target::Target;
+use crate::target::{Target, warn_if_stale};
 use crate::terminal::out;
 use clap::Args;
-use proto::v1::{self, automate_service_request::Action};
+use proto::v1;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -57,7 +56,10 @@ pub(super) async fn run(target: &Target, given: Rebalance) -> Result<(), CliErro
     }
 
     for name in &uneven {
-        service::automate(target, name, Action::Rebalance).await?;
+        let request = v1::ServiceName {
+            service: (*name).to_owned(),
+        };
+        warn_if_stale(target.control().await?.rebalance_service(request).await?);
     }
     if given.waiting.detach {
         return Ok(());

@@ -26,7 +26,6 @@ use common::{
     status::TaskView,
 };
 use proto::v1;
-use proto::v1::automate_service_request::Action;
 
 // clap can defer a struct, but not a nested enum. These subcommands have the most options.
 #[derive(Debug, Args)]
@@ -397,7 +396,10 @@ async fn scale(
         if let Some(replicas) = replicas {
             fixed.push(v1::scale_services_request::Scale { service, replicas });
         } else {
-            automate(target, &service, Action::ResumeScaling).await?;
+            let request = v1::ServiceName {
+                service: service.clone(),
+            };
+            warn_if_stale(target.control().await?.resume_autoscaling(request).await?);
             out::line(&format!("{service} is scaled automatically"))?;
         }
     }
@@ -422,15 +424,6 @@ async fn scale(
     Ok(())
 }
 
-/// Returns the number of the newest scheduled run.
-pub(super) async fn automate(target: &Target, name: &str, action: Action) -> Result<u32, CliError> {
-    let request = v1::AutomateServiceRequest {
-        service: name.to_owned(),
-        action: action.into(),
-    };
-    Ok(warn_if_stale(target.control().await?.automate_service(request).await?).run)
-}
-
 pub(super) async fn outdated(target: &Target, format: &ListFormat) -> Result<(), CliError> {
     let answer = warn_if_stale(
         target
@@ -439,5 +432,5 @@ pub(super) async fn outdated(target: &Target, format: &ListFormat) -> Result<(),
             .list_newer_images(v1::Empty {})
             .await?,
     );
-    out::write(crate::render::automation::newer_images(&answer.images).render(format)?)
+    out::write(crate::render::image_updates::newer_images(&answer.images).render(format)?)
 }

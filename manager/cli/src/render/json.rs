@@ -72,6 +72,9 @@ impl Serialize for Object {
     }
 }
 
+/// Renders names and values as JSON or as lines.
+pub(super) type FieldsFormat<T> = fn(&[(&'static str, &dyn ToJson)]) -> T;
+
 pub(super) trait ToJson {
     fn json(&self) -> Json;
 

@@ -1,12 +1,14 @@
 //! Renders responses as text or JSON. Pure functions: nothing here prints.
 
-pub(super) mod automation;
+pub(super) mod alerts;
+pub(super) mod autoscaling;
 pub(super) mod cluster;
 pub(super) mod configs;
 mod container_json;
 pub(super) mod contexts;
 pub(super) mod events;
 pub(super) mod history;
+pub(super) mod image_updates;
 pub(super) mod images;
 mod json;
 pub(super) mod logins;
@@ -20,6 +22,7 @@ mod output;
 mod ports;
 pub(super) mod progress;
 pub(super) mod rebalancing;
+pub(super) mod schedule;
 pub(super) mod service_json;
 pub(super) mod service_page;
 pub(super) mod services;

@@ -1,9 +1,11 @@
 //! Output of `service inspect`, in Docker's JSON format.
 
-use super::automation::{auto_update, autoscale, schedule};
+use super::autoscaling::autoscale;
 use super::container_json::container;
+use super::image_updates::auto_update;
 use super::json::{Object, object};
 use super::output::Inspected;
+use super::schedule::schedule;
 use crate::views::ServiceView;
 use common::container::ContainerNetwork;
 use common::network::{Attachment, Port};

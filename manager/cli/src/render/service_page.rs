@@ -1,7 +1,9 @@
 //! Output of `service inspect --pretty`, in Docker's order.
 
-use super::automation::{auto_update, autoscale, schedule};
+use super::autoscaling::autoscale;
+use super::image_updates::auto_update;
 use super::json::{self, ToJson, page};
+use super::schedule::schedule;
 use super::{container_json, display_version};
 use crate::views::ServiceView;
 use common::config::ConfigKind;

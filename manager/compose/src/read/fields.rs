@@ -98,6 +98,17 @@ impl<'a> Fields<'a> {
         self.report.error(Fault::new(self.at, text));
     }
 
+    /// Reports an error and returns `None` if the key is missing. An empty value counts as missing:
+    /// it must not turn a scheduled job into one that runs at once.
+    pub(super) fn require(&self, key: &str) -> Option<&Self> {
+        let is_given = self.node(key).is_some_and(|it| it.as_text() != Some(""));
+        if !is_given {
+            self.error(format!("`{key}` is missing"));
+            return None;
+        }
+        Some(self)
+    }
+
     /// Reports a value of the wrong type or outside its range.
     pub(super) fn wrong(&self, node: &YamlNode, key: &str, expected: &str) {
         let given = node.as_text().map_or_else(|| node.kind().to_owned(), quote);

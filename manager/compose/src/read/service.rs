@@ -1,7 +1,7 @@
 //! Reads one service.
 
 use super::fields::Fields;
-use super::{automation, deploy, mounts, network, options};
+use super::{autoscaling, deploy, image_updates, mounts, network, options, schedule};
 use crate::model::{Build, ConfigRef, Dependency, Service};
 use crate::problem::{Fault, quote};
 use crate::yaml::node::YamlNode;
@@ -53,13 +53,13 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
         no_rebalance: fields.is_set("x-no-rebalance"),
         autoscale: fields
             .object("x-scale")
-            .and_then(|it| automation::autoscale(&it)),
+            .and_then(|it| autoscaling::autoscale(&it)),
         schedule: fields
             .object("x-schedule")
-            .and_then(|it| automation::schedule(&it)),
+            .and_then(|it| schedule::schedule(&it)),
         auto_update: fields
             .object("x-update")
-            .and_then(|it| automation::auto_update(&it)),
+            .and_then(|it| image_updates::auto_update(&it)),
         before_update: fields
             .command("x-before-update")
             .filter(|it| !it.is_empty()),

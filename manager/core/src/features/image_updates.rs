@@ -1,11 +1,11 @@
 //! Automatic updates: which services are due, and whether they get the image that was found.
 
 use crate::state::State;
-use crate::state::automation::AutomationChange;
+use crate::state::image_updates::ImageUpdateChange;
 use common::WallTime;
-use common::automation::Follow;
 use common::image::ImageRef;
 use common::service::Service;
+use common::service::image_updates::Follow;
 use std::sync::Arc;
 
 /// Registries are asked for so many of the next patch numbers, because releases can be withdrawn.
@@ -13,24 +13,21 @@ const PATCHES_AHEAD: u32 = 2;
 
 /// The services that must look for a newer image now, or have no time for that yet. The change
 /// sets the next time.
-pub fn due(state: &State, now: WallTime) -> Vec<(Arc<Service>, AutomationChange)> {
+pub fn due(state: &State, now: WallTime) -> Vec<(Arc<Service>, ImageUpdateChange)> {
     let mut due = Vec::new();
     for service in state.active_services() {
         let Some(policy) = &service.spec.auto_update else {
             continue;
         };
         // A job is updated after its run.
-        if service.automation.is_running() {
+        if service.schedule.is_running() {
             continue;
         }
 
         // The planned time also differs after the clock was set back.
         let next = policy.at.next(&policy.zone, now);
-        if service.automation.next_image_check != next {
-            due.push((
-                Arc::clone(service),
-                AutomationChange::PlanImageCheck { next },
-            ));
+        if service.image_updates.next_check != next {
+            due.push((Arc::clone(service), ImageUpdateChange::PlanCheck { next }));
         }
     }
 
@@ -40,10 +37,7 @@ pub fn due(state: &State, now: WallTime) -> Vec<(Arc<Service>, AutomationChange)
 /// A service is left alone while it changes, or waits for a user's decision.
 pub fn may_update(service: &Service, now: WallTime) -> bool {
     let is_busy = service.update.as_ref().map(|it| it.state);
-    service
-        .automation
-        .next_image_check
-        .is_some_and(|it| it <= now)
+    service.image_updates.next_check.is_some_and(|it| it <= now)
         && !is_busy.is_some_and(|it| it.is_under_way() || it.is_paused())
 }
 
@@ -81,9 +75,9 @@ pub fn was_rejected(service: &Service, found: &ImageRef) -> bool {
         .any(|it| it.spec.task.container.image.digest() == found.digest())
 }
 
-pub fn update(service: &Service, image: ImageRef) -> Option<AutomationChange> {
+pub fn update(service: &Service, image: ImageRef) -> Option<ImageUpdateChange> {
     let is_wanted = is_newer(service, &image) && !was_rejected(service, &image);
-    is_wanted.then_some(AutomationChange::UpdateImage {
+    is_wanted.then_some(ImageUpdateChange::UpdateImage {
         number: service.number,
         image,
     })

@@ -5,10 +5,10 @@
 
 use super::draft::Draft;
 use super::scheduler;
-use crate::state::automation::AutomationChange;
+use crate::state::autoscaling::AutoscalingChange;
 use crate::state::change::Change;
-use common::automation::Autoscale;
 use common::node::load::Load;
+use common::service::autoscaling::Autoscale;
 use common::service::{Mode, Service};
 use common::task::TaskState;
 use common::{ServiceId, Timestamp};
@@ -55,9 +55,7 @@ impl Autoscaler {
 
     pub(super) fn plan(&mut self, draft: &mut Draft<'_>) {
         for id in std::mem::take(&mut self.due) {
-            let service = draft
-                .service(id)
-                .filter(|it| !it.automation.is_scaling_held);
+            let service = draft.service(id).filter(|it| !it.autoscaling.is_paused);
             let scaled = service.and_then(|it| Some((it, it.spec.autoscale.as_ref()?)));
             let Some((service, policy)) = scaled else {
                 self.needed.remove(&id);
@@ -69,7 +67,7 @@ impl Autoscaler {
             };
             let needed = self.needed.entry(id).or_insert_with(new);
             if let Some(change) = decide(draft, service, policy, needed) {
-                draft.push(Change::Automate {
+                draft.push(Change::Autoscaling {
                     service: id,
                     change,
                 });
@@ -83,13 +81,13 @@ fn decide(
     service: &Service,
     policy: &Autoscale,
     needed: &mut Needed,
-) -> Option<AutomationChange> {
+) -> Option<AutoscalingChange> {
     let Mode::Replicated { replicas: from } = service.spec.mode else {
         return None;
     };
-    let (now, automation) = (draft.now.at, &service.automation);
+    let (now, autoscaling) = (draft.now.at, &service.autoscaling);
     let scale = |to, wanted, reason| {
-        Some(AutomationChange::Scale {
+        Some(AutoscalingChange::Scale {
             from,
             to,
             wanted,
@@ -127,7 +125,7 @@ fn decide(
 
     if demand.replicas > f64::from(from) * (1.0 + TOLERANCE) && from < policy.max {
         // The samples do not show the effect of the last step yet.
-        if now.since(automation.scaled_at) < WARM_UP {
+        if now.since(autoscaling.scaled_at) < WARM_UP {
             return None;
         }
         let wanted = round_up(demand.replicas).min(policy.max);
@@ -136,18 +134,18 @@ fn decide(
         if room == step {
             return scale(step, None, demand.figures);
         }
-        let is_news = room > from || automation.replicas_wanted < Some(wanted);
+        let is_news = room > from || autoscaling.replicas_wanted < Some(wanted);
         let reason = format!("wants {wanted}, room for {room}: {}", demand.figures);
         return scale(room, Some(wanted), reason).filter(|_| is_news);
     }
-    if automation.replicas_wanted.is_some() && recently_needed <= from {
+    if autoscaling.replicas_wanted.is_some() && recently_needed <= from {
         return scale(
             from,
             None,
             format!("{from} replicas are enough: {}", demand.figures),
         );
     }
-    let has_waited = now.since(automation.scaled_at) >= STEP_DOWN_EVERY.min(policy.down_delay);
+    let has_waited = now.since(autoscaling.scaled_at) >= STEP_DOWN_EVERY.min(policy.down_delay);
     scale(from - 1, None, demand.figures)
         .filter(|_| recently_needed < from && from > policy.min && has_waited)
 }

@@ -82,7 +82,7 @@ pub(crate) fn orchestrate(
 /// How many tasks the service should have now. For global services, that depends on the nodes.
 pub fn desired_tasks(state: &State, service: &Service) -> usize {
     match service.spec.mode {
-        _ if service.spec.schedule.is_some() && !service.automation.is_running() => 0,
+        _ if service.spec.schedule.is_some() && !service.schedule.is_running() => 0,
         Mode::Replicated { replicas } => replicas as usize,
         Mode::ReplicatedJob { completions, .. } => completions as usize,
         Mode::Global | Mode::GlobalJob => global::desired_tasks(state, service),

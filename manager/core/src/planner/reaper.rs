@@ -56,7 +56,7 @@ fn surplus(draft: &Draft<'_>, service: &Service) -> Vec<TaskId> {
         .map_or(0, |it| it.saturating_add(1));
     // The tasks of a scheduled job stay for as long as their run is listed.
     let runs = service.spec.schedule.as_ref().map_or(1, |it| it.keep + 1);
-    let first_run = service.automation.runs.iter().find_map(|it| it.started);
+    let first_run = service.schedule.runs.iter().find_map(|it| it.started);
     let limit = history.max(attempts).saturating_mul(runs) as usize;
     let limit = limit.min(HISTORY_MAX.max(history as usize));
     let mut ended: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();

@@ -9,14 +9,14 @@ use crate::planner::scheduler::TaskGroup;
 use crate::planner::scheduler::spread::{Goal, Move, Spread};
 use crate::planner::{anonymous_volumes, memory};
 use crate::state::addresses::fixed_addresses;
-use crate::state::automation::AutomationChange;
 use crate::state::change::Change;
 use crate::state::homes::{self, TaskVolume, Tie};
+use crate::state::rebalancing::RebalancingChange;
 use crate::state::{Load, lookup};
-use common::automation::TaskMove;
 use common::container::{Access, ContainerNetwork, Mount, MountSource};
 use common::network::EndpointMode;
 use common::node::Node;
+use common::service::rebalancing::TaskMove;
 use common::service::update::{PROGRESS_DEADLINE_DEFAULT, UPDATE_MONITOR_DEFAULT};
 use common::service::{Mode, Service, ServicePhase};
 use common::task::{DesiredState, Task, TaskState};
@@ -224,14 +224,14 @@ pub(crate) fn planned_moves(
 
 /// The new task of a move, for as long as the old task fills the slot.
 pub(crate) fn starting_task(draft: &Draft<'_>, service: &Service) -> Option<TaskId> {
-    let TaskMove { old, new } = service.automation.task_move?;
+    let TaskMove { old, new } = service.rebalancing.task_move?;
     draft.task(old).is_some_and(Task::is_live).then_some(new)
 }
 
 /// Completes or cancels the move of one of the service's tasks. Returns when to check again.
 pub(super) fn continue_move(draft: &mut Draft<'_>, service: &Service) -> Option<Timestamp> {
     let task_move = service
-        .automation
+        .rebalancing
         .task_move
         .filter(|_| service.phase == ServicePhase::Active)?;
     let now = draft.now.at;
@@ -296,17 +296,17 @@ fn end_move(
     service: &Service,
     failure: Option<String>,
 ) -> Option<Timestamp> {
-    draft.push(Change::Automate {
+    draft.push(Change::Rebalancing {
         service: service.id,
-        change: AutomationChange::EndMove { failure },
+        change: RebalancingChange::EndMove { failure },
     });
     None
 }
 
 /// Adds the nodes that it has checked to `checked`.
 fn decide(draft: &mut Draft<'_>, service: &Service, checked: &mut usize) -> Decision {
-    let is_requested = service.automation.is_rebalance_requested;
-    if service.automation.task_move.is_some() || service.spec.no_rebalance && !is_requested {
+    let is_requested = service.rebalancing.is_requested;
+    if service.rebalancing.task_move.is_some() || service.spec.no_rebalance && !is_requested {
         return Decision::Nothing;
     }
 
@@ -325,8 +325,8 @@ fn decide(draft: &mut Draft<'_>, service: &Service, checked: &mut usize) -> Deci
     }
 
     if is_requested && matches!(decision, Decision::Nothing) {
-        let change = AutomationChange::RequestRebalance(false);
-        draft.push(Change::Automate {
+        let change = RebalancingChange::EndRequest;
+        draft.push(Change::Rebalancing {
             service: service.id,
             change,
         });
@@ -354,7 +354,7 @@ fn choose_move(draft: &Draft<'_>, service: &Service) -> Decision {
         memory::has_room(draft, node, &service.spec.task)
     };
 
-    let is_requested = service.automation.is_rebalance_requested;
+    let is_requested = service.rebalancing.is_requested;
     let goal = if is_requested {
         Goal::EvenNodes
     } else {
@@ -370,7 +370,7 @@ fn choose_move(draft: &Draft<'_>, service: &Service) -> Decision {
 
 /// `None`: a task would probably fail there again, until the node or the service changes.
 fn earliest_move_to(draft: &Draft<'_>, service: &Service, node: &Node) -> Option<Timestamp> {
-    if service.automation.is_rebalance_requested {
+    if service.rebalancing.is_requested {
         return Some(node.status.schedulable_at);
     }
 
@@ -385,7 +385,7 @@ fn earliest_move_to(draft: &Draft<'_>, service: &Service, node: &Node) -> Option
             && it.desired <= DesiredState::Running
             && it.status.failure.is_some()
     };
-    let failed_move = service.automation.failed_move.as_ref();
+    let failed_move = service.rebalancing.failed_move.as_ref();
     if failed_move.is_some_and(|it| it.at >= changed_at)
         || draft.tasks_of(service.id).any(has_failed_there)
     {
@@ -412,8 +412,8 @@ fn start_move(draft: &mut Draft<'_>, service: &Service, next: Move) {
     let new = draft.create_task_of(service, (slot, service.template), DesiredState::Running);
     draft.place(new, next.to);
 
-    let change = AutomationChange::StartMove(TaskMove { old, new });
-    draft.push(Change::Automate {
+    let change = RebalancingChange::StartMove(TaskMove { old, new });
+    draft.push(Change::Rebalancing {
         service: service.id,
         change,
     });
@@ -423,7 +423,7 @@ fn is_any_task_moving(draft: &Draft<'_>) -> bool {
     draft
         .state
         .active_services()
-        .any(|it| it.automation.task_move.is_some())
+        .any(|it| it.rebalancing.task_move.is_some())
 }
 
 fn check_movable(draft: &Draft<'_>, service: &Service) -> Result<(), Obstacle> {

@@ -27,7 +27,7 @@ pub fn edit_service(
     let spec = serde_json::from_value(merge(current, &old, new));
     let spec = spec.map_err(|it| RequestError::Invalid(it.to_string()))?;
     let (mut changes, warnings) = update_service(state, (id, base), spec)?;
-    changes.extend(super::automation::hold_scaling(service).filter(|_| is_scaled_by_hand));
+    changes.extend(super::autoscaling::pause(service).filter(|_| is_scaled_by_hand));
     Ok((changes, warnings))
 }
 

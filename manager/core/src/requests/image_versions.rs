@@ -4,8 +4,8 @@
 use crate::features::builders::Builder;
 use crate::planner::reported_state::ReportedState;
 use crate::state::State;
-use crate::state::automation::AutomationChange;
 use crate::state::change::Change;
+use crate::state::image_updates::ImageUpdateChange;
 use common::NodeId;
 use common::container::{ContainerSpec, ImageShare, PullPolicy};
 use common::image::platform::Platform;
@@ -181,7 +181,7 @@ pub fn find_for_automatic_update(
     if may_pull && (is_next_patch || container.pull_policy == PullPolicy::Always) {
         return version(current, Origin::Registry);
     }
-    if let Some(built) = &service.automation.built_image {
+    if let Some(built) = &service.image_updates.built_image {
         return version(built, Origin::Fixed);
     }
     if !may_pull {
@@ -235,9 +235,9 @@ pub fn record_builds(
         let built = Candidates { tag: &tag, all }.with_common_digest(current.digest())?;
 
         let image = (built.digest() != current.digest()).then_some(built);
-        let is_new = image != service.automation.built_image;
-        let change = AutomationChange::SetBuiltImage { image };
-        is_new.then_some(Change::Automate {
+        let is_new = image != service.image_updates.built_image;
+        let change = ImageUpdateChange::SetBuiltImage { image };
+        is_new.then_some(Change::ImageUpdate {
             service: service.id,
             change,
         })

@@ -91,7 +91,7 @@ pub fn deploy(state: &State, spec: StackSpec, ids: &mut IdGen) -> Answer<Deploym
             return invalid(format!("{} is named twice", spec.name));
         }
         resolve_configs(&after, &mut spec)?;
-        requests::automation::keep_patch(state, &mut spec);
+        requests::image_updates::keep_patch(state, &mut spec);
         plan_service(&after, &stack, spec, ids, &mut deployment)?;
     }
     for orphan in orphans(state, &stack, &named).filter(|_| !is_partial) {
@@ -310,7 +310,7 @@ fn plan_service(
             // the tasks.
             let mut spec = spec;
             Arc::make_mut(&mut spec.task).force = known.spec.task.force;
-            requests::automation::keep_replicas(&known.spec, &mut spec);
+            requests::autoscaling::keep_replicas(&known.spec, &mut spec);
             let spec = networks::resolve_networks(state, Some(&known.spec), spec);
             let spec = spec.map_err(of_service)?;
             if known.spec == spec {

@@ -164,7 +164,10 @@ impl State {
             Change::SetLogin { registry, login } => self.set_login(registry, login.as_ref()),
             Change::RecordStack { stack, restored } => self.record_stack(stack, *restored, author),
             Change::SetOperator { name, operator } => self.set_operator(name, operator.as_ref()),
-            Change::Automate { service, change } => self.automate(*service, change),
+            Change::Autoscaling { service, change } => self.change_autoscaling(*service, change),
+            Change::Schedule { service, change } => self.change_schedule(*service, change),
+            Change::ImageUpdate { service, change } => self.change_image_updates(*service, change),
+            Change::Rebalancing { service, change } => self.change_rebalancing(*service, change),
             Change::Alert(change) => self.change_alerts(change),
         }
     }

@@ -1,9 +1,13 @@
 //! Changes to the cluster state: the entries of the Raft log, and why a change can be refused.
 
 use crate::state::addresses::AllocationError;
+use crate::state::alerts::AlertChange;
+use crate::state::autoscaling::AutoscalingChange;
 use crate::state::configs::CONFIGS_BYTES_MAX;
+use crate::state::image_updates::ImageUpdateChange;
 use crate::state::operators::Operator;
-use crate::state::{alerts::AlertChange, automation::AutomationChange};
+use crate::state::rebalancing::RebalancingChange;
+use crate::state::schedule::ScheduleChange;
 use common::cluster::{CertificateAuthority, Cluster};
 use common::config::{ConfigKind, ConfigObject};
 use common::formats::units::display_bytes;
@@ -163,10 +167,25 @@ pub enum Change {
         name: Name,
         operator: Option<Operator>,
     },
-    /// Autoscaling, scheduled runs and automatic updates.
-    Automate {
+    /// Changes the number of replicas by the load, or pauses that.
+    Autoscaling {
         service: ServiceId,
-        change: AutomationChange,
+        change: AutoscalingChange,
+    },
+    /// Starts and ends the runs of a scheduled job, or pauses them.
+    Schedule {
+        service: ServiceId,
+        change: ScheduleChange,
+    },
+    /// Plans or starts an automatic update to a newer image.
+    ImageUpdate {
+        service: ServiceId,
+        change: ImageUpdateChange,
+    },
+    /// Starts and ends the moves that spread a service evenly.
+    Rebalancing {
+        service: ServiceId,
+        change: RebalancingChange,
     },
     /// Changes alerts and their receivers.
     Alert(AlertChange),

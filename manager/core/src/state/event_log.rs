@@ -1,8 +1,12 @@
 //! The event log: which changes are worth an entry, and how many entries are kept. Each manager
 //! derives it from the changes, so it needs no writes of its own.
 
-use super::{alerts::AlertChange, automation::AutomationChange};
+use crate::state::alerts::AlertChange;
+use crate::state::autoscaling::AutoscalingChange;
 use crate::state::change::{Change, ConfigChange, NetworkChange, VolumeChange};
+use crate::state::image_updates::ImageUpdateChange;
+use crate::state::rebalancing::RebalancingChange;
+use crate::state::schedule::ScheduleChange;
 use crate::state::{State, lookup};
 use common::cluster::event::{ClusterEvent, ObjectKind};
 use common::config::{ConfigKind, ConfigObject};
@@ -188,8 +192,13 @@ pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
             stack,
             restored: Some(to),
         } => entry(Stack, "rollback", stack).with(format!("to version {to}")),
-        Change::Automate { service, change } => {
-            of_automation(state, state.service(*service)?, change)?
+        Change::Autoscaling { service, change } => of_autoscaling(state.service(*service)?, change),
+        Change::Schedule { service, change } => of_schedule(state.service(*service)?, change)?,
+        Change::ImageUpdate { service, change } => {
+            of_image_update(state.service(*service)?, change)?
+        }
+        Change::Rebalancing { service, change } => {
+            of_rebalancing(state, state.service(*service)?, change)?
         }
         Change::Alert(change) => of_alert(change)?,
         Change::ObserveTask {
@@ -327,56 +336,75 @@ fn of_update(service: String, state: UpdateState, reason: Option<&UpdateFailure>
     Some(entry(ObjectKind::Service, action, service).with(detail))
 }
 
-fn of_automation(state: &State, service: &Service, change: &AutomationChange) -> Option<Entry> {
+fn of_autoscaling(service: &Service, change: &AutoscalingChange) -> Entry {
+    let event = |action| entry(ObjectKind::Service, action, &service.spec.name);
+    match change {
+        AutoscalingChange::Scale {
+            from, to, reason, ..
+        } => {
+            if from == to {
+                event("autoscale").with(reason)
+            } else {
+                event("autoscale").with(format!("replicas {from} -> {to}: {reason}"))
+            }
+        }
+        AutoscalingChange::Pause => event("pause").with("autoscaling"),
+        AutoscalingChange::Resume => event("resume").with("autoscaling"),
+    }
+}
+
+fn of_schedule(service: &Service, change: &ScheduleChange) -> Option<Entry> {
     let event = |action| entry(ObjectKind::Service, action, &service.spec.name);
     Some(match change {
-        AutomationChange::Scale {
-            from, to, reason, ..
-        } if from == to => event("autoscale").with(reason),
-        AutomationChange::Scale {
-            from, to, reason, ..
-        } => event("autoscale").with(format!("replicas {from} -> {to}: {reason}")),
-        AutomationChange::HoldScaling(true) => event("pause").with("autoscaling"),
-        AutomationChange::HoldScaling(false) => event("resume").with("autoscaling"),
-        AutomationChange::PauseSchedule(true) => event("pause").with("schedule"),
-        AutomationChange::PauseSchedule(false) => event("resume").with("schedule"),
-        AutomationChange::Tick {
-            missed: Some((gap, count)),
+        ScheduleChange::Tick {
+            missed: Some(missed),
             ..
-        } => event("miss").with(format!("missed runs since {}: {count}", rfc3339(gap.first))),
-        AutomationChange::Tick { run: Some(due), .. } | AutomationChange::RunInGap { due } => {
+        } => {
+            let since = rfc3339(missed.gap.first);
+            event("miss").with(format!("missed runs since {since}: {}", missed.count))
+        }
+        ScheduleChange::Tick { run: Some(due), .. } | ScheduleChange::RunInGap { due } => {
             event("due").with(rfc3339(*due))
         }
-        AutomationChange::RunNow => event("run"),
-        AutomationChange::EndRun {
-            number,
-            failure: None,
-        } => event("succeed").with(format!("run {number}")),
-        AutomationChange::EndRun {
-            number,
-            failure: Some(failure),
-        } => event("fail").with(format!("run {number}: {failure}")),
-        AutomationChange::UpdateImage { image, .. } => {
-            event("update").with(format!("newer image {image}"))
+        ScheduleChange::Tick { .. } => return None,
+        ScheduleChange::RunNow => event("run"),
+        ScheduleChange::EndRun { number, failure } => match failure {
+            None => event("succeed").with(format!("run {number}")),
+            Some(failure) => event("fail").with(format!("run {number}: {failure}")),
+        },
+        ScheduleChange::Pause => event("pause").with("schedule"),
+        ScheduleChange::Resume => event("resume").with("schedule"),
+    })
+}
+
+fn of_image_update(service: &Service, change: &ImageUpdateChange) -> Option<Entry> {
+    match change {
+        ImageUpdateChange::UpdateImage { image, .. } => {
+            let event = entry(ObjectKind::Service, "update", &service.spec.name);
+            Some(event.with(format!("newer image {image}")))
         }
-        AutomationChange::RequestRebalance(true) => event("rebalance"),
-        AutomationChange::StartMove(task_move) => {
+        ImageUpdateChange::PlanCheck { .. } | ImageUpdateChange::SetBuiltImage { .. } => None,
+    }
+}
+
+fn of_rebalancing(state: &State, service: &Service, change: &RebalancingChange) -> Option<Entry> {
+    let event = |action| entry(ObjectKind::Service, action, &service.spec.name);
+    Some(match change {
+        RebalancingChange::Request => event("rebalance"),
+        RebalancingChange::StartMove(task_move) => {
             let old = state.task(task_move.old)?;
+            let new = state.task(task_move.new)?;
+            let slot = lookup::slot_name(state, old);
             let from = lookup::node_name(state, old.placement.node()?);
-            let to = lookup::node_name(state, state.task(task_move.new)?.placement.node()?);
-            event("rebalance").with(format!(
-                "{} from {from} to {to}",
-                lookup::slot_name(state, old)
-            ))
+            let to = lookup::node_name(state, new.placement.node()?);
+            event("rebalance").with(format!("{slot} from {from} to {to}"))
         }
-        AutomationChange::EndMove {
+        RebalancingChange::EndMove {
             failure: Some(failure),
         } => event("fail").with(format!("cannot move {failure}")),
-        AutomationChange::Tick { .. }
-        | AutomationChange::PlanImageCheck { .. }
-        | AutomationChange::SetBuiltImage { .. }
-        | AutomationChange::RequestRebalance(false)
-        | AutomationChange::EndMove { failure: None } => return None,
+        RebalancingChange::EndMove { failure: None } | RebalancingChange::EndRequest => {
+            return None;
+        }
     })
 }
 

@@ -44,11 +44,17 @@ impl State {
 fn feature_level(change: &Change) -> u32 {
     match change {
         Change::CreateService { spec, .. } | Change::SetServiceSpec { spec, .. }
-            if spec.has_automation() =>
+            if spec.autoscale.is_some()
+                || spec.schedule.is_some()
+                || spec.auto_update.is_some() =>
         {
             5
         }
-        Change::Automate { .. } | Change::Alert(_) => 5,
+        Change::Autoscaling { .. }
+        | Change::Schedule { .. }
+        | Change::ImageUpdate { .. }
+        | Change::Rebalancing { .. }
+        | Change::Alert(_) => 5,
         Change::RecordStack { .. }
         | Change::SetOperator { .. }
         | Change::Volume(VolumeChange::Create { .. }) => 4,

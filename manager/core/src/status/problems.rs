@@ -3,13 +3,13 @@
 use super::{ClusterView, Goal, failover, rebalancing};
 use crate::planner::crash_loop;
 use common::Version;
-use common::automation::RunState;
 use common::cluster::alert::{Problem, ProblemKind};
 use common::cluster::event::ObjectKind;
 use common::formats::units::{display_age, display_bytes};
 use common::node::load::NodeLoad;
 use common::node::{Availability, Node, NodeState};
 use common::service::Service;
+use common::service::schedule::RunState;
 use common::status::{Progress, ServiceStatus};
 use common::task::{Slot, Task};
 use std::collections::{BTreeMap, BTreeSet};
@@ -236,7 +236,7 @@ fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
         });
     }
 
-    if let Some(wanted) = service.automation.replicas_wanted {
+    if let Some(wanted) = service.autoscaling.replicas_wanted {
         let text = format!("service {name} wants {wanted} replicas, but has room for {desired}");
         problems.push(problem(
             ProblemKind::NoRoom,
@@ -253,8 +253,8 @@ fn of_service(view: ClusterView<'_>, service: &Service) -> Vec<Problem> {
 fn of_schedule(service: &Service) -> Option<Problem> {
     let name = service.spec.name.as_str();
     let is_result = |state| matches!(state, RunState::Succeeded | RunState::Failed);
-    let run = service.automation.runs.iter().rfind(|it| {
-        is_result(it.state) || it.state == RunState::Skipped && service.automation.is_running()
+    let run = service.schedule.runs.iter().rfind(|it| {
+        is_result(it.state) || it.state == RunState::Skipped && service.schedule.is_running()
     });
     let run = run.filter(|it| it.state != RunState::Succeeded)?;
     let outcome = if run.state == RunState::Failed {

@@ -4,9 +4,9 @@ use super::ClusterView;
 use crate::planner::rebalance::{self, Obstacle};
 use crate::planner::scheduler::spread::Move;
 use crate::state::{State, lookup};
-use common::automation::TaskMove;
 use common::cluster::alert::{Problem, ProblemKind};
 use common::service::Service;
+use common::service::rebalancing::TaskMove;
 use common::task::Task;
 use common::{ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,7 +50,7 @@ pub fn planned_moves(
 }
 
 pub fn current_move(state: &State, service: &Service) -> Option<MoveView> {
-    let TaskMove { old, new } = service.automation.task_move?;
+    let TaskMove { old, new } = service.rebalancing.task_move?;
     let node_of = |id: TaskId| Some(lookup::node_name(state, state.task(id)?.placement.node()?));
 
     Some(MoveView {
@@ -72,7 +72,7 @@ pub(super) fn problem(view: ClusterView<'_>, service: &Service) -> Option<Proble
         nodes.len() > 1 && BTreeSet::from_iter(nodes).len() == 1
     };
 
-    let (summary, reason) = match &service.automation.failed_move {
+    let (summary, reason) = match &service.rebalancing.failed_move {
         Some(failed) => (
             format!("service {name} is spread unevenly"),
             Some(format!("cannot move {}", failed.reason)),

@@ -2,9 +2,9 @@
 
 use crate::image_requests::{commit, node, web};
 use crate::image_versions::{image, nodes, reports};
-use common::automation::{AutoUpdate, Follow};
 use common::image::{ImageRef, NodeImage, build_digest};
 use common::service::Service;
+use common::service::image_updates::{AutoUpdate, Follow};
 use common::{IdGen, NodeId, Stamp};
 use manager_core::features::builders::Builder;
 use manager_core::leader::{Hello, Input, Leader, SessionId};
@@ -14,8 +14,8 @@ use manager_core::requests::image_versions::{
     base_image, find_for_automatic_update, record_builds,
 };
 use manager_core::state::State;
-use manager_core::state::automation::AutomationChange;
 use manager_core::state::change::Change;
+use manager_core::state::image_updates::ImageUpdateChange;
 use std::sync::Arc;
 
 const WORKER: NodeId = NodeId(1);
@@ -58,13 +58,13 @@ fn next_digest(state: &State, reported: &ReportedState, registry: Result<&str, &
 fn update_to(state: &mut State, digest: &str) -> ImageRef {
     let image = tag().with_digest(digest).expect("a digest");
     let Service { id, number, .. } = *service(state);
-    let change = AutomationChange::UpdateImage {
+    let change = ImageUpdateChange::UpdateImage {
         number,
         image: image.clone(),
     };
     commit(
         state,
-        vec![Change::Automate {
+        vec![Change::ImageUpdate {
             service: id,
             change,
         }],
@@ -121,7 +121,7 @@ fn a_users_build_is_taken_once() {
     assert_eq!(next_digest(&state, &reported, Ok("")), "sha256:02");
 
     update_to(&mut state, "sha256:02");
-    assert_eq!(service(&state).automation.built_image, None);
+    assert_eq!(service(&state).image_updates.built_image, None);
 }
 
 #[test]

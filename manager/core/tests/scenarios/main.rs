@@ -3,7 +3,6 @@
 mod addresses;
 mod at_most_one;
 mod automatic_updates;
-mod automation;
 mod builders;
 mod ca_rotation;
 mod configs;
@@ -26,6 +25,7 @@ mod liveness;
 mod log_reader;
 mod networks;
 mod new_cluster;
+mod over_time;
 mod plan;
 mod spare_copies;
 mod stall_reason;

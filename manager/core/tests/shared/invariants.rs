@@ -48,7 +48,7 @@ fn tasks(state: &State, found: &mut Vec<String>) {
 fn slots(state: &State, found: &mut Vec<String>) {
     for service in state.services() {
         let mut live: BTreeMap<Slot, Vec<Version>> = BTreeMap::new();
-        let moving = service.automation.task_move.map(|it| it.new);
+        let moving = service.rebalancing.task_move.map(|it| it.new);
         for task in state
             .tasks_of(service.id)
             .filter(|it| it.is_live() && Some(it.id) != moving)

@@ -71,7 +71,7 @@ impl World {
         ));
         self.violations
             .extend(checks::commit::unsupported_changes(self, batch));
-        let violations = checks::automation::after_commit(self, &before, batch);
+        let violations = checks::schedules::after_commit(self, &before, batch);
         self.violations.extend(violations);
         if let Some(leading) = &mut self.leader {
             leading.expect_events();

@@ -8,7 +8,8 @@
 //! `deploy/planted-bugs` shows that the simulation finds bugs.
 
 mod agent;
-mod automation;
+mod alerts;
+mod autoscaling;
 mod bootstrap;
 mod checks;
 mod data_table;
@@ -22,6 +23,8 @@ mod log;
 mod machine;
 mod network;
 mod outages;
+mod schedules;
+mod ticks;
 mod users;
 mod watchdog;
 mod world;
@@ -97,7 +100,7 @@ fn wrong_wall_clocks_change_no_decision() {
     for seed in 0..20 {
         let run = |wall_clocks| {
             let mut world = World::new(seed, wall_clocks, false);
-            world.automation.is_without_schedules = true;
+            world.schedules.is_off = true;
             assert!(world.run().is_empty(), "seed {seed}");
             world.fingerprint()
         };

@@ -1,7 +1,7 @@
 //! The simulated world: a clock, an event queue, machines, a log, and the leaders.
 
 use crate::agent;
-use crate::automation::{self, Automation};
+use crate::alerts::Alerts;
 use crate::bootstrap;
 use crate::checks::{self, Rule, Violation};
 use crate::databases::Ledger;
@@ -11,6 +11,8 @@ use crate::leader::LeaderProcess;
 use crate::log::Log;
 use crate::machine::Machine;
 use crate::outages;
+use crate::schedules::Schedules;
+use crate::ticks;
 use crate::watchdog;
 use common::task::Slot;
 use common::{IdGen, NodeId, TaskId, WallTime};
@@ -64,7 +66,10 @@ pub(crate) struct World {
     /// The service name and slot of at-most-one tasks.
     pub(crate) at_most_one: BTreeMap<TaskId, (String, Slot)>,
     pub(crate) ledger: Ledger,
-    pub(crate) automation: Automation,
+    pub(crate) schedules: Schedules,
+    /// The load that the replicas of the autoscaled service share.
+    pub(crate) autoscaled_millicores: u32,
+    pub(crate) alerts: Alerts,
     pub(crate) violations: Vec<Violation>,
     wall_clocks: WallClocks,
     trace: bool,
@@ -143,7 +148,7 @@ pub(crate) enum SimEvent {
     Thaw {
         node: NodeId,
     },
-    Automation,
+    Second,
     SwitchReboot,
     LinkReturns {
         node: NodeId,
@@ -157,7 +162,7 @@ impl World {
         bootstrap::create_cluster(&mut world, workers);
         world.after(100, SimEvent::Election);
         world.after(500, SimEvent::Fault);
-        world.after(1_000, SimEvent::Automation);
+        world.after(1_000, SimEvent::Second);
         outages::plan_random_outage(&mut world);
         world
     }
@@ -192,7 +197,9 @@ impl World {
             attempts: BTreeMap::new(),
             at_most_one: BTreeMap::new(),
             ledger: Ledger::default(),
-            automation: Automation::default(),
+            schedules: Schedules::default(),
+            autoscaled_millicores: 0,
+            alerts: Alerts::default(),
             violations: Vec::new(),
             wall_clocks,
             trace,
@@ -274,7 +281,7 @@ impl World {
             SimEvent::ToAgent { node, .. } | SimEvent::Agent { node, .. } => Some(*node),
             SimEvent::Fault
             | SimEvent::Election
-            | SimEvent::Automation
+            | SimEvent::Second
             | SimEvent::SwitchReboot
             | SimEvent::LinkReturns { .. }
             | SimEvent::Engine { .. }
@@ -300,7 +307,7 @@ impl World {
             SimEvent::Thaw { node } => self.thaw(node),
             SimEvent::Fault => faults::inject(self),
             SimEvent::Election => self.elect(),
-            SimEvent::Automation => automation::tick(self),
+            SimEvent::Second => ticks::tick(self),
             SimEvent::SwitchReboot => {
                 let length = self.between(500, 20_000);
                 outages::reboot_switch(self, length);

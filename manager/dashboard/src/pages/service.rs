@@ -4,8 +4,8 @@ use super::Charts;
 use super::widgets::{self, ago, badge, form};
 use crate::api::{Api, Reply};
 use crate::sessions::Session;
-use common::automation::RunState;
 use common::formats::units::display_duration;
+use common::service::schedule::RunState;
 use common::service::{Mode, Service};
 use common::{Name, Stamp};
 use maud::{Markup, html};
@@ -75,7 +75,7 @@ fn actions(session: &Session, service: &Service) -> Markup {
                     button { "Scale" }
                 }))
             }
-            @if service.automation.is_scaling_held {
+            @if service.autoscaling.is_paused {
                 (form(session, "autoscale", &html! { button { "Resume autoscaling" } }))
             }
             @if service.spec.schedule.is_some() {
@@ -89,18 +89,18 @@ fn actions(session: &Session, service: &Service) -> Markup {
 }
 
 fn runs(service: &Service, now: Stamp) -> Markup {
-    let automation = &service.automation;
     html! {
         section #runs {
             @if let Some(schedule) = &service.spec.schedule {
-                @let next = automation.next_run.map(|it| schedule.zone.display(it, now.wall));
+                @let next_run = service.schedule.next_run;
+                @let next = next_run.map(|it| schedule.zone.display(it, now.wall));
                 h2 {
                     "Runs " span.muted {
                         "next: " (next.as_deref().unwrap_or("paused")) ", " (schedule.zone.name)
                     }
                 }
                 table {
-                    @for run in automation.runs.iter().rev() {
+                    @for run in service.schedule.runs.iter().rev() {
                         @let tone = match run.state {
                             RunState::Succeeded => "good",
                             RunState::Queued | RunState::Running => "busy",

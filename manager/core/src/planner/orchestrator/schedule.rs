@@ -8,12 +8,13 @@ use super::{ReconcileOutcome, job, raise_all};
 use crate::planner::draft::Draft;
 use crate::planner::eviction;
 use crate::planner::restart::Restart;
-use crate::state::automation::AutomationChange;
 use crate::state::change::Change;
 use crate::state::lookup;
-use common::automation::{Automation, Gap, MissedRuns, Schedule};
+use crate::state::schedule::Missed;
+use crate::state::schedule::ScheduleChange;
 use common::node::Availability;
 use common::service::Service;
+use common::service::schedule::{Gap, MissedRuns, Schedule, ScheduleState};
 use common::service::update::UpdateFailure;
 use common::task::{DesiredState, Slot, TaskState};
 use common::{Timestamp, WallTime};
@@ -40,7 +41,7 @@ pub(super) fn orchestrate(
     let is_stopping = (draft.tasks_of(service.id))
         .any(|it| service.is_of_earlier_run(it.created) && draft.may_run(it));
     let mut outcome = ReconcileOutcome::Done;
-    if service.automation.is_running() && !is_stopping {
+    if service.schedule.is_running() && !is_stopping {
         wanted.retain(|it| slots.contains_key(it) || !is_on_paused_node(draft, *it));
         let has_ended = |it: &SlotView| it.live.is_empty() && job::restart(it) == Restart::Never;
         if !wanted.iter().all(|it| slots.get(it).is_some_and(has_ended)) {
@@ -51,22 +52,22 @@ pub(super) fn orchestrate(
             end_run(draft, service, slots);
         }
     }
-    let (automation, now) = (&service.automation, draft.now);
+    let (progress, now) = (&service.schedule, draft.now);
     let schedule = service
         .spec
         .schedule
         .as_ref()
-        .filter(|_| !automation.is_schedule_paused);
+        .filter(|_| !progress.is_paused);
     let Some(schedule) = schedule else {
         return outcome;
     };
-    if let Some(change) = tick(schedule, automation, now.wall) {
-        draft.push(Change::Automate {
+    if let Some(change) = tick(schedule, progress, now.wall) {
+        draft.push(Change::Schedule {
             service: service.id,
             change,
         });
     }
-    let wait = automation
+    let wait = progress
         .next_run
         .and_then(|it| it.0.checked_sub(now.wall.0).filter(|it| *it > 0));
     outcome.requeue_at(Some(
@@ -95,7 +96,7 @@ fn is_on_paused_node(draft: &Draft<'_>, slot: Slot) -> bool {
 
 /// The first run with the image of an automatic update decides whether it stays.
 fn end_run(draft: &mut Draft<'_>, service: &Service, slots: &BTreeMap<Slot, SlotView>) {
-    let Some(number) = service.automation.current_run().map(|it| it.number) else {
+    let Some(number) = service.schedule.current_run().map(|it| it.number) else {
         return;
     };
     let last_task = |slot: &Slot| {
@@ -131,28 +132,28 @@ fn end_run(draft: &mut Draft<'_>, service: &Service, slots: &BTreeMap<Slot, Slot
             trouble,
         }
     });
-    let change = AutomationChange::EndRun { number, failure };
-    draft.push(Change::Automate {
+    let change = ScheduleChange::EndRun { number, failure };
+    draft.push(Change::Schedule {
         service: service.id,
         change,
     });
     rollback.into_iter().for_each(|it| draft.push(it));
 }
 
-fn tick(schedule: &Schedule, automation: &Automation, now: WallTime) -> Option<AutomationChange> {
-    let from = automation.next_run;
+fn tick(schedule: &Schedule, progress: &ScheduleState, now: WallTime) -> Option<ScheduleChange> {
+    let from = progress.next_run;
     let Some(first) = from.filter(|it| *it <= now) else {
         // The next time is too late if the clock was ahead when it was planned.
-        let next = schedule.next(now.max(automation.last_due));
+        let next = schedule.next(now.max(progress.last_due));
         let is_better = |next| from.is_none_or(|it| next < it && now >= WallTime::PLAUSIBLE);
-        let planned = AutomationChange::Tick {
+        let planned = ScheduleChange::Tick {
             from,
             next,
             missed: None,
             run: None,
         };
         let planned = next.is_some_and(is_better).then_some(planned);
-        return planned.or_else(|| tick_in_gap(schedule, automation, now));
+        return planned.or_else(|| tick_in_gap(schedule, progress, now));
     };
     let latest = latest_time(schedule, now).map_or(first, |it| it.max(first));
     let runs = now.0 - latest.0 < LATE_MILLIS_MAX || schedule.missed == MissedRuns::Once;
@@ -162,8 +163,11 @@ fn tick(schedule: &Schedule, automation: &Automation, now: WallTime) -> Option<A
     };
     let missed = times_from(schedule, Some(first)).take_while(|it| gap.contains(*it));
     let count = u32::try_from(missed.take(MISSED_COUNTED_MAX).count()).unwrap_or(u32::MAX);
-    let (missed, run) = ((count > 0).then_some((gap, count)), runs.then_some(latest));
-    Some(AutomationChange::Tick {
+    let (missed, run) = (
+        (count > 0).then_some(Missed { gap, count }),
+        runs.then_some(latest),
+    );
+    Some(ScheduleChange::Tick {
         from,
         next: schedule.next(now),
         missed,
@@ -174,17 +178,17 @@ fn tick(schedule: &Schedule, automation: &Automation, now: WallTime) -> Option<A
 /// A clock that was a year ahead must not stop the schedule for a year.
 fn tick_in_gap(
     schedule: &Schedule,
-    automation: &Automation,
+    progress: &ScheduleState,
     now: WallTime,
-) -> Option<AutomationChange> {
+) -> Option<ScheduleChange> {
     let recently = WallTime(now.0.saturating_sub(LATE_MILLIS_MAX));
-    let gaps = automation
+    let gaps = progress
         .gaps
         .iter()
         .filter(|it| it.first <= now && recently < it.last);
     let mut due = gaps.filter_map(|gap| schedule.next(recently).filter(|it| gap.contains(*it)));
     due.find(|it| *it <= now)
-        .map(|due| AutomationChange::RunInGap { due })
+        .map(|due| ScheduleChange::RunInGap { due })
 }
 
 fn times_from(schedule: &Schedule, first: Option<WallTime>) -> impl Iterator<Item = WallTime> {

@@ -1,9 +1,9 @@
 //! Applies changes to services: specs, the history of previous specs, and updates.
 
-use crate::state::automation;
 use crate::state::change::{Conflict, Event, Outcome};
 use crate::state::feature_level::FAILED_VERSIONS_LEVEL;
 use crate::state::{REPLICAS_MAX, State};
+use crate::state::{autoscaling, image_updates, schedule};
 use common::service::update::{Update, UpdateFailure, UpdateState};
 use common::service::{Mode, PreviousVersion, Service, ServicePhase, ServiceSpec};
 use common::{ServiceId, Stamp, Version};
@@ -159,7 +159,9 @@ impl State {
         } == spec;
         let is_new_template = service.spec.task != spec.task;
         let old = std::mem::replace(&mut service.spec, spec);
-        automation::adapt_to_spec(&mut service, &old);
+        schedule::adapt_to_spec(&mut service, &old);
+        autoscaling::adapt_to_spec(&mut service, &old);
+        image_updates::adapt_to_spec(&mut service, &old);
         let (version, stamp) = (self.version(), self.clock());
         if !is_scaled_only {
             let Service {

@@ -1,13 +1,13 @@
 //! Jobs and migrations on a node that stops responding.
 
 use super::{Cluster, spec};
-use common::automation::{RunState, Schedule};
+use common::service::schedule::{RunState, Schedule};
 use common::service::{Mode, RestartCondition, ServiceSpec, UPDATE_HOOK_LABEL};
 use common::status::Progress;
 use common::task::{Observation, TaskState};
 use common::{NodeId, TaskId};
 use expect_test::expect;
-use manager_core::requests::{self, automation::Action};
+use manager_core::requests;
 use manager_core::state::change::Change;
 use manager_core::status::{self, Goal};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ fn on_rasp3(mut spec: ServiceSpec) -> Cluster {
     let mut cluster = Cluster::new(2, 1);
     cluster.deploy(spec);
     if is_scheduled {
-        let run = requests::automation::act(&cluster.state, "job", Action::Run);
+        let run = requests::schedule::run_now(&cluster.state, "job");
         cluster.request(vec![run.expect("it has a schedule")]);
     }
     cluster.run(1_000);
@@ -84,7 +84,7 @@ fn a_short_pause_neither_stops_a_job_nor_starts_it_twice() {
 
             cluster.report(task, Observation::of(TaskState::Complete));
             cluster.run(1_000);
-            let runs = &cluster.service("job").automation.runs;
+            let runs = &cluster.service("job").schedule.runs;
             assert!(
                 runs.iter().all(|it| it.state == RunState::Succeeded),
                 "{runs:?}"

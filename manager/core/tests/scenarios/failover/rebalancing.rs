@@ -10,7 +10,7 @@ use common::service::{ServiceSpec, TaskSpec};
 use common::task::{Observation, TaskState};
 use common::volume::VolumePolicy;
 use expect_test::expect;
-use manager_core::requests::{self, automation::Action};
+use manager_core::requests;
 use manager_core::state::change::Change;
 use manager_core::status;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ fn lopsided(spec: ServiceSpec) -> Cluster {
 }
 
 fn request(cluster: &mut Cluster) {
-    let change = requests::automation::act(&cluster.state, "web", Action::Rebalance);
+    let change = requests::rebalancing::request(&cluster.state, "web");
     cluster.request(vec![change.expect("the service exists")]);
 }
 
@@ -205,7 +205,7 @@ fn a_request_is_finished_by_the_next_leader_even_if_rebalancing_is_off() {
     request(&mut cluster);
     cluster.run(7_000);
     cluster.elect(1);
-    let took = cluster.run_until(|it| !it.service("web").automation.is_rebalance_requested);
+    let took = cluster.run_until(|it| !it.service("web").rebalancing.is_requested);
 
     assert_eq!(cluster.spread("web"), [2, 2, 2]);
     assert_eq!(cluster.created.len(), 4);
@@ -241,7 +241,7 @@ fn a_failed_move_keeps_the_old_task_and_is_not_repeated() {
 #[test]
 fn an_update_cancels_a_move_and_no_other_one_begins() {
     let mut cluster = lopsided(web(6));
-    cluster.run_until(|it| it.service("web").automation.task_move.is_some());
+    cluster.run_until(|it| it.service("web").rebalancing.task_move.is_some());
 
     let service = cluster.service("web");
     let mut spec = service.spec.clone();
@@ -253,7 +253,7 @@ fn an_update_cancels_a_move_and_no_other_one_begins() {
     cluster.run(100);
     cluster.run_until(|it| {
         let service = it.service("web");
-        assert_eq!(service.automation.task_move, None);
+        assert_eq!(service.rebalancing.task_move, None);
         service
             .update
             .as_ref()
@@ -279,7 +279,7 @@ fn single_replicas_move_only_on_request() {
     let planned = status::planned_moves(cluster.view(), &names.map(|it| &**cluster.service(it)));
     assert_eq!(planned.values().flatten().flatten().count(), 4);
 
-    let request = |name| requests::automation::act(&cluster.state, name, Action::Rebalance);
+    let request = |name| requests::rebalancing::request(&cluster.state, name);
     let requests = names.map(|it| request(it).expect("the service exists"));
     cluster.request(requests.to_vec());
     cluster.run(100_000);

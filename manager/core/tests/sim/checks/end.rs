@@ -1,6 +1,6 @@
 //! Checks after the faults and the time for recovery: the desired state is reached.
 
-use super::{Rule, Violation, automation, data, failover, order, work};
+use super::{Rule, Violation, alerts, autoscaling, data, failover, order, schedules, work};
 use crate::machine::{Machine, Membership};
 use crate::world::World;
 use common::node::resources::Resources;
@@ -17,7 +17,9 @@ pub(crate) fn violations(world: &World) -> Vec<Violation> {
     let mut violations: Vec<Violation> = work::duplicate_containers(world).into_iter().collect();
     violations.extend(failover::stranded_tasks(world));
     violations.extend(failover::not_rebalanced(world));
-    violations.extend(automation::at_end(world));
+    violations.extend(alerts::at_end(world.log.state()));
+    violations.extend(schedules::at_end(world));
+    violations.extend(autoscaling::at_end(world));
     let mut report = |rule, detail| violations.push(Violation { rule, detail });
     if world.leader.is_none() {
         report(Rule::HasLeader, "no leader".to_owned());

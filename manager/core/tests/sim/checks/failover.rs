@@ -5,15 +5,15 @@ use crate::bootstrap;
 use crate::machine::Membership;
 use crate::world::World;
 use common::NodeId;
-use common::automation::TaskMove;
 use common::network::EndpointMode;
 use common::node::resources::Resources;
 use common::node::{Availability, DownReason, Node, NodeState};
+use common::service::rebalancing::TaskMove;
 use common::service::{Mode, Service, ServicePhase};
 use common::task::{DesiredState, Task, TaskState};
 use manager_core::state::State;
-use manager_core::state::automation::AutomationChange;
 use manager_core::state::change::{Batch, Change};
+use manager_core::state::rebalancing::RebalancingChange;
 use std::time::Duration;
 
 const OUTAGE_WAIT_MIN: Duration = Duration::from_secs(15);
@@ -48,9 +48,9 @@ pub(crate) fn violations(before: &State, batch: &Batch, after: &State) -> Vec<Vi
             found.extend(stopped_before_its_move(before, after, task));
         }
 
-        if let Change::Automate {
+        if let Change::Rebalancing {
             service,
-            change: AutomationChange::StartMove(_),
+            change: RebalancingChange::StartMove(_),
         } = change
         {
             found.extend(
@@ -70,7 +70,7 @@ fn evicted_too_early(before: &State, after: &State, task: &Task) -> Option<Viola
 
     let has_other_reason = node.spec.availability == Availability::Drain
         || service.update.is_some()
-        || service.automation.task_move.is_some()
+        || service.rebalancing.task_move.is_some()
         || service.is_of_earlier_run(task.created);
     let waited = after.clock().at.since(node.status.since.at);
 
@@ -84,7 +84,7 @@ fn evicted_too_early(before: &State, after: &State, task: &Task) -> Option<Viola
 }
 
 fn stopped_before_its_move(before: &State, after: &State, task: &Task) -> Option<Violation> {
-    let TaskMove { old, new } = before.service(task.service)?.automation.task_move?;
+    let TaskMove { old, new } = before.service(task.service)?.rebalancing.task_move?;
     let node = after.node(task.placement.node()?)?;
 
     let may_stay = !node.status.state.is_down() && node.spec.availability != Availability::Drain;
@@ -113,7 +113,7 @@ fn wrong_move(before: &State, service: &Service) -> Option<Violation> {
         "it is being updated"
     } else if before
         .active_services()
-        .any(|it| it.automation.task_move.is_some())
+        .any(|it| it.rebalancing.task_move.is_some())
     {
         "another task moves"
     } else {
@@ -203,7 +203,7 @@ pub(crate) fn not_rebalanced(world: &World) -> Vec<Violation> {
         };
         service.spec.task.reservations != Resources::NONE
             || service.spec.task.container.image == bootstrap::bad_image()
-            || service.automation.failed_move.is_some()
+            || service.rebalancing.failed_move.is_some()
             || service
                 .update
                 .as_ref()
@@ -217,7 +217,7 @@ pub(crate) fn not_rebalanced(world: &World) -> Vec<Violation> {
     let unfinished = state
         .active_services()
         .map(|it| &**it)
-        .filter(|it| it.automation.task_move.is_some() || it.automation.is_rebalance_requested);
+        .filter(|it| it.rebalancing.task_move.is_some() || it.rebalancing.is_requested);
     let names = uneven.chain(unfinished).map(|it| it.spec.name.to_string());
     names
         .map(|detail| Violation {

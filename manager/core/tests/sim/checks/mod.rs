@@ -1,13 +1,15 @@
 //! The rules of the simulation. The checks use only the committed state, the messages that the
 //! simulation has delivered, and the containers of the simulated engines.
 
-pub(crate) mod automation;
+pub(crate) mod alerts;
+pub(crate) mod autoscaling;
 pub(crate) mod commit;
 pub(crate) mod data;
 pub(crate) mod end;
 pub(crate) mod failover;
 pub(crate) mod order;
 pub(crate) mod plan;
+pub(crate) mod schedules;
 pub(crate) mod update;
 pub(crate) mod work;
 

@@ -1,14 +1,16 @@
 //! Schedules under daylight saving, elections, outages and wrong clocks.
 
 use super::{Cluster, NAME, spec};
-use common::automation::{MissedRuns, Overlap, Schedule};
+use common::service::schedule::{MissedRuns, Overlap, Schedule};
 use common::service::{Mode, RestartCondition};
 use common::time::cron::TimeZone;
 use common::{IdGen, Stamp, WallTime};
 use jiff::civil::DateTime;
-use manager_core::requests::automation::{Action, act};
-use manager_core::state::automation::AutomationChange;
+use manager_core::requests::schedule::{pause, resume, run_now};
 use manager_core::state::change::Change;
+use manager_core::state::image_updates::ImageUpdateChange;
+use manager_core::state::schedule::Missed;
+use manager_core::state::schedule::ScheduleChange;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -125,8 +127,11 @@ fn each_time_of_a_year_runs_once_or_is_listed_as_missed() {
             live_a_year(&mut cluster, &times, &mut IdGen::from_seed(seed as u64));
             let (mut ran, mut listed, mut completed) = (BTreeSet::new(), BTreeSet::<u64>::new(), 0);
             for (_, change) in &cluster.log {
-                if let AutomationChange::Tick {
-                    missed: Some((gap, count)),
+                let Change::Schedule { change, .. } = change else {
+                    continue;
+                };
+                if let ScheduleChange::Tick {
+                    missed: Some(Missed { gap, count }),
                     ..
                 } = change
                 {
@@ -138,8 +143,8 @@ fn each_time_of_a_year_runs_once_or_is_listed_as_missed() {
                     );
                     listed.extend(in_gap);
                 }
-                if let AutomationChange::Tick { run: Some(due), .. }
-                | AutomationChange::RunInGap { due } = change
+                if let ScheduleChange::Tick { run: Some(due), .. }
+                | ScheduleChange::RunInGap { due } = change
                 {
                     assert!(ran.insert(due.0), "{rule}, {cron}: {due:?} ran twice");
                     assert!(
@@ -149,7 +154,7 @@ fn each_time_of_a_year_runs_once_or_is_listed_as_missed() {
                 }
                 completed += usize::from(matches!(
                     change,
-                    AutomationChange::EndRun { failure: None, .. }
+                    ScheduleChange::EndRun { failure: None, .. }
                 ));
             }
             let lost: Vec<_> = times
@@ -177,7 +182,7 @@ impl Cluster {
     }
 
     fn runs(&self) -> String {
-        let runs = &self.service().automation.runs;
+        let runs = &self.service().schedule.runs;
         runs.iter()
             .map(|it| it.state.as_str())
             .collect::<Vec<_>>()
@@ -217,12 +222,8 @@ fn overlapping_runs_are_skipped_queued_or_stopped() {
 #[test]
 fn a_pause_misses_nothing_and_old_runs_are_removed() {
     let mut cluster = cluster("* * * * *", |it| it.keep = 2);
-    for (action, minutes) in [
-        (Action::PauseSchedule, 10),
-        (Action::Run, 0),
-        (Action::ResumeSchedule, 4),
-    ] {
-        cluster.commit(vec![act(&cluster.state, NAME, action).unwrap()]);
+    for (request, minutes) in [pause, run_now, resume].into_iter().zip([10, 0, 4]) {
+        cluster.commit(vec![request(&cluster.state, NAME).unwrap()]);
         for _ in 0..=minutes {
             cluster.wait_minutes(1);
             cluster.exit(0);
@@ -232,7 +233,7 @@ fn a_pause_misses_nothing_and_old_runs_are_removed() {
         (cluster.runs(), cluster.state.task_count()),
         ("succeeded succeeded".to_owned(), 2)
     );
-    assert_eq!(cluster.service().automation.runs[1].number, 5);
+    assert_eq!(cluster.service().schedule.runs[1].number, 5);
 }
 
 #[test]
@@ -260,8 +261,8 @@ fn neither_an_update_nor_a_lost_node_repeats_a_run() {
 fn a_schedule_that_was_planned_with_a_wrong_clock_recovers() {
     let mut cluster = cluster("* * * * *", |_| {});
     cluster.now.wall = WallTime(END);
-    for action in [Action::PauseSchedule, Action::ResumeSchedule] {
-        cluster.commit(vec![act(&cluster.state, NAME, action).unwrap()]);
+    for request in [pause, resume] {
+        cluster.commit(vec![request(&cluster.state, NAME).unwrap()]);
         cluster.settle();
     }
     cluster.now.wall = WallTime(START);
@@ -273,11 +274,11 @@ fn a_schedule_that_was_planned_with_a_wrong_clock_recovers() {
 fn a_new_image_stays_only_if_its_first_run_succeeds() {
     for (codes, expected) in [([1, 0], "web:1"), ([0, 1], "web:2")] {
         let mut cluster = cluster("* * * * *", |_| {});
-        let change = AutomationChange::UpdateImage {
+        let change = ImageUpdateChange::UpdateImage {
             number: 1,
             image: "web:2".parse().unwrap(),
         };
-        cluster.commit(vec![Change::Automate {
+        cluster.commit(vec![Change::ImageUpdate {
             service: cluster.service().id,
             change,
         }]);

@@ -1,19 +1,14 @@
-//! Requests about autoscaling, schedules and newer images.
+//! The call of `skep outdated`: which services have a newer image.
 
 use super::Reply;
-use super::control::{not_found, refused};
 use super::image_versions::Registries;
 use super::status::select_services;
 use crate::image_updates::{Chooser, newest};
 use crate::manager::Manager;
 use common::service::Service;
 use manager_core::features::image_updates::{is_newer, was_rejected};
-use manager_core::requests::automation::{self, Action};
-use manager_core::state::lookup;
 use proto::v1;
-use proto::v1::automate_service_request::Action as Requested;
 use std::sync::Arc;
-use tonic::Status;
 
 const ONLY_ON_A_NODE: &str = "only on a node: deploy it, or use `skep build` or `skep image push`";
 
@@ -23,30 +18,6 @@ struct Newer {
     image: String,
     /// Why no automatic update will take it.
     remark: String,
-}
-
-pub(super) async fn act(
-    manager: &Manager,
-    request: v1::AutomateServiceRequest,
-) -> Reply<v1::AutomateServiceResponse> {
-    let action = match request.action() {
-        Requested::ResumeScaling => Action::ResumeScaling,
-        Requested::Run => Action::Run,
-        Requested::PauseSchedule => Action::PauseSchedule,
-        Requested::ResumeSchedule => Action::ResumeSchedule,
-        Requested::Rebalance => Action::Rebalance,
-        Requested::Unspecified => return Err(Status::invalid_argument("no action")),
-    };
-    let change = automation::act(&manager.state(), &request.service, action).map_err(refused)?;
-    manager.commit(vec![change]).await?;
-    let state = manager.state();
-    let runs = &lookup::service(&state, &request.service)
-        .map_err(not_found)?
-        .automation
-        .runs;
-    Ok(v1::AutomateServiceResponse {
-        run: runs.last().map_or(0, |it| it.number),
-    })
 }
 
 pub(super) async fn newer_images(

@@ -1,12 +1,13 @@
 //! Load curves. The target is 60 % of a core, so 600 millicores need one replica.
 
 use super::{Cluster, NAME, spec};
-use common::automation::Autoscale;
 use common::node::load::Load;
+use common::service::autoscaling::Autoscale;
 use common::service::{Mode, ServiceSpec};
 use common::{IdGen, Stamp};
-use manager_core::requests::{self, automation::Action};
-use manager_core::state::automation::AutomationChange;
+use manager_core::requests;
+use manager_core::state::autoscaling::AutoscalingChange;
+use manager_core::state::change::Change;
 use std::f64::consts::TAU;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,7 +52,11 @@ impl Cluster {
     /// The second of each decision, and the new number of replicas.
     fn steps(&self) -> Vec<(u64, u32)> {
         let steps = self.log.iter().filter_map(|(now, change)| {
-            let AutomationChange::Scale { from, to, .. } = change else {
+            let Change::Autoscaling {
+                change: AutoscalingChange::Scale { from, to, .. },
+                ..
+            } = change
+            else {
                 return None;
             };
             assert!(*to <= 2 * from && to + 1 >= *from, "{change:?}");
@@ -168,7 +173,7 @@ fn an_update_and_a_user_keep_the_replicas() {
     cluster.commit(requests::scale(&cluster.state, &[(NAME.to_owned(), 7)]).unwrap());
     cluster.serve(2_000, |_| 0.0);
     assert_eq!(cluster.running().len(), 7);
-    let resume = requests::automation::act(&cluster.state, NAME, Action::ResumeScaling);
+    let resume = requests::autoscaling::resume(&cluster.state, NAME);
     cluster.commit(vec![resume.unwrap()]);
     cluster.serve(600, |_| 0.0);
     assert_eq!(cluster.running().len(), 1);

@@ -14,7 +14,6 @@ use common::{IdGen, NodeId, Stamp, Version};
 use manager_core::planner::{Planner, draft::Draft, reported_state::ReportedState};
 use manager_core::requests;
 use manager_core::state::State;
-use manager_core::state::automation::AutomationChange;
 use manager_core::state::change::{Atomicity, Batch, Change, Event};
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,13 +26,23 @@ struct Cluster {
     planner: Planner,
     ids: IdGen,
     now: Stamp,
-    /// What the state has accepted.
-    log: Vec<(Stamp, AutomationChange)>,
+    /// The changes of autoscaling, schedules, updates and rebalancing that the state has accepted.
+    log: Vec<(Stamp, Change)>,
 }
 
 fn spec(mode: Mode) -> ServiceSpec {
     let task = TaskSpec::of_container(ContainerSpec::of_image("web:1".parse().expect("an image")));
     ServiceSpec::new(NAME.parse().expect("a name"), mode, task)
+}
+
+fn is_logged(change: &Change) -> bool {
+    matches!(
+        change,
+        Change::Autoscaling { .. }
+            | Change::Schedule { .. }
+            | Change::ImageUpdate { .. }
+            | Change::Rebalancing { .. }
+    )
 }
 
 impl Cluster {
@@ -95,9 +104,7 @@ impl Cluster {
             .state
             .apply(Version(self.state.version().0 + 1), &batch);
         for (position, change) in batch.changes.into_iter().enumerate() {
-            if let Change::Automate { change, .. } = change
-                && applied.refused.iter().all(|(it, _)| *it != position)
-            {
+            if is_logged(&change) && applied.refused.iter().all(|(it, _)| *it != position) {
                 self.log.push((self.now, change));
             }
         }
@@ -117,9 +124,7 @@ impl Cluster {
                 return;
             }
             // A proposal whose answer was lost can be in the log twice.
-            let repeated = changes
-                .iter()
-                .filter(|it| matches!(it, Change::Automate { .. }));
+            let repeated = changes.iter().filter(|it| is_logged(it));
             changes.extend(repeated.cloned().collect::<Vec<_>>());
             self.commit(changes);
         }

@@ -1,0 +1,14 @@
+//! The request of `skep rebalance`. The planner chooses the tasks that move.
+
+use super::Answer;
+use crate::state::change::Change;
+use crate::state::rebalancing::RebalancingChange;
+use crate::state::{State, lookup};
+
+pub fn request(state: &State, given: &str) -> Answer<Change> {
+    let service = lookup::service(state, given)?;
+    Ok(Change::Rebalancing {
+        service: service.id,
+        change: RebalancingChange::Request,
+    })
+}

@@ -1,0 +1,48 @@
+//! The requests of `skep cron`: run a scheduled job now, and pause or resume its schedule.
+
+use super::{Answer, conflict};
+use crate::state::change::Change;
+use crate::state::schedule::ScheduleChange;
+use crate::state::{State, lookup};
+use common::service::Service;
+use common::service::schedule::{Overlap, Schedule};
+
+pub fn run_now(state: &State, given: &str) -> Answer<Change> {
+    let (job, schedule) = scheduled_job(state, given)?;
+    if schedule.overlap == Overlap::Skip && job.schedule.is_running() {
+        let name = &job.spec.name;
+        return conflict(format!(
+            "{name} is still running (see `skep cron logs -f {name}`)"
+        ));
+    }
+
+    Ok(Change::Schedule {
+        service: job.id,
+        change: ScheduleChange::RunNow,
+    })
+}
+
+pub fn pause(state: &State, given: &str) -> Answer<Change> {
+    let (job, _) = scheduled_job(state, given)?;
+    Ok(Change::Schedule {
+        service: job.id,
+        change: ScheduleChange::Pause,
+    })
+}
+
+pub fn resume(state: &State, given: &str) -> Answer<Change> {
+    let (job, _) = scheduled_job(state, given)?;
+    Ok(Change::Schedule {
+        service: job.id,
+        change: ScheduleChange::Resume,
+    })
+}
+
+fn scheduled_job<'a>(state: &'a State, given: &str) -> Answer<(&'a Service, &'a Schedule)> {
+    let service = lookup::service(state, given)?;
+    let Some(schedule) = &service.spec.schedule else {
+        let name = &service.spec.name;
+        return conflict(format!("{name} has no schedule (see `skep cron ls`)"));
+    };
+    Ok((service, schedule))
+}

@@ -1,0 +1,25 @@
+//! Checks that the alerts match the state.
+
+use super::{Rule, Violation};
+use common::cluster::alert::ProblemKind;
+use manager_core::state::State;
+
+/// Exactly the nodes that are down have an alert.
+pub(crate) fn at_end(state: &State) -> Vec<Violation> {
+    let alerts = state.alerts();
+    let nodes = state.nodes().filter(|_| !alerts.receivers.is_empty());
+
+    let wrong = nodes.filter(|node| {
+        let is_firing = alerts
+            .firing
+            .contains_key(&(ProblemKind::NodeDown, node.name.to_string()));
+        is_firing != node.status.state.is_down()
+    });
+    let details = wrong.map(|it| format!("{} is {:?}", it.name, it.status.state));
+    details
+        .map(|detail| Violation {
+            rule: Rule::AlertsMatch,
+            detail,
+        })
+        .collect()
+}

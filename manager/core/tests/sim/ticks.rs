@@ -1,0 +1,75 @@
+//! What happens every second: users' requests about schedules, autoscaling, alerts and rebalancing,
+//! and the loads and timers that drive these.
+
+use crate::world::{SimEvent, World};
+use crate::{alerts, autoscaling, bootstrap, schedules};
+use common::container::ContainerSpec;
+use common::service::{Mode, ServiceSpec, TaskSpec};
+use common::{IdGen, NodeId};
+use manager_core::requests::{self, RequestError};
+use manager_core::state::State;
+use manager_core::state::change::Change;
+
+const TICK_MS: u64 = 1_000;
+const ALERT_CHECK_MS: u64 = 2_000;
+/// Schedules go on after the faults. Then they are paused, so that the cluster can become idle.
+const SCHEDULES_END_MS: u64 = 200_000;
+
+pub(crate) fn tick(world: &mut World) {
+    world.after(TICK_MS, SimEvent::Second);
+
+    if world.is_faulty() {
+        act_as_user(world);
+    } else if world.now >= SCHEDULES_END_MS {
+        schedules::pause(world);
+    }
+
+    let nodes: Vec<NodeId> = world.machines.keys().copied().collect();
+    nodes
+        .into_iter()
+        .for_each(|it| autoscaling::report_loads(world, it));
+
+    if world.now.is_multiple_of(ALERT_CHECK_MS) {
+        alerts::check(world);
+    }
+}
+
+fn act_as_user(world: &mut World) {
+    match world.rng.below(100) {
+        0 | 1 if !world.schedules.is_off => schedules::create_job(world),
+        2 | 3 => autoscaling::create_service(world),
+        4 => alerts::add_receiver(world),
+        5..=12 => world.autoscaled_millicores = world.rng.below(3_000) as u32,
+        13..=18 => request(world, "cron", requests::schedule::run_now),
+        19 => request(world, "cron", requests::schedule::pause),
+        20..=22 => request(world, "cron", requests::schedule::resume),
+        23..=25 => request(world, "scaled", requests::autoscaling::resume),
+        26..=45 => {
+            let name = format!("service{}", world.rng.below(6));
+            request(world, &name, requests::rebalancing::request);
+        }
+        _ => {}
+    }
+}
+
+fn request(
+    world: &mut World,
+    service: &str,
+    ask: fn(&State, &str) -> Result<Change, RequestError>,
+) {
+    if let Ok(change) = ask(world.log.state(), service) {
+        world.request(vec![change]);
+    }
+}
+
+pub(crate) fn spec(world: &mut World, name: &str, mode: Mode) -> ServiceSpec {
+    let task = TaskSpec::of_container(ContainerSpec::of_image(bootstrap::any_image(world)));
+    ServiceSpec::new(name.parse().expect("a valid name"), mode, task)
+}
+
+pub(crate) fn create(world: &mut World, spec: ServiceSpec) {
+    let mut ids = IdGen::from_seed(world.rng.next_u64());
+    if let Ok(created) = requests::create_service(world.log.state(), spec, &mut ids) {
+        world.request(created.changes);
+    }
+}
