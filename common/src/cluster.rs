@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 /// Raised whenever the cluster state gets a new kind of change, a new field or a new rule. They are
 /// used only after all managers have reported this level.
-pub const FEATURE_LEVEL: u32 = 6;
+pub const FEATURE_LEVEL: u32 = 1;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
@@ -22,13 +22,10 @@ pub struct Cluster {
     pub worker_secret: Secret,
     pub manager_secret: Secret,
     pub task_history: u32,
-    /// Encrypts secrets. `None` in clusters of early versions, until the first config or secret.
-    #[serde(alias = "file_key")]
-    pub secrets_key: Option<Secret>,
-    /// Authenticates UDP messages between agents. The cluster assigns IP addresses only once this
-    /// key exists. `None` in clusters of early versions, until all managers are upgraded.
-    #[serde(alias = "watch_key")]
-    pub peer_key: Option<Secret>,
+    /// Encrypts secrets.
+    pub secrets_key: Secret,
+    /// Authenticates UDP messages between agents.
+    pub peer_key: Secret,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

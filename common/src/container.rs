@@ -21,7 +21,6 @@ pub const STOP_GRACE_DEFAULT: Duration = Duration::from_secs(10);
 spec! {
     ContainerSpec, fn with_grace;
     image: ImageRef,
-    #[serde(default = "stop_grace_default")]
     stop_grace: Duration,
     ;
     pull_policy: PullPolicy,
@@ -29,10 +28,8 @@ spec! {
     /// `None`: the platform of the node that runs the task.
     platform: Option<Platform>,
     /// `None`: the image's entrypoint. Empty: no entrypoint.
-    #[serde(with = "words")]
     entrypoint: Option<Vec<String>>,
     /// The command, or the arguments of the entrypoint. `None`: the image's. Empty: no arguments.
-    #[serde(with = "words")]
     args: Option<Vec<String>>,
     /// `NAME=value`; a later entry overrides an earlier one.
     env: Vec<String>,
@@ -64,12 +61,7 @@ spec! {
     /// `None`: the engine's default.
     logging: Option<Logging>,
     kernel: Kernel,
-    #[serde(alias = "grants")]
     config_refs: Vec<ConfigRef>,
-}
-
-fn stop_grace_default() -> Duration {
-    STOP_GRACE_DEFAULT
 }
 
 impl ContainerSpec {
@@ -153,31 +145,4 @@ pub enum HostAddress {
 pub struct Logging {
     pub driver: Option<String>,
     pub options: BTreeMap<String, String>,
-}
-
-/// Serializes `entrypoint` and `args`. The first versions could only store "use the image's", as an
-/// empty list. That stays so for compatibility, and an explicitly empty list is stored as nil.
-mod words {
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    pub(super) fn serialize<S: Serializer>(
-        words: &Option<Vec<String>>,
-        serializer: S,
-    ) -> Result<S::Ok, S::Error> {
-        match words.as_deref() {
-            None => serializer.collect_seq([""; 0]),
-            Some([]) => serializer.serialize_none(),
-            Some(words) => words.serialize(serializer),
-        }
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
-        deserializer: D,
-    ) -> Result<Option<Vec<String>>, D::Error> {
-        Ok(match Option::<Vec<String>>::deserialize(deserializer)? {
-            None => Some(Vec::new()),
-            Some(words) if words.is_empty() => None,
-            Some(words) => Some(words),
-        })
-    }
 }

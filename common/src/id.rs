@@ -104,7 +104,7 @@ impl TaskId {
         TaskId(self.0 & !SUFFIX_MASK | service.0 & SUFFIX_MASK)
     }
 
-    /// Only a hint at the service: earlier versions of skep have drawn all digits at random.
+    /// Only a hint at the service: the IDs of several services can end alike.
     pub fn suffix(self) -> u64 {
         self.0 & SUFFIX_MASK
     }

@@ -98,7 +98,6 @@ pub fn check_advertised(address: IpAddr) -> Result<(), AdvertisesIpv6> {
 pub struct NodeSpec {
     pub role: Role,
     pub availability: Availability,
-    #[serde(default)]
     pub labels: BTreeMap<String, String>,
     /// Marks this node as down after this time without heartbeats. `None`: the cluster's default.
     pub down_after: Option<Duration>,
@@ -171,7 +170,6 @@ pub struct Engine {
     pub version: String,
     pub api_version: String,
     pub labels: BTreeMap<String, String>,
-    #[serde(alias = "incapable_of")]
     pub unsupported_limits: Vec<UnsupportedLimit>,
 }
 
@@ -196,10 +194,8 @@ pub struct NodeStatus {
     pub state: NodeState,
     pub since: Stamp,
     /// The node gets new tasks only after this time.
-    #[serde(alias = "steady_at")]
     pub schedulable_at: Timestamp,
     /// How many times in a row it went down, each within ten minutes of the last time.
-    #[serde(default)]
     pub flaps: u32,
 }
 
@@ -231,7 +227,6 @@ pub enum DownReason {
     #[error("it left the cluster")]
     Left,
     /// The agent runs, but its engine does not respond.
-    #[serde(alias = "EngineIll")]
     #[error("its Docker Engine does not answer: {detail}")]
     EngineUnavailable { detail: String },
     /// The network has probably failed, not the node. So its tasks are not replaced at once.

@@ -313,23 +313,17 @@ pub struct Service {
     /// from a previous spec.
     pub template: Version,
     /// The number of the current spec, starting at 1. Scaling does not increase it.
-    #[serde(default = "first_number")]
     pub number: u32,
-    #[serde(default)]
     pub renewed: Stamp,
     /// The user that has requested the current spec. Empty: unknown, or an automatic rollback.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub author: String,
     /// Previous specs, oldest first: the latest, and all that existing tasks were created from.
-    #[serde(default)]
-    #[serde(alias = "former")]
     pub history: Vec<PreviousVersion>,
     /// The latest update. `None`: the service was never updated.
     pub update: Option<Update>,
     pub phase: ServicePhase,
     /// Virtual IPs and published ports that the cluster assigned.
-    #[serde(default)]
-    #[serde(alias = "endowment")]
     pub endpoint: ServiceEndpoint,
     #[serde(default, skip_serializing_if = "AutoscalingState::is_unused")]
     pub autoscaling: AutoscalingState,
@@ -347,10 +341,6 @@ pub struct ServiceEndpoint {
     pub virtual_ips: BTreeMap<NetworkId, IpAddr>,
     /// Automatically assigned published ports, by the port in the container.
     pub ports: BTreeMap<(Protocol, u16), u16>,
-}
-
-fn first_number() -> u32 {
-    1
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -376,7 +366,7 @@ impl Service {
             updated: created,
             spec,
             template: version,
-            number: first_number(),
+            number: 1,
             renewed: created,
             author: String::new(),
             history: Vec::new(),

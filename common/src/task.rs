@@ -133,7 +133,6 @@ pub struct Observation {
     pub state: TaskState,
     pub failure: Option<Failure>,
     /// Progress for display, such as `pulling redis:7 (12 of 30 MiB)`. Never stored.
-    #[serde(default)]
     pub message: String,
     /// Of a running task without a health check or published ports. `None`: unknown. Never stored.
     #[serde(skip)]
@@ -176,7 +175,6 @@ pub enum Failure {
     RegistryUnreachable {
         image: String,
         detail: String,
-        #[serde(default)]
         tries: u32,
     },
     #[error("bind source path does not exist on this node: {path}")]

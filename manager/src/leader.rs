@@ -1,12 +1,11 @@
 //! The leader loop: passes events to `manager_core::leader` while this manager leads, and carries
 //! out the decisions.
 
-use crate::manager::new_peer_key;
 use crate::raft::{Committed, Leadership, ProposeError, RaftNode};
 use common::{IdGen, NodeId};
 use manager_core::features::image_search::ImagePulls;
 use manager_core::leader::{AgentCommand, Input, Leader, Output, SessionId, Uplink};
-use manager_core::state::change::{Atomicity, Batch, Change, Event, NetworkChange};
+use manager_core::state::change::{Atomicity, Batch, Event};
 use runtime::net::link::Link;
 use runtime::supervisor::{OnFailure, Scope, panic_text};
 use runtime::threads::run_blocking;
@@ -149,14 +148,12 @@ async fn lead_when_elected(
             core,
             me,
             raft_node: raft_node.clone(),
-            scope: scope.clone(),
             messages,
             events,
             outboxes: BTreeMap::new(),
             proposed: Box::pin(pending()),
             uplink_check: Box::pin(pending()),
             wake_at: None,
-            has_proposed_addresses: false,
         };
         scope.spawn_until_cancelled("leader loop", OnFailure::Log, leader_loop.run());
         let leading = LeaderHandle {
@@ -256,7 +253,6 @@ struct LeaderLoop {
     core: Leader,
     me: NodeId,
     raft_node: RaftNode,
-    scope: Scope,
     messages: mpsc::Receiver<Message>,
     events: broadcast::Receiver<Arc<[Event]>>,
     outboxes: BTreeMap<SessionId, mpsc::Sender<AgentCommand>>,
@@ -265,7 +261,6 @@ struct LeaderLoop {
     /// Pending forever if no check was requested.
     uplink_check: Pin<Box<dyn Future<Output = Uplink> + Send>>,
     wake_at: Option<Instant>,
-    has_proposed_addresses: bool,
 }
 
 impl LeaderLoop {
@@ -372,27 +367,7 @@ impl LeaderLoop {
         }
     }
 
-    /// Enables address allocation once in a cluster that an early version of skep created.
-    fn enable_address_allocation(&mut self) {
-        if self.has_proposed_addresses || !self.core.state().can_enable_address_allocation() {
-            return;
-        }
-        self.has_proposed_addresses = true;
-        let change = Change::Network(NetworkChange::EnableAddressAllocation {
-            key: new_peer_key(),
-        });
-        let (stamp, atomicity) = (self.raft_node.clock.now(), Atomicity::AllOrNothing);
-        let batch = Batch::new(stamp, atomicity, vec![change]);
-        let proposer = self.raft_node.proposer.clone();
-        self.scope
-            .spawn_until_cancelled("address allocation", OnFailure::Log, async move {
-                // If this fails, the next leader proposes it again.
-                drop(proposer.propose(batch).await);
-            });
-    }
-
     fn plan(&mut self) {
-        self.enable_address_allocation();
         self.input(Input::QuorumConfirmed {
             at: self.raft_node.quorum_at(),
         });

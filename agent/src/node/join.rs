@@ -138,13 +138,11 @@ async fn renew_at(channel: Channel, credentials: &Credentials) -> Result<Identit
     };
     let answer = call(CaClient::new(channel).renew(request)).await?;
     let current = credentials.current();
-    // Older managers send no authority.
-    let authority_pem = Some(&answer.authority_pem).filter(|it| !it.is_empty());
     Ok(Identity {
-        authority_pem: authority_pem.unwrap_or(&current.authority_pem).clone(),
         node: current.node,
         cluster: current.cluster,
         role: role(answer.role())?,
+        authority_pem: answer.authority_pem,
         certificate_pem: answer.certificate_pem,
         key_pem: Secret::clone(&certificate.key_pem),
     })

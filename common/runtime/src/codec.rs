@@ -143,7 +143,7 @@ impl SealKey {
         )
     }
 
-    /// [`SealKey::decode`] reads this too, but not in older versions of skep.
+    /// Compresses a large value before it is encrypted. [`SealKey::decode`] reads this too.
     pub fn encode_compressed<T: Serialize>(
         &self,
         context: SealContext<'_>,

@@ -18,7 +18,6 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The maximum size of a value. sled stores larger values in separate files, which are never
 /// synced. Callers must split them.
@@ -186,7 +185,6 @@ pub struct Store {
     disk: Arc<dyn Disk>,
     writer: Writer,
     key: SealKey,
-    may_compress: Arc<AtomicBool>,
 }
 
 impl Store {
@@ -202,15 +200,7 @@ impl Store {
         key: SealKey,
     ) -> Result<(Store, WriterThread), StoreError> {
         let (writer, thread) = Writer::start(Arc::clone(&disk))?;
-        Ok((
-            Store {
-                disk,
-                writer,
-                key,
-                may_compress: Arc::default(),
-            },
-            thread,
-        ))
+        Ok((Store { disk, writer, key }, thread))
     }
 
     pub fn disk(&self) -> &dyn Disk {
@@ -219,15 +209,6 @@ impl Store {
 
     pub fn key(&self) -> &SealKey {
         &self.key
-    }
-
-    /// Whether large values may be compressed, which older versions of skep cannot read.
-    pub fn may_compress(&self) -> bool {
-        self.may_compress.load(Ordering::Relaxed)
-    }
-
-    pub fn allow_compression(&self, is_allowed: bool) {
-        self.may_compress.store(is_allowed, Ordering::Relaxed);
     }
 
     /// Encrypts a value and returns the write for it, so that several writes can share a batch.

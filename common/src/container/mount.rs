@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mount {
     pub target: String,
-    #[serde(default)]
     pub access: Access,
     pub source: MountSource,
 }

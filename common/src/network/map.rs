@@ -35,7 +35,6 @@ pub struct Peer {
     /// For encrypted networks. `None`: the node cannot join any.
     pub public_key: Option<PublicKey>,
     /// Certificates of the node with a lower serial number are revoked.
-    #[serde(default)]
     pub serial_min: u64,
 }
 
@@ -77,7 +76,6 @@ impl Segment {
 pub struct MappedService {
     /// The full name: `STACK_SERVICE`.
     pub name: Name,
-    #[serde(alias = "doors")]
     pub endpoints: BTreeMap<NetworkId, MappedEndpoint>,
     pub ports: Vec<PublishedPort>,
     /// Whether a client's connections go to the same task, for as long as that task runs.
@@ -85,7 +83,6 @@ pub struct MappedService {
     /// All tasks that have a node and have not stopped, sorted by slot.
     pub tasks: Vec<MappedTask>,
     /// Upstream DNS servers for the service's tasks. Empty: those of the task's node.
-    #[serde(default)]
     pub name_servers: Vec<IpAddr>,
     /// Where the service's tasks listen: a new task waits for that. `None`: unknown.
     pub listening_ports: Option<ListeningPorts>,
@@ -132,7 +129,7 @@ pub struct MapUpdate {
     pub segments: Edits<NetworkId, Segment>,
     pub services: Edits<ServiceId, MappedService>,
     /// A hash of all peers after this update, which the agent tells the next leader. `None`: they
-    /// have not changed, or the leader has an older version.
+    /// have not changed.
     pub peers_digest: Option<u64>,
     /// A complete map without peers, because the agent has them already.
     pub keeps_peers: bool,

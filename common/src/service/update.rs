@@ -154,7 +154,6 @@ pub enum UpdateFailure {
         task: TaskId,
         failure: Option<Failure>,
     },
-    #[serde(alias = "NobodyHasImage")]
     #[error("no node has the image {image} or can pull it")]
     ImageUnavailable { image: String },
     #[error("no progress for {} s", for_at_least.as_secs())]

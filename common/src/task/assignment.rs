@@ -19,16 +19,12 @@ pub struct Assignment {
     pub desired: DesiredState,
     pub spec: Arc<TaskSpec>,
     /// The task's IP address on each network. The network map has the rest.
-    #[serde(default)]
     pub addresses: BTreeMap<NetworkId, IpAddr>,
     /// The TCP ports of the container that the service publishes.
-    #[serde(default)]
     pub target_ports: Vec<u16>,
     /// The node has reported the task as running, perhaps before a restart of its agent.
-    #[serde(default)]
     pub was_running: bool,
     /// The container gets the anonymous volumes of the slot's previous container on the node.
-    #[serde(default)]
     pub keeps_anonymous_volumes: bool,
 }
 

@@ -17,7 +17,7 @@ const RUNS: usize = 5;
 
 fn main() {
     let mut out = std::io::stdout().lock();
-    for (tasks, nodes, services) in [(100_000, 1_000, 100), (1_000_000, 10_000, 1_000)] {
+    for (tasks, nodes, services) in [(100_000, 1_000, 100), (1_000_000, 8_000, 1_000)] {
         let mut per_second: Vec<u64> = (0..RUNS).map(|_| run(tasks, nodes, services)).collect();
         per_second.sort_unstable();
         let line = format!(

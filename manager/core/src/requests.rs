@@ -304,11 +304,7 @@ fn is_excluded(service: &Service, previous: &PreviousVersion) -> bool {
         mode: service.spec.mode,
         ..(*previous.spec).clone()
     } == service.spec;
-    // Earlier versions of skep did not record failures in the history.
-    let is_rolled_back = service.update.as_ref().is_some_and(|it| {
-        it.state.is_rollback() && it.trouble.is_some() && previous.number + 1 == service.number
-    });
-    previous.has_failed || is_rolled_back || is_same
+    previous.has_failed || is_same
 }
 
 pub fn remove_services(state: &State, given: &[String]) -> Answer<Vec<Change>> {

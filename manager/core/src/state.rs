@@ -71,33 +71,20 @@ pub struct Tables {
     pub(crate) services: SharedMap<ServiceId, Arc<Service>>,
     pub(crate) tasks: TaskTable,
     /// Their certificates have not expired yet, so managers must refuse these nodes by ID.
-    #[serde(default)]
     pub(crate) removed_nodes: BTreeSet<NodeId>,
-    #[serde(default, alias = "files")]
     pub(crate) configs: BTreeMap<ConfigId, Arc<ConfigObject>>,
-    #[serde(default)]
     pub(crate) volumes: BTreeMap<VolumeName, Arc<Volume>>,
-    #[serde(default)]
     pub(crate) networks: BTreeMap<NetworkId, Arc<Network>>,
-    #[serde(default)]
     pub(crate) addresses: Addresses,
-    #[serde(default)]
     pub(crate) logins: BTreeMap<Registry, Arc<RegistryLogin>>,
     /// Certificates of a node with a lower serial number are revoked.
-    #[serde(default)]
     pub(crate) certificate_serials: BTreeMap<NodeId, u64>,
-    #[serde(default)]
     pub(crate) ca_rotation: CaRotation,
     /// Managers encrypt their keys with it. `None`: autolock is off.
-    #[serde(default)]
     pub(crate) unlock_key: Option<Secret>,
-    #[serde(default)]
     pub(crate) events: EventLog,
-    #[serde(default)]
     pub(crate) stacks: BTreeMap<Name, Vec<Arc<StackVersion>>>,
-    #[serde(default)]
     pub(crate) operators: BTreeMap<Name, Operator>,
-    #[serde(default)]
     pub(crate) alerts: Arc<alerts::Alerts>,
 }
 

@@ -40,8 +40,8 @@ pub(crate) fn new_cluster(parameters: &InitParameters) -> Result<(Identity, Vec<
         worker_secret: new_join_secret(),
         manager_secret: new_join_secret(),
         task_history: TASK_HISTORY_DEFAULT,
-        secrets_key: Some(new_secrets_key()),
-        peer_key: Some(new_peer_key()),
+        secrets_key: new_secrets_key(),
+        peer_key: new_peer_key(),
     };
     let first = new_node(node, parameters)?;
     let changes = vec![

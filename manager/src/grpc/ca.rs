@@ -101,12 +101,16 @@ impl Ca for Services {
                 "this node is not a member of this cluster",
             ));
         };
-        // Earlier versions forward the call without the serial number.
         let serial = request
             .metadata()
             .get(SERIAL)
             .and_then(|it| it.to_str().ok()?.parse().ok());
-        serial.map_or(Ok(()), |it| access::check_serial(&state, node, it))?;
+        let Some(serial) = serial else {
+            return Err(Status::permission_denied(
+                "the call has no serial number of a certificate",
+            ));
+        };
+        access::check_serial(&state, node, serial)?;
         // A demoted manager keeps its manager certificate until it is no longer a voter. Otherwise
         // two managers could not become one: that change of the voters needs both of them.
         let votes = manager.raft_node().voters().voters.contains(&node);

@@ -35,7 +35,7 @@ pub(super) async fn start(manager: &Manager, request: v1::RotateCaRequest) -> Re
     let cluster = manager.cluster()?;
     let new = crate::ca::make_authority(cluster.id, runtime::clock::wall());
     let new = new.map_err(|error| Status::failed_precondition(error.to_string()))?;
-    let mut changes = vec![
+    let changes = vec![
         Change::RotateCa { new },
         Change::SetJoinSecret {
             role: Role::Worker,
@@ -45,10 +45,10 @@ pub(super) async fn start(manager: &Manager, request: v1::RotateCaRequest) -> Re
             role: Role::Manager,
             secret: new_join_secret(),
         },
+        Change::SetPeerKey {
+            key: new_peer_key(),
+        },
     ];
-    changes.extend(cluster.peer_key.is_some().then(|| Change::SetPeerKey {
-        key: new_peer_key(),
-    }));
     if request.dry_run {
         manager.check_versions(&changes)?;
     } else {

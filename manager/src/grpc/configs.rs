@@ -9,9 +9,7 @@ use manager_core::state::change::{Change, ConfigChange};
 use manager_core::state::lookup;
 use proto::convert::ConfigView;
 use proto::v1;
-use runtime::sealing::new_secrets_key;
 use std::collections::BTreeSet;
-use tonic::Status;
 
 pub(super) async fn create(
     manager: &Manager,
@@ -78,21 +76,10 @@ pub(super) async fn remove(
     Ok(v1::RemoveConfigsResponse { ids })
 }
 
-/// A cluster from an early version gets its key for secrets on the first request.
 pub(super) async fn sealing_key(
     manager: &Manager,
     _: v1::Empty,
 ) -> Reply<v1::GetSealingKeyResponse> {
-    if manager.cluster()?.secrets_key.is_none() {
-        let change = ConfigChange::MakeKey {
-            key: new_secrets_key(),
-        };
-        manager.commit(vec![Change::Config(change)]).await?;
-    }
-    let key = manager.cluster()?.secrets_key.clone();
-    let key =
-        key.ok_or_else(|| Status::unavailable("the cluster's key is not ready yet; try again"));
-    Ok(v1::GetSealingKeyResponse {
-        key: key?.reveal().to_vec(),
-    })
+    let key = manager.cluster()?.secrets_key.reveal().to_vec();
+    Ok(v1::GetSealingKeyResponse { key })
 }

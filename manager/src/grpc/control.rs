@@ -416,12 +416,9 @@ async fn remove_node(
     let (mut changes, state) = (changes.map_err(refused)?, manager.state());
     risks::check(&state, &changes, request.is_confirmed)?;
 
-    let new_key = Change::SetPeerKey {
+    changes.push(Change::SetPeerKey {
         key: crate::manager::new_peer_key(),
-    };
-    if manager.cluster()?.peer_key.is_some() && state.nodes_too_old_for(&new_key).is_none() {
-        changes.push(new_key);
-    }
+    });
     manager.commit(changes).await?;
     Ok(v1::Empty {})
 }

@@ -69,7 +69,7 @@ pub(super) fn for_image(manager: &Manager, image: &ImageRef) -> Option<v1::Seale
 }
 
 fn with_key(state: &State, login: &RegistryLogin) -> Option<v1::SealedLogin> {
-    let key = state.cluster()?.secrets_key.as_ref()?.reveal().to_vec();
+    let key = state.cluster()?.secrets_key.reveal().to_vec();
     Some(v1::SealedLogin {
         sealed: login.sealed.bytes().to_vec(),
         key,

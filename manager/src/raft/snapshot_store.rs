@@ -100,11 +100,8 @@ impl SnapshotStore {
         {
             return Ok(());
         }
-        let compressed = self
-            .store
-            .may_compress()
-            .then(|| run_blocking(|| codec::compress(data)));
-        let (encoded_meta, compressed) = (codec::encode(&meta)?, compressed.flatten());
+        let compressed = run_blocking(|| codec::compress(data));
+        let encoded_meta = codec::encode(&meta)?;
         let data = compressed.as_deref().unwrap_or(data);
         let pointer = Pointer {
             generation: newest.as_ref().map_or(0, |it| it.generation) + 1,

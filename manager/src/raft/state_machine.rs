@@ -168,9 +168,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 apply()
             }?);
         }
-        self.snapshots
-            .store
-            .allow_compression(self.state.allows_compression());
         self.feed.publish(&self.state, events);
         Ok(answers)
     }

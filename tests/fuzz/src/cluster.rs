@@ -82,8 +82,8 @@ impl Cluster {
         let mut state = State::default();
         let mut cluster: common::cluster::Cluster = generate(&[], &state);
         cluster.task_history = 2;
-        cluster.secrets_key = Some(Secret::new(vec![1; 32]));
-        cluster.peer_key = Some(Secret::new(vec![2; 32]));
+        cluster.secrets_key = Secret::new(vec![1; 32]);
+        cluster.peer_key = Secret::new(vec![2; 32]);
 
         let changes = vec![
             Change::InitCluster(Box::new(cluster)),

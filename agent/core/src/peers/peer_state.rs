@@ -21,8 +21,8 @@ const RECENT: Duration = Duration::from_millis(600);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Liveness {
-    /// No heartbeat since this agent started. The node may run an older version or be behind a
-    /// firewall, and its tasks may still serve, so the managers' map applies.
+    /// No heartbeat since this agent started. The node may be behind a firewall, and its tasks may
+    /// still serve, so the managers' map applies.
     #[default]
     Unknown,
     /// The last heartbeat arrived at this time.

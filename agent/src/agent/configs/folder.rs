@@ -30,7 +30,7 @@ pub(super) fn make(root: &Path, task: TaskId) -> io::Result<PathBuf> {
         .recursive(true)
         .mode(FOLDER_MODE)
         .create(&folder)?;
-    // The umask or an older version may have set other permissions.
+    // The umask may have set other permissions.
     std::fs::set_permissions(root, Permissions::from_mode(FOLDER_MODE))?;
     Ok(folder)
 }

@@ -40,7 +40,7 @@ fn set(state: &State, extent: Extent, configs: impl Iterator<Item = ConfigId>) -
 
     // A node gets the key only together with a secret.
     let key = if is_sealed {
-        state.cluster().and_then(|it| it.secrets_key.clone())
+        state.cluster().map(|it| it.secrets_key.clone())
     } else {
         None
     };

@@ -104,7 +104,7 @@ impl NetworkMapBuilder {
 
     /// Returns the changes since the last map, if there are any.
     pub fn update(&mut self, state: &State) -> Option<MapUpdate> {
-        let key = state.cluster()?.peer_key.clone()?;
+        let key = state.cluster()?.peer_key.clone();
         let services = std::mem::take(&mut self.services);
         for id in &services {
             // A new task may have allocated another address block of a network to its node.

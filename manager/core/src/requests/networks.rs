@@ -130,8 +130,7 @@ pub(crate) fn deploy(
     Ok((PlannedNetwork::Replace { old, new }, Some(change)))
 }
 
-/// Replaces network names by the networks. Services from earlier versions of skep may refer to
-/// networks that were never created.
+/// Replaces network names by the networks.
 pub(crate) fn resolve_networks(
     state: &State,
     known: Option<&ServiceSpec>,
@@ -154,24 +153,19 @@ pub(crate) fn resolve_networks(
     if !is_attached {
         return Ok(spec);
     }
-    if state.allocates_addresses() {
-        drop_ingress(state, known, &mut spec)?;
-    }
+    drop_ingress(state, known, &mut spec)?;
     let given = std::mem::take(&mut Arc::make_mut(&mut spec.task).networks);
     for (given, attachment) in given {
-        let was_there = known.is_some_and(|it| it.task.networks.contains_key(&given));
-        let (name, network) = match find(state, &given) {
-            Some(network) => (network.spec.name.to_string(), Some(network.id)),
-            None if was_there && attachment.network.is_none() => (given, None),
-            None => return conflict(no_network(&given)),
+        let Some(network) = find(state, &given) else {
+            return conflict(no_network(&given));
         };
         let attachment = Attachment {
-            network,
+            network: Some(network.id),
             ..attachment
         };
         Arc::make_mut(&mut spec.task)
             .networks
-            .insert(name, attachment);
+            .insert(network.spec.name.to_string(), attachment);
     }
     // The ingress network may not exist yet.
     if state.needs_ingress(&spec) {

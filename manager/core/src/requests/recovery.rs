@@ -18,11 +18,7 @@ pub struct Recovered {
 
 /// The machine continues as the node with its ID or its name. Otherwise it is a new node.
 pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
-    if state.has_feature_level(FEATURE_LEVEL + 1)
-        && state
-            .nodes()
-            .any(|it| it.spec.role == Role::Manager && it.has_connected())
-    {
+    if state.has_feature_level(FEATURE_LEVEL + 1) {
         return super::conflict(
             "a newer version of skep has written this state, and this one would lose parts of it: \
             upgrade skep first",

@@ -113,7 +113,7 @@ pub fn deploy(state: &State, spec: StackSpec, ids: &mut IdGen) -> Answer<Deploym
         stack,
         restored: None,
     };
-    if is_new && state.nodes_too_old_for(&record).is_none() {
+    if is_new {
         deployment.changes.push(record);
     }
     deployment.warnings.extend(services_on_old_networks(

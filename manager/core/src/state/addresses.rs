@@ -1,9 +1,7 @@
 //! IP address management (IPAM): subnets for networks, addresses for nodes, services and tasks.
 //!
 //! `apply` allocates addresses. Every manager must choose the same addresses for the same log,
-//! whatever its version. So a new allocation rule may only take effect from a log entry that
-//! enables it, like
-//! [`EnableAddressAllocation`](crate::state::change::NetworkChange::EnableAddressAllocation).
+//! whatever its version. So a new allocation rule needs a new feature level.
 
 mod allocation;
 pub(crate) mod index;
@@ -12,7 +10,6 @@ mod nodes;
 mod services;
 mod subnets;
 mod tasks;
-mod upgrade;
 
 pub use allocation::NetworkAllocation;
 pub use subnets::overlay_node_subnet;
@@ -28,7 +25,6 @@ use std::sync::Arc;
 
 /// Allocated subnets and node numbers. Tasks and services store their own addresses.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct Addresses {
     pub(crate) networks: BTreeMap<NetworkId, Arc<NetworkAllocation>>,
     /// Each node's number determines its overlay address.
@@ -47,12 +43,6 @@ pub struct AllocationError(String);
 type Allocated<T> = Result<T, AllocationError>;
 
 impl State {
-    /// Whether address allocation is enabled. A cluster created by an early version enables it once
-    /// all managers support it.
-    pub fn allocates_addresses(&self) -> bool {
-        self.cluster().is_some_and(|it| it.peer_key.is_some())
-    }
-
     /// The network's subnet and how it is divided. `None`: no subnet could be allocated.
     pub fn allocation(&self, network: NetworkId) -> Option<&Arc<NetworkAllocation>> {
         self.tables.addresses.networks.get(&network)

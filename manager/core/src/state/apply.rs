@@ -5,7 +5,6 @@
 mod services;
 
 use crate::state::change::{Applied, Atomicity, Batch, Change, Conflict, Event, Outcome};
-use crate::state::feature_level::EVENT_LOG_LEVEL;
 use crate::state::{State, event_log, ports};
 use common::cluster::Cluster;
 use common::node::{Node, NodeStatus, Role};
@@ -61,11 +60,8 @@ impl State {
 
     fn apply_each(&mut self, batch: &Batch) -> Applied {
         let mut applied = Applied::default();
-        let has_event_log = self.has_feature_level(EVENT_LOG_LEVEL);
         for (position, change) in batch.changes.iter().enumerate() {
-            let entry = has_event_log
-                .then(|| event_log::describe(self, change))
-                .flatten();
+            let entry = event_log::describe(self, change);
             match self.apply_one(change, &batch.author) {
                 Ok(event) => {
                     applied.events.push(event);
@@ -87,7 +83,7 @@ impl State {
                 Role::Worker => it.worker_secret = secret.clone(),
                 Role::Manager => it.manager_secret = secret.clone(),
             }),
-            Change::SetPeerKey { key } => self.change_cluster(|it| it.peer_key = Some(key.clone())),
+            Change::SetPeerKey { key } => self.change_cluster(|it| it.peer_key = key.clone()),
             Change::RevokeCertificates { node, below } => self.revoke_certificates(*node, *below),
             Change::RotateCa { new } => self.start_ca_rotation(new),
             Change::SetUnlockKey { key } => {
@@ -221,9 +217,7 @@ impl State {
             ..node.clone()
         };
         node.status.since = stamp;
-        if self.allocates_addresses() {
-            self.assign_node_number(id)?;
-        }
+        self.assign_node_number(id)?;
         self.put_node(Arc::new(node));
         Ok(Event::NodeChanged(id))
     }

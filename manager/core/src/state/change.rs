@@ -29,7 +29,6 @@ use std::net::SocketAddr;
 pub struct Batch {
     /// The leader's time when it proposed the batch.
     pub stamp: Stamp,
-    #[serde(alias = "unity")]
     pub atomicity: Atomicity,
     pub changes: Vec<Change>,
     /// The user that has requested the changes. Empty: skep has decided them.
@@ -53,18 +52,18 @@ pub enum Atomicity {
     /// For user requests: one refused change refuses the whole batch.
     AllOrNothing,
     /// For plans: a change that no longer fits the state is skipped, the others are applied.
-    #[serde(alias = "EachAlone")]
     BestEffort,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    #[serde(alias = "FoundCluster")]
     InitCluster(Box<Cluster>),
     /// Invalidates the join tokens of this role.
-    SetJoinSecret { role: Role, secret: Secret },
+    SetJoinSecret {
+        role: Role,
+        secret: Secret,
+    },
 
-    #[serde(alias = "File")]
     Config(ConfigChange),
     /// Changes the record of a volume: its home, and the nodes that have a copy.
     Volume(VolumeChange),
@@ -90,12 +89,14 @@ pub enum Change {
     SetNodeState {
         node: NodeId,
         state: NodeState,
-        #[serde(alias = "steady_at")]
         schedulable_at: Timestamp,
         flaps: u32,
     },
     /// The node must not return with the same ID.
-    RemoveNode { node: NodeId, base: Version },
+    RemoveNode {
+        node: NodeId,
+        base: Version,
+    },
 
     /// The planner creates its tasks.
     CreateService {
@@ -124,16 +125,27 @@ pub enum Change {
         trouble: Option<UpdateFailure>,
     },
     /// Requested by a user. The service stays until its last task is gone.
-    RemoveService { service: ServiceId, base: Version },
+    RemoveService {
+        service: ServiceId,
+        base: Version,
+    },
     /// Decided by the planner: the last task of a removed service is gone.
-    DropService { service: ServiceId },
+    DropService {
+        service: ServiceId,
+    },
 
     /// The task may have a node already.
     CreateTask(Box<Task>),
     /// Also assigns the task's addresses.
-    PlaceTask { task: TaskId, node: NodeId },
+    PlaceTask {
+        task: TaskId,
+        node: NodeId,
+    },
     /// A lower state than the current one changes nothing.
-    RaiseDesired { task: TaskId, desired: DesiredState },
+    RaiseDesired {
+        task: TaskId,
+        desired: DesiredState,
+    },
     /// `node` sent the report. Only the node to which the task is assigned may report it.
     ObserveTask {
         task: TaskId,
@@ -141,9 +153,13 @@ pub enum Change {
         observed: Observation,
     },
     /// The task's node is lost: the managers no longer wait for its report.
-    OrphanTask { task: TaskId },
+    OrphanTask {
+        task: TaskId,
+    },
     /// The task is no longer needed as history.
-    RemoveTask { task: TaskId },
+    RemoveTask {
+        task: TaskId,
+    },
 
     /// A user logs in to a registry. `None`: a user logs out.
     SetLogin {
@@ -152,16 +168,28 @@ pub enum Change {
     },
 
     /// Refuses the node's certificates with a lower serial number.
-    RevokeCertificates { node: NodeId, below: u64 },
+    RevokeCertificates {
+        node: NodeId,
+        below: u64,
+    },
     /// Replaces the key of the datagrams between nodes, which a removed node still has.
-    SetPeerKey { key: Secret },
+    SetPeerKey {
+        key: Secret,
+    },
     /// Starts to replace the certificate authority by this one.
-    RotateCa { new: CertificateAuthority },
+    RotateCa {
+        new: CertificateAuthority,
+    },
     /// `None` turns autolock off.
-    SetUnlockKey { key: Option<Secret> },
+    SetUnlockKey {
+        key: Option<Secret>,
+    },
 
     /// Adds the stack, as it is now, to its history. `restored`: the version of a rollback.
-    RecordStack { stack: Name, restored: Option<u32> },
+    RecordStack {
+        stack: Name,
+        restored: Option<u32>,
+    },
     /// `None` removes the operator.
     SetOperator {
         name: Name,
@@ -194,22 +222,16 @@ pub enum Change {
 /// Changes to configs and secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfigChange {
-    /// Sets the key that encrypts secrets, unless the cluster already has one.
-    MakeKey { key: Secret },
     /// In a stack, a new version takes over the name.
     Create(Box<ConfigObject>),
     /// Nothing else of a config or secret can change.
     SetLabels {
-        #[serde(alias = "file")]
         config: ConfigId,
         base: Version,
         labels: BTreeMap<String, String>,
     },
     /// Refused while an active service uses it.
-    Remove {
-        #[serde(alias = "file")]
-        config: ConfigId,
-    },
+    Remove { config: ConfigId },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -260,9 +282,6 @@ pub enum NetworkChange {
     },
     /// Refused while a service uses it.
     Remove { network: NetworkId },
-    /// Starts address allocation in a cluster that an early version created without it.
-    #[serde(alias = "GiveOut")]
-    EnableAddressAllocation { key: Secret },
 }
 
 /// IDs of changed objects. Receivers read the new values from the state.

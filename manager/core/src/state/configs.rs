@@ -3,7 +3,6 @@
 use crate::state::State;
 use crate::state::change::{Batch, Change, ConfigChange, Conflict, Event, Outcome};
 use common::config::{ConfigKind, ConfigObject};
-use common::secret::Secret;
 use common::service::{Service, ServiceSpec};
 use common::{ConfigId, Version};
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,7 +63,6 @@ impl State {
 
     pub(crate) fn change_config(&mut self, change: &ConfigChange) -> Outcome {
         match change {
-            ConfigChange::MakeKey { key } => self.set_secrets_key(key),
             ConfigChange::Create(config) => self.create_config(config),
             ConfigChange::SetLabels {
                 config,
@@ -80,17 +78,6 @@ impl State {
                 Ok(Event::ConfigChanged(*config))
             }
         }
-    }
-
-    /// Keeps an existing key: existing secrets are encrypted with it.
-    fn set_secrets_key(&mut self, key: &Secret) -> Outcome {
-        let version = self.version();
-        let cluster = self.tables.cluster.as_mut().ok_or(Conflict::NoCluster)?;
-        if cluster.secrets_key.is_none() {
-            let cluster = Arc::make_mut(cluster);
-            (cluster.secrets_key, cluster.version) = (Some(key.clone()), version);
-        }
-        Ok(Event::ClusterChanged)
     }
 
     fn create_config(&mut self, config: &ConfigObject) -> Outcome {

@@ -225,7 +225,6 @@ fn image(spec: &ServiceSpec) -> &str {
 
 fn of_config(state: &State, change: &ConfigChange) -> Option<Entry> {
     let (action, config): (_, &ConfigObject) = match change {
-        ConfigChange::MakeKey { .. } => return None,
         ConfigChange::Create(config) => ("create", config),
         ConfigChange::SetLabels { config, .. } => ("update", state.config(*config)?),
         ConfigChange::Remove { config } => ("remove", state.config(*config)?),
@@ -243,7 +242,6 @@ fn of_network(state: &State, change: &NetworkChange) -> Option<Entry> {
         NetworkChange::Create { spec, .. } => ("create", &spec.name),
         NetworkChange::Set { spec, .. } => ("update", &spec.name),
         NetworkChange::Remove { network } => ("remove", name_of(network)?),
-        NetworkChange::EnableAddressAllocation { .. } => return None,
     };
     Some(entry(ObjectKind::Network, action, name))
 }

@@ -1,72 +1,49 @@
 //! Clusters with several versions of skep: a change is proposed only if all managers can apply it.
+//!
+//! Each node reports the [`FEATURE_LEVEL`](common::cluster::FEATURE_LEVEL) of its version, and each
+//! kind of change needs a level. A new rule of `apply` needs one too: it may only take effect once
+//! [`State::has_feature_level`] is true, or the states of the managers would differ.
 
 use crate::state::State;
-use crate::state::change::{Change, VolumeChange};
-use common::node::Role;
-
-/// From this level on, managers record which version of a service has failed.
-pub(super) const FAILED_VERSIONS_LEVEL: u32 = 3;
-/// From this level on, managers record events and their authors.
-pub(super) const EVENT_LOG_LEVEL: u32 = 4;
-/// From this level on, nodes get addresses from a second subnet when the first one is full.
-pub(super) const SECOND_NODE_SUBNET_LEVEL: u32 = 6;
-const COMPRESSION_LEVEL: u32 = 6;
+use crate::state::change::Change;
+use common::node::{Node, Role};
 
 impl State {
-    /// The names of the nodes that need an upgrade before this change.
+    /// Returns the names of the nodes that need an upgrade before this change, if there are any.
     pub fn nodes_too_old_for(&self, change: &Change) -> Option<String> {
+        self.nodes_below_level(feature_level(change), change)
+    }
+
+    /// Returns the names of the nodes that take part in the change, but do not have this level.
+    pub fn nodes_below_level(&self, level: u32, change: &Change) -> Option<String> {
         // Workers apply no changes, but they take part in a rotation.
         let needs_workers = matches!(change, Change::RotateCa { .. });
-        self.node_names(|it| {
-            (it.spec.role == Role::Manager || needs_workers)
-                && it.has_connected()
-                && it.description.feature_level < feature_level(change)
+
+        // A manager that is down counts too: it applies the change when it returns.
+        self.node_names(|node| {
+            let takes_part = node.spec.role == Role::Manager || needs_workers;
+            takes_part && node.has_connected() && node.description.feature_level < level
         })
     }
 
-    /// Until all managers can read compressed data, a user may go back to an older version.
-    pub fn allows_compression(&self) -> bool {
-        self.nodes()
-            .any(|it| it.spec.role == Role::Manager && it.has_connected())
-            && self.has_feature_level(COMPRESSION_LEVEL)
-    }
-
-    /// Whether all managers apply changes by the rules of this level.
+    /// Whether all managers that have reported a level have at least this one, and there is one.
     pub(crate) fn has_feature_level(&self, level: u32) -> bool {
-        let mut managers = self
-            .nodes()
-            .filter(|it| it.spec.role == Role::Manager && it.has_connected());
-        managers.all(|it| it.description.feature_level >= level)
+        let has_reported = |node: &Node| node.spec.role == Role::Manager && node.has_connected();
+        let managers = self.nodes().filter(|it| has_reported(it));
+        let lowest = managers.map(|it| it.description.feature_level).min();
+        lowest.is_some_and(|it| it >= level)
     }
 }
 
 /// A change that sets a new field needs a new level too: an older manager would drop the field.
 fn feature_level(change: &Change) -> u32 {
     match change {
-        Change::CreateService { spec, .. } | Change::SetServiceSpec { spec, .. }
-            if spec.autoscale.is_some()
-                || spec.schedule.is_some()
-                || spec.auto_update.is_some() =>
-        {
-            5
-        }
-        Change::Autoscaling { .. }
-        | Change::Schedule { .. }
-        | Change::ImageUpdate { .. }
-        | Change::Rebalancing { .. }
-        | Change::Alert(_) => 5,
-        Change::RecordStack { .. }
-        | Change::SetOperator { .. }
-        | Change::Volume(VolumeChange::Create { .. }) => 4,
-        Change::RotateCa { .. } | Change::SetUnlockKey { .. } => 2,
-        Change::RevokeCertificates { .. } | Change::SetPeerKey { .. } => 1,
         Change::InitCluster(_)
+        | Change::SetJoinSecret { .. }
         | Change::Config(_)
         | Change::Volume(_)
         | Change::Network(_)
         | Change::AddNode(_)
-        | Change::CreateTask(_)
-        | Change::SetJoinSecret { .. }
         | Change::SetNodeSpec { .. }
         | Change::DescribeNode { .. }
         | Change::SetNodeState { .. }
@@ -77,11 +54,23 @@ fn feature_level(change: &Change) -> u32 {
         | Change::SetUpdateState { .. }
         | Change::RemoveService { .. }
         | Change::DropService { .. }
+        | Change::CreateTask(_)
         | Change::PlaceTask { .. }
         | Change::RaiseDesired { .. }
         | Change::ObserveTask { .. }
         | Change::OrphanTask { .. }
         | Change::RemoveTask { .. }
-        | Change::SetLogin { .. } => 0,
+        | Change::SetLogin { .. }
+        | Change::RevokeCertificates { .. }
+        | Change::SetPeerKey { .. }
+        | Change::RotateCa { .. }
+        | Change::SetUnlockKey { .. }
+        | Change::RecordStack { .. }
+        | Change::SetOperator { .. }
+        | Change::Autoscaling { .. }
+        | Change::Schedule { .. }
+        | Change::ImageUpdate { .. }
+        | Change::Rebalancing { .. }
+        | Change::Alert(_) => 1,
     }
 }

@@ -62,11 +62,8 @@ impl State {
 
     /// Fails if the subnets of an existing network overlap with the new one's.
     pub(crate) fn check_subnets(&self, spec: &NetworkSpec) -> Result<(), Conflict> {
-        // With address allocation, a node can be on both versions at once: their subnets must
-        // differ.
-        let may_share = |it: &Network| is_version(&it.spec, spec) && !self.allocates_addresses();
-        let others = self.networks().filter(|it| !may_share(it));
-        let mut taken = others.flat_map(|it| {
+        // That includes other versions of the same network: a node can be on both at once.
+        let mut taken = self.networks().flat_map(|it| {
             self.subnets_of(it)
                 .into_iter()
                 .map(move |subnet| (subnet, it))
@@ -109,7 +106,6 @@ impl State {
                 spec,
             } => self.set_network(*network, *base, spec),
             NetworkChange::Remove { network } => self.remove_network(*network),
-            NetworkChange::EnableAddressAllocation { key } => self.enable_address_allocation(key),
         }
     }
 
@@ -131,9 +127,7 @@ impl State {
     }
 
     pub(crate) fn put_network(&mut self, id: NetworkId, spec: &NetworkSpec) -> Outcome {
-        if self.allocates_addresses() {
-            self.allocate_subnet(id, spec)?;
-        }
+        self.allocate_subnet(id, spec)?;
         let (version, created, updated) = (self.version(), self.clock(), self.clock());
         let network = Network {
             id,

@@ -2,14 +2,12 @@
 
 use crate::invariants;
 use crate::new_cluster::cluster;
-use common::cluster::Cluster;
 use common::container::ContainerSpec;
 use common::network::map::{MappedService, NetworkMap};
 use common::network::{
     AddressPool, Attachment, EndpointMode, ListeningPorts, NetworkSpec, Port, PortMode, Protocol,
 };
 use common::node::{Node, NodeKind, NodeSpec, NodeState, Role};
-use common::secret::Secret;
 use common::service::update::UpdateOrder;
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::task::{Observation, TaskState};
@@ -22,7 +20,7 @@ use manager_core::planner::{CREATED_PER_PLAN_MAX, Planner};
 use manager_core::requests;
 use manager_core::requests::networks;
 use manager_core::state::State;
-use manager_core::state::change::{Atomicity, Batch, Change, Conflict, Event, NetworkChange};
+use manager_core::state::change::{Atomicity, Batch, Change, Conflict, Event};
 use manager_core::state::obstacles;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,15 +35,6 @@ struct World {
 
 impl World {
     fn new(nodes: u8) -> World {
-        World::with(cluster(Some(Secret::new(vec![7; 32]))), nodes)
-    }
-
-    /// A cluster from an earlier version of skep.
-    fn without_addresses(nodes: u8) -> World {
-        World::with(cluster(None), nodes)
-    }
-
-    fn with(cluster: Cluster, nodes: u8) -> World {
         let state = State::default();
         let builder = NetworkMapBuilder::new(&state);
         let (ids, received) = (IdGen::from_seed(1), NetworkMap::default());
@@ -55,7 +44,7 @@ impl World {
             builder,
             received,
         };
-        world.must(vec![Change::InitCluster(Box::new(cluster))]);
+        world.must(vec![Change::InitCluster(Box::new(cluster()))]);
         world.must((1..=nodes).map(node).collect());
         world
     }
@@ -106,12 +95,6 @@ impl World {
             .expect("it has addresses")
             .subnet
             .to_string())
-    }
-
-    fn network_without_addresses(&mut self, name: &str) {
-        let spec = network(name, "");
-        let created = networks::create(&self.state, spec, &mut self.ids);
-        self.must(created.expect("it is accepted").1);
     }
 
     fn scale(&mut self, name: &str, replicas: u32) {
@@ -632,34 +615,6 @@ fn a_port_belongs_to_one_service() {
     world.update("web", |spec| spec.ports.clear());
     world.settle();
     world.must(networks::remove(&world.state, &["ingress".to_owned()]).expect("unused"));
-}
-
-#[test]
-fn a_cluster_from_an_earlier_version_can_enable_address_allocation() {
-    let mut world = World::without_addresses(2);
-    world.network_without_addresses("back");
-    world
-        .service(service("web", &["back"], 2))
-        .expect("a service");
-    world
-        .service(publishing(service("open", &[], 1), Some(80)))
-        .expect("a service");
-    world.service(service("alone", &[], 1)).expect("a service");
-    world.settle();
-    assert_eq!(world.received, NetworkMap::default());
-    let alone: Vec<TaskId> = world.tasks("alone");
-    let key = Secret::new(vec![7; 32]);
-    world.must(vec![Change::Network(
-        NetworkChange::EnableAddressAllocation { key },
-    )]);
-    world.settle();
-    assert_eq!(world.addresses("web").len(), 2);
-    assert_eq!(world.mapped("open").ports.len(), 1);
-    assert_eq!(
-        world.tasks("alone"),
-        alone,
-        "tasks without a network keep running"
-    );
 }
 
 /// Connects the only node to a new leader, and returns the listening ports of `web` in its map.

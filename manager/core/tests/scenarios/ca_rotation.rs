@@ -26,14 +26,15 @@ fn cluster() -> State {
         worker_secret: Secret::default(),
         manager_secret: Secret::default(),
         task_history: 2,
-        secrets_key: None,
-        peer_key: None,
+        secrets_key: Secret::default(),
+        peer_key: Secret::default(),
     };
     let [mut a, mut b] = [
         node(NODES[0], "a", "linux/amd64"),
         node(NODES[1], "b", "linux/amd64"),
     ];
-    (a.description.feature_level, b.description.feature_level) = (FEATURE_LEVEL, 1);
+    a.description.feature_level = FEATURE_LEVEL + 1;
+    b.description.feature_level = FEATURE_LEVEL;
     let mut state = State::default();
     commit(&mut state, vec![Change::InitCluster(Box::new(cluster))]);
     commit(
@@ -92,5 +93,6 @@ fn a_forged_serial_number_does_not_count_as_a_renewal() {
 
 #[test]
 fn workers_must_be_upgraded_too() {
-    assert_eq!(cluster().nodes_too_old_for(&rotate()).as_deref(), Some("b"));
+    let too_old = cluster().nodes_below_level(FEATURE_LEVEL + 1, &rotate());
+    assert_eq!(too_old.as_deref(), Some("b"));
 }

@@ -478,30 +478,14 @@ fn a_node_receives_each_config_once_and_only_while_its_tasks_need_it() {
 
 /// Creates the cluster and its secrets key.
 fn init_cluster(world: &mut World) -> Secret {
+    let cluster = crate::new_cluster::cluster();
+    let key = cluster.secrets_key.clone();
     let cluster = common::cluster::Cluster {
-        id: common::ClusterId(1),
-        version: Version(0),
-        created: Stamp::default(),
-        authority: common::cluster::CertificateAuthority {
-            certificate_pem: String::new(),
-            key_pem: Secret::default(),
-        },
-        worker_secret: Secret::default(),
-        manager_secret: Secret::default(),
         task_history: 2,
-        secrets_key: None,
-        peer_key: None,
+        ..cluster
     };
-    let key = |byte| Secret::new(vec![byte; 32]);
-    let make_key = |byte| Change::Config(ConfigChange::MakeKey { key: key(byte) });
-    assert_eq!(world.apply(vec![make_key(1)]), [Conflict::NoCluster]);
     world.must(vec![Change::InitCluster(Box::new(cluster))]);
-    world.must(vec![make_key(1)]);
-    // The first of two concurrent requests wins.
-    world.must(vec![make_key(2)]);
-    let kept = world.state.cluster().and_then(|it| it.secrets_key.clone());
-    assert_eq!(kept, Some(key(1)));
-    key(1)
+    key
 }
 
 #[test]

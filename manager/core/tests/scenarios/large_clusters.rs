@@ -4,7 +4,6 @@ use crate::new_cluster::cluster;
 use common::cluster::FEATURE_LEVEL;
 use common::container::ContainerSpec;
 use common::node::{DownReason, Node, NodeKind, NodeSpec, NodeState, Role};
-use common::secret::Secret;
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::task::assignment::{AssignedTasks, AssignmentSet};
 use common::task::{Observation, TaskState};
@@ -29,7 +28,7 @@ fn apply(state: &mut State, changes: Vec<Change>) -> Applied {
 }
 
 /// The first one is the manager.
-fn node(id: u64, feature_level: u32) -> Change {
+fn node(id: u64) -> Change {
     let spec = NodeSpec::of_role(if id == 1 { Role::Manager } else { Role::Worker });
     let address = (([10, 0, 0, 1], 7373).into(), NodeKind::Full);
     let mut node = Node::joining(
@@ -38,14 +37,15 @@ fn node(id: u64, feature_level: u32) -> Change {
         spec,
         address,
     );
-    (node.status.state, node.description.feature_level) = (NodeState::Ready, feature_level);
+    node.status.state = NodeState::Ready;
+    node.description.feature_level = FEATURE_LEVEL;
     Change::AddNode(Box::new(node))
 }
 
-fn with_nodes(nodes: u64, feature_level: u32) -> State {
+fn with_nodes(nodes: u64) -> State {
     let mut state = State::default();
-    let init = Change::InitCluster(Box::new(cluster(Some(Secret::new(vec![1; 32])))));
-    let nodes = (1..=nodes).map(|it| node(it, feature_level));
+    let init = Change::InitCluster(Box::new(cluster()));
+    let nodes = (1..=nodes).map(node);
     assert_eq!(
         apply(&mut state, [init].into_iter().chain(nodes).collect()).refused,
         []
@@ -127,7 +127,7 @@ fn elect(state: &State) -> Leader {
 
 #[test]
 fn a_huge_service_does_not_starve_a_small_one() {
-    let mut state = with_nodes(10, FEATURE_LEVEL);
+    let mut state = with_nodes(10);
     apply(&mut state, vec![service(1, 25_000), service(2, 3)]);
     plan_all(&mut state, 2);
     assert_eq!(state.tasks_of(ServiceId(2)).count(), 3);
@@ -136,7 +136,7 @@ fn a_huge_service_does_not_starve_a_small_one() {
 
 #[test]
 fn plans_continue_until_all_services_are_checked() {
-    let mut state = with_nodes(10, FEATURE_LEVEL);
+    let mut state = with_nodes(10);
     apply(&mut state, (1..=50).map(|it| service(it, 1_000)).collect());
     assert!(plan_all(&mut state, 100) < 100);
     assert!(state.nodes().all(|it| state.load(it.id).tasks == 5_000));
@@ -149,7 +149,7 @@ fn plans_continue_until_all_services_are_checked() {
 
 #[test]
 fn a_new_leader_spreads_its_checks_over_time() {
-    let mut state = with_nodes(10, FEATURE_LEVEL);
+    let mut state = with_nodes(10);
     apply(&mut state, vec![service(1, 20_000)]);
     plan_all(&mut state, 100);
     apply(&mut state, vec![service(2, 1)]);
@@ -169,10 +169,10 @@ fn a_new_leader_spreads_its_checks_over_time() {
 
 #[test]
 fn a_new_leader_continues_a_failover_at_once() {
-    let mut state = with_nodes(2, FEATURE_LEVEL);
+    let mut state = with_nodes(2);
     apply(&mut state, vec![service(1, 20_000)]);
     plan_all(&mut state, 100);
-    apply(&mut state, vec![node(3, FEATURE_LEVEL), service(2, 1)]);
+    apply(&mut state, vec![node(3), service(2, 1)]);
     plan_all(&mut state, 100);
     let (node, down) = (NodeId(3), NodeState::Down(DownReason::ShutDown));
     let schedulable_at = Timestamp(0);
@@ -192,7 +192,7 @@ fn a_new_leader_continues_a_failover_at_once() {
 
 #[test]
 fn a_new_leader_sends_only_what_has_changed() {
-    let mut state = with_nodes(2, FEATURE_LEVEL);
+    let mut state = with_nodes(2);
     apply(&mut state, vec![service(1, 4)]);
     plan_all(&mut state, 10);
     let (mut digests, mut assigned) = (Digests::default(), AssignedTasks::default());
@@ -218,7 +218,7 @@ fn a_new_leader_sends_only_what_has_changed() {
     };
     assert_eq!(received(&state), (2, true));
     assert_eq!(received(&state), (0, false));
-    apply(&mut state, vec![node(3, FEATURE_LEVEL)]);
+    apply(&mut state, vec![node(3)]);
     assert_eq!(received(&state), (3, false));
     let task = state.tasks_on(NodeId(2)).next().expect("it is valid").id;
     apply(&mut state, vec![Change::RemoveTask { task }]);
@@ -227,7 +227,7 @@ fn a_new_leader_sends_only_what_has_changed() {
 
 #[test]
 fn a_new_leader_ignores_only_reports_that_say_nothing_new() {
-    let mut state = with_nodes(1, FEATURE_LEVEL);
+    let mut state = with_nodes(1);
     apply(&mut state, vec![service(1, 1)]);
     plan_all(&mut state, 10);
     let (task, node) = (state.tasks().next().expect("it is valid").id, NodeId(1));
@@ -271,11 +271,11 @@ fn a_new_leader_ignores_only_reports_that_say_nothing_new() {
 
 #[test]
 fn changes_for_many_agents_are_collected_in_rounds() {
-    let mut state = with_nodes(300, FEATURE_LEVEL);
+    let mut state = with_nodes(300);
     let mut leader = elect(&state);
     (1..=300).for_each(|it| drop(connect(&mut leader, it, Digests::default())));
     let mut join = |id, millis| {
-        let events = apply(&mut state, vec![node(id, FEATURE_LEVEL)]).events;
+        let events = apply(&mut state, vec![node(id)]).events;
         leader.handle(
             Input::StateChanged {
                 state: Arc::new(state.clone()),
@@ -292,28 +292,9 @@ fn changes_for_many_agents_are_collected_in_rounds() {
 }
 
 #[test]
-fn the_second_node_subnet_needs_upgraded_managers() {
-    let mut state = with_nodes(4_094, 5);
-    assert_eq!(apply(&mut state, vec![node(4_095, 5)]).refused.len(), 1);
-    let Node {
-        mut description,
-        kind,
-        address,
-        ..
-    } = Node::clone(state.node(NodeId(1)).expect("it is valid"));
-    description.feature_level = FEATURE_LEVEL;
-    let (description, allowed) = (Box::new(description), state.allows_compression());
-    apply(
-        &mut state,
-        vec![Change::DescribeNode {
-            node: NodeId(1),
-            description,
-            kind,
-            address,
-        }],
-    );
-    assert_eq!((allowed, state.allows_compression()), (false, true));
-    assert_eq!(apply(&mut state, vec![node(4_095, 5)]).refused, []);
+fn further_nodes_get_addresses_from_a_second_subnet() {
+    let mut state = with_nodes(4_094);
+    assert_eq!(apply(&mut state, vec![node(4_095)]).refused, []);
     let addresses = [4_094, 4_095].map(|it| {
         state
             .overlay_node_address(NodeId(it))

@@ -11,6 +11,7 @@ mod dependencies;
 mod disconnect;
 mod failed_updates;
 mod failover;
+mod feature_levels;
 mod homes;
 mod hostile_nodes;
 mod image_requests;

@@ -5,7 +5,6 @@ use crate::new_cluster::cluster;
 use common::container::{ContainerNetwork, ContainerSpec};
 use common::network::{AddressPool, Attachment, NetworkSpec, Port, PortMode, Protocol};
 use common::node::{Node, NodeKind, NodeSpec, Role};
-use common::secret::Secret;
 use common::service::update::UpdateState;
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::stack::{PlannedAction, PlannedNetwork, StackSpec};
@@ -35,9 +34,7 @@ impl World {
             ids: IdGen::from_seed(1),
             version: 0,
         };
-        world.must(vec![Change::InitCluster(Box::new(cluster(Some(
-            Secret::new(vec![7; 32]),
-        ))))]);
+        world.must(vec![Change::InitCluster(Box::new(cluster()))]);
         let address_and_kind = (([192, 168, 1, 10], 7373).into(), NodeKind::Full);
         let mut node = Node::joining(
             NodeId(1),

@@ -17,6 +17,8 @@ use std::collections::BTreeSet;
 pub(crate) const MANAGERS: u64 = 3;
 /// It has all images and is never removed, so that every service can run somewhere.
 pub(crate) const STEADY_NODE: NodeId = NodeId(1);
+/// The machines run this version of skep or one of five imagined later ones, up to this level.
+pub(crate) const NEWEST_LEVEL: u32 = FEATURE_LEVEL + 5;
 const IMAGES: [&str; 3] = ["web:1", "db:1", "job:1"];
 /// Its containers exit right after the start.
 const BAD_IMAGE: &str = "bad:1";
@@ -33,7 +35,7 @@ pub(crate) fn create_cluster(world: &mut World, workers: u64) {
         changes.push(Change::AddNode(Box::new(node(id, role))));
         let mut images = all_images();
         images.retain(|_| id == STEADY_NODE || !world.one_in(4));
-        let feature_level = world.between(1, FEATURE_LEVEL.into()) as u32;
+        let feature_level = world.between(FEATURE_LEVEL.into(), NEWEST_LEVEL.into()) as u32;
         world
             .machines
             .insert(id, Machine::new(id, images, feature_level));
@@ -48,6 +50,15 @@ pub(crate) fn create_cluster(world: &mut World, workers: u64) {
     world.commit_unconditionally(changes);
     let all: Vec<NodeId> = world.machines.keys().copied().collect();
     all.into_iter().for_each(|id| agent::start(world, id));
+}
+
+/// The level that a change needs. The simulation pretends that the next version adds autolock.
+pub(crate) fn level_of(change: &Change) -> u32 {
+    if matches!(change, Change::SetUnlockKey { .. }) {
+        FEATURE_LEVEL + 1
+    } else {
+        FEATURE_LEVEL
+    }
 }
 
 /// The names of volumes, and the paths of bind mounts and devices.
@@ -104,8 +115,8 @@ fn cluster() -> Cluster {
         worker_secret: Secret::default(),
         manager_secret: Secret::default(),
         task_history: 2,
-        secrets_key: None,
-        peer_key: Some(Secret::new(vec![7; 32])),
+        secrets_key: Secret::default(),
+        peer_key: Secret::new(vec![7; 32]),
     }
 }
 

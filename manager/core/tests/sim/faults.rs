@@ -189,7 +189,7 @@ fn restart_agent(world: &mut World, id: NodeId) {
 
 fn upgrade(world: &mut World, id: NodeId) {
     world.trace_line(|| format!("{id} is upgraded"));
-    world.machine_mut(id).feature_level = common::cluster::FEATURE_LEVEL;
+    world.machine_mut(id).feature_level = bootstrap::NEWEST_LEVEL;
     restart_agent(world, id);
 }
 

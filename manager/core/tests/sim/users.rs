@@ -370,7 +370,8 @@ pub(crate) fn use_newer_feature(world: &mut World) {
     // Real managers become voters only after they have connected.
     let state = world.log.state();
     let has_connected = |it: &NodeId| state.node(*it).is_some_and(|it| it.has_connected());
-    if world.managers.iter().all(has_connected) && state.nodes_too_old_for(&change).is_none() {
+    let too_old = state.nodes_below_level(bootstrap::level_of(&change), &change);
+    if world.managers.iter().all(has_connected) && too_old.is_none() {
         world.request(vec![change]);
     }
 }

@@ -5,7 +5,7 @@ use crate::raft::scan;
 use crate::raft::types::TypeConfig;
 use common::NodeId;
 use openraft::{Entry, EntryPayload, LogId};
-use runtime::codec::{CodecError, SealContext, SealKey};
+use runtime::codec::{CodecError, SealContext};
 use runtime::store::{KeyRange, Record, Store, StoreError, Tree, VALUE_BYTES_MAX, Write};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -36,12 +36,8 @@ pub(super) fn encode(
     writes: &mut Vec<Write>,
 ) -> Result<usize, StoreError> {
     let index = entry.log_id.index;
-    let encode = if store.may_compress() {
-        SealKey::encode_compressed
-    } else {
-        SealKey::encode
-    };
-    let sealed = encode(store.key(), seal_context(&index.to_be_bytes()), entry)?;
+    let key = index.to_be_bytes();
+    let sealed = store.key().encode_compressed(seal_context(&key), entry)?;
     let pieces = sealed.chunks(PIECE_BYTES_MAX);
     let count = u16::try_from(pieces.len()).map_err(|_| CodecError::Unwritable {
         detail: format!("log entry {index} has {} bytes", sealed.len()),

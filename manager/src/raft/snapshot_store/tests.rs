@@ -29,11 +29,19 @@ fn data(bytes: usize) -> Vec<u8> {
     (0..bytes).map(|it| it.to_le_bytes()[0]).collect()
 }
 
+/// Random data, which compression does not make smaller.
+fn noise(bytes: usize) -> Vec<u8> {
+    let mut random = common::IdGen::from_seed(1);
+    let words = std::iter::repeat_with(|| random.below(u64::MAX));
+    // Like every encoded value, it does not begin with the mark of compressed data.
+    let all = [1].into_iter().chain(words.flat_map(u64::to_le_bytes));
+    all.take(bytes).collect()
+}
+
 #[tokio::test]
-async fn a_large_snapshot_is_compressed_once_that_is_allowed() {
+async fn a_large_snapshot_is_compressed() {
     let disk = FakeDisk::new();
     let (snapshots, thread) = open(&disk);
-    snapshots.store.allow_compression(true);
     snapshots
         .save(meta(1), &data(100 * PIECE_BYTES_MAX))
         .await
@@ -54,17 +62,17 @@ async fn a_snapshot_of_any_size_replaces_the_previous_one() {
     let one = PIECE_BYTES_MAX;
     let sizes = [0, 1, one - 1, one, one + 1, 500 * one, 2 * one];
     for (index, bytes) in (1..).zip(sizes) {
-        snapshots.save(meta(index), &data(bytes)).await.unwrap();
+        snapshots.save(meta(index), &noise(bytes)).await.unwrap();
         assert_eq!(
             snapshots.load().unwrap(),
-            Some((meta(index), data(bytes))),
+            Some((meta(index), noise(bytes))),
             "{bytes}"
         );
     }
     thread.stop().await.unwrap();
     assert_eq!(pieces(&disk), 3);
     let (snapshots, thread) = open(&disk.crashed(0, Loss::Tail));
-    assert_eq!(snapshots.load().unwrap(), Some((meta(7), data(2 * one))));
+    assert_eq!(snapshots.load().unwrap(), Some((meta(7), noise(2 * one))));
     thread.stop().await.unwrap();
 }
 
@@ -86,7 +94,7 @@ async fn an_incomplete_snapshot_is_ignored_and_deleted() {
     snapshots.save(meta(1), &data(10)).await.unwrap();
     // The power fails after the first group of pieces is synced.
     disk.fail_after(3, Fault::PowerCut);
-    snapshots.save(meta(2), &data(1 << 20)).await.unwrap_err();
+    snapshots.save(meta(2), &noise(1 << 20)).await.unwrap_err();
     assert!(pieces(&disk) > 100);
     thread.stop().await.unwrap();
     for (seed, loss) in (0..20).flat_map(|seed| [(seed, Loss::Tail), (seed, Loss::Any)]) {

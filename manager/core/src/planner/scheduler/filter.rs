@@ -101,7 +101,7 @@ pub(crate) fn check(
 /// Checks for free addresses without regard to the tasks that this plan places. If the plan needs
 /// too many, `apply` refuses some of its changes and the next plan places those tasks again.
 pub(crate) fn annotate_addresses(draft: &Draft<'_>, spec: &TaskSpec, candidates: &mut [Candidate]) {
-    if spec.networks.is_empty() || !draft.state.allocates_addresses() {
+    if spec.networks.is_empty() {
         return;
     }
     for candidate in candidates {

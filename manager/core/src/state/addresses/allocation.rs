@@ -17,7 +17,6 @@ pub struct NetworkAllocation {
     /// The block of the range for the services' virtual IPs.
     pub virtual_ips: Subnet,
     /// Addresses that skep must not allocate (`aux_addresses`).
-    #[serde(default)]
     pub taken: Vec<IpAddr>,
     /// The blocks for tasks that are assigned to a node.
     pub blocks: BTreeMap<Subnet, NodeId>,

@@ -20,7 +20,6 @@ impl State {
         let publishes_ports = spec.ports.iter().any(|it| it.mode == PortMode::Ingress);
         let is_external = |id: NetworkId| self.network(id).is_some_and(|it| !it.spec.internal);
         publishes_ports
-            && self.allocates_addresses()
             && spec.task.container.network == ContainerNetwork::Engine
             && !discoverable_networks(&spec.task).any(|(id, _)| is_external(id))
     }
@@ -31,7 +30,7 @@ impl State {
         let mut spec = spec.clone();
         let exists = |it: &Attachment| it.network.is_some_and(|it| self.network(it).is_some());
         let attachment = spec.task.networks.get(INGRESS);
-        if !self.allocates_addresses() || attachment.is_none_or(exists) {
+        if attachment.is_none_or(exists) {
             return Ok(spec);
         }
         let id = match self.network_named(INGRESS) {

@@ -8,7 +8,6 @@ use super::allocation::nth;
 use super::subnets::second_node_subnet;
 use super::{Allocated, AllocationError, overlay_node_subnet};
 use crate::state::State;
-use crate::state::feature_level::SECOND_NODE_SUBNET_LEVEL;
 use common::network::Subnet;
 use common::{NetworkId, NodeId};
 use std::collections::BTreeSet;
@@ -52,8 +51,7 @@ impl State {
             .find(is_free)
             .or_else(|| {
                 let is_usable = self.used_second_node_subnet().is_some()
-                    || self.has_feature_level(SECOND_NODE_SUBNET_LEVEL)
-                        && !self.is_allocated(second_node_subnet());
+                    || !self.is_allocated(second_node_subnet());
                 is_usable.then(|| OF_SECOND_SUBNET.clone().find(is_free))?
             });
         let number = next.ok_or_else(|| {

@@ -18,9 +18,6 @@ const PORT_LAST: u16 = 32_767;
 impl State {
     /// Keeps the service's existing addresses and ports as long as it still needs them.
     pub(crate) fn allocate_endpoint(&self, service: &mut Service) -> Allocated<()> {
-        if !self.allocates_addresses() {
-            return Ok(());
-        }
         self.check_fixed_addresses(service)?;
         let virtual_ips = self.virtual_ips_for(service)?;
         let ports = self.ports_for(service)?;

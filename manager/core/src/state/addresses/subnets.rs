@@ -62,8 +62,7 @@ impl State {
                     overlay_node_subnet()
                 )));
             }
-            // Before address allocation, two versions of a stack network could have the same
-            // subnet.
+            // No network has the subnet, but the addresses of further nodes may be in it.
             Some(pool) if self.is_allocated(pool.subnet) => {
                 return Err(no_subnet(spec.name.as_str()));
             }
@@ -106,7 +105,7 @@ impl State {
         // One node with routes to all private addresses must not prevent every new network.
         let least_routed = || unused.clone().min_by_key(routed_on);
         let free = unused.clone().find(|it| routed_on(it) == 0);
-        let free = free.or_else(|| self.has_feature_level(3).then(least_routed).flatten());
+        let free = free.or_else(least_routed);
         free.ok_or_else(|| {
             let name = &spec.name;
             AllocationError(format!(

@@ -42,9 +42,6 @@ impl State {
     }
 
     fn find_addresses(&self, spec: &TaskSpec, node: NodeId) -> Allocated<Vec<FreeAddress>> {
-        if spec.networks.is_empty() || !self.allocates_addresses() {
-            return Ok(Vec::new());
-        }
         attachments(spec)
             .map(|(id, it)| self.find_address(id, it, node))
             .collect()

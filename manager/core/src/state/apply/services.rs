@@ -1,7 +1,6 @@
 //! Applies changes to services: specs, the history of previous specs, and updates.
 
 use crate::state::change::{Conflict, Event, Outcome};
-use crate::state::feature_level::FAILED_VERSIONS_LEVEL;
 use crate::state::{REPLICAS_MAX, State};
 use crate::state::{autoscaling, image_updates, schedule};
 use common::service::update::{Update, UpdateFailure, UpdateState};
@@ -170,10 +169,7 @@ impl State {
                 renewed: since,
                 ..
             } = service;
-            let (spec, has_failed) = (
-                Arc::new(old),
-                has_failed && self.has_feature_level(FAILED_VERSIONS_LEVEL),
-            );
+            let spec = Arc::new(old);
             let of_same_update = service
                 .history
                 .iter_mut()

@@ -4,8 +4,7 @@ use common::cluster::{CertificateAuthority, Cluster};
 use common::secret::Secret;
 use common::{ClusterId, Stamp, Version};
 
-/// With a key, the cluster allocates addresses. Earlier versions of skep created clusters without.
-pub(crate) fn cluster(peer_key: Option<Secret>) -> Cluster {
+pub(crate) fn cluster() -> Cluster {
     Cluster {
         id: ClusterId(1),
         version: Version(0),
@@ -17,7 +16,7 @@ pub(crate) fn cluster(peer_key: Option<Secret>) -> Cluster {
         worker_secret: Secret::default(),
         manager_secret: Secret::default(),
         task_history: 0,
-        secrets_key: None,
-        peer_key,
+        secrets_key: Secret::new(vec![1; 32]),
+        peer_key: Secret::new(vec![7; 32]),
     }
 }

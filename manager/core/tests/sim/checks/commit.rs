@@ -1,6 +1,7 @@
 //! Checks after every commit.
 
 use super::{Rule, Violation};
+use crate::bootstrap;
 use crate::invariants;
 use crate::log::Log;
 use crate::machine::Machine;
@@ -8,7 +9,7 @@ use crate::world::World;
 use common::NodeId;
 use common::task::{Task, TaskState};
 use manager_core::state::State;
-use manager_core::state::change::{Batch, Change};
+use manager_core::state::change::Batch;
 use std::collections::BTreeMap;
 
 pub(crate) fn violations(
@@ -50,12 +51,7 @@ pub(crate) fn violations(
 
 /// An older manager would stop at a change that it cannot decode.
 pub(crate) fn unsupported_changes(world: &World, batch: &Batch) -> Option<Violation> {
-    let uses = |is_new: fn(&Change) -> bool| batch.changes.iter().any(is_new);
-    let needed = if uses(|it| matches!(it, Change::SetUnlockKey { .. })) {
-        2
-    } else {
-        u32::from(uses(|it| matches!(it, Change::SetPeerKey { .. })))
-    };
+    let needed = batch.changes.iter().map(bootstrap::level_of).max()?;
     let old = world
         .managers
         .iter()

@@ -2,10 +2,7 @@
 
 use super::*;
 use crate::raft::types::Peer;
-use common::container::{
-    Access, BindMount, ContainerSpec, Mount, MountSource, TmpfsMount, VolumeMount,
-};
-use common::service::{Mode, ServiceSpec, TaskSpec};
+use common::container::ContainerSpec;
 use openraft::Membership;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -63,50 +60,6 @@ fn the_log_format_is_stable() {
         durable_end: 3,
     };
     check("log-bounds-1.bin", &bounds);
-}
-
-/// A service spec with only the container fields of the first version.
-fn old_spec() -> ServiceSpec {
-    let mount = |target: &str, source| Mount {
-        target: target.to_owned(),
-        access: Access::ReadOnly,
-        source,
-    };
-    let volume = VolumeMount {
-        name: Some("data".to_owned()),
-        options: [("type".to_owned(), "nfs".to_owned())].into(),
-        ..VolumeMount::default()
-    };
-    let tmpfs = TmpfsMount {
-        size_bytes: Some(9),
-        ..TmpfsMount::default()
-    };
-    let container = ContainerSpec {
-        entrypoint: None,
-        args: Some(vec!["sleep".to_owned(), "60".to_owned()]),
-        init: Some(true),
-        mounts: vec![
-            mount("/b", MountSource::Bind(BindMount::of_path("/srv"))),
-            mount("/v", MountSource::Volume(volume)),
-            mount("/t", MountSource::Tmpfs(tmpfs)),
-        ],
-        ..ContainerSpec::of_image("redis:7".parse().unwrap())
-    };
-    ServiceSpec::new(
-        "web".parse().unwrap(),
-        Mode::Global,
-        TaskSpec::of_container(container),
-    )
-}
-
-#[test]
-fn service_specs_of_earlier_versions_are_readable() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/service-1.bin");
-    let golden = std::fs::read(path).unwrap();
-    assert_eq!(
-        runtime::codec::decode::<ServiceSpec>(&golden).unwrap(),
-        old_spec()
-    );
 }
 
 #[test]
