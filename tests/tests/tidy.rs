@@ -83,7 +83,7 @@ const CLOCK: &[&str] = &["common/runtime/src/clock.rs"];
 const CONVERSIONS: &[&str] = &[
     "proto/src/convert/",
     "manager/src/grpc/",
-    "manager/cli/src/",
+    "manager/client/src/views.rs",
 ];
 const SUPERVISOR: &[&str] = &["common/runtime/src/supervisor.rs"];
 

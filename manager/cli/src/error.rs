@@ -1,36 +1,27 @@
 //! Errors of commands, and their exit codes.
 
-use runtime::net::ConnectError;
-use std::{error::Error, io, path::Path, process::ExitCode};
-use tonic::{Code, Status};
+use client::ErrorKind;
+use proto::convert::Malformed;
+use std::io;
+use std::path::Path;
+use std::process::ExitCode;
+use tonic::Status;
 
 const FAILURE: u8 = 1;
 const USAGE_ERROR: u8 = 2;
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum CliError {
+pub(crate) enum CliError {
+    /// The user's command is wrong.
     #[error("{0}")]
     Usage(String),
     #[error("{0}")]
     Failed(String),
-    /// A job failed; the command exits with the exit code of the job's process.
-    #[error("{reason}")]
-    Job { reason: String, code: u8 },
     /// A process in a task has failed, and has printed why.
     #[error("the command exited with {0}")]
     Process(u8),
     #[error(transparent)]
-    NoConnection(#[from] ConnectError),
-    /// SSH has not reached the daemon.
-    #[error("{0}")]
-    NoTunnel(String),
-    #[error("{}", describe(.0))]
-    Refused(#[from] Status),
-    #[error(
-        "invalid response from the daemon ({0}): compare the versions of client and daemon with \
-         `skep version`"
-    )]
-    Malformed(#[from] proto::convert::Malformed),
+    Client(#[from] client::Error),
     /// The reader closed the pipe, as `head` does. This is not a failure.
     #[error("the output was closed")]
     OutputClosed,
@@ -38,22 +29,33 @@ pub(super) enum CliError {
     Daemon(anyhow::Error),
 }
 
+impl From<Status> for CliError {
+    fn from(status: Status) -> CliError {
+        CliError::Client(status.into())
+    }
+}
+
+impl From<Malformed> for CliError {
+    fn from(error: Malformed) -> CliError {
+        CliError::Client(error.into())
+    }
+}
+
 impl CliError {
-    pub(super) fn unreadable(path: &Path, error: &io::Error) -> CliError {
-        CliError::Failed(format!("cannot read {}: {error}", path.display()))
+    pub(crate) fn failed(reason: impl ToString) -> CliError {
+        CliError::Failed(reason.to_string())
     }
 
-    pub(super) fn of_job(reason: String, exit_code: Option<i64>) -> CliError {
-        match exit_code
-            .and_then(|it| u8::try_from(it).ok())
-            .filter(|it| *it != 0)
-        {
-            Some(code) => CliError::Job { reason, code },
-            None => CliError::Failed(reason),
-        }
+    pub(crate) fn usage(reason: impl ToString) -> CliError {
+        CliError::Usage(reason.to_string())
     }
 
-    pub(super) fn of_process(exit_code: i32) -> Result<(), CliError> {
+    pub(crate) fn unreadable(path: impl AsRef<Path>, error: io::Error) -> CliError {
+        client::Error::unreadable(path.as_ref(), error).into()
+    }
+
+    /// Makes the exit code of a process that of the command.
+    pub(crate) fn of_process(exit_code: i32) -> Result<(), CliError> {
         match u8::try_from(exit_code).unwrap_or(FAILURE) {
             0 => Ok(()),
             code => Err(CliError::Process(code)),
@@ -61,53 +63,35 @@ impl CliError {
     }
 
     /// Whether a manager or the daemon may have failed, so that another attempt can succeed.
-    pub(super) fn is_lost_connection(&self) -> bool {
-        match self {
-            CliError::NoConnection(_) | CliError::NoTunnel(_) => true,
-            CliError::Refused(status) => match status.code() {
-                Code::Unavailable | Code::Unknown | Code::Cancelled => true,
-                Code::Internal => status.source().is_some(),
-                _ => false,
-            },
-            CliError::Usage(_)
-            | CliError::Failed(_)
-            | CliError::Job { .. }
-            | CliError::Process(_) => false,
-            CliError::Malformed(_) | CliError::OutputClosed | CliError::Daemon(_) => false,
-        }
+    pub(crate) fn is_lost_connection(&self) -> bool {
+        matches!(self, CliError::Client(error) if error.is_lost_connection())
     }
 
-    pub(super) fn exit_code(&self) -> ExitCode {
-        ExitCode::from(match self {
+    pub(crate) fn is_not_found(&self) -> bool {
+        matches!(self, CliError::Client(error) if error.kind() == ErrorKind::NotFound)
+    }
+
+    pub(crate) fn exit_code(&self) -> ExitCode {
+        let code = match self {
             CliError::OutputClosed => 0,
             CliError::Usage(_) => USAGE_ERROR,
-            CliError::Job { code, .. } | CliError::Process(code) => *code,
-            CliError::Refused(status) if status.code() == Code::InvalidArgument => USAGE_ERROR,
-            CliError::Failed(_) | CliError::NoConnection(_) | CliError::Refused(_) => FAILURE,
-            CliError::NoTunnel(_) | CliError::Malformed(_) | CliError::Daemon(_) => FAILURE,
-        })
+            CliError::Process(code) => *code,
+            CliError::Client(client::Error::NotConverged {
+                exit_code: Some(code),
+                ..
+            }) => of_failed_job(*code),
+            CliError::Client(error) if error.kind() == ErrorKind::Invalid => USAGE_ERROR,
+            CliError::Client(_) | CliError::Failed(_) | CliError::Daemon(_) => FAILURE,
+        };
+        ExitCode::from(code)
     }
 }
 
-fn innermost(error: &(dyn Error + 'static)) -> String {
-    let causes = std::iter::successors(Some(error), |it: &&(dyn Error + 'static)| (*it).source());
-    causes.last().map(ToString::to_string).unwrap_or_default()
-}
-
-/// The server's message if there is one: it has the cause and the remedy.
-fn describe(status: &Status) -> String {
-    if let Some(source) = status.source() {
-        return format!(
-            "lost the connection to the skep daemon: {}",
-            innermost(source)
-        );
-    }
-    match (status.code(), status.message()) {
-        (Code::Unimplemented, "") => "the local daemon does not support this command: run it on a \
-             manager, or restart the daemon if skep was upgraded"
-            .to_owned(),
-        (code, "") => format!("the daemon rejected the request without a message: {code}"),
-        (_, message) => message.to_owned(),
+/// The command exits with the code of the job's process, but never with that of a success.
+fn of_failed_job(exit_code: i64) -> u8 {
+    match u8::try_from(exit_code) {
+        Ok(0) | Err(_) => FAILURE,
+        Ok(code) => code,
     }
 }
 
@@ -117,13 +101,13 @@ mod tests {
 
     #[test]
     fn usage_errors_exit_with_2() {
-        let usage = CliError::Refused(Status::invalid_argument("x"));
+        let usage = CliError::from(Status::invalid_argument("x"));
         assert_eq!(usage.exit_code(), ExitCode::from(2));
         assert_eq!(
-            CliError::Refused(Status::not_found("x")).exit_code(),
+            CliError::from(Status::not_found("x")).exit_code(),
             ExitCode::from(1)
         );
-        assert_eq!(CliError::Refused(Status::not_found("x")).to_string(), "x");
+        assert_eq!(CliError::from(Status::not_found("x")).to_string(), "x");
         assert_eq!(CliError::OutputClosed.exit_code(), ExitCode::SUCCESS);
     }
 }

@@ -8,14 +8,14 @@
 //! - `render` turns answers into tables, pages and JSON.
 //! - `terminal` prints, asks questions and shows progress.
 //! - `commands` has a module for each group of commands.
+//!
+//! The crate `client` talks to the cluster, and the managers make all decisions.
 
 mod args;
 mod commands;
 mod error;
 mod render;
-mod target;
 mod terminal;
-mod views;
 
 use error::CliError;
 use runtime::command_line::{DaemonOptions, parse_command};

@@ -4,9 +4,9 @@ use crate::args::choices::choice;
 use crate::args::format::ListFormat;
 use crate::error::CliError;
 use crate::render::alerts;
-use crate::target::{Target, warn_if_stale};
 use crate::terminal::out;
 use clap::Subcommand;
+use client::Client;
 use common::Name;
 use common::cluster::alert::ReceiverKind;
 use proto::v1;
@@ -50,72 +50,61 @@ Examples:
     },
 }
 
-pub(super) async fn run(target: &Target, command: AlertCommand) -> Result<(), CliError> {
-    let mut control = target.control().await?;
+pub(super) async fn run(client: &Client, command: AlertCommand) -> Result<(), CliError> {
+    let mut control = client.control().await?;
+
     match command {
         AlertCommand::Add { name, kind, url } => {
-            let url = if url == "-" {
-                std::io::read_to_string(std::io::stdin())
-            } else {
-                Ok(url)
-            };
-            let url = url
-                .map_err(|it| CliError::unreadable("-".as_ref(), &it))?
-                .trim()
-                .to_owned();
+            let url = if url == "-" { out::read_input()? } else { url };
             let name = name.map_or(kind.to_string(), |it| it.to_string());
-            let kind = v1::ReceiverKind::from(kind).into();
-            control
-                .add_receiver(v1::AddReceiverRequest {
-                    name: name.clone(),
-                    kind,
-                    url,
-                })
-                .await?;
+
+            let request = v1::AddReceiverRequest {
+                name: name.clone(),
+                kind: v1::ReceiverKind::from(kind).into(),
+                url: url.trim().to_owned(),
+            };
+            control.add_receiver(request).await?;
             out::line(&format!(
                 "Added {name}. To send a message now: skep alert test {name}"
             ))
         }
         AlertCommand::Ls { format } => {
-            let receivers = warn_if_stale(control.list_receivers(v1::Empty {}).await?).receivers;
-            out::write(alerts::receivers(&receivers).render(&format)?)
+            let answer = client.read(control.list_receivers(v1::Empty {}).await?);
+            out::write(alerts::receivers(&answer.receivers).render(&format)?)
         }
         AlertCommand::Rm { names } => {
-            control
-                .remove_receivers(v1::ReceiverNames {
-                    names: names.clone(),
-                })
-                .await?;
-            out::lines(names.iter())
+            let request = v1::ReceiverNames {
+                names: names.clone(),
+            };
+            control.remove_receivers(request).await?;
+            out::lines(&names)
         }
         AlertCommand::Test { names } => {
-            let tested = control
-                .test_receivers(v1::ReceiverNames { names })
-                .await?
-                .into_inner();
-            report(&tested.receivers)
+            let tested = control.test_receivers(v1::ReceiverNames { names }).await?;
+            report(&tested.into_inner().receivers)
         }
     }
 }
 
 fn report(tested: &[v1::ReceiverView]) -> Result<(), CliError> {
     if tested.is_empty() {
-        return Err(CliError::Failed(
-            "there is no receiver: see `skep alert add --help`".to_owned(),
+        return Err(CliError::failed(
+            "there is no receiver: see `skep alert add --help`",
         ));
     }
-    let (good, bad): (Vec<_>, Vec<_>) = tested.iter().partition(|it| it.failure.is_empty());
-    out::lines(
-        good.iter()
-            .map(|it| format!("{}: delivered to {}", it.name, it.host)),
-    )?;
-    let failures: Vec<_> = bad
-        .iter()
-        .map(|it| format!("{}: {}", it.name, it.failure))
-        .collect();
-    if bad.is_empty() {
-        Ok(())
-    } else {
-        Err(CliError::Failed(failures.join("; ")))
+
+    let mut failures = Vec::new();
+    for receiver in tested {
+        let name = &receiver.name;
+        if receiver.failure.is_empty() {
+            out::line(&format!("{name}: delivered to {}", receiver.host))?;
+        } else {
+            failures.push(format!("{name}: {}", receiver.failure));
+        }
     }
+
+    if !failures.is_empty() {
+        return Err(CliError::Failed(failures.join("; ")));
+    }
+    Ok(())
 }

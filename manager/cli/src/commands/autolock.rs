@@ -2,11 +2,12 @@
 
 use crate::args::choices::{Words, choice};
 use crate::error::CliError;
-use crate::target::{Target, warn_if_stale};
 use crate::terminal::out;
 use clap::Subcommand;
+use client::Client;
 use console::Term;
-use proto::v1::{self, autolock_request::Action};
+use proto::v1;
+use proto::v1::autolock_request::Action;
 use std::io::{self, IsTerminal as _};
 
 const SETTINGS: Words<Action> = &[("on", Action::Enable), ("off", Action::Disable)];
@@ -40,36 +41,39 @@ Examples:
     },
 }
 
-pub(super) async fn run(target: &Target, command: AutolockCommand) -> Result<(), CliError> {
+pub(super) async fn run(client: &Client, command: AutolockCommand) -> Result<(), CliError> {
     match command {
-        AutolockCommand::Autolock { setting } => set(target, setting).await,
-        AutolockCommand::Unlock => unlock(target).await,
+        AutolockCommand::Autolock { setting } => set(client, setting).await,
+        AutolockCommand::Unlock => unlock(client).await,
         AutolockCommand::UnlockKey { quiet, rotate } => {
             let action = if rotate {
                 Action::Rotate
             } else {
                 Action::Unspecified
             };
-            let off = || CliError::Failed("autolock is off: run `skep autolock on`".to_owned());
-            let key = request(target, action).await?.ok_or_else(off)?;
-            out::line(&if quiet { key } else { instructions(&key) })
+            match request(client, action).await? {
+                Some(key) if quiet => out::line(&key),
+                Some(key) => out::line(&instructions(&key)),
+                None => Err(CliError::failed("autolock is off: run `skep autolock on`")),
+            }
         }
     }
 }
 
-pub(super) async fn set(target: &Target, action: Action) -> Result<(), CliError> {
-    match request(target, action).await? {
+pub(super) async fn set(client: &Client, action: Action) -> Result<(), CliError> {
+    match request(client, action).await? {
         Some(key) => out::line(&format!("Autolock is on. {}", instructions(&key))),
         None => out::line("Autolock is off."),
     }
 }
 
-/// Returns the unlock key after the action.
-async fn request(target: &Target, action: Action) -> Result<Option<String>, CliError> {
+/// Returns the unlock key after the action. `Action::Unspecified` only reads it.
+async fn request(client: &Client, action: Action) -> Result<Option<String>, CliError> {
     let request = v1::AutolockRequest {
         action: action.into(),
     };
-    let answer = warn_if_stale(target.control().await?.autolock(request).await?);
+    let answer = client.read(client.control().await?.autolock(request).await?);
+
     if action != Action::Unspecified && !answer.managers_down.is_empty() {
         out::warning(&format!(
             "these managers are down, and keep their previous unlock key or none until they are \
@@ -77,9 +81,9 @@ async fn request(target: &Target, action: Action) -> Result<Option<String>, CliE
             answer.managers_down.join(", ")
         ));
     }
-    Ok(answer
-        .unlock_key
-        .map(|it| String::from_utf8_lossy(&it).into_owned()))
+
+    let key = answer.unlock_key;
+    Ok(key.map(|it| String::from_utf8_lossy(&it).into_owned()))
 }
 
 fn instructions(key: &str) -> String {
@@ -90,11 +94,13 @@ fn instructions(key: &str) -> String {
     )
 }
 
-async fn unlock(target: &Target) -> Result<(), CliError> {
-    let mut local = target.local().await?;
-    if !local.status(v1::Empty {}).await?.into_inner().locked {
+async fn unlock(client: &Client) -> Result<(), CliError> {
+    let mut local = client.local().await?;
+    let status = local.status(v1::Empty {}).await?.into_inner();
+    if !status.locked {
         return out::line("This node is not locked.");
     }
+
     let key = if io::stdin().is_terminal() {
         out::ask(
             "Unlock key: ",
@@ -102,12 +108,12 @@ async fn unlock(target: &Target) -> Result<(), CliError> {
             "pass the key on standard input",
         )?
     } else {
-        io::read_to_string(io::stdin()).map_err(|it| CliError::unreadable("-".as_ref(), &it))?
+        out::read_input()?
     };
-    local
-        .unlock(v1::UnlockRequest {
-            unlock_key: key.trim().into(),
-        })
-        .await?;
+
+    let request = v1::UnlockRequest {
+        unlock_key: key.trim().into(),
+    };
+    local.unlock(request).await?;
     out::line("This manager is unlocked.")
 }

@@ -1,15 +1,17 @@
-//! `skep init`, `join`, `leave`, `join-token`, `netcheck` and `version`.
+//! `skep init`, `join`, `leave`, `join-token`, `status`, `netcheck` and `version`.
 
+use super::membership::Membership;
+use super::{autolock, recovery};
 use crate::args::address::parse_manager;
-use crate::args::choices::{AVAILABILITIES, ROLES, choice};
+use crate::args::choices::{ROLES, choice};
 use crate::args::format::Format;
 use crate::error::CliError;
-use crate::render::{cluster as render, netcheck as render_netcheck, status};
-use crate::target::{Address, Target, warn_if_stale};
+use crate::render::{cluster, netcheck, status};
 use crate::terminal::out;
-use clap::{Args, Subcommand};
-use common::node::{Availability, Role};
-use common::{Name, NodeId};
+use clap::Subcommand;
+use client::{Address, Client};
+use common::NodeId;
+use common::node::Role;
 use proto::v1;
 
 /// Changes this machine's membership. `skep swarm …` accepts the same commands.
@@ -74,62 +76,13 @@ Examples:
     },
 }
 
-/// This machine as a member of the cluster.
-#[derive(Debug, Args)]
-pub(super) struct Membership {
-    /// Address at which other nodes reach this one, as IP or IP:PORT [default: detected]
-    #[arg(
-        long,
-        value_name = "ADDRESS",
-        default_value = "",
-        hide_default_value = true
-    )]
-    advertise_addr: String,
-    /// Address that this node listens on (managers only) [default: all interfaces, on the same port
-    /// as --advertise-addr]
-    #[arg(
-        long,
-        value_name = "ADDRESS",
-        default_value = "",
-        hide_default_value = true
-    )]
-    listen_addr: String,
-    /// Availability of the node: active, pause (no new tasks) or drain (no tasks)
-    #[arg(long, default_value = "active", value_parser = choice(AVAILABILITIES))]
-    availability: Availability,
-    #[command(flatten)]
-    unsupported: crate::args::unsupported_flags::UnsupportedClusterFlags,
-    /// Name of the node [default: the host name]
-    #[arg(long)]
-    name: Option<Name>,
-}
-
-impl Membership {
-    pub(super) fn init_request(self) -> v1::InitRequest {
-        let Membership {
-            advertise_addr,
-            listen_addr,
-            availability,
-            name,
-            ..
-        } = self;
-        let name = name.map(|it| it.to_string()).unwrap_or_default();
-        let availability = v1::Availability::from(availability).into();
-        v1::InitRequest {
-            advertise_addr,
-            listen_addr,
-            name,
-            availability,
-        }
-    }
-}
-
-pub(super) async fn run(target: &Target, command: ClusterCommand) -> Result<(), CliError> {
-    if let Address::Ssh(destination) = target.address()
+pub(super) async fn run(client: &Client, command: ClusterCommand) -> Result<(), CliError> {
+    if let Address::Ssh(destination) = client.address()
         && !matches!(command, ClusterCommand::JoinToken { .. })
     {
         out::note(&format!("This command acts on {destination}."));
     }
+
     match command {
         ClusterCommand::Init {
             membership,
@@ -138,30 +91,22 @@ pub(super) async fn run(target: &Target, command: ClusterCommand) -> Result<(), 
             yes,
             ..
         } => {
-            let init = Some(membership.init_request());
             let request = v1::RecoverRequest {
-                init,
+                init: Some(membership.init_request()),
                 before_entry,
                 ..Default::default()
             };
-            super::recovery::recover(target, request, yes).await
+            recovery::recover(client, request, yes).await
         }
         ClusterCommand::Init {
             membership,
             autolock,
             ..
         } => {
-            let request = membership.init_request();
-            let answer = warn_if_stale(target.local().await?.init(request).await?);
-            let node = NodeId(answer.node).to_string();
-            out::write(render::initialized(
-                &node,
-                &answer.worker_token,
-                &answer.address,
-            ))?;
+            init(client, membership).await?;
             if autolock {
                 out::line("")?;
-                super::autolock::set(target, v1::autolock_request::Action::Enable).await?;
+                autolock::set(client, v1::autolock_request::Action::Enable).await?;
             }
             Ok(())
         }
@@ -170,27 +115,15 @@ pub(super) async fn run(target: &Target, command: ClusterCommand) -> Result<(), 
             membership,
             manager,
         } => {
-            let request = v1::LocalJoinRequest {
-                replace_state: false,
-                token,
-                manager,
-                advertise_addr: membership.advertise_addr,
-                listen_addr: membership.listen_addr,
-                name: membership.name.map(|it| it.to_string()).unwrap_or_default(),
-                availability: v1::Availability::from(membership.availability).into(),
-            };
-            let answer = warn_if_stale(target.local().await?.join(request).await?);
+            let request = membership.join_request(token, manager);
+            let answer = client.read(client.local().await?.join(request).await?);
+
             let role = Role::try_from(answer.role())?;
-            out::write(render::joined(role, &answer.name))
+            out::write(cluster::joined(role, &answer.name))
         }
         ClusterCommand::Leave { force } => {
-            warn_if_stale(
-                target
-                    .local()
-                    .await?
-                    .leave(v1::LeaveRequest { force })
-                    .await?,
-            );
+            let request = v1::LeaveRequest { force };
+            client.read(client.local().await?.leave(request).await?);
             out::line("Node left the cluster.")
         }
         ClusterCommand::JoinToken {
@@ -202,14 +135,15 @@ pub(super) async fn run(target: &Target, command: ClusterCommand) -> Result<(), 
                 role: v1::Role::from(role).into(),
                 rotate,
             };
-            let answer = warn_if_stale(target.control().await?.get_join_token(request).await?);
+            let answer = client.read(client.control().await?.get_join_token(request).await?);
+
             if quiet {
                 return out::line(&answer.token);
             }
             if rotate {
-                out::write(render::rotated(role))?;
+                out::write(cluster::rotated(role))?;
             }
-            out::write(render::join_instructions(
+            out::write(cluster::join_instructions(
                 role,
                 &answer.token,
                 &answer.address,
@@ -218,43 +152,59 @@ pub(super) async fn run(target: &Target, command: ClusterCommand) -> Result<(), 
     }
 }
 
-/// Tests the connections between nodes.
-pub(super) async fn netcheck(target: &Target, added: bool, format: Format) -> Result<(), CliError> {
-    let answer = warn_if_stale(target.control().await?.check_networks(v1::Empty {}).await?);
-    out::write(render_netcheck::connectivity(&answer, format, added))?;
+async fn init(client: &Client, membership: Membership) -> Result<(), CliError> {
+    let request = membership.init_request();
+    let answer = client.read(client.local().await?.init(request).await?);
 
-    let (services, _) = super::service::find(target, v1::ListServicesRequest::default()).await?;
-    if let Some(note) = render_netcheck::open_ports(services.iter().map(|it| &it.service)) {
-        out::note(&note);
-    }
-
-    let problems = render_netcheck::problems(&answer);
-    if problems.is_empty() {
-        return Ok(());
-    }
-    problems.iter().for_each(|it| out::warning(it));
-    Err(CliError::Failed(
-        "some connections between nodes are blocked".to_owned(),
+    let node = NodeId(answer.node).to_string();
+    out::write(cluster::initialized(
+        &node,
+        &answer.worker_token,
+        &answer.address,
     ))
 }
 
-pub(super) async fn status(target: &Target, format: Format) -> Result<(), CliError> {
-    let status = warn_if_stale(target.control().await?.list_problems(v1::Empty {}).await?);
+/// Tests the connections between nodes.
+pub(super) async fn netcheck(client: &Client, added: bool, format: Format) -> Result<(), CliError> {
+    let answer = client.read(client.control().await?.check_networks(v1::Empty {}).await?);
+    out::write(netcheck::connectivity(&answer, format, added))?;
+
+    let services = client.services().await?.value;
+    if let Some(note) = netcheck::open_ports(services.iter().map(|it| &it.service)) {
+        out::note(&note);
+    }
+
+    let problems = netcheck::problems(&answer);
+    if problems.is_empty() {
+        return Ok(());
+    }
+    out::warnings(&problems);
+    Err(CliError::failed(
+        "some connections between nodes are blocked",
+    ))
+}
+
+pub(super) async fn status(client: &Client, format: Format) -> Result<(), CliError> {
+    let status = client.problems().await?;
     out::write(status::page(&status, format, out::columns()))
 }
 
 /// Prints the client's version, and the daemon's if it is running: after an upgrade they may
 /// differ.
-pub(super) async fn version(target: &Target, format: Format) -> Result<(), CliError> {
-    let daemon = match target.local().await {
-        Ok(mut local) => local.status(v1::Empty {}).await.map_err(CliError::from),
-        Err(error) => Err(error),
+pub(super) async fn version(client: &Client, format: Format) -> Result<(), CliError> {
+    let daemon = match daemon_version(client).await {
+        Ok(version) => Some(version),
+        Err(error) => {
+            out::warning(&error.to_string());
+            None
+        }
     };
-    let daemon = daemon.inspect_err(|it| out::warning(&it.to_string())).ok();
-    let daemon = daemon.map(|it| warn_if_stale(it).program_version);
-    out::write(render::versions(
-        env!("CARGO_PKG_VERSION"),
-        daemon.as_deref(),
-        format,
-    ))
+
+    let own = env!("CARGO_PKG_VERSION");
+    out::write(cluster::versions(own, daemon.as_deref(), format))
+}
+
+async fn daemon_version(client: &Client) -> Result<String, CliError> {
+    let response = client.local().await?.status(v1::Empty {}).await?;
+    Ok(client.read(response).program_version)
 }

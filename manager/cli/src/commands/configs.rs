@@ -5,20 +5,14 @@ use crate::args::objects::{Inspect, Ls, Names};
 use crate::args::pairs::parse_label;
 use crate::error::CliError;
 use crate::render::configs;
-use crate::target::{Target, warn_if_stale};
 use crate::terminal::out;
-use crate::views::convert_all;
 use clap::Subcommand;
-use common::config::{ConfigKind, NewConfig};
-use common::formats::units::display_bytes;
-use common::{ConfigId, Name, Stamp};
-use proto::convert::{ConfigView, read_secrets_key};
-use proto::v1;
-use runtime::sealing::SecretsKey;
-use std::io::{self, Read};
+use client::Client;
+use client::configs::{ConfigHeader, read_content, read_file};
+use common::Name;
+use common::config::ConfigKind;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::{collections::BTreeMap, fs::File};
-use zeroize::Zeroizing;
 
 /// The help texts are those of `skep config`; `describe_secrets` replaces them for `skep secret`.
 #[derive(Debug, Subcommand)]
@@ -71,7 +65,7 @@ Examples:
 }
 
 pub(super) async fn run(
-    target: &Target,
+    client: &Client,
     kind: ConfigKind,
     command: ConfigCommand,
 ) -> Result<(), CliError> {
@@ -79,121 +73,53 @@ pub(super) async fn run(
         ConfigCommand::Create {
             labels, name, file, ..
         } => {
-            let plaintext = read(kind, &file)?;
-            let key = sealing_key(target).await?;
-            let labels = labels.into_iter().collect();
-            let new = new_config(&key, kind, (name, labels), &plaintext)?;
-            let request = v1::CreateConfigRequest::from(&new);
-            let answer = warn_if_stale(target.control().await?.create_config(request).await?);
-            out::line(&ConfigId(answer.id).to_string())
-        }
-        ConfigCommand::Ls(given) => {
-            let (mut found, now) = find(target, of_kind(kind)).await?;
-            let old = configs::superseded(&found);
-            found.retain(|it| configs::matches(it, &given.filters));
-            if given.quiet {
-                return out::lines(found.iter().map(|it| it.id));
-            }
-            out::write(configs::list(kind, (&found, &old), now).render(&given.format)?)
-        }
-        ConfigCommand::Inspect(given) => {
-            let configs = given.json.names;
-            let request = v1::ListConfigsRequest {
-                configs,
-                with_content: true,
-                ..of_kind(kind)
-            };
-            let (found, _) = find(target, request).await?;
-            if !given.pretty {
-                return out::write(configs::inspect(&found).render(&given.json.format)?);
-            }
-            let pages: Vec<String> = found.iter().map(configs::pretty).collect();
-            out::write(pages.join("\n"))
-        }
-        ConfigCommand::Rm(Names { names }) => {
-            let kind = v1::ConfigKind::from(kind).into();
-            let request = v1::RemoveConfigsRequest {
+            let header = ConfigHeader {
                 kind,
-                configs: names.clone(),
+                name,
+                labels: labels.into_iter().collect(),
             };
-            warn_if_stale(target.control().await?.remove_configs(request).await?);
-            out::lines(names.iter())
+            create(client, header, &file).await
+        }
+        ConfigCommand::Ls(given) => list(client, kind, &given).await,
+        ConfigCommand::Inspect(given) => inspect(client, kind, &given).await,
+        ConfigCommand::Rm(Names { names }) => {
+            client.remove_configs(kind, &names).await?;
+            out::lines(&names)
         }
     }
 }
 
-/// The key that encrypts secrets before they are sent. Managers store it, but never decrypt them.
-pub(super) async fn sealing_key(target: &Target) -> Result<SecretsKey, CliError> {
-    let answer = warn_if_stale(
-        target
-            .control()
-            .await?
-            .get_sealing_key(v1::Empty {})
-            .await?,
-    );
-    SecretsKey::new(&read_secrets_key(answer.key)?).map_err(|it| CliError::Failed(it.to_string()))
-}
-
-/// Encrypts the content if it is a secret.
-pub(super) fn new_config(
-    key: &SecretsKey,
-    kind: ConfigKind,
-    (name, labels): (Name, BTreeMap<String, String>),
-    plaintext: &[u8],
-) -> Result<NewConfig, CliError> {
-    let content = key.content(kind, &name, plaintext);
-    let content = content.map_err(|it| CliError::Failed(format!("{kind} {name}: {it}")))?;
-    Ok(NewConfig {
-        name,
-        labels,
-        stack: None,
-        digest: key.digest(plaintext),
-        content,
-    })
-}
-
-/// Reads into a buffer of the maximum size, which is wiped later. A growing buffer would leave
-/// copies in memory.
-pub(super) fn read(kind: ConfigKind, path: &Path) -> Result<Zeroizing<Vec<u8>>, CliError> {
-    let bytes_max = kind.bytes_max();
-    let mut content = Zeroizing::new(Vec::with_capacity(bytes_max + 2));
-    let source: Box<dyn Read> = if path == Path::new("-") {
-        Box::new(io::stdin().lock())
+async fn create(client: &Client, header: ConfigHeader, file: &Path) -> Result<(), CliError> {
+    let content = if file == Path::new("-") {
+        read_content(header.kind, io::stdin().lock(), file)?
     } else {
-        Box::new(File::open(path).map_err(|it| CliError::unreadable(path, &it))?)
+        read_file(header.kind, file)?
     };
-    let result = source.take(bytes_max as u64 + 1).read_to_end(&mut content);
-    result.map_err(|it| CliError::unreadable(path, &it))?;
-    if content.len() > bytes_max {
-        return Err(CliError::Usage(format!(
-            "{}: a {kind} is limited to {}: use a volume or an image for larger files",
-            path.display(),
-            display_bytes(bytes_max as u64)
-        )));
+
+    let id = client.create_config(header, &content).await?;
+    out::line(&id.to_string())
+}
+
+async fn list(client: &Client, kind: ConfigKind, given: &Ls<ConfigFilter>) -> Result<(), CliError> {
+    let answer = client.configs(kind).await?;
+    let mut found = answer.value;
+
+    // A version is old also if the filters hide the newer one.
+    let old = configs::superseded(&found);
+    found.retain(|it| configs::matches(it, &given.filters));
+
+    if given.quiet {
+        return out::lines(found.iter().map(|it| it.id));
     }
-    Ok(content)
+    out::write(configs::list(kind, (&found, &old), answer.now).render(&given.format)?)
 }
 
-/// Finds configs or secrets. Also returns the time of the response.
-async fn find(
-    target: &Target,
-    request: v1::ListConfigsRequest,
-) -> Result<(Vec<ConfigView>, Stamp), CliError> {
-    let answer = warn_if_stale(target.control().await?.list_configs(request).await?);
-    Ok((
-        convert_all(answer.configs)?,
-        answer.now.map(Stamp::from).unwrap_or_default(),
-    ))
-}
-
-fn of_kind(kind: ConfigKind) -> v1::ListConfigsRequest {
-    v1::ListConfigsRequest {
-        kind: v1::ConfigKind::from(kind).into(),
-        ..Default::default()
+async fn inspect(client: &Client, kind: ConfigKind, given: &Inspect) -> Result<(), CliError> {
+    let found = client.inspect_configs(kind, &given.json.names).await?.value;
+    if !given.pretty {
+        return out::write(configs::inspect(&found).render(&given.json.format)?);
     }
-}
 
-/// All configs or all secrets.
-pub(super) async fn list(target: &Target, kind: ConfigKind) -> Result<Vec<ConfigView>, CliError> {
-    Ok(find(target, of_kind(kind)).await?.0)
+    let pages: Vec<String> = found.iter().map(configs::pretty).collect();
+    out::write(pages.join("\n"))
 }

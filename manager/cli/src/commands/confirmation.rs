@@ -3,6 +3,7 @@
 use crate::error::CliError;
 use crate::terminal::out;
 use clap::Args;
+use client::Risks;
 
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub(super) struct ConfirmFlag {
@@ -15,20 +16,19 @@ impl ConfirmFlag {
     /// Sends a request. If the managers want a confirmation, gets it and sends the request again.
     pub(super) async fn send<T>(
         self,
-        request: impl AsyncFn(bool) -> Result<T, CliError>,
+        request: impl AsyncFn(Risks) -> Result<T, client::Error>,
     ) -> Result<T, CliError> {
         // Also with `--yes`, the first request is unconfirmed, so that the risks are printed.
-        match Box::pin(request(false)).await {
-            Err(CliError::Refused(status)) if status.code() == proto::NEEDS_CONFIRMATION => {
-                self.confirm(status.message().lines())?;
-                Box::pin(request(true)).await
-            }
-            answer => answer,
+        match Box::pin(request(Risks::Refuse)).await {
+            Err(client::Error::Unconfirmed { risks }) => self.confirm(&risks)?,
+            answer => return Ok(answer?),
         }
+
+        Ok(Box::pin(request(Risks::Accept)).await?)
     }
 
-    pub(super) fn confirm<'a>(self, risks: impl Iterator<Item = &'a str>) -> Result<(), CliError> {
-        risks.for_each(out::warning);
+    pub(super) fn confirm(self, risks: &[String]) -> Result<(), CliError> {
+        out::warnings(risks);
         out::confirm(self.yes)
     }
 }

@@ -3,16 +3,17 @@
 use crate::args::format::ListFormat;
 use crate::error::CliError;
 use crate::render::contexts::{self, ContextView};
-use crate::target::Address;
 use crate::terminal::out;
 use clap::Subcommand;
+use client::Address;
 use common::Name;
 use runtime::files::write_atomic;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::{env, fs, path::PathBuf};
+use std::path::PathBuf;
+use std::{env, fs, iter};
 
-/// The daemon on this machine.
+/// The context of the daemon on this machine. It is not stored.
 const DEFAULT: &str = "default";
 
 #[derive(Debug, Subcommand)]
@@ -53,21 +54,78 @@ pub(super) enum ContextCommand {
     },
 }
 
+/// The content of `contexts.json`.
 #[derive(Default, Serialize, Deserialize)]
 struct Contexts {
     current: Option<String>,
     hosts: BTreeMap<String, String>,
 }
 
-fn file() -> Option<PathBuf> {
-    let given = env::var_os("XDG_CONFIG_HOME")
-        .filter(|it| !it.is_empty())
-        .map(PathBuf::from);
-    Some(
-        given
-            .or_else(|| Some(env::home_dir()?.join(".config")))?
-            .join("skep/contexts.json"),
-    )
+/// Uses the first of `--context`, `--host`, `SKEP_HOST`, `SKEP_CONTEXT` and the current context.
+pub(super) fn address(context: Option<String>, host: Option<Address>) -> Result<Address, CliError> {
+    if context.is_none()
+        && let Some(host) = host
+    {
+        return Ok(host);
+    }
+
+    let contexts = Contexts::load()?;
+    contexts.address(&contexts.selected(context))
+}
+
+/// Fails unless the command talks to the context that `x-context` in a Compose file names.
+pub(super) fn require(name: &str, actual: &Address) -> Result<(), CliError> {
+    let remedy = match Contexts::load()?.address(name) {
+        Ok(wanted) if wanted == *actual => return Ok(()),
+        Ok(_) => format!("use `skep --context {name} stack …`"),
+        Err(_) => format!("create it with `skep context create {name} HOST`"),
+    };
+
+    Err(CliError::Failed(format!(
+        "the stack is meant for the context {name} (x-context), not for {actual}: {remedy}"
+    )))
+}
+
+pub(super) fn run(
+    context: Option<String>,
+    host: Option<Address>,
+    command: ContextCommand,
+) -> Result<(), CliError> {
+    let mut contexts = Contexts::load()?;
+
+    // As in Docker, a host takes the place of the default context.
+    let (selected, default_host) = match (context, host) {
+        (None, Some(host)) => (DEFAULT.to_owned(), host),
+        (context, _) => (contexts.selected(context), Address::default()),
+    };
+
+    let changed = match command {
+        ContextCommand::Show => return out::line(&selected),
+        ContextCommand::Ls { quiet, format } => {
+            let all = contexts.into_views(&selected, &default_host);
+            if quiet {
+                return out::lines(all.iter().map(|it| &it.name));
+            }
+            return out::write(contexts::list(&all).render(&format)?);
+        }
+        ContextCommand::Create { name, host } => {
+            contexts.create(name.as_str(), &host)?;
+            vec![name.to_string()]
+        }
+        ContextCommand::Use { name } => {
+            contexts.make_current(&name)?;
+            vec![name]
+        }
+        ContextCommand::Rm { force, names } => {
+            for name in &names {
+                contexts.remove(name, force)?;
+            }
+            names
+        }
+    };
+
+    contexts.save()?;
+    out::lines(changed)
 }
 
 impl Contexts {
@@ -75,16 +133,19 @@ impl Contexts {
         let Some(file) = file().filter(|it| it.exists()) else {
             return Ok(Contexts::default());
         };
-        let read = fs::read(&file).and_then(|it| Ok(serde_json::from_slice(&it)?));
-        read.map_err(|it| CliError::unreadable(&file, &it))
+
+        let text = fs::read(&file).map_err(|it| CliError::unreadable(&file, it))?;
+        serde_json::from_slice(&text).map_err(|it| CliError::unreadable(&file, it.into()))
     }
 
     fn save(&self) -> Result<(), CliError> {
-        let file = file().ok_or_else(|| CliError::Failed("HOME is not set".to_owned()))?;
+        let file = file().ok_or_else(|| CliError::failed("HOME is not set"))?;
+        let folder = file.parent().expect("it is in a directory");
         let text = serde_json::to_vec_pretty(self).expect("all keys are strings");
-        let folder = fs::create_dir_all(file.parent().expect("it is in a directory"));
-        let saved = folder.and_then(|()| write_atomic(&file, &text));
-        saved.map_err(|it| CliError::Failed(format!("cannot write {}: {it}", file.display())))
+
+        let failed = |error| CliError::Failed(format!("cannot write {}: {error}", file.display()));
+        fs::create_dir_all(folder).map_err(failed)?;
+        write_atomic(&file, &text).map_err(failed)
     }
 
     fn address(&self, name: &str) -> Result<Address, CliError> {
@@ -99,109 +160,75 @@ impl Contexts {
         }
     }
 
-    /// `given`: by `--context`.
-    fn selected(&self, given: Option<String>) -> String {
-        let variable = || env::var("SKEP_CONTEXT").ok().filter(|it| !it.is_empty());
-        given
-            .or_else(variable)
-            .or(self.current.clone())
+    /// Returns the name of the context to use. `flag` is the value of `--context`.
+    fn selected(&self, flag: Option<String>) -> String {
+        let variable = env::var("SKEP_CONTEXT").ok().filter(|it| !it.is_empty());
+        flag.or(variable)
+            .or_else(|| self.current.clone())
             .unwrap_or_else(|| DEFAULT.to_owned())
     }
-}
 
-/// The first of `--context`, `--host`, `SKEP_HOST`, `SKEP_CONTEXT` and the current context.
-pub(super) fn address(context: Option<String>, host: Option<Address>) -> Result<Address, CliError> {
-    if let Some(host) = host.filter(|_| context.is_none()) {
-        return Ok(host);
-    }
-    let contexts = Contexts::load()?;
-    contexts.address(&contexts.selected(context))
-}
-
-/// For `x-context` in a Compose file.
-pub(super) fn require(name: &str, actual: &Address) -> Result<(), CliError> {
-    let wanted = Contexts::load()?.address(name);
-    let remedy = match wanted {
-        Ok(wanted) if wanted == *actual => return Ok(()),
-        Ok(_) => format!("use `skep --context {name} stack …`"),
-        Err(_) => format!("create it with `skep context create {name} HOST`"),
-    };
-    Err(CliError::Failed(format!(
-        "the stack is meant for the context {name} (x-context), not for {actual}: {remedy}"
-    )))
-}
-
-pub(super) fn run(
-    given: Option<String>,
-    host: Option<Address>,
-    command: ContextCommand,
-) -> Result<(), CliError> {
-    let mut contexts = Contexts::load()?;
-    // As in Docker, a host takes the place of the default context.
-    let host = host.filter(|_| given.is_none());
-    let selected = if host.is_some() {
-        DEFAULT.to_owned()
-    } else {
-        contexts.selected(given)
-    };
-    let changed = match command {
-        ContextCommand::Show => return out::line(&selected),
-        ContextCommand::Ls { quiet, format } => {
-            let default = (DEFAULT.to_owned(), host.unwrap_or_default().to_string());
-            let all = std::iter::once(default).chain(contexts.hosts);
-            let all = all.map(|(name, host)| ContextView {
+    fn into_views(self, selected: &str, default_host: &Address) -> Vec<ContextView> {
+        let default = (DEFAULT.to_owned(), default_host.to_string());
+        iter::once(default)
+            .chain(self.hosts)
+            .map(|(name, host)| ContextView {
                 is_current: name == selected,
                 name,
                 host,
-            });
-            return match quiet {
-                true => out::lines(all.map(|it| it.name)),
-                false => out::write(contexts::list(&all.collect::<Vec<_>>()).render(&format)?),
-            };
+            })
+            .collect()
+    }
+
+    fn create(&mut self, name: &str, host: &Address) -> Result<(), CliError> {
+        if self.address(name).is_ok() {
+            return Err(CliError::Failed(format!(
+                "the context {name} already exists"
+            )));
         }
-        ContextCommand::Create { name, host } => {
-            if contexts.address(name.as_str()).is_ok() {
+
+        self.hosts.insert(name.to_owned(), host.to_string());
+        Ok(())
+    }
+
+    fn make_current(&mut self, name: &str) -> Result<(), CliError> {
+        self.address(name)?;
+
+        for variable in ["SKEP_HOST", "SKEP_CONTEXT"] {
+            if env::var_os(variable).is_some() {
+                out::warning(&format!(
+                    "{variable} is set, and overrides the current context"
+                ));
+            }
+        }
+
+        self.current = Some(name.to_owned());
+        Ok(())
+    }
+
+    fn remove(&mut self, name: &str, force: bool) -> Result<(), CliError> {
+        if self.hosts.remove(name).is_none() {
+            // Only the default context has an address without being stored.
+            self.address(name)?;
+            return Err(CliError::failed("the default context cannot be removed"));
+        }
+
+        if self.current.as_deref() == Some(name) {
+            if !force {
                 return Err(CliError::Failed(format!(
-                    "the context {name} already exists"
+                    "{name} is the current context: add --force"
                 )));
             }
-            contexts.hosts.insert(name.to_string(), host.to_string());
-            vec![name.to_string()]
+            self.current = None;
         }
-        ContextCommand::Use { name } => {
-            contexts.address(&name)?;
-            for variable in ["SKEP_HOST", "SKEP_CONTEXT"] {
-                if env::var_os(variable).is_some() {
-                    out::warning(&format!(
-                        "{variable} is set, and overrides the current context"
-                    ));
-                }
-            }
-            contexts.current = Some(name.clone());
-            vec![name]
-        }
-        ContextCommand::Rm { force, names } => {
-            names
-                .iter()
-                .try_for_each(|it| remove(&mut contexts, it, force))?;
-            names
-        }
-    };
-    contexts.save()?;
-    out::lines(changed.iter())
+        Ok(())
+    }
 }
 
-fn remove(contexts: &mut Contexts, name: &str, force: bool) -> Result<(), CliError> {
-    if contexts.hosts.remove(name).is_none() {
-        contexts.address(name)?;
-        return Err(CliError::Failed(
-            "the default context cannot be removed".to_owned(),
-        ));
-    }
-    if contexts.current.take_if(|it| it == name).is_some() && !force {
-        return Err(CliError::Failed(format!(
-            "{name} is the current context: add --force"
-        )));
-    }
-    Ok(())
+fn file() -> Option<PathBuf> {
+    let folder = match env::var_os("XDG_CONFIG_HOME") {
+        Some(folder) if !folder.is_empty() => PathBuf::from(folder),
+        Some(_) | None => env::home_dir()?.join(".config"),
+    };
+    Some(folder.join("skep/contexts.json"))
 }

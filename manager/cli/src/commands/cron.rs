@@ -1,18 +1,13 @@
 //! `skep cron …`: jobs with a schedule.
 
-use super::progress::POLL_INTERVAL;
-use super::service::{find, find_one};
 use super::service_logs::{self, LogFlags};
 use crate::args::format::ListFormat;
 use crate::error::CliError;
-use crate::render;
-use crate::target::{Target, warn_if_stale};
+use crate::render::schedule;
 use crate::terminal::out;
-use crate::views::convert_all;
 use clap::Subcommand;
+use client::{Client, POLL_INTERVAL};
 use common::service::schedule::RunState;
-use common::status::TaskView;
-use proto::v1;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum CronCommand {
@@ -60,101 +55,89 @@ pub(super) enum CronCommand {
     },
 }
 
-pub(super) async fn run(target: &Target, command: CronCommand) -> Result<(), CliError> {
+pub(super) async fn run(client: &Client, command: CronCommand) -> Result<(), CliError> {
     match command {
         CronCommand::Ls { format } => {
-            let (found, now) = find(target, v1::ListServicesRequest::default()).await?;
-            out::write(
-                render::schedule::jobs(found.iter().map(|it| &it.service), now).render(&format)?,
-            )
+            let found = client.services().await?;
+            let services = found.value.iter().map(|it| &it.service);
+            out::write(schedule::jobs(services, found.now).render(&format)?)
         }
-        CronCommand::History { format, job } => {
-            let (found, now) = find_one(target, job.clone()).await?;
-            let schedule = found.service.spec.schedule.as_ref();
-            let schedule = schedule.ok_or_else(|| failed(format!("{job} has no schedule")))?;
-            out::write(
-                render::schedule::runs(schedule, &found.service.schedule, now).render(&format)?,
-            )
-        }
+        CronCommand::History { format, job } => history(client, &job, &format).await,
         CronCommand::Run { detach, job } => {
-            let request = v1::ServiceName {
-                service: job.clone(),
-            };
-            let number = warn_if_stale(target.control().await?.run_job(request).await?).run;
+            let number = client.run_job(&job).await?;
             out::line(&format!("{job}: run {number}"))?;
+
             if detach {
-                Ok(())
-            } else {
-                wait(target, &job, number).await
+                return Ok(());
             }
+            wait(client, &job, number).await
         }
         CronCommand::Pause { job } => {
-            let request = v1::ServiceName {
-                service: job.clone(),
-            };
-            warn_if_stale(target.control().await?.pause_schedule(request).await?);
+            client.pause_schedule(&job).await?;
             out::line(&job)
         }
         CronCommand::Resume { job } => {
-            let request = v1::ServiceName {
-                service: job.clone(),
-            };
-            warn_if_stale(target.control().await?.resume_schedule(request).await?);
+            client.resume_schedule(&job).await?;
             out::line(&job)
         }
         CronCommand::Logs { run, flags, job } => {
-            service_logs::print(target, tasks_of_run(target, job, run).await?, &flags).await
+            let tasks = tasks_of_run(client, &job, run).await?;
+            service_logs::print(client, tasks, &flags).await
         }
     }
 }
 
-fn failed(text: String) -> CliError {
-    CliError::Failed(text + " (see `skep cron ls`)")
+async fn history(client: &Client, job: &str, format: &ListFormat) -> Result<(), CliError> {
+    let found = client.service(job).await?;
+    let service = &found.value.service;
+    let Some(schedule) = &service.spec.schedule else {
+        return Err(CliError::Failed(format!(
+            "{job} has no schedule (see `skep cron ls`)"
+        )));
+    };
+
+    out::write(schedule::runs(schedule, &service.schedule, found.now).render(format)?)
 }
 
-async fn wait(target: &Target, job: &str, number: u32) -> Result<(), CliError> {
+/// Waits until a run has ended, and fails unless it has succeeded.
+async fn wait(client: &Client, job: &str, number: u32) -> Result<(), CliError> {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let runs = find_one(target, job.to_owned())
-            .await?
-            .0
-            .service
-            .schedule
-            .runs;
-        let run = runs.iter().find(|it| it.number == number);
-        let run = run.ok_or_else(|| failed(format!("run {number} is no longer listed")))?;
+
+        let runs = client.service(job).await?.value.service.schedule.runs;
+        let Some(run) = runs.iter().find(|it| it.number == number) else {
+            return Err(CliError::Failed(format!(
+                "run {number} is no longer listed (see `skep cron ls`)"
+            )));
+        };
+
         match run.state {
             RunState::Queued | RunState::Running => {}
             RunState::Succeeded => return out::line("succeeded"),
-            state @ (RunState::Failed
-            | RunState::Stopped
-            | RunState::Skipped
-            | RunState::Missed) => {
-                let text = format!("{state}: {} (see `skep cron logs {job}`)", run.detail);
+            RunState::Failed | RunState::Stopped | RunState::Skipped | RunState::Missed => {
+                let text = format!("{}: {} (see `skep cron logs {job}`)", run.state, run.detail);
                 return Err(CliError::Failed(text));
             }
         }
     }
 }
 
+/// Returns the IDs of the tasks of a run. Without a number, it is the current run.
 async fn tasks_of_run(
-    target: &Target,
-    job: String,
+    client: &Client,
+    job: &str,
     number: Option<u32>,
 ) -> Result<Vec<String>, CliError> {
-    let schedule = find_one(target, job.clone()).await?.0.service.schedule;
-    let request = v1::ListTasksRequest {
-        services: vec![job.clone()],
-        ..Default::default()
-    };
-    let tasks = warn_if_stale(target.control().await?.list_tasks(request).await?).tasks;
+    let schedule = client.service(job).await?.value.service.schedule;
     let number = number.or(schedule.current_run().map(|it| it.number));
-    let mut tasks: Vec<TaskView> = convert_all(tasks)?;
+
+    let mut tasks = client.tasks(&[job.to_owned()]).await?.value;
     tasks.retain(|it| number.is_some() && schedule.run_of(it.created) == number);
     if tasks.is_empty() {
-        let text =
-            format!("{job} has no such run, or no task of it (see `skep cron history {job}`)");
-        return Err(CliError::Failed(text));
+        return Err(CliError::Failed(format!(
+            "{job} has no such run, or no task of it (see `skep cron history {job}`)"
+        )));
     }
+
     Ok(tasks.iter().map(|it| it.id.to_string()).collect())
 }

@@ -2,9 +2,9 @@
 
 use crate::args::format::Format;
 use crate::error::CliError;
-use crate::target::Target;
 use crate::terminal::out;
 use clap::Args;
+use client::Client;
 use proto::v1;
 use std::net::SocketAddr;
 
@@ -25,12 +25,13 @@ pub(super) struct Dashboard {
     format: Format,
 }
 
-pub(super) async fn run(target: &Target, given: Dashboard) -> Result<(), CliError> {
-    let mut control = target.control().await?;
+pub(super) async fn run(client: &Client, given: Dashboard) -> Result<(), CliError> {
+    let mut control = client.control().await?;
     if given.stop {
         control.stop_dashboard(v1::Empty {}).await?;
         return out::line("The dashboard is off.");
     }
+
     let listen = given.listen.map(|it| it.to_string()).unwrap_or_default();
     let request = v1::OpenDashboardRequest {
         is_read_only: given.read_only,
@@ -40,10 +41,12 @@ pub(super) async fn run(target: &Target, given: Dashboard) -> Result<(), CliErro
         login_url,
         fingerprint,
     } = control.open_dashboard(request).await?.into_inner();
+
     if given.format == Format::Json {
         let json = serde_json::json!({"URL": login_url, "Fingerprint": fingerprint});
         return out::line(&json.to_string());
     }
+
     out::line(&format!(
         "Open this address within 10 minutes. It works once:\n\n    {login_url}\n"
     ))?;

@@ -39,6 +39,7 @@ pub(super) fn group_commands(skep: clap::Command) -> clap::Command {
     let literal = *skep.get_styles().get_literal();
     let names = COMMAND_GROUPS.iter().flat_map(|(_, names)| *names);
     let width = names.map(|it| it.len()).max().unwrap_or_default();
+
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
     for (heading, names) in COMMAND_GROUPS {
         template += &format!("\n{header}{heading}:{header:#}\n");
@@ -50,6 +51,7 @@ pub(super) fn group_commands(skep: clap::Command) -> clap::Command {
             template += &format!("  {literal}{name:width$}{literal:#}  {about}\n");
         }
     }
+
     template += &format!("\n{header}Options:{header:#}\n");
     template += "{options}{after-help}";
     skep.help_template(template)

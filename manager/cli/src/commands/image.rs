@@ -5,12 +5,10 @@ mod push;
 use crate::args::filter::ImageFilter;
 use crate::args::objects::{InspectJson, Ls};
 use crate::error::CliError;
-use crate::render::images;
-use crate::target::{Target, warn_if_stale};
+use crate::render::images::{self, Width};
 use crate::terminal::out;
-use crate::views::{ImageView, convert_all};
 use clap::{Args, Subcommand};
-use common::Stamp;
+use client::Client;
 use common::image::platform::Platform;
 use proto::v1;
 
@@ -72,19 +70,21 @@ pub(super) struct ListImages {
     no_trunc: bool,
 }
 
-pub(super) async fn run(target: &Target, command: ImageCommand) -> Result<(), CliError> {
+pub(super) async fn run(client: &Client, command: ImageCommand) -> Result<(), CliError> {
     match command {
-        ImageCommand::Ls(given) => list(target, given).await,
+        ImageCommand::Ls(given) => list(client, given).await,
         ImageCommand::Inspect(given) => {
-            out::write(images::inspect(&find(target, given.names).await?.0).render(&given.format)?)
+            let found = client.images(&given.names).await?.value;
+            out::write(images::inspect(&found).render(&given.format)?)
         }
         ImageCommand::Rm { force, names } => {
             let request = v1::RemoveImagesRequest {
                 images: names,
                 force,
             };
-            let answer = warn_if_stale(target.control().await?.remove_images(request).await?);
-            out::lines(images::removed(&answer.nodes).into_iter())?;
+            let answer = client.read(client.control().await?.remove_images(request).await?);
+
+            out::lines(images::removed(&answer.nodes))?;
             check_failures(&answer)
         }
         ImageCommand::Prune { all, force } => {
@@ -97,67 +97,49 @@ pub(super) async fn run(target: &Target, command: ImageCommand) -> Result<(), Cl
             if !force && !out::confirm_prune(&warning)? {
                 return Ok(());
             }
+
             let request = v1::PruneImagesRequest { all };
-            let answer = warn_if_stale(target.control().await?.prune_images(request).await?);
+            let answer = client.read(client.control().await?.prune_images(request).await?);
+
             out::write(images::pruned(&answer.nodes))?;
             check_failures(&answer)
         }
         ImageCommand::Push { platform, source } => {
-            let v1::PushImageResponse { node_name, images } =
-                Box::pin(push::push(target, &source, platform)).await?;
-            out::lines(
-                images
-                    .iter()
-                    .map(|it| format!("Loaded image on {node_name}: {it}")),
-            )
+            let pushed = Box::pin(push::push(client, &source, platform)).await?;
+            for image in &pushed.images {
+                out::line(&format!("Loaded image on {}: {image}", pushed.node_name))?;
+            }
+            Ok(())
         }
     }
 }
 
-pub(super) async fn list(target: &Target, given: ListImages) -> Result<(), CliError> {
-    let ListImages {
-        list: Ls {
-            quiet,
-            filters,
-            format,
-        },
-        no_trunc,
-    } = given;
-    let (mut found, now) = find(target, Vec::new()).await?;
-    found.retain(|it| images::matches(it, &filters));
-    let width = if no_trunc {
-        images::Width::Full
+pub(super) async fn list(client: &Client, given: ListImages) -> Result<(), CliError> {
+    let answer = client.images(&[]).await?;
+    let mut found = answer.value;
+    found.retain(|it| images::matches(it, &given.list.filters));
+
+    let width = if given.no_trunc {
+        Width::Full
     } else {
-        images::Width::Truncated
+        Width::Truncated
     };
-    if quiet {
+    if given.list.quiet {
         return out::lines(found.iter().map(|it| images::version(it, width)));
     }
-    out::write(images::list(&found, now, width).render(&format)?)
-}
-
-/// Also returns the time of the response.
-async fn find(target: &Target, images: Vec<String>) -> Result<(Vec<ImageView>, Stamp), CliError> {
-    let request = v1::ListImagesRequest {
-        images,
-        only_available: false,
-    };
-    let answer = warn_if_stale(target.control().await?.list_images(request).await?);
-    Ok((
-        convert_all(answer.images)?,
-        answer.now.map(Stamp::from).unwrap_or_default(),
-    ))
+    out::write(images::list(&found, answer.now, width).render(&given.list.format)?)
 }
 
 fn check_failures(answer: &v1::RemoveImagesResponse) -> Result<(), CliError> {
-    let failures = answer.nodes.iter().flat_map(|node| {
-        node.failures
-            .iter()
-            .map(move |failure| format!("{}: {failure}", node.node_name))
-    });
-    let failures: Vec<String> = failures.collect();
-    match failures.is_empty() {
-        true => Ok(()),
-        false => Err(CliError::Failed(failures.join("; "))),
+    let mut failures = Vec::new();
+    for node in &answer.nodes {
+        for failure in &node.failures {
+            failures.push(format!("{}: {failure}", node.node_name));
+        }
     }
+
+    if !failures.is_empty() {
+        return Err(CliError::Failed(failures.join("; ")));
+    }
+    Ok(())
 }

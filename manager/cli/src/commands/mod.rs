@@ -12,15 +12,16 @@ mod confirmation;
 mod context;
 mod cron;
 mod dashboard;
+mod dial_stdio;
 mod events;
 mod help;
 mod image;
 mod install;
 mod login;
+mod membership;
 mod network;
 mod node;
-pub(crate) mod operator;
-mod progress;
+mod operator;
 mod rebalance;
 mod recovery;
 mod service;
@@ -28,15 +29,18 @@ mod service_logs;
 mod stack;
 mod stats;
 mod swarm;
+mod tasks;
 mod top;
 mod volume;
+mod waiting;
 mod why;
 
 use crate::args::format::{Format, ListFormat};
 use crate::args::objects::describe_names;
 use crate::error::CliError;
-use crate::target::{self, Address, Target};
+use crate::terminal::events::print as print_event;
 use clap::{CommandFactory, Parser, Subcommand};
+use client::{Address, Client};
 use common::config::ConfigKind;
 use common::image::registry::Registry;
 use runtime::command_line::DaemonOptions;
@@ -250,49 +254,50 @@ where
         Command::Context(given) => context::run(context, host, given),
         Command::Completion { shell } => help::completion(self::command(), shell),
         Command::Manual { directory } => help::manual(self::command(), &directory),
-        Command::DialStdio => target::ssh::dial_stdio(host.unwrap_or_default()).await,
+        Command::DialStdio => dial_stdio::run(host.unwrap_or_default()).await,
         command => {
-            let target = Target::new(context::address(context, host)?);
-            call(&target, command).await
+            let address = context::address(context, host)?;
+            let client = Client::new(address).on_event(print_event);
+            call(&client, command).await
         }
     }
 }
 
-async fn call(target: &Target, command: Command) -> Result<(), CliError> {
+async fn call(client: &Client, command: Command) -> Result<(), CliError> {
     match command {
-        Command::Cluster(given) => cluster::run(target, given).await,
-        Command::Swarm(given) => swarm::run(target, given).await,
-        Command::Autolock(given) => autolock::run(target, given).await,
-        Command::Recovery(given) => recovery::run(target, given).await,
-        Command::Ca(given) => ca::run(target, given).await,
-        Command::Operator(given) => operator::run(target, given).await,
-        Command::Install(given) => Box::pin(install::run(target, given)).await,
-        Command::Node(given) => node::run(target, given).await,
-        Command::Service(given) => Box::pin(service::run(target, given.command)).await,
-        Command::Build(given) => Box::pin(build::run(target, *given)).await,
-        Command::Access(given) => access::run(target, given).await,
-        Command::Network(given) => network::run(target, given).await,
-        Command::Status { format } => Box::pin(cluster::status(target, format)).await,
-        Command::Events(given) => events::run(target, given).await,
-        Command::Why(given) => why::run(target, given).await,
-        Command::Stats(given) => stats::run(target, given).await,
-        Command::Top => Box::pin(top::run(target)).await,
-        Command::Logs(given) => service_logs::run(target, given).await,
-        Command::Dashboard(given) => dashboard::run(target, given).await,
-        Command::Alert(given) => alert::run(target, given).await,
-        Command::Cron(given) => Box::pin(cron::run(target, given)).await,
-        Command::Rebalance(given) => Box::pin(rebalance::run(target, given)).await,
-        Command::Outdated { format } => service::outdated(target, &format).await,
-        Command::Netcheck { added, format } => cluster::netcheck(target, added, format).await,
-        Command::Config(given) => configs::run(target, ConfigKind::Config, given).await,
-        Command::Secret(given) => configs::run(target, ConfigKind::Secret, given).await,
-        Command::Stack(given) => Box::pin(stack::run(target, given)).await,
-        Command::Volume(given) => volume::run(target, given).await,
-        Command::Image(given) => image::run(target, given).await,
-        Command::Images(given) => image::list(target, given).await,
-        Command::Login(given) => login::login(target, given).await,
-        Command::Logout { registry } => login::logout(target, &registry).await,
-        Command::Version { format } => cluster::version(target, format).await,
+        Command::Cluster(given) => cluster::run(client, given).await,
+        Command::Swarm(given) => swarm::run(client, given).await,
+        Command::Autolock(given) => autolock::run(client, given).await,
+        Command::Recovery(given) => recovery::run(client, given).await,
+        Command::Ca(given) => ca::run(client, given).await,
+        Command::Operator(given) => operator::run(client, given).await,
+        Command::Install(given) => Box::pin(install::run(client, given)).await,
+        Command::Node(given) => node::run(client, given).await,
+        Command::Service(given) => Box::pin(service::run(client, given.command)).await,
+        Command::Build(given) => Box::pin(build::run(client, *given)).await,
+        Command::Access(given) => access::run(client, given).await,
+        Command::Network(given) => network::run(client, given).await,
+        Command::Status { format } => Box::pin(cluster::status(client, format)).await,
+        Command::Events(given) => events::run(client, given).await,
+        Command::Why(given) => why::run(client, given).await,
+        Command::Stats(given) => stats::run(client, given).await,
+        Command::Top => Box::pin(top::run(client)).await,
+        Command::Logs(given) => service_logs::run(client, given).await,
+        Command::Dashboard(given) => dashboard::run(client, given).await,
+        Command::Alert(given) => alert::run(client, given).await,
+        Command::Cron(given) => Box::pin(cron::run(client, given)).await,
+        Command::Rebalance(given) => Box::pin(rebalance::run(client, given)).await,
+        Command::Outdated { format } => service::outdated(client, &format).await,
+        Command::Netcheck { added, format } => cluster::netcheck(client, added, format).await,
+        Command::Config(given) => configs::run(client, ConfigKind::Config, given).await,
+        Command::Secret(given) => configs::run(client, ConfigKind::Secret, given).await,
+        Command::Stack(given) => Box::pin(stack::run(client, given)).await,
+        Command::Volume(given) => volume::run(client, given).await,
+        Command::Image(given) => image::run(client, given).await,
+        Command::Images(given) => image::list(client, given).await,
+        Command::Login(given) => login::login(client, given).await,
+        Command::Logout { registry } => login::logout(client, &registry).await,
+        Command::Version { format } => cluster::version(client, format).await,
         Command::Daemon(_)
         | Command::Context(_)
         | Command::DialStdio

@@ -1,21 +1,23 @@
 //! `skep network …`.
 
-use super::progress::WaitFlags;
-use super::service;
+use super::confirmation::ConfirmFlag;
+use super::waiting::WaitFlags;
 use crate::args::filter::NetworkFilter;
 use crate::args::network::CreateNetwork;
 use crate::args::objects::{InspectJson, Ls, Names};
 use crate::args::unsupported_flags::UnsupportedConnectFlags;
 use crate::error::CliError;
 use crate::render::networks;
-use crate::target::{Target, warn_if_stale};
 use crate::terminal::out;
-use crate::views::{NetworkView, convert_all};
 use clap::{Args, Subcommand};
+use client::Client;
+use common::NetworkId;
+use common::image::ResolveImage;
 use common::network::{Attachment, Network};
-use common::{NetworkId, image::ResolveImage};
 use proto::v1;
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
+use std::net::IpAddr;
+use std::slice;
+use std::sync::Arc;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum NetworkCommand {
@@ -86,46 +88,22 @@ pub(super) struct ListNetworks {
     no_trunc: bool,
 }
 
-pub(super) async fn run(target: &Target, command: NetworkCommand) -> Result<(), CliError> {
+/// What happens to the connection of a service to a network.
+enum ConnectionChange {
+    Connect(Attachment),
+    Disconnect { force: bool },
+}
+
+pub(super) async fn run(client: &Client, command: NetworkCommand) -> Result<(), CliError> {
     match command {
-        NetworkCommand::Create(given) => {
-            let spec = given.spec()?;
-            let request = v1::CreateNetworkRequest {
-                spec: Some(v1::NetworkSpec::from(&spec)),
-            };
-            let answer = warn_if_stale(target.control().await?.create_network(request).await?);
-            spec.unsupported_options()
-                .iter()
-                .for_each(|it| out::warning(it));
-            out::line(&NetworkId(answer.id).to_string())
-        }
-        NetworkCommand::Ls(ListNetworks { list: given, .. }) => {
-            let mut found = find(target, Vec::new()).await?;
-            found.retain(|it| networks::matches(it, &given.filters));
-            if given.quiet {
-                return out::lines(found.iter().map(|it| it.network.id));
-            }
-            out::write(networks::list(&found).render(&given.format)?)
-        }
+        NetworkCommand::Create(given) => create(client, *given).await,
+        NetworkCommand::Ls(given) => list(client, &given.list).await,
         NetworkCommand::Inspect(given) => {
-            out::write(networks::inspect(&find(target, given.names).await?).render(&given.format)?)
+            let found = client.networks(&given.names).await?;
+            out::write(networks::inspect(&found).render(&given.format)?)
         }
-        NetworkCommand::Rm {
-            force,
-            networks: Names { mut names },
-        } => {
-            if force {
-                let all = find(target, Vec::new()).await?;
-                names.retain(|name| all.iter().any(|it| is_named(&it.network, name)));
-            }
-            remove(target, names).await
-        }
-        NetworkCommand::Prune { force, filters } => {
-            if !force && !out::confirm_prune("This removes all networks that no service uses")? {
-                return Ok(());
-            }
-            prune(target, &filters).await
-        }
+        NetworkCommand::Rm { force, networks } => remove(client, networks.names, force).await,
+        NetworkCommand::Prune { force, filters } => prune(client, &filters, force).await,
         NetworkCommand::Connect {
             aliases,
             ip,
@@ -137,79 +115,114 @@ pub(super) async fn run(target: &Target, command: NetworkCommand) -> Result<(), 
                 ipv4_address: ip,
                 ..Attachment::default()
             };
-            reconnect(target, connection, |networks, name| {
-                networks
-                    .insert(name.to_owned(), attachment)
-                    .is_none()
-                    .then_some(())
-                    .ok_or("already")
-            })
-            .await
+            let change = ConnectionChange::Connect(attachment);
+            Box::pin(change_connection(client, connection, change)).await
         }
         NetworkCommand::Disconnect { force, connection } => {
-            reconnect(target, connection, |networks, name| {
-                (networks.remove(name).is_some() || force)
-                    .then_some(())
-                    .ok_or("not")
-            })
-            .await
+            let change = ConnectionChange::Disconnect { force };
+            Box::pin(change_connection(client, connection, change)).await
         }
     }
+}
+
+async fn create(client: &Client, given: CreateNetwork) -> Result<(), CliError> {
+    let spec = given.spec()?;
+    let request = v1::CreateNetworkRequest {
+        spec: Some(v1::NetworkSpec::from(&spec)),
+    };
+    let answer = client.read(client.control().await?.create_network(request).await?);
+
+    out::warnings(spec.unsupported_options());
+    out::line(&NetworkId(answer.id).to_string())
+}
+
+async fn list(client: &Client, given: &Ls<NetworkFilter>) -> Result<(), CliError> {
+    let mut found = client.networks(&[]).await?;
+    found.retain(|it| networks::matches(it, &given.filters));
+
+    if given.quiet {
+        return out::lines(found.iter().map(|it| it.network.id));
+    }
+    out::write(networks::list(&found).render(&given.format)?)
+}
+
+async fn remove(client: &Client, mut names: Vec<String>, force: bool) -> Result<(), CliError> {
+    if force {
+        let all = client.networks(&[]).await?;
+        names.retain(|name| all.iter().any(|it| is_named(&it.network, name)));
+    }
+
+    let request = v1::RemoveNetworksRequest {
+        networks: names.clone(),
+    };
+    client.read(client.control().await?.remove_networks(request).await?);
+    out::lines(&names)
 }
 
 fn is_named(network: &Network, given: &str) -> bool {
     network.spec.name.as_str() == given || network.id.to_string().starts_with(given)
 }
 
-async fn remove(target: &Target, names: Vec<String>) -> Result<(), CliError> {
-    let request = v1::RemoveNetworksRequest {
-        networks: names.clone(),
-    };
-    warn_if_stale(target.control().await?.remove_networks(request).await?);
-    out::lines(names.iter())
-}
+async fn prune(client: &Client, filters: &[NetworkFilter], force: bool) -> Result<(), CliError> {
+    if !force && !out::confirm_prune("This removes all networks that no service uses")? {
+        return Ok(());
+    }
 
-async fn prune(target: &Target, filters: &[NetworkFilter]) -> Result<(), CliError> {
     let mut request = v1::PruneNetworksRequest::default();
     if !filters.is_empty() {
-        let all = find(target, Vec::new()).await?;
+        let all = client.networks(&[]).await?;
         let excluded = all.iter().filter(|it| !networks::matches(it, filters));
         request.keep = excluded.map(|it| it.network.id.0).collect();
     }
-    let answer = warn_if_stale(target.control().await?.prune_networks(request).await?);
-    out::lines(answer.networks.iter())
+
+    let answer = client.read(client.control().await?.prune_networks(request).await?);
+    out::lines(&answer.networks)
 }
 
-/// The error of `change` completes "the service is … connected".
-async fn reconnect(
-    target: &Target,
-    Connection {
-        waiting,
-        network,
-        service: name,
-    }: Connection,
-    change: impl FnOnce(&mut BTreeMap<String, Attachment>, &str) -> Result<(), &'static str>,
+async fn change_connection(
+    client: &Client,
+    given: Connection,
+    change: ConnectionChange,
 ) -> Result<(), CliError> {
-    let service = service::find_one(target, name.clone()).await?.0.service;
-    let found = find(target, vec![network.clone()]).await?;
-    let network = found
-        .first()
-        .map_or(&*network, |it| it.network.spec.name.as_str());
-    let mut spec = service.spec.clone();
-    change(&mut Arc::make_mut(&mut spec.task).networks, network)
-        .map_err(|it| CliError::Failed(format!("{name} is {it} connected to {network}")))?;
-    let update = service::send_update(
-        target,
-        (&name, &service),
-        (spec, ResolveImage::Never),
-        Default::default(),
-        &waiting,
-    );
-    Box::pin(update).await
-}
+    let name = &given.service;
+    let service = client.service(name).await?.value.service;
 
-async fn find(target: &Target, networks: Vec<String>) -> Result<Vec<NetworkView>, CliError> {
-    let request = v1::ListNetworksRequest { networks };
-    let answer = warn_if_stale(target.control().await?.list_networks(request).await?);
-    Ok(convert_all(answer.networks)?)
+    // A spec has the names of its networks, but the user may have given an ID.
+    let found = client.networks(slice::from_ref(&given.network)).await?;
+    let network = match found.first() {
+        Some(view) => view.network.spec.name.as_str(),
+        None => &given.network,
+    };
+
+    let mut spec = service.spec.clone();
+    let attachments = &mut Arc::make_mut(&mut spec.task).networks;
+    match change {
+        ConnectionChange::Connect(attachment) => {
+            if attachments.insert(network.to_owned(), attachment).is_some() {
+                return Err(CliError::Failed(format!(
+                    "{name} is already connected to {network}"
+                )));
+            }
+        }
+        ConnectionChange::Disconnect { force } => {
+            if attachments.remove(network).is_none() && !force {
+                return Err(CliError::Failed(format!(
+                    "{name} is not connected to {network}"
+                )));
+            }
+        }
+    }
+
+    let send = async |risks| {
+        client
+            .update_service(&service, &spec, ResolveImage::Never, risks)
+            .await
+    };
+    let watched = ConfirmFlag::default().send(send).await?;
+    out::line(name)?;
+
+    given
+        .waiting
+        .wait_for_service(client, service.id, watched)
+        .await
 }

@@ -1,23 +1,23 @@
 //! `skep node …`.
 
 use super::confirmation::ConfirmFlag;
-use super::progress::{WaitFlags, WaitTarget, wait_until_converged};
-use super::service::list_tasks;
+use super::recovery;
+use super::tasks::TaskListFlags;
+use super::waiting::{WaitFlags, WaitTarget};
 use crate::args::choices::{AVAILABILITIES, ROLES, choice};
-use crate::args::filter::{NodeFilter, TaskFilter};
+use crate::args::filter::NodeFilter;
 use crate::args::objects::{Inspect, Ls, Names};
 use crate::args::pairs::parse_label;
 use crate::error::CliError;
-use crate::render::{node_json, nodes, tasks};
-use crate::target::{Target, warn_if_stale};
+use crate::render::{node_json, nodes};
 use crate::terminal::out;
-use crate::views::{NodeView, convert_all};
 use clap::{Args, Subcommand};
+use client::{Client, NodeChange, Risks};
 use common::formats::units::parse_duration;
 use common::node::{Availability, Role};
-use common::{ServiceId, Stamp, time::millis};
 use proto::v1;
 use runtime::command_line::RejoinOptions;
+use std::slice;
 use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
@@ -76,29 +76,6 @@ pub(super) struct RoleChange {
     nodes: Names,
 }
 
-/// Output options of `node ps`, `service ps` and `stack ps`.
-#[derive(Debug, Args)]
-pub(super) struct TaskListFlags {
-    #[command(flatten)]
-    pub(super) list: Ls<TaskFilter>,
-    /// Print all columns and complete image names, even in a narrow terminal
-    #[arg(long)]
-    no_trunc: bool,
-    /// Print IDs instead of the names of services and nodes
-    #[arg(long)]
-    pub(super) no_resolve: bool,
-}
-
-impl TaskListFlags {
-    pub(super) fn width(&self) -> tasks::Width {
-        if self.no_trunc {
-            tasks::Width::Full
-        } else {
-            tasks::Width::Truncated
-        }
-    }
-}
-
 #[derive(Debug, Args)]
 pub(super) struct Update {
     /// Availability of the node: active, pause (no new tasks) or drain (no tasks)
@@ -129,170 +106,122 @@ pub(super) struct Update {
     node: String,
 }
 
-pub(super) async fn run(target: &Target, command: NodeCommand) -> Result<(), CliError> {
+pub(super) async fn run(client: &Client, command: NodeCommand) -> Result<(), CliError> {
     match command {
-        NodeCommand::Ls(given) => {
-            let (mut found, _) = find(target, Vec::new()).await?;
-            found.retain(|it| nodes::matches(it, &given.filters));
-            if given.quiet {
-                return out::lines(found.iter().map(|it| it.id));
-            }
-            out::write(nodes::list(&found).render(&given.format)?)
-        }
-        NodeCommand::Inspect(given) => {
-            let (found, now) = find(target, given.json.names).await?;
-            if !given.pretty {
-                return out::write(node_json::inspect(&found).render(&given.json.format)?);
-            }
-            let pages: Vec<String> = found.iter().map(|it| nodes::pretty(it, now)).collect();
-            out::write(pages.join("\n"))
-        }
-        NodeCommand::Ps { style, nodes } => {
-            list_tasks(
-                target,
-                v1::ListTasksRequest {
-                    nodes,
-                    ..Default::default()
-                },
-                &style,
-            )
-            .await
-        }
-        NodeCommand::Update(Update {
-            advertise_addr: Some(advertise_addr),
-            node,
-            ..
-        }) => {
-            if node != "self" {
-                let command = format!("skep node update --advertise-addr {advertise_addr} self");
-                return Err(CliError::Usage(format!("run `{command}` on {node}")));
-            }
-            super::recovery::rejoin(
-                target,
-                RejoinOptions {
-                    advertise_addr,
-                    ..Default::default()
-                },
-            )
-            .await
-        }
-        NodeCommand::Update(given) => {
-            let request = v1::UpdateNodeRequest {
-                node: given.node.clone(),
-                availability: given
-                    .availability
-                    .map(|it| v1::Availability::from(it).into()),
-                role: given.role.map(|it| v1::Role::from(it).into()),
-                labels_put: given.labels_put.into_iter().collect(),
-                labels_remove: given.labels_remove,
-                down_after_millis: given.down_after.map(millis),
-                is_confirmed: false,
-            };
-            let answer = update(target, request, given.confirm).await?;
-            out::line(&given.node)?;
-
-            if given.availability == Some(Availability::Drain) && !given.waiting.detach {
-                wait_for_drain(target, &given.node, &answer, &given.waiting).await?;
-            }
-            Ok(())
-        }
-        NodeCommand::Promote(given) => set_role(target, given, Role::Manager).await,
-        NodeCommand::Demote(given) => set_role(target, given, Role::Worker).await,
+        NodeCommand::Ls(given) => list(client, &given).await,
+        NodeCommand::Inspect(given) => inspect(client, &given).await,
+        NodeCommand::Ps { style, nodes } => style.print(client.tasks_on_nodes(&nodes).await?),
+        NodeCommand::Update(given) => update(client, given).await,
+        NodeCommand::Promote(given) => set_role(client, given, Role::Manager).await,
+        NodeCommand::Demote(given) => set_role(client, given, Role::Worker).await,
         NodeCommand::Rm {
             force,
             confirm,
             nodes,
-        } => {
-            for_each(nodes, async |node| {
-                let send = async |is_confirmed| {
-                    let request = v1::RemoveNodeRequest {
-                        node: node.clone(),
-                        force,
-                        is_confirmed,
-                    };
-                    Ok(warn_if_stale(
-                        target.control().await?.remove_node(request).await?,
-                    ))
-                };
-                confirm.send(send).await?;
-                out::line(&node)
-            })
-            .await
-        }
+        } => remove(client, nodes, force, confirm).await,
     }
 }
 
-pub(super) async fn find(
-    target: &Target,
-    nodes: Vec<String>,
-) -> Result<(Vec<NodeView>, Stamp), CliError> {
-    let request = v1::ListNodesRequest { nodes };
-    let answer = warn_if_stale(target.control().await?.list_nodes(request).await?);
-    Ok((
-        convert_all(answer.nodes)?,
-        answer.now.map(Stamp::from).unwrap_or_default(),
-    ))
+async fn list(client: &Client, given: &Ls<NodeFilter>) -> Result<(), CliError> {
+    let mut found = client.nodes(&[]).await?.value;
+    found.retain(|it| nodes::matches(it, &given.filters));
+
+    if given.quiet {
+        return out::lines(found.iter().map(|it| it.id));
+    }
+    out::write(nodes::list(&found).render(&given.format)?)
 }
 
-async fn update(
-    target: &Target,
-    request: v1::UpdateNodeRequest,
-    confirm: ConfirmFlag,
-) -> Result<v1::UpdateNodeResponse, CliError> {
-    let send = async |is_confirmed| {
-        let request = v1::UpdateNodeRequest {
-            is_confirmed,
-            ..request.clone()
-        };
-        Ok(warn_if_stale(
-            target.control().await?.update_node(request).await?,
-        ))
+async fn inspect(client: &Client, given: &Inspect) -> Result<(), CliError> {
+    let found = client.nodes(&given.json.names).await?;
+    if !given.pretty {
+        return out::write(node_json::inspect(&found.value).render(&given.json.format)?);
+    }
+
+    let pages = found.value.iter().map(|it| nodes::pretty(it, found.now));
+    out::write(pages.collect::<Vec<_>>().join("\n"))
+}
+
+async fn update(client: &Client, given: Update) -> Result<(), CliError> {
+    let node = &given.node;
+    if let Some(address) = given.advertise_addr {
+        return advertise(client, node, address).await;
+    }
+
+    let change = NodeChange {
+        availability: given.availability,
+        role: given.role,
+        labels_put: given.labels_put.into_iter().collect(),
+        labels_remove: given.labels_remove,
+        down_after: given.down_after,
     };
-    let answer = confirm.send(send).await?;
-    answer.warnings.iter().for_each(|it| out::warning(it));
-    Ok(answer)
-}
+    let send = async |risks| client.update_node(node, &change, risks).await;
+    let drain = given.confirm.send(send).await?;
+    out::line(node)?;
 
-/// Waits until the node runs no task, and the tasks that can move run on other nodes.
-async fn wait_for_drain(
-    target: &Target,
-    node: &str,
-    drained: &v1::UpdateNodeResponse,
-    waiting: &WaitFlags,
-) -> Result<(), CliError> {
-    let services = drained
-        .moving_services
-        .iter()
-        .map(|it| ServiceId(*it).to_string());
-    let watched = WaitTarget {
+    let Some(watched) = drain else {
+        return Ok(());
+    };
+    let target = WaitTarget {
         what: format!("Drain of {node}"),
         command: format!("skep node ps {node}"),
-        request: v1::WatchRequest {
-            services: services.collect(),
-            only_replicas: true,
-            drained_node: Some(drained.id),
-            ..Default::default()
-        },
+        watched,
     };
-    wait_until_converged(target, &watched, waiting.verbosity(), waiting.limit()).await
+    given.waiting.wait(client, &target).await
 }
 
-async fn set_role(target: &Target, given: RoleChange, role: Role) -> Result<(), CliError> {
-    let RoleChange { confirm, nodes } = given;
-    for_each(nodes.names, async |node| {
-        let (found, _) = find(target, vec![node.clone()]).await?;
+/// Only a node itself can change its address, by rejoining with it.
+async fn advertise(client: &Client, node: &str, advertise_addr: String) -> Result<(), CliError> {
+    if node != "self" {
+        let command = format!("skep node update --advertise-addr {advertise_addr} self");
+        return Err(CliError::Usage(format!("run `{command}` on {node}")));
+    }
+
+    let options = RejoinOptions {
+        advertise_addr,
+        ..Default::default()
+    };
+    recovery::rejoin(client, options).await
+}
+
+async fn set_role(client: &Client, given: RoleChange, role: Role) -> Result<(), CliError> {
+    let change = NodeChange {
+        role: Some(role),
+        ..NodeChange::default()
+    };
+
+    let change_node = async |node: String| {
+        let found = client.nodes(slice::from_ref(&node)).await?.value;
         if found.iter().all(|it| it.spec.role == role) {
             return out::line(&nodes::role_unchanged(&node, role));
         }
-        let request = v1::UpdateNodeRequest {
-            node: node.clone(),
-            role: Some(v1::Role::from(role).into()),
-            ..Default::default()
-        };
-        update(target, request, confirm).await?;
+
+        let send = async |risks| client.update_node(&node, &change, risks).await;
+        given.confirm.send(send).await?;
         out::line(&nodes::role_changed(&node, role))
-    })
-    .await
+    };
+    for_each(given.nodes.names, change_node).await
+}
+
+async fn remove(
+    client: &Client,
+    nodes: Vec<String>,
+    force: bool,
+    confirm: ConfirmFlag,
+) -> Result<(), CliError> {
+    let remove_node = async |node: String| {
+        let send = async |risks| {
+            let request = v1::RemoveNodeRequest {
+                node: node.clone(),
+                force,
+                is_confirmed: risks == Risks::Accept,
+            };
+            Ok(client.control().await?.remove_node(request).await?)
+        };
+        client.read(confirm.send(send).await?);
+        out::line(&node)
+    };
+    for_each(nodes, remove_node).await
 }
 
 /// Continues with the other nodes after an error. The first error is the command's result, and

@@ -1,22 +1,17 @@
-//! `skep operator …`, and the connections of operators.
+//! `skep operator …`.
 
 use crate::args::format::ListFormat;
 use crate::error::CliError;
 use crate::render::operators;
-use crate::target::{Target, warn_if_stale};
 use crate::terminal::out;
 use clap::Subcommand;
-use common::{Name, secret::Secret};
-use futures_util::future::select_ok;
+use client::{Client, OperatorFile};
+use common::Name;
 use proto::v1;
 use runtime::files::{check_writable, write_atomic};
-use runtime::tls::{Credentials, Expect};
-use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-use tonic::transport::Channel;
 
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+/// There must be room for a file of this size before the managers add an operator.
 const FILE_BYTES: usize = 4 << 10;
 
 #[derive(Debug, Subcommand)]
@@ -52,15 +47,7 @@ Examples:
     },
 }
 
-#[derive(Serialize, Deserialize)]
-struct OperatorFile {
-    managers: Vec<String>,
-    authority: String,
-    certificate: String,
-    key: String,
-}
-
-pub(super) async fn run(target: &Target, command: OperatorCommand) -> Result<(), CliError> {
+pub(super) async fn run(client: &Client, command: OperatorCommand) -> Result<(), CliError> {
     match command {
         OperatorCommand::Add {
             read_only,
@@ -68,12 +55,8 @@ pub(super) async fn run(target: &Target, command: OperatorCommand) -> Result<(),
             name,
         } => {
             let file = output.unwrap_or_else(|| format!("{name}.operator.json").into());
-            let request = v1::AddOperatorRequest {
-                name: name.to_string(),
-                is_read_only: read_only,
-                csr_der: Vec::new(),
-            };
-            add(target, request, &file).await?;
+            add(client, &name, read_only, &file).await?;
+
             out::line(&format!(
                 "Wrote {0}. It contains a private key. Copy it to the operator's machine, and run:\n\n    \
                  skep context create CLUSTER operator://{0}\n    skep context use CLUSTER",
@@ -81,37 +64,41 @@ pub(super) async fn run(target: &Target, command: OperatorCommand) -> Result<(),
             ))
         }
         OperatorCommand::Ls { format } => {
-            let answer = warn_if_stale(target.control().await?.list_operators(v1::Empty {}).await?);
+            let answer = client.read(client.control().await?.list_operators(v1::Empty {}).await?);
             out::write(operators::list(&answer.operators).render(&format)?)
         }
         OperatorCommand::Rm { names } => {
             let request = v1::RemoveOperatorsRequest {
                 names: names.clone(),
             };
-            warn_if_stale(target.control().await?.remove_operators(request).await?);
-            out::lines(names.iter())
+            client.read(client.control().await?.remove_operators(request).await?);
+            out::lines(&names)
         }
     }
 }
 
 async fn add(
-    target: &Target,
-    request: v1::AddOperatorRequest,
+    client: &Client,
+    name: &Name,
+    is_read_only: bool,
     file: &Path,
 ) -> Result<(), CliError> {
+    // The file is checked first, because the private key exists nowhere else.
     let file = &Path::new(".").join(file);
     let unwritable = |error| CliError::Failed(format!("cannot write {}: {error}", file.display()));
     if file.exists() {
         return Err(unwritable(std::io::ErrorKind::AlreadyExists.into()));
     }
     check_writable(file, FILE_BYTES).map_err(unwritable)?;
-    let keys = runtime::identity::request_certificate();
-    let keys = keys.map_err(|it| CliError::Failed(it.to_string()))?;
+
+    let keys = runtime::identity::request_certificate().map_err(CliError::failed)?;
     let request = v1::AddOperatorRequest {
+        name: name.to_string(),
+        is_read_only,
         csr_der: keys.csr_der,
-        ..request
     };
-    let answer = warn_if_stale(target.control().await?.add_operator(request).await?);
+    let answer = client.read(client.control().await?.add_operator(request).await?);
+
     let content = OperatorFile {
         managers: answer.managers,
         authority: answer.authority_pem,
@@ -120,38 +107,4 @@ async fn add(
     };
     let text = serde_json::to_vec_pretty(&content).expect("all keys are strings");
     write_atomic(file, &text).map_err(unwritable)
-}
-
-/// Connects to the manager that answers first.
-pub(crate) async fn connect(file: &Path) -> Result<Channel, CliError> {
-    let read = std::fs::read(file).and_then(|it| Ok(serde_json::from_slice(&it)?));
-    let OperatorFile {
-        managers,
-        authority,
-        certificate,
-        key,
-    } = read.map_err(|it| CliError::unreadable(file, &it))?;
-    let invalid = |reason| CliError::Failed(format!("{}: {reason}", file.display()));
-    let credentials =
-        Credentials::of_operator(certificate, Secret::new(key.into_bytes()), authority);
-    let credentials = credentials.map_err(|it| invalid(it.to_string()))?;
-    if managers.is_empty() {
-        return Err(invalid("it names no manager".to_owned()));
-    }
-    let connect = |it| {
-        Box::pin(runtime::net::connect(
-            it,
-            Expect::Manager,
-            Some(&credentials),
-            CONNECT_LIMIT,
-        ))
-    };
-    let connected = select_ok(managers.iter().map(String::as_str).map(connect)).await;
-    connected.map(|(channel, _)| channel).map_err(|error| {
-        CliError::NoTunnel(format!(
-            "no manager of {} accepts the connection: {error}. If the managers have new addresses, edit \
-             the file. After `skep ca rotate`, add the operator again",
-            file.display()
-        ))
-    })
 }

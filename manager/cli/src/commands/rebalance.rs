@@ -1,14 +1,14 @@
 //! `skep rebalance`: asks the leader to spread services evenly, and shows its progress.
 
-use super::progress::{POLL_INTERVAL, UNAVAILABLE_LIMIT, Verbosity, WaitFlags};
+use super::waiting::WaitFlags;
 use crate::args::format::{Format, ListFormat};
 use crate::error::CliError;
 use crate::render::rebalancing;
-use crate::target::{Target, warn_if_stale};
 use crate::terminal::out;
+use crate::terminal::progress::Verbosity;
 use clap::Args;
+use client::{Client, POLL_INTERVAL, UNAVAILABLE_LIMIT};
 use proto::v1;
-use std::time::Duration;
 use tokio::time::Instant;
 
 #[derive(Debug, Args)]
@@ -26,8 +26,8 @@ pub(super) struct Rebalance {
     services: Vec<String>,
 }
 
-pub(super) async fn run(target: &Target, given: Rebalance) -> Result<(), CliError> {
-    let services = list(target, &given.services).await?;
+pub(super) async fn run(client: &Client, given: Rebalance) -> Result<(), CliError> {
+    let services = list(client, &given.services).await?;
     let is_table = given.format == Format::Table;
 
     if !is_table || services.iter().any(|it| !it.moves.is_empty()) {
@@ -40,55 +40,52 @@ pub(super) async fn run(target: &Target, given: Rebalance) -> Result<(), CliErro
         ));
     }
 
-    let uneven = services
+    let uneven: Vec<String> = services
         .iter()
-        .filter(|it| !it.moves.is_empty() || it.current.is_some());
-    let uneven: Vec<String> = uneven.map(|it| it.service.clone()).collect();
+        .filter(|it| !it.moves.is_empty() || it.current.is_some())
+        .map(|it| it.service.clone())
+        .collect();
     if uneven.is_empty() {
-        return if is_table {
-            out::line("No task has to move.")
-        } else {
-            Ok(())
-        };
+        if is_table {
+            out::line("No task has to move.")?;
+        }
+        return Ok(());
     }
     if given.dry_run {
         return Ok(());
     }
 
     for name in &uneven {
-        let request = v1::ServiceName {
-            service: (*name).to_owned(),
-        };
-        warn_if_stale(target.control().await?.rebalance_service(request).await?);
+        client.rebalance_service(name).await?;
     }
     if given.waiting.detach {
         return Ok(());
     }
 
-    let limit = given.waiting.limit().unwrap_or(Duration::MAX);
-    let finished = tokio::time::timeout(limit, wait(target, &uneven, given.waiting.verbosity()));
-    finished.await.unwrap_or_else(|_| {
-        Err(CliError::Failed(
-            "timed out; the rebalancing continues in the background".to_owned(),
-        ))
-    })
+    let finished = wait(client, &uneven, given.waiting.verbosity());
+    match tokio::time::timeout(given.waiting.limit(), finished).await {
+        Ok(result) => result,
+        Err(_) => Err(CliError::failed(
+            "timed out; the rebalancing continues in the background",
+        )),
+    }
 }
 
-async fn list(target: &Target, services: &[String]) -> Result<Vec<v1::Rebalancing>, CliError> {
+async fn list(client: &Client, services: &[String]) -> Result<Vec<v1::Rebalancing>, CliError> {
     let request = v1::ListRebalancingRequest {
         services: services.to_vec(),
     };
-    let answer = target.control().await?.list_rebalancing(request).await?;
+    let answer = client.control().await?.list_rebalancing(request).await?;
     Ok(answer.into_inner().services)
 }
 
-async fn wait(target: &Target, names: &[String], verbosity: Verbosity) -> Result<(), CliError> {
+async fn wait(client: &Client, names: &[String], verbosity: Verbosity) -> Result<(), CliError> {
     let mut shown = None;
     let mut answered_at = Instant::now();
 
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let services = match list(target, names).await {
+        let services = match list(client, names).await {
             Err(error)
                 if error.is_lost_connection() && answered_at.elapsed() < UNAVAILABLE_LIMIT =>
             {
@@ -99,7 +96,8 @@ async fn wait(target: &Target, names: &[String], verbosity: Verbosity) -> Result
         answered_at = Instant::now();
 
         let current = services.iter().find_map(|it| it.current.clone());
-        if let Some(next) = current.as_ref().filter(|_| current != shown)
+        if let Some(next) = &current
+            && current != shown
             && verbosity == Verbosity::Progress
         {
             out::note(&format!(

@@ -1,10 +1,10 @@
 //! `skep backup`, `restore`, `rejoin` and `init --force-new-cluster`.
 
-use super::cluster::Membership;
+use super::membership::Membership;
 use crate::error::CliError;
-use crate::target::{Target, warn_if_stale};
 use crate::terminal::out;
 use clap::{Args, Subcommand};
+use client::Client;
 use common::formats::units::display_bytes;
 use common::secret::Secret;
 use console::Term;
@@ -64,19 +64,22 @@ pub(super) struct Passphrase {
     passphrase_file: Option<PathBuf>,
 }
 
-pub(super) async fn run(target: &Target, command: RecoveryCommand) -> Result<(), CliError> {
+pub(super) async fn run(client: &Client, command: RecoveryCommand) -> Result<(), CliError> {
     match command {
         RecoveryCommand::Backup {
             passphrase,
             no_passphrase,
             file,
         } => {
-            let backup = warn_if_stale(target.control().await?.get_backup(v1::Empty {}).await?);
-            let passphrase = (!no_passphrase).then(|| passphrase.choose()).transpose()?;
-            write(
-                &file,
-                &backup_file::pack(&backup.state, passphrase.as_ref()).map_err(failed)?,
-            )
+            let backup = client.read(client.control().await?.get_backup(v1::Empty {}).await?);
+            let passphrase = if no_passphrase {
+                None
+            } else {
+                Some(passphrase.choose()?)
+            };
+
+            let packed = backup_file::pack(&backup.state, passphrase.as_ref());
+            write(&file, &packed.map_err(CliError::failed)?)
         }
         RecoveryCommand::Restore {
             passphrase,
@@ -84,24 +87,20 @@ pub(super) async fn run(target: &Target, command: RecoveryCommand) -> Result<(),
             yes,
             file,
         } => {
-            let file = read(&file)?;
-            let passphrase =
-                backup_file::is_encrypted(&file).then(|| passphrase.read("Passphrase: "));
-            let state =
-                backup_file::unpack(&file, passphrase.transpose()?.as_ref()).map_err(failed)?;
             let request = v1::RecoverRequest {
+                backup: Some(read_backup(&file, &passphrase)?),
                 init: Some(membership.init_request()),
-                backup: Some(v1::Backup { state }),
                 ..Default::default()
             };
-            recover(target, request, yes).await
+            recover(client, request, yes).await
         }
-        RecoveryCommand::Rejoin(options) => rejoin(target, options).await,
+        RecoveryCommand::Rejoin(options) => rejoin(client, options).await,
     }
 }
 
+/// Shows what a recovery would do, asks for a confirmation, and then recovers the cluster.
 pub(super) async fn recover(
-    target: &Target,
+    client: &Client,
     request: v1::RecoverRequest,
     is_confirmed: bool,
 ) -> Result<(), CliError> {
@@ -109,10 +108,11 @@ pub(super) async fn recover(
         dry_run: true,
         ..request.clone()
     };
-    let planned = target.local().await?.recover(dry_run).await?;
-    out::lines(planned.into_inner().summary.into_iter())?;
+    let planned = client.local().await?.recover(dry_run).await?;
+    out::lines(planned.into_inner().summary)?;
     out::confirm(is_confirmed)?;
-    target.local().await?.recover(request).await?;
+
+    client.local().await?.recover(request).await?;
     out::line(
         "\nThe cluster is running. Workers on the same network reconnect by themselves.\n\
          On machines that have lost their data, run `skep rejoin --manager-token TOKEN MANAGER`\n\
@@ -121,29 +121,18 @@ pub(super) async fn recover(
     )
 }
 
-pub(super) async fn rejoin(target: &Target, options: RejoinOptions) -> Result<(), CliError> {
-    let RejoinOptions {
-        token,
-        replace_state,
-        name,
-        advertise_addr,
-        manager,
-    } = options;
+pub(super) async fn rejoin(client: &Client, options: RejoinOptions) -> Result<(), CliError> {
     let request = v1::LocalJoinRequest {
-        token,
-        manager,
-        advertise_addr,
-        name,
-        replace_state,
+        token: options.token,
+        manager: options.manager,
+        advertise_addr: options.advertise_addr,
+        name: options.name,
+        replace_state: options.replace_state,
         ..Default::default()
     };
-    let name = target
-        .local()
-        .await?
-        .rejoin(request)
-        .await?
-        .into_inner()
-        .name;
+    let response = client.local().await?.rejoin(request).await?;
+
+    let name = response.into_inner().name;
     out::line(&format!(
         "This node is reconnecting as {name}. `skep node ls` shows its status."
     ))
@@ -157,19 +146,33 @@ impl Passphrase {
                 out::ask(question, Term::read_secure_line, "use --passphrase-file")?.into_bytes()
             }
         };
+
         match text.trim_ascii_end() {
-            [] => Err(failed("the passphrase is empty")),
+            [] => Err(CliError::failed("the passphrase is empty")),
             text => Ok(Secret::new(text.to_vec())),
         }
     }
 
+    /// Reads a new passphrase. A user who types it must do so twice.
     fn choose(&self) -> Result<Secret, CliError> {
         let passphrase = self.read("Passphrase for the backup: ")?;
         if self.passphrase_file.is_none() && passphrase != self.read("Repeat the passphrase: ")? {
-            return Err(failed("the passphrases differ"));
+            return Err(CliError::failed("the passphrases differ"));
         }
         Ok(passphrase)
     }
+}
+
+fn read_backup(file: &Path, passphrase: &Passphrase) -> Result<v1::Backup, CliError> {
+    let packed = read(file)?;
+    let passphrase = if backup_file::is_encrypted(&packed) {
+        Some(passphrase.read("Passphrase: ")?)
+    } else {
+        None
+    };
+
+    let state = backup_file::unpack(&packed, passphrase.as_ref()).map_err(CliError::failed)?;
+    Ok(v1::Backup { state })
 }
 
 fn read(file: &Path) -> Result<Vec<u8>, CliError> {
@@ -178,27 +181,25 @@ fn read(file: &Path) -> Result<Vec<u8>, CliError> {
     } else {
         file
     };
-    std::fs::read(path).map_err(|error| CliError::unreadable(path, &error))
+    std::fs::read(path).map_err(|error| CliError::unreadable(path, error))
 }
 
 fn write(file: &Path, backup: &[u8]) -> Result<(), CliError> {
     if file == "-" && !io::stdout().is_terminal() {
         return out::write(backup);
     }
+
     let name = file.display();
     if file == "-" || file.symlink_metadata().is_ok_and(|it| !it.is_file()) {
         return Err(CliError::Usage(format!(
             "{name} is not a regular file: choose another name"
         )));
     }
-    let written = runtime::files::write_atomic(file, backup);
-    written.map_err(|error| failed(format!("cannot write {name}: {error}")))?;
-    out::line(&format!(
-        "Saved {name} ({}), without images and volume data.",
-        display_bytes(backup.len() as u64)
-    ))
-}
 
-fn failed(error: impl ToString) -> CliError {
-    CliError::Failed(error.to_string())
+    runtime::files::write_atomic(file, backup)
+        .map_err(|error| CliError::Failed(format!("cannot write {name}: {error}")))?;
+    let size = display_bytes(backup.len() as u64);
+    out::line(&format!(
+        "Saved {name} ({size}), without images and volume data."
+    ))
 }

@@ -2,11 +2,11 @@
 
 use super::confirmation::ConfirmFlag;
 use super::login::RegistryAuthFlag;
-use super::node::TaskListFlags;
-use super::progress::WaitFlags;
 use super::service_logs;
+use super::tasks::TaskListFlags;
+use super::waiting::WaitFlags;
 use crate::args::filter::ServiceFilter;
-use crate::args::format::{Format, ListFormat};
+use crate::args::format::ListFormat;
 use crate::args::headings;
 use crate::args::objects::{Inspect, Ls, Names, describe_names};
 use crate::args::pairs::parse_env_file;
@@ -14,17 +14,11 @@ use crate::args::scale::Scale;
 use crate::args::service::{CreateContext, CreateFlags};
 use crate::args::service_update::UpdateFlags;
 use crate::error::CliError;
-use crate::render::{history, service_json, service_page, services, tasks};
-use crate::target::{Target, warn_if_stale};
+use crate::render::{history, image_updates, service_json, service_page, services};
 use crate::terminal::out;
-use crate::views::{ServiceView, convert_all};
 use clap::{Args, Subcommand};
-use common::{
-    ServiceId, Stamp,
-    image::ResolveImage,
-    service::{Service, ServiceSpec},
-    status::TaskView,
-};
+use client::views::ServiceView;
+use client::{Client, Replicas, Watched};
 use proto::v1;
 
 // clap can defer a struct, but not a nested enum. These subcommands have the most options.
@@ -149,121 +143,63 @@ pub(super) struct Update {
     waiting: WaitFlags,
 }
 
-pub(super) async fn run(target: &Target, command: ServiceCommand) -> Result<(), CliError> {
+pub(super) async fn run(client: &Client, command: ServiceCommand) -> Result<(), CliError> {
     match command {
-        ServiceCommand::Create(given) => Box::pin(create(target, *given)).await,
-        ServiceCommand::Ls(given) => print(find(target, Default::default()).await?.0, &given),
-        ServiceCommand::Ps { style, services } => {
-            let request = v1::ListTasksRequest {
-                services,
-                ..Default::default()
-            };
-            list_tasks(target, request, &style).await
-        }
-        ServiceCommand::Inspect(given) => {
-            let services = given.json.names;
-            let request = v1::ListServicesRequest {
-                services,
-                with_history: true,
-            };
-            let (found, _) = find(target, request).await?;
-            if !given.pretty {
-                return out::write(service_json::inspect(&found).render(&given.json.format)?);
-            }
-            let pages: Vec<String> = found.iter().map(service_page::pretty).collect();
-            out::write(pages.join("\n"))
-        }
-        ServiceCommand::Update(given) => Box::pin(update(target, *given)).await,
+        ServiceCommand::Create(given) => Box::pin(create(client, *given)).await,
+        ServiceCommand::Ls(given) => print(client.services().await?.value, &given),
+        ServiceCommand::Ps { style, services } => style.print(client.tasks(&services).await?),
+        ServiceCommand::Inspect(given) => inspect(client, &given).await,
+        ServiceCommand::Update(given) => Box::pin(update(client, *given)).await,
         ServiceCommand::Rollback {
             to,
             confirm,
             waiting,
             service,
-        } => rollback(target, service, to, confirm, &waiting).await,
+        } => roll_back(client, &service, to, confirm, &waiting).await,
         ServiceCommand::History { format, service } => {
-            let (found, now) = find_one(target, service).await?;
-            out::write(history::list(&found.service, now).render(&format)?)
+            let found = client.service(&service).await?;
+            out::write(history::list(&found.value.service, found.now).render(&format)?)
         }
         ServiceCommand::Scale {
             confirm,
             waiting,
             scales,
-        } => scale(target, &scales, confirm, &waiting).await,
+        } => scale(client, scales, confirm, &waiting).await,
         ServiceCommand::Rm(Names { names }) => {
-            let request = v1::RemoveServicesRequest {
-                services: names.clone(),
-            };
-            warn_if_stale(target.control().await?.remove_services(request).await?);
-            out::lines(names.iter())
+            client.remove_services(&names).await?;
+            out::lines(&names)
         }
-        ServiceCommand::Logs(given) => service_logs::run(target, given).await,
+        ServiceCommand::Logs(given) => service_logs::run(client, given).await,
     }
 }
 
-async fn create(target: &Target, given: Create) -> Result<(), CliError> {
+async fn create(client: &Client, given: Create) -> Result<(), CliError> {
     let mut env_files = Vec::new();
     for path in &given.flags.env_files {
-        let text = std::fs::read_to_string(path).map_err(|it| CliError::unreadable(path, &it))?;
-        let parsed = parse_env_file(&text);
-        env_files
-            .extend(parsed.map_err(|it| CliError::Usage(format!("{}: {it}", path.display())))?);
+        let text = std::fs::read_to_string(path).map_err(|it| CliError::unreadable(path, it))?;
+        let variables = parse_env_file(&text)
+            .map_err(|it| CliError::Usage(format!("{}: {it}", path.display())))?;
+        env_files.extend(variables);
     }
-    let spec = given.flags.spec(&CreateContext {
+
+    let context = CreateContext {
         env_files: &env_files,
         variable: &|name| std::env::var(name).ok(),
         random: runtime::clock::seed(),
-    })?;
-    given
-        .registry_auth
-        .apply(target, [&spec.task.container.image].into_iter())
-        .await?;
-    let resolve_image = v1::ResolveImage::from(given.flags.resolve_image()).into();
-    let send = async |is_confirmed| {
-        let spec = Some(v1::ServiceSpec::from(&spec));
-        let request = v1::CreateServiceRequest {
-            spec,
-            resolve_image,
-            is_confirmed,
-        };
-        Ok(warn_if_stale(
-            target.control().await?.create_service(request).await?,
-        ))
     };
-    let answer = given.confirm.send(send).await?;
-    answer.warnings.iter().for_each(|it| out::warning(it));
-    let id = ServiceId(answer.id);
+    let spec = given.flags.spec(&context)?;
+    let image = &spec.task.container.image;
+    given.registry_auth.apply(client, [image]).await?;
+
+    let resolve_image = given.flags.resolve_image();
+    let send = async |risks| client.create_service(&spec, resolve_image, risks).await;
+    let id = given.confirm.send(send).await?;
     out::line(&id.to_string())?;
-    let created = v1::ServiceRevision {
-        service: id.0,
-        number: 1,
-        is_under_way: false,
-    };
-    given.waiting.wait(target, id, Some(created)).await
-}
 
-/// Also returns the time of the response.
-pub(super) async fn find(
-    target: &Target,
-    request: v1::ListServicesRequest,
-) -> Result<(Vec<ServiceView>, Stamp), CliError> {
-    let answer = warn_if_stale(target.control().await?.list_services(request).await?);
-    Ok((
-        convert_all(answer.services)?,
-        answer.now.map(Stamp::from).unwrap_or_default(),
-    ))
-}
-
-pub(super) async fn find_one(
-    target: &Target,
-    service: String,
-) -> Result<(ServiceView, Stamp), CliError> {
-    let request = v1::ListServicesRequest {
-        services: vec![service],
-        with_history: true,
-    };
-    let (found, now) = find(target, request).await?;
-    let missing = || CliError::Failed("the response contains no service".to_owned());
-    Ok((found.into_iter().next().ok_or_else(missing)?, now))
+    given
+        .waiting
+        .wait_for_service(client, id, Watched::created(id))
+        .await
 }
 
 pub(super) fn print(
@@ -271,37 +207,24 @@ pub(super) fn print(
     flags: &Ls<ServiceFilter>,
 ) -> Result<(), CliError> {
     found.retain(|it| services::matches(it, &flags.filters));
+
     if flags.quiet {
         return out::lines(found.iter().map(|it| it.service.id));
     }
     out::write(services::list(&found).render(&flags.format)?)
 }
 
-pub(super) async fn list_tasks(
-    target: &Target,
-    request: v1::ListTasksRequest,
-    style: &TaskListFlags,
-) -> Result<(), CliError> {
-    let answer = warn_if_stale(target.control().await?.list_tasks(request).await?);
-    let mut found: Vec<TaskView> = tasks::sort_tasks(convert_all(answer.tasks)?);
-    found.retain(|it| tasks::matches(it, &style.list.filters));
-    if style.list.quiet {
-        return out::lines(found.iter().map(|it| it.id));
+async fn inspect(client: &Client, given: &Inspect) -> Result<(), CliError> {
+    let found = client.inspect_services(&given.json.names).await?.value;
+    if !given.pretty {
+        return out::write(service_json::inspect(&found).render(&given.json.format)?);
     }
-    let now = answer.now.map(Stamp::from).unwrap_or_default();
-    if style.no_resolve {
-        found.iter_mut().for_each(tasks::replace_names_by_ids);
-    }
-    let list = tasks::list(&found, now, style.width());
-    out::write(match (&style.list.format, out::columns(), style.width()) {
-        (ListFormat::Plain(Format::Table), Some(columns), tasks::Width::Truncated) => {
-            tasks::for_terminal(list, &found, columns)
-        }
-        (format, ..) => list.render(format)?,
-    })
+
+    let pages: Vec<String> = found.iter().map(service_page::pretty).collect();
+    out::write(pages.join("\n"))
 }
 
-async fn update(target: &Target, given: Update) -> Result<(), CliError> {
+async fn update(client: &Client, given: Update) -> Result<(), CliError> {
     let Update {
         service: name,
         registry_auth,
@@ -310,127 +233,80 @@ async fn update(target: &Target, given: Update) -> Result<(), CliError> {
         waiting,
     } = given;
     if flags.rollback {
-        return rollback(target, name, None, confirm, &waiting).await;
+        return roll_back(client, &name, None, confirm, &waiting).await;
     }
-    let (found, _) = find_one(target, name.clone()).await?;
-    let service = &found.service;
+
+    let service = client.service(&name).await?.value.service;
     let spec = flags.spec(&service.spec, &|name| std::env::var(name).ok())?;
-    registry_auth
-        .apply(target, [&spec.task.container.image].into_iter())
-        .await?;
-    send_update(
-        target,
-        (&name, service),
-        (spec, flags.resolve_image()),
-        confirm,
-        &waiting,
-    )
-    .await
+    let image = &spec.task.container.image;
+    registry_auth.apply(client, [image]).await?;
+
+    let resolve_image = flags.resolve_image();
+    let send = async |risks| {
+        client
+            .update_service(&service, &spec, resolve_image, risks)
+            .await
+    };
+    let watched = confirm.send(send).await?;
+    out::line(&name)?;
+
+    waiting.wait_for_service(client, service.id, watched).await
 }
 
-pub(super) async fn send_update(
-    target: &Target,
-    (name, service): (&str, &Service),
-    (spec, resolve_image): (ServiceSpec, ResolveImage),
-    confirm: ConfirmFlag,
-    waiting: &WaitFlags,
-) -> Result<(), CliError> {
-    let send = async |is_confirmed| {
-        let request = v1::UpdateServiceRequest {
-            id: service.id.0,
-            version: service.version.0,
-            old: Some(v1::ServiceSpec::from(&service.spec)),
-            new: Some(v1::ServiceSpec::from(&spec)),
-            resolve_image: v1::ResolveImage::from(resolve_image).into(),
-            is_confirmed,
-        };
-        Ok(warn_if_stale(
-            Box::pin(target.control().await?.update_service(request)).await?,
-        ))
-    };
-    let answer = confirm.send(send).await?;
-    answer.warnings.iter().for_each(|it| out::warning(it));
-    out::line(name)?;
-    // If only the replica count changes, the command does not fail with an earlier update.
-    let same_mode = ServiceSpec {
-        mode: service.spec.mode,
-        ..spec.clone()
-    };
-    let is_scaled_only = spec != service.spec && same_mode == service.spec;
-    let reached = answer.reached.filter(|_| !is_scaled_only);
-    waiting.wait(target, service.id, reached).await
-}
-
-async fn rollback(
-    target: &Target,
-    service: String,
+async fn roll_back(
+    client: &Client,
+    name: &str,
     to: Option<u32>,
     confirm: ConfirmFlag,
     waiting: &WaitFlags,
 ) -> Result<(), CliError> {
-    let send = async |is_confirmed| {
-        let request = v1::RollBackServiceRequest {
-            service: service.clone(),
-            to,
-            is_confirmed,
-        };
-        Ok(warn_if_stale(
-            target.control().await?.roll_back_service(request).await?,
-        ))
-    };
-    let answer = confirm.send(send).await?;
-    out::line(&format!("{service} rolls back to version {}", answer.to))?;
+    let send = async |risks| client.roll_back_service(name, to, risks).await;
+    let rollback = confirm.send(send).await?;
+    out::line(&format!(
+        "{name} rolls back to version {}",
+        rollback.version
+    ))?;
+
     waiting
-        .wait(target, ServiceId(answer.id), answer.reached)
+        .wait_for_service(client, rollback.service, rollback.watched)
         .await
 }
 
 async fn scale(
-    target: &Target,
-    scales: &[Scale],
+    client: &Client,
+    scales: Vec<Scale>,
     confirm: ConfirmFlag,
     waiting: &WaitFlags,
 ) -> Result<(), CliError> {
     let mut fixed = Vec::new();
-    for Scale { service, replicas } in scales.iter().cloned() {
-        if let Some(replicas) = replicas {
-            fixed.push(v1::scale_services_request::Scale { service, replicas });
+    for Scale { service, replicas } in scales {
+        if let Some(count) = replicas {
+            fixed.push(Replicas { service, count });
         } else {
-            let request = v1::ServiceName {
-                service: service.clone(),
-            };
-            warn_if_stale(target.control().await?.resume_autoscaling(request).await?);
+            client.resume_autoscaling(&service).await?;
             out::line(&format!("{service} is scaled automatically"))?;
         }
     }
-    let send = async |is_confirmed| {
-        let request = v1::ScaleServicesRequest {
-            scales: fixed.clone(),
-            is_confirmed,
-        };
-        Ok(warn_if_stale(
-            target.control().await?.scale_services(request).await?,
-        ))
-    };
-    let answer = confirm.send(send).await?;
-    out::lines(
-        fixed
-            .iter()
-            .map(|it| format!("{} scaled to {}", it.service, it.replicas)),
-    )?;
-    for id in answer.ids {
-        waiting.wait(target, ServiceId(id), None).await?;
+
+    let send = async |risks| client.scale_services(&fixed, risks).await;
+    let ids = confirm.send(send).await?;
+    for Replicas { service, count } in &fixed {
+        out::line(&format!("{service} scaled to {count}"))?;
+    }
+
+    for id in ids {
+        waiting
+            .wait_for_service(client, id, Watched::replicas(id))
+            .await?;
     }
     Ok(())
 }
 
-pub(super) async fn outdated(target: &Target, format: &ListFormat) -> Result<(), CliError> {
-    let answer = warn_if_stale(
-        target
-            .control()
-            .await?
-            .list_newer_images(v1::Empty {})
-            .await?,
-    );
-    out::write(crate::render::image_updates::newer_images(&answer.images).render(format)?)
+pub(super) async fn outdated(client: &Client, format: &ListFormat) -> Result<(), CliError> {
+    let mut control = client.control().await?;
+    let images = client
+        .read(control.list_newer_images(v1::Empty {}).await?)
+        .images;
+
+    out::write(image_updates::newer_images(&images).render(format)?)
 }

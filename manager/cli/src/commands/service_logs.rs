@@ -6,12 +6,14 @@ use crate::args::format::Format;
 use crate::args::moment::Moment;
 use crate::error::CliError;
 use crate::render::logs::{self, LineStyle};
-use crate::target::{Target, warn_if_stale};
 use crate::terminal::out;
 use clap::Args;
+use client::Client;
 use merge::Merger;
-use proto::{v1, v1::log_chunk::Stream};
-use std::{collections::BTreeMap, time::Duration};
+use proto::v1;
+use proto::v1::log_chunk::Stream;
+use std::collections::BTreeMap;
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long `--follow` tries to reconnect.
@@ -68,6 +70,7 @@ pub(super) struct Logs {
     targets: Vec<String>,
 }
 
+/// The number of last lines to print. `None` means all lines.
 #[derive(Debug, Clone, Copy, Default)]
 struct Tail(Option<u32>);
 
@@ -79,13 +82,13 @@ fn parse_tail(text: &str) -> Result<Tail, &'static str> {
     }
 }
 
-pub(super) async fn run(target: &Target, given: Logs) -> Result<(), CliError> {
-    print(target, given.targets, &given.flags).await
+pub(super) async fn run(client: &Client, given: Logs) -> Result<(), CliError> {
+    print(client, given.targets, &given.flags).await
 }
 
 /// Prints the log until it ends. With `--follow`, continues if a manager fails.
 pub(super) async fn print(
-    target: &Target,
+    client: &Client,
     targets: Vec<String>,
     given: &LogFlags,
 ) -> Result<(), CliError> {
@@ -99,6 +102,7 @@ pub(super) async fn print(
         until_seconds: seconds(given.until),
         resume_after: Vec::new(),
     };
+
     let mut stream = LogStream {
         format: given.format,
         style: LineStyle {
@@ -113,21 +117,19 @@ pub(super) async fn print(
         last_response: None,
         is_disconnected: false,
     };
+
     loop {
-        let result = stream.read(target, &request).await;
+        let result = stream.read(client, &request).await;
         stream.flush()?;
+
         let Err(error) = result else { return Ok(()) };
         if !request.follow || !stream.may_resume(&error) {
             return Err(error);
         }
+
         stream.warn_once(&error);
         tokio::time::sleep(RESUME_RETRY).await;
-        let positions = stream.positions.iter();
-        let positions = positions.map(|(task, it)| v1::LogPosition {
-            task: *task,
-            timestamp: it.clone(),
-        });
-        request.resume_after = positions.collect();
+        request.resume_after = stream.resume_positions();
     }
 }
 
@@ -137,7 +139,7 @@ struct LogStream {
     merger: Merger,
     /// The timestamp of the last line of each task.
     positions: BTreeMap<u64, String>,
-    /// `None` before the first response.
+    /// This is `None` before the first response.
     last_response: Option<Instant>,
     /// The connection is lost, and a warning was printed.
     is_disconnected: bool,
@@ -146,26 +148,30 @@ struct LogStream {
 impl LogStream {
     async fn read(
         &mut self,
-        target: &Target,
+        client: &Client,
         request: &v1::ServiceLogsRequest,
     ) -> Result<(), CliError> {
-        let mut control = target.control().await?;
-        let mut chunks = warn_if_stale(control.service_logs(request.clone()).await?);
-        (self.last_response, self.is_disconnected) = (Some(Instant::now()), false);
+        let mut chunks = client.logs(request.clone()).await?;
+        self.last_response = Some(Instant::now());
+        self.is_disconnected = false;
+
         loop {
-            let next = match self.merger.due_at() {
-                Some(at) if at <= Instant::now() => Err(()),
-                Some(at) => tokio::time::timeout_at(at, chunks.message())
-                    .await
-                    .map_err(drop),
-                None => Ok(chunks.message().await),
+            // `None` means that the lines in the merger are due before the next one arrives.
+            let received = match self.merger.due_at() {
+                Some(due) if due <= Instant::now() => None,
+                Some(due) => tokio::time::timeout_at(due, chunks.message()).await.ok(),
+                None => Some(chunks.message().await),
             };
-            let Ok(next) = next else {
+            let Some(received) = received else {
                 self.flush()?;
                 continue;
             };
+
             self.last_response = Some(Instant::now());
-            let Some(chunk) = next? else { return Ok(()) };
+            let Some(chunk) = received? else {
+                return Ok(());
+            };
+
             if request.follow && !chunk.timestamp.is_empty() {
                 self.save_position(chunk.task, chunk.timestamp.clone());
             }
@@ -174,19 +180,30 @@ impl LogStream {
     }
 
     fn flush(&mut self) -> Result<(), CliError> {
-        self.merger
-            .take()
-            .into_iter()
-            .try_for_each(|it| self.show(&it))
+        for chunk in self.merger.take() {
+            self.show(&chunk)?;
+        }
+        Ok(())
     }
 
     fn save_position(&mut self, task: u64, timestamp: String) {
         self.positions.insert(task, timestamp);
-        if self.positions.len() > POSITIONS_MAX {
-            let oldest = self.positions.iter().min_by_key(|(_, it)| it.as_str());
-            let oldest = oldest.map(|(task, _)| *task);
-            oldest.map(|it| self.positions.remove(&it));
+
+        if self.positions.len() > POSITIONS_MAX
+            && let Some((&oldest, _)) = self.positions.iter().min_by_key(|(_, it)| it.as_str())
+        {
+            self.positions.remove(&oldest);
         }
+    }
+
+    fn resume_positions(&self) -> Vec<v1::LogPosition> {
+        self.positions
+            .iter()
+            .map(|(task, timestamp)| v1::LogPosition {
+                task: *task,
+                timestamp: timestamp.clone(),
+            })
+            .collect()
     }
 
     fn show(&self, chunk: &v1::LogChunk) -> Result<(), CliError> {
@@ -202,7 +219,8 @@ impl LogStream {
     }
 
     fn warn_once(&mut self, error: &CliError) {
-        if !std::mem::replace(&mut self.is_disconnected, true) {
+        if !self.is_disconnected {
+            self.is_disconnected = true;
             out::warning(&format!("{error}; connecting to another manager"));
         }
     }

@@ -3,26 +3,22 @@
 mod builds;
 mod compose_files;
 mod deploy;
-mod hooks;
 mod removal;
 
 use super::confirmation::ConfirmFlag;
-use super::node::TaskListFlags;
-use super::progress::WaitFlags;
-use super::service::{self, list_tasks};
-use super::service_logs;
+use super::tasks::TaskListFlags;
+use super::waiting::WaitFlags;
+use super::{service, service_logs};
 use crate::args::filter::ServiceFilter;
 use crate::args::format::ListFormat;
 use crate::args::objects::Ls;
 use crate::error::CliError;
 use crate::render::{history, stacks};
-use crate::target::{Target, warn_if_stale};
 use crate::terminal::out;
-use crate::views::ServiceView;
 use clap::{Args, Subcommand, ValueEnum};
+use client::Client;
 use common::Name;
 use compose_files::{ProjectFlags, StackArgument};
-use proto::v1;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum StackCommand {
@@ -125,101 +121,56 @@ enum FileFormat {
     Json,
 }
 
-pub(super) async fn run(target: &Target, command: StackCommand) -> Result<(), CliError> {
+pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), CliError> {
     match command {
-        StackCommand::Deploy(given) => deploy::deploy(target, *given).await,
-        StackCommand::Plan(given) => deploy::plan(target, *given).await,
-        StackCommand::Config(given) => out::write(config(*given)?),
+        StackCommand::Deploy(given) => deploy::deploy(client, *given).await,
+        StackCommand::Plan(given) => deploy::plan(client, *given).await,
+        StackCommand::Config(given) => config(client, &given),
         StackCommand::Ls { format } => {
-            let answer = warn_if_stale(target.control().await?.list_stacks(v1::Empty {}).await?);
-            out::write(stacks::list(&answer.stacks).render(&format)?)
+            let found = client.stacks().await?;
+            out::write(stacks::list(&found).render(&format)?)
         }
         StackCommand::Ps { style, stack } => {
-            let found = services_of(target, &stack).await?;
-            let services = found.iter().map(|it| it.service.id.to_string()).collect();
-            let request = v1::ListTasksRequest {
-                services,
-                ..Default::default()
-            };
-            list_tasks(target, request, &style).await
+            let services = service_ids(client, &stack).await?;
+            style.print(client.tasks(&services).await?)
         }
         StackCommand::Services { list, stack } => {
-            service::print(services_of(target, &stack).await?, &list)
+            service::print(client.stack_services(&stack).await?, &list)
         }
         StackCommand::History { format, stack } => {
-            let request = v1::ListStackVersionsRequest {
-                stack: stack.to_string(),
-            };
-            let answer = warn_if_stale(target.control().await?.list_stack_versions(request).await?);
-            out::write(history::of_stack(&answer).render(&format)?)
+            let versions = client.stack_versions(&stack).await?;
+            out::write(history::of_stack(&versions).render(&format)?)
         }
         StackCommand::Rollback {
             to,
             confirm,
             waiting,
             stack,
-        } => deploy::roll_back(target, &stack, to, confirm, &waiting).await,
+        } => deploy::roll_back(client, &stack, to, confirm, &waiting).await,
         StackCommand::Logs { flags, stack } => {
-            let found = services_of(target, &stack).await?;
-            let services = found.iter().map(|it| it.service.id.to_string()).collect();
-            service_logs::print(target, services, &flags).await
+            let services = service_ids(client, &stack).await?;
+            service_logs::print(client, services, &flags).await
         }
-        StackCommand::Rm { waiting, stacks } => {
-            let removed = rm(target, stacks).await?;
-            if waiting.detach {
-                return Ok(());
-            }
-            removal::wait(target, &removed, waiting.verbosity(), waiting.limit()).await
-        }
+        StackCommand::Rm { waiting, stacks } => removal::remove(client, &stacks, &waiting).await,
     }
 }
 
-fn config(given: Config) -> Result<String, CliError> {
-    let Config {
-        project,
-        format,
-        skip_interpolation,
-        stack,
-        services,
-    } = given;
-    let load = || compose_files::load(&project, stack.as_ref(), &services);
-    let merge = || compose_files::merge(&project, stack.as_ref());
-    Ok(match (format, skip_interpolation) {
-        (FileFormat::Yaml, false) => load()?.render(),
-        (FileFormat::Json, false) => load()?.render_json(),
-        (FileFormat::Yaml, true) => merge()?.render(),
-        (FileFormat::Json, true) => merge()?.render_json(),
-    })
+fn config(client: &Client, given: &Config) -> Result<(), CliError> {
+    let files = given.project.files(given.stack.as_ref(), &given.services);
+
+    let text = match (given.format, given.skip_interpolation) {
+        (FileFormat::Yaml, false) => client.load_compose_files(&files)?.render(),
+        (FileFormat::Json, false) => client.load_compose_files(&files)?.render_json(),
+        (FileFormat::Yaml, true) => client.merge_compose_files(&files)?.render(),
+        (FileFormat::Json, true) => client.merge_compose_files(&files)?.render_json(),
+    };
+    out::write(text)
 }
 
-/// The services of a stack, sorted by name. Without services, the stack does not exist.
-async fn services_of(target: &Target, stack: &Name) -> Result<Vec<ServiceView>, CliError> {
-    let (mut found, _) = service::find(target, v1::ListServicesRequest::default()).await?;
-    found.retain(|it| it.service.spec.stack.as_ref() == Some(stack));
-    if found.is_empty() {
-        return Err(CliError::Failed(format!(
-            "no such stack: {stack} (`skep stack ls` lists them)"
-        )));
-    }
-    Ok(found)
-}
-
-/// Returns the removed services, whose tasks may still be stopping.
-async fn rm(target: &Target, stacks: Vec<Name>) -> Result<Vec<ServiceView>, CliError> {
-    let (mut removed, mut descriptions) = (Vec::new(), Vec::new());
-    for stack in &stacks {
-        let services = services_of(target, stack).await?;
-        descriptions.extend(
-            services
-                .iter()
-                .map(|it| format!("service {}", it.service.spec.name)),
-        );
-        descriptions.extend(deploy::config_names(target, stack).await?);
-        removed.extend(services);
-    }
-    let stacks = stacks.iter().map(ToString::to_string).collect();
-    let request = v1::RemoveStacksRequest { stacks };
-    warn_if_stale(target.control().await?.remove_stacks(request).await?);
-    out::lines(descriptions.iter().map(|it| format!("Removing {it}")))?;
-    Ok(removed)
+async fn service_ids(client: &Client, stack: &Name) -> Result<Vec<String>, CliError> {
+    let services = client.stack_services(stack).await?;
+    Ok(services
+        .iter()
+        .map(|it| it.service.id.to_string())
+        .collect())
 }

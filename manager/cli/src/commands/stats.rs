@@ -3,9 +3,9 @@
 use crate::args::format::ListFormat;
 use crate::error::CliError;
 use crate::render::usage::{self, Level};
-use crate::target::Target;
 use crate::terminal::out;
 use clap::Args;
+use client::Client;
 use common::node::UnsupportedLimit;
 use proto::v1;
 
@@ -24,12 +24,24 @@ pub(super) struct Stats {
     names: Vec<String>,
 }
 
-pub(super) async fn run(target: &Target, given: Stats) -> Result<(), CliError> {
-    let nodes = read(target, v1::ReadUsageRequest { with_tasks: true }).await?;
+pub(super) async fn run(client: &Client, given: Stats) -> Result<(), CliError> {
+    let request = v1::ReadUsageRequest { with_tasks: true };
+    let nodes = client.usage(request).await?;
+    warn_about_missing_figures(&nodes);
+
+    let mut rows = usage::rows(&nodes, given.by);
+    if !given.names.is_empty() {
+        rows.retain(|row| given.names.iter().any(|it| row.name.starts_with(it)));
+    }
+    out::write(usage::list(&rows, given.by).render(&given.format)?)
+}
+
+fn warn_about_missing_figures(nodes: &[v1::NodeUsage]) {
     for node in nodes.iter().filter(|it| !it.failure.is_empty()) {
         out::warning(&format!("no figures of {}: {}", node.name, node.failure));
     }
-    let lacks_memory = |it: &v1::TaskUsage| it.usage.is_some_and(|it| it.is_memory_unknown);
+
+    let lacks_memory = |task: &v1::TaskUsage| task.usage.is_some_and(|it| it.is_memory_unknown);
     for node in nodes.iter().filter(|it| it.tasks.iter().any(lacks_memory)) {
         let remedy = UnsupportedLimit::MemoryLimit;
         out::warning(&format!(
@@ -37,22 +49,4 @@ pub(super) async fn run(target: &Target, given: Stats) -> Result<(), CliError> {
             node.name
         ));
     }
-    let mut rows = usage::rows(&nodes, given.by);
-    rows.retain(|row| {
-        given.names.is_empty() || given.names.iter().any(|it| row.name.starts_with(it))
-    });
-    out::write(usage::list(&rows, given.by).render(&given.format)?)
-}
-
-pub(super) async fn read(
-    target: &Target,
-    request: v1::ReadUsageRequest,
-) -> Result<Vec<v1::NodeUsage>, CliError> {
-    Ok(target
-        .control()
-        .await?
-        .read_usage(request)
-        .await?
-        .into_inner()
-        .nodes)
 }

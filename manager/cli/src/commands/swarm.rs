@@ -3,8 +3,8 @@
 use super::{autolock, ca, cluster};
 use crate::args::choices::parse_switch;
 use crate::error::CliError;
-use crate::target::Target;
 use clap::{ArgAction, Subcommand};
+use client::Client;
 use proto::v1::autolock_request::Action;
 
 #[derive(Debug, Subcommand)]
@@ -37,20 +37,17 @@ pub(super) enum SwarmCommand {
     },
 }
 
-pub(super) async fn run(target: &Target, command: SwarmCommand) -> Result<(), CliError> {
+pub(super) async fn run(client: &Client, command: SwarmCommand) -> Result<(), CliError> {
     match command {
-        SwarmCommand::Cluster(given) => cluster::run(target, given).await,
-        SwarmCommand::Autolock(given) => autolock::run(target, given).await,
+        SwarmCommand::Cluster(given) => cluster::run(client, given).await,
+        SwarmCommand::Autolock(given) => autolock::run(client, given).await,
         SwarmCommand::Update { autolock, .. } => {
-            autolock::set(
-                target,
-                if autolock {
-                    Action::Enable
-                } else {
-                    Action::Disable
-                },
-            )
-            .await
+            let action = if autolock {
+                Action::Enable
+            } else {
+                Action::Disable
+            };
+            autolock::set(client, action).await
         }
         SwarmCommand::Ca {
             rotate, options, ..
@@ -60,7 +57,7 @@ pub(super) async fn run(target: &Target, command: SwarmCommand) -> Result<(), Cl
             } else {
                 ca::CaCommand::Show
             };
-            ca::run(target, given).await
+            ca::run(client, given).await
         }
     }
 }

@@ -1,11 +1,10 @@
 //! `skep top`: draws the screen, reads keys, and runs other commands for the selected row.
 
-use super::stats;
 use crate::error::CliError;
 use crate::render::top::{Action, Key, Screen};
-use crate::target::Target;
 use crate::terminal::out;
 use crate::terminal::raw_mode::RawMode;
+use client::Client;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use proto::v1;
 use std::io::{self, IsTerminal as _};
@@ -40,60 +39,79 @@ impl Drop for FullScreen {
     }
 }
 
-pub(super) async fn run(target: &Target) -> Result<(), CliError> {
+pub(super) async fn run(client: &Client) -> Result<(), CliError> {
     if !io::stdin().is_terminal() || !io::stdout().is_terminal() {
-        return Err(CliError::Usage(
-            "skep top needs a terminal: use `skep stats`".to_owned(),
+        return Err(CliError::usage(
+            "skep top needs a terminal: use `skep stats`",
         ));
     }
+
     // Errors and the questions of ssh belong on the normal screen.
-    let nodes = stats::read(target, v1::ReadUsageRequest::default()).await?;
+    let nodes = client.usage(v1::ReadUsageRequest::default()).await?;
     let mut screen = Screen::new();
     screen.update(nodes, REFRESH_PERIOD);
     let mut updated_at = Instant::now();
+
     let failed = |error| CliError::Failed(format!("cannot handle signals: {error}"));
     let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
     // Ctrl-C must end only the command that runs.
     let _interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
+
     loop {
         let action = tokio::select! {
-            action = show(target, &mut screen, &mut updated_at) => action?,
+            action = show(client, &mut screen, &mut updated_at) => action?,
             _ = terminate.recv() => Action::Quit,
         };
         let Action::Run(arguments) = action else {
             return Ok(());
         };
-        run_command(target, &arguments).await?;
+        run_command(client, &arguments).await?;
     }
 }
 
+/// Keeps the screen up to date, until a key ends the command or selects another one to run.
 async fn show(
-    target: &Target,
+    client: &Client,
     screen: &mut Screen,
     updated_at: &mut Instant,
 ) -> Result<Action, CliError> {
     let _full_screen = FullScreen::enter()?;
-    let measure = |delay| async move {
+
+    let measure_after = |delay| async move {
         tokio::time::sleep(delay).await;
-        stats::read(target, v1::ReadUsageRequest { with_tasks: true }).await
+        client
+            .usage(v1::ReadUsageRequest { with_tasks: true })
+            .await
     };
-    let (mut measured, mut started) = (Box::pin(measure(Duration::ZERO)), Instant::now());
+    let mut measurement = Box::pin(measure_after(Duration::ZERO));
+    let mut started = Instant::now();
+
+    // `None` means that the content has changed.
     let mut drawn_size = None;
     loop {
         let size = console::Term::stdout().size();
-        if drawn_size.replace(size) != Some(size) {
-            let lines = screen.lines(size.0.into(), size.1.into());
+        if drawn_size != Some(size) {
+            let (rows, columns) = size;
+            let lines = screen.lines(rows.into(), columns.into());
             out::write(format!("\x1b[H\x1b[2K{}", lines.join("\r\n\x1b[2K")))?;
+            drawn_size = Some(size);
         }
+
         tokio::select! {
-            result = &mut measured => {
-                screen.notice = result.as_ref().err().map(|it| format!("not up to date: {it}"));
-                if let Ok(nodes) = result {
-                    screen.update(nodes, std::mem::replace(updated_at, Instant::now()).elapsed());
+            result = &mut measurement => {
+                match result {
+                    Ok(nodes) => {
+                        screen.notice = None;
+                        screen.update(nodes, updated_at.elapsed());
+                        *updated_at = Instant::now();
+                    }
+                    Err(error) => screen.notice = Some(format!("not up to date: {error}")),
                 }
-                let delay = REFRESH_PERIOD.saturating_sub(started.elapsed());
-                (measured, started) = (Box::pin(measure(delay)), Instant::now() + delay);
                 drawn_size = None;
+
+                let delay = REFRESH_PERIOD.saturating_sub(started.elapsed());
+                measurement = Box::pin(measure_after(delay));
+                started = Instant::now() + delay;
             }
             () = tokio::time::sleep(KEY_POLL_PERIOD) => for key in pressed_keys() {
                 match screen.press(key) {
@@ -105,41 +123,48 @@ async fn show(
     }
 }
 
-/// A closed terminal counts as Ctrl-C.
+/// Returns the keys that have arrived, without waiting. A closed terminal counts as Ctrl-C.
 fn pressed_keys() -> Vec<Key> {
-    let (input, mut buffer) = (io::stdin(), [0; 256]);
-    if poll(
-        &mut [PollFd::new(input.as_fd(), PollFlags::POLLIN)],
-        PollTimeout::ZERO,
-    ) != Ok(1)
-    {
+    let input = io::stdin();
+    let mut readable = [PollFd::new(input.as_fd(), PollFlags::POLLIN)];
+    if poll(&mut readable, PollTimeout::ZERO) != Ok(1) {
         return Vec::new();
     }
-    let Ok(count @ 1..) = nix::unistd::read(&input, &mut buffer) else {
-        return vec![Key::Char('\x03')];
-    };
-    let (mut keys, mut rest) = (Vec::new(), &buffer[..count]);
-    loop {
-        let (key, length) = match rest {
-            [] => return keys,
-            [0x1b, b'[' | b'O', b'A', ..] => (Some(Key::Up), 3),
-            [0x1b, b'[' | b'O', b'B', ..] => (Some(Key::Down), 3),
-            [0x1b, b'[' | b'O', ..] => (None, rest.len()),
-            [byte, ..] => (Some(Key::Char(char::from(*byte))), 1),
-        };
-        keys.extend(key);
-        rest = &rest[length..];
+
+    let mut buffer = [0; 256];
+    match nix::unistd::read(&input, &mut buffer) {
+        Ok(count @ 1..) => parse_keys(&buffer[..count]),
+        Ok(0) | Err(_) => vec![Key::Char('\x03')],
     }
 }
 
-async fn run_command(target: &Target, arguments: &[String]) -> Result<(), CliError> {
-    let failed = |error| CliError::Failed(format!("cannot run skep: {error}"));
+fn parse_keys(mut bytes: &[u8]) -> Vec<Key> {
+    let mut keys = Vec::new();
+    loop {
+        let (key, rest) = match bytes {
+            [0x1b, b'[' | b'O', b'A', rest @ ..] => (Key::Up, rest),
+            [0x1b, b'[' | b'O', b'B', rest @ ..] => (Key::Down, rest),
+            // The length of another escape sequence is unknown, so the rest is dropped.
+            [0x1b, b'[' | b'O', ..] | [] => return keys,
+            [byte, rest @ ..] => (Key::Char(char::from(*byte)), rest),
+        };
+        keys.push(key);
+        bytes = rest;
+    }
+}
+
+async fn run_command(client: &Client, arguments: &[String]) -> Result<(), CliError> {
     out::line(&format!("$ skep {}", arguments.join(" ")))?;
-    let mut command = tokio::process::Command::new(std::env::current_exe().map_err(failed)?);
-    command
-        .args(["--host", &target.address().to_string()])
-        .args(arguments);
-    command.status().await.map_err(failed)?;
+
+    let failed = |error| CliError::Failed(format!("cannot run skep: {error}"));
+    let skep = std::env::current_exe().map_err(failed)?;
+    tokio::process::Command::new(skep)
+        .args(["--host", &client.address().to_string()])
+        .args(arguments)
+        .status()
+        .await
+        .map_err(failed)?;
+
     out::line("Press a key to return to skep top.")?;
     let _raw_mode = RawMode::enter();
     while pressed_keys().is_empty() {

@@ -1,16 +1,15 @@
 //! `skep volume …`: volumes, and the nodes that store their data.
 
 use super::confirmation::ConfirmFlag;
-use super::progress::POLL_INTERVAL;
 use crate::args::filter::VolumeFilter;
 use crate::args::objects::{InspectJson, Ls};
 use crate::args::pairs::parse_label;
 use crate::args::unsupported_flags::UnsupportedVolumeFlags;
 use crate::error::CliError;
 use crate::render::volumes;
-use crate::target::{Target, warn_if_stale};
 use crate::terminal::out;
 use clap::{Args, Subcommand};
+use client::{Client, POLL_INTERVAL, Risks};
 use common::Name;
 use common::volume::{VolumeKind, VolumeName};
 use proto::v1::volume_holder::State;
@@ -99,61 +98,24 @@ pub(super) struct Create {
     name: Name,
 }
 
-pub(super) async fn run(target: &Target, command: VolumeCommand) -> Result<(), CliError> {
+pub(super) async fn run(client: &Client, command: VolumeCommand) -> Result<(), CliError> {
     match command {
-        VolumeCommand::Create(Create {
-            node,
-            driver,
-            options,
-            labels,
-            name,
-            ..
-        }) => {
-            let (options, labels) = (options.into_iter().collect(), labels.into_iter().collect());
-            let request = v1::CreateVolumeRequest {
-                name: name.to_string(),
-                node,
-                driver,
-                options,
-                labels,
-            };
-            warn_if_stale(target.control().await?.create_volume(request).await?);
-            out::line(name.as_str())
-        }
+        VolumeCommand::Create(given) => create(client, given).await,
         VolumeCommand::Prune { all: false, .. } => {
             out::note("No anonymous volumes are left. Add --all to remove unused named volumes.");
             Ok(())
         }
-        VolumeCommand::Prune { filters, force, .. } => prune(target, &filters, force).await,
-        VolumeCommand::Ls(given) => {
-            let mut found = find(target, Vec::new()).await?;
-            found.retain(|it| volumes::matches(it, &given.filters));
-            if given.quiet {
-                return out::lines(found.iter().map(|it| &it.name));
-            }
-            out::write(volumes::list(&found).render(&given.format)?)
-        }
+        VolumeCommand::Prune { filters, force, .. } => prune(client, &filters, force).await,
+        VolumeCommand::Ls(given) => list(client, &given).await,
         VolumeCommand::Inspect(given) => {
-            out::write(volumes::inspect(&find(target, given.names).await?).render(&given.format)?)
+            let found = client.volumes(&given.names).await?;
+            out::write(volumes::inspect(&found).render(&given.format)?)
         }
         VolumeCommand::Update {
             home,
             confirm,
             name,
-        } => {
-            let send = async |is_confirmed| {
-                let request = v1::UpdateVolumeRequest {
-                    volume: name.clone(),
-                    home: home.clone(),
-                    is_confirmed,
-                };
-                Ok(warn_if_stale(
-                    target.control().await?.update_volume(request).await?,
-                ))
-            };
-            confirm.send(send).await?;
-            out::line(&name)
-        }
+        } => set_home(client, &name, &home, confirm).await,
         VolumeCommand::Rm {
             nodes,
             detach,
@@ -162,86 +124,133 @@ pub(super) async fn run(target: &Target, command: VolumeCommand) -> Result<(), C
             mut names,
         } => {
             if force {
-                let existing = find(target, Vec::new()).await?;
+                let existing = client.volumes(&[]).await?;
                 names.retain(|name| existing.iter().any(|it| it.name == *name));
             }
+
             let request = v1::RemoveVolumesRequest {
                 volumes: names.clone(),
                 nodes,
                 forget,
             };
-            warn_if_stale(target.control().await?.remove_volumes(request).await?);
+            client.read(client.control().await?.remove_volumes(request).await?);
             if !detach && !forget {
-                wait(target, &names).await?;
+                wait_for_removal(client, &names).await?;
             }
-            for name in names
-                .iter()
-                .map(VolumeName::new)
-                .filter(|it| it.kind() == VolumeKind::Bind)
-            {
-                out::note(&format!(
-                    "The files in {} stay: skep only forgets them.",
-                    name.source()
-                ));
-            }
-            out::lines(names.iter())
+
+            print_removed(&names)
         }
     }
 }
 
-async fn prune(target: &Target, filters: &[VolumeFilter], force: bool) -> Result<(), CliError> {
-    if filters.iter().any(|it| matches!(it, VolumeFilter::Node(_))) {
-        let text = "prune removes a volume from all nodes: use `skep volume rm --node NODE`";
-        return Err(CliError::Usage(text.to_owned()));
+async fn create(client: &Client, given: Create) -> Result<(), CliError> {
+    let request = v1::CreateVolumeRequest {
+        name: given.name.to_string(),
+        node: given.node,
+        driver: given.driver,
+        options: given.options.into_iter().collect(),
+        labels: given.labels.into_iter().collect(),
+    };
+    client.read(client.control().await?.create_volume(request).await?);
+
+    out::line(given.name.as_str())
+}
+
+async fn list(client: &Client, given: &Ls<VolumeFilter>) -> Result<(), CliError> {
+    let mut found = client.volumes(&[]).await?;
+    found.retain(|it| volumes::matches(it, &given.filters));
+
+    if given.quiet {
+        return out::lines(found.iter().map(|it| &it.name));
     }
-    let all = find(target, Vec::new()).await?.into_iter().filter(is_named);
-    let unused = all.filter(|it| it.services.is_empty() && volumes::matches(it, filters));
-    let names: Vec<String> = unused.map(|it| it.name).collect();
-    if names.is_empty()
-        || !force && !out::confirm_prune(&format!("This deletes the data of {}", names.join(", ")))?
-    {
+    out::write(volumes::list(&found).render(&given.format)?)
+}
+
+async fn set_home(
+    client: &Client,
+    volume: &str,
+    home: &str,
+    confirm: ConfirmFlag,
+) -> Result<(), CliError> {
+    let send = async |risks| {
+        let request = v1::UpdateVolumeRequest {
+            volume: volume.to_owned(),
+            home: home.to_owned(),
+            is_confirmed: risks == Risks::Accept,
+        };
+        Ok(client.control().await?.update_volume(request).await?)
+    };
+    client.read(confirm.send(send).await?);
+
+    out::line(volume)
+}
+
+fn print_removed(names: &[String]) -> Result<(), CliError> {
+    for name in names.iter().map(VolumeName::new) {
+        if name.kind() == VolumeKind::Bind {
+            let path = name.source();
+            out::note(&format!(
+                "The files in {path} stay: skep only forgets them."
+            ));
+        }
+    }
+    out::lines(names)
+}
+
+async fn prune(client: &Client, filters: &[VolumeFilter], force: bool) -> Result<(), CliError> {
+    if filters.iter().any(|it| matches!(it, VolumeFilter::Node(_))) {
+        return Err(CliError::usage(
+            "prune removes a volume from all nodes: use `skep volume rm --node NODE`",
+        ));
+    }
+
+    let mut unused = client.volumes(&[]).await?;
+    unused.retain(|it| is_named(it) && it.services.is_empty() && volumes::matches(it, filters));
+    let names: Vec<String> = unused.into_iter().map(|it| it.name).collect();
+    if names.is_empty() {
         return Ok(());
     }
+
+    let warning = format!("This deletes the data of {}", names.join(", "));
+    if !force && !out::confirm_prune(&warning)? {
+        return Ok(());
+    }
+
     let request = v1::RemoveVolumesRequest {
         volumes: names.clone(),
         ..Default::default()
     };
-    warn_if_stale(target.control().await?.remove_volumes(request).await?);
-    wait(target, &names).await?;
-    out::lines(names.iter())
+    client.read(client.control().await?.remove_volumes(request).await?);
+    wait_for_removal(client, &names).await?;
+    out::lines(&names)
 }
 
-/// Whether Docker Engine stores it, unlike a bind mount or a device.
+/// Whether Docker Engine stores the volume, unlike a bind mount or a device.
 pub(super) fn is_named(volume: &VolumeView) -> bool {
     VolumeName::new(&volume.name).kind() == VolumeKind::Named
 }
 
-pub(super) async fn find(target: &Target, names: Vec<String>) -> Result<Vec<VolumeView>, CliError> {
-    let request = v1::ListVolumesRequest { volumes: names };
-    let answer = warn_if_stale(target.control().await?.list_volumes(request).await?);
-    Ok(answer.volumes)
-}
-
 /// Prints the nodes that have not deleted the volumes in time. This is not a failure, because they
 /// delete them later.
-async fn wait(target: &Target, names: &[String]) -> Result<(), CliError> {
+async fn wait_for_removal(client: &Client, names: &[String]) -> Result<(), CliError> {
     let deadline = Instant::now() + REMOVAL_LIMIT;
     loop {
-        let volumes = find(target, Vec::new()).await?;
-        let requested = volumes.iter().filter(|it| names.contains(&it.name));
-        let left: Vec<(&VolumeView, &VolumeHolder)> = requested
-            .flat_map(|volume| volume.holders.iter().map(move |it| (volume, it)))
-            .filter(|(_, it)| it.state() == State::Leaving)
+        let volumes = client.volumes(&[]).await?;
+        let left: Vec<(&VolumeView, &VolumeHolder)> = volumes
+            .iter()
+            .filter(|volume| names.contains(&volume.name))
+            .flat_map(|volume| volume.holders.iter().map(move |holder| (volume, holder)))
+            .filter(|(_, holder)| holder.state() == State::Leaving)
             .collect();
-        if left.is_empty() {
+
+        let is_deleting = left.iter().any(|(_, holder)| !holder.node_down);
+        if !is_deleting || Instant::now() >= deadline {
+            for (volume, holder) in left {
+                out::note(&volumes::pending_removal(volume, holder));
+            }
             return Ok(());
         }
-        let all_are_down = left.iter().all(|(_, it)| it.node_down);
-        if all_are_down || Instant::now() >= deadline {
-            left.iter()
-                .for_each(|(volume, it)| out::note(&volumes::pending_removal(volume, it)));
-            return Ok(());
-        }
+
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -3,14 +3,15 @@
 use crate::args::format::Format;
 use crate::error::CliError;
 use crate::render::why::{self, LastLines};
-use crate::target::{Target, warn_if_stale};
 use crate::terminal::out;
-use crate::views::convert_all;
 use clap::Args;
-use common::Stamp;
+use client::Client;
+use client::views::convert_all;
 use common::status::{Diagnosis, TaskView};
 use common::task::TaskState;
-use proto::v1::{self, log_chunk::Stream};
+use common::{Stamp, TaskId};
+use proto::v1;
+use proto::v1::log_chunk::Stream;
 use std::time::Duration;
 
 const LOG_LINES: u32 = 5;
@@ -27,51 +28,54 @@ pub(super) struct Why {
     target: Option<String>,
 }
 
-pub(super) async fn run(target: &Target, given: Why) -> Result<(), CliError> {
+pub(super) async fn run(client: &Client, given: Why) -> Result<(), CliError> {
     let request = v1::DiagnoseRequest {
         target: given.target.clone().unwrap_or_default(),
     };
-    let answer = warn_if_stale(target.control().await?.diagnose(request).await?);
-    let mut services: Vec<Diagnosis> = convert_all(answer.services)?;
-    services.retain(|it| given.target.is_some() || !it.findings.is_empty());
-    let findings = services.iter().flat_map(|it| &it.findings);
-    let failed = findings.filter_map(|it| it.failures.first());
-    let failed = failed.filter(|it| it.state == TaskState::Failed).collect();
-    let mut logs = LastLines::new();
-    drop(tokio::time::timeout(LOG_LIMIT, read_logs(target, failed, &mut logs)).await);
+    let answer = client.read(client.control().await?.diagnose(request).await?);
     let now = answer.now.map(Stamp::from).unwrap_or_default();
-    out::write(match given.format {
-        Format::Table => why::text(&services, &logs, now, out::columns()),
-        Format::Json => why::json(&services, &logs),
-    })
+
+    let mut services: Vec<Diagnosis> = convert_all(answer.services)?;
+    if given.target.is_none() {
+        services.retain(|it| !it.findings.is_empty());
+    }
+
+    let failed: Vec<&TaskView> = services
+        .iter()
+        .flat_map(|service| &service.findings)
+        .filter_map(|finding| finding.failures.first())
+        .filter(|task| task.state == TaskState::Failed)
+        .collect();
+    let mut logs = LastLines::new();
+    drop(tokio::time::timeout(LOG_LIMIT, read_logs(client, &failed, &mut logs)).await);
+
+    match given.format {
+        Format::Table => out::write(why::text(&services, &logs, now, out::columns())),
+        Format::Json => out::write(why::json(&services, &logs)),
+    }
 }
 
+/// Adds each line to `logs` as it arrives, so that a timeout keeps the earlier ones.
 async fn read_logs(
-    target: &Target,
-    tasks: Vec<&TaskView>,
+    client: &Client,
+    tasks: &[&TaskView],
     logs: &mut LastLines,
 ) -> Result<(), CliError> {
     if tasks.is_empty() {
         return Ok(());
     }
-    let targets = tasks.iter().map(|it| it.id.to_string()).collect();
+
     let request = v1::ServiceLogsRequest {
-        targets,
+        targets: tasks.iter().map(|it| it.id.to_string()).collect(),
         tail: Some(LOG_LINES),
         ..Default::default()
     };
-    let mut chunks = target
-        .control()
-        .await?
-        .service_logs(request)
-        .await?
-        .into_inner();
+    let mut chunks = client.silent().logs(request).await?;
+
     while let Some(chunk) = chunks.message().await? {
         if chunk.stream() != Stream::Notice {
             let line = String::from_utf8_lossy(&chunk.line).into_owned();
-            logs.entry(common::TaskId(chunk.task))
-                .or_default()
-                .push(line);
+            logs.entry(TaskId(chunk.task)).or_default().push(line);
         }
     }
     Ok(())

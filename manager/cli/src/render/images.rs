@@ -4,7 +4,7 @@ use super::json::{Object, object};
 use super::output::{Column, Inspected, List};
 use super::{display_image, table};
 use crate::args::filter::{ImageFilter, passes};
-use crate::views::ImageView;
+use client::views::ImageView;
 use common::formats::units::{display_age, display_bytes};
 use common::time::calendar::rfc3339;
 use common::{Stamp, Timestamp};

@@ -4,7 +4,7 @@ use super::display_labels;
 use super::json::{Object, object};
 use super::output::{Column, Inspected, List};
 use crate::args::filter::{NetworkFilter, passes};
-use crate::views::NetworkView;
+use client::views::NetworkView;
 use common::TaskId;
 use common::network::{AddressPool, INGRESS, Network};
 use common::time::calendar::rfc3339;

@@ -3,7 +3,7 @@
 use super::json::{Object, object};
 use super::output::Inspected;
 use super::service_json::{resources, version};
-use crate::views::NodeView;
+use client::views::NodeView;
 use common::node::NodeDescription;
 use common::time::calendar::rfc3339;
 use proto::v1::node_status::State;

@@ -3,7 +3,7 @@
 use super::json::{self, ToJson, page};
 use super::output::{Column, List};
 use crate::args::filter::{NodeFilter, passes};
-use crate::views::NodeView;
+use client::views::NodeView;
 use common::Stamp;
 use common::formats::units::{display_age, display_bytes, display_duration};
 use common::node::resources::display_cpus;

@@ -1,7 +1,7 @@
-//! The texts of progress lines. `crate::progress` draws them.
+//! The texts of progress lines. `terminal::progress` draws them.
 
 use super::one_line;
-use crate::views::WatchedService;
+use client::views::WatchedService;
 use common::status::{Progress, ServiceStatus, TaskView};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,6 +1,6 @@
 //! Sample data for tests.
 
-use crate::views::{NodeView, ServiceView};
+use client::views::{NodeView, ServiceView};
 use common::container::{
     Access, BindMount, CgroupNamespace, ContainerNetwork, ContainerSpec, Device, DeviceChoice,
     DeviceRequest, HealthCheck, HostAddress, ImageShare, IpcNamespace, Kernel, Logging,
@@ -375,6 +375,7 @@ pub(crate) fn node(id: u64, name: &str) -> NodeView {
         clock_offset_millis: None,
         images: Vec::new(),
         obstacles: Vec::new(),
+        load: None,
     }
 }
 

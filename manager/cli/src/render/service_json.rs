@@ -6,7 +6,7 @@ use super::image_updates::auto_update;
 use super::json::{Object, object};
 use super::output::Inspected;
 use super::schedule::schedule;
-use crate::views::ServiceView;
+use client::views::ServiceView;
 use common::container::ContainerNetwork;
 use common::network::{Attachment, Port};
 use common::node::resources::{GenericResources, Resources};

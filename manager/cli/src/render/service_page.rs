@@ -5,7 +5,7 @@ use super::image_updates::auto_update;
 use super::json::{self, ToJson, page};
 use super::schedule::schedule;
 use super::{container_json, display_version};
-use crate::views::ServiceView;
+use client::views::ServiceView;
 use common::config::ConfigKind;
 use common::container::*;
 use common::formats::units::{display_bytes, display_duration};

@@ -5,7 +5,7 @@ use super::output::{Column, List};
 use super::ports::format_ports;
 use crate::args::choices::ModeKind;
 use crate::args::filter::{ServiceFilter, passes};
-use crate::views::ServiceView;
+use client::views::ServiceView;
 use common::network::PortMode;
 use common::service::{Mode, ServiceSpec};
 use common::status::ServiceStatus;

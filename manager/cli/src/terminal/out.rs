@@ -1,4 +1,5 @@
-//! Writes to standard output and standard error. All output goes through this module.
+//! Writes to standard output and standard error, and asks questions. Except for progress bars, all
+//! output goes through this module.
 
 use crate::error::CliError;
 use console::Term;
@@ -21,17 +22,31 @@ pub(crate) fn line(text: &str) -> Result<(), CliError> {
 }
 
 /// Writes one value per line.
-pub(crate) fn lines(values: impl Iterator<Item = impl ToString>) -> Result<(), CliError> {
-    write(values.map(|it| it.to_string() + "\n").collect::<String>())
+pub(crate) fn lines(values: impl IntoIterator<Item = impl ToString>) -> Result<(), CliError> {
+    let text: String = values.into_iter().map(|it| it.to_string() + "\n").collect();
+    write(text)
 }
 
-/// The width of the terminal. `None`: the output is a file or a pipe.
+/// Returns the width of the terminal, or `None` if the output is a file or a pipe.
 pub(crate) fn columns() -> Option<usize> {
     let terminal = Term::stdout();
-    terminal
-        .size_checked()
-        .filter(|_| terminal.is_term())
-        .map(|(_, columns)| columns.into())
+    if !terminal.is_term() {
+        return None;
+    }
+
+    let (_rows, columns) = terminal.size_checked()?;
+    Some(columns.into())
+}
+
+/// Reads all of standard input.
+pub(crate) fn read_input() -> Result<String, CliError> {
+    io::read_to_string(io::stdin()).map_err(|it| CliError::unreadable("-", it))
+}
+
+pub(crate) fn warnings(texts: impl IntoIterator<Item = impl AsRef<str>>) {
+    for text in texts {
+        warning(text.as_ref());
+    }
 }
 
 pub(crate) fn warning(text: &str) {
@@ -42,7 +57,7 @@ pub(crate) fn error(text: &str) {
     note(&format!("error: {text}"));
 }
 
-/// Information that is neither a warning nor an error.
+/// Prints information that is neither a warning nor an error.
 pub(crate) fn note(text: &str) {
     to_stderr(format!("{text}\n").as_bytes());
 }
@@ -67,18 +82,16 @@ pub(crate) fn confirm_prune(warning: &str) -> Result<bool, CliError> {
 
 fn ask_to_continue(warning: &str, flag: &str) -> Result<bool, CliError> {
     let question = format!("{warning}Continue? [y/N] ");
-    let answer = ask(
-        &question,
-        Term::read_line,
-        &format!("add {flag} to continue"),
-    )?;
-    Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
+    let alternative = format!("add {flag} to continue");
+    let answer = ask(&question, Term::read_line, &alternative)?;
+
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
-/// `alternative`: what to do without a terminal.
+/// Asks a question. `alternative` says in the error what a user without a terminal can do instead.
 pub(crate) fn ask(
     question: &str,
-    answer: fn(&Term) -> io::Result<String>,
+    read_answer: fn(&Term) -> io::Result<String>,
     alternative: &str,
 ) -> Result<String, CliError> {
     let terminal = Term::stderr();
@@ -87,8 +100,8 @@ pub(crate) fn ask(
             "there is no terminal for input: {alternative}"
         )));
     }
-    let answer = terminal
-        .write_str(question)
-        .and_then(|()| answer(&terminal));
-    answer.map_err(|error| CliError::Failed(format!("cannot read from the terminal: {error}")))
+
+    let failed = |error| CliError::Failed(format!("cannot read from the terminal: {error}"));
+    terminal.write_str(question).map_err(failed)?;
+    read_answer(&terminal).map_err(failed)
 }

@@ -3,7 +3,7 @@
 use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 use std::io;
 
-/// The program gets every key at once, even Ctrl-C, until it is dropped.
+/// While this value exists, the program gets every key at once, even Ctrl-C.
 pub(crate) struct RawMode(Termios);
 
 impl RawMode {
@@ -11,9 +11,9 @@ impl RawMode {
         let before = tcgetattr(io::stdin()).ok()?;
         let mut raw = before.clone();
         cfmakeraw(&mut raw);
-        tcsetattr(io::stdin(), SetArg::TCSANOW, &raw)
-            .ok()
-            .map(|()| RawMode(before))
+
+        tcsetattr(io::stdin(), SetArg::TCSANOW, &raw).ok()?;
+        Some(RawMode(before))
     }
 }
 

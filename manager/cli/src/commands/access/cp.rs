@@ -2,16 +2,19 @@
 
 mod archive;
 
-use super::{Operation, StreamTarget, TaskStream, find_tasks, is_not_found};
+use super::find::find_task;
+use super::stream::TaskStream;
+use crate::commands::volume::is_named;
 use crate::error::CliError;
-use crate::target::Target;
 use crate::terminal::out;
 use clap::Args;
+use client::Client;
 use common::formats::units::display_bytes;
 use indicatif::{ProgressBar, ProgressStyle};
 use proto::v1::task_frame::Of;
-use proto::v1::{self, task_request, volume_holder};
-use std::io::{self, Write as _};
+use proto::v1::task_request::{self, Operation, Target};
+use proto::v1::volume_holder::State;
+use std::io::{self, PipeWriter, Write as _};
 use std::path::Path;
 use tokio::task::spawn_blocking;
 
@@ -34,107 +37,120 @@ pub(crate) struct Cp {
     destination: String,
 }
 
-/// A local path with a colon must begin with `./` or `/`.
-fn split_remote(text: &str) -> Option<(&str, &str)> {
-    text.split_once(':')
-        .filter(|(name, _)| !name.contains('/') && !name.starts_with('.'))
+/// A path in a task or a volume: `NAME:PATH`.
+struct RemotePath<'a> {
+    name: &'a str,
+    path: &'a str,
 }
 
-pub(super) async fn run(target: &Target, given: Cp) -> Result<(), CliError> {
+impl RemotePath<'_> {
+    /// Returns `None` for a local path. One with a colon must begin with `./` or `/`.
+    fn parse(text: &str) -> Option<RemotePath<'_>> {
+        let (name, path) = text.split_once(':')?;
+        if name.contains('/') || name.starts_with('.') {
+            return None;
+        }
+        Some(RemotePath { name, path })
+    }
+}
+
+pub(super) async fn run(client: &Client, given: Cp) -> Result<(), CliError> {
+    let Cp {
+        source,
+        destination,
+        ..
+    } = &given;
     let progress = if given.quiet {
         ProgressBar::hidden()
     } else {
         ProgressBar::no_length()
     };
     progress.set_style(ProgressStyle::with_template("Copied {bytes}").expect("it is valid"));
-    let copied = match (
-        split_remote(&given.source),
-        split_remote(&given.destination),
-    ) {
-        (Some((name, path)), None) => {
-            let operation =
-                Operation::Download(if path.is_empty() { "/" } else { path }.to_owned());
-            let stream =
-                TaskStream::open(target, find(target, name, &given).await?, operation).await?;
-            download(stream, path, &given.destination, &progress).await
+
+    let copied = match (RemotePath::parse(source), RemotePath::parse(destination)) {
+        (Some(remote), None) => {
+            let path = if remote.path.is_empty() {
+                "/"
+            } else {
+                remote.path
+            };
+            let target = find(client, remote.name, &given).await?;
+            let operation = Operation::Download(path.to_owned());
+            let stream = TaskStream::open(client, target, operation).await?;
+            download(stream, remote.path, destination, &progress).await
         }
-        (None, Some((name, path))) => {
-            if given.source != "-" {
-                let source = Path::new(&given.source);
-                source
-                    .symlink_metadata()
-                    .map_err(|error| CliError::unreadable(source, &error))?;
+        (None, Some(remote)) => {
+            if source != "-" {
+                std::fs::symlink_metadata(source).map_err(|it| CliError::unreadable(source, it))?;
             }
-            let operation = Operation::Upload(path.to_owned());
-            let stream =
-                TaskStream::open(target, find(target, name, &given).await?, operation).await?;
-            upload(stream, &given.source, path, &progress).await
+            let target = find(client, remote.name, &given).await?;
+            let operation = Operation::Upload(remote.path.to_owned());
+            let stream = TaskStream::open(client, target, operation).await?;
+            upload(stream, source, remote.path, &progress).await
         }
         (Some(_), Some(_)) | (None, None) => {
-            let text = "one path must be local, and the other one NAME:PATH, such as web:/srv";
-            return Err(CliError::Usage(text.to_owned()));
+            return Err(CliError::usage(
+                "one path must be local, and the other one NAME:PATH, such as web:/srv",
+            ));
         }
     };
     progress.finish_and_clear();
-    let (source, destination) = (&given.source, &given.destination);
+
     match copied {
         Ok(()) if progress.is_hidden() => Ok(()),
         Ok(()) => {
-            out::note(&format!(
-                "Copied {} to {destination}",
-                display_bytes(progress.position())
-            ));
+            let size = display_bytes(progress.position());
+            out::note(&format!("Copied {size} to {destination}"));
             Ok(())
         }
-        Err(error @ CliError::OutputClosed) => Err(error),
+        Err(CliError::OutputClosed) => Err(CliError::OutputClosed),
         Err(error) => Err(CliError::Failed(format!(
             "cannot copy {source} to {destination}: {error}"
         ))),
     }
 }
 
-async fn find(target: &Target, name: &str, given: &Cp) -> Result<StreamTarget, CliError> {
+/// Looks for a service or task with the name first, unless the flags ask for a volume.
+async fn find(client: &Client, name: &str, given: &Cp) -> Result<Target, CliError> {
     if !given.volume && given.node.is_none() {
-        let tasks = find_tasks(target, name).await;
-        if !is_not_found(&tasks) {
-            return Ok(StreamTarget::Task(tasks?[0].id.0));
+        match find_task(client, name).await {
+            Err(error) if error.is_not_found() => {}
+            result => return result,
         }
     }
-    let volumes = crate::commands::volume::find(target, Vec::new()).await?;
-    let mut named = volumes
+    find_volume(client, name, given.node.as_deref()).await
+}
+
+async fn find_volume(client: &Client, name: &str, node: Option<&str>) -> Result<Target, CliError> {
+    let volumes = client.volumes(&[]).await?;
+    let Some(volume) = volumes
         .into_iter()
-        .filter(crate::commands::volume::is_named);
-    let Some(mut volume) = named.find(|it| it.name == name) else {
+        .find(|it| is_named(it) && it.name == name)
+    else {
         return Err(CliError::Failed(format!(
             "no such service, task or volume: {name}"
         )));
     };
-    volume
-        .holders
-        .retain(|it| it.state() == volume_holder::State::Kept);
-    let is_meant = |it: &&v1::VolumeHolder| match &given.node {
-        Some(node) => it.node_name == *node,
-        None => it.is_home || volume.holders.len() == 1,
+
+    let mut holders = volume.holders;
+    holders.retain(|it| it.state() == State::Kept);
+    let chosen = match node {
+        Some(node) => holders.iter().find(|it| it.node_name == node),
+        None if holders.len() == 1 => holders.first(),
+        None => holders.iter().find(|it| it.is_home),
     };
-    let Some(holder) = volume.holders.iter().find(is_meant) else {
-        let nodes: Vec<&str> = volume
-            .holders
-            .iter()
-            .map(|it| it.node_name.as_str())
-            .collect();
-        let nodes = nodes.join(", ");
+
+    let Some(holder) = chosen else {
+        let nodes: Vec<&str> = holders.iter().map(|it| it.node_name.as_str()).collect();
         return Err(CliError::Usage(format!(
-            "choose a node that has {name} with --node: {nodes}"
+            "choose a node that has {name} with --node: {}",
+            nodes.join(", ")
         )));
     };
-    Ok(StreamTarget::Volume(task_request::Volume {
+    Ok(Target::Volume(task_request::Volume {
         name: name.to_owned(),
         node: holder.node,
     }))
-}
-
-fn failed(error: impl ToString) -> CliError {
-    CliError::Failed(error.to_string())
 }
 
 async fn download(
@@ -143,29 +159,42 @@ async fn download(
     destination: &str,
     progress: &ProgressBar,
 ) -> Result<(), CliError> {
-    let (reader, mut writer) = io::pipe().map_err(failed)?;
-    let (source, path) = (source.to_owned(), destination.to_owned());
-    let unpack = move || archive::unpack(reader, &source, Path::new(&path));
-    let unpacked = (destination != "-").then(|| spawn_blocking(unpack));
-    let received = async {
+    if destination == "-" {
         while let Of::Data(data) = stream.next().await? {
             progress.inc(data.len() as u64);
-            if unpacked.is_none() {
-                out::write(data)?;
-            } else if writer.write_all(&data).is_err() {
-                // The other thread has the reason.
-                break;
-            }
+            out::write(data)?;
         }
-        Ok(())
-    };
-    let received: Result<(), CliError> = received.await;
-    drop(writer);
-    let Some(unpacked) = unpacked else {
-        return received;
-    };
-    let unpacked = unpacked.await.map_err(failed)?;
-    received.and(unpacked.map_err(failed))
+        return Ok(());
+    }
+
+    let (reader, writer) = io::pipe().map_err(CliError::failed)?;
+    let source = source.to_owned();
+    let destination = destination.to_owned();
+    let unpacking =
+        spawn_blocking(move || archive::unpack(reader, &source, Path::new(&destination)));
+
+    let received = receive(&mut stream, writer, progress).await;
+    let unpacked = unpacking.await.map_err(CliError::failed)?;
+
+    // If the stream has failed, the error of the incomplete archive is only a consequence.
+    received?;
+    unpacked.map_err(CliError::failed)
+}
+
+/// Writes the archive into the pipe, and closes the pipe.
+async fn receive(
+    stream: &mut TaskStream,
+    mut pipe: PipeWriter,
+    progress: &ProgressBar,
+) -> Result<(), CliError> {
+    while let Of::Data(data) = stream.next().await? {
+        progress.inc(data.len() as u64);
+        if pipe.write_all(&data).is_err() {
+            // The reader has stopped, and has the reason.
+            break;
+        }
+    }
+    Ok(())
 }
 
 async fn upload(
@@ -176,28 +205,33 @@ async fn upload(
 ) -> Result<(), CliError> {
     let is_directory = stream.started.is_directory;
     let needs_directory =
-        source == "-" || destination.ends_with('/') && !Path::new(source).is_dir();
+        source == "-" || (destination.ends_with('/') && !Path::new(source).is_dir());
     if needs_directory && !is_directory {
-        return Err(failed("no such directory"));
+        return Err(CliError::failed("no such directory"));
     }
-    let (input, progress) = (stream.input.clone(), progress.clone());
-    let packed = if source == "-" {
+
+    let input = stream.input.clone();
+    let progress = progress.clone();
+    if source == "-" {
         std::thread::spawn(move || input.send_all(progress.wrap_read(io::stdin())));
-        None
-    } else {
-        let name = archive::name_in_archive(source, destination, is_directory).map_err(failed)?;
-        let ((reader, writer), source) = (io::pipe().map_err(failed)?, source.to_owned());
-        std::thread::spawn(move || input.send_all(progress.wrap_read(reader)));
-        Some(spawn_blocking(move || {
-            archive::pack(Path::new(&source), &name, writer)
-        }))
-    };
-    let result = stream.next().await.map(drop);
+        return stream.next().await.map(drop);
+    }
+
+    let name =
+        archive::name_in_archive(source, destination, is_directory).map_err(CliError::failed)?;
+    let (reader, writer) = io::pipe().map_err(CliError::failed)?;
+    let source = source.to_owned();
+    std::thread::spawn(move || input.send_all(progress.wrap_read(reader)));
+    let packing = spawn_blocking(move || archive::pack(Path::new(&source), &name, writer));
+
+    let stored = stream.next().await.map(drop);
+    // This ends the sending thread, and so the packing, if the node has stopped early.
     drop(stream);
-    let Some(packed) = packed else { return result };
-    match packed.await.map_err(failed)? {
+
+    match packing.await.map_err(CliError::failed)? {
+        Ok(()) => stored,
         // The node no longer reads, and has sent the reason.
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => result,
-        packed => packed.map_err(failed).and(result),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => stored,
+        Err(error) => Err(CliError::failed(error)),
     }
 }

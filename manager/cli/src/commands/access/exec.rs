@@ -1,15 +1,16 @@
 //! `skep exec`.
 
+use super::find::{TASK_HELP, find_task, find_tasks};
+use super::stream::TaskStream;
 use super::terminal::{self, TerminalFlags};
-use super::{Operation, StreamTarget, TASK_HELP, TaskStream, find_tasks};
 use crate::args::process::ProcessFlags;
 use crate::error::CliError;
-use crate::target::Target;
 use crate::terminal::out;
 use clap::Args;
+use client::Client;
 use common::status::TaskView;
 use futures_util::{StreamExt as _, stream};
-use proto::v1::task_request;
+use proto::v1::task_request::{self, Operation, Target};
 use std::io::IsTerminal as _;
 
 const SHELL: [&str; 3] = [
@@ -40,7 +41,7 @@ pub(crate) struct Exec {
     command: Vec<String>,
 }
 
-pub(super) async fn run(target: &Target, mut given: Exec) -> Result<(), CliError> {
+pub(super) async fn run(client: &Client, mut given: Exec) -> Result<(), CliError> {
     if given.command.is_empty() {
         given.command = SHELL.map(str::to_owned).into();
         given.terminal = TerminalFlags {
@@ -49,6 +50,7 @@ pub(super) async fn run(target: &Target, mut given: Exec) -> Result<(), CliError
         };
     }
     given.terminal.check()?;
+
     let exec = Operation::Exec(task_request::Exec {
         command: given.command,
         env: given.process.environment(),
@@ -58,70 +60,70 @@ pub(super) async fn run(target: &Target, mut given: Exec) -> Result<(), CliError
         tty: given.terminal.tty,
         privileged: given.privileged,
     });
-    let tasks = find_tasks(target, &given.task).await?;
+
     if given.all {
-        return run_in_all(target, &tasks, &exec).await;
+        let tasks = find_tasks(client, &given.task).await?;
+        return run_in_all(client, &tasks, &exec).await;
     }
-    let stream = TaskStream::open(target, StreamTarget::Task(tasks[0].id.0), exec).await?;
+
+    let task = find_task(client, &given.task).await?;
+    let stream = TaskStream::open(client, task, exec).await?;
     terminal::attach(stream, given.terminal).await
 }
 
-async fn run_in_all(target: &Target, tasks: &[TaskView], exec: &Operation) -> Result<(), CliError> {
-    let name = |it: &TaskView| format!("{}@{}", it.name(), it.node_name);
+async fn run_in_all(client: &Client, tasks: &[TaskView], exec: &Operation) -> Result<(), CliError> {
+    let name = |task: &TaskView| format!("{}@{}", task.name(), task.node_name);
     let width = tasks
         .iter()
         .map(|it| name(it).len())
         .max()
         .unwrap_or_default();
+
     let run = async |task: &TaskView| {
-        let result =
-            run_with_prefix(target, task, exec, &format!("{:width$} | ", name(task))).await;
-        result.map_err(|error| (name(task), error))
+        let name = name(task);
+        let prefix = format!("{name:width$} | ");
+        (name, run_with_prefix(client, task, exec, &prefix).await)
     };
     let mut results = stream::iter(tasks).map(run).buffer_unordered(TASKS_AT_ONCE);
+
     let mut failed = 0;
-    while let Some(result) = results.next().await {
+    while let Some((task, result)) = results.next().await {
         match result {
             Ok(()) => {}
-            Err((_, CliError::OutputClosed)) => return Err(CliError::OutputClosed),
-            Err((task, error)) => {
+            Err(CliError::OutputClosed) => return Err(CliError::OutputClosed),
+            Err(error) => {
                 out::error(&format!("{task}: {error}"));
                 failed += 1;
             }
         }
     }
-    match failed {
-        0 => Ok(()),
-        _ => Err(CliError::Failed(format!(
-            "the command failed in {failed} of {} tasks",
-            tasks.len()
-        ))),
+
+    if failed > 0 {
+        let total = tasks.len();
+        return Err(CliError::Failed(format!(
+            "the command failed in {failed} of {total} tasks"
+        )));
     }
+    Ok(())
 }
 
 async fn run_with_prefix(
-    target: &Target,
+    client: &Client,
     task: &TaskView,
     exec: &Operation,
     prefix: &str,
 ) -> Result<(), CliError> {
-    let mut stream = TaskStream::open(target, StreamTarget::Task(task.id.0), exec.clone()).await?;
-    let (mut stdout, mut stderr) = (
-        Lines {
-            prefix,
-            rest: Vec::new(),
-        },
-        Lines {
-            prefix,
-            rest: Vec::new(),
-        },
-    );
+    let mut stream = TaskStream::open(client, Target::Task(task.id.0), exec.clone()).await?;
+
+    let mut stdout = Lines::new(prefix);
+    let mut stderr = Lines::new(prefix);
     let code = stream
         .until_exit(
             |it| out::write(stdout.push(it)),
             |it| out::to_stderr(&stderr.push(it)),
         )
         .await?;
+
     out::write(stdout.finish())?;
     out::to_stderr(&stderr.finish());
     CliError::of_process(code)
@@ -130,10 +132,19 @@ async fn run_with_prefix(
 /// Collects whole lines, so that those of several tasks do not mix.
 struct Lines<'a> {
     prefix: &'a str,
+    /// The beginning of a line whose end has not arrived yet.
     rest: Vec<u8>,
 }
 
-impl Lines<'_> {
+impl<'a> Lines<'a> {
+    fn new(prefix: &'a str) -> Lines<'a> {
+        Lines {
+            prefix,
+            rest: Vec::new(),
+        }
+    }
+
+    /// Returns the lines that the data completes, each with the prefix.
     fn push(&mut self, data: &[u8]) -> Vec<u8> {
         let mut lines = Vec::new();
         for part in data.split_inclusive(|it| *it == b'\n') {
@@ -145,16 +156,15 @@ impl Lines<'_> {
         lines
     }
 
+    /// Returns the rest as a line, even if it is incomplete.
     fn finish(&mut self) -> Vec<u8> {
-        match std::mem::take(&mut self.rest) {
-            empty if empty.is_empty() => empty,
-            line => [
-                self.prefix.as_bytes(),
-                line.strip_suffix(b"\n").unwrap_or(&line),
-                b"\n",
-            ]
-            .concat(),
+        let line = std::mem::take(&mut self.rest);
+        if line.is_empty() {
+            return line;
         }
+
+        let text = line.strip_suffix(b"\n").unwrap_or(&line);
+        [self.prefix.as_bytes(), text, b"\n"].concat()
     }
 }
 

@@ -1,13 +1,16 @@
 //! `skep forward`.
 
-use super::{Operation, StreamTarget, TASK_HELP, TaskStream, find_tasks};
+use super::find::{TASK_HELP, find_task};
+use super::stream::TaskStream;
 use crate::error::CliError;
-use crate::target::Target;
 use crate::terminal::out;
 use clap::Args;
+use client::Client;
 use futures_util::stream::{self, StreamExt as _};
 use proto::limits::TASK_DATA_BYTES_MAX;
-use proto::v1::{Empty, task_frame::Of};
+use proto::v1::Empty;
+use proto::v1::task_frame::Of;
+use proto::v1::task_request::Operation;
 use std::net::IpAddr;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -27,23 +30,37 @@ pub(crate) struct Forward {
     /// TCP port to forward, such as 80, or 8080:80 (local port 8080 to port 80 of the task); 0:80
     /// picks a free local port
     #[arg(value_name = "[LOCAL:]PORT", required = true, value_parser = parse_ports)]
-    ports: Vec<(u16, u16)>,
+    ports: Vec<Ports>,
 }
 
-fn parse_ports(text: &str) -> Result<(u16, u16), &'static str> {
+#[derive(Debug, Clone, Copy)]
+struct Ports {
+    /// With 0, the kernel picks a free port.
+    local: u16,
+    remote: u16,
+}
+
+/// An accepted connection, and the port of the task that it is meant for.
+struct Connection {
+    socket: TcpStream,
+    remote_port: u16,
+}
+
+fn parse_ports(text: &str) -> Result<Ports, &'static str> {
     let (local, remote) = text.split_once(':').unwrap_or((text, text));
-    let ports = local
-        .parse()
-        .ok()
-        .zip(remote.parse().ok().filter(|it| *it > 0));
-    ports.ok_or("expected a port such as 5432, or two such as 8080:80")
+    match (local.parse(), remote.parse()) {
+        (Ok(local), Ok(remote @ 1..)) => Ok(Ports { local, remote }),
+        _ => Err("expected a port such as 5432, or two such as 8080:80"),
+    }
 }
 
 /// Runs until it is interrupted.
-pub(super) async fn run(target: &Target, given: Forward) -> Result<(), CliError> {
-    find_tasks(target, &given.task).await?;
+pub(super) async fn run(client: &Client, given: Forward) -> Result<(), CliError> {
+    let task = &given.task;
+    find_task(client, task).await?;
+
     let mut listeners = Vec::new();
-    for (local, remote) in given.ports {
+    for Ports { local, remote } in given.ports {
         let failed = |error| {
             CliError::Failed(format!(
                 "cannot listen on port {local} ({error}): use LOCAL:{remote} with another port"
@@ -53,16 +70,16 @@ pub(super) async fn run(target: &Target, given: Forward) -> Result<(), CliError>
             .await
             .map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
-        out::line(&format!(
-            "Forwarding {address} to port {remote} of {}",
-            given.task
-        ))?;
-        listeners.push(Box::pin(stream::unfold(listener, move |it| {
-            accept(it, remote)
-        })));
+        out::line(&format!("Forwarding {address} to port {remote} of {task}"))?;
+
+        let connections = stream::unfold(listener, move |listener| async move {
+            Some((accept(&listener, remote).await, listener))
+        });
+        listeners.push(Box::pin(connections));
     }
-    let forward = async |(connection, port)| {
-        if let Err(error) = Box::pin(relay(target, &given.task, connection, port)).await {
+
+    let forward = async |connection| {
+        if let Err(error) = Box::pin(relay(client, task, connection)).await {
             out::warning(&error.to_string());
         }
     };
@@ -72,35 +89,41 @@ pub(super) async fn run(target: &Target, given: Forward) -> Result<(), CliError>
     Ok(())
 }
 
-async fn accept(listener: TcpListener, port: u16) -> Option<((TcpStream, u16), TcpListener)> {
+async fn accept(listener: &TcpListener, remote_port: u16) -> Connection {
     loop {
         match listener.accept().await {
-            Ok((connection, _)) => return Some(((connection, port), listener)),
+            Ok((socket, _)) => {
+                return Connection {
+                    socket,
+                    remote_port,
+                };
+            }
             Err(_) => tokio::time::sleep(ACCEPT_RETRY).await,
         }
     }
 }
 
 /// Each connection looks for the task again, so that the command survives updates and failovers.
-async fn relay(
-    target: &Target,
-    task: &str,
-    mut local: TcpStream,
-    port: u16,
-) -> Result<(), CliError> {
-    let task = StreamTarget::Task(find_tasks(target, task).await?[0].id.0);
-    let mut stream = TaskStream::open(target, task, Operation::Connect(port.into())).await?;
-    // Without it, the connection is only slower.
-    drop(local.set_nodelay(true));
-    let ((mut from_client, mut to_client), input) = (local.split(), stream.input.clone());
+async fn relay(client: &Client, task: &str, mut connection: Connection) -> Result<(), CliError> {
+    let task = find_task(client, task).await?;
+    let connect = Operation::Connect(connection.remote_port.into());
+    let mut stream = TaskStream::open(client, task, connect).await?;
+
+    // If this fails, the connection is only slower.
+    drop(connection.socket.set_nodelay(true));
+    let (mut from_client, mut to_client) = connection.socket.split();
+
+    let input = stream.input.clone();
     let send = async {
         let mut buffer = vec![0; TASK_DATA_BYTES_MAX];
         while let Ok(count @ 1..) = from_client.read(&mut buffer).await {
             input.send(Of::Data(buffer[..count].to_vec())).await;
         }
         input.send(Of::EndOfData(Empty {})).await;
+        // The task may still answer, so only the other direction ends the connection.
         std::future::pending().await
     };
+
     let receive = async {
         loop {
             let written = match stream.next().await? {
@@ -119,6 +142,7 @@ async fn relay(
             }
         }
     };
+
     tokio::select! {
         result = receive => result,
         never = send => never,

@@ -1,6 +1,6 @@
 //! Connects this terminal, or standard input and output, to a process in a task.
 
-use super::{Input, TaskStream};
+use super::stream::{Input, TaskStream};
 use crate::error::CliError;
 use crate::terminal::out;
 use crate::terminal::raw_mode::RawMode;
@@ -34,6 +34,7 @@ impl TerminalFlags {
 /// Returns when the process has exited. Its exit code becomes the command's.
 pub(super) async fn attach(mut stream: TaskStream, flags: TerminalFlags) -> Result<(), CliError> {
     let _raw_mode = (flags.interactive && flags.tty).then(RawMode::enter);
+
     let input = stream.input.clone();
     if flags.tty {
         send_size(&input).await;
@@ -43,6 +44,7 @@ pub(super) async fn attach(mut stream: TaskStream, flags: TerminalFlags) -> Resu
         // A read cannot be cancelled, so the thread ends with the program.
         std::thread::spawn(move || input.send_all(io::stdin()));
     }
+
     let exit_code = stream.until_exit(|it| out::write(it), out::to_stderr);
     tokio::select! {
         code = exit_code => CliError::of_process(code?),
@@ -62,14 +64,11 @@ async fn send_size(input: &Input) {
 
 /// A second SIGINT or SIGTERM disconnects, which kills a process that has ignored the first.
 async fn forward_signals(input: &Input, flags: TerminalFlags) -> Result<(), CliError> {
-    let kinds = [
-        SignalKind::interrupt(),
-        SignalKind::terminate(),
-        SignalKind::window_change(),
-    ];
-    let [Ok(mut interrupt), Ok(mut terminate), Ok(mut resize)] = kinds.map(signal) else {
-        return Err(CliError::Failed("cannot handle signals".to_owned()));
-    };
+    let listen = |kind| signal(kind).map_err(|_| CliError::failed("cannot handle signals"));
+    let mut interrupt = listen(SignalKind::interrupt())?;
+    let mut terminate = listen(SignalKind::terminate())?;
+    let mut resize = listen(SignalKind::window_change())?;
+
     let mut is_signalled = false;
     loop {
         let signal = tokio::select! {
@@ -80,12 +79,12 @@ async fn forward_signals(input: &Input, flags: TerminalFlags) -> Result<(), CliE
                 continue;
             }
         };
-        let is_sent = input
-            .frames
-            .try_send(Of::Signal(signal as i32).into())
-            .is_ok();
-        if std::mem::replace(&mut is_signalled, true) || !is_sent {
+
+        let is_sent = input.try_signal(signal as i32);
+        if is_signalled || !is_sent {
+            // Shells report a process that a signal has killed in this way.
             return CliError::of_process(128 + signal as i32);
         }
+        is_signalled = true;
     }
 }

@@ -1,16 +1,16 @@
 //! `skep image push`: sends an archive in the format of `docker save` to the daemon.
 
 use crate::error::CliError;
-use crate::target::Target;
+use crate::terminal::progress::status_line;
+use client::Client;
 use common::image::ImageRef;
 use common::image::platform::Platform;
-use indicatif::{ProgressBar, ProgressStyle};
 use proto::v1;
 use serde_json::Value;
 use std::io::{Read, Seek, SeekFrom};
 use std::os::fd::AsFd as _;
 use std::path::Path;
-use std::process::{Output, Stdio};
+use std::process::Stdio;
 use tokio::fs::File;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::{Child, Command};
@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 const PIECE_BYTES: usize = 128 << 10;
-/// Pieces that wait for the daemon.
+/// The number of pieces that can wait for the daemon.
 const PIECES_MAX: usize = 4;
 const TAR_BLOCK: usize = 512;
 /// The manifest and the configuration of an image are much smaller.
@@ -27,7 +27,7 @@ const SMALL_FILE_MAX: u64 = 4 << 20;
 /// An archive that is being read.
 struct Archive {
     content: Box<dyn AsyncRead + Send + Unpin>,
-    /// `None`: unknown.
+    /// The size, if it is known.
     bytes: Option<u64>,
     platform: Option<Platform>,
     /// The program that writes the archive.
@@ -35,7 +35,7 @@ struct Archive {
 }
 
 pub(super) async fn push(
-    target: &Target,
+    client: &Client,
     source: &str,
     platform: Option<Platform>,
 ) -> Result<v1::PushImageResponse, CliError> {
@@ -48,12 +48,14 @@ pub(super) async fn push(
         Archive::image(source).await?
     };
     archive.platform = platform.or(archive.platform);
+
     let (pieces, queue) = mpsc::channel(PIECES_MAX);
-    let mut control = target.control().await?;
+    let mut control = client.control().await?;
     let (sent, pushed) = tokio::join!(
         archive.send(source, pieces),
         control.push_image(ReceiverStream::new(queue))
     );
+
     // The daemon's error is only a consequence if the archive is incomplete.
     sent?;
     Ok(pushed?.into_inner())
@@ -62,7 +64,7 @@ pub(super) async fn push(
 impl Archive {
     fn standard_input() -> Result<Archive, CliError> {
         let input = std::io::stdin().as_fd().try_clone_to_owned();
-        let input = input.map_err(|it| CliError::unreadable(Path::new("-"), &it))?;
+        let input = input.map_err(|it| CliError::unreadable("-", it))?;
         let content = Box::new(File::from_std(input.into()));
         Ok(Archive {
             content,
@@ -73,9 +75,10 @@ impl Archive {
     }
 
     fn file(path: &Path) -> Result<Archive, CliError> {
-        let unreadable = |error| CliError::unreadable(path, &error);
+        let unreadable = |error| CliError::unreadable(path, error);
         let mut file = std::fs::File::open(path).map_err(unreadable)?;
         let bytes = Some(file.metadata().map_err(unreadable)?.len());
+
         let platform = platform_of(&mut file);
         file.seek(SeekFrom::Start(0)).map_err(unreadable)?;
         Ok(Archive {
@@ -88,35 +91,37 @@ impl Archive {
 
     /// Exports an image from Docker Engine on this machine.
     async fn image(name: &str) -> Result<Archive, CliError> {
-        let failed = |error| CliError::Failed(format!("cannot run `docker`: {error}"));
         let format = "{{.Size}} {{.Os}}/{{.Architecture}}/{{.Variant}}";
         let inspect = Command::new("docker")
             .args(["image", "inspect", "--format", format, name])
             .output()
-            .await;
-        let Output {
-            status,
-            stdout,
-            stderr,
-        } = inspect.map_err(failed)?;
-        if !status.success() {
-            let reason = String::from_utf8_lossy(&stderr).trim().to_owned();
+            .await
+            .map_err(cannot_run_docker)?;
+        if !inspect.status.success() {
+            let reason = String::from_utf8_lossy(&inspect.stderr);
             return Err(CliError::Failed(format!(
-                "this machine has no image {name}: {reason}"
+                "this machine has no image {name}: {}",
+                reason.trim()
             )));
         }
-        let inspected = String::from_utf8_lossy(&stdout);
+        let inspected = String::from_utf8_lossy(&inspect.stdout);
         let (bytes, platform) = inspected.trim().split_once(' ').unwrap_or_default();
+
         // Without a tag, `docker save` exports all tags of the name.
         let is_id = name.len() >= 12 && name.bytes().all(|it| it.is_ascii_hexdigit());
-        let tagged = name.parse::<ImageRef>().ok().filter(|_| !is_id);
+        let tagged = if is_id {
+            None
+        } else {
+            name.parse::<ImageRef>().ok()
+        };
         let mut export = Command::new("docker")
             .args(["save", tagged.as_ref().map_or(name, ImageRef::full)])
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
-            .map_err(failed)?;
+            .map_err(cannot_run_docker)?;
+
         let content = export.stdout.take().expect("the output is a pipe");
         Ok(Archive {
             content: Box::new(content),
@@ -132,50 +137,47 @@ impl Archive {
         source: &str,
         pieces: mpsc::Sender<v1::PushImageRequest>,
     ) -> Result<(), CliError> {
-        let progress = progress_bar();
+        let progress = status_line();
         let mut sent_bytes = 0;
         loop {
             let mut content = vec![0; PIECE_BYTES];
             let read = self.content.read(&mut content).await;
-            let count = read.map_err(|it| CliError::unreadable(Path::new(source), &it))?;
+            let count = read.map_err(|it| CliError::unreadable(source, it))?;
             if count == 0 {
                 break;
             }
             content.truncate(count);
-            let platform = self.platform.take().map(|it| v1::Platform::from(&it));
-            let bytes = self.bytes.unwrap_or_default();
-            if pieces
-                .send(v1::PushImageRequest {
-                    platform,
-                    content,
-                    bytes,
-                })
-                .await
-                .is_err()
-            {
+
+            // Only the first piece has the platform.
+            let piece = v1::PushImageRequest {
+                platform: self.platform.take().map(|it| v1::Platform::from(&it)),
+                content,
+                bytes: self.bytes.unwrap_or_default(),
+            };
+            if pieces.send(piece).await.is_err() {
                 return Ok(());
             }
+
             sent_bytes += count as u64;
             progress.set_message(progress_message(source, sent_bytes, self.bytes));
         }
         progress.finish_and_clear();
+
         let Some(export) = &mut self.export else {
             return Ok(());
         };
-        match export.wait().await {
-            Ok(status) if status.success() => Ok(()),
-            Ok(status) => Err(CliError::Failed(format!(
+        let status = export.wait().await.map_err(cannot_run_docker)?;
+        if !status.success() {
+            return Err(CliError::Failed(format!(
                 "`docker save {source}` failed: {status}"
-            ))),
-            Err(error) => Err(CliError::Failed(format!("cannot run `docker`: {error}"))),
+            )));
         }
+        Ok(())
     }
 }
 
-/// Shows nothing if standard error is not a terminal.
-fn progress_bar() -> ProgressBar {
-    let style = ProgressStyle::with_template("{wide_msg}").expect("the template is valid");
-    ProgressBar::no_length().with_style(style)
+fn cannot_run_docker(error: std::io::Error) -> CliError {
+    CliError::Failed(format!("cannot run `docker`: {error}"))
 }
 
 fn progress_message(source: &str, sent_bytes: u64, all_bytes: Option<u64>) -> String {
@@ -186,11 +188,12 @@ fn progress_message(source: &str, sent_bytes: u64, all_bytes: Option<u64>) -> St
     format!("pushing {source}: {}{total} MB", megabytes(sent_bytes))
 }
 
-/// The platform of the first image in an archive. `None` if the archive is compressed.
+/// Returns the platform of the first image in an archive, unless the archive is compressed.
 fn platform_of(archive: &mut (impl Read + Seek)) -> Option<Platform> {
     let manifest: Value = serde_json::from_slice(&read_file(archive, "manifest.json")?).ok()?;
     let config = read_file(archive, manifest[0]["Config"].as_str()?)?;
     let config: Value = serde_json::from_slice(&config).ok()?;
+
     Some(Platform {
         os: config["os"].as_str()?.to_owned(),
         arch: config["architecture"].as_str()?.to_owned(),
@@ -210,6 +213,7 @@ fn read_file(archive: &mut (impl Read + Seek), name: &str) -> Option<Vec<u8>> {
         };
         // At the end of the archive, the size is missing.
         let bytes = u64::from_str_radix(text(124, 136)?.trim(), 8).ok()?;
+
         if text(0, 100)? == name {
             let mut content = Vec::new();
             archive
@@ -218,6 +222,7 @@ fn read_file(archive: &mut (impl Read + Seek), name: &str) -> Option<Vec<u8>> {
                 .ok()?;
             return Some(content);
         }
+
         let padded = bytes.next_multiple_of(TAR_BLOCK as u64);
         archive
             .seek(SeekFrom::Current(i64::try_from(padded).ok()?))

@@ -1,12 +1,15 @@
 //! `skep add`.
 
-use super::{Package, check, choose_package, install, own_program, parse_package, probe, upgrade};
+use super::health::wait_until_healthy;
+use super::installer::{check, install, probe};
+use super::machine::Machine;
+use super::package::{NoPackage, Package, choose_package, own_program, parse_package};
 use crate::args::choices::{ROLES, choice};
 use crate::error::CliError;
-use crate::target::ssh::Destination;
-use crate::target::{Target, warn_if_stale};
+use crate::render::one_line;
 use crate::terminal::out;
 use clap::Args;
+use client::{Client, Destination};
 use common::node::Role;
 use proto::v1;
 use std::path::PathBuf;
@@ -35,92 +38,118 @@ fn parse_destination(text: &str) -> Result<Destination, &'static str> {
 
 struct Step<'a> {
     destination: &'a Destination,
+    /// The host name of the machine.
     name: String,
-    source: PathBuf,
+    source: Source,
+}
+
+/// A package or a copy of this program, and the program that it installs.
+struct Source {
+    path: PathBuf,
     program: &'static str,
 }
 
-pub(super) async fn run(target: &Target, given: Add) -> Result<(), CliError> {
+pub(super) async fn run(client: &Client, given: Add) -> Result<(), CliError> {
     let request = v1::GetJoinTokenRequest {
         role: v1::Role::from(given.role).into(),
         rotate: false,
     };
-    let join = warn_if_stale(target.control().await?.get_join_token(request).await?);
+    let join = client.read(client.control().await?.get_join_token(request).await?);
+
     let steps = plan(&given).await?;
     out::confirm(given.yes)?;
-    for Step {
-        destination,
-        name,
-        source,
-        program,
-    } in steps
-    {
-        out::line(&format!("{name}: installing and joining"))?;
-        let before = crate::commands::node::find(target, Vec::new()).await?.0;
-        let then = format!(
-            "SKEP_TOKEN='{}' {program} join '{}'",
-            join.token, join.address
-        );
-        install(destination, &source, &then).await?;
-        let after = crate::commands::node::find(target, Vec::new()).await?.0;
-        for node in after
-            .iter()
-            .filter(|it| before.iter().all(|old| old.id != it.id))
-        {
-            upgrade::wait_until_healthy(target, node, None).await?;
-            out::line(&format!("{}: ready", node.name))?;
-        }
+
+    for step in &steps {
+        add(client, step, &join).await?;
     }
     Ok(())
 }
 
 /// Looks at all machines, and prints what would change on each.
 async fn plan(given: &Add) -> Result<Vec<Step<'_>>, CliError> {
-    let (mut steps, mut obstacles) = (Vec::new(), Vec::new());
-    let programs: &[&str] = if given.role == Role::Manager {
-        &["skep"]
-    } else {
-        &["skep", "skep-agent"]
-    };
+    let mut steps = Vec::new();
+    let mut obstacles = Vec::new();
+
     for destination in &given.machines {
         let machine = probe(destination).await?;
-        let name = crate::render::one_line(machine.fact("name"));
-        obstacles.extend(
-            machine
-                .obstacles_to_joining()
-                .iter()
-                .map(|it| format!("{name}: {it}")),
-        );
-        machine
-            .warnings()
-            .iter()
-            .for_each(|it| out::warning(&format!("{name}: {it}")));
-        let source = match &given.packages[..] {
-            [] => own_program(&machine).map(|it| (it, "skep")),
-            all => choose_package(all, programs, &machine).map(|it| (it.path.clone(), it.program)),
+        let name = one_line(machine.fact("name"));
+        for obstacle in machine.obstacles_to_joining() {
+            obstacles.push(format!("{name}: {obstacle}"));
+        }
+        for warning in machine.warnings() {
+            out::warning(&format!("{name}: {warning}"));
+        }
+
+        let source = match choose_source(given, &machine) {
+            Ok(source) => source,
+            Err(obstacle) => {
+                obstacles.push(format!("{name}: {obstacle}"));
+                continue;
+            }
         };
-        let Ok((source, program)) = source.map_err(|it| obstacles.push(format!("{name}: {it}")))
-        else {
-            continue;
-        };
+
         let engine = if machine.has("engine") {
             ""
         } else {
             "Docker Engine (apt) and "
         };
         out::line(&format!(
-            "{name} ({}, Linux {}): install {engine}{}, start {program}.service, join as a {}",
+            "{name} ({}, Linux {}): install {engine}{}, start {}.service, join as a {}",
             machine.architecture(),
             machine.fact("kernel"),
-            source.display(),
+            source.path.display(),
+            source.program,
             given.role
         ))?;
         steps.push(Step {
             destination,
             name,
             source,
-            program,
         });
     }
-    check(&obstacles).map(|()| steps)
+
+    check(&obstacles)?;
+    Ok(steps)
+}
+
+fn choose_source(given: &Add, machine: &Machine) -> Result<Source, NoPackage> {
+    if given.packages.is_empty() {
+        return Ok(Source {
+            path: own_program(machine)?,
+            program: "skep",
+        });
+    }
+
+    let programs: &[&str] = match given.role {
+        Role::Manager => &["skep"],
+        Role::Worker => &["skep", "skep-agent"],
+    };
+    let package = choose_package(&given.packages, programs, machine)?;
+    Ok(Source {
+        path: package.path.clone(),
+        program: package.program,
+    })
+}
+
+async fn add(
+    client: &Client,
+    step: &Step<'_>,
+    join: &v1::GetJoinTokenResponse,
+) -> Result<(), CliError> {
+    out::line(&format!("{}: installing and joining", step.name))?;
+    let before = client.nodes(&[]).await?.value;
+
+    let command = format!(
+        "SKEP_TOKEN='{}' {} join '{}'",
+        join.token, step.source.program, join.address
+    );
+    install(step.destination, &step.source.path, &command).await?;
+
+    let mut joined = client.nodes(&[]).await?.value;
+    joined.retain(|node| before.iter().all(|old| old.id != node.id));
+    for node in &joined {
+        wait_until_healthy(client, node, None).await?;
+        out::line(&format!("{}: ready", node.name))?;
+    }
+    Ok(())
 }

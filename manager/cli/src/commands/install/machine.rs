@@ -15,14 +15,14 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    /// Ignores what login scripts print.
+    /// Parses the lines `fact NAME VALUE`, and ignores what login scripts print.
     pub(super) fn read(output: &str, now: WallTime) -> Machine {
-        let facts = output
+        let facts: BTreeMap<String, String> = output
             .lines()
-            .filter_map(|it| it.strip_prefix("fact ")?.split_once(' '));
-        let facts: BTreeMap<_, _> = facts
-            .map(|(name, it)| (name.to_owned(), it.to_owned()))
+            .filter_map(|it| it.strip_prefix("fact ")?.split_once(' '))
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .collect();
+
         let seconds = facts.get("seconds").and_then(|it| it.parse::<u64>().ok());
         Machine {
             clock_offset_seconds: seconds.map_or(0, |it| it.abs_diff(now.0 / 1000)),
@@ -42,66 +42,69 @@ impl Machine {
         debian_architecture(self.fact("architecture"))
     }
 
-    /// What makes any installation impossible.
+    /// Returns what makes any installation impossible.
     pub(super) fn obstacles(&self) -> Vec<&'static str> {
-        select([
-            (
-                !self.has("root"),
-                "log in as root, or as a user with sudo without a password",
-            ),
-            (!self.has("systemd"), "it does not run systemd"),
-            (
-                self.fact("machine") == "armv6l",
-                "skep needs ARMv7: Pi 1 and the first Pi Zero are too old",
-            ),
-        ])
+        let mut obstacles = Vec::new();
+        if !self.has("root") {
+            obstacles.push("log in as root, or as a user with sudo without a password");
+        }
+        if !self.has("systemd") {
+            obstacles.push("it does not run systemd");
+        }
+        if self.fact("machine") == "armv6l" {
+            obstacles.push("skep needs ARMv7: Pi 1 and the first Pi Zero are too old");
+        }
+        obstacles
     }
 
     pub(super) fn obstacles_to_joining(&self) -> Vec<&'static str> {
-        let is_member = self.has("member");
         let has_skep = self.has("skep") || self.has("skep-agent");
-        let more = select([
-            (
-                is_member,
-                "it is a member of a cluster already: `sudo skep leave` there ends that",
-            ),
-            (
-                self.has("ports-in-use") && !has_skep,
+
+        let mut obstacles = self.obstacles();
+        if self.has("member") {
+            obstacles
+                .push("it is a member of a cluster already: `sudo skep leave` there ends that");
+        }
+        if self.has("ports-in-use") && !has_skep {
+            obstacles.push(
                 "another program uses one of the ports 7373 to 7376 (see `sudo ss -lntup` there)",
-            ),
-            (
-                !self.has("engine") && !self.has("dpkg"),
-                "install Docker Engine there first",
-            ),
-        ]);
-        [self.obstacles(), more].concat()
+            );
+        }
+        if !self.has("engine") && !self.has("dpkg") {
+            obstacles.push("install Docker Engine there first");
+        }
+        obstacles
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {
-        let mut numbers = self
-            .fact("kernel")
-            .split(['.', '-', '+'])
-            .map(|it| it.parse().unwrap_or(0));
-        let kernel = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
+        let kernel = self.fact("kernel");
         let offset = self.clock_offset_seconds;
-        select([
-            (
-                kernel < KERNEL_MIN,
-                format!(
-                    "networks may not work with Linux {}: upgrade it",
-                    self.fact("kernel")
-                ),
-            ),
-            (
-                !self.has("memory-cgroup"),
-                common::node::UnsupportedLimit::MemoryLimit.to_string(),
-            ),
-            (
-                offset > CLOCK_OFFSET_SECONDS_MAX,
-                format!("its clock differs by {offset} s: run `sudo timedatectl set-ntp on` there"),
-            ),
-        ])
+
+        let mut warnings = Vec::new();
+        if major_and_minor(kernel) < KERNEL_MIN {
+            warnings.push(format!(
+                "networks may not work with Linux {kernel}: upgrade it"
+            ));
+        }
+        if !self.has("memory-cgroup") {
+            warnings.push(common::node::UnsupportedLimit::MemoryLimit.to_string());
+        }
+        if offset > CLOCK_OFFSET_SECONDS_MAX {
+            warnings.push(format!(
+                "its clock differs by {offset} s: run `sudo timedatectl set-ntp on` there"
+            ));
+        }
+        warnings
     }
+}
+
+fn major_and_minor(kernel: &str) -> (u32, u32) {
+    let mut numbers = kernel
+        .split(['.', '-', '+'])
+        .map(|it| it.parse().unwrap_or(0));
+    let major = numbers.next().unwrap_or(0);
+    let minor = numbers.next().unwrap_or(0);
+    (major, minor)
 }
 
 /// Converts the names of `uname -m` and of Rust.
@@ -112,12 +115,6 @@ pub(super) fn debian_architecture(name: &str) -> &str {
         "arm" | "armv7l" | "armv8l" => "armhf",
         other => other,
     }
-}
-
-fn select<T, const N: usize>(all: [(bool, T); N]) -> Vec<T> {
-    all.into_iter()
-        .filter_map(|(applies, it)| applies.then_some(it))
-        .collect()
 }
 
 #[cfg(test)]

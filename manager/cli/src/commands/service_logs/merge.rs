@@ -8,52 +8,61 @@ use tokio::time::Instant;
 
 /// Longer logs are sorted in parts of this size.
 const BYTES_MAX: usize = 48 << 20;
-/// Of a line in memory, without its text.
+/// The size of a line in memory, without its text.
 const OVERHEAD_BYTES: usize = 320;
 
 pub(super) struct Merger {
     /// Lines are printed when no more have arrived for this time.
     pause_max: Duration,
+    /// No line waits for longer than this.
     wait_max: Duration,
     lines: Vec<LogChunk>,
     bytes: usize,
-    /// When the first and the last of the lines have arrived.
-    arrived: Option<(Instant, Instant)>,
+    arrivals: Option<Arrivals>,
+}
+
+/// When the first and the last of the waiting lines have arrived.
+#[derive(Clone, Copy)]
+struct Arrivals {
+    first: Instant,
+    last: Instant,
 }
 
 impl Merger {
     pub(super) fn new(is_following: bool) -> Merger {
-        let (pause, wait) = if is_following {
-            (200, 1_000)
-        } else {
-            (1_000, 30_000)
-        };
-        let (pause_max, wait_max) = (Duration::from_millis(pause), Duration::from_millis(wait));
         Merger {
-            pause_max,
-            wait_max,
+            pause_max: Duration::from_millis(if is_following { 200 } else { 1_000 }),
+            wait_max: Duration::from_secs(if is_following { 1 } else { 30 }),
             lines: Vec::new(),
             bytes: 0,
-            arrived: None,
+            arrivals: None,
         }
     }
 
     pub(super) fn add(&mut self, line: LogChunk, now: Instant) {
         self.bytes += line.line.len() + OVERHEAD_BYTES;
         self.lines.push(line);
-        self.arrived = Some((self.arrived.map_or(now, |(first, _)| first), now));
+
+        let first = self.arrivals.map_or(now, |it| it.first);
+        self.arrivals = Some(Arrivals { first, last: now });
     }
 
+    /// Returns when the waiting lines must be printed, if there are any.
     pub(super) fn due_at(&self) -> Option<Instant> {
-        let (first, last) = self.arrived?;
-        let due = (first + self.wait_max).min(last + self.pause_max);
-        Some(if self.bytes > BYTES_MAX { first } else { due })
+        let Arrivals { first, last } = self.arrivals?;
+        if self.bytes > BYTES_MAX {
+            return Some(first);
+        }
+        Some((first + self.wait_max).min(last + self.pause_max))
     }
 
     /// The lines of each task keep their order, even if the clock of its node went back.
     pub(super) fn take(&mut self) -> Vec<LogChunk> {
-        (self.bytes, self.arrived) = (0, None);
+        self.bytes = 0;
+        self.arrivals = None;
         let mut lines = std::mem::take(&mut self.lines);
+
+        // A line is sorted by the latest time that its task has had so far.
         let mut latest: BTreeMap<u64, &str> = BTreeMap::new();
         let mut order: Vec<(&str, usize)> = Vec::with_capacity(lines.len());
         for (position, line) in lines.iter().enumerate() {
@@ -62,6 +71,7 @@ impl Merger {
             order.push((latest, position));
         }
         order.sort_unstable();
+
         let order: Vec<usize> = order.into_iter().map(|(_, position)| position).collect();
         order
             .into_iter()

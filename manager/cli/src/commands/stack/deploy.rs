@@ -1,30 +1,24 @@
 //! `skep stack deploy` and `skep stack plan`.
 
 use super::builds::BuildFlags;
-use super::compose_files::{self, ProjectFlags, StackArgument};
-use super::hooks;
+use super::compose_files::{ProjectFlags, StackArgument};
 use crate::args::choices::choice;
 use crate::args::format::Format;
-use crate::commands::configs;
 use crate::commands::confirmation::ConfirmFlag;
+use crate::commands::context;
 use crate::commands::login::RegistryAuthFlag;
-use crate::commands::progress::{Verbosity, WaitFlags, WaitTarget, wait_until_converged};
+use crate::commands::service_logs::{self, LogFlags};
+use crate::commands::waiting::{WaitFlags, WaitTarget};
 use crate::error::CliError;
-use crate::render::stacks;
-use crate::target::{Address, Target, warn_if_stale};
+use crate::render::stacks::{self, PlanContext};
 use crate::terminal::out;
-use crate::views::convert_all;
+use crate::terminal::progress::Verbosity;
 use clap::{Arg, Args};
-use common::config::{ConfigKind, NewConfig};
+use client::stack::{DeployOptions, Deployment, Hooks, Purpose, StackPlan, has_hooks};
+use client::{Client, Risks};
+use common::Name;
 use common::image::ResolveImage;
-use common::stack::{NetworkPlan, ServicePlan, StackSpec};
-use common::{Name, NodeId};
 use compose::Loaded;
-use compose::model::Content;
-use compose::spec::{DeclaredConfig, Specs};
-use proto::v1;
-use std::collections::BTreeSet;
-use zeroize::Zeroizing;
 
 /// The help texts are those of `stack deploy`; `describe_plan` replaces them for `stack plan`.
 #[derive(Debug, Args)]
@@ -91,18 +85,45 @@ fn check_prune(prune: bool, services: &[String]) -> Result<(), CliError> {
     Ok(())
 }
 
-pub(super) async fn plan(target: &Target, given: Plan) -> Result<(), CliError> {
-    let loaded = load(target, &given.flags)?;
-    let deployment = Deployment::prepare(target, &given.flags, &loaded, DeployMode::Plan).await?;
-    let plan = deployment.plan(target).await?;
-    plan.warnings
-        .iter()
-        .chain(&plan.risks)
-        .for_each(|it| out::warning(it));
-    out::write(plan.render(given.format))
+impl StackFlags {
+    fn load(&self, client: &Client) -> Result<Loaded, CliError> {
+        check_prune(self.prune, &self.services)?;
+
+        let files = self.project.files(self.stack.as_ref(), &self.services);
+        let loaded = client.load_compose_files(&files)?;
+
+        if let Some(context) = &loaded.project.context {
+            context::require(context, client.address())?;
+        }
+        Ok(loaded)
+    }
+
+    async fn prepare(
+        &self,
+        client: &Client,
+        loaded: &Loaded,
+        purpose: Purpose,
+    ) -> Result<Deployment, CliError> {
+        let options = DeployOptions {
+            prune: self.prune,
+            is_partial: !self.services.is_empty(),
+            resolve_image: self.resolve_image,
+        };
+        Ok(client.prepare_stack(loaded, options, purpose).await?)
+    }
 }
 
-pub(super) async fn deploy(target: &Target, given: Deploy) -> Result<(), CliError> {
+pub(super) async fn plan(client: &Client, given: Plan) -> Result<(), CliError> {
+    let loaded = given.flags.load(client)?;
+    let deployment = given.flags.prepare(client, &loaded, Purpose::Plan).await?;
+    let plan = deployment.plan().await?;
+
+    out::warnings(&plan.warnings);
+    out::warnings(&plan.risks);
+    print_plan(&plan, given.format)
+}
+
+pub(super) async fn deploy(client: &Client, given: Deploy) -> Result<(), CliError> {
     let Deploy {
         flags,
         builds,
@@ -110,326 +131,123 @@ pub(super) async fn deploy(target: &Target, given: Deploy) -> Result<(), CliErro
         waiting,
         registry_auth,
     } = given;
-    let loaded = load(target, &flags)?;
-    if compose_files::is_named_by_download(&flags.project, flags.stack.as_ref()) {
-        confirm_existing_stack(target, &flags, &loaded, confirm).await?;
+
+    let loaded = flags.load(client)?;
+    if flags.project.is_named_by_download(flags.stack.as_ref()) {
+        confirm_existing_stack(client, &flags, &loaded, confirm).await?;
     }
 
     builds
-        .run(target, &loaded, &registry_auth, waiting.verbosity())
+        .run(client, &loaded, &registry_auth, waiting.verbosity())
         .await?;
-    let deployment = Deployment::prepare(target, &flags, &loaded, DeployMode::Deploy).await?;
-    let images = deployment
-        .spec
-        .services
-        .iter()
-        .map(|it| &it.task.container.image);
-    registry_auth.apply(target, images).await?;
+    let deployment = flags.prepare(client, &loaded, Purpose::Deploy).await?;
+    registry_auth.apply(client, deployment.images()).await?;
 
-    let send = async |is_confirmed| {
-        deployment
-            .send(target, &deployment.spec, DeployMode::Deploy, is_confirmed)
-            .await
-    };
-    let plan = if hooks::exist(&loaded.project) {
+    let mut is_confirmed = false;
+    if has_hooks(&loaded.project) {
         // The user must be asked before a migration changes anything.
-        let plan = deployment.plan(target).await?;
-        let has_risks = !plan.risks.is_empty();
-        if has_risks {
-            confirm.confirm(plan.risks.iter().map(String::as_str))?;
+        let plan = deployment.plan().await?;
+        if !plan.risks.is_empty() {
+            confirm.confirm(&plan.risks)?;
+            is_confirmed = true;
         }
-        hooks::run(target, &deployment, &plan, &loaded.project, &waiting).await?;
-        if has_risks {
-            send(true).await?
-        } else {
-            confirm.send(send).await?
-        }
-    } else {
-        confirm.send(send).await?
-    };
-    plan.follow(target, &deployment.spec.name, &waiting).await
-}
 
-/// With the name of an existing stack, a file replaces its services and gets its volumes.
-async fn confirm_existing_stack(
-    target: &Target,
-    flags: &StackFlags,
-    loaded: &Loaded,
-    confirm: ConfirmFlag,
-) -> Result<(), CliError> {
-    let name = &loaded.project.name;
-    let listed = warn_if_stale(target.control().await?.list_stacks(v1::Empty {}).await?);
-    if listed.stacks.iter().all(|it| it.name != *name) {
-        return Ok(());
+        if let Some(hooks) = deployment.prepare_hooks(&loaded.project, &plan).await? {
+            run_hooks(client, &hooks, &waiting).await?;
+        }
     }
 
-    let deployment = Deployment::prepare(target, flags, loaded, DeployMode::Plan).await?;
-    let plan = deployment.plan(target).await?;
-    out::write(plan.render(Format::Table))?;
-
-    let risk = format!(
-        "the downloaded file changes the existing stack {name}; `-c URL NAME` chooses another name"
-    );
-    confirm.confirm(plan.risks.iter().chain([&risk]).map(String::as_str))
+    let changes = if is_confirmed {
+        deployment.deploy(Risks::Accept).await?
+    } else {
+        confirm
+            .send(async |risks| deployment.deploy(risks).await)
+            .await?
+    };
+    follow(client, deployment.stack(), &changes, &waiting).await
 }
 
 pub(super) async fn roll_back(
-    target: &Target,
+    client: &Client,
     stack: &Name,
     to: Option<u32>,
     confirm: ConfirmFlag,
     waiting: &WaitFlags,
 ) -> Result<(), CliError> {
-    let send = async |is_confirmed| {
-        let request = v1::RollBackStackRequest {
-            stack: stack.to_string(),
-            to,
-            is_confirmed,
-        };
-        Ok(warn_if_stale(
-            target.control().await?.roll_back_stack(request).await?,
-        ))
+    let send = async |risks| client.roll_back_stack(stack, to, risks).await;
+    let changes = confirm.send(send).await?;
+
+    follow(client, stack, &changes, waiting).await
+}
+
+/// With the name of an existing stack, a file replaces its services and gets its volumes.
+async fn confirm_existing_stack(
+    client: &Client,
+    flags: &StackFlags,
+    loaded: &Loaded,
+    confirm: ConfirmFlag,
+) -> Result<(), CliError> {
+    let name = &loaded.project.name;
+    if client.stacks().await?.iter().all(|it| it.name != *name) {
+        return Ok(());
+    }
+
+    let deployment = flags.prepare(client, loaded, Purpose::Plan).await?;
+    let plan = deployment.plan().await?;
+    print_plan(&plan, Format::Table)?;
+
+    let mut risks = plan.risks;
+    risks.push(format!(
+        "the downloaded file changes the existing stack {name}; `-c URL NAME` chooses another name"
+    ));
+    confirm.confirm(&risks)
+}
+
+async fn run_hooks(client: &Client, hooks: &Hooks, waiting: &WaitFlags) -> Result<(), CliError> {
+    let is_verbose = waiting.verbosity() == Verbosity::Progress;
+    if is_verbose {
+        out::line(&format!("Running {}", hooks.jobs.join(", ")))?;
+    }
+
+    let watched = hooks.start().await?;
+    let result = waiting.wait_for_jobs(client, &hooks.jobs, watched).await;
+    if is_verbose || result.is_err() {
+        service_logs::print(client, hooks.jobs.clone(), &LogFlags::default()).await?;
+    }
+
+    // The jobs stay, because they may still run.
+    result.map_err(|it| CliError::Failed(format!("no task was replaced: {it}")))
+}
+
+/// Prints the changes, and waits until they are complete.
+async fn follow(
+    client: &Client,
+    stack: &Name,
+    changes: &StackPlan,
+    waiting: &WaitFlags,
+) -> Result<(), CliError> {
+    out::warnings(&changes.warnings);
+    if waiting.verbosity() == Verbosity::Progress {
+        print_plan(changes, Format::Table)?;
+    }
+
+    let Some(watched) = changes.watched() else {
+        return Ok(());
     };
-    StackPlan::read(confirm.send(send).await?)?
-        .follow(target, stack, waiting)
-        .await
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum DeployMode {
-    Plan,
-    Deploy,
-    /// With the versions of images that a plan has chosen.
-    DeployResolved,
-}
-
-pub(super) struct StackPlan {
-    pub(super) services: Vec<ServicePlan>,
-    new_configs: Vec<String>,
-    pub(super) networks: Vec<NetworkPlan>,
-    reached: Vec<v1::ServiceRevision>,
-    warnings: Vec<String>,
-    risks: Vec<String>,
-}
-
-impl StackPlan {
-    fn read(answer: v1::DeployStackResponse) -> Result<Self, CliError> {
-        Ok(StackPlan {
-            services: convert_all(answer.services)?,
-            new_configs: answer.new_configs,
-            networks: convert_all(answer.networks)?,
-            reached: answer.reached,
-            warnings: answer.warnings,
-            risks: answer.risks,
-        })
-    }
-
-    fn render(&self, format: Format) -> String {
-        let StackPlan {
-            services,
-            new_configs,
-            networks,
-            ..
-        } = self;
-        stacks::plan(
-            services,
-            &stacks::PlanContext {
-                new_configs,
-                networks,
-            },
-            format,
-        )
-    }
-
-    /// Prints the changes, and waits until they are complete.
-    async fn follow(
-        self,
-        target: &Target,
-        stack: &Name,
-        waiting: &WaitFlags,
-    ) -> Result<(), CliError> {
-        self.warnings.iter().for_each(|it| out::warning(it));
-        if waiting.verbosity() == Verbosity::Progress {
-            out::write(self.render(Format::Table))?;
-        }
-        // A request without services would watch all services of the cluster.
-        if waiting.detach || self.reached.is_empty() {
-            return Ok(());
-        }
-        let watched = WaitTarget {
-            what: format!("Stack {stack}"),
-            command: format!("skep stack ps {stack}"),
-            request: v1::WatchRequest {
-                revisions: self.reached,
-                ..Default::default()
-            },
-        };
-        wait_until_converged(target, &watched, waiting.verbosity(), waiting.limit()).await
-    }
-}
-
-fn load(target: &Target, flags: &StackFlags) -> Result<Loaded, CliError> {
-    check_prune(flags.prune, &flags.services)?;
-    let loaded = compose_files::load(&flags.project, flags.stack.as_ref(), &flags.services)?;
-    if let Some(context) = &loaded.project.context {
-        crate::commands::context::require(context, target.address())?;
-    }
-    Ok(loaded)
-}
-
-/// The Compose files, converted for the managers.
-pub(super) struct Deployment {
-    pub(super) spec: StackSpec,
-    resolve_image: ResolveImage,
-}
-
-impl Deployment {
-    async fn prepare(
-        target: &Target,
-        flags: &StackFlags,
-        loaded: &Loaded,
-        mode: DeployMode,
-    ) -> Result<Self, CliError> {
-        let declared = compose::spec::configs(loaded).map_err(compose_files::usage_error)?;
-        let configs = read_configs(target, declared, mode).await?;
-        let node = own_node(target).await?;
-        let specs = compose::spec::services(loaded, node).map_err(compose_files::usage_error)?;
-        specs
-            .warnings
-            .iter()
-            .for_each(|it| out::warning(&it.to_string()));
-        let Specs {
-            services, networks, ..
-        } = specs;
-        let name = loaded
-            .project
-            .name
-            .parse()
-            .expect("the loader has checked the name");
-        let (prune, is_partial) = (flags.prune, !flags.services.is_empty());
-        let spec = StackSpec {
-            name,
-            services,
-            configs,
-            networks,
-            prune,
-            is_partial,
-            node,
-        };
-        Ok(Deployment {
-            spec,
-            resolve_image: flags.resolve_image,
-        })
-    }
-
-    async fn plan(&self, target: &Target) -> Result<StackPlan, CliError> {
-        self.send(target, &self.spec, DeployMode::Plan, false).await
-    }
-
-    pub(super) async fn send(
-        &self,
-        target: &Target,
-        spec: &StackSpec,
-        mode: DeployMode,
-        is_confirmed: bool,
-    ) -> Result<StackPlan, CliError> {
-        let resolve = if mode == DeployMode::DeployResolved {
-            ResolveImage::Never
-        } else {
-            self.resolve_image
-        };
-        let request = v1::DeployStackRequest {
-            spec: Some(v1::StackSpec::from(spec)),
-            plan_only: mode == DeployMode::Plan,
-            resolve_image: v1::ResolveImage::from(resolve).into(),
-            is_confirmed,
-        };
-        let answer = warn_if_stale(target.control().await?.deploy_stack(request).await?);
-        StackPlan::read(answer)
-    }
-}
-
-/// The node that has the files to which relative paths refer. Over a remote connection, `self` is
-/// the manager that answers, and the files are on another machine.
-async fn own_node(target: &Target) -> Result<Option<NodeId>, CliError> {
-    match target.address() {
-        Address::Socket(_) => {}
-        Address::Ssh(_) | Address::Operator(_) => return Ok(None),
-    }
-
-    let request = v1::ListNodesRequest {
-        nodes: vec!["self".to_owned()],
+    let target = WaitTarget {
+        what: format!("Stack {stack}"),
+        command: format!("skep stack ps {stack}"),
+        watched,
     };
-    let answer = warn_if_stale(target.control().await?.list_nodes(request).await?);
-    let node = answer.nodes.into_iter().next().and_then(|it| it.node);
-    Ok(node.map(|it| NodeId(it.id)))
+    waiting.wait(client, &target).await
 }
 
-/// Reads the content of configs and secrets, and encrypts the secrets.
-async fn read_configs(
-    target: &Target,
-    declared: Vec<DeclaredConfig>,
-    mode: DeployMode,
-) -> Result<Vec<NewConfig>, CliError> {
-    if declared.is_empty() {
-        return Ok(Vec::new());
-    }
-    let key = configs::sealing_key(target).await?;
-    let (secrets, mut of_stack) = (configs::list(target, ConfigKind::Secret).await?, Vec::new());
-    for DeclaredConfig {
-        kind,
-        name,
-        labels,
-        content,
-    } in declared
-    {
-        let is_generated = content == Content::GeneratedPassword;
-        if is_generated && secrets.iter().any(|it| it.name == name) {
-            continue;
-        }
-        let config = configs::new_config(&key, kind, (name, labels), &read(kind, &content)?)?;
-        if is_generated && mode == DeployMode::Deploy {
-            // It does not belong to the stack: a database keeps its password after `stack rm`.
-            target
-                .control()
-                .await?
-                .create_config(v1::CreateConfigRequest::from(&config))
-                .await?;
-            out::note(&format!("Generated the secret {}", config.name));
-        } else {
-            of_stack.push(config);
-        }
-    }
-    Ok(of_stack)
-}
-
-/// The configs and secrets of a stack, such as `secret db-password`. All versions have the same
-/// name.
-pub(super) async fn config_names(target: &Target, stack: &Name) -> Result<Vec<String>, CliError> {
-    let mut found = Vec::new();
-    for kind in [ConfigKind::Secret, ConfigKind::Config] {
-        let mut configs = configs::list(target, kind).await?;
-        configs.retain(|it| it.stack.as_ref() == Some(stack));
-        let names: BTreeSet<Name> = configs.into_iter().map(|it| it.name).collect();
-        found.extend(names.iter().map(|it| format!("{kind} {it}")));
-    }
-    Ok(found)
-}
-
-fn read(kind: ConfigKind, content: &Content) -> Result<Zeroizing<Vec<u8>>, CliError> {
-    match content {
-        Content::File(path) => configs::read(kind, path),
-        Content::GeneratedPassword => {
-            // Hexadecimal digits need no escaping in URLs and configuration files.
-            let random = Zeroizing::new(runtime::clock::random_bytes::<16>());
-            Ok(Zeroizing::new(
-                format!("{:032x}", u128::from_le_bytes(*random)).into_bytes(),
-            ))
-        }
-        Content::Environment { value, .. } | Content::Inline(value) => {
-            Ok(Zeroizing::new(value.reveal().to_vec()))
-        }
-    }
+fn print_plan(plan: &StackPlan, format: Format) -> Result<(), CliError> {
+    let context = PlanContext {
+        new_configs: &plan.new_configs,
+        networks: &plan.networks,
+    };
+    out::write(stacks::plan(&plan.services, &context, format))
 }
 
 #[cfg(test)]

@@ -1,58 +1,93 @@
-//! Waits until all tasks of removed stacks have stopped.
+//! `skep stack rm`: removes stacks, and waits until all their tasks have stopped.
 
-use crate::commands::progress::{POLL_INTERVAL, Verbosity};
+use crate::commands::waiting::WaitFlags;
 use crate::error::CliError;
-use crate::target::Target;
 use crate::terminal::out;
-use crate::views::{ServiceView, convert_all};
-use common::{ServiceId, status::TaskView};
-use proto::v1;
-use std::{collections::BTreeSet, time::Duration};
+use crate::terminal::progress::Verbosity;
+use client::{Client, POLL_INTERVAL};
+use common::config::ConfigKind;
+use common::status::TaskView;
+use common::{Name, ServiceId};
+use std::collections::BTreeSet;
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// Most tasks stop sooner, so that no progress is printed.
 const PROGRESS_DELAY: Duration = Duration::from_secs(2);
 
-pub(super) async fn wait(
-    target: &Target,
-    removed: &[ServiceView],
-    verbosity: Verbosity,
-    limit: Option<Duration>,
+pub(super) async fn remove(
+    client: &Client,
+    stacks: &[Name],
+    waiting: &WaitFlags,
 ) -> Result<(), CliError> {
-    // By ID, since new services may have been created with the same names.
-    let removed: BTreeSet<ServiceId> = removed.iter().map(|it| it.service.id).collect();
-    let mut client = target.control().await?;
-    let (started, mut printed) = (Instant::now(), Vec::new());
+    // These are IDs, since new services may be created with the same names.
+    let mut services = BTreeSet::new();
+    let mut descriptions = Vec::new();
+    for stack in stacks {
+        for view in client.stack_services(stack).await? {
+            services.insert(view.service.id);
+            descriptions.push(format!("service {}", view.service.spec.name));
+        }
+        descriptions.extend(describe_configs(client, stack).await?);
+    }
+
+    client.remove_stacks(stacks).await?;
+    out::lines(descriptions.iter().map(|it| format!("Removing {it}")))?;
+
+    if waiting.detach {
+        return Ok(());
+    }
+    wait(&client.silent(), &services, waiting).await
+}
+
+/// Lists the configs and secrets of a stack, such as `secret db-password`. All versions of one have
+/// the same name, which is listed once.
+async fn describe_configs(client: &Client, stack: &Name) -> Result<Vec<String>, CliError> {
+    let mut descriptions = Vec::new();
+    for kind in [ConfigKind::Secret, ConfigKind::Config] {
+        let mut configs = client.configs(kind).await?.value;
+        configs.retain(|it| it.stack.as_ref() == Some(stack));
+
+        let names: BTreeSet<Name> = configs.into_iter().map(|it| it.name).collect();
+        descriptions.extend(names.iter().map(|it| format!("{kind} {it}")));
+    }
+    Ok(descriptions)
+}
+
+async fn wait(
+    client: &Client,
+    removed: &BTreeSet<ServiceId>,
+    waiting: &WaitFlags,
+) -> Result<(), CliError> {
+    let started = Instant::now();
+    let mut printed = Vec::new();
+
     loop {
-        let answer = client
-            .list_tasks(v1::ListTasksRequest::default())
-            .await?
-            .into_inner();
-        let left = left(&removed, &convert_all(answer.tasks)?);
+        let left = left(removed, &client.tasks(&[]).await?.value);
         if left.is_empty() {
             return Ok(());
         }
-        if limit.is_some_and(|it| started.elapsed() >= it) {
+
+        let names = left.join(", ");
+        if started.elapsed() >= waiting.limit() {
             return Err(CliError::Failed(format!(
-                "timed out; the removal continues in the background: still stopping {}",
-                left.join(", ")
+                "timed out; the removal continues in the background: still stopping {names}"
             )));
         }
+
         let is_late = started.elapsed() >= PROGRESS_DELAY;
-        if verbosity == Verbosity::Progress && printed != left && is_late {
-            let tasks = if left.len() == 1 { "task" } else { "tasks" };
-            let names = left.join(", ");
-            out::line(&format!(
-                "Waiting for {} {tasks} to stop: {names}",
-                left.len()
-            ))?;
+        if waiting.verbosity() == Verbosity::Progress && printed != left && is_late {
+            let count = left.len();
+            let tasks = if count == 1 { "task" } else { "tasks" };
+            out::line(&format!("Waiting for {count} {tasks} to stop: {names}"))?;
             printed = left;
         }
+
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// The tasks that are still stopping. A node that is down cannot report that its tasks have
+/// Returns the tasks that are still stopping. A node that is down cannot report that its tasks have
 /// stopped.
 fn left(removed: &BTreeSet<ServiceId>, tasks: &[TaskView]) -> Vec<String> {
     let is_left = |it: &&TaskView| {

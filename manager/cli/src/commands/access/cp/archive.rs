@@ -21,11 +21,12 @@ pub(super) fn name_in_archive(
     destination: &str,
     is_directory: bool,
 ) -> io::Result<PathBuf> {
-    let name = match is_directory {
-        true if means_contents(source) => return Ok(PathBuf::new()),
-        true => Path::new(source).file_name(),
-        false => Path::new(destination).file_name(),
-    };
+    if is_directory && means_contents(source) {
+        return Ok(PathBuf::new());
+    }
+
+    let named_after = if is_directory { source } else { destination };
+    let name = Path::new(named_after).file_name();
     name.map(PathBuf::from)
         .ok_or_else(|| io::Error::other("the path has no file name"))
 }
@@ -35,6 +36,7 @@ pub(super) fn pack(source: &Path, name: &Path, output: impl Write) -> io::Result
     archive.follow_symlinks(false);
     // Docker Engine does not support GNU's sparse files in all versions.
     archive.sparse(false);
+
     if source.symlink_metadata()?.is_dir() {
         archive.append_dir_all(name, source)?;
     } else {
@@ -43,15 +45,16 @@ pub(super) fn pack(source: &Path, name: &Path, output: impl Write) -> io::Result
     archive.finish()
 }
 
-/// `source`: the requested path in the task.
+/// Unpacks the archive that a node has sent for the path `source` in a task.
 pub(super) fn unpack(archive: impl Read, source: &str, destination: &Path) -> io::Result<()> {
-    let name = Path::new(source)
-        .file_name()
-        .filter(|_| !means_contents(source));
-    let name = Path::new(name.unwrap_or_default());
+    let name = match Path::new(source).file_name() {
+        Some(name) if !means_contents(source) => Path::new(name),
+        Some(_) | None => Path::new(""),
+    };
     if destination.is_dir() {
         return unpack_entries(archive, name, destination);
     }
+
     // The destination appears only when the copy is complete.
     let parent = destination
         .parent()
@@ -65,6 +68,7 @@ pub(super) fn unpack(archive: impl Read, source: &str, destination: &Path) -> io
     let unpacked = temporary.path().join("copy");
     fs::create_dir(&unpacked)?;
     unpack_entries(archive, name, &unpacked)?;
+
     let copy = unpacked.join(name);
     // The next copy to this destination would follow the link, to a place that the task has chosen.
     if let Ok(target) = copy.read_link() {
@@ -79,17 +83,28 @@ pub(super) fn unpack(archive: impl Read, source: &str, destination: &Path) -> io
 /// Accepts only `name` and what is in it.
 fn unpack_entries(archive: impl Read, name: &Path, directory: &Path) -> io::Result<()> {
     let allowance = Cell::new(HEADER_BYTES_MAX);
-    let mut archive = tar::Archive::new(Limited(archive, &allowance));
+    let mut archive = tar::Archive::new(Limited {
+        reader: archive,
+        allowance: &allowance,
+    });
+
     for entry in archive.entries()? {
         let mut entry = entry?;
-        let (kind, mode) = (entry.header().entry_type(), entry.header().mode()?);
+        let kind = entry.header().entry_type();
+        let mode = entry.header().mode()?;
+
         let path = requested(&entry.path()?, name)?;
-        if let Some(target) = entry.link_name()?.filter(|_| kind.is_hard_link()) {
+        if let Some(target) = entry.link_name()?
+            && kind.is_hard_link()
+        {
             requested(&target, name)?;
         }
+
+        // Only headers are limited, and not the content of files.
         allowance.set(u64::MAX);
         entry.unpack_in(directory)?;
         allowance.set(HEADER_BYTES_MAX);
+
         // The files of a read-only directory could not be written.
         if kind.is_dir() && mode & 0o700 != 0o700 && path != Path::new("") {
             fs::set_permissions(
@@ -101,6 +116,7 @@ fn unpack_entries(archive: impl Read, name: &Path, directory: &Path) -> io::Resu
     Ok(())
 }
 
+/// Returns the path of an entry as a relative one. It fails unless that is `name` or inside it.
 fn requested(path: &Path, name: &Path) -> io::Result<PathBuf> {
     let is_step = |it: &Component<'_>| !matches!(it, Component::CurDir | Component::RootDir);
     let relative: PathBuf = path.components().filter(is_step).collect();
@@ -113,14 +129,20 @@ fn requested(path: &Path, name: &Path) -> io::Result<PathBuf> {
     Ok(relative)
 }
 
-struct Limited<'a, R>(R, &'a Cell<u64>);
+/// Fails if more bytes are read than the allowance has left.
+struct Limited<'a, R> {
+    reader: R,
+    allowance: &'a Cell<u64>,
+}
 
 impl<R: Read> Read for Limited<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.0.read(buffer)?;
-        let left = self.1.get().checked_sub(count as u64);
-        self.1
-            .set(left.ok_or_else(|| io::Error::other("a header of the archive is too long"))?);
+        let count = self.reader.read(buffer)?;
+
+        let Some(left) = self.allowance.get().checked_sub(count as u64) else {
+            return Err(io::Error::other("a header of the archive is too long"));
+        };
+        self.allowance.set(left);
         Ok(count)
     }
 }
@@ -147,7 +169,8 @@ mod tests {
     #[test]
     fn a_link_in_the_archive_does_not_lead_out_of_the_destination() {
         let [destination, outside] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-        let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+        let mut archive = tar::Builder::new(Vec::new());
+        let mut header = tar::Header::new_gnu();
         header.set_size(0);
         header.set_mode(0o644);
         header.set_entry_type(tar::EntryType::Symlink);
@@ -169,7 +192,8 @@ mod tests {
         let destination = tempfile::tempdir().unwrap();
         let long = "a".repeat(2 << 20);
         for (sent, error) in [(".profile", "another file"), (long.as_str(), "too long")] {
-            let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+            let mut archive = tar::Builder::new(Vec::new());
+            let mut header = tar::Header::new_gnu();
             header.set_size(0);
             header.set_mode(0o644);
             archive.append_data(&mut header, sent, io::empty()).unwrap();

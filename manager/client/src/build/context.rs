@@ -1,6 +1,6 @@
 //! The context of an image build: the files of a directory as a tar archive.
 
-use crate::error::CliError;
+use crate::error::Error;
 use common::formats::tar::{self, Entry, Kind};
 use common::image::ImageRef;
 use compose::dockerignore::IgnoreRules;
@@ -20,24 +20,25 @@ const DOCKERFILE: &str = "Dockerfile";
 
 /// Where the Dockerfile comes from.
 #[derive(Debug)]
-pub(crate) enum Dockerfile {
-    /// `None`: `Dockerfile` in the context.
+pub enum Dockerfile {
+    /// `None` means the file `Dockerfile` in the context.
     File(Option<PathBuf>),
     Text(Vec<u8>),
 }
 
+/// The files of a directory that `.dockerignore` does not exclude.
 #[derive(Debug)]
-pub(crate) struct Context {
+pub struct Context {
     directory: PathBuf,
     /// The path of the Dockerfile in the archive.
-    pub(crate) dockerfile: String,
+    pub(super) dockerfile: String,
     dockerfile_text: Vec<u8>,
-    /// Relative to the directory, sorted, and without the Dockerfile.
+    /// The paths are relative to the directory, and sorted. The Dockerfile is not among them.
     files: Vec<(PathBuf, Metadata)>,
 }
 
 impl Context {
-    pub(crate) fn base_images(
+    pub(super) fn base_images(
         &self,
         arguments: &BTreeMap<String, String>,
         target: &str,
@@ -47,73 +48,71 @@ impl Context {
     }
 
     /// Lists the files, so that most errors occur before the build begins.
-    pub(crate) fn open(directory: &Path, dockerfile: Dockerfile) -> Result<Context, CliError> {
+    pub fn open(directory: &Path, dockerfile: Dockerfile) -> Result<Context, Error> {
         if !directory.is_dir() {
-            let path = directory.display();
-            return Err(CliError::Failed(format!(
-                "{path} is not a directory: images can only be built from a local directory"
-            )));
+            return Err(Error::ContextIsNoDirectory(directory.to_owned()));
         }
-        let (dockerfile, text, rules) = match dockerfile {
-            Dockerfile::Text(text) => (OTHER_DOCKERFILE.to_owned(), text, None),
+
+        let mut own_rules = None;
+        let mut name = OTHER_DOCKERFILE.to_owned();
+        let text = match dockerfile {
+            Dockerfile::Text(text) => text,
             Dockerfile::File(path) => {
                 let path = path.unwrap_or_else(|| directory.join(DOCKERFILE));
-                let text = fs::read(&path).map_err(|it| CliError::unreadable(&path, &it))?;
-                let mut rules = path.clone().into_os_string();
-                rules.push(".dockerignore");
-                (
-                    name_in(directory, &path),
-                    text,
-                    read_rules(Path::new(&rules))?,
-                )
+                let text = fs::read(&path).map_err(|it| Error::unreadable(&path, it))?;
+                name = path_in(directory, &path).unwrap_or(name);
+                own_rules = read_rules(&path.with_added_extension("dockerignore"))?;
+                text
             }
         };
-        let rules = match rules {
+
+        // As in Docker, the rules beside the Dockerfile replace those of the directory.
+        let rules = match own_rules {
             Some(rules) => rules,
             None => read_rules(&directory.join(".dockerignore"))?.unwrap_or_default(),
         };
+
         let mut files = Vec::new();
         list(directory, Path::new(""), &rules, &mut files)?;
-        files.retain(|(path, _)| path.as_os_str() != dockerfile.as_str());
-        let directory = directory.to_owned();
+        files.retain(|(path, _)| path.as_os_str() != name.as_str());
+
         Ok(Context {
-            directory,
-            dockerfile,
+            directory: directory.to_owned(),
+            dockerfile: name,
             dockerfile_text: text,
             files,
         })
     }
 
     /// Sends the archive. Returns early if the receiver is dropped.
-    pub(super) async fn send(
-        &self,
-        to: mpsc::Sender<v1::BuildImageRequest>,
-    ) -> Result<(), CliError> {
+    pub(super) async fn send(&self, to: mpsc::Sender<v1::BuildImageRequest>) -> Result<(), Error> {
         let mut archive = Archive {
             piece: Vec::new(),
             to,
         };
-        // First, because BuildKit recognizes an archive by a simple header at its start.
+
+        // The Dockerfile is first, because BuildKit recognizes an archive by a simple header at its
+        // start.
         let bytes = self.dockerfile_text.len() as u64;
-        let (path, kind) = (self.dockerfile.as_bytes(), Kind::File { bytes });
-        archive
-            .write(&tar::header(&Entry {
-                path,
-                kind,
-                mode: 0o644,
-                modified: 0,
-            }))
-            .await;
+        let entry = Entry {
+            path: self.dockerfile.as_bytes(),
+            kind: Kind::File { bytes },
+            mode: 0o644,
+            modified: 0,
+        };
+        archive.write(&tar::header(&entry)).await;
         archive.write(&self.dockerfile_text).await;
         archive.pad(bytes).await;
+
         for (path, metadata) in &self.files {
             if archive.to.is_closed() {
                 return Ok(());
             }
             let on_disk = self.directory.join(path);
             let sent = archive.add(path, &on_disk, metadata).await;
-            sent.map_err(|it| CliError::unreadable(&on_disk, &it))?;
+            sent.map_err(|it| Error::unreadable(&on_disk, it))?;
         }
+
         archive.write(&tar::END).await;
         archive.flush().await;
         archive.send(Of::Complete(v1::Empty {})).await;
@@ -121,34 +120,35 @@ impl Context {
     }
 }
 
-/// The path of a Dockerfile in the archive.
-fn name_in(directory: &Path, dockerfile: &Path) -> String {
-    let absolute = |path: &Path| fs::canonicalize(path).ok();
-    let (directory, file) = (absolute(directory), absolute(dockerfile));
-    let path = directory.zip(file).and_then(|(directory, file)| {
-        Some(file.strip_prefix(directory).ok()?.to_str()?.to_owned())
-    });
-    path.unwrap_or_else(|| OTHER_DOCKERFILE.to_owned())
+/// Returns the path of a file relative to a directory, or `None` if it is outside.
+fn path_in(directory: &Path, file: &Path) -> Option<String> {
+    let directory = fs::canonicalize(directory).ok()?;
+    let file = fs::canonicalize(file).ok()?;
+
+    let relative = file.strip_prefix(directory).ok()?;
+    relative.to_str().map(str::to_owned)
 }
 
-fn read_rules(path: &Path) -> Result<Option<IgnoreRules>, CliError> {
+fn read_rules(path: &Path) -> Result<Option<IgnoreRules>, Error> {
     match fs::read_to_string(path) {
         Ok(text) => Ok(Some(IgnoreRules::parse(&text))),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(CliError::unreadable(path, &error)),
+        Err(error) => Err(Error::unreadable(path, error)),
     }
 }
 
+/// Adds what is in `directory`, a path relative to `root`, to `files`.
 fn list(
     root: &Path,
     directory: &Path,
     rules: &IgnoreRules,
     files: &mut Vec<(PathBuf, Metadata)>,
-) -> Result<(), CliError> {
+) -> Result<(), Error> {
     let on_disk = root.join(directory);
     let entries = fs::read_dir(&on_disk).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    let mut entries = entries.map_err(|it| CliError::unreadable(&on_disk, &it))?;
+    let mut entries = entries.map_err(|it| Error::unreadable(&on_disk, it))?;
     entries.sort_by_key(fs::DirEntry::file_name);
+
     for entry in entries {
         let path = directory.join(entry.file_name());
         let name = path.to_string_lossy();
@@ -156,9 +156,10 @@ fn list(
         if is_ignored && !rules.has_exception_in(&name) {
             continue;
         }
+
         let metadata = entry
             .metadata()
-            .map_err(|it| CliError::unreadable(&entry.path(), &it))?;
+            .map_err(|it| Error::unreadable(&entry.path(), it))?;
         let is_directory = metadata.is_dir();
         if !is_ignored {
             files.push((path.clone(), metadata));
@@ -224,20 +225,27 @@ impl Archive {
             // Sockets and devices are not part of an image.
             return Ok(());
         };
-        let modified = u64::try_from(metadata.mtime()).unwrap_or_default();
-        let path = path.as_os_str().as_bytes();
-        self.write(&tar::header(&Entry {
-            path,
+
+        let entry = Entry {
+            path: path.as_os_str().as_bytes(),
             kind,
             mode: metadata.mode(),
-            modified,
-        }))
-        .await;
-        let Kind::File { bytes } = kind else {
-            return Ok(());
+            modified: u64::try_from(metadata.mtime()).unwrap_or_default(),
         };
+        self.write(&tar::header(&entry)).await;
+
+        match kind {
+            Kind::File { bytes } => self.add_content(on_disk, bytes).await,
+            Kind::Directory | Kind::SymbolicLink { .. } => Ok(()),
+        }
+    }
+
+    /// Writes exactly as many bytes as the header has announced.
+    async fn add_content(&mut self, on_disk: &Path, bytes: u64) -> std::io::Result<()> {
         let mut file = File::open(on_disk)?.take(bytes);
-        let (mut buffer, mut left) = (vec![0; PIECE_BYTES], bytes);
+        let mut buffer = vec![0; PIECE_BYTES];
+
+        let mut left = bytes;
         while left > 0 {
             let length = file.read(&mut buffer)?;
             if length == 0 {
@@ -248,6 +256,7 @@ impl Archive {
             left -= length as u64;
             self.write(&buffer[..length]).await;
         }
+
         self.pad(bytes).await;
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! The logins of Docker on this machine: in `~/.docker/config.json`, or in a credential helper.
 
-use crate::error::CliError;
+use crate::error::Error;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use common::image::registry::{IDENTITY_TOKEN_USER, Registry, RegistryCredentials};
 use common::secret::Secret;
@@ -34,34 +34,42 @@ struct HelperAnswer {
     secret: String,
 }
 
-/// `None`: Docker has no login to the registry.
-pub(super) fn find(registry: &Registry) -> Result<Option<RegistryCredentials>, CliError> {
-    let folder = std::env::var_os("DOCKER_CONFIG").map(PathBuf::from);
-    let home = || Some(PathBuf::from(std::env::var_os("HOME")?).join(".docker"));
-    let Some(folder) = folder.or_else(home) else {
+/// Returns Docker's login to a registry, if it has one.
+pub fn docker_login(registry: &Registry) -> Result<Option<RegistryCredentials>, Error> {
+    let Some(path) = config_file() else {
         return Ok(None);
     };
-    let path = folder.join("config.json");
     let text = match std::fs::read(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(CliError::unreadable(&path, &error)),
+        Err(error) => return Err(Error::unreadable(&path, error)),
     };
-    let config: DockerConfig = serde_json::from_slice(&text)
-        .map_err(|error| CliError::Failed(format!("{}: {error}", path.display())))?;
+
+    let config: DockerConfig =
+        serde_json::from_slice(&text).map_err(|error| Error::InvalidFile {
+            path,
+            reason: error.to_string(),
+        })?;
+
     match config.helper(registry) {
         Some(helper) => ask_helper(helper, registry),
         None => Ok(config.stored(registry)),
     }
 }
 
-/// The value for a registry. Docker writes some registries as URLs.
+fn config_file() -> Option<PathBuf> {
+    let folder = match std::env::var_os("DOCKER_CONFIG") {
+        Some(folder) => PathBuf::from(folder),
+        None => PathBuf::from(std::env::var_os("HOME")?).join(".docker"),
+    };
+    Some(folder.join("config.json"))
+}
+
+/// Looks up a registry. The keys are parsed, because Docker writes some registries as URLs.
 fn value_for<'a, T>(values: &'a BTreeMap<String, T>, registry: &Registry) -> Option<&'a T> {
     let is_it = |server: &str| server.parse::<Registry>().is_ok_and(|it| it == *registry);
-    values
-        .iter()
-        .find(|(server, _)| is_it(server))
-        .map(|(_, value)| value)
+    let (_, value) = values.iter().find(|(server, _)| is_it(server))?;
+    Some(value)
 }
 
 impl DockerConfig {
@@ -71,58 +79,60 @@ impl DockerConfig {
     }
 
     fn stored(&self, registry: &Registry) -> Option<RegistryCredentials> {
-        let StoredLogin {
-            auth,
-            identitytoken,
-        } = value_for(&self.auths, registry)?;
-        if !identitytoken.is_empty() {
-            let password = Secret::new(identitytoken.clone().into_bytes());
-            return Some(RegistryCredentials {
-                user: IDENTITY_TOKEN_USER.to_owned(),
-                password,
-            });
+        let login = value_for(&self.auths, registry)?;
+        if !login.identitytoken.is_empty() {
+            return Some(credentials(IDENTITY_TOKEN_USER, &login.identitytoken));
         }
-        let decoded = String::from_utf8(BASE64_STANDARD.decode(auth).ok()?).ok()?;
-        let (user, password) = decoded.split_once(':')?;
-        let password = Secret::new(password.as_bytes().to_vec());
-        Some(RegistryCredentials {
-            user: user.to_owned(),
-            password,
-        })
+
+        let decoded = BASE64_STANDARD.decode(&login.auth).ok()?;
+        let text = String::from_utf8(decoded).ok()?;
+        let (user, password) = text.split_once(':')?;
+        Some(credentials(user, password))
     }
 }
 
-fn ask_helper(helper: &str, registry: &Registry) -> Result<Option<RegistryCredentials>, CliError> {
+fn credentials(user: &str, password: &str) -> RegistryCredentials {
+    RegistryCredentials {
+        user: user.to_owned(),
+        password: Secret::new(password.as_bytes().to_vec()),
+    }
+}
+
+fn ask_helper(helper: &str, registry: &Registry) -> Result<Option<RegistryCredentials>, Error> {
     let program = format!("docker-credential-{helper}");
-    let failed = |reason: &str| CliError::Failed(format!("{program}: {reason}"));
-    let output = run(&program, registry).map_err(|error| failed(&error.to_string()))?;
+    let failed = |reason: String| Error::CredentialHelper {
+        program: program.clone(),
+        reason,
+    };
+
+    let output = run(&program, registry).map_err(|it| failed(it.to_string()))?;
     if !output.status.success() {
         let reason = String::from_utf8_lossy(&output.stdout);
-        // All helpers print this text.
-        let is_missing = reason.contains("credentials not found");
-        return if is_missing {
-            Ok(None)
-        } else {
-            Err(failed(reason.trim()))
-        };
+        // The protocol of helpers has no other way to report this: they all print this text.
+        if reason.contains("credentials not found") {
+            return Ok(None);
+        }
+        return Err(failed(reason.trim().to_owned()));
     }
+
     let answer: HelperAnswer =
-        serde_json::from_slice(&output.stdout).map_err(|error| failed(&error.to_string()))?;
-    let HelperAnswer {
-        username: user,
-        secret,
-    } = answer;
-    let password = Secret::new(secret.into_bytes());
-    Ok(Some(RegistryCredentials { user, password }).filter(|it| !it.password.reveal().is_empty()))
+        serde_json::from_slice(&output.stdout).map_err(|it| failed(it.to_string()))?;
+    if answer.secret.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(RegistryCredentials {
+        user: answer.username,
+        password: Secret::new(answer.secret.into_bytes()),
+    }))
 }
 
 fn run(program: &str, registry: &Registry) -> io::Result<Output> {
-    let mut command = Command::new(program);
-    let mut child = command
+    let mut child = Command::new(program)
         .arg("get")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()?;
+
     if let Some(mut stdin) = child.stdin.take() {
         stdin.write_all(registry.server_address().as_bytes())?;
     }

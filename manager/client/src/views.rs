@@ -13,75 +13,82 @@ use proto::v1::node_view::ManagerStatus;
 use std::net::IpAddr;
 
 #[derive(Debug, Clone)]
-pub(super) struct ServiceView {
-    pub(super) service: Service,
-    pub(super) status: ServiceStatus,
+pub struct ServiceView {
+    pub service: Service,
+    pub status: ServiceStatus,
 }
 
 impl ServiceView {
-    /// Why the update has failed, or what it waits for.
-    pub(super) fn update_problem(&self) -> Option<String> {
+    /// Returns why the update has failed, or what it waits for.
+    pub fn update_problem(&self) -> Option<String> {
         let update = self.service.update.as_ref()?;
-        let failure = update.trouble.as_ref().map(ToString::to_string);
-        let pending = match &self.status.progress {
-            Progress::Progressing { reason } if update.state.is_under_way() => Some(reason.clone()),
-            Progress::Progressing { .. } | Progress::Converged | Progress::Failed { .. } => None,
-        };
-        let all: Vec<String> = failure.into_iter().chain(pending).collect();
-        (!all.is_empty()).then(|| all.join("; "))
+
+        let mut problems = Vec::new();
+        if let Some(trouble) = &update.trouble {
+            problems.push(trouble.to_string());
+        }
+        if let Progress::Progressing { reason } = &self.status.progress
+            && update.state.is_under_way()
+        {
+            problems.push(reason.clone());
+        }
+
+        (!problems.is_empty()).then(|| problems.join("; "))
     }
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct WatchedService {
-    pub(super) name: String,
-    pub(super) status: ServiceStatus,
+pub struct WatchedService {
+    pub name: String,
+    pub status: ServiceStatus,
     /// The most interesting task of each slot. Empty if several services are watched.
-    pub(super) tasks: Vec<TaskView>,
+    pub tasks: Vec<TaskView>,
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct NetworkView {
-    pub(super) network: Network,
+pub struct NetworkView {
+    pub network: Network,
     /// Names of the services on the network.
-    pub(super) services: Vec<String>,
+    pub services: Vec<String>,
     /// The subnet and its gateway. `None` before the managers have allocated it.
-    pub(super) allocated: Option<(Subnet, IpAddr)>,
-    pub(super) attached_tasks: Vec<v1::network_view::AttachedTask>,
+    pub allocated: Option<(Subnet, IpAddr)>,
+    pub attached_tasks: Vec<v1::network_view::AttachedTask>,
 }
 
 /// One version of an image on all nodes.
 #[derive(Debug, Clone)]
-pub(super) struct ImageView {
-    pub(super) image: NodeImage,
+pub struct ImageView {
+    pub image: NodeImage,
     /// Names of the nodes that have it.
-    pub(super) nodes: Vec<String>,
-    pub(super) services: Vec<String>,
+    pub nodes: Vec<String>,
+    pub services: Vec<String>,
     /// Names of other services that can roll back to it.
-    pub(super) rollbacks: Vec<String>,
+    pub rollbacks: Vec<String>,
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct NodeView {
-    pub(super) id: NodeId,
-    pub(super) version: u64,
-    pub(super) created: Stamp,
-    pub(super) updated: Stamp,
-    pub(super) name: String,
-    pub(super) address: String,
-    pub(super) spec: NodeSpec,
-    pub(super) description: NodeDescription,
-    pub(super) state: State,
+pub struct NodeView {
+    pub id: NodeId,
+    pub version: u64,
+    pub created: Stamp,
+    pub updated: Stamp,
+    pub name: String,
+    pub address: String,
+    pub spec: NodeSpec,
+    pub description: NodeDescription,
+    pub state: State,
     /// Why the node is down.
-    pub(super) reason: String,
-    pub(super) since: Stamp,
-    pub(super) manager: ManagerStatus,
-    pub(super) is_self: bool,
-    pub(super) is_connected: Option<bool>,
-    pub(super) clock_offset_millis: Option<i64>,
-    pub(super) images: Vec<String>,
+    pub reason: String,
+    pub since: Stamp,
+    pub manager: ManagerStatus,
+    pub is_self: bool,
+    pub is_connected: Option<bool>,
+    pub clock_offset_millis: Option<i64>,
+    pub images: Vec<String>,
     /// Conflicts on the node with the cluster's networks and ports.
-    pub(super) obstacles: Vec<String>,
+    pub obstacles: Vec<String>,
+    /// `None` means that the node is down, or has not reported its load yet.
+    pub load: Option<v1::NodeLoad>,
 }
 
 fn missing(field: &'static str) -> Malformed {
@@ -93,6 +100,7 @@ fn missing(field: &'static str) -> Malformed {
 
 impl TryFrom<v1::ServiceView> for ServiceView {
     type Error = Malformed;
+
     fn try_from(view: v1::ServiceView) -> Result<ServiceView, Malformed> {
         let service = view.service.ok_or_else(|| missing("service"))?.try_into()?;
         let status = view.status.ok_or_else(|| missing("status"))?.try_into()?;
@@ -102,6 +110,7 @@ impl TryFrom<v1::ServiceView> for ServiceView {
 
 impl TryFrom<v1::WatchedService> for WatchedService {
     type Error = Malformed;
+
     fn try_from(watched: v1::WatchedService) -> Result<WatchedService, Malformed> {
         let status = watched
             .status
@@ -117,6 +126,7 @@ impl TryFrom<v1::WatchedService> for WatchedService {
 
 impl TryFrom<v1::NetworkView> for NetworkView {
     type Error = Malformed;
+
     fn try_from(view: v1::NetworkView) -> Result<NetworkView, Malformed> {
         let network = view.network.ok_or_else(|| missing("network"))?.try_into()?;
         let allocated = match (view.subnet, view.gateway) {
@@ -126,18 +136,19 @@ impl TryFrom<v1::NetworkView> for NetworkView {
             )),
             (_, _) => None,
         };
-        let (services, attached_tasks) = (view.services, view.attached_tasks);
+
         Ok(NetworkView {
             network,
-            services,
+            services: view.services,
             allocated,
-            attached_tasks,
+            attached_tasks: view.attached_tasks,
         })
     }
 }
 
 impl TryFrom<v1::ImageView> for ImageView {
     type Error = Malformed;
+
     fn try_from(view: v1::ImageView) -> Result<ImageView, Malformed> {
         let v1::ImageView {
             image,
@@ -157,11 +168,13 @@ impl TryFrom<v1::ImageView> for ImageView {
 
 impl TryFrom<v1::NodeView> for NodeView {
     type Error = Malformed;
+
     fn try_from(view: v1::NodeView) -> Result<NodeView, Malformed> {
         let manager = view.manager_status();
         let node = view.node.ok_or_else(|| missing("node"))?;
         let status = node.status.ok_or_else(|| missing("node.status"))?;
         let stamp = |it: Option<v1::Stamp>| it.map(Stamp::from).unwrap_or_default();
+
         Ok(NodeView {
             id: NodeId(node.id),
             version: node.version,
@@ -183,12 +196,13 @@ impl TryFrom<v1::NodeView> for NodeView {
             clock_offset_millis: view.clock_offset_millis,
             images: view.images,
             obstacles: view.obstacles,
+            load: view.load,
         })
     }
 }
 
 /// Converts a list, or returns the first error.
-pub(super) fn convert_all<W, T>(wire: Vec<W>) -> Result<Vec<T>, Malformed>
+pub fn convert_all<W, T>(wire: Vec<W>) -> Result<Vec<T>, Malformed>
 where
     T: TryFrom<W, Error = Malformed>,
 {

@@ -1,69 +1,74 @@
 //! `x-before-update`: runs a job with the new spec of a service, before the stack changes.
 
-use super::deploy::{DeployMode, Deployment, StackPlan};
-use crate::commands::progress::{self, Verbosity, WaitFlags};
-use crate::commands::service;
-use crate::commands::service_logs::{self, LogFlags};
-use crate::error::CliError;
-use crate::target::Target;
-use crate::terminal::out;
-use crate::views::convert_all;
+use super::deployment::{Deployment, StackPlan, request};
+use crate::connection::{Client, Risks};
+use crate::error::Error;
+use crate::watch::Watched;
 use common::Name;
-use common::name::BadName;
+use common::image::ResolveImage;
 use common::service::{DependencyCondition, Mode, ServiceSpec, UPDATE_HOOK_LABEL};
 use common::stack::{PlannedAction, PlannedNetwork, ServicePlan, StackSpec};
-use common::status::TaskView;
 use compose::model::Project;
-use proto::v1;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(super) fn exist(project: &Project) -> bool {
+/// The jobs that must succeed before a deployment. When they have finished, they keep the new
+/// configs and networks. The deployment itself removes them.
+#[derive(Debug)]
+pub struct Hooks {
+    client: Client,
+    first_step: StackSpec,
+    /// The names of the jobs.
+    pub jobs: Vec<String>,
+}
+
+pub fn has_hooks(project: &Project) -> bool {
     project
         .services
         .values()
         .any(|it| it.before_update.is_some())
 }
 
-/// The finished jobs keep the new configs and networks. The deployment itself removes them.
-pub(super) async fn run(
-    target: &Target,
-    deployment: &Deployment,
-    plan: &StackPlan,
-    project: &Project,
-    waiting: &WaitFlags,
-) -> Result<(), CliError> {
-    let first = first_step(&deployment.spec, project, plan)?;
-    let jobs = first.services.iter().filter(|it| it.is_update_hook());
-    let jobs: Vec<String> = jobs.map(|it| it.name.to_string()).collect();
-    if jobs.is_empty() {
-        return Ok(());
+impl Deployment {
+    /// Returns the jobs that the plan needs, if any, and removes those of an earlier deployment.
+    pub async fn prepare_hooks(
+        &self,
+        project: &Project,
+        plan: &StackPlan,
+    ) -> Result<Option<Hooks>, Error> {
+        let first_step = first_step(&self.spec, project, plan)?;
+        let jobs = first_step.services.iter().filter(|it| it.is_update_hook());
+        let jobs: Vec<String> = jobs.map(|it| it.name.to_string()).collect();
+        if jobs.is_empty() {
+            return Ok(None);
+        }
+
+        remove_earlier_jobs(&self.client, &jobs).await?;
+        Ok(Some(Hooks {
+            client: self.client.clone(),
+            first_step,
+            jobs,
+        }))
     }
-    remove_earlier_jobs(target, &jobs).await?;
-    let is_verbose = waiting.verbosity() == Verbosity::Progress;
-    if is_verbose {
-        out::line(&format!("Running {}", jobs.join(", ")))?;
+}
+
+impl Hooks {
+    /// Starts the jobs. The user must have confirmed the risks of the plan, of which they are a
+    /// part.
+    pub async fn start(&self) -> Result<Watched, Error> {
+        // The plan has chosen the versions of the images.
+        let request = request(&self.first_step, ResolveImage::Never, Risks::Accept);
+        self.client.send_stack(request).await?;
+        Ok(Watched::services(&self.jobs))
     }
-    // The user has confirmed the risks of the whole plan, of which this is a part.
-    deployment
-        .send(target, &first, DeployMode::DeployResolved, true)
-        .await?;
-    let result = progress::wait_for_jobs(target, &jobs, waiting).await;
-    if is_verbose || result.is_err() {
-        service_logs::print(target, jobs.clone(), &LogFlags::default()).await?;
-    }
-    // The jobs stay, because they may still run.
-    result.map_err(|it| CliError::Failed(format!("no task was replaced: {it}")))
 }
 
 /// The jobs, and the new services that they may need, such as a database. New services with the
 /// image of a job wait for it, unless it depends on them.
-fn first_step(
-    spec: &StackSpec,
-    project: &Project,
-    plan: &StackPlan,
-) -> Result<StackSpec, CliError> {
-    let (mut services, mut new_services, mut postponed) = (Vec::new(), Vec::new(), BTreeMap::new());
+fn first_step(spec: &StackSpec, project: &Project, plan: &StackPlan) -> Result<StackSpec, Error> {
+    let mut services = Vec::new();
+    let mut new_services = Vec::new();
+    let mut postponed = BTreeMap::new();
     for ServicePlan { name, action, .. } in &plan.services {
         let Some(mut service) = spec.services.iter().find(|it| it.name == *name).cloned() else {
             continue;
@@ -106,7 +111,8 @@ fn first_step(
             let Some(job) = postponed.get(&it.service) else {
                 continue;
             };
-            (it.service, it.condition) = (job.clone(), DependencyCondition::CompletedSuccessfully);
+            it.service = job.clone();
+            it.condition = DependencyCondition::CompletedSuccessfully;
         }
     }
     // The running services are still on the old network.
@@ -138,9 +144,9 @@ fn frees_ports(plan: &[ServicePlan]) -> bool {
     })
 }
 
-fn job(service: &ServiceSpec, command: Vec<String>) -> Result<ServiceSpec, CliError> {
-    let name: Result<Name, BadName> = format!("{}-before-update", service.name).parse();
-    let name = name.map_err(|it| CliError::Usage(it.to_string()))?;
+fn job(service: &ServiceSpec, command: Vec<String>) -> Result<ServiceSpec, Error> {
+    let name = format!("{}-before-update", service.name);
+    let name: Name = name.parse().map_err(Error::HookName)?;
     let mut task = service.task.for_one_off();
     task.container.args = Some(command);
     // The running task still has them.
@@ -160,9 +166,9 @@ fn job(service: &ServiceSpec, command: Vec<String>) -> Result<ServiceSpec, CliEr
     })
 }
 
-/// Those of a failed or interrupted deployment. A running migration is not disturbed.
-async fn remove_earlier_jobs(target: &Target, jobs: &[String]) -> Result<(), CliError> {
-    let (mut found, _) = service::find(target, v1::ListServicesRequest::default()).await?;
+/// Removes the jobs of a failed or interrupted deployment. A running migration is not disturbed.
+async fn remove_earlier_jobs(client: &Client, jobs: &[String]) -> Result<(), Error> {
+    let mut found = client.services().await?.value;
     found.retain(|it| {
         it.service.spec.is_update_hook() && jobs.contains(&it.service.spec.name.to_string())
     });
@@ -172,31 +178,15 @@ async fn remove_earlier_jobs(target: &Target, jobs: &[String]) -> Result<(), Cli
     }
 
     // A task may also be starting, or run on a node that does not respond.
-    let request = v1::ListTasksRequest {
-        services: services.clone(),
-        ..Default::default()
-    };
-    let answer = target.control().await?.list_tasks(request).await?;
-    let tasks: Vec<TaskView> = convert_all(answer.into_inner().tasks)?;
-    if let Some(task) = tasks
-        .iter()
-        .find(|it| it.node.is_some() && !it.state.is_terminal())
-    {
-        let TaskView {
-            service_name: name,
-            node_name,
-            ..
-        } = task;
-        return Err(CliError::Failed(format!(
-            "{name} of an earlier deployment may still run on {node_name}: wait, or \
-             `skep service rm {name}`"
-        )));
+    let client = client.silent();
+    for task in client.tasks(&services).await?.value {
+        if task.node.is_some() && !task.state.is_terminal() {
+            return Err(Error::HookMayRun {
+                job: task.service_name,
+                node: task.node_name,
+            });
+        }
     }
 
-    target
-        .control()
-        .await?
-        .remove_services(v1::RemoveServicesRequest { services })
-        .await?;
-    Ok(())
+    client.remove_services(&services).await
 }

@@ -1,0 +1,23 @@
+//! Prints the events of the client on standard error.
+
+use super::out;
+use client::Event;
+
+pub(crate) fn print(event: Event) {
+    match event {
+        Event::Stale { reason } | Event::DockerLoginUnreadable { reason } => out::warning(&reason),
+        Event::Warning(text) => out::warning(&text),
+        Event::ComposeWarning(problem) => out::warning(&problem.to_string()),
+        Event::ImageIsPulled(image) => out::note(&format!(
+            "Image {image} is on no node, so the nodes pull it; `--build` builds it instead"
+        )),
+        Event::SecretGenerated(name) => out::note(&format!("Generated the secret {name}")),
+        Event::LoginNotVerified => {
+            out::note("Operators cannot test a login: the next pull shows whether it works.");
+        }
+        Event::LoginKept { registry, reason } => out::warning(&format!(
+            "the cluster keeps its login to {registry} ({reason}); `skep login {registry}` \
+             replaces it"
+        )),
+    }
+}

@@ -1,0 +1,192 @@
+//! Image builds. The client sends the context, and one node for each platform builds the image.
+
+mod context;
+
+pub use context::{Context, Dockerfile};
+
+use crate::connection::Client;
+use crate::error::Error;
+use crate::event::Event;
+use common::image::ImageRef;
+use common::image::platform::Platform;
+use futures_util::future::BoxFuture;
+use proto::v1::{self, build_image_request, build_image_response::Of};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Streaming;
+
+/// The number of pieces of the context that can wait for the daemon.
+const PIECES_MAX: usize = 4;
+
+/// An image to build.
+#[derive(Debug)]
+pub struct ImageBuild {
+    pub context: Context,
+    pub options: BuildOptions,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct BuildOptions {
+    /// The names of the image.
+    pub tags: Vec<ImageRef>,
+    /// The values for `ARG` in the Dockerfile.
+    pub arguments: BTreeMap<String, String>,
+    pub labels: BTreeMap<String, String>,
+    /// The last stage to build. `None` builds the whole Dockerfile.
+    pub target: Option<String>,
+    pub network: Option<String>,
+    /// No platforms mean those of all nodes that can run tasks.
+    pub platforms: Vec<Platform>,
+    pub no_cache: bool,
+    /// The node pulls base images even if it has them.
+    pub pull: bool,
+    /// The node to build on. `None` lets the leader choose.
+    pub node: Option<String>,
+    /// The memory limit of each build step.
+    pub memory_bytes: Option<u64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BuildEvent {
+    /// A node has begun to build the image.
+    Started { node: String, platform: Platform },
+    /// The builder on a node has printed something.
+    Output { node: String, text: String },
+    /// A node has built the image with this ID.
+    Built { node: String, image: String },
+}
+
+/// A build that runs. Its context is only sent during [`Build::next`], and dropping it cancels it.
+pub struct Build {
+    client: Client,
+    upload: BoxFuture<'static, Result<(), Error>>,
+    is_uploaded: bool,
+    responses: Streaming<v1::BuildImageResponse>,
+    nodes_started: usize,
+    nodes_finished: usize,
+    failures: Vec<String>,
+}
+
+impl ImageBuild {
+    /// Returns the images that the Dockerfile uses.
+    pub fn base_images(&self) -> BTreeSet<ImageRef> {
+        let target = self.options.target.as_deref().unwrap_or_default();
+        self.context.base_images(&self.options.arguments, target)
+    }
+
+    fn first_request(&self) -> v1::BuildImageRequest {
+        let given = &self.options;
+        let base_image = |image: &ImageRef| v1::BaseImage {
+            reference: image.to_string(),
+            login: None,
+        };
+
+        let options = v1::BuildOptions {
+            tags: given.tags.iter().map(ToString::to_string).collect(),
+            dockerfile: self.context.dockerfile.clone(),
+            arguments: given.arguments.clone(),
+            labels: given.labels.clone(),
+            target: given.target.clone().unwrap_or_default(),
+            network: given.network.clone().unwrap_or_default(),
+            no_cache: given.no_cache,
+            pull: given.pull,
+            memory_bytes: given.memory_bytes.unwrap_or_default(),
+            platform: None,
+            base_images: self.base_images().iter().map(base_image).collect(),
+        };
+        let start = v1::BuildStart {
+            options: Some(options),
+            platforms: given.platforms.iter().map(v1::Platform::from).collect(),
+            node: given.node.clone().unwrap_or_default(),
+        };
+
+        v1::BuildImageRequest {
+            of: Some(build_image_request::Of::Start(start)),
+        }
+    }
+}
+
+impl Client {
+    /// Starts a build.
+    pub async fn build_image(&self, image: ImageBuild) -> Result<Build, Error> {
+        let (pieces, requests) = mpsc::channel(PIECES_MAX);
+        pieces
+            .try_send(image.first_request())
+            .expect("the queue is new");
+
+        let requests = ReceiverStream::new(requests);
+        let response = self.control().await?.build_image(requests).await?;
+
+        Ok(Build {
+            client: self.clone(),
+            upload: Box::pin(async move { image.context.send(pieces).await }),
+            is_uploaded: false,
+            responses: response.into_inner(),
+            nodes_started: 0,
+            nodes_finished: 0,
+            failures: Vec::new(),
+        })
+    }
+}
+
+impl Build {
+    /// Waits for the next event. `None` means that all chosen nodes have built the image.
+    pub async fn next(&mut self) -> Result<Option<BuildEvent>, Error> {
+        while let Some(response) = self.receive().await? {
+            let node = response.node_name;
+            match response.of {
+                Some(Of::Begun(platform)) => {
+                    let platform = Platform::try_from(platform)?;
+                    self.nodes_started += 1;
+                    return Ok(Some(BuildEvent::Started { node, platform }));
+                }
+                Some(Of::Output(text)) => return Ok(Some(BuildEvent::Output { node, text })),
+                Some(Of::Image(image)) => {
+                    self.nodes_finished += 1;
+                    return Ok(Some(BuildEvent::Built { node, image }));
+                }
+                // The other nodes continue.
+                Some(Of::Failure(reason)) => self.failures.push(format!("{node}: {reason}")),
+                Some(Of::Warning(text)) => self.client.report(Event::Warning(text)),
+                None => {}
+            }
+        }
+
+        if !self.failures.is_empty() {
+            let failures = self.failures.clone();
+            return Err(Error::BuildFailed { failures });
+        }
+        if self.nodes_finished < self.nodes_started {
+            return Err(Error::BuildInterrupted);
+        }
+        Ok(None)
+    }
+
+    /// Waits until the image is built, and ignores the output.
+    pub async fn finish(mut self) -> Result<(), Error> {
+        while self.next().await?.is_some() {}
+        Ok(())
+    }
+
+    /// Waits for a response, and meanwhile sends the context.
+    async fn receive(&mut self) -> Result<Option<v1::BuildImageResponse>, Error> {
+        loop {
+            tokio::select! {
+                response = self.responses.message() => return Ok(response?),
+                uploaded = &mut self.upload, if !self.is_uploaded => {
+                    self.is_uploaded = true;
+                    // An incomplete context cancels the build.
+                    uploaded?;
+                }
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Build {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("Build").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,219 @@
+//! The errors of all calls. Their messages are meant for users, and contain the remedy.
+
+use common::Name;
+use common::config::ConfigKind;
+use common::formats::units::display_bytes;
+use common::image::registry::Registry;
+use common::name::BadName;
+use proto::convert::Malformed;
+use runtime::net::ConnectError;
+use runtime::sealing::SealingError;
+use std::error::Error as StdError;
+use std::io;
+use std::path::{Path, PathBuf};
+use tonic::{Code, Status};
+
+pub(crate) const NO_LOCAL_FILES: &str = "a Compose file from a URL cannot use files of this \
+    machine: download it, read it, and deploy the copy";
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    // The connection.
+    #[error(transparent)]
+    NoConnection(#[from] ConnectError),
+    #[error("cannot run ssh: {0}")]
+    CannotRunSsh(#[source] io::Error),
+    /// SSH has not reached the machine, or the daemon there.
+    #[error("cannot connect to {destination}: {remedy}")]
+    NoTunnel {
+        destination: String,
+        remedy: &'static str,
+    },
+    #[error("the command on {destination} has failed")]
+    RemoteCommand { destination: String },
+    #[error(
+        "no manager of {} accepts the connection: {source}. If the managers have new addresses, \
+         edit the file. After `skep ca rotate`, add the operator again",
+        file.display()
+    )]
+    NoManager { file: PathBuf, source: ConnectError },
+
+    // The answers of the daemon.
+    /// The change puts data at risk, and nothing was changed. `Risks::Accept` makes it anyway.
+    #[error("{}", risks.join("\n"))]
+    Unconfirmed { risks: Vec<String> },
+    #[error("{}", describe(.0))]
+    Refused(#[source] Status),
+    #[error(
+        "invalid response from the daemon ({0}): compare the versions of client and daemon with \
+         `skep version`"
+    )]
+    Malformed(#[from] Malformed),
+    #[error("the response contains no service")]
+    NoServiceInResponse,
+    /// The managers have given up a change. `exit_code` is that of a job's process.
+    #[error("{reason}")]
+    NotConverged {
+        reason: String,
+        exit_code: Option<i64>,
+    },
+
+    // Files of this machine.
+    #[error("cannot read {}: {source}", path.display())]
+    Unreadable { path: PathBuf, source: io::Error },
+    #[error("{}: {reason}", path.display())]
+    InvalidFile { path: PathBuf, reason: String },
+
+    // Configs, secrets and logins.
+    #[error(
+        "{}: a {kind} is limited to {}: use a volume or an image for larger files",
+        path.display(),
+        display_bytes(kind.bytes_max() as u64)
+    )]
+    TooLarge { path: PathBuf, kind: ConfigKind },
+    #[error(transparent)]
+    SealingKey(SealingError),
+    #[error("{kind} {name}: {source}")]
+    SealConfig {
+        kind: ConfigKind,
+        name: Name,
+        source: SealingError,
+    },
+    #[error("{registry}: {source}")]
+    SealLogin {
+        registry: Registry,
+        source: SealingError,
+    },
+    #[error("{program}: {reason}")]
+    CredentialHelper { program: String, reason: String },
+
+    // Builds.
+    #[error("{} is not a directory: images can only be built from a local directory", .0.display())]
+    ContextIsNoDirectory(PathBuf),
+    /// Each failure is the name of a node with its reason.
+    #[error("cannot build the image on {}", failures.join("; "))]
+    BuildFailed { failures: Vec<String> },
+    #[error("the build was interrupted")]
+    BuildInterrupted,
+
+    // Stacks.
+    #[error("no such stack: {0} (`skep stack ls` lists them)")]
+    NoSuchStack(Name),
+    #[error("there is no compose.yml in this directory: name a file with -c FILE")]
+    NoComposeFile,
+    #[error("{0}")]
+    Compose(compose::Problems),
+    #[error("{url} could be changed on its way: use https://")]
+    InsecureUrl { url: String },
+    #[error("cannot download {url}: {reason}")]
+    Download { url: String, reason: String },
+    #[error("{NO_LOCAL_FILES}")]
+    DownloadUsesLocalFiles,
+    #[error(transparent)]
+    HookName(BadName),
+    #[error(
+        "{job} of an earlier deployment may still run on {node}: wait, or `skep service rm {job}`"
+    )]
+    HookMayRun { job: String, node: String },
+}
+
+/// The causes that callers treat differently.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// The request or a file of the user is wrong.
+    Invalid,
+    /// The managers have no object with the name.
+    NotFound,
+    /// A manager or the daemon may have failed, so another attempt can succeed.
+    LostConnection,
+    Other,
+}
+
+impl Error {
+    pub fn unreadable(path: &Path, source: io::Error) -> Error {
+        let path = path.to_owned();
+        Error::Unreadable { path, source }
+    }
+
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Error::Refused(status) => kind_of(status),
+            Error::NoConnection(_) | Error::NoTunnel { .. } | Error::NoManager { .. } => {
+                ErrorKind::LostConnection
+            }
+            Error::TooLarge { .. }
+            | Error::NoComposeFile
+            | Error::Compose(_)
+            | Error::InsecureUrl { .. }
+            | Error::DownloadUsesLocalFiles
+            | Error::HookName(_) => ErrorKind::Invalid,
+            Error::NoSuchStack(_) => ErrorKind::NotFound,
+            Error::CannotRunSsh(_)
+            | Error::RemoteCommand { .. }
+            | Error::Unconfirmed { .. }
+            | Error::Malformed(_)
+            | Error::NoServiceInResponse
+            | Error::NotConverged { .. }
+            | Error::Unreadable { .. }
+            | Error::InvalidFile { .. }
+            | Error::SealingKey(_)
+            | Error::SealConfig { .. }
+            | Error::SealLogin { .. }
+            | Error::CredentialHelper { .. }
+            | Error::ContextIsNoDirectory(_)
+            | Error::BuildFailed { .. }
+            | Error::BuildInterrupted
+            | Error::Download { .. }
+            | Error::HookMayRun { .. } => ErrorKind::Other,
+        }
+    }
+
+    pub fn is_lost_connection(&self) -> bool {
+        self.kind() == ErrorKind::LostConnection
+    }
+}
+
+impl From<Status> for Error {
+    fn from(status: Status) -> Error {
+        if status.code() != proto::NEEDS_CONFIRMATION {
+            return Error::Refused(status);
+        }
+
+        let risks = status.message().lines().map(str::to_owned).collect();
+        Error::Unconfirmed { risks }
+    }
+}
+
+fn kind_of(status: &Status) -> ErrorKind {
+    match status.code() {
+        Code::InvalidArgument => ErrorKind::Invalid,
+        Code::NotFound => ErrorKind::NotFound,
+        Code::Unavailable | Code::Unknown | Code::Cancelled => ErrorKind::LostConnection,
+        // Only a status that the transport has made has a source.
+        Code::Internal if status.source().is_some() => ErrorKind::LostConnection,
+        _ => ErrorKind::Other,
+    }
+}
+
+/// Prefers the message of the server, because it has the cause and the remedy.
+fn describe(status: &Status) -> String {
+    if let Some(source) = status.source() {
+        let cause = innermost(source);
+        return format!("lost the connection to the skep daemon: {cause}");
+    }
+
+    match (status.code(), status.message()) {
+        (Code::Unimplemented, "") => "the local daemon does not support this command: run it on a \
+             manager, or restart the daemon if skep was upgraded"
+            .to_owned(),
+        (code, "") => format!("the daemon rejected the request without a message: {code}"),
+        (_, message) => message.to_owned(),
+    }
+}
+
+fn innermost<'a>(mut error: &'a (dyn StdError + 'static)) -> &'a (dyn StdError + 'static) {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    error
+}

@@ -1,0 +1,26 @@
+//! What a client reports beside the results of its calls.
+
+use common::Name;
+use common::image::ImageRef;
+use common::image::registry::Registry;
+
+/// Something that the user should learn about. The call that reports it continues.
+#[derive(Debug, Clone)]
+pub enum Event {
+    /// The answer to a call may be out of date, for example because there is no leader.
+    Stale { reason: String },
+    /// A warning of the managers or of a node, such as a setting that has no effect.
+    Warning(String),
+    /// A warning about a Compose file.
+    ComposeWarning(compose::Problem),
+    /// No node has an image with a `build:` section, and the nodes pull it instead of building it.
+    ImageIsPulled(ImageRef),
+    /// A deployment has created a secret with a random password.
+    SecretGenerated(Name),
+    /// A login was not tested, because operators cannot call the daemon that would test it.
+    LoginNotVerified,
+    /// Docker's login to a registry cannot be read, so the cluster does not get it.
+    DockerLoginUnreadable { reason: String },
+    /// Docker's login to a registry has not replaced that of the cluster.
+    LoginKept { registry: Registry, reason: String },
+}

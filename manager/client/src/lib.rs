@@ -1,0 +1,60 @@
+//! A library for programs that use a cluster, such as the command line and the dashboard.
+//!
+//! Everything starts with a [`Client`]. It never prints and never asks:
+//!
+//! - Warnings and other remarks are [`Event`]s, for the handler of [`Client::on_event`].
+//! - A [`Build`] and a [`Watch`] report their progress step by step, with a method `next`.
+//! - A change that puts data at risk fails with [`Error::Unconfirmed`]. If the user agrees, the
+//!   caller repeats it with [`Risks::Accept`].
+//!
+//! ```no_run
+//! use client::stack::{ComposeFiles, DeployOptions, Purpose, StackBuildOptions};
+//! use client::{Address, Client, Error, Risks};
+//!
+//! async fn deploy(files: &ComposeFiles) -> Result<(), Error> {
+//!     let client = Client::new(Address::default()).on_event(|event| eprintln!("{event:?}"));
+//!     let loaded = client.load_compose_files(files)?;
+//!
+//!     for image in client.due_builds(&loaded, &StackBuildOptions::default()).await? {
+//!         client.build_image(image).await?.finish().await?;
+//!     }
+//!
+//!     let options = DeployOptions::default();
+//!     let deployment = client.prepare_stack(&loaded, options, Purpose::Deploy).await?;
+//!     let changes = deployment.deploy(Risks::Refuse).await?;
+//!
+//!     match changes.watched() {
+//!         Some(watched) => client.watch(watched).finish().await,
+//!         None => Ok(()),
+//!     }
+//! }
+//! ```
+//!
+//! Calls that only administer the cluster, such as those for its CA, have no method of their own.
+//! [`Client::control`] and [`Client::local`] make them with protobuf messages.
+
+pub mod build;
+pub mod configs;
+mod connection;
+mod error;
+mod event;
+pub mod logins;
+mod monitoring;
+mod nodes;
+mod resources;
+mod services;
+pub mod stack;
+pub mod views;
+mod watch;
+
+pub use build::Build;
+pub use connection::address::{Address, BadAddress, DEFAULT_SOCKET, Destination};
+pub use connection::operator::OperatorFile;
+pub use connection::ssh;
+pub use connection::{Answer, Calls, Client, Risks, Transport};
+pub use error::{Error, ErrorKind};
+pub use event::Event;
+pub use monitoring::Events;
+pub use nodes::NodeChange;
+pub use services::{Replicas, RolledBack};
+pub use watch::{POLL_INTERVAL, UNAVAILABLE_LIMIT, Watch, WatchStatus, Watched};

@@ -1,0 +1,84 @@
+//! Stacks: applications that are described by Compose files.
+//!
+//! A deployment has these steps:
+//!
+//! 1. [`Client::load_compose_files`] reads and checks the files.
+//! 2. [`Client::due_builds`] lists the images to build, and [`Client::build_image`] builds each.
+//! 3. [`Client::prepare_stack`] converts the files to specs, and encrypts the secrets.
+//! 4. [`Deployment::prepare_hooks`] returns the jobs of `x-before-update`, which run first.
+//! 5. [`Deployment::deploy`] changes the cluster, and [`Client::watch`] waits for the result.
+
+mod builds;
+mod compose_files;
+mod deployment;
+mod hooks;
+
+pub use builds::StackBuildOptions;
+pub use compose_files::{ComposeFiles, is_url};
+pub use deployment::{DeployOptions, Deployment, Purpose, StackPlan};
+pub use hooks::{Hooks, has_hooks};
+
+use crate::connection::{Client, Risks};
+use crate::error::Error;
+use crate::views::ServiceView;
+use common::Name;
+use proto::v1;
+
+impl Client {
+    pub async fn stacks(&self) -> Result<Vec<v1::StackView>, Error> {
+        let response = self.control().await?.list_stacks(v1::Empty {}).await?;
+        Ok(self.read(response).stacks)
+    }
+
+    /// Returns the services of a stack, sorted by name. Without services, the stack does not exist.
+    pub async fn stack_services(&self, stack: &Name) -> Result<Vec<ServiceView>, Error> {
+        let mut services = self.services().await?.value;
+        services.retain(|it| it.service.spec.stack.as_ref() == Some(stack));
+
+        if services.is_empty() {
+            return Err(Error::NoSuchStack(stack.clone()));
+        }
+        Ok(services)
+    }
+
+    /// Lists the versions of a stack, the oldest first.
+    pub async fn stack_versions(
+        &self,
+        stack: &Name,
+    ) -> Result<v1::ListStackVersionsResponse, Error> {
+        let request = v1::ListStackVersionsRequest {
+            stack: stack.to_string(),
+        };
+        let response = self.control().await?.list_stack_versions(request).await?;
+
+        Ok(self.read(response))
+    }
+
+    /// Restores a version of a stack. `None` means the previous version.
+    pub async fn roll_back_stack(
+        &self,
+        stack: &Name,
+        version: Option<u32>,
+        risks: Risks,
+    ) -> Result<StackPlan, Error> {
+        let request = v1::RollBackStackRequest {
+            stack: stack.to_string(),
+            to: version,
+            is_confirmed: risks.are_accepted(),
+        };
+        let response = self.control().await?.roll_back_stack(request).await?;
+
+        StackPlan::read(self.read(response))
+    }
+
+    /// Removes stacks, but keeps their volumes. Their tasks may still be stopping afterwards.
+    pub async fn remove_stacks(&self, stacks: &[Name]) -> Result<(), Error> {
+        let request = v1::RemoveStacksRequest {
+            stacks: stacks.iter().map(ToString::to_string).collect(),
+        };
+        let response = self.control().await?.remove_stacks(request).await?;
+
+        self.read(response);
+        Ok(())
+    }
+}

@@ -1,0 +1,266 @@
+//! Loads Compose files from the local disk, from standard input and from URLs.
+//!
+//! A downloaded file is not trusted: it gets neither the user's variables nor their files.
+
+use crate::connection::Client;
+use crate::error::{Error, NO_LOCAL_FILES};
+use crate::event::Event;
+use common::Name;
+use compose::model::{Content, Project};
+use compose::{
+    FileError, FileReader, Loaded, Merged, Problem, Problems, Request, STANDARD_INPUT, Strictness,
+};
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind, Read};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// `compose.override.yml` is not among them, because it usually has settings for development.
+const DEFAULT_FILES: [&str; 4] = [
+    "compose.yaml",
+    "compose.yml",
+    "docker-compose.yml",
+    "docker-compose.yaml",
+];
+
+/// The Compose files of a stack, and how to read them.
+#[derive(Debug, Clone, Default)]
+pub struct ComposeFiles {
+    /// Paths or URLs, of which later ones override earlier ones. Without any, `compose.yml` in the
+    /// project directory is used.
+    pub files: Vec<PathBuf>,
+    /// Where relative paths start. The default is the directory of the first file.
+    pub project_directory: Option<PathBuf>,
+    /// The variables that the files can use.
+    pub environment: BTreeMap<String, String>,
+    /// Files with further variables. They replace `.env` in the project directory.
+    pub env_files: Vec<PathBuf>,
+    pub profiles: Vec<String>,
+    /// Selects these services and their dependencies. No names mean all services.
+    pub services: Vec<String>,
+    /// Overrides the name in the files.
+    pub stack: Option<Name>,
+    /// Warnings count as errors.
+    pub is_strict: bool,
+    /// Opens the file `-`. Without this function, there is no such file.
+    pub standard_input: Option<fn() -> Box<dyn Read>>,
+}
+
+impl Client {
+    /// Reads, merges and checks Compose files. It does not call the cluster.
+    pub fn load_compose_files(&self, files: &ComposeFiles) -> Result<Loaded, Error> {
+        let (request, reader) = open(files)?;
+        let loaded = compose::load(&request, &reader).map_err(|it| self.compose_error(it))?;
+        self.report_compose_warnings(&loaded.warnings);
+
+        if !reader.downloaded.is_empty() && uses_local_files(&loaded.project) {
+            return Err(Error::DownloadUsesLocalFiles);
+        }
+        Ok(loaded)
+    }
+
+    /// Only merges Compose files, and leaves their variables as they are.
+    pub fn merge_compose_files(&self, files: &ComposeFiles) -> Result<Merged, Error> {
+        let (request, reader) = open(files)?;
+        compose::merge_only(&request, &reader).map_err(|it| self.compose_error(it))
+    }
+
+    /// Reports the warnings first, because they may explain the errors.
+    pub(super) fn compose_error(&self, problems: Problems) -> Error {
+        self.report_compose_warnings(&problems.warnings);
+        Error::Compose(problems)
+    }
+
+    pub(super) fn report_compose_warnings(&self, warnings: &[Problem]) {
+        for warning in warnings {
+            self.report(Event::ComposeWarning(warning.clone()));
+        }
+    }
+}
+
+pub fn is_url(text: &str) -> bool {
+    text.starts_with("https://") || text.starts_with("http://")
+}
+
+fn uses_local_files(project: &Project) -> bool {
+    let mut configs = project.configs.values().chain(project.secrets.values());
+    let reads_files = configs.any(|it| matches!(it.content, Some(Content::File(_))));
+    let builds_images = project.services.values().any(|it| it.build.is_some());
+
+    reads_files || builds_images
+}
+
+/// Downloads the files with a URL, and returns the input of the loader.
+fn open(given: &ComposeFiles) -> Result<(Request, LocalFiles), Error> {
+    let current_directory = std::env::current_dir()
+        .map_err(|it| Error::unreadable(Path::new("the current directory"), it))?;
+
+    let mut files = given.files.clone();
+    if files.is_empty() {
+        let directory = given.project_directory.clone().unwrap_or_default();
+        let mut candidates = DEFAULT_FILES.iter().map(|it| directory.join(it));
+        files.push(
+            candidates
+                .find(|it| it.exists())
+                .ok_or(Error::NoComposeFile)?,
+        );
+    }
+
+    let strictness = if given.is_strict {
+        Strictness::Strict
+    } else {
+        Strictness::Lenient
+    };
+    let mut request = Request {
+        files,
+        current_directory,
+        project_directory: given.project_directory.clone(),
+        environment: given.environment.clone(),
+        env_files: given.env_files.clone(),
+        profiles: given.profiles.clone(),
+        services: given.services.clone(),
+        stack: given.stack.as_ref().map(ToString::to_string),
+        strictness,
+    };
+
+    let downloaded = download(&mut request)?;
+    if !downloaded.is_empty() && request.env_files.is_empty() {
+        // An empty file replaces `.env`, which may have the passwords of another project.
+        request.env_files.push("/dev/null".into());
+    }
+
+    let named = request.files.iter().chain(&request.env_files);
+    let reader = LocalFiles {
+        downloaded,
+        named: named.filter_map(|it| it.canonicalize().ok()).collect(),
+        standard_input: given.standard_input,
+    };
+    Ok((request, reader))
+}
+
+/// A downloaded file counts as one in the current directory, but the URL names the stack.
+fn download(request: &mut Request) -> Result<BTreeMap<PathBuf, Vec<u8>>, Error> {
+    let mut downloaded = BTreeMap::new();
+
+    for (position, file) in request.files.iter_mut().enumerate() {
+        let Some(url) = file.to_str().filter(|it| is_url(it)).map(str::to_owned) else {
+            continue;
+        };
+        if downloaded.is_empty() {
+            // Its author must not get the user's tokens.
+            request.environment.clear();
+        }
+
+        let without_query = url.split(['?', '#']).next().unwrap_or_default();
+        let mut parts = without_query.rsplit('/');
+        let file_name = parts.next().unwrap_or_default();
+
+        if position == 0
+            && let Some(folder) = parts.find(|it| !is_branch_or_version(it))
+            && let Ok(stack) = folder.parse::<Name>()
+        {
+            let variable = "COMPOSE_PROJECT_NAME".to_owned();
+            request.environment.insert(variable, stack.to_string());
+        }
+
+        let name = format!("{file_name} (download {})", position + 1);
+        *file = request.current_directory.join(name);
+        downloaded.insert(file.clone(), curl(&url)?);
+    }
+    Ok(downloaded)
+}
+
+/// Such a part of a URL would give different applications the same name, or one several names.
+fn is_branch_or_version(part: &str) -> bool {
+    let usual = "main master HEAD latest raw blob refs heads tags releases download -";
+    let is_hash = part.len() >= 7 && part.chars().all(|it| it.is_ascii_hexdigit());
+    let is_version = part
+        .trim_start_matches('v')
+        .starts_with(|it: char| it.is_ascii_digit());
+
+    usual.split(' ').any(|it| it == part) || is_hash || is_version
+}
+
+/// Downloads with curl, because it has the user's proxy settings and the system's certificates.
+fn curl(url: &str) -> Result<Vec<u8>, Error> {
+    if !url.starts_with("https://") && !is_loopback(url) {
+        let url = url.to_owned();
+        return Err(Error::InsecureUrl { url });
+    }
+
+    let failed = |reason| Error::Download {
+        url: url.to_owned(),
+        reason,
+    };
+    let output = Command::new("curl")
+        .arg("-fsSL")
+        .args(["--proto-redir", "=https"])
+        .args(["--max-time", "60"])
+        .args(["--max-filesize", "8M"])
+        .arg(url)
+        .output()
+        .map_err(|it| failed(format!("install curl ({it})")))?;
+
+    if !output.status.success() {
+        let reason = String::from_utf8_lossy(&output.stderr);
+        return Err(failed(reason.trim().to_owned()));
+    }
+    Ok(output.stdout)
+}
+
+fn is_loopback(url: &str) -> bool {
+    let authority = url.split('/').nth(2).unwrap_or_default();
+    let host = match authority.rsplit_once(':') {
+        Some((host, port)) if port.parse::<u16>().is_ok() => host,
+        Some(_) | None => authority,
+    };
+    matches!(host, "localhost" | "127.0.0.1")
+}
+
+struct LocalFiles {
+    downloaded: BTreeMap<PathBuf, Vec<u8>>,
+    /// The files that the user has named. A downloaded file cannot read others.
+    named: Vec<PathBuf>,
+    standard_input: Option<fn() -> Box<dyn Read>>,
+}
+
+impl FileReader for LocalFiles {
+    fn read(&self, path: &Path, bytes_max: usize) -> Result<Vec<u8>, FileError> {
+        if path == Path::new(STANDARD_INPUT) {
+            let open = self.standard_input.ok_or(FileError::Missing)?;
+            return read(open(), bytes_max);
+        }
+        if let Some(content) = self.downloaded.get(path) {
+            return read(&content[..], bytes_max);
+        }
+
+        let file = std::fs::File::open(path).map_err(|it| file_error(&it))?;
+        let is_named = || path.canonicalize().is_ok_and(|it| self.named.contains(&it));
+        if !self.downloaded.is_empty() && !is_named() {
+            return Err(FileError::Unreadable(NO_LOCAL_FILES.to_owned()));
+        }
+        // Reading a directory fails too, but with a less helpful error.
+        if file.metadata().is_ok_and(|it| it.is_dir()) {
+            return Err(FileError::Unreadable("it is a directory".to_owned()));
+        }
+
+        read(file, bytes_max)
+    }
+}
+
+fn read(source: impl Read, bytes_max: usize) -> Result<Vec<u8>, FileError> {
+    let mut bytes = Vec::new();
+    source
+        .take(bytes_max as u64)
+        .read_to_end(&mut bytes)
+        .map_err(|it| file_error(&it))?;
+    Ok(bytes)
+}
+
+fn file_error(error: &io::Error) -> FileError {
+    if error.kind() == ErrorKind::NotFound {
+        FileError::Missing
+    } else {
+        FileError::Unreadable(error.to_string())
+    }
+}
