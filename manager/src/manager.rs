@@ -1,12 +1,13 @@
 //! A running manager: its Raft node, its leader loop, and the tasks that keep Raft's voters in line
 //! with the managers in the state. It runs for as long as this node has the manager role.
 
-use crate::ca;
-use crate::image_copies;
-use crate::leader::{self, LeaderHandle, LeaderWatch};
-use crate::node_streams::NodeStreams;
+use crate::cluster::leader::{self, LeaderHandle, LeaderWatch};
+use crate::cluster::node_streams::NodeStreams;
+use crate::features::alerts;
+use crate::features::ca;
+use crate::features::images::copies as image_copies;
+use crate::features::images::updates as image_updates;
 use crate::raft::{Feed, Leadership, Parts, ProposeError, RaftNode, RaftNodeError, Start};
-use crate::{alerts, image_updates};
 use common::cluster::token::{JoinToken, SECRET_LENGTH};
 use common::cluster::{Cluster, FEATURE_LEVEL};
 use common::node::Role;

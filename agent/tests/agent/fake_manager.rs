@@ -11,7 +11,7 @@ use common::service::TaskSpec;
 use common::task::assignment::{Assignment, AssignmentSet};
 use common::task::{DesiredState, Observation, Slot, TaskState};
 use common::{ClusterId, ConfigId, Name, NodeId, ServiceId, TaskId};
-use manager::ca::{self, Subject};
+use manager::features::ca::{self, Subject};
 use proto::metadata::{LEADER, STREAM};
 use proto::v1;
 use proto::v1::dispatcher_server::{Dispatcher, DispatcherServer};

@@ -5,7 +5,7 @@
 
 use futures_util::stream::{self, StreamExt as _};
 use manager::grpc;
-use manager::local_role::LocalRole;
+use manager::grpc::local_role::LocalRole;
 use manager::raft::Feed;
 use runtime::net::tls_incoming;
 use runtime::supervisor::{OnFailure, Scope};

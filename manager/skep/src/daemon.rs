@@ -5,7 +5,7 @@ use crate::full_node::FullNode;
 use agent::engine::ContainerEngine;
 use agent::node::{NodeEnvironment, NodeOptions, ShutdownReason};
 use manager::grpc;
-use manager::local_role::LocalRole;
+use manager::grpc::local_role::LocalRole;
 use runtime::command_line::DaemonOptions;
 use runtime::supervisor::Scope;
 use std::path::Path;
@@ -55,7 +55,7 @@ where
         let routes = grpc::user_routes(routes, roles.clone());
         agent::node::local::serve(scope, socket, routes, grpc::middleware(roles.clone()))?;
         agent::usage::metrics::serve(scope, metrics_addr, usage, move |metrics| {
-            manager::metrics::add(metrics, &roles.borrow());
+            manager::features::metrics::add(metrics, &roles.borrow());
         })
     };
     Box::pin(agent::node::daemon::run(

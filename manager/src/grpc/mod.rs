@@ -1,47 +1,13 @@
 //! The gRPC services of a manager. A middleware checks access and forwards calls to the leader.
 
 pub mod access;
-mod alerts;
-mod autolock;
-mod autoscaling;
-mod builds;
-mod ca;
-mod ca_rotation;
-mod configs;
-mod control;
-mod cut_off;
-mod dashboard;
-mod dispatcher;
-mod dry_run;
-mod events;
-mod image_reports;
-mod image_search;
-mod image_updates;
-pub(crate) mod image_versions;
-mod images;
-mod logs;
+pub(crate) mod handlers;
+pub mod local_role;
 pub mod middleware;
-mod network_checks;
-mod networks;
-mod operators;
-mod raft;
-mod rate_limits;
-mod rebalancing;
-mod redaction;
-mod registries;
-mod risks;
-mod schedule;
-mod stacks;
-mod status;
-mod status_stream;
-mod task_access;
-mod time_zones;
-mod usage;
-mod volumes;
 
-use crate::local_role::LocalRole;
 use crate::manager::Manager;
 use crate::raft::channel_pool::MESSAGE_BYTES_MAX;
+use local_role::LocalRole;
 use middleware::MiddlewareLayer;
 use proto::v1;
 use tokio::sync::watch;
@@ -50,7 +16,7 @@ use tonic::service::Routes;
 
 const CA_BYTES_MAX: usize = 4 << 10;
 
-type Reply<T> = Result<T, Status>;
+pub(crate) type Reply<T> = Result<T, Status>;
 
 /// All services on the cluster port, which uses TLS.
 pub fn cluster_routes(roles: watch::Receiver<LocalRole>) -> Routes {
@@ -76,13 +42,13 @@ pub fn user_routes(routes: Routes, roles: watch::Receiver<LocalRole>) -> Routes 
 pub fn middleware(roles: watch::Receiver<LocalRole>) -> MiddlewareLayer {
     MiddlewareLayer {
         roles,
-        limits: rate_limits::RateLimits::new(),
+        limits: middleware::rate_limits::RateLimits::new(),
     }
 }
 
 /// Implements all gRPC services.
 #[derive(Debug, Clone)]
-struct Services {
+pub(crate) struct Services {
     roles: watch::Receiver<LocalRole>,
 }
 

@@ -9,7 +9,7 @@ use super::channel_pool::ChannelPool;
 use super::pre_vote::is_quorum;
 use super::types::Peer;
 use super::{ChannelKind, Metrics, RaftNode};
-use crate::cluster_clock::ClusterClock;
+use crate::raft::clock::ClusterClock;
 use common::{NodeId, Timestamp};
 use openraft::ServerState;
 use proto::v1::{RaftHeartbeatRequest, RaftHeartbeatResponse};

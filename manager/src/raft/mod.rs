@@ -3,6 +3,7 @@
 mod addresses;
 mod async_runtime;
 pub mod channel_pool;
+pub mod clock;
 mod elections;
 mod heartbeats;
 pub mod log_cache;

@@ -132,7 +132,7 @@ pub(super) fn is_quorum(metrics: &Metrics, counts: impl Fn(NodeId) -> bool) -> b
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster_clock::ClusterClock;
+    use crate::raft::clock::ClusterClock;
     use common::Timestamp;
     use openraft::{Membership, StoredMembership};
     use std::collections::BTreeSet;

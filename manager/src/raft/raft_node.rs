@@ -9,7 +9,7 @@ use super::snapshot_store::SnapshotStore;
 use super::state_machine::{Feed, StateMachine};
 use super::types::Peer;
 use super::{Metrics, Raft};
-use crate::cluster_clock::ClusterClock;
+use crate::raft::clock::ClusterClock;
 use common::{IdGen, NodeId, Timestamp};
 use manager_core::leader::PreviousLeader;
 use manager_core::leader::membership::{MembershipChange, Voters};

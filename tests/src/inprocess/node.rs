@@ -10,7 +10,7 @@ use std::time::Duration;
 use agent::engine::fake::FakeEngine;
 use agent::node::{NodeEnvironment, ShutdownReason};
 use common::NodeId;
-use manager::local_role::LocalRole;
+use manager::grpc::local_role::LocalRole;
 use manager::manager::Manager;
 use runtime::autolock::KeyFiles;
 use runtime::command_line::DaemonOptions;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use common::WallTime;
 use common::cluster::CertificateAuthority;
-use manager::ca::Subject;
+use manager::features::ca::Subject;
 use proto::v1::{self, control_client::ControlClient};
 use rcgen::{
     CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair,
@@ -37,7 +37,7 @@ async fn connect(to: &Node, identity: Option<&Identity>) -> Result<Channel, Conn
 }
 
 fn digest(manager: &Node) -> [u8; 32] {
-    manager::ca::digest(&authority(manager))
+    manager::features::ca::digest(&authority(manager))
 }
 
 fn authority(manager: &Node) -> CertificateAuthority {
@@ -439,7 +439,7 @@ async fn after_a_rotation_the_old_authority_is_worthless() {
         serial: u64::MAX,
         ..subject
     };
-    let signed = manager::ca::sign(&stolen, &request.csr_der, subject, days_from_now(0));
+    let signed = manager::features::ca::sign(&stolen, &request.csr_der, subject, days_from_now(0));
     let certificate_pem = signed.expect("it can be signed");
     let mut forged = Identity {
         certificate_pem,

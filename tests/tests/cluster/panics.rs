@@ -1,6 +1,6 @@
 //! A bug in one part of a manager must not leave the cluster without a working leader.
 
-use manager::leader::LeaderHandle;
+use manager::cluster::leader::LeaderHandle;
 use manager::manager::Manager;
 use manager::raft::log_store::LogStore;
 use manager::raft::types::Command;

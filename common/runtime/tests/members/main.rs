@@ -5,7 +5,7 @@
     reason = "the line of the panic shows what failed"
 )]
 
-#[path = "../../../../manager/src/ca.rs"]
+#[path = "../../../../manager/src/features/ca.rs"]
 #[expect(
     unreachable_pub,
     dead_code,
