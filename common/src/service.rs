@@ -77,6 +77,15 @@ impl ServiceSpec {
         self.labels.contains_key(ONE_OFF_LABEL)
     }
 
+    /// Whether the specs differ at most in their mode, which includes the number of replicas.
+    pub fn equals_except_mode(&self, other: &ServiceSpec) -> bool {
+        let scaled = ServiceSpec {
+            mode: other.mode,
+            ..self.clone()
+        };
+        scaled == *other
+    }
+
     pub fn is_update_hook(&self) -> bool {
         self.labels.contains_key(UPDATE_HOOK_LABEL)
     }
@@ -129,6 +138,15 @@ impl Mode {
 
     pub fn is_per_node(self) -> bool {
         matches!(self, Mode::Global | Mode::GlobalJob)
+    }
+
+    /// The number of replicas or completions. It is zero for global modes, whose slots are nodes.
+    pub fn slot_count(self) -> u32 {
+        match self {
+            Mode::Replicated { replicas } => replicas,
+            Mode::ReplicatedJob { completions, .. } => completions,
+            Mode::Global | Mode::GlobalJob => 0,
+        }
     }
 
     /// The job with the same number of tasks.

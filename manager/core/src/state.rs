@@ -49,7 +49,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Also for the completions of a job. The planner keeps a list of all slots in memory.
+/// The limit for the replicas of a service and the completions of a job. The planner keeps a list
+/// of all slots in memory.
 pub(crate) const REPLICAS_MAX: u32 = 100_000;
 
 /// A clone is a cheap snapshot: the tables hold `Arc`s, and large ones are shared as a whole.
@@ -80,7 +81,7 @@ pub struct Tables {
     /// Certificates of a node with a lower serial number are revoked.
     pub(crate) certificate_serials: BTreeMap<NodeId, u64>,
     pub(crate) ca_rotation: CaRotation,
-    /// Managers encrypt their keys with it. `None`: autolock is off.
+    /// Managers encrypt their keys with it. `None` means that autolock is off.
     pub(crate) unlock_key: Option<Secret>,
     pub(crate) events: EventLog,
     pub(crate) stacks: BTreeMap<Name, Vec<Arc<StackVersion>>>,
@@ -179,15 +180,13 @@ impl State {
 
     /// The specs of all services, and the previous ones to which they can roll back.
     pub(crate) fn specs_with_history(&self) -> impl Iterator<Item = &ServiceSpec> {
-        let of_stacks = self
-            .tables
-            .stacks
-            .values()
-            .flatten()
-            .flat_map(|it| &it.services);
-        let of_services = self
-            .services()
-            .flat_map(|it| it.history.iter().map(|it| &*it.spec).chain([&it.spec]));
+        let of_services = self.services().flat_map(|service| {
+            let previous = service.history.iter().map(|it| &*it.spec);
+            previous.chain([&service.spec])
+        });
+        let stack_versions = self.tables.stacks.values().flatten();
+        let of_stacks = stack_versions.flat_map(|it| &it.services);
+
         of_services.chain(of_stacks)
     }
 
@@ -195,7 +194,7 @@ impl State {
         self.tables.tasks.get(id)
     }
 
-    /// Faster than [`State::task`] in a large cluster.
+    /// Finds a task whose service is known, which is faster than [`State::task`] if there are many.
     pub(crate) fn task_of(&self, service: ServiceId, id: TaskId) -> Option<&Arc<Task>> {
         self.tables.tasks.get_of_service(service, id)
     }
@@ -233,7 +232,7 @@ impl State {
         self.indexes.load.get(&node).copied().unwrap_or_default()
     }
 
-    /// Of all nodes, ordered by ID.
+    /// Returns the load of every node, ordered by ID.
     pub(crate) fn loads(&self) -> impl Iterator<Item = (NodeId, Load)> {
         self.tables
             .nodes
@@ -252,6 +251,7 @@ impl State {
                 && it.description.platform.runs(platform)
                 && is_suitable(it)
         });
+
         let best = nodes.min_by_key(|it| {
             let is_other_processor = it.description.platform.arch != platform.arch;
             let is_inactive = it.spec.availability != Availability::Active;
@@ -309,6 +309,7 @@ impl State {
                 .allocated
                 .insert(&task.addresses, AddressHolder::Task(task.id));
         }
+
         if !task.is_live() {
             return;
         }
@@ -316,6 +317,7 @@ impl State {
             self.indexes.unplaced.insert(task.id, Arc::clone(task));
             return;
         };
+
         let reserved = self.reservation(task);
         let load = self.indexes.load.get_or_default(node);
         load.reserved = load.reserved.saturating_add(reserved);
@@ -344,6 +346,7 @@ impl State {
     pub(crate) fn put_service(&mut self, service: Arc<Service>) {
         self.unindex_addresses(service.id);
         self.index_addresses(&service);
+
         let name = service.spec.name.as_str().to_owned();
         let by_name = &mut self.indexes.service_by_name;
         if service.phase == ServicePhase::Active {
@@ -352,6 +355,7 @@ impl State {
             // Otherwise, a new service already uses the name.
             by_name.remove(&name);
         }
+
         self.tables.services.insert(service.id, service);
     }
 
@@ -364,9 +368,15 @@ impl State {
             .filter(is_affected)
             .cloned()
             .collect();
-        tasks.iter().for_each(|it| self.unindex_task(it));
+
+        // A task must leave the index with the same reservation with which it has entered it.
+        for task in &tasks {
+            self.unindex_task(task);
+        }
         self.put_service(Arc::new(service));
-        tasks.iter().for_each(|it| self.index_task(it));
+        for task in &tasks {
+            self.index_task(task);
+        }
     }
 
     pub(crate) fn put_node(&mut self, node: Arc<Node>) {
@@ -390,21 +400,20 @@ impl State {
 impl From<Tables> for State {
     /// Rebuilds the indexes. They are never stored, so they always match the tables.
     fn from(tables: Tables) -> State {
-        let Tables {
-            services,
-            nodes,
-            tasks,
-            ..
-        } = tables.clone();
         let mut state = State {
-            tables,
+            tables: tables.clone(),
             indexes: Indexes::default(),
         };
-        services
-            .values()
-            .for_each(|it| state.put_service(Arc::clone(it)));
-        nodes.values().for_each(|it| state.put_node(Arc::clone(it)));
-        tasks.all().for_each(|it| state.index_task(it));
+
+        for service in tables.services.values() {
+            state.put_service(Arc::clone(service));
+        }
+        for node in tables.nodes.values() {
+            state.put_node(Arc::clone(node));
+        }
+        for task in tables.tasks.all() {
+            state.index_task(task);
+        }
         state
     }
 }

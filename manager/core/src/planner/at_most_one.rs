@@ -67,7 +67,8 @@ pub(crate) fn start_delay(
     }
     if !spec.at_most_one {
         // A task with a fixed address waits as long as another task may still use the address.
-        let holders = fixed_addresses(spec).flat_map(|it| draft.state.tasks_with_address(it));
+        let holders = fixed_addresses(spec)
+            .flat_map(|(network, address)| draft.state.tasks_with_address(network, address));
         let holder = holders.filter(|it| *it != task.id).find_map(|it| {
             draft
                 .task(it)

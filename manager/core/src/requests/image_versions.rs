@@ -1,7 +1,6 @@
 //! Decides which version of its image a service gets. A tag can move to a newer version, so the
 //! spec contains the digest of one version: `redis:7@sha256:…`.
 
-use crate::features::builders::Builder;
 use crate::planner::reported_state::ReportedState;
 use crate::state::State;
 use crate::state::change::Change;
@@ -255,18 +254,17 @@ pub fn base_image(
     state: &State,
     reported: &ReportedState,
     image: &ImageRef,
-    builder: &Builder,
+    builder: NodeId,
+    platform: &Platform,
     tags: &[ImageRef],
 ) -> Option<ImageRef> {
-    let platform = Some(builder.platform.clone());
     let container = ContainerSpec {
-        platform,
+        platform: Some(platform.clone()),
         ..ContainerSpec::of_image(image.clone())
     };
 
     let trusts_all = !is_taken_automatically(state, tags);
-    let is_trusted =
-        |it: &Node| trusts_all || it.spec.role == Role::Manager || it.id == builder.node;
+    let is_trusted = |it: &Node| trusts_all || it.spec.role == Role::Manager || it.id == builder;
     Candidates::of(state, reported, &container, None, is_trusted).with_common_digest(None)
 }
 

@@ -142,7 +142,7 @@ pub fn movable_services(state: &State, node: NodeId) -> BTreeSet<ServiceId> {
         let running = state
             .tasks_of(service.id)
             .filter(|it| it.is_live() && it.ran.is_some());
-        let is_complete = running.count() >= homes::slot_count(service) as usize;
+        let is_complete = running.count() >= service.spec.mode.slot_count() as usize;
         let is_replicated = matches!(service.spec.mode, Mode::Replicated { .. });
 
         if is_replicated && is_complete && obstacle(state, service, task.slot).is_none() {
@@ -375,7 +375,7 @@ impl Comparison<'_> {
         let is_finished_job = service.spec.mode.is_job()
             && service.spec.schedule.is_none()
             && live().next().is_none();
-        if is_finished_job || homes::slot_count(service) == 0 {
+        if is_finished_job || service.spec.mode.slot_count() == 0 {
             return Vec::new();
         }
 
@@ -389,7 +389,7 @@ impl Comparison<'_> {
         {
             let is_per_slot = volumes.iter().any(|it| it.source.is_per_slot());
             let count = if is_per_slot {
-                homes::slot_count(service)
+                service.spec.mode.slot_count()
             } else {
                 1
             };
@@ -419,7 +419,7 @@ fn replicas_max(service: &Service) -> u32 {
 
 /// Whether the task is live, and its slot is not about to be removed.
 fn stays_desired(service: &Service, task: &Task) -> bool {
-    task.is_live() && task.slot <= Slot::Replica(homes::slot_count(service))
+    task.is_live() && task.slot <= Slot::Replica(service.spec.mode.slot_count())
 }
 
 /// Why no node can run the slot's task. A home that is only down is no obstacle, because no request

@@ -56,22 +56,14 @@ fn contains(words: &str, word: &str) -> bool {
     words.split(' ').any(|it| it == word)
 }
 
-/// The number of replicas or completions. `None`: one task per node.
-fn task_count(mode: Mode) -> Option<u32> {
-    match mode {
-        Mode::Replicated { replicas } => Some(replicas),
-        Mode::ReplicatedJob { completions, .. } => Some(completions),
-        Mode::Global | Mode::GlobalJob => None,
-    }
-}
-
 fn check_mode(mode: Mode) -> Checked {
-    match task_count(mode).filter(|it| *it > REPLICAS_MAX) {
-        Some(count) => Err(format!(
+    let count = mode.slot_count();
+    if count > REPLICAS_MAX {
+        return Err(format!(
             "{count} replicas are more than {REPLICAS_MAX}, the maximum"
-        )),
-        None => Ok(()),
+        ));
     }
+    Ok(())
 }
 
 fn check_updates(update: &UpdatePolicy, rollback: &UpdatePolicy) -> Checked {
@@ -332,7 +324,8 @@ fn check_allowed_sources(port: &Port) -> Checked {
 
 /// A fixed address requires a service with a single task.
 fn check_addresses(spec: &ServiceSpec) -> Checked {
-    let is_single = task_count(spec.mode).is_some_and(|it| it <= 1) && spec.autoscale.is_none();
+    let is_single =
+        !spec.mode.is_per_node() && spec.mode.slot_count() <= 1 && spec.autoscale.is_none();
     let fixed = |it: &Attachment| it.ipv4_address.or(it.ipv6_address);
     match spec.task.networks.values().find_map(fixed) {
         Some(address) if !is_single => Err(format!(

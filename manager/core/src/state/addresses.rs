@@ -43,7 +43,7 @@ pub struct AllocationError(String);
 type Allocated<T> = Result<T, AllocationError>;
 
 impl State {
-    /// The network's subnet and how it is divided. `None`: no subnet could be allocated.
+    /// The network's subnet and how it is divided. Every existing network has one.
     pub fn allocation(&self, network: NetworkId) -> Option<&Arc<NetworkAllocation>> {
         self.tables.addresses.networks.get(&network)
     }

@@ -3,14 +3,14 @@
 
 use super::State;
 use super::change::{Conflict, Event, Outcome};
-use common::Name;
 use common::cluster::alert::{AlertStatus, Notification, ProblemKind, Receiver};
 use common::service::Service;
+use common::{Name, Stamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// Beyond that, a receiver that is unreachable loses the oldest notifications.
+/// The number of notifications that can wait. An unreachable receiver loses the oldest ones.
 const OUTBOX_MAX: usize = 200;
 
 /// The kind of a problem, and its subject.
@@ -19,9 +19,9 @@ pub type Cause = (ProblemKind, String);
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Alerts {
     pub receivers: BTreeMap<Name, Receiver>,
-    /// With the text of their notification.
+    /// The alerts that are firing, with the text of their notification.
     pub firing: BTreeMap<Cause, String>,
-    /// Oldest first.
+    /// The notifications that a receiver has not accepted yet, oldest first.
     pub outbox: VecDeque<Notification>,
     last_number: u64,
 }
@@ -47,57 +47,38 @@ pub enum AlertChange {
     },
 }
 
+/// What a notification says.
+struct Message<'a> {
+    status: AlertStatus,
+    /// The kind of the problem or event, such as `image-updated`.
+    cause: &'a str,
+    /// The object that it is about, such as the name of a service.
+    subject: &'a str,
+    text: &'a str,
+    /// A command that shows more, or an empty text.
+    command: &'a str,
+}
+
 impl State {
     pub fn alerts(&self) -> &Alerts {
         &self.tables.alerts
     }
 
     pub(super) fn change_alerts(&mut self, change: &AlertChange) -> Outcome {
+        let now = self.clock();
         let alerts = Arc::make_mut(&mut self.tables.alerts);
+
         match change {
-            AlertChange::SetReceiver {
-                name,
-                receiver: Some(receiver),
-            } => {
-                if alerts.receivers.contains_key(name) {
-                    return Err(Conflict::NameTaken {
-                        kind: "alert receiver",
-                        name: name.clone(),
-                    });
-                }
-                alerts.receivers.insert(name.clone(), receiver.clone());
-            }
-            AlertChange::SetReceiver {
-                name,
-                receiver: None,
-            } => {
-                let removed = alerts.receivers.remove(name);
-                removed.ok_or_else(|| Conflict::not_found("alert receiver", name))?;
-                alerts.acknowledge(name, |_| true);
-                alerts.firing.retain(|_, _| !alerts.receivers.is_empty());
-            }
+            AlertChange::SetReceiver { name, receiver } => match receiver {
+                Some(receiver) => alerts.add_receiver(name, receiver)?,
+                None => alerts.remove_receiver(name)?,
+            },
             AlertChange::Fire {
                 cause,
                 text,
                 command,
-            } => {
-                if alerts.firing.contains_key(cause) {
-                    return Err(Conflict::Outdated);
-                }
-                alerts.firing.insert(cause.clone(), text.clone());
-                self.notify(
-                    AlertStatus::Firing,
-                    [cause.0.as_str(), &cause.1, text, command],
-                );
-            }
-            AlertChange::Resolve { cause } => {
-                let text = alerts.firing.remove(cause).ok_or(Conflict::Outdated)?;
-                let text = format!("no longer true: {text}");
-                self.notify(
-                    AlertStatus::Resolved,
-                    [cause.0.as_str(), &cause.1, &text, ""],
-                );
-            }
+            } => alerts.fire(cause, text, command, now)?,
+            AlertChange::Resolve { cause } => alerts.resolve(cause, now)?,
             AlertChange::Delivered { number, receiver } => {
                 alerts.acknowledge(receiver, |it| it.number == *number);
             }
@@ -106,41 +87,18 @@ impl State {
     }
 
     pub(super) fn notify_of_image_update(&mut self, service: &Service) {
-        let (name, image) = (
-            service.spec.name.as_str(),
-            &service.spec.task.container.image,
-        );
-        let text = format!("service {name} was updated to {image}");
-        let command = format!("skep service history {name}");
-        self.notify(AlertStatus::Info, ["image-updated", name, &text, &command]);
-    }
-
-    /// The texts are the cause, the subject, the message and the command.
-    fn notify(&mut self, status: AlertStatus, texts: [&str; 4]) {
-        let (stamp, alerts) = (self.clock(), Arc::make_mut(&mut self.tables.alerts));
-        if alerts.receivers.is_empty() {
-            return;
-        }
-        alerts.last_number += 1;
-        let (number, pending) = (
-            alerts.last_number,
-            alerts.receivers.keys().cloned().collect(),
-        );
-        let [cause, subject, text, command] = texts.map(str::to_owned);
-        let new = Notification {
-            number,
-            stamp,
-            status,
-            cause,
-            subject,
-            text,
-            command,
-            pending,
+        let name = service.spec.name.as_str();
+        let image = &service.spec.task.container.image;
+        let message = Message {
+            status: AlertStatus::Info,
+            cause: "image-updated",
+            subject: name,
+            text: &format!("service {name} was updated to {image}"),
+            command: &format!("skep service history {name}"),
         };
-        alerts.outbox.push_back(new);
-        alerts
-            .outbox
-            .drain(..alerts.outbox.len().saturating_sub(OUTBOX_MAX));
+
+        let now = self.clock();
+        Arc::make_mut(&mut self.tables.alerts).notify(&message, now);
     }
 }
 
@@ -152,6 +110,92 @@ impl Alerts {
             .filter(|it| it.pending.contains(receiver))
     }
 
+    fn add_receiver(&mut self, name: &Name, receiver: &Receiver) -> Result<(), Conflict> {
+        if self.receivers.contains_key(name) {
+            return Err(Conflict::NameTaken {
+                kind: "alert receiver",
+                name: name.clone(),
+            });
+        }
+
+        self.receivers.insert(name.clone(), receiver.clone());
+        Ok(())
+    }
+
+    fn remove_receiver(&mut self, name: &Name) -> Result<(), Conflict> {
+        if self.receivers.remove(name).is_none() {
+            return Err(Conflict::not_found("alert receiver", name));
+        }
+
+        self.acknowledge(name, |_| true);
+        if self.receivers.is_empty() {
+            self.firing.clear();
+        }
+        Ok(())
+    }
+
+    fn fire(
+        &mut self,
+        cause: &Cause,
+        text: &str,
+        command: &str,
+        now: Stamp,
+    ) -> Result<(), Conflict> {
+        if self.firing.contains_key(cause) {
+            return Err(Conflict::Outdated);
+        }
+        self.firing.insert(cause.clone(), text.to_owned());
+
+        let (kind, subject) = cause;
+        let message = Message {
+            status: AlertStatus::Firing,
+            cause: kind.as_str(),
+            subject,
+            text,
+            command,
+        };
+        self.notify(&message, now);
+        Ok(())
+    }
+
+    fn resolve(&mut self, cause: &Cause, now: Stamp) -> Result<(), Conflict> {
+        let text = self.firing.remove(cause).ok_or(Conflict::Outdated)?;
+
+        let (kind, subject) = cause;
+        let message = Message {
+            status: AlertStatus::Resolved,
+            cause: kind.as_str(),
+            subject,
+            text: &format!("no longer true: {text}"),
+            command: "",
+        };
+        self.notify(&message, now);
+        Ok(())
+    }
+
+    /// Queues a notification for all current receivers.
+    fn notify(&mut self, message: &Message<'_>, now: Stamp) {
+        if self.receivers.is_empty() {
+            return;
+        }
+
+        self.last_number += 1;
+        self.outbox.push_back(Notification {
+            number: self.last_number,
+            stamp: now,
+            status: message.status,
+            cause: message.cause.to_owned(),
+            subject: message.subject.to_owned(),
+            text: message.text.to_owned(),
+            command: message.command.to_owned(),
+            pending: self.receivers.keys().cloned().collect(),
+        });
+
+        let surplus = self.outbox.len().saturating_sub(OUTBOX_MAX);
+        self.outbox.drain(..surplus);
+    }
+
+    /// Ends the receiver's wait for these notifications, and drops those that all receivers have.
     fn acknowledge(&mut self, receiver: &Name, which: impl Fn(&Notification) -> bool) {
         for notification in self.outbox.iter_mut().filter(|it| which(it)) {
             notification.pending.remove(receiver);

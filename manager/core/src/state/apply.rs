@@ -14,43 +14,31 @@ use common::{NodeId, Stamp, TaskId, Version};
 use std::sync::Arc;
 
 impl State {
-    /// `version` is the batch's log index.
+    /// Applies the batch with the log index `version`.
     pub fn apply(&mut self, version: Version, batch: &Batch) -> Applied {
         self.tables.version = version;
-        let at = self.tables.clock.at.max(batch.stamp.at);
+        // Cluster time never goes back, even if the clock of a new leader is behind.
         self.tables.clock = Stamp {
-            at,
+            at: self.tables.clock.at.max(batch.stamp.at),
             wall: batch.stamp.wall,
         };
+
         match batch.atomicity {
             Atomicity::BestEffort => self.apply_each(batch),
-            Atomicity::AllOrNothing => {
-                let mut after = self.clone();
-                let mut applied = after.apply_each(batch);
-                if applied.refused.is_empty() {
-                    let conflict = ports::conflict(self, &after, &applied.events);
-                    applied.refused.extend(conflict.map(|it| (0, it)));
-                }
-                if applied.refused.is_empty() {
-                    *self = after;
-                } else {
-                    applied.events.clear();
-                }
-                applied
-            }
+            Atomicity::AllOrNothing => self.apply_all_or_nothing(batch),
         }
     }
 
-    /// The state after these changes, if they can be applied together now.
+    /// Returns the state after these changes, if they can be applied together now.
     pub fn dry_run(&self, changes: Vec<Change>) -> Result<State, Conflict> {
         let mut after = self.clone();
         let batch = Batch::new(self.clock(), Atomicity::AllOrNothing, changes);
         let applied = after.apply(Version(self.version().0 + 1), &batch);
-        applied
-            .refused
-            .into_iter()
-            .next()
-            .map_or(Ok(after), |(_, conflict)| Err(conflict))
+
+        match applied.refused.into_iter().next() {
+            Some((_, conflict)) => Err(conflict),
+            None => Ok(after),
+        }
     }
 
     /// Advances the version for a log entry without a batch, such as a membership change.
@@ -61,13 +49,15 @@ impl State {
     fn apply_each(&mut self, batch: &Batch) -> Applied {
         let mut applied = Applied::default();
         for (position, change) in batch.changes.iter().enumerate() {
+            // The entry needs names and values that the change may remove.
             let entry = event_log::describe(self, change);
+
             match self.apply_one(change, &batch.author) {
                 Ok(event) => {
                     applied.events.push(event);
-                    entry
-                        .into_iter()
-                        .for_each(|it| self.record(it, &batch.author));
+                    if let Some(entry) = entry {
+                        self.record(entry, &batch.author);
+                    }
                 }
                 Err(conflict) => applied.refused.push((position, conflict)),
             }
@@ -75,8 +65,27 @@ impl State {
         applied
     }
 
+    /// Applies the batch to a clone, which replaces this state only if nothing was refused.
+    fn apply_all_or_nothing(&mut self, batch: &Batch) -> Applied {
+        let mut after = self.clone();
+        let mut applied = after.apply_each(batch);
+
+        // Ports are checked after the whole batch, so that services can exchange them.
+        if applied.refused.is_empty()
+            && let Some(conflict) = ports::conflict(self, &after, &applied.events)
+        {
+            applied.refused.push((0, conflict));
+        }
+
+        if applied.refused.is_empty() {
+            *self = after;
+        } else {
+            applied.events.clear();
+        }
+        applied
+    }
+
     fn apply_one(&mut self, change: &Change, author: &str) -> Outcome {
-        let stamp = self.clock();
         match change {
             Change::InitCluster(cluster) => self.init_cluster(cluster),
             Change::SetJoinSecret { role, secret } => self.change_cluster(|it| match role {
@@ -109,7 +118,8 @@ impl State {
                 address,
             } => self.change_node(*node, None, |it| {
                 it.description = (**description).clone();
-                (it.kind, it.address) = (*kind, *address);
+                it.kind = *kind;
+                it.address = *address;
             }),
             Change::SetNodeState {
                 node,
@@ -117,12 +127,11 @@ impl State {
                 schedulable_at,
                 flaps,
             } => {
-                let (state, schedulable_at, flaps) = (state.clone(), *schedulable_at, *flaps);
                 let status = NodeStatus {
-                    state,
-                    since: stamp,
-                    schedulable_at,
-                    flaps,
+                    state: state.clone(),
+                    since: self.clock(),
+                    schedulable_at: *schedulable_at,
+                    flaps: *flaps,
                 };
                 self.change_node(*node, None, |it| it.status = status)
             }
@@ -138,13 +147,13 @@ impl State {
                 from,
                 to,
                 trouble,
-            } => self.roll_back_service(*service, (*from, *to), trouble.clone()),
+            } => self.roll_back_service(*service, *from, *to, trouble.clone()),
             Change::SetUpdateState {
                 service,
                 number,
                 state,
                 trouble,
-            } => self.set_update_state((*service, *number), *state, trouble.as_ref()),
+            } => self.set_update_state(*service, *number, *state, trouble.as_ref()),
             Change::RemoveService { service, base } => self.remove_service(*service, *base),
             Change::DropService { service } => self.drop_service(*service),
             Change::CreateTask(task) => self.create_task(task),
@@ -172,6 +181,7 @@ impl State {
         if self.tables.cluster.is_some() {
             return Err(Conflict::Other("the cluster already exists".to_owned()));
         }
+
         let cluster = Cluster {
             version: self.version(),
             created: self.clock(),
@@ -183,16 +193,18 @@ impl State {
 
     fn revoke_certificates(&mut self, node: NodeId, below: u64) -> Outcome {
         self.node(node).ok_or(Conflict::NoSuchNode(node))?;
-        self.tables
-            .certificate_serials
-            .insert(node, below.max(self.certificate_serial_min(node)));
+
+        let serial_min = below.max(self.certificate_serial_min(node));
+        self.tables.certificate_serials.insert(node, serial_min);
         self.continue_ca_rotation();
         Ok(Event::NodeChanged(node))
     }
 
     fn change_cluster(&mut self, change: impl FnOnce(&mut Cluster)) -> Outcome {
         let version = self.version();
-        let cluster = Arc::make_mut(self.tables.cluster.as_mut().ok_or(Conflict::NoCluster)?);
+        let cluster = self.tables.cluster.as_mut().ok_or(Conflict::NoCluster)?;
+
+        let cluster = Arc::make_mut(cluster);
         change(cluster);
         cluster.version = version;
         Ok(Event::ClusterChanged)
@@ -209,7 +221,9 @@ impl State {
                 name: node.name.clone(),
             });
         }
-        let (version, stamp) = (self.version(), self.clock());
+
+        let version = self.version();
+        let stamp = self.clock();
         let mut node = Node {
             version,
             created: stamp,
@@ -217,6 +231,7 @@ impl State {
             ..node.clone()
         };
         node.status.since = stamp;
+
         self.assign_node_number(id)?;
         self.put_node(Arc::new(node));
         Ok(Event::NodeChanged(id))
@@ -240,7 +255,8 @@ impl State {
         base: Option<Version>,
         change: impl FnOnce(&mut Node),
     ) -> Outcome {
-        let (version, stamp) = (self.version(), self.clock());
+        let version = self.version();
+        let stamp = self.clock();
         let node = self
             .tables
             .nodes
@@ -249,9 +265,11 @@ impl State {
         if base.is_some_and(|base| base != node.version) {
             return Err(Conflict::Outdated);
         }
+
         let node = Arc::make_mut(node);
         change(node);
-        (node.version, node.updated) = (version, stamp);
+        node.version = version;
+        node.updated = stamp;
         Ok(Event::NodeChanged(id))
     }
 
@@ -259,16 +277,17 @@ impl State {
         if self.task(task.id).is_some() {
             return Err(Conflict::IdTaken(task.id.to_string()));
         }
-        if self
-            .service(task.service)
-            .is_none_or(|it| it.phase != ServicePhase::Active)
-        {
+        let service = self.service(task.service);
+        if service.is_none_or(|it| it.phase != ServicePhase::Active) {
             return Err(Conflict::not_found("service", task.service));
         }
+        self.check_homes(task)?;
+
         let mut task = task.clone();
-        self.check_homes(&task)?;
         self.assign_addresses(&mut task)?;
-        (task.created, task.status.since) = (self.clock(), self.clock());
+        task.created = self.clock();
+        task.status.since = self.clock();
+
         self.record_placement(&task);
         Ok(self.save_task(task))
     }
@@ -280,6 +299,7 @@ impl State {
                 "the task is already assigned to a node".to_owned(),
             ));
         }
+
         place_task(&mut task, node, self.clock());
         self.check_homes(&task)?;
         self.assign_addresses(&mut task)?;
@@ -308,6 +328,7 @@ impl State {
             )));
         }
         task.check_transition(*state)?;
+
         set_state(&mut task, *state, failure.clone(), self.clock());
         let event = self.save_task(task.clone());
 
@@ -334,6 +355,7 @@ impl State {
     fn orphan_task(&mut self, id: TaskId) -> Outcome {
         let mut task = self.copy_of(id)?;
         task.check_transition(TaskState::Orphaned)?;
+
         set_state(
             &mut task,
             TaskState::Orphaned,
@@ -365,13 +387,13 @@ fn task_event(task: &Task) -> Event {
     }
 }
 
-/// The planner's draft uses this function, too.
+/// Assigns the task to a node. The planner's draft uses this too, so that it matches the state.
 pub(crate) fn place_task(task: &mut Task, node: NodeId, since: Stamp) {
     task.placement = Placement::OnNode(node);
     set_state(task, TaskState::Assigned, None, since);
 }
 
-/// The planner's draft uses this function, too.
+/// Sets the task's state. The planner's draft uses this too, so that it matches the state.
 pub(crate) fn set_state(task: &mut Task, state: TaskState, failure: Option<Failure>, since: Stamp) {
     task.status = TaskStatus {
         state,

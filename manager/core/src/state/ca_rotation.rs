@@ -19,7 +19,7 @@ const FORGED_SERIALS: u64 = 1 << 63;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct CaRotation {
-    /// `None`: no rotation is in progress.
+    /// `None` means that no rotation is in progress.
     pub step: Option<Step>,
     /// Nodes must renew certificates with a lower serial number.
     pub first_serial: u64,
@@ -73,27 +73,30 @@ impl State {
                 "a rotation of the CA is in progress already".to_owned(),
             ));
         }
+
         self.begin_step(Step::TrustNew { new: new.clone() });
         Ok(Event::ClusterChanged)
     }
 
-    /// Called after a node has used a new certificate, or was removed.
+    /// Begins the next step if all nodes have completed the current one. Call this after a node has
+    /// used a new certificate, or was removed.
     pub(super) fn continue_ca_rotation(&mut self) {
         if self.nodes_to_renew().next().is_some() {
             return;
         }
-        match (
-            self.tables.ca_rotation.step.take(),
-            &mut self.tables.cluster,
-        ) {
-            (Some(Step::TrustNew { new }), Some(cluster)) => {
+
+        match self.tables.ca_rotation.step.take() {
+            Some(Step::TrustNew { new }) => {
+                let Some(cluster) = &mut self.tables.cluster else {
+                    return;
+                };
                 let old = std::mem::replace(&mut Arc::make_mut(cluster).authority, new);
                 self.begin_step(Step::Reissue {
                     old_certificate_pem: old.certificate_pem,
                 });
             }
-            (Some(Step::Reissue { .. }), _) => self.begin_step(Step::DistrustOld),
-            (Some(Step::DistrustOld) | None, _) | (_, None) => {}
+            Some(Step::Reissue { .. }) => self.begin_step(Step::DistrustOld),
+            Some(Step::DistrustOld) | None => {}
         }
     }
 
@@ -105,6 +108,7 @@ impl State {
             .values()
             .filter(|it| **it < FORGED_SERIALS);
         let highest = used.fold(self.ca_rotation().first_serial, |a, b| a.max(*b));
+
         let first_serial = (highest / SERIALS_PER_STEP + 1) * SERIALS_PER_STEP;
         self.tables.ca_rotation = CaRotation {
             step: Some(step),

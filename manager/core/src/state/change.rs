@@ -31,7 +31,7 @@ pub struct Batch {
     pub stamp: Stamp,
     pub atomicity: Atomicity,
     pub changes: Vec<Change>,
-    /// The user that has requested the changes. Empty: skep has decided them.
+    /// The user that has requested the changes. It is empty if skep has decided them.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub author: String,
 }
@@ -70,7 +70,7 @@ pub enum Change {
     /// Changes networks and their addresses.
     Network(NetworkChange),
 
-    /// The node may connect from now on.
+    /// Adds a node, which may connect from now on.
     AddNode(Box<Node>),
     /// `base` is the node's version that the request was based on.
     SetNodeSpec {
@@ -78,27 +78,27 @@ pub enum Change {
         base: Version,
         spec: NodeSpec,
     },
-    /// From the node's own report.
+    /// Stores what the node has reported about itself.
     DescribeNode {
         node: NodeId,
         description: Box<NodeDescription>,
         kind: NodeKind,
         address: SocketAddr,
     },
-    /// Decided by the leader.
+    /// Stores the leader's decision whether the node is ready or down.
     SetNodeState {
         node: NodeId,
         state: NodeState,
         schedulable_at: Timestamp,
         flaps: u32,
     },
-    /// The node must not return with the same ID.
+    /// Removes a node, which must not return with the same ID.
     RemoveNode {
         node: NodeId,
         base: Version,
     },
 
-    /// The planner creates its tasks.
+    /// Adds a service. The planner creates its tasks.
     CreateService {
         id: ServiceId,
         spec: Box<ServiceSpec>,
@@ -124,24 +124,24 @@ pub enum Change {
         state: UpdateState,
         trouble: Option<UpdateFailure>,
     },
-    /// Requested by a user. The service stays until its last task is gone.
+    /// A user removes the service. Its record stays until its last task is gone.
     RemoveService {
         service: ServiceId,
         base: Version,
     },
-    /// Decided by the planner: the last task of a removed service is gone.
+    /// The planner deletes the record of a removed service, whose last task is gone.
     DropService {
         service: ServiceId,
     },
 
-    /// The task may have a node already.
+    /// Adds a task, which may have a node already.
     CreateTask(Box<Task>),
-    /// Also assigns the task's addresses.
+    /// Assigns the task to a node, and allocates its addresses.
     PlaceTask {
         task: TaskId,
         node: NodeId,
     },
-    /// A lower state than the current one changes nothing.
+    /// Sets the desired state. A lower state than the current one changes nothing.
     RaiseDesired {
         task: TaskId,
         desired: DesiredState,
@@ -156,12 +156,12 @@ pub enum Change {
     OrphanTask {
         task: TaskId,
     },
-    /// The task is no longer needed as history.
+    /// Deletes a task that is no longer needed as history.
     RemoveTask {
         task: TaskId,
     },
 
-    /// A user logs in to a registry. `None`: a user logs out.
+    /// A user logs in to a registry. `None` means that the user logs out.
     SetLogin {
         registry: Registry,
         login: Option<RegistryLogin>,
@@ -180,17 +180,17 @@ pub enum Change {
     RotateCa {
         new: CertificateAuthority,
     },
-    /// `None` turns autolock off.
+    /// Sets the key of autolock. `None` turns autolock off.
     SetUnlockKey {
         key: Option<Secret>,
     },
 
-    /// Adds the stack, as it is now, to its history. `restored`: the version of a rollback.
+    /// Adds the stack, as it is now, to its history. After a rollback, `restored` is its target.
     RecordStack {
         stack: Name,
         restored: Option<u32>,
     },
-    /// `None` removes the operator.
+    /// Adds an operator. `None` removes the operator with this name.
     SetOperator {
         name: Name,
         operator: Option<Operator>,
@@ -224,29 +224,29 @@ pub enum Change {
 pub enum ConfigChange {
     /// In a stack, a new version takes over the name.
     Create(Box<ConfigObject>),
-    /// Nothing else of a config or secret can change.
+    /// Replaces the labels. Nothing else of a config or secret can change.
     SetLabels {
         config: ConfigId,
         base: Version,
         labels: BTreeMap<String, String>,
     },
-    /// Refused while an active service uses it.
+    /// Removes a config or secret, unless an active service uses it.
     Remove { config: ConfigId },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeChange {
-    /// Requested by a user. The node has created it.
+    /// Records a volume that the node has created at a user's request.
     Create {
         volume: VolumeName,
         node: NodeId,
         options: VolumeOptions,
     },
-    /// Requested by a user, with a command or by the deployment of a relative path.
+    /// A user sets the home, with a command or by the deployment of a relative path.
     SetHome { volume: VolumeName, home: Home },
     /// The node reported a volume that one of its tasks mounts.
     Found { volume: VolumeName, node: NodeId },
-    /// The same, and that is why the volume's first task was placed there.
+    /// The node reported the volume, and that is why the volume's first task was placed there.
     FoundBeforeTask { volume: VolumeName, node: NodeId },
     /// The machine of the `previous` node has joined again, and has that node's volumes.
     NodeReturned { previous: NodeId, node: NodeId },
@@ -280,7 +280,7 @@ pub enum NetworkChange {
         base: Version,
         spec: Box<NetworkSpec>,
     },
-    /// Refused while a service uses it.
+    /// Removes a network, unless a service uses it.
     Remove { network: NetworkId },
 }
 
@@ -300,7 +300,7 @@ pub enum Event {
     NetworkChanged(NetworkId),
     LoginsChanged,
     AlertsChanged,
-    // Anything may have changed: a snapshot was installed, or events were lost.
+    /// Anything may have changed: a snapshot was installed, or events were lost.
     Resync,
 }
 

@@ -69,39 +69,41 @@ impl State {
                 base,
                 labels,
             } => self.set_config_labels(*config, *base, labels),
-            ConfigChange::Remove { config } => {
-                let found = self.config(*config);
-                self.check_config_unused(
-                    found.ok_or_else(|| Conflict::not_found("config or secret", *config))?,
-                )?;
-                self.tables.configs.remove(config);
-                Ok(Event::ConfigChanged(*config))
-            }
+            ConfigChange::Remove { config } => self.remove_config(*config),
         }
     }
 
+    fn remove_config(&mut self, id: ConfigId) -> Outcome {
+        let Some(config) = self.config(id) else {
+            return Err(Conflict::not_found("config or secret", id));
+        };
+        self.check_config_unused(config)?;
+
+        self.tables.configs.remove(&id);
+        Ok(Event::ConfigChanged(id))
+    }
+
     fn create_config(&mut self, config: &ConfigObject) -> Outcome {
-        let (id, kind) = (config.id, config.kind());
+        let id = config.id;
+        let kind = config.kind();
         if self.config(id).is_some() {
             return Err(Conflict::IdTaken(id.to_string()));
         }
         // A new version of a stack's config takes over the name.
         let is_version = |it: &Arc<ConfigObject>| it.stack.is_some() && it.stack == config.stack;
-        if self
-            .config_named(kind, config.name.as_str())
-            .is_some_and(|it| !is_version(it))
-        {
+        let same_name = self.config_named(kind, config.name.as_str());
+        if same_name.is_some_and(|it| !is_version(it)) {
             return Err(Conflict::NameTaken {
                 kind: kind.as_str(),
                 name: config.name.clone(),
             });
         }
         self.check_configs_size(config.content.blob().bytes().len())?;
-        let (version, created, updated) = (self.version(), self.clock(), self.clock());
+
         let config = ConfigObject {
-            version,
-            created,
-            updated,
+            version: self.version(),
+            created: self.clock(),
+            updated: self.clock(),
             ..config.clone()
         };
         self.tables.configs.insert(id, Arc::new(config));
@@ -114,7 +116,8 @@ impl State {
         base: Version,
         labels: &BTreeMap<String, String>,
     ) -> Outcome {
-        let (version, stamp) = (self.version(), self.clock());
+        let version = self.version();
+        let stamp = self.clock();
         let config = self
             .tables
             .configs
@@ -123,29 +126,23 @@ impl State {
         if config.version != base {
             return Err(Conflict::Outdated);
         }
+
         let config = Arc::make_mut(config);
         config.labels.clone_from(labels);
-        (config.version, config.updated) = (version, stamp);
+        config.version = version;
+        config.updated = stamp;
         Ok(Event::ConfigChanged(id))
     }
 
     pub(crate) fn check_config_unused(&self, config: &ConfigObject) -> Result<(), Conflict> {
-        let uses = |it: &&Arc<Service>| {
-            it.spec
-                .task
-                .container
-                .config_refs
-                .iter()
-                .any(|it| it.file == config.id)
+        let uses_config = |service: &&Arc<Service>| {
+            let references = &service.spec.task.container.config_refs;
+            references.iter().any(|it| it.file == config.id)
         };
-        let users = self
-            .active_services()
-            .filter(uses)
-            .map(|it| it.spec.name.to_string());
-        Conflict::check_unused(
-            format!("{} {}", config.kind(), config.name),
-            users.collect(),
-        )
+        let users = self.active_services().filter(uses_config);
+        let names = users.map(|it| it.spec.name.to_string()).collect();
+
+        Conflict::check_unused(format!("{} {}", config.kind(), config.name), names)
     }
 
     /// Fails if a referenced config or secret was removed after the request was checked.
@@ -153,7 +150,8 @@ impl State {
         for reference in &spec.task.container.config_refs {
             let found = self.config(reference.file);
             if found.is_none_or(|it| it.kind() != reference.kind || it.name != reference.name) {
-                let (kind, name) = (reference.kind, reference.name.clone());
+                let kind = reference.kind;
+                let name = reference.name.clone();
                 return Err(Conflict::MissingConfig { kind, name });
             }
         }
@@ -167,6 +165,7 @@ impl State {
             .specs_with_history()
             .flat_map(|it| &it.task.container.config_refs);
         let used: BTreeSet<ConfigId> = refs.map(|it| it.file).collect();
+
         let of_stacks = self.tables.configs.values().filter(|it| it.stack.is_some());
         of_stacks
             .map(|it| it.id)

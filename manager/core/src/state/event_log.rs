@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Of tasks, and as many of other objects.
+/// The length of each of the two lists of events.
 const EVENTS_MAX: usize = 500;
 const DETAIL_BYTES_MAX: usize = 200;
 /// These are kept together with the events of tasks.
@@ -47,7 +47,7 @@ pub(super) struct Entry {
 }
 
 impl State {
-    /// Oldest first.
+    /// Returns the events of later versions than this one, oldest first.
     pub fn events_after(&self, version: Version) -> Vec<&ClusterEvent> {
         let EventLog {
             of_tasks,
@@ -60,38 +60,37 @@ impl State {
     }
 
     pub(super) fn record(&mut self, entry: Entry, author: &str) {
-        let Entry {
-            kind,
-            action,
-            name,
-            mut detail,
-            replaces,
-        } = entry;
-        if let Some((id, number)) = replaces
+        // If the change has given a service a new spec, the user is the author of that spec.
+        if let Some((id, number)) = entry.replaces
             && let Some(service) = self.tables.services.get_mut(&id)
             && service.number != number
         {
             author.clone_into(&mut Arc::make_mut(service).author);
         }
+
+        let mut detail = entry.detail;
         detail.truncate(detail.floor_char_boundary(DETAIL_BYTES_MAX));
         detail.shrink_to_fit();
-        let (version, stamp) = (self.version(), self.clock());
-        let is_frequent = kind == ObjectKind::Task || FREQUENT_ACTIONS.contains(&action);
-        let (action, author) = (action.to_owned(), author.to_owned());
         let event = ClusterEvent {
-            version,
-            stamp,
-            kind,
-            action,
-            name,
-            author,
+            version: self.version(),
+            stamp: self.clock(),
+            kind: entry.kind,
+            action: entry.action.to_owned(),
+            name: entry.name,
+            author: author.to_owned(),
             detail,
         };
-        let EventLog {
-            of_tasks,
-            of_others,
-        } = &mut self.tables.events;
-        let events = Arc::make_mut(if is_frequent { of_tasks } else { of_others });
+
+        let is_frequent =
+            entry.kind == ObjectKind::Task || FREQUENT_ACTIONS.contains(&entry.action);
+        let log = &mut self.tables.events;
+        let list = if is_frequent {
+            &mut log.of_tasks
+        } else {
+            &mut log.of_others
+        };
+
+        let events = Arc::make_mut(list);
         if events.len() == EVENTS_MAX {
             events.pop_front();
         }
@@ -118,7 +117,8 @@ impl Entry {
     }
 }
 
-/// `state` is the one before the change. Details never contain values of variables or labels.
+/// Returns the event for a change, if it is worth one. `state` is the one before the change.
+/// Details never contain values of variables or labels.
 pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
     use ObjectKind::{Cluster, Node, Operator, Registry, Service, Stack};
     Some(match change {
@@ -126,13 +126,13 @@ pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
         Change::SetJoinSecret { role, .. } => entry(Cluster, "rotate", "join-token").with(role),
         Change::RotateCa { .. } => entry(Cluster, "rotate", "ca"),
         Change::SetUnlockKey { key } => {
-            entry(Cluster, "update", "autolock").with(if key.is_some() { "new key" } else { "off" })
+            let detail = if key.is_some() { "new key" } else { "off" };
+            entry(Cluster, "update", "autolock").with(detail)
         }
-        Change::SetLogin { registry, login } => entry(
-            Registry,
-            if login.is_some() { "login" } else { "logout" },
-            registry,
-        ),
+        Change::SetLogin { registry, login } => {
+            let action = if login.is_some() { "login" } else { "logout" };
+            entry(Registry, action, registry)
+        }
         Change::SetOperator {
             name,
             operator: None,
@@ -205,7 +205,7 @@ pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
             task,
             node,
             observed,
-        } => of_failure(state, (*task, *node), observed.failure.as_ref()?)?,
+        } => of_failure(state, *task, *node, observed.failure.as_ref()?)?,
         Change::DescribeNode { .. }
         | Change::DropService { .. }
         | Change::CreateTask(_)
@@ -276,14 +276,19 @@ fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
 
 fn of_node_spec(state: &State, node: NodeId, new: &NodeSpec) -> Option<Entry> {
     let node = state.node(node)?;
-    let availability = (new.availability != node.spec.availability).then_some(new.availability);
-    let role = (new.role != node.spec.role).then_some(new.role);
-    let action = match (role, availability) {
-        (Some(Role::Manager), _) => "promote",
-        (Some(Role::Worker), _) => "demote",
-        (None, Some(Availability::Active)) => "activate",
-        (None, Some(inactive @ (Availability::Pause | Availability::Drain))) => inactive.as_str(),
-        (None, None) => "update",
+
+    let action = if new.role != node.spec.role {
+        match new.role {
+            Role::Manager => "promote",
+            Role::Worker => "demote",
+        }
+    } else if new.availability != node.spec.availability {
+        match new.availability {
+            Availability::Active => "activate",
+            Availability::Pause | Availability::Drain => new.availability.as_str(),
+        }
+    } else {
+        "update"
     };
     Some(entry(ObjectKind::Node, action, &node.name))
 }
@@ -299,7 +304,9 @@ fn of_node_state(state: &State, node: NodeId, new: &NodeState) -> Option<Entry> 
 
 fn of_service_spec(state: &State, id: ServiceId, new: &ServiceSpec) -> Option<Entry> {
     let service = state.service(id)?;
-    let (old, mut details) = (&service.spec, Vec::new());
+    let old = &service.spec;
+    let mut details = Vec::new();
+
     if let (Mode::Replicated { replicas: from }, Mode::Replicated { replicas: to }) =
         (old.mode, new.mode)
         && from != to
@@ -309,11 +316,8 @@ fn of_service_spec(state: &State, id: ServiceId, new: &ServiceSpec) -> Option<En
     if image(old) != image(new) {
         details.push(format!("image {} -> {}", image(old), image(new)));
     }
-    let is_scaled_only = old != new
-        && ServiceSpec {
-            mode: new.mode,
-            ..old.clone()
-        } == *new;
+
+    let is_scaled_only = old != new && old.equals_except_mode(new);
     let action = if is_scaled_only { "scale" } else { "update" };
     let changed = entry(ObjectKind::Service, action, &new.name).with(details.join(", "));
     Some(Entry {
@@ -423,9 +427,14 @@ fn of_alert(change: &AlertChange) -> Option<Entry> {
     })
 }
 
-fn of_failure(state: &State, (task, node): (TaskId, NodeId), failure: &Failure) -> Option<Entry> {
+fn of_failure(state: &State, task: TaskId, node: NodeId, failure: &Failure) -> Option<Entry> {
+    let task = state.task(task)?;
     // The exit code of a task that was stopped is no failure.
-    let name = lookup::slot_name(state, state.task(task).filter(|it| it.is_live())?);
+    if !task.is_live() {
+        return None;
+    }
+
+    let name = lookup::slot_name(state, task);
     let detail = format!("on {}: {failure}", lookup::node_name(state, node));
     Some(entry(ObjectKind::Task, "fail", name).with(detail))
 }

@@ -40,7 +40,7 @@ pub enum Tie {
 pub struct TaskVolume<'a> {
     pub name: VolumeName,
     pub tie: Tie,
-    /// What the user has chosen. `None`: the tie follows from the defaults.
+    /// The policy that the user has chosen. Without one, the tie follows from the defaults.
     pub policy: Option<VolumePolicy>,
     pub source: Source<'a>,
 }
@@ -88,10 +88,8 @@ pub fn volumes<'a>(
     let mut volumes: Vec<TaskVolume<'a>> = sources(spec).filter_map(volume).collect();
 
     // A replica that another mount keeps beside the first one cannot avoid its data.
-    if volumes
-        .iter()
-        .any(|it| it.tie == Tie::Home && !it.source.is_per_slot())
-    {
+    let is_beside_first = |it: &TaskVolume<'_>| it.tie == Tie::Home && !it.source.is_per_slot();
+    if volumes.iter().any(is_beside_first) {
         for volume in volumes.iter_mut().filter(|it| it.tie == Tie::AvoidHome) {
             volume.tie = Tie::Home;
         }
@@ -112,7 +110,7 @@ pub fn volumes_of_service<'a>(state: &State, service: &'a Service) -> Vec<TaskVo
     let mut all = volumes(state, service, spec, FIRST_SLOT);
 
     if all.iter().any(|it| it.source.is_per_slot()) {
-        for number in 2..=slot_count(service) {
+        for number in 2..=service.spec.mode.slot_count() {
             let of_slot = volumes(state, service, spec, Slot::Replica(number));
             all.extend(of_slot.into_iter().filter(|it| it.source.is_per_slot()));
         }
@@ -198,15 +196,6 @@ pub(crate) fn are_nested(one: &VolumeName, other: &VolumeName) -> bool {
     contains(one, other) || contains(other, one)
 }
 
-/// Zero for global services, whose slots are nodes.
-pub(crate) fn slot_count(service: &Service) -> u32 {
-    match service.spec.mode {
-        Mode::Replicated { replicas } => replicas,
-        Mode::ReplicatedJob { completions, .. } => completions,
-        Mode::Global | Mode::GlobalJob => 0,
-    }
-}
-
 fn sources(spec: &TaskSpec) -> impl Iterator<Item = Source<'_>> {
     let mounts = spec.container.mounts.iter().filter_map(source_of_mount);
     let devices = spec.container.kernel.devices.iter().map(|device| Source {
@@ -223,16 +212,13 @@ fn source_of_mount(mount: &Mount) -> Option<Source<'_>> {
     let target = mount.target.trim_end_matches('/');
     let is_writable = mount.access == Access::ReadWrite;
     match &mount.source {
-        MountSource::Bind(bind) => {
-            let is_relative = bind.is_relative;
-            Some(Source {
-                text: &bind.path,
-                target,
-                is_writable,
-                is_relative,
-                named: None,
-            })
-        }
+        MountSource::Bind(bind) => Some(Source {
+            text: &bind.path,
+            target,
+            is_writable,
+            is_relative: bind.is_relative,
+            named: None,
+        }),
         MountSource::Volume(volume) => {
             let text = volume.name.as_deref()?;
             Some(Source {
@@ -247,7 +233,8 @@ fn source_of_mount(mount: &Mount) -> Option<Source<'_>> {
     }
 }
 
-/// `None`: the name depends on the node or on the task, so no later task looks for the same data.
+/// The name of the volume's record. There is none if the source depends on the node or on the task,
+/// because then no later task looks for the same data.
 fn name(state: &State, service: &Service, source: Source<'_>, slot: Slot) -> Option<VolumeName> {
     let text = expand_for_slot(source.text, service, slot)?;
     if source.named.is_some() {
@@ -267,7 +254,8 @@ fn name(state: &State, service: &Service, source: Source<'_>, slot: Slot) -> Opt
     Some(if is_own { own } else { path })
 }
 
-/// A new policy replaces no task, so it applies to the tasks of previous specs too.
+/// The user's policy for a source. A new policy replaces no task, so it applies to the tasks of
+/// previous specs too.
 fn policy(service: &Service, spec: &TaskSpec, source: Source<'_>) -> Option<VolumePolicy> {
     let current = &*service.spec.task;
     let is_still_mounted = sources(current).any(|it| it.text == source.text);
@@ -304,7 +292,7 @@ fn default_of_writer(state: &State, service: &Service, volume: &TaskVolume<'_>, 
     }
 
     // Autoscaling must not switch between two meanings, so all its replicas stay with the data.
-    let is_single = slot_count(service) == 1 || service.spec.autoscale.is_some();
+    let is_single = service.spec.mode.slot_count() == 1 || service.spec.autoscale.is_some();
     if is_single || volume.source.is_per_slot() {
         return Tie::Home;
     }
@@ -327,10 +315,8 @@ fn default_of_writer(state: &State, service: &Service, volume: &TaskVolume<'_>, 
 /// Whether the replicas of a service each write to their node's own copy. A job with the same
 /// mounts, such as a migration, must not give that volume a home, which would pin its readers.
 fn is_written_on_each_node(state: &State, volume: &VolumeName) -> bool {
-    if state
-        .volume(volume)
-        .is_some_and(|it| it.home.is_some() || !it.owners.is_empty())
-    {
+    let recorded = state.volume(volume);
+    if recorded.is_some_and(|it| it.home.is_some() || !it.owners.is_empty()) {
         return false;
     }
 
@@ -350,7 +336,7 @@ fn default_of_reader(state: &State, service: &Service, volume: &TaskVolume<'_>) 
     let is_filled = volume.name.kind() == VolumeKind::Named && state.home(&volume.name).is_some();
     if is_filled || is_data_of_another_service(state, service, &volume.name) {
         Tie::Home
-    } else if slot_count(service) == 1 {
+    } else if service.spec.mode.slot_count() == 1 {
         Tie::PreferContent
     } else {
         Tie::EachNode

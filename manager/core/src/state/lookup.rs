@@ -27,39 +27,45 @@ pub fn service<'a>(state: &'a State, given: &str) -> Result<&'a Arc<Service>, No
 }
 
 pub fn task<'a>(state: &'a State, given: &str) -> Result<&'a Arc<Task>, NotFound> {
-    unique(
-        "task",
-        given,
-        None,
-        state.tasks().map(|it| (it, it.id.to_string())),
-    )
+    let all = state.tasks().map(|it| (it, it.id.to_string()));
+    unique("task", given, None, all)
 }
 
-/// A whole service, or one slot: `SERVICE.NUMBER`, `SERVICE.NODE`, or the ID of a task.
+/// Finds a whole service, or one slot by `SERVICE.NUMBER`, `SERVICE.NODE` or the ID of a task.
 pub fn slot<'a>(
     state: &'a State,
     given: &str,
 ) -> Result<(&'a Arc<Service>, Option<Slot>), NotFound> {
-    let is_named = |it: &&Arc<Task>| {
-        let on = |node| {
-            format!(
+    let no_service = match service(state, given) {
+        Ok(service) => return Ok((service, None)),
+        Err(error) => error,
+    };
+
+    let named = state.tasks().find(|it| has_name(state, it, given));
+    if let Some(task) = named.or_else(|| task(state, given).ok())
+        && let Some(service) = state.service(task.service)
+    {
+        return Ok((service, Some(task.slot)));
+    }
+    Err(no_service)
+}
+
+/// Whether `given` is the name of the task's slot, or `SERVICE.NODE` of a live task.
+fn has_name(state: &State, task: &Task, given: &str) -> bool {
+    if slot_name(state, task) == given {
+        return true;
+    }
+    let Some(node) = task.placement.node() else {
+        return false;
+    };
+
+    task.is_live()
+        && given
+            == format!(
                 "{}.{}",
-                service_name(state, it.service),
+                service_name(state, task.service),
                 node_name(state, node)
             )
-        };
-        slot_name(state, it) == given
-            || it.is_live() && it.placement.node().is_some_and(|node| on(node) == given)
-    };
-    service(state, given).map(|it| (it, None)).or_else(|error| {
-        let found = state
-            .tasks()
-            .find(is_named)
-            .or_else(|| task(state, given).ok());
-        found
-            .and_then(|it| Some((state.service(it.service)?, Some(it.slot))))
-            .ok_or(error)
-    })
 }
 
 pub fn node<'a>(state: &'a State, given: &str) -> Result<&'a Arc<Node>, NotFound> {
@@ -81,7 +87,7 @@ pub fn network<'a>(state: &'a State, given: &str) -> Result<&'a Arc<Network>, No
     unique("network", given, state.network_named(given), all)
 }
 
-/// `web.1`
+/// The name of the task's slot, such as `web.1`.
 pub fn slot_name(state: &State, task: &Task) -> String {
     format!("{}.{}", service_name(state, task.service), task.slot)
 }
@@ -109,6 +115,7 @@ fn unique<'a, T>(
     if let Some(named) = named {
         return Ok(named);
     }
+
     let prefix = given.to_ascii_lowercase();
     let mut found = all.filter(|(_, id)| !prefix.is_empty() && id.starts_with(&prefix));
     let given = given.to_owned();

@@ -7,7 +7,7 @@ use crate::state::State;
 use crate::state::addresses::ingress::INGRESS;
 use crate::state::change::{Conflict, Event, NetworkChange, Outcome};
 use common::container::ContainerNetwork;
-use common::network::{Attachment, Network, NetworkSpec};
+use common::network::{Attachment, Network, NetworkSpec, Subnet};
 use common::service::{Service, ServicePhase, ServiceSpec, TaskSpec};
 use common::{NetworkId, Version};
 use std::collections::BTreeSet;
@@ -60,19 +60,18 @@ impl State {
         }
     }
 
-    /// Fails if the subnets of an existing network overlap with the new one's.
+    /// Fails if the subnets of an existing network overlap with the new one's. That includes other
+    /// versions of the same network, because a node can be on both at once.
     pub(crate) fn check_subnets(&self, spec: &NetworkSpec) -> Result<(), Conflict> {
-        // That includes other versions of the same network: a node can be on both at once.
-        let mut taken = self.networks().flat_map(|it| {
-            self.subnets_of(it)
-                .into_iter()
-                .map(move |subnet| (subnet, it))
+        let is_requested = |subnet: &Subnet| spec.subnets().any(|it| it.overlaps(*subnet));
+        let conflict = self.networks().find_map(|network| {
+            let subnet = self.subnets_of(network).into_iter().find(is_requested)?;
+            Some((subnet, network))
         });
-        let conflict =
-            taken.find(|(subnet, _)| spec.subnets().any(|requested| requested.overlaps(*subnet)));
         let Some((subnet, owner)) = conflict else {
             return Ok(());
         };
+
         let name = spec.name.clone();
         if is_version(&owner.spec, spec) {
             return Err(Conflict::Other(format!(
@@ -113,27 +112,26 @@ impl State {
         if self.network(id).is_some() {
             return Err(Conflict::IdTaken(id.to_string()));
         }
-        if self
-            .network_named(spec.name.as_str())
-            .is_some_and(|it| !is_version(&it.spec, spec))
-        {
+        let same_name = self.network_named(spec.name.as_str());
+        if same_name.is_some_and(|it| !is_version(&it.spec, spec)) {
             return Err(Conflict::NameTaken {
                 kind: "network",
                 name: spec.name.clone(),
             });
         }
         self.check_subnets(spec)?;
+
         self.put_network(id, spec)
     }
 
     pub(crate) fn put_network(&mut self, id: NetworkId, spec: &NetworkSpec) -> Outcome {
         self.allocate_subnet(id, spec)?;
-        let (version, created, updated) = (self.version(), self.clock(), self.clock());
+
         let network = Network {
             id,
-            version,
-            created,
-            updated,
+            version: self.version(),
+            created: self.clock(),
+            updated: self.clock(),
             spec: spec.clone(),
         };
         self.tables.networks.insert(id, Arc::new(network));
@@ -141,17 +139,20 @@ impl State {
         Ok(Event::NetworkChanged(id))
     }
 
-    /// The network's name now refers to this version.
+    /// Changes the settings. The network's name refers to this version afterwards.
     fn set_network(&mut self, id: NetworkId, base: Version, spec: &NetworkSpec) -> Outcome {
-        let (version, stamp) = (self.version(), self.clock());
+        let version = self.version();
+        let stamp = self.clock();
         let network = self.tables.networks.get_mut(&id);
         let network = network.ok_or_else(|| Conflict::not_found("network", id))?;
         if network.version != base || !network.spec.is_same_for_tasks(spec) {
             return Err(Conflict::Outdated);
         }
+
         let network = Arc::make_mut(network);
         network.spec = spec.clone();
-        (network.version, network.updated) = (version, stamp);
+        network.version = version;
+        network.updated = stamp;
         self.reserve_for_external_containers(id);
         Ok(Event::NetworkChanged(id))
     }
@@ -161,6 +162,7 @@ impl State {
             .network(id)
             .ok_or_else(|| Conflict::not_found("network", id))?;
         self.check_network_unused(network)?;
+
         self.tables.networks.remove(&id);
         self.release_subnet(id);
         Ok(Event::NetworkChanged(id))

@@ -6,6 +6,7 @@
 use common::{ServiceId, TaskId};
 use std::sync::Arc;
 
+/// After this many additions, the list is merged into one vector.
 const ADDED_MAX: u32 = 32;
 
 #[derive(Debug, Clone, Default)]
@@ -22,7 +23,8 @@ enum List {
 
 impl NodeTasks {
     pub(super) fn sorted(&self) -> Vec<(TaskId, ServiceId)> {
-        let (mut tasks, mut next) = (Vec::new(), self.list.as_deref());
+        let mut tasks = Vec::new();
+        let mut next = self.list.as_deref();
         while let Some(List::Added(task, older)) = next {
             tasks.push(*task);
             next = older.as_deref();
@@ -31,6 +33,7 @@ impl NodeTasks {
             tasks.reserve_exact(merged.len());
             tasks.extend_from_slice(merged);
         }
+
         // The stable sort is faster for a list that is mostly sorted.
         tasks.sort();
         tasks
@@ -62,7 +65,7 @@ impl NodeTasks {
     }
 }
 
-/// The history of a list does not count.
+/// Lists with the same tasks are equal, however they were built.
 impl PartialEq for NodeTasks {
     fn eq(&self, other: &NodeTasks) -> bool {
         self.sorted() == other.sorted()

@@ -26,6 +26,7 @@ pub(crate) fn of_subnet(node: &Node, subnet: Subnet) -> Option<String> {
              addresses"
         ));
     }
+
     let mut routed = description
         .subnets
         .iter()
@@ -57,9 +58,10 @@ pub fn of_networks(
 
 /// Published ports that another program uses on some node, according to the nodes' reports.
 pub fn of_ports(state: &State, ports: impl Iterator<Item = (Protocol, u16)>) -> Vec<String> {
-    let found = ports.filter_map(|port| {
-        let nodes = state.node_names(|it| it.description.foreign_ports.contains(&port))?;
-        let (protocol, number) = (port.0.as_str(), port.1);
+    let found = ports.filter_map(|(protocol, number)| {
+        let is_in_use = |node: &Node| node.description.foreign_ports.contains(&(protocol, number));
+        let nodes = state.node_names(is_in_use)?;
+        let protocol = protocol.as_str();
         Some(format!(
             "port {number}/{protocol} is in use by another program on {nodes} (see `ss -lnp` there)"
         ))

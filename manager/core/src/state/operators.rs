@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operator {
-    /// In its certificate. A new operator with the same name has another one.
+    /// The ID in its certificate. A new operator with the same name has another one.
     pub id: OperatorId,
     pub is_read_only: bool,
     pub created: Stamp,
@@ -24,20 +24,17 @@ impl State {
 
     pub(super) fn set_operator(&mut self, name: &Name, operator: Option<&Operator>) -> Outcome {
         let operators = &mut self.tables.operators;
-        match operator {
-            Some(_) if operators.contains_key(name) => {
+        if let Some(operator) = operator {
+            if operators.contains_key(name) {
                 return Err(Conflict::NameTaken {
                     kind: "operator",
                     name: name.clone(),
                 });
             }
-            Some(operator) => operators.insert(name.clone(), operator.clone()),
-            None => Some(
-                operators
-                    .remove(name)
-                    .ok_or_else(|| Conflict::not_found("operator", name))?,
-            ),
-        };
+            operators.insert(name.clone(), operator.clone());
+        } else if operators.remove(name).is_none() {
+            return Err(Conflict::not_found("operator", name));
+        }
         Ok(Event::ClusterChanged)
     }
 }

@@ -5,6 +5,8 @@ use crate::state::change::{Conflict, Event};
 use common::network::Protocol;
 use common::service::{Service, ServicePhase};
 
+type PortKey = (u16, Protocol);
+
 /// Finds a port that the batch newly publishes for a service while another service has it, too,
 /// after the whole batch. Ingress ports that the service already had before the batch are ignored.
 pub(crate) fn conflict(before: &State, after: &State, events: &[Event]) -> Option<Conflict> {
@@ -20,34 +22,37 @@ pub(crate) fn conflict(before: &State, after: &State, events: &[Event]) -> Optio
 }
 
 fn conflict_of(before: &State, after: &State, service: &Service) -> Option<Conflict> {
-    let previous: Vec<PortKey> = before
-        .service(service.id)
-        .into_iter()
-        .flat_map(|it| ingress_ports_of(it))
-        .collect();
+    let previous: Vec<PortKey> = match before.service(service.id) {
+        Some(old) => ingress_ports_of(old).collect(),
+        None => Vec::new(),
+    };
     let others = || after.active_services().filter(|it| it.id != service.id);
-    let ingress = ingress_ports_of(service).filter(|it| !previous.contains(it));
-    let ingress =
-        ingress.map(|requested| (requested, others().find(|it| publishes(it, requested))));
+
+    for requested in ingress_ports_of(service).filter(|it| !previous.contains(it)) {
+        if let Some(owner) = others().find(|it| publishes(it, requested)) {
+            return Some(port_taken(service, requested, owner));
+        }
+    }
+
     // Two services may publish the same host port: their tasks run on different nodes.
-    let host = host_ports_of(service).map(|requested| {
-        (
-            requested,
-            others().find(|it| ingress_ports_of(it).any(|taken| taken == requested)),
-        )
-    });
-    ingress.chain(host).find_map(|((port, protocol), owner)| {
-        let (name, owner) = (service.spec.name.clone(), owner?.spec.name.clone());
-        Some(Conflict::PortTaken {
-            name,
-            port,
-            protocol,
-            owner,
-        })
-    })
+    for requested in host_ports_of(service) {
+        let owner = others().find(|other| ingress_ports_of(other).any(|it| it == requested));
+        if let Some(owner) = owner {
+            return Some(port_taken(service, requested, owner));
+        }
+    }
+    None
 }
 
-type PortKey = (u16, Protocol);
+fn port_taken(service: &Service, requested: PortKey, owner: &Service) -> Conflict {
+    let (port, protocol) = requested;
+    Conflict::PortTaken {
+        name: service.spec.name.clone(),
+        port,
+        protocol,
+        owner: owner.spec.name.clone(),
+    }
+}
 
 fn publishes(service: &Service, requested: PortKey) -> bool {
     ingress_ports_of(service)

@@ -26,7 +26,12 @@ impl State {
             .filter(|it| it.status.state < TaskState::Running);
         let mut specs = starting.filter_map(|it| self.task_spec(it));
         let is_needed = specs.any(|it| it.container.image.registry() == registry);
-        self.login(&registry).filter(|_| is_needed)
+
+        if is_needed {
+            self.login(&registry)
+        } else {
+            None
+        }
     }
 
     /// Whether a task of the node has this image.
@@ -35,7 +40,7 @@ impl State {
         specs.any(|it| it.container.image.full() == image.full())
     }
 
-    /// Only `apply` calls this method.
+    /// Stores a login, or removes it if `login` is `None`. Only `apply` calls this method.
     pub(crate) fn set_login(
         &mut self,
         registry: &Registry,

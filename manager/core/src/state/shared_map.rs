@@ -73,12 +73,14 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             };
             self.chunks = Arc::new(vec![first]);
         }
+
         let (chunk, position) = self.find(&key);
         let entries = self.entries_mut(chunk);
         match position {
             Ok(position) => return Some(std::mem::replace(&mut entries[position].1, value)),
             Err(position) => entries.insert(position, (key, value)),
         }
+
         if entries.len() > CHUNK_ENTRIES_MAX {
             let upper = entries.split_off(CHUNK_ENTRIES_MAX / 2);
             entries.shrink_to_fit();
@@ -99,6 +101,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         let (chunk, Ok(position)) = self.find(key) else {
             return None;
         };
+
         let (_, value) = self.entries_mut(chunk).remove(position);
         if self.chunks[chunk].entries.is_empty() {
             Arc::make_mut(&mut self.chunks).remove(chunk);
@@ -107,14 +110,15 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         Some(value)
     }
 
-    /// `is_unused` may change the value, as with [`Vec::retain_mut`].
+    /// Removes the entry if `is_unused` returns true. That function may change the value.
     pub(crate) fn remove_if(&mut self, key: &K, is_unused: impl FnOnce(&mut V) -> bool) {
         if self.get_mut(key).is_some_and(is_unused) {
             self.remove(key);
         }
     }
 
-    /// The chunk for the key, and its position there. `Err`: where it would be inserted.
+    /// Returns the chunk for the key, and its position there. As with a binary search, `Err` is the
+    /// position at which it would be inserted.
     fn find<Q: Ord + ?Sized>(&self, key: &Q) -> (usize, Result<usize, usize>)
     where
         K: Borrow<Q>,
@@ -123,6 +127,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             return (0, Err(0));
         };
         let chunk = others.partition_point(|it| it.lower_bound.borrow() <= key);
+
         // A linear search, because a binary one would wait for one cache miss after another.
         let entries = &self.chunks[chunk].entries;
         match entries.iter().position(|(it, _)| it.borrow() >= key) {
@@ -169,15 +174,17 @@ impl<K: Serialize, V: Serialize> Serialize for SharedMap<K, V> {
     }
 }
 
-/// Without the length, the serializer would buffer all entries.
+/// Serializes a map of known length. Without the length, the serializer would buffer all entries.
 pub(super) fn serialize_entries<S: Serializer>(
     serializer: S,
     len: usize,
-    mut entries: impl Iterator<Item = (impl Serialize, impl Serialize)>,
+    entries: impl Iterator<Item = (impl Serialize, impl Serialize)>,
 ) -> Result<S::Ok, S::Error> {
     use serde::ser::SerializeMap as _;
     let mut map = serializer.serialize_map(Some(len))?;
-    entries.try_for_each(|(key, value)| map.serialize_entry(&key, &value))?;
+    for (key, value) in entries {
+        map.serialize_entry(&key, &value)?;
+    }
     map.end()
 }
 

@@ -35,7 +35,7 @@ impl TaskTable {
         self.by_service.get(&service)?.get(&id)
     }
 
-    /// Ordered by service.
+    /// Returns all tasks, ordered by service.
     pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<Task>> {
         self.by_service.values().flat_map(SharedMap::values)
     }
@@ -69,20 +69,22 @@ impl TaskTable {
 
     /// Returns the previous record. A task keeps its service, and its node once it has one.
     pub(crate) fn insert(&mut self, task: Arc<Task>) -> Option<Arc<Task>> {
-        let (id, service, node) = (task.id, task.service, task.placement.node());
+        let id = task.id;
+        let service = task.service;
+        let node = task.placement.node();
+
         let previous = self.by_service.get_or_default(service).insert(id, task);
         if previous.is_none() {
-            *self
-                .by_suffix
-                .get_or_default(id.suffix())
-                .entry(service)
-                .or_default() += 1;
+            let counts = self.by_suffix.get_or_default(id.suffix());
+            *counts.entry(service).or_default() += 1;
             self.len += 1;
         }
+
+        let had_node = previous
+            .as_ref()
+            .is_some_and(|it| it.placement.node().is_some());
         if let Some(node) = node
-            && previous
-                .as_ref()
-                .is_none_or(|it| it.placement.node().is_none())
+            && !had_node
         {
             self.by_node.get_or_default(node).add(id, service);
         }
@@ -93,6 +95,7 @@ impl TaskTable {
         let service = self.get(id)?.service;
         let task = self.by_service.get_mut(&service)?.remove(&id)?;
         self.len -= 1;
+
         self.by_service
             .remove_if(&service, |tasks| tasks.len() == 0);
         self.by_suffix.remove_if(&id.suffix(), |counts| {

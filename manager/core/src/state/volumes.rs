@@ -37,7 +37,7 @@ impl State {
         self.tables.volumes.values()
     }
 
-    /// It may be a removed node.
+    /// The volume's home, which may be a removed node.
     pub fn home(&self, volume: &VolumeName) -> Option<NodeId> {
         self.volume(volume)?.home_node()
     }
@@ -55,7 +55,7 @@ impl State {
         }
     }
 
-    /// Follows "on": `rasp2`, or `a removed node, rasp3`.
+    /// Names a holder in a message, after the word "on": `rasp2`, or `a removed node, rasp3`.
     pub(crate) fn describe_holder(&self, volume: &VolumeName, node: NodeId) -> String {
         let name = self.holder_name(volume, node);
         if self.node(node).is_some() {
@@ -104,7 +104,8 @@ impl State {
         }
     }
 
-    /// A stray copy can be removed while services use the volume's home.
+    /// Fails if a service uses the volume. But a stray copy can be removed while services use
+    /// the volume's home.
     pub(crate) fn check_removable(
         &self,
         name: &VolumeName,
@@ -116,6 +117,7 @@ impl State {
         if !nodes.is_empty() && nodes.iter().all(|node| self.is_stray(volume, *node)) {
             return Ok(());
         }
+
         let users = self
             .services_with_volume(name)
             .map(|it| it.spec.name.to_string());
@@ -215,8 +217,8 @@ impl State {
         }
 
         let options = VolumeOptions::default();
-        self.add_holder(name, &options, home.node, VolumeHolderPhase::Expected)
-            .home = Some(home);
+        let volume = self.add_holder(name, &options, home.node, VolumeHolderPhase::Expected);
+        volume.home = Some(home);
         Ok(())
     }
 
@@ -238,16 +240,11 @@ impl State {
 
         let volume = self.add_holder(name, &options, node, VolumeHolderPhase::Kept);
         if is_older_than_task
-            && volume.home
-                == Some(Home {
-                    node,
-                    reason: HomeReason::FirstTask,
-                })
+            && let Some(home) = &mut volume.home
+            && home.node == node
+            && home.reason == HomeReason::FirstTask
         {
-            volume.home = Some(Home {
-                node,
-                reason: HomeReason::ExistingData,
-            });
+            home.reason = HomeReason::ExistingData;
         }
         Ok(())
     }
@@ -310,7 +307,7 @@ impl State {
         }
     }
 
-    /// Call this after a service was created or has a new spec.
+    /// Records owners and homes. Call this after a service was created or has a new spec.
     pub(crate) fn record_volumes_of_service(&mut self, id: ServiceId) {
         let Some(service) = self.service(id).cloned() else {
             return;
@@ -390,7 +387,7 @@ impl State {
 
     fn record_owner(&mut self, service: &Service) {
         let name = &service.spec.name;
-        let is_single = homes::slot_count(service) == 1 || service.spec.autoscale.is_some();
+        let is_single = service.spec.mode.slot_count() == 1 || service.spec.autoscale.is_some();
 
         for volume in homes::volumes_of_service(self, service) {
             let target = volume.source.target.to_owned();
@@ -402,9 +399,8 @@ impl State {
             let is_claimed = is_single || volume.policy.is_some() || volume.source.is_relative;
             if homes::is_owned_by(service, &volume) && (is_claimed || has_data_here) {
                 let Mounted { options, .. } = Mounted::from(&volume);
-                self.add_record(&volume.name, &options)
-                    .owners
-                    .insert(name.clone(), target);
+                let record = self.add_record(&volume.name, &options);
+                record.owners.insert(name.clone(), target);
             } else if let Some(recorded) = self.volume_mut(&volume.name) {
                 recorded.owners.remove(name);
             }
@@ -427,8 +423,8 @@ impl State {
         self.record_homes(task, self.mounted_by(task));
     }
 
-    /// The same for a task that was placed before it had ties. The scheduler has not looked for the
-    /// data then, so the node of a task that only reads says nothing about where that is.
+    /// Records the homes for a task that was placed before it had ties. The scheduler has not
+    /// looked for the data then, so the node of a task that only reads says nothing about it.
     fn record_writer(&mut self, task: &Task) {
         let volumes = homes::volumes_of_task(self, task);
         let written = volumes
@@ -443,6 +439,7 @@ impl State {
         let Some(node) = task.placement.node().filter(|it| self.node(*it).is_some()) else {
             return;
         };
+
         for Mounted { name, tie, options } in volumes {
             let is_leaving = self.phase_on(&name, node) == Some(VolumeHolderPhase::Leaving);
             if tie.sets_home() && self.home(&name).is_none() && !is_leaving {
@@ -460,6 +457,7 @@ impl State {
         if self.node(node).is_none() {
             return;
         }
+
         for Mounted { name, tie, options } in self.mounted_by(task) {
             // A path is only worth a record if some task is tied to it.
             let is_recorded = name.kind() == VolumeKind::Named || self.volume(&name).is_some();

@@ -104,7 +104,7 @@ fn location(state: &State, service: &Service, volume: &TaskVolume<'_>) -> Option
 
 /// What the home means for a service with several tasks.
 fn replicas(state: &State, service: &Service, volume: &TaskVolume<'_>) -> String {
-    let is_single = homes::slot_count(service) <= 1 && service.spec.autoscale.is_none();
+    let is_single = service.spec.mode.slot_count() <= 1 && service.spec.autoscale.is_none();
     if is_single || volume.source.is_per_slot() {
         let has_overlap = service.spec.starts_first() && volume.source.is_writable;
         let remark = if has_overlap {

@@ -224,9 +224,26 @@ fn a_build_for_automatic_updates_takes_no_base_image_from_another_worker() {
     let base = "node:20".parse().expect("an image");
 
     let other_tag = "me/other:1".parse().expect("an image");
-    assert!(base_image(&state, &reported, &base, &builder, &[other_tag]).is_some());
+    assert!(
+        base_image(
+            &state,
+            &reported,
+            &base,
+            builder.node,
+            &builder.platform,
+            &[other_tag]
+        )
+        .is_some()
+    );
     assert_eq!(
-        base_image(&state, &reported, &base, &builder, &[tag()]),
+        base_image(
+            &state,
+            &reported,
+            &base,
+            builder.node,
+            &builder.platform,
+            &[tag()]
+        ),
         None
     );
 }

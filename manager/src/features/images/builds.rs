@@ -171,7 +171,14 @@ impl Build {
         let tags = self.options.tags.iter().filter_map(|it| it.parse().ok());
         let tags: Vec<ImageRef> = tags.collect();
         let newest = self.leader.query(move |leader| {
-            image_versions::base_image(leader.state(), leader.reported(), &image, &chosen, &tags)
+            image_versions::base_image(
+                leader.state(),
+                leader.reported(),
+                &image,
+                chosen.node,
+                &chosen.platform,
+                &tags,
+            )
         });
         let image = match newest.await {
             _ if self.options.pull || given.digest().is_some() => given,

@@ -19,7 +19,7 @@ pub(super) fn orchestrate(
     mut budget: usize,
 ) -> ReconcileOutcome {
     let surplus = if has_numbered_data(draft, service) {
-        let last = Slot::Replica(homes::slot_count(service));
+        let last = Slot::Replica(service.spec.mode.slot_count());
         slots.keys().copied().filter(|it| *it > last).collect()
     } else {
         surplus(draft, &slots, slots.len().saturating_sub(replicas))

@@ -37,12 +37,11 @@ impl NetworkAllocation {
     }
 
     pub(crate) fn of_subnet(subnet: Subnet) -> NetworkAllocation {
-        let (range, gateway, taken) = (None, None, BTreeMap::new());
         NetworkAllocation::of_pool(&AddressPool {
             subnet,
-            range,
-            gateway,
-            taken,
+            range: None,
+            gateway: None,
+            taken: BTreeMap::new(),
         })
     }
 

@@ -44,7 +44,8 @@ impl AddressIndex {
     pub(crate) fn in_range(
         &self,
         network: NetworkId,
-        (first, last): (IpAddr, IpAddr),
+        first: IpAddr,
+        last: IpAddr,
     ) -> impl Iterator<Item = (IpAddr, AddressHolder)> {
         let from = (first, AddressHolder::Service(ServiceId(0)));
         let to = (last, AddressHolder::Task(TaskId(u64::MAX)));
@@ -64,22 +65,20 @@ impl AddressIndex {
     }
 
     pub(crate) fn is_free(&self, network: NetworkId, address: IpAddr) -> bool {
-        self.in_range(network, (address, address)).next().is_none()
+        self.in_range(network, address, address).next().is_none()
     }
 }
 
 impl State {
     /// Indexes the service's virtual IPs and the fixed addresses of its tasks.
     pub(crate) fn index_addresses(&mut self, service: &Service) {
-        let (allocated, holder) = (
-            &mut self.indexes.allocated,
-            AddressHolder::Service(service.id),
-        );
-        allocated.insert(&service.endpoint.virtual_ips, holder);
+        let holder = AddressHolder::Service(service.id);
+        self.indexes
+            .allocated
+            .insert(&service.endpoint.virtual_ips, holder);
         for spec in specs(service) {
-            self.indexes
-                .requested
-                .insert(&fixed_addresses(spec).collect(), holder);
+            let fixed = fixed_addresses(spec).collect();
+            self.indexes.requested.insert(&fixed, holder);
         }
     }
 
@@ -87,15 +86,13 @@ impl State {
         let Some(service) = self.service(service).cloned() else {
             return;
         };
-        let (allocated, holder) = (
-            &mut self.indexes.allocated,
-            AddressHolder::Service(service.id),
-        );
-        allocated.remove(&service.endpoint.virtual_ips, holder);
+        let holder = AddressHolder::Service(service.id);
+        self.indexes
+            .allocated
+            .remove(&service.endpoint.virtual_ips, holder);
         for spec in specs(&service) {
-            self.indexes
-                .requested
-                .remove(&fixed_addresses(spec).collect(), holder);
+            let fixed = fixed_addresses(spec).collect();
+            self.indexes.requested.remove(&fixed, holder);
         }
     }
 

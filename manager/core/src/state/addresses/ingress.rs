@@ -33,6 +33,7 @@ impl State {
         if attachment.is_none_or(exists) {
             return Ok(spec);
         }
+
         let id = match self.network_named(INGRESS) {
             Some(network) => network.id,
             None => self.create_ingress()?,

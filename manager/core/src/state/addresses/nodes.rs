@@ -44,26 +44,33 @@ impl State {
 
     pub(crate) fn assign_node_number(&mut self, node: NodeId) -> Allocated<()> {
         let taken: BTreeSet<u16> = self.tables.addresses.numbers.values().copied().collect();
-        let is_free = |number: &u16| !taken.contains(number);
-        let last = self.tables.addresses.last_number.min(LAST_OF_FIRST_SUBNET);
-        let next = (last + 1..=LAST_OF_FIRST_SUBNET)
-            .chain(1..=last)
-            .find(is_free)
-            .or_else(|| {
-                let is_usable = self.used_second_node_subnet().is_some()
-                    || !self.is_allocated(second_node_subnet());
-                is_usable.then(|| OF_SECOND_SUBNET.clone().find(is_free))?
-            });
-        let number = next.ok_or_else(|| {
-            AllocationError(format!(
+        let Some(number) = self.free_node_number(&taken) else {
+            return Err(AllocationError(format!(
                 "the cluster already has {} nodes, the maximum",
                 taken.len()
-            ))
-        })?;
+            )));
+        };
+
         self.tables.addresses.last_number = number;
         self.tables.addresses.numbers.insert(node, number);
         self.reserve_for_external_containers_on(node);
         Ok(())
+    }
+
+    /// Uses the second subnet only if the first one is full, and no network has its addresses.
+    fn free_node_number(&self, taken: &BTreeSet<u16>) -> Option<u16> {
+        let is_free = |number: &u16| !taken.contains(number);
+        let last = self.tables.addresses.last_number.min(LAST_OF_FIRST_SUBNET);
+        let mut of_first_subnet = (last + 1..=LAST_OF_FIRST_SUBNET).chain(1..=last);
+        if let Some(number) = of_first_subnet.find(is_free) {
+            return Some(number);
+        }
+
+        let is_used_by_nodes = self.used_second_node_subnet().is_some();
+        if !is_used_by_nodes && self.is_allocated(second_node_subnet()) {
+            return None;
+        }
+        OF_SECOND_SUBNET.clone().find(is_free)
     }
 
     /// Releases the node's number and its address blocks in all networks.
@@ -79,21 +86,23 @@ impl State {
 
     /// Assigns a block of an attachable network to every node, as long as there are free blocks.
     pub(crate) fn reserve_for_external_containers(&mut self, network: NetworkId) {
-        let is_attachable = self.network(network).is_some_and(|it| it.spec.attachable);
+        if self.network(network).is_none_or(|it| !it.spec.attachable) {
+            return;
+        }
+
         let nodes: Vec<NodeId> = self.nodes().map(|it| it.id).collect();
-        nodes
-            .into_iter()
-            .filter(|_| is_attachable)
-            .for_each(|it| self.assign_block(network, it));
+        for node in nodes {
+            self.assign_block(network, node);
+        }
     }
 
     /// Assigns a block of every attachable network to the node.
     pub(crate) fn reserve_for_external_containers_on(&mut self, node: NodeId) {
         let attachable = self.networks().filter(|it| it.spec.attachable);
-        let attachable: Vec<NetworkId> = attachable.map(|it| it.id).collect();
-        attachable
-            .into_iter()
-            .for_each(|it| self.assign_block(it, node));
+        let networks: Vec<NetworkId> = attachable.map(|it| it.id).collect();
+        for network in networks {
+            self.assign_block(network, node);
+        }
     }
 
     fn assign_block(&mut self, network: NetworkId, node: NodeId) {
@@ -103,6 +112,7 @@ impl State {
         if allocation.blocks.values().any(|it| *it == node) {
             return;
         }
+
         let is_free = |it: &Subnet| !allocation.blocks.contains_key(it);
         let block = allocation
             .node_blocks()

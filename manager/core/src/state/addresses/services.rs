@@ -16,7 +16,7 @@ const PORT_FIRST: u16 = 30_000;
 const PORT_LAST: u16 = 32_767;
 
 impl State {
-    /// Keeps the service's existing addresses and ports as long as it still needs them.
+    /// Allocates what the service lacks. It keeps its addresses and ports as long as it needs them.
     pub(crate) fn allocate_endpoint(&self, service: &mut Service) -> Allocated<()> {
         self.check_fixed_addresses(service)?;
         let virtual_ips = self.virtual_ips_for(service)?;
@@ -29,9 +29,11 @@ impl State {
         if service.spec.endpoint == EndpointMode::DnsRoundRobin {
             return Ok(BTreeMap::new());
         }
+
         let mut virtual_ips = service.endpoint.virtual_ips.clone();
         let networks = discoverable_networks(&service.spec.task);
         let networks: BTreeSet<NetworkId> = networks.map(|(id, _)| id).collect();
+
         // Keep the virtual IP on a network that the service leaves, until its last task has left.
         let has_tasks_on = |network: &NetworkId| {
             let mut tasks = self
@@ -40,6 +42,7 @@ impl State {
             tasks.any(|it| it.addresses.contains_key(network))
         };
         virtual_ips.retain(|network, _| networks.contains(network) || has_tasks_on(network));
+
         for network in networks {
             if let Entry::Vacant(missing) = virtual_ips.entry(network) {
                 missing.insert(self.free_virtual_ip(network)?);
@@ -70,6 +73,7 @@ impl State {
             .filter(|it| it.mode == PortMode::Ingress);
         let mut assigned = BTreeMap::new();
         let mut taken = None;
+
         for port in published {
             let key = (port.protocol, port.target);
             if let Some(number) = port.published {
@@ -85,14 +89,16 @@ impl State {
                 assigned.insert(key, *existing);
                 continue;
             }
+
             let taken = taken.get_or_insert_with(|| self.taken_ports(service));
-            let number = free_port(service.id, key, taken).ok_or_else(|| {
-                AllocationError(format!(
-                    "no free port for service {} in 30000-32767: choose the published port \
+            let number =
+                free_port(service.id, port.protocol, port.target, taken).ok_or_else(|| {
+                    AllocationError(format!(
+                        "no free port for service {} in 30000-32767: choose the published port \
                      yourself",
-                    service.spec.name
-                ))
-            })?;
+                        service.spec.name
+                    ))
+                })?;
             taken.insert((number, port.protocol));
             assigned.insert(key, number);
         }
@@ -102,6 +108,7 @@ impl State {
     /// Releases the subnet of a removed network, and the virtual IPs in it.
     pub(crate) fn release_subnet(&mut self, network: NetworkId) {
         self.tables.addresses.networks.remove(&network);
+
         let has_virtual_ip = |it: &&Arc<Service>| it.endpoint.virtual_ips.contains_key(&network);
         let services: Vec<Service> = self
             .services()
@@ -125,11 +132,12 @@ impl State {
     }
 }
 
-/// The search starts at a number derived from the service ID. The first free number would often be
-/// one that the next service of the same stack requests explicitly.
+/// Finds a free port, starting at a number derived from the service ID. The first free number would
+/// often be one that the next service of the same stack requests explicitly.
 fn free_port(
     service: ServiceId,
-    (protocol, target): (Protocol, u16),
+    protocol: Protocol,
+    target: u16,
     taken: &BTreeSet<(u16, Protocol)>,
 ) -> Option<u16> {
     let count = u64::from(PORT_LAST - PORT_FIRST) + 1;

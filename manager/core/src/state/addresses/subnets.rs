@@ -31,7 +31,7 @@ pub fn overlay_node_subnet() -> Subnet {
     subnet(SUBNETS - 1)
 }
 
-/// For further nodes. Networks may use it until then.
+/// The subnet for further nodes when the first one is full. Networks may use it until then.
 pub(super) fn second_node_subnet() -> Subnet {
     subnet(SUBNETS - 2)
 }
@@ -43,9 +43,11 @@ fn subnet(mut index: u32) -> Subnet {
     for (spare, more) in SPARE {
         if index >= count {
             index -= count;
-            (pool, count) = (spare, more);
+            pool = spare;
+            count = more;
         }
     }
+
     let first = Ipv4Addr::from(u32::from(pool) | index << (32 - SUBNET_BITS));
     Subnet::new(first.into(), SUBNET_BITS).expect("an IPv4 address has more than 20 bits")
 }
@@ -89,32 +91,42 @@ impl State {
 
     fn free_subnet(&self, spec: &NetworkSpec) -> Allocated<u32> {
         let of_networks = self.networks().flat_map(|it| self.subnets_of(it));
-        let of_networks: Vec<Subnet> = of_networks.chain(self.used_second_node_subnet()).collect();
+        let taken: Vec<Subnet> = of_networks.chain(self.used_second_node_subnet()).collect();
         let of_nodes: Vec<Vec<Subnet>> = self.nodes().map(|it| subnets_of_node(it)).collect();
+
         let overlaps = |all: &[Subnet], index| all.iter().any(|it| it.overlaps(subnet(index)));
-        let next = match self.tables.addresses.last_subnet {
-            0 => START,
-            last => last + 1,
-        };
-        let pool = (next..SUBNETS - 1).chain(FIRST..next.min(SUBNETS - 1));
-        let all = pool
-            .chain(next.max(SUBNETS)..SUBNETS_WITH_SPARE)
-            .chain(SUBNETS..SUBNETS_WITH_SPARE);
-        let unused = all.filter(|it| !overlaps(&of_networks, *it));
         let routed_on = |index: &u32| of_nodes.iter().filter(|it| overlaps(it, *index)).count();
+        let unused =
+            search_order(self.tables.addresses.last_subnet).filter(|it| !overlaps(&taken, *it));
+
+        if let Some(free) = unused.clone().find(|it| routed_on(it) == 0) {
+            return Ok(free);
+        }
         // One node with routes to all private addresses must not prevent every new network.
-        let least_routed = || unused.clone().min_by_key(routed_on);
-        let free = unused.clone().find(|it| routed_on(it) == 0);
-        let free = free.or_else(least_routed);
-        free.ok_or_else(|| {
-            let name = &spec.name;
-            AllocationError(format!(
-                "no free subnet for network {name}: all candidates are routed on a node or used by \
-                 another network; choose one with `skep network create --subnet SUBNET {name}`, or \
-                 with `ipam` in the compose file"
-            ))
-        })
+        if let Some(least_routed) = unused.min_by_key(routed_on) {
+            return Ok(least_routed);
+        }
+
+        let name = &spec.name;
+        Err(AllocationError(format!(
+            "no free subnet for network {name}: all candidates are routed on a node or used by \
+             another network; choose one with `skep network create --subnet SUBNET {name}`, or \
+             with `ipam` in the compose file"
+        )))
     }
+}
+
+/// Returns the numbers of all subnets for networks, beginning after the last allocated one. The
+/// spare ranges come after all of 10.0.0.0/8.
+fn search_order(last_allocated: u32) -> impl Iterator<Item = u32> + Clone {
+    let next = match last_allocated {
+        0 => START,
+        last => last + 1,
+    };
+
+    let pool = (next..SUBNETS - 1).chain(FIRST..next.min(SUBNETS - 1));
+    let spare = (next.max(SUBNETS)..SUBNETS_WITH_SPARE).chain(SUBNETS..SUBNETS_WITH_SPARE);
+    pool.chain(spare)
 }
 
 /// Subnets to which the node has routes outside of the cluster. A network must not use them.

@@ -13,8 +13,13 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// An address, and the block to assign to the node first if the address is not in one of its own.
-type FreeAddress = (NetworkId, IpAddr, Option<Subnet>);
+/// The address that a task would get on one network.
+struct FreeAddress {
+    network: NetworkId,
+    address: IpAddr,
+    /// The block that the node must get first, if the address is not in one of its own.
+    new_block: Option<Subnet>,
+}
 
 impl State {
     /// Whether the node has a free address for the task on each of the task's networks.
@@ -28,17 +33,17 @@ impl State {
         node: NodeId,
     ) -> Allocated<BTreeMap<NetworkId, IpAddr>> {
         let found = self.find_addresses(spec, node)?;
-        for (network, _, new_block) in &found {
-            if let Some(block) = new_block
-                && let Some(allocation) = self.tables.addresses.networks.get_mut(network)
+
+        let mut addresses = BTreeMap::new();
+        for free in found {
+            if let Some(block) = free.new_block
+                && let Some(allocation) = self.tables.addresses.networks.get_mut(&free.network)
             {
-                Arc::make_mut(allocation).blocks.insert(*block, node);
+                Arc::make_mut(allocation).blocks.insert(block, node);
             }
+            addresses.insert(free.network, free.address);
         }
-        Ok(found
-            .into_iter()
-            .map(|(network, address, _)| (network, address))
-            .collect())
+        Ok(addresses)
     }
 
     fn find_addresses(&self, spec: &TaskSpec, node: NodeId) -> Allocated<Vec<FreeAddress>> {
@@ -56,20 +61,35 @@ impl State {
         let allocation = self.allocation_or_error(network)?;
         if let Some(address) = attachment.ipv4_address {
             self.check_fixed(network, address)?;
-            return Ok((network, address, None));
+            return Ok(FreeAddress {
+                network,
+                address,
+                new_block: None,
+            });
         }
+
         let is_attachable = self.network(network).is_some_and(|it| it.spec.attachable);
         let free = |block: Subnet| {
-            let external = block.last_quarter().filter(|_| is_attachable);
+            let external = if is_attachable {
+                block.last_quarter()
+            } else {
+                None
+            };
             let is_external = |it: IpAddr| external.is_some_and(|range| range.contains(it));
             let mut all = addresses_from(block, self.version().0)
                 .filter(|it| allocation.is_usable(*it) && !is_external(*it));
             all.find(|it| self.is_free(network, *it))
         };
+
         let mut own = allocation.blocks.iter().filter(|(_, it)| **it == node);
         if let Some(address) = own.find_map(|(block, _)| free(*block)) {
-            return Ok((network, address, None));
+            return Ok(FreeAddress {
+                network,
+                address,
+                new_block: None,
+            });
         }
+
         let found = self.free_block(network, allocation, free);
         let (block, address) = found.ok_or_else(|| {
             AllocationError(format!(
@@ -78,7 +98,11 @@ impl State {
                 self.network_name(network)
             ))
         })?;
-        Ok((network, address, Some(block)))
+        Ok(FreeAddress {
+            network,
+            address,
+            new_block: Some(block),
+        })
     }
 
     /// A block with a free address for a node that needs one. First choice is a block that was
@@ -89,37 +113,39 @@ impl State {
         allocation: &NetworkAllocation,
         free: impl Fn(Subnet) -> Option<IpAddr>,
     ) -> Option<(Subnet, IpAddr)> {
-        let found = |block: Subnet| Some((block, free(block)?));
+        let with_address = |block: Subnet| Some((block, free(block)?));
         let last = allocation.blocks.keys().next_back().copied();
         let unowned = || {
             allocation
                 .node_blocks()
                 .filter(|it| !allocation.blocks.contains_key(it))
         };
-        let after = unowned().filter(|it| Some(*it) > last).find_map(found);
+
+        let mut never_assigned = unowned().filter(|it| Some(*it) > last);
+        if let Some(found) = never_assigned.find_map(with_address) {
+            return Some(found);
+        }
+        if let Some(found) = unowned().find_map(with_address) {
+            return Some(found);
+        }
+
         let is_empty = |block: &Subnet| {
-            let range = (block.first(), nth(*block, size(*block) - 1));
-            self.indexes
+            let last = nth(*block, size(*block) - 1);
+            let mut in_use = self
+                .indexes
                 .allocated
-                .in_range(network, range)
-                .next()
-                .is_none()
+                .in_range(network, block.first(), last);
+            in_use.next().is_none()
         };
-        after.or_else(|| unowned().find_map(found)).or_else(|| {
-            allocation
-                .blocks
-                .keys()
-                .copied()
-                .filter(is_empty)
-                .find_map(found)
-        })
+        let assigned = allocation.blocks.keys().copied();
+        assigned.filter(is_empty).find_map(with_address)
     }
 
-    /// Another task with this fixed address is no conflict: the new task starts once it has
-    /// stopped.
+    /// Fails if a task cannot get this fixed address. Another task with the same fixed address is
+    /// no conflict: the new task starts once it has stopped.
     fn check_fixed(&self, network: NetworkId, address: IpAddr) -> Allocated<()> {
         self.check_usable(network, address)?;
-        for (_, holder) in self.indexes.allocated.in_range(network, (address, address)) {
+        for (_, holder) in self.indexes.allocated.in_range(network, address, address) {
             match holder {
                 AddressHolder::Task(id) if self.is_fixed(id, network) => {}
                 AddressHolder::Task(id) => {
@@ -139,10 +165,8 @@ impl State {
     }
 
     fn in_use(&self, network: NetworkId, address: IpAddr, holder: ServiceId) -> AllocationError {
-        let (network, holder) = (
-            self.network_name(network),
-            lookup::service_name(self, holder),
-        );
+        let network = self.network_name(network);
+        let holder = lookup::service_name(self, holder);
         AllocationError(format!(
             "{address} on network {network} is already in use by {holder}"
         ))
@@ -173,12 +197,11 @@ impl State {
             .requested
             .all(network)
             .map(|(address, _)| address);
+
         let with_holder = |address| {
-            let tasks = self.tasks_with_address((network, address)).into_iter();
-            Some((
-                address,
-                tasks.filter_map(|it| self.task(it)).max_by_key(rank)?,
-            ))
+            let ids = self.tasks_with_address(network, address);
+            let tasks = ids.into_iter().filter_map(|it| self.task(it));
+            Some((address, tasks.max_by_key(rank)?))
         };
         requested.filter_map(with_holder).collect()
     }
@@ -197,11 +220,8 @@ impl State {
             })
     }
 
-    pub(crate) fn tasks_with_address(
-        &self,
-        (network, address): (NetworkId, IpAddr),
-    ) -> Vec<TaskId> {
-        let holders = self.indexes.allocated.in_range(network, (address, address));
+    pub(crate) fn tasks_with_address(&self, network: NetworkId, address: IpAddr) -> Vec<TaskId> {
+        let holders = self.indexes.allocated.in_range(network, address, address);
         let task = |(_, holder)| match holder {
             AddressHolder::Task(id) => Some(id),
             AddressHolder::Service(_) => None,
@@ -218,10 +238,8 @@ impl State {
     /// Fails if a fixed address is not assignable, or if another service requests the same one.
     pub(crate) fn check_fixed_addresses(&self, service: &Service) -> Allocated<()> {
         for (network, address) in fixed_addresses(&service.spec.task) {
-            if self.allocation(network).is_none() {
-                continue;
-            }
             self.check_usable(network, address)?;
+
             let mut others = self.active_services().filter(|it| it.id != service.id);
             let is_same = |it: (NetworkId, IpAddr)| it == (network, address);
             if let Some(other) = others.find(|it| fixed_addresses(&it.spec.task).any(is_same)) {

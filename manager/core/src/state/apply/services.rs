@@ -4,7 +4,7 @@ use crate::state::change::{Conflict, Event, Outcome};
 use crate::state::{REPLICAS_MAX, State};
 use crate::state::{autoscaling, image_updates, schedule};
 use common::service::update::{Update, UpdateFailure, UpdateState};
-use common::service::{Mode, PreviousVersion, Service, ServicePhase, ServiceSpec};
+use common::service::{PreviousVersion, Service, ServicePhase, ServiceSpec};
 use common::{ServiceId, Stamp, Version};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,6 +23,7 @@ impl State {
                 name: spec.name.clone(),
             });
         }
+
         let spec = self.prepare_spec(spec)?;
         let mut service = Service::new(id, spec, self.version(), self.clock());
         self.allocate_endpoint(&mut service)?;
@@ -34,11 +35,7 @@ impl State {
     /// Attaches the spec to the ingress network if necessary. Fails if a config or network was
     /// removed after the request was checked.
     fn prepare_spec(&mut self, spec: &ServiceSpec) -> Result<ServiceSpec, Conflict> {
-        let count = match spec.mode {
-            Mode::Replicated { replicas } => replicas,
-            Mode::ReplicatedJob { completions, .. } => completions,
-            Mode::Global | Mode::GlobalJob => 0,
-        };
+        let count = spec.mode.slot_count();
         if count > REPLICAS_MAX {
             return Err(Conflict::Other(format!("{count} replicas are too many")));
         }
@@ -49,6 +46,7 @@ impl State {
         Ok(spec)
     }
 
+    /// Returns a copy to change. With `base`, it fails if the service has another version by now.
     pub(crate) fn active_service(
         &self,
         id: ServiceId,
@@ -76,7 +74,9 @@ impl State {
         }
 
         let spec = self.prepare_spec(spec)?;
-        let (base, stamp) = (base_of_update(&service), self.clock());
+        let base = base_of_update(&service);
+        let stamp = self.clock();
+
         // A job is not updated slot by slot: it starts again with the new spec.
         let is_job = spec.mode.is_job();
         let state = if is_job {
@@ -91,6 +91,7 @@ impl State {
             base,
             trouble: None,
         };
+
         let has_failed = service
             .update
             .as_ref()
@@ -104,47 +105,46 @@ impl State {
     pub(super) fn roll_back_service(
         &mut self,
         id: ServiceId,
-        (from, to): (u32, u32),
+        from: u32,
+        to: u32,
         trouble: Option<UpdateFailure>,
     ) -> Outcome {
         let service = self.active_service(id, None)?;
         if service.number != from {
             return Err(Conflict::Outdated);
         }
-        let previous = service
-            .history
-            .iter()
-            .find(|it| it.number == to)
-            .ok_or_else(|| {
-                Conflict::Other(format!(
-                    "version {to} of the service's specification is no longer stored"
-                ))
-            })?;
+        let Some(previous) = service.history.iter().find(|it| it.number == to) else {
+            return Err(Conflict::Other(format!(
+                "version {to} of the service's specification is no longer stored"
+            )));
+        };
+
         let spec = self.prepare_spec(&previous.spec)?;
         let spec = ServiceSpec {
             mode: service.spec.mode,
             ..spec
         };
+
         let is_job = spec.mode.is_job();
         let state = if is_job {
             UpdateState::RolledBack
         } else {
             UpdateState::RollingBack
         };
-        let (started, since) = (self.clock(), self.clock());
         let update = Update {
             state,
-            started,
-            since,
+            started: self.clock(),
+            since: self.clock(),
             base: None,
             trouble,
         };
+
         let is_incomplete = |it: &Update| it.state.is_paused() || it.state == UpdateState::Updating;
         let has_failed = service.update.as_ref().is_some_and(is_incomplete);
         self.replace_spec(service, spec, update, has_failed)
     }
 
-    /// `has_failed`: whether the update to the current spec has failed.
+    /// Makes `spec` the current spec. `has_failed` says whether the update to the old one failed.
     fn replace_spec(
         &mut self,
         mut service: Service,
@@ -152,39 +152,18 @@ impl State {
         update: Update,
         has_failed: bool,
     ) -> Outcome {
-        let is_scaled_only = ServiceSpec {
-            mode: spec.mode,
-            ..service.spec.clone()
-        } == spec;
+        let is_scaled_only = service.spec.equals_except_mode(&spec);
         let is_new_template = service.spec.task != spec.task;
+
         let old = std::mem::replace(&mut service.spec, spec);
         schedule::adapt_to_spec(&mut service, &old);
         autoscaling::adapt_to_spec(&mut service, &old);
         image_updates::adapt_to_spec(&mut service, &old);
-        let (version, stamp) = (self.version(), self.clock());
+
+        let version = self.version();
+        let stamp = self.clock();
         if !is_scaled_only {
-            let Service {
-                number,
-                template,
-                renewed: since,
-                ..
-            } = service;
-            let spec = Arc::new(old);
-            let of_same_update = service
-                .history
-                .iter_mut()
-                .filter(|it| it.template == template);
-            of_same_update.for_each(|it| it.has_failed |= has_failed);
-            let author = std::mem::take(&mut service.author);
-            let previous = PreviousVersion {
-                number,
-                template,
-                since,
-                spec,
-                has_failed,
-                author,
-            };
-            service.history.push(previous);
+            add_to_history(&mut service, old, has_failed);
             service.number += 1;
             service.renewed = stamp;
         }
@@ -196,7 +175,9 @@ impl State {
             service.template = version;
         }
         self.trim_history(&mut service);
-        (service.version, service.updated) = (version, stamp);
+
+        service.version = version;
+        service.updated = stamp;
         self.allocate_endpoint(&mut service)?;
         let id = service.id;
         self.replace_service(service);
@@ -211,10 +192,12 @@ impl State {
         if surplus == 0 {
             return;
         }
+
         let mut used: BTreeSet<Version> = self.tasks_of(service.id).map(|it| it.template).collect();
         used.remove(&service.template);
         let last = service.history.split_off(surplus);
         used.retain(|template| last.iter().all(|it| it.template != *template));
+
         let older = std::mem::take(&mut service.history).into_iter().rev();
         let mut kept: Vec<PreviousVersion> = older.filter(|it| used.remove(&it.template)).collect();
         kept.reverse();
@@ -225,17 +208,23 @@ impl State {
     /// Sets the update state decided by the planner. Refused if a newer update has replaced it.
     pub(super) fn set_update_state(
         &mut self,
-        (id, number): (ServiceId, u32),
+        id: ServiceId,
+        number: u32,
         state: UpdateState,
         trouble: Option<&UpdateFailure>,
     ) -> Outcome {
         let mut service = self.active_service(id, None)?;
-        let update = service.update.as_mut().filter(|_| service.number == number);
-        let update = update.ok_or(Conflict::Outdated)?;
-        (update.state, update.since) = (state, self.clock());
+        if service.number != number {
+            return Err(Conflict::Outdated);
+        }
+        let update = service.update.as_mut().ok_or(Conflict::Outdated)?;
+
+        update.state = state;
+        update.since = self.clock();
         if trouble.is_some() {
             update.trouble = trouble.cloned();
         }
+
         if state == UpdateState::Completed && service.is_updated_automatically() {
             self.notify_of_image_update(&service);
         }
@@ -245,10 +234,14 @@ impl State {
 
     pub(super) fn remove_service(&mut self, id: ServiceId, base: Version) -> Outcome {
         let mut service = self.active_service(id, Some(base))?;
-        (service.phase, service.updated) = (ServicePhase::Removing, self.clock());
+        service.phase = ServicePhase::Removing;
+        service.updated = self.clock();
         let stack = service.spec.stack.clone();
         self.put_service(Arc::new(service));
-        stack.iter().for_each(|it| self.forget_removed_stack(it));
+
+        if let Some(stack) = stack {
+            self.forget_removed_stack(&stack);
+        }
         Ok(Event::ServiceChanged(id))
     }
 
@@ -262,12 +255,32 @@ impl State {
         if self.tasks_of(id).next().is_some() {
             return Err(Conflict::Other("the service still has tasks".to_owned()));
         }
+
         let service = Arc::clone(service);
         self.unindex_addresses(id);
         self.tables.services.remove(&id);
         self.record_dropped_service(&service.spec);
         Ok(Event::ServiceChanged(id))
     }
+}
+
+/// Keeps the spec that the service has had until now, under the service's current number.
+fn add_to_history(service: &mut Service, old: ServiceSpec, has_failed: bool) {
+    // Specs with the same task template belong to the same update, and fail together.
+    for previous in &mut service.history {
+        if previous.template == service.template {
+            previous.has_failed |= has_failed;
+        }
+    }
+
+    service.history.push(PreviousVersion {
+        number: service.number,
+        template: service.template,
+        since: service.renewed,
+        spec: Arc::new(old),
+        has_failed,
+        author: std::mem::take(&mut service.author),
+    });
 }
 
 /// Resumes a paused update when the user updates the service again, as in Docker. Earlier failures
