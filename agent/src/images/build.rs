@@ -50,7 +50,7 @@ impl Images {
             Box::pin(self.get_base_images(&mut options, &output)).await?;
             // An engine may reject the build before it has read the whole context.
             let image = tokio::select! {
-                built = self.docker.build(&options, context, output) => built?,
+                built = self.docker.build(&options, context, output) => built.map_err(|error| error.to_string())?,
                 _ = async { tokio::join!(receive(from_manager, pieces), out_of_memory()) } => {
                     return Err(OUT_OF_MEMORY.to_owned());
                 }

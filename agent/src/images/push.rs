@@ -25,7 +25,7 @@ impl Images {
             receive(from_manager, pieces)
         );
         // The engine's error is only a consequence if the archive is incomplete.
-        match received.and(loaded) {
+        match received.and(loaded.map_err(|error| error.to_string())) {
             Ok(images) => {
                 self.record_builds(&images).await;
                 frame::Of::LoadedImages(v1::LoadedImages { images })

@@ -184,7 +184,12 @@ impl Images {
                 next_report: Instant::now(),
             },
         };
-        let mut loading = Box::pin(self.docker.load_image(archive));
+        let mut loading = Box::pin(async {
+            self.docker
+                .load_image(archive)
+                .await
+                .map_err(|error| error.to_string())
+        });
         let mut receiving = Box::pin(self.receive(sources, arrival));
         let (loaded, received) = tokio::select! {
             loaded = &mut loading => (loaded, receiving.await),

@@ -61,6 +61,7 @@ impl Images {
             self.docker
                 .registry_digest(&image, login.map_err(|error| error.to_string())?)
                 .await
+                .map_err(|error| error.to_string())
         };
         asked
             .await

@@ -53,7 +53,10 @@ where
         self.scope
             .spawn_until_cancelled("login check", OnFailure::Log, async move {
                 let checked = match docker {
-                    Some(docker) => docker.check_login(request).await,
+                    Some(docker) => docker
+                        .check_login(request)
+                        .await
+                        .map_err(|error| error.to_string()),
                     None => Ok(()),
                 };
                 drop(reply.send(checked.map(|()| v1::Empty {}).map_err(NodeError::Refused)));

@@ -1,7 +1,7 @@
 //! Ends what a client has left behind when it disconnects. Each resource has a file on a tmpfs, so
 //! the next agent finishes the work of a killed one.
 
-use crate::engine::docker::{Docker, Process};
+use crate::engine::docker::{AccessError, Docker, Process};
 use agent_core::container::ContainerId;
 use nix::sys::signal::Signal;
 use runtime::supervisor::{OnFailure, Scope};
@@ -42,7 +42,7 @@ impl Resource {
         }
     }
 
-    async fn end(&self, docker: &Docker) -> Result<(), String> {
+    async fn end(&self, docker: &Docker) -> Result<(), AccessError> {
         match self {
             Resource::Helper(name) => docker.remove_helper(name).await,
             Resource::Process(main @ Process::Main(_)) => {

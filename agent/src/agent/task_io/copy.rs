@@ -23,7 +23,10 @@ impl TaskIo {
     ) -> Outcome {
         let helper = ContainerId(format!("skep-cp-{:016x}", runtime::clock::seed()));
         let _in_use = self.cleanup.register(Resource::Helper(helper.clone()))?;
-        self.docker.create_helper(&helper, volume).await?;
+        self.docker
+            .create_helper(&helper, volume)
+            .await
+            .map_err(|error| error.to_string())?;
         let inside = |path: &str| match path.trim_start_matches('/') {
             // The contents, because the directory's name is not the user's.
             "" => format!("{VOLUME_PATH}/."),
@@ -44,10 +47,17 @@ impl TaskIo {
         path: &str,
         output: Output<'_>,
     ) -> Outcome {
-        let mut archive = Box::pin(self.docker.download(id, path).await?);
+        let mut archive = Box::pin(
+            self.docker
+                .download(id, path)
+                .await
+                .map_err(|error| error.to_string())?,
+        );
         output.started().await?;
         while let Some(piece) = archive.next().await {
-            output.data(&piece?).await?;
+            output
+                .data(&piece.map_err(|error| error.to_string())?)
+                .await?;
         }
         Ok(())
     }
@@ -59,7 +69,11 @@ impl TaskIo {
         mut input: Input<'_>,
         output: Output<'_>,
     ) -> Outcome {
-        let is_directory = self.docker.is_directory(id, path).await?;
+        let is_directory = self
+            .docker
+            .is_directory(id, path)
+            .await
+            .map_err(|error| error.to_string())?;
         let parent = Path::new(path)
             .parent()
             .and_then(Path::to_str)
@@ -81,6 +95,7 @@ impl TaskIo {
         let upload = self
             .docker
             .upload(id, directory, ReceiverStream::new(archive));
+        let upload = async { upload.await.map_err(|error| error.to_string()) };
         tokio::try_join!(receive, upload).map(drop)
     }
 }

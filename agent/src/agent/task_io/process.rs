@@ -25,9 +25,17 @@ impl TaskIo {
         input: Input<'_>,
         output: Output<'_>,
     ) -> Outcome<i32> {
-        let process = self.docker.create_exec(id, exec).await?;
+        let process = self
+            .docker
+            .create_exec(id, exec)
+            .await
+            .map_err(|error| error.to_string())?;
         let in_use = self.cleanup.register(Resource::Process(process.clone()))?;
-        let attached = self.docker.attach(&process).await?;
+        let attached = self
+            .docker
+            .attach(&process)
+            .await
+            .map_err(|error| error.to_string())?;
         // As with Docker, a command that exits by itself may leave processes in the background.
         self.relay(&process, attached, input, output)
             .await
@@ -41,7 +49,11 @@ impl TaskIo {
         output: Output<'_>,
     ) -> Outcome<i32> {
         let process = Process::Main(id);
-        let attached = self.docker.attach(&process).await?;
+        let attached = self
+            .docker
+            .attach(&process)
+            .await
+            .map_err(|error| error.to_string())?;
         // This lets the container start.
         let _in_use = self.cleanup.register(Resource::Process(process.clone()))?;
         self.relay(&process, attached, input, output).await
@@ -57,9 +69,17 @@ impl TaskIo {
         output.started().await?;
         let until_exit = async {
             while let Some(frame) = attached.output.next().await {
-                output.send(frame?).await?;
+                output
+                    .send(frame.map_err(|error| error.to_string())?)
+                    .await?;
             }
-            Ok(i32::try_from(self.docker.exit_code(process).await?).unwrap_or(i32::MAX))
+            Ok(i32::try_from(
+                self.docker
+                    .exit_code(process)
+                    .await
+                    .map_err(|error| error.to_string())?,
+            )
+            .unwrap_or(i32::MAX))
         };
         tokio::select! {
             code = until_exit => code,
@@ -81,7 +101,10 @@ impl TaskIo {
                 Of::Resize(size) => self.resize(process, size).await,
                 Of::Signal(number) => {
                     let signal = Signal::try_from(number).map_err(|_| "unknown signal")?;
-                    self.docker.signal(process, signal).await?;
+                    self.docker
+                        .signal(process, signal)
+                        .await
+                        .map_err(|error| error.to_string())?;
                 }
                 Of::Request(_)
                 | Of::Started(_)
@@ -93,9 +116,10 @@ impl TaskIo {
     }
 
     async fn resize(&self, process: &Process, TerminalSize { rows, columns }: TerminalSize) {
-        let size = [rows, columns].map(|it| u16::try_from(it).unwrap_or(u16::MAX));
+        let rows = u16::try_from(rows).unwrap_or(u16::MAX);
+        let columns = u16::try_from(columns).unwrap_or(u16::MAX);
         for _ in 0..RESIZE_ATTEMPTS {
-            if self.docker.resize(process, size).await.is_ok() {
+            if self.docker.resize(process, rows, columns).await.is_ok() {
                 return;
             }
             tokio::time::sleep(RESIZE_RETRY).await;

@@ -122,7 +122,7 @@ fn missing_bind_source(message: &str) -> Option<String> {
 
 /// Why a registry does not provide an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum RegistryError {
+pub(crate) enum RegistryError {
     Denied,
     NotFound,
     RateLimited,

@@ -1,7 +1,6 @@
 //! Copies files from and to containers and volumes, as tar archives.
 
-use super::processes::message;
-use super::{Docker, allow_missing};
+use super::{AccessError, Docker, allow_missing};
 use agent_core::container::ContainerId;
 use bollard::errors::Error;
 use bollard::models::{ContainerCreateBody, HostConfig};
@@ -16,25 +15,24 @@ use std::io;
 
 /// Where a helper container has its volume.
 pub(crate) const VOLUME_PATH: &str = "/volume";
-/// In Go's file modes.
+/// The bit that marks a directory in Go's file modes.
 const MODE_DIRECTORY: u32 = 1 << 31;
 
 impl Docker {
-    /// The engine copies files only from and to containers. This one has any image, and is never
-    /// started.
+    /// Creates a helper container that mounts the volume, because the engine copies files only from
+    /// and to containers. It has any image, and is never started.
     pub(crate) async fn create_helper(
         &self,
         name: &ContainerId,
         volume: &str,
-    ) -> Result<(), String> {
-        let client = self.client_for_user().await?;
-        client.inspect_volume(volume).await.map_err(message)?;
-        let images = client
-            .list_images(None::<ListImagesOptions>)
-            .await
-            .map_err(message)?;
-        let image = images.into_iter().min_by_key(|it| it.size);
-        let image = image.ok_or("the node needs at least one image to access a volume")?;
+    ) -> Result<(), AccessError> {
+        let client = self.client().await?;
+        client.inspect_volume(volume).await?;
+
+        let images = client.list_images(None::<ListImagesOptions>).await?;
+        let smallest = images.into_iter().min_by_key(|it| it.size);
+        let image = smallest.ok_or(AccessError::NoImage)?;
+
         let binds = Some(vec![format!("{volume}:{VOLUME_PATH}:nocopy")]);
         let body = ContainerCreateBody {
             image: Some(image.id),
@@ -47,33 +45,35 @@ impl Docker {
             ..ContainerCreateBody::default()
         };
         let options = CreateContainerOptionsBuilder::new().name(&name.0).build();
-        client
-            .create_container(Some(options), body)
-            .await
-            .map(drop)
-            .map_err(message)
+        client.create_container(Some(options), body).await?;
+        Ok(())
     }
 
-    pub(crate) async fn remove_helper(&self, name: &ContainerId) -> Result<(), String> {
+    pub(crate) async fn remove_helper(&self, name: &ContainerId) -> Result<(), AccessError> {
         let options = RemoveContainerOptionsBuilder::new().v(true).build();
-        let client = self.client_for_user().await?;
-        allow_missing(client.remove_container(&name.0, Some(options)).await).map_err(message)
+        let client = self.client().await?;
+        let removed = client.remove_container(&name.0, Some(options)).await;
+        Ok(allow_missing(removed)?)
     }
 
-    /// Follows a symbolic link. False if the path does not exist.
-    pub(crate) async fn is_directory(&self, id: &ContainerId, path: &str) -> Result<bool, String> {
+    /// Follows a symbolic link. Returns false if the path does not exist.
+    pub(crate) async fn is_directory(
+        &self,
+        id: &ContainerId,
+        path: &str,
+    ) -> Result<bool, AccessError> {
         let options = ContainerArchiveInfoOptionsBuilder::new()
             .path(&format!("{path}/."))
             .build();
-        match self
-            .client_for_user()
-            .await?
+        let client = self.client().await?;
+
+        match client
             .get_container_archive_info(&id.0, Some(options))
             .await
         {
             Ok(found) => Ok(found.file_mode & MODE_DIRECTORY != 0),
             Err(Error::DockerResponseServerError { .. }) => Ok(false),
-            Err(error) => Err(message(error)),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -81,15 +81,14 @@ impl Docker {
         &self,
         id: &ContainerId,
         path: &str,
-    ) -> Result<impl Stream<Item = Result<Bytes, String>> + use<>, String> {
+    ) -> Result<impl Stream<Item = Result<Bytes, AccessError>> + use<>, AccessError> {
         let options = DownloadFromContainerOptionsBuilder::new()
             .path(path)
             .build();
-        let archive = self
-            .client_for_user()
-            .await?
-            .download_from_container(&id.0, Some(options));
-        Ok(archive.map_err(missing_or_message))
+        let client = self.client().await?;
+
+        let archive = client.download_from_container(&id.0, Some(options));
+        Ok(archive.map_err(file_error))
     }
 
     pub(crate) async fn upload(
@@ -97,26 +96,27 @@ impl Docker {
         id: &ContainerId,
         directory: &str,
         archive: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
-    ) -> Result<(), String> {
-        let options = UploadToContainerOptionsBuilder::new().path(directory);
-        let options = options.no_overwrite_dir_non_dir("true").build();
-        let (client, archive) = (
-            self.client_for_user().await?,
-            bollard::body_try_stream(archive),
-        );
+    ) -> Result<(), AccessError> {
+        let options = UploadToContainerOptionsBuilder::new()
+            .path(directory)
+            .no_overwrite_dir_non_dir("true")
+            .build();
+        let client = self.client().await?;
+
+        let body = bollard::body_try_stream(archive);
         client
-            .upload_to_container(&id.0, Some(options), archive)
+            .upload_to_container(&id.0, Some(options), body)
             .await
-            .map_err(missing_or_message)
+            .map_err(file_error)
     }
 }
 
-/// The engine's message would name the container by its ID.
-fn missing_or_message(error: Error) -> String {
+/// Replaces the engine's message for a missing file, which would name the container by its ID.
+fn file_error(error: Error) -> AccessError {
     match error {
         Error::DockerResponseServerError {
             status_code: 404, ..
-        } => "no such file or directory".to_owned(),
-        error => message(error),
+        } => AccessError::NoSuchFile,
+        error => error.into(),
     }
 }

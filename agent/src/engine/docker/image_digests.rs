@@ -7,92 +7,101 @@
 use super::Docker;
 use super::error::pull_failure;
 use super::login::credentials;
-use crate::engine::EngineResult;
+use crate::engine::{EngineError, EngineResult};
 use agent_core::container::OperationFailure;
 use bollard::errors::Error;
 use bollard::models::ImageInspect;
 use bollard::query_parameters::TagImageOptionsBuilder;
-use common::image::registry::RegistryCredentials;
+use common::image::registry::{Registry, RegistryCredentials};
 use common::image::{ImageRef, NodeImage};
 use std::time::Duration;
 
 const REGISTRY_LIMIT: Duration = Duration::from_secs(5);
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DigestError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error("cannot reach {0}: no answer in time")]
+    Timeout(Registry),
+    #[error("{0}")]
+    Lookup(OperationFailure),
+}
+
 impl Docker {
-    /// Asks the registry for the digest of an image. Returns why that has failed, or an empty text
-    /// if no registry has the image.
+    /// Asks the registry for the digest of an image. Returns an empty text if no registry has the
+    /// image.
     pub(crate) async fn registry_digest(
         &self,
         image: &ImageRef,
         login: Option<RegistryCredentials>,
-    ) -> Result<String, String> {
+    ) -> Result<String, DigestError> {
         let registry = image.registry();
-        let client = self.client().await.map_err(|error| error.to_string())?;
+        let client = self.client().await?;
         let login = login.map(|it| credentials(&registry, &it));
+
         let asked = Box::pin(client.inspect_registry_image(image.full(), login));
-        let found = tokio::time::timeout(REGISTRY_LIMIT, asked).await;
-        let found = found.map_err(|_| format!("cannot reach {registry}: no answer in time"))?;
+        let Ok(found) = tokio::time::timeout(REGISTRY_LIMIT, asked).await else {
+            return Err(DigestError::Timeout(registry));
+        };
+
+        // For other images, the same answer may mean that they need a login.
+        let may_be_missing = image.has_official_name() || image.digest().is_some();
         match found.map_err(|error| pull_failure(&registry, &error)) {
             Ok(found) => Ok(found.descriptor.digest.unwrap_or_default()),
-            // Other images may need a login.
-            Err(OperationFailure::NoSuchImage { .. }) if image.has_official_name() => {
-                Ok(String::new())
-            }
-            Err(OperationFailure::NoSuchImage { .. }) if image.digest().is_some() => {
-                Ok(String::new())
-            }
-            Err(failure) => Err(failure.to_string()),
+            Err(OperationFailure::NoSuchImage { .. }) if may_be_missing => Ok(String::new()),
+            Err(failure) => Err(DigestError::Lookup(failure)),
         }
     }
 
-    /// The name with which the engine creates a container. `None`: it does not have the image.
-    /// Adds the tags that a version lacks.
+    /// Returns the name with which the engine creates a container, or `None` if it does not have
+    /// the image. Adds the tags that a version lacks.
     pub(crate) async fn local_name(&self, image: &ImageRef) -> EngineResult<Option<String>> {
         let given = image.as_given().to_owned();
         let Some(tag) = image.digest_tag() else {
             return Ok(Some(given));
         };
+
         let client = self.client().await?;
         if self.lacks_digest_tag(image).await? {
             // Docker Engine 26 does not list a pulled image whose layer files it lacks.
-            let pulled = self
-                .quickly(inspect(&client, image.full()))
-                .await?
-                .and_then(|it| it.id);
-            let Some(id) = self.local_id(image.full()).await?.or(pulled) else {
+            let pulled = self.quickly(inspect(&client, image.full())).await?;
+            let pulled_id = pulled.and_then(|it| it.id);
+            let Some(id) = self.local_id(image.full()).await?.or(pulled_id) else {
                 return Ok(None);
             };
             self.quickly(Box::pin(add_tags(&client, &id, image)))
                 .await?;
         }
+
         // `docker ps` shows this name without the digest.
         let is_pulled = self.quickly(inspect(&client, &given)).await?.is_some();
-        Ok(Some(if is_pulled {
-            given
+        if is_pulled {
+            Ok(Some(given))
         } else {
-            tag.full().to_owned()
-        }))
+            Ok(Some(tag.full().to_owned()))
+        }
     }
 
     pub(crate) async fn lacks_digest_tag(&self, image: &ImageRef) -> EngineResult<bool> {
         let Some(tag) = image.digest_tag() else {
             return Ok(false);
         };
-        Ok(self
-            .quickly(inspect(&self.client().await?, tag.full()))
-            .await?
-            .is_none())
+
+        let client = self.client().await?;
+        let tagged = self.quickly(inspect(&client, tag.full())).await?;
+        Ok(tagged.is_none())
     }
 
-    /// The engine's ID for a reference with a digest, in full form. Other names stay the same.
+    /// Returns the engine's ID for a reference with a digest, in full form. Returns other names as
+    /// they are.
     pub(super) async fn local_id(&self, name: &str) -> EngineResult<Option<String>> {
-        match name
-            .parse::<ImageRef>()
-            .ok()
-            .filter(|it| it.digest().is_some())
-        {
-            Some(image) => Ok(self.find_image(&image).await?.map(|(id, _)| id)),
-            None => Ok(Some(name.to_owned())),
+        match name.parse::<ImageRef>() {
+            Ok(image) if image.digest().is_some() => {
+                let found = self.find_image(&image).await?;
+                Ok(found.map(|(id, _)| id))
+            }
+            Ok(_) | Err(_) => Ok(Some(name.to_owned())),
         }
     }
 
@@ -102,6 +111,7 @@ impl Docker {
         let Some((id, image)) = self.find_image(name).await? else {
             return Ok(None);
         };
+
         let client = self.client().await?;
         let own_tag = name
             .with_digest(&image.version)
@@ -109,12 +119,13 @@ impl Docker {
         for tag in name.without_digest().iter().chain(&own_tag) {
             self.quickly(add_tag(&client, &id, tag)).await?;
         }
+
         self.inspected_images.lock().await.remove(&id);
         Ok(Some(image))
     }
 }
 
-/// `None`: the image does not exist.
+/// Returns `None` if the image does not exist.
 pub(super) async fn inspect(
     client: &bollard::Docker,
     name: &str,
@@ -139,22 +150,25 @@ pub(super) async fn add_tags(
     id: &str,
     image: &ImageRef,
 ) -> Result<(), Error> {
-    let name = image.without_digest();
-    if let Some(tag) = image.digest_tag() {
-        add_tag(client, id, &tag).await?;
-        if let Some(name) = &name
-            && let Some(tagged) = inspect(client, name.full()).await?
-            && inspect(client, id)
-                .await?
-                .is_none_or(|it| it.created <= tagged.created)
-        {
+    let digest_tag = image.digest_tag();
+    if let Some(tag) = &digest_tag {
+        add_tag(client, id, tag).await?;
+    }
+
+    let Some(name) = image.without_digest() else {
+        return Ok(());
+    };
+    if digest_tag.is_some()
+        && let Some(tagged) = inspect(client, name.full()).await?
+    {
+        let this = inspect(client, id).await?;
+        let is_newer = this.is_some_and(|it| it.created > tagged.created);
+        if !is_newer {
             return Ok(());
         }
     }
-    match name {
-        Some(name) => add_tag(client, id, &name).await,
-        None => Ok(()),
-    }
+
+    add_tag(client, id, &name).await
 }
 
 async fn add_tag(client: &bollard::Docker, id: &str, name: &ImageRef) -> Result<(), Error> {

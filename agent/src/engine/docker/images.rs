@@ -3,7 +3,7 @@
 use super::image_digests::{add_tags, inspect};
 use super::image_version::version;
 use super::{Docker, allow_missing};
-use crate::engine::EngineResult;
+use crate::engine::{EngineError, EngineResult};
 use archive::Digest;
 use bollard::errors::Error;
 use bollard::models::SystemInfo;
@@ -18,8 +18,21 @@ use tokio_stream::{Stream, StreamExt as _};
 
 const CONTAINERD_STORE: &str = "io.containerd.snapshotter.v1";
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LoadError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error("{0}")]
+    Request(Box<Error>),
+    /// The engine has reported that it cannot read or unpack the archive.
+    #[error("{message}")]
+    Rejected { message: String },
+    #[error("the engine has loaded no image")]
+    NoImage,
+}
+
 impl Docker {
-    /// `name`: a reference in full form or an ID.
+    /// Describes an image. `name` is a reference in full form or an ID.
     pub(crate) async fn stored_image(&self, name: &str) -> EngineResult<Option<v1::StoredImage>> {
         let Some(name) = Box::pin(self.local_id(name)).await? else {
             return Ok(None);
@@ -28,12 +41,13 @@ impl Docker {
         self.quickly(Box::pin(describe(&client, &name))).await
     }
 
-    /// The layers of each image, the base layer first.
+    /// Returns the layers of each image, the base layer first.
     pub(crate) async fn stored_layers(&self) -> EngineResult<Vec<Vec<Digest>>> {
         let client = self.client().await?;
         let images = self
             .quickly(client.list_images(None::<ListImagesOptions>))
             .await?;
+
         let mut stored = Vec::new();
         for image in images {
             // An image may have been removed since.
@@ -51,12 +65,10 @@ impl Docker {
         let client = self.client().await?;
         let exported = client.export_image(id);
         tokio::pin!(exported);
+
         while let Some(piece) = exported.next().await {
-            if pieces
-                .send(piece.map_err(|error| self.error(error))?)
-                .await
-                .is_err()
-            {
+            let piece = piece.map_err(|error| self.error(error))?;
+            if pieces.send(piece).await.is_err() {
                 break;
             }
         }
@@ -67,8 +79,8 @@ impl Docker {
     pub(crate) async fn load_image(
         &self,
         archive: mpsc::Receiver<Bytes>,
-    ) -> Result<String, String> {
-        let client = self.client().await.map_err(|error| error.to_string())?;
+    ) -> Result<String, LoadError> {
+        let client = self.client().await?;
         let mut loaded = load(&client, ReceiverStream::new(archive).map(Ok)).await?;
         Ok(loaded.swap_remove(0))
     }
@@ -88,8 +100,10 @@ impl Docker {
                 return Ok(false);
             }
         }
+
         let named = Box::pin(add_tags(&client, id, image)).await;
-        named.map(|()| true).map_err(|error| self.error(error))
+        named.map_err(|error| self.error(error))?;
+        Ok(true)
     }
 
     /// Loads an archive in the format of `docker save`. Returns the names of its images, or the IDs
@@ -97,8 +111,8 @@ impl Docker {
     pub(crate) async fn load_archive(
         &self,
         archive: mpsc::Receiver<io::Result<Bytes>>,
-    ) -> Result<Vec<String>, String> {
-        let client = self.client().await.map_err(|error| error.to_string())?;
+    ) -> Result<Vec<String>, LoadError> {
+        let client = self.client().await?;
         load(&client, ReceiverStream::new(archive)).await
     }
 }
@@ -115,6 +129,7 @@ async fn describe(client: &bollard::Docker, name: &str) -> Result<Option<v1::Sto
     let Some(image) = inspect(client, name).await? else {
         return Ok(None);
     };
+
     let info = client.info().await?;
     // Without the sizes, only the check for free space is less exact.
     let history = client.image_history(name).await.unwrap_or_default();
@@ -122,6 +137,7 @@ async fn describe(client: &bollard::Docker, name: &str) -> Result<Option<v1::Sto
         .iter()
         .rev()
         .filter_map(|it| u64::try_from(it.size).ok());
+
     Ok(Some(v1::StoredImage {
         id: image.id.unwrap_or_default(),
         layers: image.root_fs.and_then(|it| it.layers).unwrap_or_default(),
@@ -140,36 +156,42 @@ async fn describe(client: &bollard::Docker, name: &str) -> Result<Option<v1::Sto
 async fn load(
     client: &bollard::Docker,
     archive: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, LoadError> {
     let options = ImportImageOptionsBuilder::new().quiet(true).build();
     let answers = client.import_image_stream(options, archive, None);
     tokio::pin!(answers);
-    let (mut loaded, mut failure) = (Vec::new(), None);
+
+    let mut loaded = Vec::new();
+    let mut failure = None;
     while let Some(answer) = answers.next().await {
         let text = match answer {
             Ok(answer) => answer.stream.unwrap_or_default(),
             Err(Error::DockerStreamError { error }) => {
-                failure = Some(error);
+                failure = Some(LoadError::Rejected { message: error });
                 continue;
             }
             Err(error) => {
-                failure = Some(error.to_string());
+                failure = Some(LoadError::Request(Box::new(error)));
                 break;
             }
         };
-        let answer = text.trim();
-        let name = answer.strip_prefix("Loaded image ID: ");
-        loaded.extend(
-            name.or(answer.strip_prefix("Loaded image: "))
-                .map(str::to_owned),
-        );
+
+        let line = text.trim();
+        let id = line.strip_prefix("Loaded image ID: ");
+        let name = line.strip_prefix("Loaded image: ");
+        if let Some(image) = id.or(name) {
+            loaded.push(image.to_owned());
+        }
         // With the containerd image store, this follows a reported success.
-        if text.contains("Error unpacking image") {
-            failure = Some(text.trim().to_owned());
+        if line.contains("Error unpacking image") {
+            failure = Some(LoadError::Rejected {
+                message: line.to_owned(),
+            });
         }
     }
+
     match failure {
-        None if loaded.is_empty() => Err("the engine has loaded no image".to_owned()),
+        None if loaded.is_empty() => Err(LoadError::NoImage),
         None => Ok(loaded),
         Some(failure) => {
             for image in &loaded {
@@ -180,7 +202,7 @@ async fn load(
     }
 }
 
-/// The engine may have had an equal image before, under a name.
+/// Removes an image unless it has a name. The engine may have had an equal image before.
 async fn remove_unnamed(client: &bollard::Docker, id: &str) {
     let Ok(image) = client.inspect_image(id).await else {
         return;

@@ -17,6 +17,7 @@ pub(super) fn credentials(registry: &Registry, login: &RegistryCredentials) -> D
     let password = Some(String::from_utf8_lossy(login.password.reveal()).into_owned());
     // With the containerd image store, the engine sends the credentials only to this registry.
     let serveraddress = Some(registry.server_address().to_owned());
+
     if login.user == IDENTITY_TOKEN_USER {
         return DockerCredentials {
             identitytoken: password,
@@ -24,6 +25,7 @@ pub(super) fn credentials(registry: &Registry, login: &RegistryCredentials) -> D
             ..Default::default()
         };
     }
+
     let username = Some(login.user.clone());
     DockerCredentials {
         username,
@@ -33,31 +35,58 @@ pub(super) fn credentials(registry: &Registry, login: &RegistryCredentials) -> D
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LoginError {
+    #[error(transparent)]
+    BadRegistry(#[from] BadRegistry),
+    #[error("cannot reach {0}: no answer in time")]
+    Timeout(Registry),
+    #[error("Docker Engine does not respond: {0}")]
+    EngineUnresponsive(io::Error),
+    #[error("wrong user name or password for {0}")]
+    WrongCredentials(Registry),
+    #[error("{}", kind.describe(registry, message))]
+    RegistryFailed {
+        registry: Registry,
+        kind: RegistryError,
+        message: String,
+    },
+    #[error("{registry} does not accept the login: {message}")]
+    Rejected { registry: Registry, message: String },
+}
+
 impl Docker {
-    /// Asks the registry whether the credentials are valid. Returns why the check has failed.
-    pub(crate) async fn check_login(&self, request: v1::CheckLoginRequest) -> Result<(), String> {
+    /// Asks the registry whether the credentials are valid.
+    pub(crate) async fn check_login(
+        &self,
+        request: v1::CheckLoginRequest,
+    ) -> Result<(), LoginError> {
         let v1::CheckLoginRequest {
             registry,
             user,
             password,
         } = request;
-        let registry: Registry = registry.parse().map_err(|it: BadRegistry| it.to_string())?;
+        let registry: Registry = registry.parse()?;
         let login = RegistryCredentials {
             user,
             password: Secret::new(password),
         };
         let body = serde_json::to_vec(&credentials(&registry, &login));
-        let body = body.map_err(|error| error.to_string())?;
-        let answer = tokio::time::timeout(CHECK_LIMIT, authenticate(self.socket(), &body)).await;
-        let answer = answer.map_err(|_| format!("cannot reach {registry}: no answer in time"))?;
-        let answer = answer.map_err(|error| format!("Docker Engine does not respond: {error}"))?;
+        let body = body.expect("credentials contain only strings");
+
+        let asked = authenticate(self.socket(), &body);
+        let Ok(answer) = tokio::time::timeout(CHECK_LIMIT, asked).await else {
+            return Err(LoginError::Timeout(registry));
+        };
+        let answer = answer.map_err(LoginError::EngineUnresponsive)?;
         read_answer(&registry, &answer)
     }
 }
 
-/// bollard does not support this request.
+/// Sends `POST /auth`, which bollard does not support, and returns the whole response.
 async fn authenticate(socket: &Path, body: &[u8]) -> io::Result<String> {
     let mut stream = UnixStream::connect(socket).await?;
+
     // With HTTP 1.0, the answer ends with the connection.
     let headers = format!(
         "Content-Type: application/json\r\nContent-Length: {}",
@@ -66,25 +95,33 @@ async fn authenticate(socket: &Path, body: &[u8]) -> io::Result<String> {
     let head = format!("POST /auth HTTP/1.0\r\nHost: docker\r\n{headers}\r\n\r\n");
     stream.write_all(head.as_bytes()).await?;
     stream.write_all(body).await?;
+
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await?;
     Ok(answer)
 }
 
-fn read_answer(registry: &Registry, answer: &str) -> Result<(), String> {
+fn read_answer(registry: &Registry, answer: &str) -> Result<(), LoginError> {
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((answer, ""));
     let status = head.split(' ').nth(1).unwrap_or_default();
     if status.starts_with('2') {
         return Ok(());
     }
+
     let message = serde_json::from_str(body).map(|it: ErrorResponse| it.message);
     let message = message.unwrap_or_else(|_| body.to_owned());
-    Err(match RegistryError::of(&message) {
-        Some(RegistryError::Denied) => format!("wrong user name or password for {registry}"),
-        _ if status == "401" => format!("wrong user name or password for {registry}"),
-        Some(kind) => kind.describe(registry, &message),
-        None => format!("{registry} does not accept the login: {message}"),
-    })
+
+    let registry = registry.clone();
+    match RegistryError::of(&message) {
+        Some(RegistryError::Denied) => Err(LoginError::WrongCredentials(registry)),
+        _ if status == "401" => Err(LoginError::WrongCredentials(registry)),
+        Some(kind) => Err(LoginError::RegistryFailed {
+            registry,
+            kind,
+            message,
+        }),
+        None => Err(LoginError::Rejected { registry, message }),
+    }
 }
 
 #[cfg(test)]
@@ -95,7 +132,7 @@ mod tests {
     fn answers() {
         let registry = "ghcr.io".parse().unwrap();
         let ok = "HTTP/1.0 200 OK\r\nApi-Version: 1.41\r\n\r\n{\"Status\":\"Login Succeeded\"}";
-        assert_eq!(read_answer(&registry, ok), Ok(()));
+        read_answer(&registry, ok).unwrap();
         for (status, message, expected) in [
             (
                 "401 Unauthorized",
@@ -119,7 +156,7 @@ mod tests {
             ),
         ] {
             let answer = format!("HTTP/1.0 {status}\r\n\r\n{{\"message\":\"{message}\"}}");
-            let error = read_answer(&registry, &answer).unwrap_err();
+            let error = read_answer(&registry, &answer).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
         }
     }

@@ -1,5 +1,6 @@
 //! The client of Docker Engine. Only this module uses bollard.
 
+mod access_error;
 mod anonymous_volumes;
 mod bridge_networks;
 mod build;
@@ -26,6 +27,7 @@ use crate::engine::{
     ContainerEngine, EngineError, EngineEvent, EngineResult, ExistingNetwork, LogLine, LogQuery,
     NetworkAttachments, OperationResult, Owner, PullProgress, within,
 };
+pub(crate) use access_error::AccessError;
 use agent_core::container::{ContainerId, ImageRequest, ListedContainer, OperationFailure};
 use agent_core::health::Health;
 use bollard::models::ContainerStateStatusEnum;

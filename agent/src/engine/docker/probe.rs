@@ -13,6 +13,11 @@ const OUTPUT_BYTES_MAX: usize = 4_096;
 const PAUSE_FIRST: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
+enum CheckResult {
+    Passed,
+    Failed { output: String },
+}
+
 /// Runs the container's health check like the engine. A failure of this run is not counted: the
 /// result has the engine's number of failures, and the output of this run.
 pub(super) async fn probe(client: &Docker, id: &str) -> Result<Health, Error> {
@@ -21,12 +26,16 @@ pub(super) async fn probe(client: &Docker, id: &str) -> Result<Health, Error> {
     let Health::Starting(mut startup) = found else {
         return Ok(found);
     };
-    let (Some(check), true) = (health_checks::check_of(&inspected), is_running(&inspected)) else {
+    if !is_running(&inspected) {
+        return Ok(Health::Starting(startup));
+    }
+    let Some(check) = health_checks::check_of(&inspected) else {
         return Ok(Health::Starting(startup));
     };
+
     match run(client, id, check).await? {
-        Ok(()) => Ok(Health::Healthy),
-        Err(output) => {
+        CheckResult::Passed => Ok(Health::Healthy),
+        CheckResult::Failed { output } => {
             startup.output = output;
             Ok(Health::Starting(startup))
         }
@@ -39,8 +48,8 @@ fn is_running(inspected: &ContainerInspectResponse) -> bool {
 }
 
 /// Also waits for a command that hangs: the API cannot kill it, and the next one would hang, too.
-/// The engine's own checks continue meanwhile. The inner error is the failure of the check.
-async fn run(client: &Docker, id: &str, check: Check) -> Result<Result<(), String>, Error> {
+/// The engine's own checks continue meanwhile.
+async fn run(client: &Docker, id: &str, check: Check) -> Result<CheckResult, Error> {
     let begin = Instant::now();
     let options = CreateExecOptions {
         cmd: Some(check.command),
@@ -49,24 +58,29 @@ async fn run(client: &Docker, id: &str, check: Check) -> Result<Result<(), Strin
         ..CreateExecOptions::default()
     };
     let exec = client.create_exec(id, options).await?;
+
     let output = match client.start_exec(&exec.id, None::<StartExecOptions>).await {
         Ok(StartExecResults::Attached { output, .. }) => collect(output).await?,
         Ok(StartExecResults::Detached) => String::new(),
         // For example, the image does not contain the command.
         Err(Error::DockerResponseServerError { message, .. }) => {
-            return Ok(Err(health_checks::failure_message(&message, None)));
+            let output = health_checks::failure_message(&message, None);
+            return Ok(CheckResult::Failed { output });
         }
         Err(error) => return Err(error),
     };
     let exit_code = exit_code(client, &exec.id).await?;
+
     if begin.elapsed() > check.timeout {
-        let message = format!("no answer within {} s", check.timeout.as_secs_f64());
-        return Ok(Err(message));
+        let output = format!("no answer within {} s", check.timeout.as_secs_f64());
+        return Ok(CheckResult::Failed { output });
     }
-    Ok(match exit_code {
-        Some(0) => Ok(()),
-        Some(_) | None => Err(health_checks::failure_message(&output, exit_code)),
-    })
+    if exit_code == Some(0) {
+        return Ok(CheckResult::Passed);
+    }
+
+    let output = health_checks::failure_message(&output, exit_code);
+    Ok(CheckResult::Failed { output })
 }
 
 /// Waits until the command has exited. Its output may end earlier: a moment before the engine has

@@ -1,15 +1,15 @@
 //! Processes in containers that a user is attached to.
 
 use super::error::shortened;
-use super::{Docker, health_checks, probe};
+use super::{AccessError, Docker, health_checks, probe};
 use agent_core::container::ContainerId;
-use bollard::container::{AttachContainerResults, LogOutput};
+use bollard::container::LogOutput;
 use bollard::errors::Error;
 use bollard::exec::{CreateExecOptions, ResizeExecOptions, StartExecOptions, StartExecResults};
 use bollard::query_parameters::{
     AttachContainerOptionsBuilder, KillContainerOptionsBuilder, ResizeContainerTTYOptions,
 };
-use futures_util::stream::{BoxStream, StreamExt as _};
+use futures_util::stream::{BoxStream, Stream, StreamExt as _, TryStreamExt as _};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getsid};
 use proto::v1::task_frame::Of;
@@ -19,7 +19,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader}
 use tokio::net::UnixStream;
 use tokio_util::io::ReaderStream;
 
-/// Docker cannot turn them off, and its default swallows Ctrl-P.
+/// Docker cannot turn detach keys off, and its default swallows Ctrl-P.
 const UNUSED_DETACH_KEYS: &str = "ctrl-^,ctrl-_,ctrl-^,ctrl-_";
 const READ_BYTES: usize = 64 << 10;
 
@@ -33,56 +33,104 @@ pub(crate) enum Process {
 
 /// The standard streams of a process.
 pub(crate) struct Attached {
-    pub(crate) output: BoxStream<'static, Result<Of, String>>,
+    pub(crate) output: BoxStream<'static, Result<Of, AccessError>>,
     pub(crate) input: Pin<Box<dyn AsyncWrite + Send>>,
 }
 
-/// The engine's own message, if it has sent one.
-pub(super) fn message(error: Error) -> String {
-    match error {
-        Error::DockerResponseServerError { message, .. } => shortened(&message),
-        error => format!("Docker Engine does not respond: {error}"),
+impl Attached {
+    /// Wraps streams whose output the engine has split into stdout and stderr.
+    fn multiplexed(
+        output: impl Stream<Item = Result<LogOutput, Error>> + Send + 'static,
+        input: Pin<Box<dyn AsyncWrite + Send>>,
+    ) -> Attached {
+        let output = output.map_ok(frame).map_err(AccessError::from).boxed();
+        Attached { output, input }
     }
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
-fn lost(error: io::Error) -> String {
-    format!("cannot attach to the container: {error}")
+fn frame(piece: LogOutput) -> Of {
+    match piece {
+        LogOutput::StdErr { message } => Of::StandardError(message.into()),
+        LogOutput::StdOut { message }
+        | LogOutput::Console { message }
+        | LogOutput::StdIn { message } => Of::Data(message.into()),
+    }
 }
 
-/// bollard would mistake raw output that begins with a control character for a frame.
+/// Attaches to a container with a terminal. This does not use bollard, which would mistake raw
+/// output that begins with a control character for a frame.
 async fn attach_terminal(socket: &Path, id: &ContainerId) -> io::Result<Attached> {
     let (output, mut input) = UnixStream::connect(socket).await?.into_split();
+
     let keys = UNUSED_DETACH_KEYS.replace('^', "%5E");
     let request = format!(
         "POST /containers/{id}/attach?stream=1&stdin=1&stdout=1&stderr=1&detachKeys={keys} \
          HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
     );
     input.write_all(request.as_bytes()).await?;
-    let (mut output, mut head) = (BufReader::new(output), String::new());
+
+    // The head of the response ends with an empty line.
+    let mut output = BufReader::new(output);
+    let mut head = String::new();
     while output.read_line(&mut head).await? > "\r\n".len() {}
     if !head.starts_with("HTTP/1.1 101") {
         return Err(io::Error::other(head.lines().next().unwrap_or_default()));
     }
-    let output = ReaderStream::with_capacity(output, READ_BYTES);
-    let output = output.map(|it| it.map(|data| Of::Data(data.into())).map_err(lost));
+
+    let output = ReaderStream::with_capacity(output, READ_BYTES)
+        .map_ok(|data| Of::Data(data.into()))
+        .map_err(AccessError::Attach);
     Ok(Attached {
         output: output.boxed(),
         input: Box::pin(input),
     })
 }
 
-impl Docker {
-    pub(super) async fn client_for_user(&self) -> Result<bollard::Docker, String> {
-        self.client().await.map_err(|error| error.to_string())
+async fn start_exec(client: &bollard::Docker, id: &str) -> Result<Attached, AccessError> {
+    // Without `tty`, the output of a terminal has frames too. bollard would mistake raw output that
+    // begins with a control character for a frame.
+    let options = StartExecOptions {
+        detach: false,
+        tty: false,
+        output_capacity: Some(READ_BYTES),
+    };
+
+    match client.start_exec(id, Some(options)).await? {
+        StartExecResults::Attached { output, input } => Ok(Attached::multiplexed(output, input)),
+        StartExecResults::Detached => unreachable!("the request does not detach"),
+    }
+}
+
+async fn attach_main(
+    client: &bollard::Docker,
+    socket: &Path,
+    id: &ContainerId,
+) -> Result<Attached, AccessError> {
+    let config = health_checks::inspect(client, &id.0).await?.config;
+    if config.is_some_and(|it| it.tty == Some(true)) {
+        return attach_terminal(socket, id)
+            .await
+            .map_err(AccessError::Attach);
     }
 
-    /// The process starts with [`Docker::attach`].
+    let options = AttachContainerOptionsBuilder::new()
+        .stream(true)
+        .stdin(true)
+        .stdout(true)
+        .stderr(true)
+        .detach_keys(UNUSED_DETACH_KEYS)
+        .build();
+    let attached = client.attach_container(&id.0, Some(options)).await?;
+    Ok(Attached::multiplexed(attached.output, attached.input))
+}
+
+impl Docker {
+    /// Creates an additional process in the container. It starts with [`Docker::attach`].
     pub(crate) async fn create_exec(
         &self,
         id: &ContainerId,
         exec: Exec,
-    ) -> Result<Process, String> {
+    ) -> Result<Process, AccessError> {
         let options = CreateExecOptions {
             attach_stdin: Some(exec.stdin),
             attach_stdout: Some(true),
@@ -95,159 +143,116 @@ impl Docker {
             user: exec.user,
             working_dir: exec.workdir,
         };
-        let created = self
-            .client_for_user()
-            .await?
-            .create_exec(&id.0, options)
-            .await;
-        Ok(Process::Exec(created.map_err(message)?.id))
+
+        let client = self.client().await?;
+        let created = client.create_exec(&id.0, options).await?;
+        Ok(Process::Exec(created.id))
     }
 
-    pub(crate) async fn attach(&self, process: &Process) -> Result<Attached, String> {
-        let client = self.client_for_user().await?;
-        let (output, input) = match process {
-            Process::Exec(id) => {
-                // Without `tty`, the output of a terminal has frames too. bollard would mistake raw
-                // output that begins with a control character for a frame.
-                let options = StartExecOptions {
-                    detach: false,
-                    tty: false,
-                    output_capacity: Some(READ_BYTES),
-                };
-                match client
-                    .start_exec(id, Some(options))
-                    .await
-                    .map_err(message)?
-                {
-                    StartExecResults::Attached { output, input } => (output, input),
-                    StartExecResults::Detached => unreachable!("the request does not detach"),
-                }
-            }
-            Process::Main(id) => {
-                let config = health_checks::inspect(&client, &id.0)
-                    .await
-                    .map_err(message)?
-                    .config;
-                if config.is_some_and(|it| it.tty == Some(true)) {
-                    return attach_terminal(self.socket(), id).await.map_err(lost);
-                }
-                let options = AttachContainerOptionsBuilder::new()
-                    .stream(true)
-                    .stdin(true);
-                let options = options
-                    .stdout(true)
-                    .stderr(true)
-                    .detach_keys(UNUSED_DETACH_KEYS);
-                let attached = client.attach_container(&id.0, Some(options.build())).await;
-                let AttachContainerResults { output, input } = attached.map_err(message)?;
-                (output, input)
-            }
-        };
-        let frame = |piece| match piece {
-            LogOutput::StdErr { message } => Of::StandardError(message.into()),
-            LogOutput::StdOut { message }
-            | LogOutput::Console { message }
-            | LogOutput::StdIn { message } => Of::Data(message.into()),
-        };
-        Ok(Attached {
-            output: output.map(move |it| it.map(frame).map_err(message)).boxed(),
-            input,
-        })
+    pub(crate) async fn attach(&self, process: &Process) -> Result<Attached, AccessError> {
+        let client = self.client().await?;
+        match process {
+            Process::Exec(id) => start_exec(&client, id).await,
+            Process::Main(id) => attach_main(&client, self.socket(), id).await,
+        }
     }
 
     pub(crate) async fn resize(
         &self,
         process: &Process,
-        [rows, columns]: [u16; 2],
-    ) -> Result<(), String> {
-        let client = self.client_for_user().await?;
-        let resized = match process {
+        rows: u16,
+        columns: u16,
+    ) -> Result<(), AccessError> {
+        let client = self.client().await?;
+        match process {
             Process::Exec(id) => {
-                client
-                    .resize_exec(
-                        id,
-                        ResizeExecOptions {
-                            height: rows,
-                            width: columns,
-                        },
-                    )
-                    .await
+                let size = ResizeExecOptions {
+                    height: rows,
+                    width: columns,
+                };
+                client.resize_exec(id, size).await?;
             }
             Process::Main(id) => {
                 let size = ResizeContainerTTYOptions {
                     h: rows.into(),
                     w: columns.into(),
                 };
-                client.resize_container_tty(&id.0, size).await
+                client.resize_container_tty(&id.0, size).await?;
             }
-        };
-        resized.map_err(message)
+        }
+        Ok(())
     }
 
-    /// Call it after the end of the output.
-    pub(crate) async fn exit_code(&self, process: &Process) -> Result<i64, String> {
-        let client = self.client_for_user().await?;
+    /// Waits until the process has exited. Call this after the end of its output.
+    pub(crate) async fn exit_code(&self, process: &Process) -> Result<i64, AccessError> {
+        let client = self.client().await?;
         let id = match process {
             Process::Exec(id) => {
-                let code = probe::exit_code(&client, id).await.map_err(message)?;
-                return code.ok_or_else(|| "the command did not start".to_owned());
+                let code = probe::exit_code(&client, id).await?;
+                return code.ok_or(AccessError::CommandNotStarted);
             }
             Process::Main(id) => &id.0,
         };
-        // bollard reports exit codes as errors.
+
+        // This only waits. Its result is ignored, because bollard reports exit codes as errors.
         drop(client.wait_container(id, None).next().await);
-        let state = health_checks::inspect(&client, id)
-            .await
-            .map_err(message)?
-            .state;
-        let state = state.unwrap_or_default();
+
+        let inspected = health_checks::inspect(&client, id).await?;
+        let state = inspected.state.unwrap_or_default();
         match state.error.filter(|it| !it.is_empty()) {
-            Some(error) => Err(shortened(&error)),
+            Some(error) => Err(AccessError::ContainerFailed {
+                message: shortened(&error),
+            }),
             None => Ok(state.exit_code.unwrap_or_default()),
         }
     }
 
-    /// The processes that belong to an exec. The API has no call that signals them.
-    pub(crate) async fn session_of(&self, exec: &str) -> Result<Option<Session>, String> {
-        match self.client_for_user().await?.inspect_exec(exec).await {
-            Ok(found) if found.running == Some(true) && found.pid.unwrap_or(0) == 0 => {
-                Err("the command is still starting".to_owned())
-            }
-            Ok(found) => {
-                // Its children may outlive it.
-                let leader = found.pid.filter(|it| *it > 0);
-                let leader = leader
-                    .and_then(|it| i32::try_from(it).ok())
-                    .map(Pid::from_raw);
-                let container = found.container_id.filter(|it| !it.is_empty());
-                Ok(leader
-                    .zip(container)
-                    .map(|(leader, container)| Session { leader, container }))
-            }
-            Err(Error::DockerResponseServerError { .. }) => Ok(None),
-            Err(error) => Err(message(error)),
+    /// Returns the processes that belong to an exec. The API has no call that signals them.
+    pub(crate) async fn session_of(&self, exec: &str) -> Result<Option<Session>, AccessError> {
+        let client = self.client().await?;
+        let found = match client.inspect_exec(exec).await {
+            Ok(found) => found,
+            Err(Error::DockerResponseServerError { .. }) => return Ok(None),
+            Err(error) => return Err(error.into()),
+        };
+        if found.running == Some(true) && found.pid.unwrap_or(0) == 0 {
+            return Err(AccessError::CommandStarting);
         }
+
+        // A command that has exited still has a session, because its children may outlive it.
+        let Some(pid @ 1..) = found.pid.and_then(|it| i32::try_from(it).ok()) else {
+            return Ok(None);
+        };
+        let Some(container) = found.container_id.filter(|it| !it.is_empty()) else {
+            return Ok(None);
+        };
+        Ok(Some(Session {
+            leader: Pid::from_raw(pid),
+            container,
+        }))
     }
 
     /// Succeeds if the process has already ended.
-    pub(crate) async fn signal(&self, process: &Process, signal: Signal) -> Result<(), String> {
+    pub(crate) async fn signal(
+        &self,
+        process: &Process,
+        signal: Signal,
+    ) -> Result<(), AccessError> {
         match process {
             Process::Exec(id) => {
-                self.session_of(id).await?.inspect(|it| it.signal(signal));
+                if let Some(session) = self.session_of(id).await? {
+                    session.signal(signal);
+                }
                 Ok(())
             }
             Process::Main(id) => {
                 let options = KillContainerOptionsBuilder::new()
                     .signal(signal.as_str())
                     .build();
-                match self
-                    .client_for_user()
-                    .await?
-                    .kill_container(&id.0, Some(options))
-                    .await
-                {
+                let client = self.client().await?;
+                match client.kill_container(&id.0, Some(options)).await {
                     Ok(()) | Err(Error::DockerResponseServerError { .. }) => Ok(()),
-                    Err(error) => Err(message(error)),
+                    Err(error) => Err(error.into()),
                 }
             }
         }
@@ -264,14 +269,15 @@ pub(crate) struct Session {
 impl Session {
     pub(crate) fn signal(&self, signal: Signal) {
         for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
-            let pid = entry
-                .file_name()
-                .to_str()
-                .and_then(|it| it.parse().ok())
-                .map(Pid::from_raw);
-            let Some(pid) = pid.filter(|it| getsid(Some(*it)) == Ok(self.leader)) else {
+            let name = entry.file_name();
+            let Some(number) = name.to_str().and_then(|it| it.parse().ok()) else {
                 continue;
             };
+            let pid = Pid::from_raw(number);
+            if getsid(Some(pid)) != Ok(self.leader) {
+                continue;
+            }
+
             // If the engine is in another PID namespace, the ID means another process.
             let groups = std::fs::read_to_string(entry.path().join("cgroup"));
             if groups.is_ok_and(|it| it.contains(&self.container)) {

@@ -1,5 +1,6 @@
 //! Converts the messages of both builders to text, like `docker build --progress=plain`.
 
+use super::BuilderError;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use prost::Message as _;
 use serde::Deserialize;
@@ -91,17 +92,20 @@ impl BuildOutput {
         let Ok(message) = serde_json::from_slice::<EngineMessage>(line) else {
             return String::new();
         };
+
         let failure = message.error_detail.map(|it| it.message).or(message.error);
-        self.failure = failure.or(self.failure.take());
+        if failure.is_some() {
+            self.failure = failure;
+        }
         if let Some(id) = message.aux.get("ID").and_then(Value::as_str) {
             self.image = Some(id.to_owned());
         }
+
         if message.id == BUILDKIT_STATUS {
-            let status = message.aux.as_str().and_then(|it| STANDARD.decode(it).ok());
-            let status = status.and_then(|it| BuildKitStatus::decode(&*it).ok());
+            let status = BuildKitStatus::from_aux(&message.aux);
             return status.map(|it| self.steps(it)).unwrap_or_default();
         }
-        // The size of a download changes too often.
+        // Messages with the size of a download are left out, because it changes too often.
         if !message.status.is_empty() && message.progress_detail.is_empty() {
             return format!("{} {}\n", message.id, message.status)
                 .trim_start()
@@ -124,17 +128,23 @@ impl BuildOutput {
                     has_ended: false,
                 }
             });
-            let Some(completed) = vertex.completed.filter(|_| !step.has_ended) else {
+
+            if step.has_ended {
+                continue;
+            }
+            let Some(completed) = vertex.completed else {
                 continue;
             };
+
             step.has_ended = true;
             let result = match (vertex.error.as_str(), vertex.cached) {
                 ("", true) => "CACHED".to_owned(),
-                ("", false) => format!("DONE {:.1}s", completed.since(started)),
+                ("", false) => format!("DONE {:.1}s", completed.seconds_since(started)),
                 (error, _) => format!("ERROR: {error}"),
             };
             text += &format!("#{} {result}\n", step.number);
         }
+
         for log in status.logs {
             let number = self.steps.get(&log.vertex).map_or(0, |it| it.number);
             for line in String::from_utf8_lossy(&log.message).lines() {
@@ -144,18 +154,25 @@ impl BuildOutput {
         text
     }
 
-    /// The ID of the image, or why the build has failed.
-    pub(super) fn result(self) -> Result<String, String> {
+    /// Returns the ID of the image, or why the build has failed.
+    pub(super) fn result(self) -> Result<String, BuilderError> {
         match (self.failure, self.image) {
-            (Some(failure), _) => Err(failure),
+            (Some(message), _) => Err(BuilderError::Failed { message }),
             (None, Some(image)) => Ok(image),
-            (None, None) => Err("the engine has stopped the build without a reason".to_owned()),
+            (None, None) => Err(BuilderError::NoResult),
         }
     }
 }
 
+impl BuildKitStatus {
+    fn from_aux(aux: &Value) -> Option<BuildKitStatus> {
+        let bytes = STANDARD.decode(aux.as_str()?).ok()?;
+        BuildKitStatus::decode(&*bytes).ok()
+    }
+}
+
 impl Time {
-    fn since(self, earlier: Time) -> f64 {
+    fn seconds_since(self, earlier: Time) -> f64 {
         (self.seconds - earlier.seconds) as f64 + f64::from(self.nanos - earlier.nanos) / 1e9
     }
 }
@@ -164,7 +181,7 @@ impl Time {
 mod tests {
     use super::*;
 
-    fn read(lines: &[String]) -> (String, Result<String, String>) {
+    fn read(lines: &[String]) -> (String, Result<String, BuilderError>) {
         let mut output = BuildOutput::default();
         let text = lines.iter().map(|it| output.read(it.as_bytes())).collect();
         (text, output.result())
@@ -187,7 +204,7 @@ mod tests {
         );
         lines
             .push(r#"{"errorDetail":{"code":1,"message":"it returned 1"},"error":"x"}"#.to_owned());
-        assert_eq!(read(&lines).1, Err("it returned 1".to_owned()));
+        assert_eq!(read(&lines).1.unwrap_err().to_string(), "it returned 1");
         assert!(read(&[]).1.is_err());
     }
 
