@@ -26,8 +26,8 @@ pub use sessions::{AgentCommand, Digests, Disconnect, Heartbeat, Hello, Membersh
 
 use crate::leader::liveness::Liveness;
 use crate::planner::draft::{Draft, ObservationResult};
+use crate::planner::pending_reason::PendingReason;
 use crate::planner::reported_state::ReportedState;
-use crate::planner::scheduler::PendingReason;
 use crate::planner::{CREATED_PER_PLAN_MAX, Planner, eviction};
 use crate::state::State;
 use crate::state::change::{Atomicity, Batch, Event};

@@ -23,8 +23,8 @@ pub use task::task;
 pub use volumes::volume_locations;
 
 use crate::planner::draft::Draft;
+use crate::planner::pending_reason::PendingReason;
 use crate::planner::reported_state::ReportedState;
-use crate::planner::scheduler::PendingReason;
 use crate::state::State;
 use common::task::Task;
 use common::{IdGen, Stamp, TaskId};

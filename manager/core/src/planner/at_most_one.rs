@@ -6,7 +6,7 @@
 //! node is down, it waits until the node's last lease has expired.
 
 use crate::planner::draft::Draft;
-use crate::planner::scheduler::{PendingReason, add_waiting};
+use crate::planner::pending_reason::PendingReason;
 use crate::state::addresses::fixed_addresses;
 use common::node::Node;
 use common::service::{Service, ServicePhase};
@@ -39,7 +39,8 @@ pub(crate) fn hold_back(
         let slot = task.slot;
         match start_delay(draft, service, task) {
             Some(why) => {
-                add_waiting(draft, waiting, *id, why);
+                draft.wake_for_retry(&why);
+                waiting.insert(*id, why);
                 false
             }
             // Only one task of the slot starts in this plan.

@@ -2,8 +2,8 @@
 //! that are removed together stop in reverse order.
 
 use crate::planner::draft::Draft;
-use crate::planner::orchestrator;
-use crate::planner::scheduler::{PendingReason, add_waiting};
+use crate::planner::pending_reason::PendingReason;
+use crate::planner::task_counts;
 use crate::state::State;
 use common::service::{Dependency, DependencyCondition, Service, ServicePhase};
 use common::task::{Slot, Task, TaskState};
@@ -48,12 +48,9 @@ pub(crate) fn hold_back(
         }
         let waits_for_optional = !is_timed_out && depends_on.iter().any(|it| !it.required);
         let (unmet, until) = (unmet.into(), waits_for_optional.then_some(timeout_at));
-        add_waiting(
-            draft,
-            waiting,
-            *id,
-            PendingReason::Dependencies { unmet, until },
-        );
+        let why = PendingReason::Dependencies { unmet, until };
+        draft.wake_for_retry(&why);
+        waiting.insert(*id, why);
         false
     });
 }
@@ -85,7 +82,7 @@ fn unmet(draft: &Draft<'_>, dependency: &Dependency) -> Option<String> {
         DependencyCondition::CompletedSuccessfully => {
             let done = tasks.filter(|it| it.status.state == TaskState::Complete);
             let done: BTreeSet<Slot> = done.map(|it| it.slot).collect();
-            done.len() >= orchestrator::desired_tasks(draft.state, found).max(1)
+            done.len() >= task_counts::desired_tasks(draft.state, found).max(1)
         }
     };
     if is_met {

@@ -1,8 +1,8 @@
 //! A plan under construction: later planning stages see the decisions of earlier ones.
 
+use crate::planner::image_history;
+use crate::planner::pending_reason::PendingReason;
 use crate::planner::reported_state::ReportedState;
-use crate::planner::scheduler::PendingReason;
-use crate::planner::scheduler::images;
 use crate::state::apply::{place_task, set_state};
 use crate::state::change::Change;
 use crate::state::{Load, State};
@@ -234,6 +234,23 @@ impl<'a> Draft<'a> {
         self.change(task, |task| task.desired = task.desired.max(desired));
     }
 
+    /// Raises the desired state of all matching tasks. A desired state is never lowered.
+    pub(crate) fn raise_all(
+        &mut self,
+        service: &Service,
+        desired: DesiredState,
+        which: impl Fn(&Task) -> bool,
+    ) {
+        let tasks: Vec<TaskId> = self
+            .tasks_of(service.id)
+            .filter(|it| it.desired < desired && which(it))
+            .map(|it| it.id)
+            .collect();
+        for task in tasks {
+            self.raise_desired(task, desired);
+        }
+    }
+
     pub fn orphan(&mut self, task: TaskId) {
         let now = self.now;
         self.change(task, |it| {
@@ -258,10 +275,10 @@ impl<'a> Draft<'a> {
         if task.check_transition(report.state).is_err() {
             return ObservationResult::Stale;
         }
-        let failure = report
-            .failure
-            .clone()
-            .map(|it| images::with_attempt_count(self, task, it));
+        let failure = report.failure.clone().map(|failure| {
+            let earlier = image_history::rejections(self.state, task, self.tasks_of(task.service));
+            image_history::with_attempt_count(failure, earlier, self.now.at)
+        });
         let (service, state, now) = (task.service, report.state, self.now);
         self.change(id, |it| set_state(it, state, failure, now));
         ObservationResult::Accepted(service)
@@ -345,6 +362,13 @@ impl<'a> Draft<'a> {
     /// Requests another plan at this time, because something that waits may continue then.
     pub fn wake_at(&mut self, at: Timestamp) {
         self.wake_at = Some(self.wake_at.map_or(at, |it| it.min(at)));
+    }
+
+    /// Requests another plan at the time when a task that waits may get a node.
+    pub(crate) fn wake_for_retry(&mut self, why: &PendingReason) {
+        if let Some(at) = why.retry_at() {
+            self.wake_at(at);
+        }
     }
 
     fn change(&mut self, id: TaskId, change: impl FnOnce(&mut Task)) {

@@ -1,7 +1,6 @@
 //! Moves tasks away from nodes that are down, draining or no longer suitable.
 
 use crate::planner::draft::Draft;
-use crate::planner::outage::RECONNECT_WAIT;
 use crate::planner::reported_state::ReportedState;
 use crate::state::homes;
 use common::Timestamp;
@@ -16,6 +15,8 @@ const ORPHANED_AFTER: Duration = Duration::from_secs(24 * 3600);
 const STUCK_AFTER: Duration = Duration::from_secs(300);
 /// A job on a node that has stopped responding may still run, and would lose its work.
 const JOB_WAIT: Duration = Duration::from_secs(60);
+/// How long a node has to connect after the network is back for other nodes, or for the managers.
+pub(super) const RECONNECT_WAIT: Duration = Duration::from_secs(15);
 
 /// When a live task is replaced because its node is down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

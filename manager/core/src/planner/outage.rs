@@ -4,8 +4,9 @@
 //! All times follow from the stored states of nodes and tasks, so a new leader continues from them.
 
 use crate::planner::draft::Draft;
-use crate::planner::eviction::{self, Failover};
+use crate::planner::eviction::{self, Failover, RECONNECT_WAIT};
 use crate::planner::memory;
+use crate::planner::replacements::{Replacements, unreachable_nodes};
 use crate::planner::scheduler::{self, TaskGroup};
 use crate::state::homes;
 use common::node::{DownReason, NetworkFault, Node, NodeState};
@@ -18,8 +19,6 @@ use std::time::Duration;
 pub(crate) const TOGETHER_WITHIN: Duration = Duration::from_secs(10);
 /// Enough for the reboot of a switch.
 const OUTAGE_WAIT: Duration = Duration::from_secs(60);
-/// How long a node has to connect after the network is back for other nodes, or for the managers.
-pub(super) const RECONNECT_WAIT: Duration = Duration::from_secs(15);
 /// Each remaining node gets one replacement task in this time.
 const STEP: Duration = Duration::from_secs(5);
 
@@ -28,9 +27,6 @@ const STEP: Duration = Duration::from_secs(5);
 pub(super) struct Outage {
     check_at: Option<Timestamp>,
 }
-
-/// The slots whose tasks were stopped, each with a node that has room for the next one.
-pub(crate) type Replacements = BTreeMap<(ServiceId, Slot), NodeId>;
 
 impl Outage {
     pub(super) fn mark_due(&mut self) {
@@ -99,20 +95,6 @@ pub(crate) fn waiting_tasks<'a>(draft: &Draft<'a>, node: &Node) -> Vec<&'a Task>
         .map(|it| &**it)
         .filter(waits)
         .collect()
-}
-
-/// Whether an earlier task of the slot was left on an unreachable node.
-pub(crate) fn is_replacement(draft: &Draft<'_>, task: &Task) -> bool {
-    let mut left_behind = unreachable_nodes(draft).flat_map(|it| draft.state.tasks_on(it.id));
-    left_behind.any(|it| {
-        it.service == task.service && it.slot == task.slot && !it.status.state.is_terminal()
-    })
-}
-
-fn unreachable_nodes<'a>(draft: &'a Draft<'_>) -> impl Iterator<Item = &'a Node> {
-    draft
-        .nodes()
-        .filter(|it| matches!(it.status.state, NodeState::Down(DownReason::Unreachable(_))))
 }
 
 /// The tasks that have waited long enough, and when to look again.

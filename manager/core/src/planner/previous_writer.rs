@@ -5,7 +5,7 @@
 
 use crate::planner::anonymous_volumes;
 use crate::planner::draft::Draft;
-use crate::planner::scheduler::PendingReason;
+use crate::planner::pending_reason::PendingReason;
 use crate::state::homes::{self, Tie};
 use common::NodeId;
 use common::service::{Service, ServicePhase};

@@ -8,16 +8,16 @@
 
 mod outcome;
 
-pub(crate) use outcome::{fail_updates_without_image, last_progress_at, update_failure};
+pub(crate) use outcome::fail_updates_without_image;
 
 use crate::planner::draft::Draft;
-use crate::planner::orchestrator::ReconcileOutcome;
 use crate::planner::orchestrator::slot::{self, LiveTask, SlotView};
+use crate::planner::reconcile_outcome::ReconcileOutcome;
 use crate::planner::restart::Restart;
+use crate::planner::update_policy::{order, policy};
 use crate::planner::{at_most_one, previous_writer};
-use crate::state::addresses::fixed_addresses;
 use common::service::Service;
-use common::service::update::{UpdateOrder, UpdatePolicy};
+use common::service::update::UpdateOrder;
 use common::task::{DesiredState, Slot, TaskState};
 use common::{TaskId, Timestamp, Version};
 use outcome::RolloutDecision;
@@ -45,26 +45,6 @@ enum Stage {
     NotRunning(TaskId),
     /// The slot has no live task, and the last one did not match the current spec.
     Empty,
-}
-
-pub(crate) fn policy(service: &Service) -> &UpdatePolicy {
-    let is_rollback = service
-        .update
-        .as_ref()
-        .is_some_and(|it| it.state.is_rollback());
-    if is_rollback {
-        &service.spec.rollback
-    } else {
-        &service.spec.update
-    }
-}
-
-/// With fixed addresses, the previous task must stop first: two tasks cannot have the same address.
-pub(crate) fn order(service: &Service) -> UpdateOrder {
-    match fixed_addresses(&service.spec.task).next() {
-        Some(_) => UpdateOrder::StopFirst,
-        None => policy(service).order,
-    }
 }
 
 /// While an update is paused, new slots get the version from before the update, if that still runs.

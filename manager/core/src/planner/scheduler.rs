@@ -4,48 +4,32 @@
 //! the nodes once, gives a task to the best node, and ranks that node again. N tasks on M nodes
 //! cost O(M + N log M).
 
+mod candidate;
 mod exclusive;
 pub(crate) mod filter;
 pub(crate) mod images;
-mod pending_reason;
 mod rank;
 pub(crate) mod spread;
+mod task_group;
 mod volume_affinity;
 mod zones;
 
-pub use pending_reason::{PendingReason, Refusal};
+pub(crate) use task_group::TaskGroup;
 
 use crate::planner::draft::Draft;
-use crate::planner::outage::{self, Replacements};
-use crate::planner::{anonymous_volumes, at_most_one, dependencies, memory, rolling_update};
+use crate::planner::pending_reason::PendingReason;
+use crate::planner::replacements::{self, Replacements};
+use crate::planner::{anonymous_volumes, at_most_one, dependencies, memory, update_policy};
 use crate::state::{Load, homes};
+use candidate::{Candidate, index_of};
 use common::node::Node;
+use common::service::Service;
 use common::service::update::UpdateOrder;
-use common::service::{Service, TaskSpec};
 use common::task::{DesiredState, Slot, Task};
-use common::{NodeId, TaskId, Version};
-use filter::Candidate;
+use common::{NodeId, TaskId};
 use rank::Ranking;
 use std::collections::BTreeMap;
 use volume_affinity::TaskData;
-
-/// Tasks of one service with the same template. They are placed in one pass.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct TaskGroup<'a> {
-    pub(crate) service: &'a Service,
-    pub(crate) template: Version,
-    pub(crate) spec: &'a TaskSpec,
-}
-
-impl<'a> TaskGroup<'a> {
-    pub(crate) fn of(service: &'a Service, template: Version) -> TaskGroup<'a> {
-        TaskGroup {
-            service,
-            template,
-            spec: service.task_spec(template),
-        }
-    }
-}
 
 /// Assigns nodes to pending tasks. Returns the tasks that must wait, with the reason.
 pub(crate) fn place(
@@ -207,7 +191,7 @@ fn place_with_data(
     if data.has_affinity() {
         volume_affinity::annotate(draft, data, candidates);
     }
-    if outage::is_replacement(draft, &data.task) {
+    if replacements::is_replacement(draft, &data.task) {
         for candidate in candidates.iter_mut() {
             let has_room = |node| memory::has_room(draft, node, data.group.spec);
             candidate.lacks_memory = !draft.node(candidate.node).is_some_and(has_room);
@@ -245,17 +229,12 @@ fn release(
     replaced: &Task,
     candidates: &mut [Candidate],
 ) -> Option<usize> {
-    if rolling_update::order(group.service) != UpdateOrder::StopFirst {
+    if update_policy::order(group.service) != UpdateOrder::StopFirst {
         return None;
     }
     let index = index_of(candidates, replaced.placement.node()?)?;
     candidates[index].release(draft.spec(replaced)?);
     Some(index)
-}
-
-/// Candidates are sorted by node ID.
-fn index_of(candidates: &[Candidate], node: NodeId) -> Option<usize> {
-    candidates.binary_search_by_key(&node, |it| it.node).ok()
 }
 
 fn candidates(draft: &Draft<'_>, loads: &[Load], group: TaskGroup<'_>) -> Vec<Candidate> {
@@ -301,18 +280,7 @@ fn place_on_best(
         let refusal = |it: &Candidate| Some((it.node, filter::check(draft, group.spec, it).err()?));
         let refusals = candidates.iter().filter_map(refusal).collect();
         let why = PendingReason::NoSuitableNode { refusals };
-        tasks.for_each(|it| add_waiting(draft, waiting, it, why.clone()));
+        draft.wake_for_retry(&why);
+        waiting.extend(tasks.map(|it| (it, why.clone())));
     }
-}
-
-pub(crate) fn add_waiting(
-    draft: &mut Draft<'_>,
-    waiting: &mut BTreeMap<TaskId, PendingReason>,
-    task: TaskId,
-    why: PendingReason,
-) {
-    if let Some(at) = why.retry_at() {
-        draft.wake_at(at);
-    }
-    waiting.insert(task, why);
 }

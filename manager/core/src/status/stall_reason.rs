@@ -2,7 +2,7 @@
 
 use super::ClusterView;
 use super::task::observed;
-use crate::planner::rolling_update;
+use crate::planner::update_policy;
 use crate::state::State;
 use crate::state::lookup;
 use common::service::Service;
@@ -48,7 +48,7 @@ pub fn stall_reason(view: ClusterView<'_>, service: &Service) -> Option<String> 
         .filter(is_new)
         .filter(|it| it.is_live());
     let progress_at =
-        rolling_update::last_progress_at(service, update, new.filter_map(|it| it.ran).max());
+        update_policy::last_progress_at(service, update, new.filter_map(|it| it.ran).max());
     let stalled_for = view.now.at.since(progress_at);
     if stalled_for < STALLED_AFTER {
         return None;
@@ -134,7 +134,7 @@ fn slot_progress(view: ClusterView<'_>, service: &Service, tasks: &[&Task]) -> S
     }
 
     let newest = tasks.iter().max_by_key(|it| (it.created.at, it.id));
-    match newest.filter(|it| rolling_update::update_failure(service, it).is_some()) {
+    match newest.filter(|it| update_policy::update_failure(service, it).is_some()) {
         Some(failed) if replacement.is_none() => {
             let why = failed.status.failure.as_ref();
             SlotProgress::Stalled(why.map_or("the new task ended".to_owned(), ToString::to_string))

@@ -1,29 +1,13 @@
 //! Global services: one task on every eligible node.
 
 use super::slot::SlotView;
-use super::{ReconcileOutcome, raise_all};
 use crate::planner::draft::Draft;
+use crate::planner::reconcile_outcome::ReconcileOutcome;
 use crate::planner::rolling_update;
 use crate::planner::scheduler::filter;
-use crate::state::State;
 use common::service::Service;
 use common::task::{DesiredState, Slot, Task};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// A node that is down keeps its task, but gets no new one.
-pub(super) fn desired_tasks(state: &State, service: &Service) -> usize {
-    let has_task = |node| {
-        state
-            .tasks_of(service.id)
-            .any(|it| it.is_live() && it.placement.node() == Some(node))
-    };
-    let eligible = state
-        .nodes()
-        .filter(|it| filter::may_have_global(state, it, service));
-    eligible
-        .filter(|it| !it.status.state.is_down() || has_task(it.id))
-        .count()
-}
 
 /// Stops tasks on nodes that should have none. Returns the slots of the other nodes that are up: a
 /// node that is down gets no new task, but its current one stays desired.
@@ -35,7 +19,7 @@ pub(super) fn wanted_slots(draft: &mut Draft<'_>, service: &Service) -> BTreeSet
         .map(|it| (Slot::Node(it.id), !it.status.state.is_down()))
         .collect();
     let is_unwanted = |it: &Task| !eligible.contains_key(&it.slot);
-    raise_all(draft, service, DesiredState::Shutdown, is_unwanted);
+    draft.raise_all(service, DesiredState::Shutdown, is_unwanted);
     eligible
         .into_iter()
         .filter(|(_, is_up)| *is_up)

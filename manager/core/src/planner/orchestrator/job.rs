@@ -1,8 +1,8 @@
 //! Jobs: each slot runs a task to completion once.
 
-use super::ReconcileOutcome;
 use super::slot::SlotView;
 use crate::planner::draft::Draft;
+use crate::planner::reconcile_outcome::ReconcileOutcome;
 use crate::planner::restart::Restart;
 use common::service::Service;
 use common::task::{DesiredState, Slot};

@@ -1,8 +1,8 @@
 //! Replicated services: creates missing slots, removes surplus ones and replaces failed tasks.
 
 use super::slot::SlotView;
-use super::{ReconcileOutcome, raise_all};
 use crate::planner::draft::Draft;
+use crate::planner::reconcile_outcome::ReconcileOutcome;
 use crate::planner::rolling_update;
 use crate::state::homes;
 use common::NodeId;
@@ -26,7 +26,7 @@ pub(super) fn orchestrate(
     };
     if !surplus.is_empty() {
         slots.retain(|slot, _| !surplus.contains(slot));
-        raise_all(draft, service, DesiredState::Remove, |it| {
+        draft.raise_all(service, DesiredState::Remove, |it| {
             surplus.contains(&it.slot)
         });
     }

@@ -3,10 +3,11 @@
 //! The last time that was due is in the replicated state, and only moves forward.
 //! So a time runs once or is listed as missed, whatever the clock of the leader shows.
 
+use super::job;
 use super::slot::SlotView;
-use super::{ReconcileOutcome, job, raise_all};
 use crate::planner::draft::Draft;
 use crate::planner::eviction;
+use crate::planner::reconcile_outcome::ReconcileOutcome;
 use crate::planner::restart::Restart;
 use crate::state::change::Change;
 use crate::state::lookup;
@@ -35,7 +36,7 @@ pub(super) fn orchestrate(
     concurrent_max: u32,
     budget: usize,
 ) -> ReconcileOutcome {
-    raise_all(draft, service, DesiredState::Shutdown, |it| {
+    draft.raise_all(service, DesiredState::Shutdown, |it| {
         it.is_live() && service.is_of_earlier_run(it.created)
     });
     let is_stopping = (draft.tasks_of(service.id))

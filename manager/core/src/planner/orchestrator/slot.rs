@@ -1,8 +1,9 @@
 //! A service's tasks, grouped by slot.
 
 use crate::planner::draft::Draft;
+use crate::planner::rebalance;
 use crate::planner::restart::{self, Restart};
-use crate::planner::{rebalance, rolling_update};
+use crate::planner::update_policy::{self, FailedTask};
 use common::service::{Service, TaskSpec};
 use common::task::{DesiredState, Slot, Task, TaskState};
 use common::{NodeId, TaskId, Timestamp, Version};
@@ -23,12 +24,6 @@ pub(crate) struct SlotView {
     pub(crate) previous_template: Option<Version>,
     /// The newest task whose failure counts against the current update.
     pub(crate) failed: Option<FailedTask>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct FailedTask {
-    pub(crate) task: TaskId,
-    pub(crate) at: Timestamp,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,7 +70,7 @@ fn view(draft: &Draft<'_>, check: &mut UpToDateCheck<'_>, tasks: &[&Task]) -> Sl
     let failed = tasks
         .iter()
         .rev()
-        .find_map(|it| rolling_update::update_failure(check.service, it));
+        .find_map(|it| update_policy::update_failure(check.service, it));
     let mut live = Vec::new();
     for task in tasks.iter().filter(|it| it.is_live()) {
         live.push(LiveTask {

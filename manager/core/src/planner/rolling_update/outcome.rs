@@ -1,14 +1,16 @@
 //! Decides whether an update continues, has completed or has failed, and what happens after a
 //! failure.
 
-use super::{SlotStage, Stage, policy};
+use super::{SlotStage, Stage};
 use crate::planner::draft::Draft;
-use crate::planner::orchestrator::slot::{FailedTask, SlotView};
-use crate::planner::scheduler::{PendingReason, Refusal, images};
+use crate::planner::orchestrator::slot::SlotView;
+use crate::planner::pending_reason::{PendingReason, Refusal};
+use crate::planner::scheduler::images;
+use crate::planner::update_policy::{FailedTask, last_progress_at, policy};
 use crate::state::change::Change;
+use common::service::Service;
 use common::service::update::{FailureAction, Update, UpdateFailure, UpdateState};
-use common::service::{RestartCondition, Service};
-use common::task::{DesiredState, Failure, Slot, Task, TaskState};
+use common::task::Slot;
 use common::{NodeId, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,48 +24,6 @@ pub(super) enum RolloutDecision {
     Continue,
     /// Leave the outdated slots unchanged.
     Hold,
-}
-
-/// A failure that counts against the current update: a new task ended by itself within the
-/// monitoring period.
-pub(crate) fn update_failure(service: &Service, task: &Task) -> Option<FailedTask> {
-    let update = service.update.as_ref()?;
-    let is_of_update = task.template == service.template && task.created.at >= update.started.at;
-    let ended_by_itself = task.desired <= DesiredState::Running && task.status.state.is_terminal();
-    if !is_of_update || !ended_by_itself || !is_caused_by_task(service, task) {
-        return None;
-    }
-    let at = task.status.since.at;
-    let is_soon = task
-        .ran
-        .is_none_or(|ran| at.since(ran) <= policy(service).monitor);
-    is_soon.then_some(FailedTask { task: task.id, at })
-}
-
-fn is_caused_by_task(service: &Service, task: &Task) -> bool {
-    match &task.status.failure {
-        // Another node may have the image, and the task did not cause the other failures.
-        Some(
-            Failure::NoSuchImage { .. }
-            | Failure::RegistryUnreachable { .. }
-            | Failure::ImageCopyFailed { .. }
-            | Failure::MachineRestarted
-            | Failure::ContainerGone
-            | Failure::NodeLost
-            | Failure::CutOff,
-        ) => false,
-        Some(
-            Failure::Exited { .. }
-            | Failure::Unhealthy { .. }
-            | Failure::BindSourceMissing { .. }
-            | Failure::EngineRefused { .. },
-        ) => true,
-        // With the restart condition `any`, a task must not exit, not even successfully.
-        None => {
-            task.status.state == TaskState::Complete
-                && service.spec.task.restart.condition == RestartCondition::Any
-        }
-    }
 }
 
 /// Pauses or rolls back an update if too many slots have failed.
@@ -177,15 +137,6 @@ fn set_state(
         state,
         trouble,
     });
-}
-
-/// When the update last made progress. The delay between two slots does not count as a stall.
-pub(crate) fn last_progress_at(
-    service: &Service,
-    update: &Update,
-    ran: Option<Timestamp>,
-) -> Timestamp {
-    ran.unwrap_or_default().max(update.since.at) + policy(service).delay
 }
 
 /// Completes the update if all slots are up to date, and fails it if it is stalled. Returns when to

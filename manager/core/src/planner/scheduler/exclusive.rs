@@ -1,8 +1,8 @@
 //! What a task uses alone: generic resources, such as GPUs, and ports published in host mode.
 
-use super::filter::Candidate;
-use super::pending_reason::Refusal;
+use super::candidate::{Candidate, take_generic};
 use crate::planner::draft::Draft;
+use crate::planner::pending_reason::Refusal;
 use common::network::Port;
 use common::node::resources::GenericResources;
 use common::service::TaskSpec;
@@ -31,29 +31,6 @@ pub(crate) fn annotate(draft: &Draft<'_>, spec: &TaskSpec, candidates: &mut [Can
         // A stopping task uses its ports until it has ended.
         if !task.status.state.is_terminal() {
             candidate.host_ports.extend(spec.host_ports.iter().cloned());
-        }
-    }
-}
-
-pub(crate) fn take_generic(free: &mut GenericResources, taken: &GenericResources) {
-    for (kind, amount) in taken {
-        if let Some(free) = free.get_mut(kind) {
-            *free = free.saturating_sub(*amount);
-        }
-    }
-}
-
-pub(crate) fn release_generic(free: &mut GenericResources, amounts: &GenericResources) {
-    for (kind, amount) in amounts {
-        let free = free.entry(kind.clone()).or_default();
-        *free = free.saturating_add(*amount);
-    }
-}
-
-pub(crate) fn release_ports(taken: &mut Vec<Port>, ports: &[Port]) {
-    for port in ports {
-        if let Some(index) = taken.iter().position(|it| it == port) {
-            taken.remove(index);
         }
     }
 }
@@ -105,6 +82,7 @@ fn conflicts(one: &Port, other: &Port) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::planner::scheduler::candidate::release_ports;
     use common::container::ContainerSpec;
     use common::network::{PortMode, Protocol};
 

@@ -1,64 +1,13 @@
 //! Hard placement conditions: whether a node can run a task, and if not, why.
 
+use super::candidate::Candidate;
 use super::exclusive;
-use super::images::ImageView;
-use super::pending_reason::Refusal;
-use super::volume_affinity::VolumeAffinity;
 use crate::planner::draft::Draft;
-use crate::state::addresses::AllocationError;
-use crate::state::{Load, State, homes};
-use common::network::Port;
-use common::node::resources::{GenericResources, Resources};
+use crate::planner::pending_reason::Refusal;
+use crate::state::{State, homes};
+use common::Timestamp;
 use common::node::{Availability, Node, NodeState};
 use common::service::{Service, TaskSpec};
-use common::{NodeId, Timestamp};
-
-/// A node with its load, including the tasks that this plan has placed so far.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Candidate {
-    pub(crate) node: NodeId,
-    pub(crate) total: Resources,
-    pub(crate) load: Load,
-    /// Live tasks on the node that belong to the service being placed.
-    pub(crate) service_tasks: u32,
-    /// The values of the labels over which the service is spread.
-    pub(crate) zone: Vec<String>,
-    pub(crate) recent_failures: u32,
-    /// The task is of a global service, so it cannot go to a more stable node instead.
-    pub(crate) is_only_choice: bool,
-    pub(crate) image: ImageView,
-    /// Only for the replacement of a task on an unreachable node, which must not overload this one.
-    pub(crate) lacks_memory: bool,
-    pub(crate) volume_affinity: VolumeAffinity,
-    pub(crate) address_error: Option<AllocationError>,
-    /// Free generic resources. Only set if the spec requests some.
-    pub(crate) generic_free: GenericResources,
-    /// Host-mode ports in use. Only set if the spec requests one.
-    pub(crate) host_ports: Vec<Port>,
-}
-
-impl Candidate {
-    pub(super) fn free(&self) -> Resources {
-        self.total.saturating_sub(self.load.reserved)
-    }
-
-    /// Adds a task of the service to the node's load.
-    pub(crate) fn take(&mut self, spec: &TaskSpec) {
-        self.load.reserved = self.load.reserved.saturating_add(spec.reservations);
-        self.load.tasks += 1;
-        exclusive::take_generic(&mut self.generic_free, &spec.generic);
-        self.host_ports.extend(spec.host_ports.iter().cloned());
-        self.service_tasks += 1;
-        self.image.is_being_pulled = !self.image.is_available;
-    }
-
-    /// Frees the resources of a task that ends before its replacement starts.
-    pub(crate) fn release(&mut self, spec: &TaskSpec) {
-        self.load.reserved = self.load.reserved.saturating_sub(spec.reservations);
-        exclusive::release_generic(&mut self.generic_free, &spec.generic);
-        exclusive::release_ports(&mut self.host_ports, &spec.host_ports);
-    }
-}
 
 /// Checks cheap conditions first. Users see only the first one that fails.
 pub(crate) fn check(

@@ -5,16 +5,17 @@
 //! scheduler tries again after a backoff if the registry was unreachable, if a copy failed, or if
 //! the node can copy the image from another node now.
 
-use super::TaskGroup;
-use super::filter::Candidate;
-use super::pending_reason::Refusal;
+use super::candidate::{Candidate, ImageView};
+use super::task_group::TaskGroup;
 use crate::planner::draft::Draft;
+use crate::planner::image_history::{is_image_rejection, priority, rejections, tries};
+use crate::planner::pending_reason::Refusal;
 use common::container::{ContainerSpec, ImageShare};
 use common::image::NodeImage;
 use common::image::platform::Platform;
-use common::task::{DesiredState, Failure, Task, TaskState};
+use common::task::{DesiredState, Task, TaskState};
 use common::time::backoff::doubled;
-use common::{NodeId, TaskId, Timestamp};
+use common::{NodeId, Timestamp};
 use std::cell::{LazyCell, OnceCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,21 +25,6 @@ const BACKOFF_FIRST: Duration = Duration::from_secs(10);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 /// A failure that may be temporary fails an update only after so many attempts on a node.
 const UPDATE_ATTEMPTS: u32 = 3;
-/// An older failure does not count: the backoff starts again from the first value.
-const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(900);
-
-/// Whether one node has the image of the service that is being placed.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct ImageView {
-    /// The node has the image, can copy it, or has not reported its images yet.
-    pub(crate) is_available: bool,
-    /// Another task on the node is trying to get the image.
-    pub(crate) is_being_pulled: bool,
-    pub(crate) refusal: Option<Refusal>,
-    /// Nodes that have the image are preferred: some node could not get it, or it seems to exist
-    /// only for other platforms.
-    pub(crate) is_last_choice: bool,
-}
 
 /// Derives the image view of each node from the service's tasks and the nodes' reports. No other
 /// state is kept.
@@ -181,15 +167,6 @@ impl<'a> Sharing<'a> {
     }
 }
 
-fn is_image_rejection(task: &Task) -> bool {
-    task.status.state == TaskState::Rejected
-        && task
-            .status
-            .failure
-            .as_ref()
-            .is_some_and(Failure::is_missing_image)
-}
-
 fn is_final(refusal: Option<&Refusal>) -> bool {
     matches!(refusal, Some(Refusal::ImageMissing { until: None }))
 }
@@ -205,39 +182,6 @@ fn refusal(rejected: &[&Task], now: Timestamp, can_copy: bool) -> Option<Refusal
         .then_some(Refusal::ImageMissing { until })
 }
 
-/// The number of consecutive failures, if the last one may be temporary.
-fn tries(rejected: &Task) -> Option<u32> {
-    use Failure::{ImageCopyFailed, RegistryUnreachable};
-    match rejected.status.failure {
-        Some(RegistryUnreachable { tries, .. } | ImageCopyFailed { tries, .. }) => Some(tries),
-        Some(_) | None => None,
-    }
-}
-
-/// A missing image outweighs temporary failures, unless the node can copy the image now. Otherwise
-/// the latest failure counts.
-fn priority(rejected: &Task, can_copy: bool) -> (bool, Timestamp, TaskId) {
-    (
-        !can_copy && tries(rejected).is_none(),
-        rejected.status.since.at,
-        rejected.id,
-    )
-}
-
-/// Adds the number of consecutive failures on the node to an agent's report. The agent has no such
-/// history.
-pub(crate) fn with_attempt_count(draft: &Draft<'_>, task: &Task, mut failure: Failure) -> Failure {
-    if let Failure::RegistryUnreachable { tries: count, .. }
-    | Failure::ImageCopyFailed { tries: count, .. } = &mut failure
-    {
-        let last = rejections(draft, task)
-            .max_by_key(|it| (it.status.since.at, it.id))
-            .filter(|it| draft.now.at.since(it.status.since.at) < BACKOFF_RESET_AFTER);
-        *count = last.and_then(tries).unwrap_or(0).saturating_add(1);
-    }
-    failure
-}
-
 /// Whether a node had a failure that may be temporary, and will soon try to get the image again.
 pub(crate) fn is_retried_soon(draft: &Draft<'_>, waiting: &Task) -> bool {
     let of_template = draft
@@ -247,16 +191,6 @@ pub(crate) fn is_retried_soon(draft: &Draft<'_>, waiting: &Task) -> bool {
     of_template
         .filter(has_attempts_left)
         .any(|it| excludes_node(draft, it))
-}
-
-/// Image failures of the same service and image on the same node.
-fn rejections<'a>(draft: &'a Draft<'_>, task: &Task) -> impl Iterator<Item = &'a Task> {
-    let image = draft.spec(task).map(|it| &it.container.image);
-    let placement = task.placement;
-    draft
-        .tasks_of(task.service)
-        .filter(move |it| it.placement == placement && is_image_rejection(it))
-        .filter(move |it| draft.spec(it).map(|it| &it.container.image) == image)
 }
 
 /// Whether the scheduler avoids the node because of this task, so its record must be kept.
@@ -271,6 +205,7 @@ pub(crate) fn excludes_node(draft: &Draft<'_>, task: &Task) -> bool {
         return false;
     }
     let can_copy = Sharing::new(draft, &spec.container).can_copy(node);
-    let deciding = rejections(draft, task).max_by_key(|it| priority(it, can_copy));
+    let rejected = rejections(draft.state, task, draft.tasks_of(task.service));
+    let deciding = rejected.max_by_key(|it| priority(it, can_copy));
     deciding.is_some_and(|it| it.id == task.id)
 }

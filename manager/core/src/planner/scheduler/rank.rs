@@ -1,7 +1,7 @@
 //! Ranks suitable nodes. The smallest rank is the best, and the node ID makes the order unique.
 
-use super::TaskGroup;
-use super::filter::Candidate;
+use super::candidate::{Candidate, index_of};
+use super::task_group::TaskGroup;
 use super::zones::Zones;
 use crate::planner::draft::Draft;
 use crate::planner::eviction;
@@ -138,7 +138,7 @@ pub(crate) fn count_service(draft: &Draft<'_>, group: TaskGroup<'_>, candidates:
         }
     }
     for (node, counts) in counts {
-        let Some(index) = super::index_of(candidates, node) else {
+        let Some(index) = index_of(candidates, node) else {
             continue;
         };
         (

@@ -4,7 +4,8 @@
 //! in the tasks of the service, or else in all tasks. So no sequence of moves returns to an
 //! earlier spread.
 
-use super::filter::{self, Candidate};
+use super::candidate::Candidate;
+use super::filter;
 use super::zones::Zones;
 use super::{TaskGroup, candidates};
 use crate::planner::draft::Draft;

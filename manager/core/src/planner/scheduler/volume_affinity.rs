@@ -2,10 +2,10 @@
 
 mod first_home;
 
-use super::TaskGroup;
-use super::filter::Candidate;
-use super::pending_reason::Refusal;
+use super::candidate::{Candidate, VolumeAffinity};
+use super::task_group::TaskGroup;
 use crate::planner::draft::Draft;
+use crate::planner::pending_reason::Refusal;
 use crate::planner::previous_writer;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{TaskVolume, Tie};
@@ -19,14 +19,6 @@ use std::time::Duration;
 const REPORTS_WAIT: Duration = Duration::from_secs(10);
 /// The same for files that a task only reads. They must not hold back a failover.
 const READER_REPORTS_WAIT: Duration = Duration::from_millis(250);
-
-/// How well one node suits the volumes of the task that is being placed.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct VolumeAffinity {
-    pub(crate) refusal: Option<Refusal>,
-    /// How many of the volumes the task would rather have on another node.
-    pub(crate) volumes_elsewhere: u32,
-}
 
 /// What the placement of one task depends on.
 pub(super) struct TaskData<'a> {

@@ -1,7 +1,7 @@
 //! The placement preference `spread`: places tasks evenly over the values of node labels.
 
-use super::TaskGroup;
-use super::filter::Candidate;
+use super::candidate::Candidate;
+use super::task_group::TaskGroup;
 use crate::planner::draft::Draft;
 use common::node::Node;
 use std::collections::BTreeMap;

@@ -1,6 +1,7 @@
 //! The commands that `skep why` suggests for each cause.
 
-use crate::planner::scheduler::{Refusal, filter};
+use crate::planner::pending_reason::Refusal;
+use crate::planner::scheduler::filter;
 use crate::requests;
 use crate::state::State;
 use common::NodeId;

@@ -49,8 +49,8 @@ use common::{IdGen, NodeId, ServiceId, Stamp, TaskId, Timestamp, Version, WallTi
 use expect_test::Expect;
 use manager_core::planner::Planner;
 use manager_core::planner::draft::Draft;
+use manager_core::planner::pending_reason::PendingReason;
 use manager_core::planner::reported_state::ReportedState;
-use manager_core::planner::scheduler::PendingReason;
 use manager_core::requests;
 use manager_core::requests::volumes::VolumeRemoval;
 use manager_core::state::change::{Atomicity, Batch, Change, Event};

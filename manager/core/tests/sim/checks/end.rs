@@ -9,7 +9,7 @@ use common::service::update::UpdateState;
 use common::service::{Mode, Service, ServicePhase};
 use common::task::{DesiredState, Slot, Task, TaskState};
 use common::{NodeId, TaskId};
-use manager_core::planner::orchestrator;
+use manager_core::planner::task_counts;
 use manager_core::state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -129,7 +129,7 @@ fn out_of_date(world: &World, service: &Service) -> Option<String> {
 /// A job may be unfinished only if no node has free resources for it.
 fn unfinished_job(world: &World, service: &Service, completions: u32) -> Option<String> {
     let state = world.log.state();
-    let done = orchestrator::completed_slots(state, service);
+    let done = task_counts::completed_slots(state, service);
     let live: Vec<&Task> = live(state, service).collect();
     // A task may wait for its volume on a machine that is lost.
     let waits = live

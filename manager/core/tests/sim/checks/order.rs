@@ -3,7 +3,7 @@
 use super::{Rule, Violation};
 use common::service::{Dependency, DependencyCondition, Service, ServicePhase};
 use common::task::{DesiredState, Slot, Task, TaskState};
-use manager_core::planner::orchestrator;
+use manager_core::planner::task_counts;
 use manager_core::state::State;
 use manager_core::state::change::{Batch, Change};
 use std::collections::BTreeSet;
@@ -63,7 +63,7 @@ fn is_met(state: &State, dependency: &Dependency) -> bool {
         DependencyCondition::CompletedSuccessfully => {
             let done = tasks.filter(|it| it.status.state == TaskState::Complete);
             let done: BTreeSet<Slot> = done.map(|it| it.slot).collect();
-            done.len() >= orchestrator::desired_tasks(state, service).max(1)
+            done.len() >= task_counts::desired_tasks(state, service).max(1)
         }
     }
 }

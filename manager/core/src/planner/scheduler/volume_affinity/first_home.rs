@@ -5,8 +5,9 @@
 
 use super::{REPORTS_WAIT, TaskData, await_reports, has_content, prefer, refuse};
 use crate::planner::draft::Draft;
-use crate::planner::scheduler::filter::{self, Candidate};
-use crate::planner::scheduler::pending_reason::Refusal;
+use crate::planner::pending_reason::Refusal;
+use crate::planner::scheduler::candidate::Candidate;
+use crate::planner::scheduler::filter;
 use crate::state::homes::{self, FIRST_SLOT, TaskVolume, Tie};
 use common::NodeId;
 use common::node::resources::Resources;

@@ -1,0 +1,84 @@
+//! What the policy of the current update or rollback says about a service and its tasks.
+
+use crate::state::addresses::fixed_addresses;
+use common::service::update::{Update, UpdateOrder, UpdatePolicy};
+use common::service::{RestartCondition, Service};
+use common::task::{DesiredState, Failure, Task, TaskState};
+use common::{TaskId, Timestamp};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct FailedTask {
+    pub(crate) task: TaskId,
+    pub(crate) at: Timestamp,
+}
+
+pub(crate) fn policy(service: &Service) -> &UpdatePolicy {
+    let is_rollback = service
+        .update
+        .as_ref()
+        .is_some_and(|it| it.state.is_rollback());
+    if is_rollback {
+        &service.spec.rollback
+    } else {
+        &service.spec.update
+    }
+}
+
+/// With fixed addresses, the previous task must stop first: two tasks cannot have the same address.
+pub(crate) fn order(service: &Service) -> UpdateOrder {
+    match fixed_addresses(&service.spec.task).next() {
+        Some(_) => UpdateOrder::StopFirst,
+        None => policy(service).order,
+    }
+}
+
+/// When the update last made progress. The delay between two slots does not count as a stall.
+pub(crate) fn last_progress_at(
+    service: &Service,
+    update: &Update,
+    ran: Option<Timestamp>,
+) -> Timestamp {
+    ran.unwrap_or_default().max(update.since.at) + policy(service).delay
+}
+
+/// A failure that counts against the current update: a new task ended by itself within the
+/// monitoring period.
+pub(crate) fn update_failure(service: &Service, task: &Task) -> Option<FailedTask> {
+    let update = service.update.as_ref()?;
+    let is_of_update = task.template == service.template && task.created.at >= update.started.at;
+    let ended_by_itself = task.desired <= DesiredState::Running && task.status.state.is_terminal();
+    if !is_of_update || !ended_by_itself || !is_caused_by_task(service, task) {
+        return None;
+    }
+    let at = task.status.since.at;
+    let is_soon = task
+        .ran
+        .is_none_or(|ran| at.since(ran) <= policy(service).monitor);
+    is_soon.then_some(FailedTask { task: task.id, at })
+}
+
+fn is_caused_by_task(service: &Service, task: &Task) -> bool {
+    match &task.status.failure {
+        // Another node may have the image, and the task did not cause the other failures.
+        Some(
+            Failure::NoSuchImage { .. }
+            | Failure::RegistryUnreachable { .. }
+            | Failure::ImageCopyFailed { .. }
+            | Failure::MachineRestarted
+            | Failure::ContainerGone
+            | Failure::NodeLost
+            | Failure::CutOff,
+        ) => false,
+        Some(
+            Failure::Exited { .. }
+            | Failure::Unhealthy { .. }
+            | Failure::BindSourceMissing { .. }
+            | Failure::EngineRefused { .. },
+        ) => true,
+        // With the restart condition `any`, a task must not exit, not even successfully.
+        None => {
+            task.status.state == TaskState::Complete
+                && service.spec.task.restart.condition == RestartCondition::Any
+        }
+    }
+}
