@@ -19,10 +19,10 @@ pub fn create(state: &State, new: NewConfig, ids: &mut IdGen) -> Answer<(ConfigI
         return name_exists(kind.as_str(), &new.name);
     }
     let config = validated(state, new, ids.config())?;
-    Ok((
-        config.id,
-        vec![Change::Config(ConfigChange::Create(Box::new(config)))],
-    ))
+
+    let id = config.id;
+    let change = ConfigChange::Create(Box::new(config));
+    Ok((id, vec![Change::Config(change)]))
 }
 
 /// Checks everything except the name.
@@ -30,31 +30,27 @@ pub(crate) fn validated(state: &State, new: NewConfig, id: ConfigId) -> Answer<C
     check_length(&new)?;
     check_labels(&new.labels)?;
     state.check_configs_size(new.content.blob().bytes().len())?;
-    let NewConfig {
-        name,
-        labels,
-        stack,
-        digest,
-        content,
-    } = new;
-    let (version, stamp) = (Version::default(), Stamp::default());
-    let (created, updated) = (stamp, stamp);
+
+    // `apply` sets the version and the times.
     Ok(ConfigObject {
         id,
-        version,
-        created,
-        updated,
-        name,
-        labels,
-        stack,
-        digest,
-        content,
+        version: Version::default(),
+        created: Stamp::default(),
+        updated: Stamp::default(),
+        name: new.name,
+        labels: new.labels,
+        stack: new.stack,
+        digest: new.digest,
+        content: new.content,
     })
 }
 
 fn check_length(new: &NewConfig) -> Answer<()> {
-    let (kind, name, length) = (new.content.kind(), &new.name, new.content.length());
+    let kind = new.content.kind();
+    let name = &new.name;
+    let length = new.content.length();
     let max = kind.bytes_max();
+
     match length {
         0 => invalid(format!("{kind} {name} is empty")),
         _ if length > max => invalid(format!(
@@ -77,7 +73,7 @@ pub(super) fn check_labels(labels: &BTreeMap<String, String>) -> Answer<()> {
     }
 }
 
-/// Removes all of them, or none if one is in use.
+/// Removes all given configs or secrets, or none if one is in use.
 pub fn remove(state: &State, kind: ConfigKind, given: &[String]) -> Answer<Vec<Change>> {
     let mut seen = BTreeSet::new();
     for given in given {
@@ -85,10 +81,9 @@ pub fn remove(state: &State, kind: ConfigKind, given: &[String]) -> Answer<Vec<C
         state.check_config_unused(config)?;
         seen.insert(config.id);
     }
-    Ok(seen
-        .into_iter()
-        .map(|config| Change::Config(ConfigChange::Remove { config }))
-        .collect())
+
+    let removal = |config| Change::Config(ConfigChange::Remove { config });
+    Ok(seen.into_iter().map(removal).collect())
 }
 
 /// Replaces the labels. Nothing else of a config or secret can change.
@@ -103,6 +98,7 @@ pub fn set_labels(
     if config.labels == labels {
         return Ok(Vec::new());
     }
+
     let change = ConfigChange::SetLabels {
         config: config.id,
         base: config.version,
@@ -114,14 +110,16 @@ pub fn set_labels(
 /// Finds configs and secrets by the names or IDs that the user has given.
 pub(super) fn resolve(state: &State, spec: &mut ServiceSpec) -> Answer<()> {
     let config_refs = &mut Arc::make_mut(&mut spec.task).container.config_refs;
-    for it in config_refs
+    let unresolved = config_refs
         .iter_mut()
-        .filter(|it| it.file == ConfigId::default())
-    {
-        let found = lookup::config(state, it.kind, it.name.as_str())?;
-        (it.file, it.name) = (found.id, found.name.clone());
-        if it.target.is_empty() {
-            it.target = found.name.to_string();
+        .filter(|it| it.file == ConfigId::default());
+
+    for reference in unresolved {
+        let found = lookup::config(state, reference.kind, reference.name.as_str())?;
+        reference.file = found.id;
+        reference.name = found.name.clone();
+        if reference.target.is_empty() {
+            reference.target = found.name.to_string();
         }
     }
     Ok(())
@@ -135,9 +133,12 @@ pub fn check_config_targets(spec: &ServiceSpec) -> Answer<()> {
         .iter()
         .map(|it| it.target.trim_end_matches('/').to_owned())
         .collect();
+
     for config_ref in &container.config_refs {
         check_target(config_ref)?;
-        let (kind, name, path) = (config_ref.kind, &config_ref.name, config_ref.path());
+        let kind = config_ref.kind;
+        let name = &config_ref.name;
+        let path = config_ref.path();
         if !taken.insert(path.clone()) {
             return invalid(format!(
                 "{kind} {name}: a mount or another file has the target {path} already; choose \

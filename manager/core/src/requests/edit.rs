@@ -11,8 +11,10 @@ use serde_json::Value;
 /// their values. `base` is the version of the service that the user has edited.
 pub fn edit_service(
     state: &State,
-    (id, base): (ServiceId, Version),
-    [old, new]: [ServiceSpec; 2],
+    id: ServiceId,
+    base: Version,
+    old: &ServiceSpec,
+    new: &ServiceSpec,
 ) -> Answer<(Vec<Change>, Vec<String>)> {
     let service = lookup::service(state, &id.to_string())?;
     if service.version != base {
@@ -21,13 +23,17 @@ pub fn edit_service(
             service.spec.name
         ));
     }
+
+    let as_json = |it: &ServiceSpec| serde_json::to_value(it).expect("a spec can be serialized");
+    let merged = merge(as_json(&service.spec), &as_json(old), as_json(new));
+    let spec =
+        serde_json::from_value(merged).map_err(|it| RequestError::Invalid(it.to_string()))?;
+    let (mut changes, warnings) = update_service(state, id, base, spec)?;
+
     let is_scaled_by_hand = old.mode != new.mode && old.autoscale == new.autoscale;
-    let [current, old, new] = [&service.spec, &old, &new]
-        .map(|it| serde_json::to_value(it).expect("a spec can be serialized"));
-    let spec = serde_json::from_value(merge(current, &old, new));
-    let spec = spec.map_err(|it| RequestError::Invalid(it.to_string()))?;
-    let (mut changes, warnings) = update_service(state, (id, base), spec)?;
-    changes.extend(super::autoscaling::pause(service).filter(|_| is_scaled_by_hand));
+    if is_scaled_by_hand {
+        changes.extend(super::autoscaling::pause(service));
+    }
     Ok((changes, warnings))
 }
 
@@ -88,8 +94,9 @@ mod tests {
         let created = create_service(&State::default(), before, &mut IdGen::from_seed(1)).unwrap();
         let state = State::default().dry_run(created.changes).unwrap();
         let (service, base) = (created.id, state.service(created.id).unwrap().version);
-        let edit = [spec("redis:7", &[a]), spec("redis:8", &[b, a])];
-        let (changes, _) = edit_service(&state, (service, base), edit).unwrap();
+        let old = spec("redis:7", &[a]);
+        let new = spec("redis:8", &[b, a]);
+        let (changes, _) = edit_service(&state, service, base, &old, &new).unwrap();
         let spec = Box::new(stored(spec("redis:8", &[b, ("/a", Access::ReadOnly)])));
         assert_eq!(
             changes,

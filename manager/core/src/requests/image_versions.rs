@@ -69,6 +69,7 @@ impl ImageVersion {
                 found(image).is_some() || [image, &given].iter().all(|it| has_failed(it))
             }
         };
+
         let failure = answers.get(&given).and_then(|it| it.as_ref().err());
         let warning = match (is_from_registry, found(&given)) {
             (true, Some(image)) => return (image, None),
@@ -107,6 +108,7 @@ pub fn find(
         origin,
         warning: None,
     };
+
     let service = state.service_named(spec.name.as_str()).map(|it| &**it);
     let is_same = |it: &&ImageRef| {
         it.without_digest()
@@ -119,33 +121,39 @@ pub fn find(
     if keeps_current || resolve == ResolveImage::Never || image.repository_and_tag().is_none() {
         return version(current.unwrap_or(image), Origin::Fixed);
     }
+
     let candidates = Candidates::of(state, reported, container, service, |_| true);
     let newest = candidates.all.last();
     let origin = match container.missing_image_source() {
         None | Some(ImageShare::Only) => Origin::Fixed,
         Some(ImageShare::Prefer | ImageShare::Never) => candidates.origin(),
     };
+
     // Tasks must not go back to an earlier version only because a registry does not respond, or the
     // node with the tag is down.
     let is_outdated =
         |it: &&NodeImage| it.is_copy && (had(service, it) || origin == Origin::Registry);
     let pinned = current.filter(|it| it.digest().is_some());
-    if let Some(pinned) = pinned.filter(|_| newest.is_none_or(is_outdated)) {
+    if let Some(pinned) = pinned
+        && newest.is_none_or(is_outdated)
+    {
         return version(pinned, origin);
     }
     if let Some(common) = candidates.with_common_digest(current.and_then(ImageRef::digest)) {
         return version(&common, origin);
     }
+
     let consequence = match pinned {
         Some(_) => "the service keeps its version",
         None => "later versions with this tag are not rolled out",
     };
-    let warning = newest.map(|_| {
-        format!(
+    let mut warning = None;
+    if newest.is_some() {
+        warning = Some(format!(
             "{image} has versions for several platforms, but not from the same build, so \
              {consequence}: use `skep build` for all platforms"
-        )
-    });
+        ));
+    }
     ImageVersion {
         warning,
         ..version(pinned.unwrap_or(image), origin)
@@ -221,7 +229,9 @@ pub fn record_builds(
     let record = |service: &Service| {
         let current = &service.spec.task.container.image;
         let tag = current.without_digest()?;
-        tags.iter().find(|it| it.full() == tag.full())?;
+        if tags.iter().all(|it| it.full() != tag.full()) {
+            return None;
+        }
 
         let nodes = nodes
             .iter()
@@ -300,6 +310,7 @@ impl<'a> Candidates<'a> {
                 .is_none_or(|own| own.runs(&it.platform))
         });
         all.retain(|it| !container.always_pulls() || it.is_in_registry());
+
         // Builds leave out platforms without an active node, so their images may be old.
         let is_needed = |image: &&NodeImage| {
             let mut active = state
@@ -310,6 +321,7 @@ impl<'a> Candidates<'a> {
         if all.iter().any(is_needed) {
             all.retain(is_needed);
         }
+
         // A build from the cache has an old creation time, but a new tag. Some tools give all
         // images the same time: then a version that the service never had is newer.
         all.sort_by_key(|it| {
@@ -329,11 +341,12 @@ impl<'a> Candidates<'a> {
         Candidates { tag, all }
     }
 
-    /// Of the newest version.
+    /// Where the newest version comes from.
     fn origin(&self) -> Origin {
         let Some(newest) = self.all.last() else {
             return Origin::Registry;
         };
+
         let (repository, _) = self.tag.repository_and_tag().unwrap_or_default();
         if self
             .equal_to(newest)
@@ -341,13 +354,14 @@ impl<'a> Candidates<'a> {
         {
             return Origin::Registry;
         }
+
         let digest = newest.unconfirmed_digest.as_ref();
         digest
             .and_then(|it| self.tag.with_digest(it))
             .map_or(Origin::Node, Origin::Unconfirmed)
     }
 
-    /// A version can have other digests on each node.
+    /// The same version on all nodes. It can have other digests on each of them.
     fn equal_to(&self, image: &NodeImage) -> impl Iterator<Item = &'a NodeImage> {
         self.all
             .iter()
@@ -369,6 +383,7 @@ impl<'a> Candidates<'a> {
                 .collect::<BTreeSet<&str>>()
         });
         let common = digests.reduce(|one, other| &one & &other)?;
+
         // Another digest than the current one would restart the tasks. The version exists in no
         // registry, so it is the last choice.
         let version = &self.all.last()?.version;

@@ -46,7 +46,7 @@ impl ImageUsers {
     }
 }
 
-/// Without the images of nodes that have not reported to this leader yet.
+/// Lists the images of all nodes that have reported to this leader.
 pub fn all(state: &State, reported: &ReportedState) -> Vec<ClusterImage> {
     let mut versions: BTreeMap<&str, (NodeImage, BTreeSet<NodeId>)> = BTreeMap::new();
     for node in state.nodes() {
@@ -58,6 +58,7 @@ pub fn all(state: &State, reported: &ReportedState) -> Vec<ClusterImage> {
             nodes.insert(node.id);
         }
     }
+
     let mut images: Vec<ClusterImage> = versions
         .into_values()
         .map(|(image, nodes)| ClusterImage {
@@ -66,6 +67,7 @@ pub fn all(state: &State, reported: &ReportedState) -> Vec<ClusterImage> {
             nodes,
         })
         .collect();
+
     // Images without a tag come last.
     images.sort_by_cached_key(|ClusterImage { image, .. }| {
         let tag = image.tags().next().cloned();
@@ -86,10 +88,13 @@ pub fn find<'a>(
     if !named.is_empty() {
         return Ok(named);
     }
+
     let beginning = format!("sha256:{}", given.strip_prefix("sha256:").unwrap_or(given));
     let is_found = |it: &&ClusterImage| it.image.version.starts_with(&beginning);
     let found: Vec<&ClusterImage> = images.iter().filter(is_found).collect();
-    let (kind, given) = ("image", given.to_owned());
+
+    let kind = "image";
+    let given = given.to_owned();
     match found.len() {
         0 => Err(NotFound::Nothing { kind, given }),
         1 => Ok(found),
@@ -97,7 +102,7 @@ pub fn find<'a>(
     }
 }
 
-/// `given` in full form, if the image has this name.
+/// Returns `given` in full form, if the image has this name.
 fn name_in(image: &NodeImage, given: &str) -> Option<ImageRef> {
     given
         .parse::<ImageRef>()
@@ -126,28 +131,26 @@ pub fn remove(
     let mut removal = Removal::new();
     let names: Vec<ImageRef> = given.iter().filter_map(|it| it.parse().ok()).collect();
     let is_given = |tag: &String| names.iter().any(|it| it.full() == tag);
+
     for given in given {
-        for ClusterImage {
-            image,
-            nodes,
-            users,
-        } in find(&images, given)?
-        {
+        for found in find(&images, given)? {
+            let image = &found.image;
             // On each node, an image stays as long as it has a tag that is not removed.
             let tag = name_in(image, given).filter(|it| it.repository_and_tag().is_some());
-            let on_nodes = nodes.iter().flat_map(|it| reported.images(*it));
-            let mut on_nodes = on_nodes.filter(|it| it.version == image.version);
+            let on_nodes = found.nodes.iter().flat_map(|it| reported.images(*it));
+            let mut copies = on_nodes.filter(|it| it.version == image.version);
             let users = match &tag {
-                Some(tag) if !on_nodes.any(|it| it.is(tag) && it.tags().all(is_given)) => {
+                Some(tag) if !copies.any(|it| it.is(tag) && it.tags().all(is_given)) => {
                     ImageUsers::of(state, |it| it.full() == tag.full())
                 }
-                Some(_) | None => users.clone(),
+                Some(_) | None => found.users.clone(),
             };
             if needed == Needed::Refuse {
                 check_unused(given, &users)?;
             }
+
             let removed = tag.map_or_else(|| image.version.clone(), |it| it.full().to_owned());
-            for node in nodes {
+            for node in &found.nodes {
                 removal.entry(*node).or_default().push(removed.clone());
             }
         }
@@ -155,20 +158,16 @@ pub fn remove(
     Ok(removal)
 }
 
-fn check_unused(
-    given: &str,
-    ImageUsers {
+fn check_unused(given: &str, users: &ImageUsers) -> Answer<()> {
+    let ImageUsers {
         services,
         rollbacks,
-    }: &ImageUsers,
-) -> Answer<()> {
+    } = users;
     let list = |names: &BTreeSet<Name>| {
-        names
-            .iter()
-            .map(ToString::to_string)
-            .collect::<Vec<_>>()
-            .join(", ")
+        let names: Vec<&str> = names.iter().map(Name::as_str).collect();
+        names.join(", ")
     };
+
     if !services.is_empty() {
         return conflict(format!(
             "{given} is in use by {}: remove the service first, or use `--force`",
@@ -184,22 +183,24 @@ fn check_unused(
     Ok(())
 }
 
-/// All images that no service needs.
+/// Removes all images that no service needs.
 pub fn prune(state: &State, reported: &ReportedState) -> Removal {
+    let images = all(state, reported);
+
     let mut removal = Removal::new();
-    for ClusterImage { image, nodes, .. } in all(state, reported)
-        .into_iter()
-        .filter(|it| it.users.is_empty())
-    {
-        for node in nodes {
-            removal.entry(node).or_default().push(image.version.clone());
+    for unused in images.iter().filter(|it| it.users.is_empty()) {
+        for node in &unused.nodes {
+            removal
+                .entry(*node)
+                .or_default()
+                .push(unused.image.version.clone());
         }
     }
     removal
 }
 
-/// The versions that a node may remove if its disk is almost full, the oldest first. Not those with
-/// a user's tag: they may have been built for the next deployment.
+/// The versions that a node may remove if its disk is almost full, the oldest first. Those with a
+/// user's tag stay, because they may have been built for the next deployment.
 pub fn unused(state: &State, reported: &ReportedState, node: NodeId) -> Vec<String> {
     let unneeded = BTreeSet::from_iter(prune(state, reported).remove(&node).unwrap_or_default());
     let images = reported
@@ -208,6 +209,7 @@ pub fn unused(state: &State, reported: &ReportedState, node: NodeId) -> Vec<Stri
     let mut images: Vec<&NodeImage> = images
         .filter(|it| it.is_copy || it.tags().next().is_none())
         .collect();
+
     images.sort_by_key(|it| it.created.max(it.tagged));
     images.into_iter().map(|it| it.version.clone()).collect()
 }

@@ -8,7 +8,7 @@ use common::{Name, NodeId};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// Without a `chosen` name, the node gets a free name that is derived from its host name.
+/// Adds a node. Without a `chosen` name, it gets a free one that is derived from its host name.
 pub fn admit(state: &State, joiner: &Node, chosen: Option<&Name>) -> Answer<(Name, Vec<Change>)> {
     check_ipv4(joiner.address.ip())?;
 
@@ -23,6 +23,7 @@ pub fn admit(state: &State, joiner: &Node, chosen: Option<&Name>) -> Answer<(Nam
             .node_named(name)
             .is_some_and(|it| !stale_ids.contains(&it.id))
     };
+
     let name = match chosen {
         Some(name) if is_taken(name.as_str()) => {
             return conflict(format!(
@@ -37,6 +38,7 @@ pub fn admit(state: &State, joiner: &Node, chosen: Option<&Name>) -> Answer<(Nam
                 .map_err(|_| RequestError::Invalid(format!("`{name}` is not a name")))?
         }
     };
+
     let node = Node {
         name: name.clone(),
         ..joiner.clone()
@@ -45,10 +47,8 @@ pub fn admit(state: &State, joiner: &Node, chosen: Option<&Name>) -> Answer<(Nam
         node: it.id,
         base: it.version,
     });
-    Ok((
-        name,
-        removed.chain([Change::AddNode(Box::new(node))]).collect(),
-    ))
+    let changes = removed.chain([Change::AddNode(Box::new(node))]).collect();
+    Ok((name, changes))
 }
 
 /// The node that a machine with lost data continues as. It gets that node's tasks and secrets, so
@@ -64,18 +64,17 @@ pub fn node_to_rejoin<'a>(
             "`rejoin` needs the token for managers: `skep join-token manager` prints it",
         );
     }
+
     let name = chosen.map_or_else(|| free_name(hostname, |_| false), Name::to_string);
-    if chosen.is_none()
-        && state
-            .nodes()
-            .filter(|it| it.description.hostname == hostname)
-            .count()
-            > 1
-    {
+    let same_hostname = state
+        .nodes()
+        .filter(|it| it.description.hostname == hostname);
+    if chosen.is_none() && same_hostname.count() > 1 {
         return conflict(format!(
             "several nodes have the host name {name}: choose one with --name"
         ));
     }
+
     let is_offline = |it: &NodeState| {
         it.is_down() && !matches!(it, NodeState::Down(DownReason::EngineUnavailable { .. }))
     };
@@ -104,6 +103,7 @@ pub fn check_address(state: &State, node: NodeId, claimed: IpAddr, source: IpAdd
     if source == claimed || source.is_loopback() || owners().any(|it| it.id == node) {
         return Ok(());
     }
+
     let Some(Node { name, .. }) = owners().next().map(|it| &**it) else {
         return Ok(());
     };
@@ -128,25 +128,16 @@ fn is_stale_join(node: &Node, joiner: &Node) -> bool {
 
 /// The requested name, with a number appended if it is taken.
 pub fn free_name(requested: &str, is_taken: impl Fn(&str) -> bool) -> String {
-    let clean: String = requested
-        .split('.')
-        .next()
-        .unwrap_or(requested)
-        .chars()
-        .map(|c| {
-            if c.is_ascii_alphanumeric() || c == '-' {
-                c
-            } else {
-                '-'
-            }
-        })
-        .take(58)
-        .collect();
+    let host = requested.split('.').next().unwrap_or(requested);
+    let allowed = |it: char| if it.is_ascii_alphanumeric() { it } else { '-' };
+    let clean: String = host.chars().map(allowed).take(58).collect();
+
     let base = clean.trim_matches('-');
     let base = if base.is_empty() { "node" } else { base };
     if !is_taken(base) {
         return base.to_owned();
     }
+
     let numbered = (2..).map(|number| format!("{base}-{number}"));
     numbered
         .into_iter()

@@ -5,18 +5,37 @@ use crate::state::addresses::ingress::INGRESS;
 use crate::state::change::{Change, NetworkChange};
 use crate::state::{State, lookup, obstacles};
 use common::container::ContainerNetwork;
-use common::network::{AddressPool, Attachment, Network, NetworkSpec, PortMode};
-use common::node::Node;
+use common::network::{AddressPool, Attachment, Network, NetworkSpec, PortMode, Subnet};
 use common::service::{Service, ServicePhase, ServiceSpec};
 use common::stack::PlannedNetwork;
 use common::{IdGen, Name, NetworkId};
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// Networks that every Docker engine has. A service can select the first two by name.
 const ENGINE_NETWORKS: [&str; 4] = ["host", "none", "bridge", "default"];
 /// Eight addresses: network, gateway, broadcast, two tasks and three services.
 const HOST_BITS_MIN: u8 = 3;
+
+/// Why the addresses of a network are invalid.
+#[derive(Debug, thiserror::Error)]
+enum PoolError {
+    #[error("{0} is too small: the minimum for IPv4 is /29")]
+    TooSmall(Subnet),
+    #[error("{0} has no addresses that tasks can use")]
+    Unusable(Subnet),
+    #[error("{0} needs IPv6: use --ipv6 (`enable_ipv6: true`)")]
+    NeedsIpv6(Subnet),
+    #[error("the range {range} is not in {subnet}")]
+    RangeOutside { range: Subnet, subnet: Subnet },
+    #[error("{what}: {address} is not in {subnet}")]
+    AddressOutside {
+        what: String,
+        address: IpAddr,
+        subnet: Subnet,
+    },
+}
 
 pub fn create(
     state: &State,
@@ -27,28 +46,30 @@ pub fn create(
         return name_exists("network", &spec.name);
     }
     check(&spec)?;
+
     let (id, change) = creation(state, spec, ids)?;
     Ok((id, vec![change]))
 }
 
-/// Checks that the subnets are free. Only new networks need that: existing networks keep theirs.
+/// Returns the change that creates the network, if its subnets are free. Only new networks need
+/// this check: existing networks keep their subnets.
 fn creation(state: &State, spec: NetworkSpec, ids: &mut IdGen) -> Answer<(NetworkId, Change)> {
-    let on = |node: &Arc<Node>| spec.subnets().find_map(|it| obstacles::of_subnet(node, it));
-    if let Some(obstacle) = state.nodes().find_map(on) {
-        return conflict(obstacle);
+    for node in state.nodes() {
+        if let Some(obstacle) = spec.subnets().find_map(|it| obstacles::of_subnet(node, it)) {
+            return conflict(obstacle);
+        }
     }
     state.check_subnets(&spec)?;
+
     let id = ids.network();
-    Ok((
+    let change = NetworkChange::Create {
         id,
-        Change::Network(NetworkChange::Create {
-            id,
-            spec: Box::new(spec),
-        }),
-    ))
+        spec: Box::new(spec),
+    };
+    Ok((id, Change::Network(change)))
 }
 
-/// Removes all of them, or none if one is in use.
+/// Removes all given networks, or none if one is in use.
 pub fn remove(state: &State, given: &[String]) -> Answer<Vec<Change>> {
     let mut seen = BTreeSet::new();
     for given in given {
@@ -69,6 +90,14 @@ pub fn are_used_only_by_removed_services(state: &State, given: &[String]) -> boo
 
 fn removal(network: NetworkId) -> Change {
     Change::Network(NetworkChange::Remove { network })
+}
+
+fn update(network: &Network, spec: NetworkSpec) -> Change {
+    Change::Network(NetworkChange::Set {
+        network: network.id,
+        base: network.version,
+        spec: Box::new(spec),
+    })
 }
 
 /// Removes all unused networks and returns their names. Attachable networks stay: they may have
@@ -95,6 +124,7 @@ pub(crate) fn deploy(
         return invalid(format!("network {name} is not part of the stack {stack}"));
     }
     check(&spec)?;
+
     let new = Box::new(spec.clone());
     let Some(known) = state.network_named(name.as_str()) else {
         let (_, change) = creation(state, spec, ids)?;
@@ -106,31 +136,28 @@ pub(crate) fn deploy(
     if known.spec == spec {
         return Ok((PlannedNetwork::Keep, None));
     }
+
     let old = Box::new(known.spec.clone());
-    let set = |it: &Network, spec: NetworkSpec| {
-        let (network, base, spec) = (it.id, it.version, Box::new(spec));
-        Change::Network(NetworkChange::Set {
-            network,
-            base,
-            spec,
-        })
-    };
     if known.spec.is_same_for_tasks(&spec) {
-        return Ok((PlannedNetwork::Update { old, new }, Some(set(known, spec))));
+        return Ok((
+            PlannedNetwork::Update { old, new },
+            Some(update(known, spec)),
+        ));
     }
+
     // A network from an earlier deployment may match. It still has these subnets.
     let is_match = |it: &&Arc<Network>| {
         (&it.spec.name, &it.spec.stack) == (&known.spec.name, &known.spec.stack)
             && it.spec.is_same_for_tasks(&spec)
     };
     let change = match state.networks().find(is_match) {
-        Some(it) => set(it, spec),
+        Some(earlier) => update(earlier, spec),
         None => creation(state, spec, ids)?.1,
     };
     Ok((PlannedNetwork::Replace { old, new }, Some(change)))
 }
 
-/// Replaces network names by the networks.
+/// Completes the spec with the IDs of its networks, its host ports and the ingress network.
 pub(crate) fn resolve_networks(
     state: &State,
     known: Option<&ServiceSpec>,
@@ -141,6 +168,7 @@ pub(crate) fn resolve_networks(
         // The engine publishes no ports there, so the service must not reserve them.
         spec.ports.clear();
     }
+
     let host_ports = spec
         .ports
         .iter()
@@ -153,6 +181,7 @@ pub(crate) fn resolve_networks(
     if !is_attached {
         return Ok(spec);
     }
+
     drop_ingress(state, known, &mut spec)?;
     let given = std::mem::take(&mut Arc::make_mut(&mut spec.task).networks);
     for (given, attachment) in given {
@@ -167,6 +196,7 @@ pub(crate) fn resolve_networks(
             .networks
             .insert(network.spec.name.to_string(), attachment);
     }
+
     // The ingress network may not exist yet.
     if state.needs_ingress(&spec) {
         let network = state.network_named(INGRESS).map(|it| it.id);
@@ -210,13 +240,11 @@ fn no_network(name: &str) -> String {
 /// cannot request it, but may send back a spec that contains it.
 fn drop_ingress(state: &State, known: Option<&ServiceSpec>, spec: &mut ServiceSpec) -> Answer<()> {
     let was_there = known.is_some_and(|it| it.task.networks.contains_key(INGRESS));
-    if Arc::make_mut(&mut spec.task)
-        .networks
-        .remove(INGRESS)
-        .is_none()
-    {
+    let networks = &mut Arc::make_mut(&mut spec.task).networks;
+    if networks.remove(INGRESS).is_none() {
         return Ok(());
     }
+
     if !was_there && !state.needs_ingress(spec) {
         return invalid(format!(
             "the network {INGRESS} is only for published ports, and services that need it are \
@@ -226,7 +254,7 @@ fn drop_ingress(state: &State, known: Option<&ServiceSpec>, spec: &mut ServiceSp
     Ok(())
 }
 
-/// Checks that do not depend on the state.
+/// Checks the settings that do not depend on the state.
 fn check(spec: &NetworkSpec) -> Answer<()> {
     let name = &spec.name;
     if ENGINE_NETWORKS.contains(&name.as_str()) {
@@ -242,44 +270,50 @@ fn check(spec: &NetworkSpec) -> Answer<()> {
     if spec.labels.contains_key("") || spec.driver_options.contains_key("") {
         return invalid("a label or an option has no name");
     }
+
     for (index, pool) in spec.pools.iter().enumerate() {
-        check_pool(spec, pool).map_err(RequestError::Invalid)?;
+        check_pool(spec, pool).map_err(|it| RequestError::Invalid(it.to_string()))?;
         let earlier = &spec.pools[..index];
         if let Some(other) = earlier.iter().find(|it| it.subnet.overlaps(pool.subnet)) {
-            let (one, other) = (pool.subnet, other.subnet);
-            return invalid(format!("{one} and {other} overlap each other"));
+            return invalid(format!(
+                "{} and {} overlap each other",
+                pool.subnet, other.subnet
+            ));
         }
     }
     Ok(())
 }
 
-fn check_pool(spec: &NetworkSpec, pool: &AddressPool) -> Result<(), String> {
-    let AddressPool {
-        subnet,
-        range,
-        gateway,
-        taken,
-    } = pool;
-    let first = subnet.first();
-    let mut given = [*subnet].into_iter().chain(*range);
+fn check_pool(spec: &NetworkSpec, pool: &AddressPool) -> Result<(), PoolError> {
+    let subnet = pool.subnet;
+    let mut given = [subnet].into_iter().chain(pool.range);
     if let Some(small) = given.find(|it| it.host_bits() < HOST_BITS_MIN) {
-        return Err(format!("{small} is too small: the minimum for IPv4 is /29"));
+        return Err(PoolError::TooSmall(small));
     }
+
+    let first = subnet.first();
     if first.is_loopback() || first.is_multicast() || first.is_unspecified() {
-        return Err(format!("{subnet} has no addresses that tasks can use"));
+        return Err(PoolError::Unusable(subnet));
     }
     if first.is_ipv6() && !spec.ipv6 {
-        return Err(format!(
-            "{subnet} needs IPv6: use --ipv6 (`enable_ipv6: true`)"
-        ));
+        return Err(PoolError::NeedsIpv6(subnet));
     }
-    if let Some(range) = range.filter(|it| !subnet.covers(*it)) {
-        return Err(format!("the range {range} is not in {subnet}"));
+    if let Some(range) = pool.range
+        && !subnet.covers(range)
+    {
+        return Err(PoolError::RangeOutside { range, subnet });
     }
-    let named = taken.iter().map(|(name, it)| (name.as_str(), *it));
-    let mut all = gateway.iter().map(|it| ("gateway", *it)).chain(named);
-    match all.find(|(_, it)| !subnet.contains(*it)) {
-        Some((what, address)) => Err(format!("{what}: {address} is not in {subnet}")),
-        None => Ok(()),
+
+    let gateway = pool.gateway.iter().map(|it| ("gateway", *it));
+    let reserved = pool.taken.iter().map(|(name, it)| (name.as_str(), *it));
+    for (what, address) in gateway.chain(reserved) {
+        if !subnet.contains(address) {
+            return Err(PoolError::AddressOutside {
+                what: what.to_owned(),
+                address,
+                subnet,
+            });
+        }
     }
+    Ok(())
 }

@@ -24,6 +24,7 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
             upgrade skep first",
         );
     }
+
     let known = state
         .node(machine.id)
         .or_else(|| state.node_named(machine.name.as_str()));
@@ -39,19 +40,18 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
             state.node_names(|_| true).unwrap_or_default()
         ),
     ];
+
     let mut changes = Vec::new();
     if let Some(known) = known {
         summary.push(format!(
             "This machine is the node {name}, and the only manager."
         ));
-        let (description, Node { kind, address, .. }) =
-            (Box::new(known.description.clone()), machine);
         changes.push(set_role(known, Role::Manager));
         changes.push(Change::DescribeNode {
             node,
-            description,
-            kind,
-            address,
+            description: Box::new(known.description.clone()),
+            kind: machine.kind,
+            address: machine.address,
         });
     } else {
         summary.push(format!(
@@ -60,13 +60,10 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
         summary.push("To replace one of the nodes instead, use --name.".to_owned());
         changes.push(Change::AddNode(Box::new(machine)));
     }
+
     let is_demoted = |it: &Node| it.spec.role == Role::Manager && it.id != node;
-    changes.extend(
-        state
-            .nodes()
-            .filter(|it| is_demoted(it))
-            .map(|it| set_role(it, Role::Worker)),
-    );
+    let demoted = state.nodes().filter(|it| is_demoted(it));
+    changes.extend(demoted.map(|it| set_role(it, Role::Worker)));
     if let Some(names) = state.node_names(is_demoted) {
         summary.push(format!(
             "These managers become workers: {names}. Changes that only they have are lost."
@@ -75,11 +72,13 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
             "Do not start them with their old data: they could form a second cluster.".to_owned(),
         );
     }
+
     summary.push("Repeat any later `node rm`, `operator rm` or rotation of keys.".to_owned());
     summary.push(match state.unlock_key() {
         Some(_) => "Autolock is on. Afterwards, save the key from `skep unlock-key`.".to_owned(),
         None => "Autolock is off.".to_owned(),
     });
+
     Ok(Recovered {
         state: state.dry_run(changes)?,
         node,

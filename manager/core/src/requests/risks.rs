@@ -186,11 +186,10 @@ impl Comparison<'_> {
         Vec::new()
     }
 
+    /// The name of the volume's home before the changes.
     fn home_before(&self, volume: &VolumeName) -> Option<String> {
-        Some(
-            self.before
-                .describe_holder(volume, self.before.home(volume)?),
-        )
+        let home = self.before.home(volume)?;
+        Some(self.before.describe_holder(volume, home))
     }
 
     fn of_scaling(&self, service: &Service) -> Vec<Risk> {
@@ -202,21 +201,18 @@ impl Comparison<'_> {
 
         let name = &service.spec.name;
         let was_at_most_one = old.is_some_and(|it| it.spec.task.at_most_one);
-        let risk = |TaskVolume {
-                        name: volume,
-                        tie,
-                        policy,
-                        ..
-                    }: TaskVolume<'_>| {
+        let risk = |mounted: TaskVolume<'_>| {
             let service = name.clone();
-            let is_owner = self
-                .before
-                .volume(&volume)
-                .is_some_and(|it| it.owners.contains_key(name));
-            let home = self
-                .home_before(&volume)
-                .filter(|_| is_owner && policy.is_none());
-            match (tie, home) {
+            let volume = mounted.name;
+            let recorded = self.before.volume(&volume);
+            let is_owner = recorded.is_some_and(|it| it.owners.contains_key(name));
+            let home = if is_owner && mounted.policy.is_none() {
+                self.home_before(&volume)
+            } else {
+                None
+            };
+
+            match (mounted.tie, home) {
                 (Tie::AvoidHome, Some(home)) => Some(Risk::ReplicasWithoutData {
                     service,
                     volume,
@@ -271,10 +267,11 @@ impl Comparison<'_> {
                 });
             }
 
+            if has_home || service.spec.mode.is_job() {
+                return None;
+            }
             let volume = VolumeName::new(new.name.source());
-            let home = self
-                .home_before(&volume)
-                .filter(|_| !has_home && !service.spec.mode.is_job())?;
+            let home = self.home_before(&volume)?;
             Some(Risk::SeparateDirectory {
                 service: name.clone(),
                 volume,
@@ -300,19 +297,17 @@ impl Comparison<'_> {
         volumes.retain(|it| it.tie == Tie::Home && it.source.is_writable);
         volumes.retain(|it| it.name.kind() != VolumeKind::Device && !is_mounted(it.source.target));
 
-        let risk = |TaskVolume {
-                        name: volume,
-                        source,
-                        ..
-                    }: TaskVolume<'_>| {
+        let risk = |mounted: TaskVolume<'_>| {
+            let volume = mounted.name;
             let phase = self.before.phase_on(&volume, self.before.home(&volume)?);
-            let home = self
-                .home_before(&volume)
-                .filter(|_| phase == Some(VolumeHolderPhase::Kept))?;
-            let (service, target) = (service.spec.name.clone(), source.target.to_owned());
+            if phase != Some(VolumeHolderPhase::Kept) {
+                return None;
+            }
+
+            let home = self.home_before(&volume)?;
             Some(Risk::DataNotMounted {
-                service,
-                target,
+                service: service.spec.name.clone(),
+                target: mounted.source.target.to_owned(),
                 volume,
                 home,
             })
@@ -339,20 +334,15 @@ impl Comparison<'_> {
     /// Tasks that write to their node's own copy, and must use the volume's home from now on.
     fn of_moved_tasks(&self, service: &Service) -> Vec<Risk> {
         let mut risks = Vec::new();
-        for task in self
-            .after
-            .tasks_of(service.id)
-            .filter(|it| stays_desired(service, it))
-        {
+        let tasks = self.after.tasks_of(service.id);
+        for task in tasks.filter(|it| stays_desired(service, it)) {
             let Some(node) = task.placement.node() else {
                 continue;
             };
             let old_volumes = homes::volumes_of_task(self.before, task);
+            let new_volumes = homes::volumes_of_task(self.after, task);
 
-            for (old, new) in old_volumes
-                .iter()
-                .zip(homes::volumes_of_task(self.after, task))
-            {
+            for (old, new) in old_volumes.iter().zip(new_volumes) {
                 let is_newly_tied = old.tie != Tie::Home && new.tie == Tie::Home;
                 let is_at_home = self.after.home(&new.name) == Some(node);
                 if is_newly_tied && !is_at_home && new.source.is_writable {
@@ -369,7 +359,7 @@ impl Comparison<'_> {
         risks
     }
 
-    /// `nodes`: those that the request changes.
+    /// Tasks that could run before, but not afterwards. `nodes` are those that the request changes.
     fn of_stranded_tasks(&self, service: &Service, nodes: &BTreeSet<NodeId>) -> Vec<Risk> {
         let live = || self.before.tasks_of(service.id).filter(|it| it.is_live());
         let is_finished_job = service.spec.mode.is_job()
@@ -383,10 +373,9 @@ impl Comparison<'_> {
             live().filter(|it| it.placement.node().is_some_and(|it| nodes.contains(&it)));
         let mut slots: BTreeSet<Slot> = on_nodes.map(|it| it.slot).collect();
         let volumes = homes::volumes(self.after, service, &service.spec.task, FIRST_SLOT);
-        if volumes
-            .iter()
-            .any(|it| it.tie == Tie::Home && self.after.home(&it.name).is_some())
-        {
+        let is_pinning =
+            |it: &TaskVolume<'_>| it.tie == Tie::Home && self.after.home(&it.name).is_some();
+        if volumes.iter().any(is_pinning) {
             let is_per_slot = volumes.iter().any(|it| it.source.is_per_slot());
             let count = if is_per_slot {
                 service.spec.mode.slot_count()
@@ -399,7 +388,10 @@ impl Comparison<'_> {
         let old = self.before.service(service.id);
         let risk = |slot| {
             let could_run = old.is_none_or(|old| obstacle(self.before, old, slot).is_none());
-            let reason = obstacle(self.after, service, slot).filter(|_| could_run)?;
+            if !could_run {
+                return None;
+            }
+            let reason = obstacle(self.after, service, slot)?;
             Some(Risk::NoNode {
                 task: format!("{}.{slot}", service.spec.name),
                 reason,

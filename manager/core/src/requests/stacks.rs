@@ -325,8 +325,8 @@ fn plan_service(
                 }
                 PlannedAction::Keep
             } else {
-                let looked_at = (known.id, known.version);
-                let updated = requests::update_service(state, looked_at, spec.clone());
+                let updated =
+                    requests::update_service(state, known.id, known.version, spec.clone());
                 let (changes, warnings) = updated.map_err(of_service)?;
                 deployment.changes.extend(changes);
                 deployment.warn(&name, warnings);

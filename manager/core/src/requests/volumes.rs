@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VolumeRemoval {
     pub volumes: Vec<String>,
-    /// Remove the volumes only from these nodes. Empty: from all nodes.
+    /// Remove the volumes only from these nodes, or from all nodes if this is empty.
     pub nodes: Vec<String>,
     /// Remove the records immediately, without waiting until the nodes have removed the data.
     pub forget: bool,
@@ -32,13 +32,15 @@ pub fn find<'a>(state: &'a State, given: &str) -> Answer<&'a Volume> {
 /// Returns the node that must create the volume. As in Docker, it may have it already.
 pub fn create(state: &State, node: &str, mount: VolumeMount) -> Answer<(NodeId, Vec<Change>)> {
     let node = lookup::node(state, node)?.id;
-    let Some(name) = mount.name.as_ref().filter(|_| !mount.is_on_network()) else {
-        return super::invalid(
-            "a network volume must exist on every node: put its driver and options in the service's \
+    let name = match &mount.name {
+        Some(name) if !mount.is_on_network() => VolumeName::new(name),
+        Some(_) | None => {
+            return super::invalid(
+                "a network volume must exist on every node: put its driver and options in the service's \
              `--mount`, or under `volumes` in the Compose file",
-        );
+            );
+        }
     };
-    let name = VolumeName::new(name);
 
     match state.volume(&name).filter(|it| !it.holders.is_empty()) {
         Some(volume) if volume.is_leaving(node) => {
@@ -49,15 +51,12 @@ pub fn create(state: &State, node: &str, mount: VolumeMount) -> Answer<(NodeId, 
             "{name} exists on another node: see `skep volume ls`"
         )),
         None => {
-            let options = mount.volume_options();
-            Ok((
+            let change = VolumeChange::Create {
+                volume: name,
                 node,
-                vec![Change::Volume(VolumeChange::Create {
-                    volume: name,
-                    node,
-                    options,
-                })],
-            ))
+                options: mount.volume_options(),
+            };
+            Ok((node, vec![Change::Volume(change)]))
         }
     }
 }
@@ -80,7 +79,7 @@ pub fn set_home(state: &State, given: &str, node: &str) -> Answer<Vec<Change>> {
     })])
 }
 
-/// Removes all of them, or none if one is in use.
+/// Removes all given volumes, or none if one is in use.
 pub fn remove(state: &State, removal: &VolumeRemoval) -> Answer<Vec<Change>> {
     let mut seen = BTreeSet::new();
     let mut changes = Vec::new();
@@ -103,8 +102,8 @@ pub fn remove(state: &State, removal: &VolumeRemoval) -> Answer<Vec<Change>> {
     Ok(changes)
 }
 
-/// A volume without a home gets the node that has it. So a stray copy would silently replace the
-/// data that a user gives up.
+/// Fails if a node has a stray copy. A volume without a home gets the node that has it, so that
+/// copy would silently replace the data that a user gives up.
 fn check_no_stray_copy(state: &State, volume: &Volume) -> Answer<()> {
     let name = &volume.name;
     let is_reachable_stray = |node: &NodeId| {

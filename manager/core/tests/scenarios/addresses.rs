@@ -104,9 +104,9 @@ impl World {
 
     fn update(&mut self, name: &str, edit: impl Fn(&mut ServiceSpec)) {
         let service = self.state.service_named(name).expect(name);
-        let (mut spec, looked_at) = (service.spec.clone(), (service.id, service.version));
+        let mut spec = service.spec.clone();
         edit(&mut spec);
-        let updated = requests::update_service(&self.state, looked_at, spec);
+        let updated = requests::update_service(&self.state, service.id, service.version, spec);
         self.must(updated.expect("it can be updated").0);
     }
 
@@ -549,9 +549,9 @@ fn conflicts_on_a_node_are_reported() {
     };
     assert!(conflict.starts_with("network back: 192.168.7.0/24 overlaps with 192.168.0.0/16"));
     let web = world.state.service_named("web").expect("web");
-    let (looked_at, spec) = ((web.id, web.version), web.spec.clone());
+    let (id, base, spec) = (web.id, web.version, web.spec.clone());
     let (_, warnings) =
-        requests::update_service(&world.state, looked_at, spec).expect("it is accepted");
+        requests::update_service(&world.state, id, base, spec).expect("it is accepted");
     assert_eq!(
         warnings,
         ["port 80/tcp is in use by another program on n1 (see `ss -lnp` there)"]

@@ -497,7 +497,7 @@ fn no_rollback_to_a_version_whose_secret_was_removed() {
         .expect("a service");
     let base = world.state.service(service).expect("a service").version;
     let (changes, _) =
-        requests::update_service(&world.state, (service, base), spec("web", Vec::new()))
+        requests::update_service(&world.state, service, base, spec("web", Vec::new()))
             .expect("an update");
     world.must(changes);
     assert!(requests::roll_back(&world.state, "web", None).is_ok());

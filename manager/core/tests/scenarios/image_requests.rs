@@ -79,7 +79,7 @@ fn cluster() -> (State, ReportedState) {
 }
 
 fn update(state: &mut State, id: ServiceId, version: Version) {
-    let updated = requests::update_service(state, (id, version), web("web:2"));
+    let updated = requests::update_service(state, id, version, web("web:2"));
     commit(state, updated.expect("it is valid").0);
 }
 
@@ -143,7 +143,7 @@ fn a_pinned_version_is_needed_whatever_its_names_are() {
         .map(|it| (it.id, it.version))
         .next()
         .expect("a service");
-    let updated = requests::update_service(&state, base, web("web:4@sha256:04"));
+    let updated = requests::update_service(&state, base.0, base.1, web("web:4@sha256:04"));
     commit(&mut state, updated.expect("it is valid").0);
     let copy = image("web:4", "sha256:04");
     let mut built = copy.clone();

@@ -88,7 +88,7 @@ fn a_new_build_replaces_the_current_version() {
 
     let service = state.service_named("web").expect("it exists");
     let base = (service.id, service.version);
-    let updated = update_service(&state, base, web("app:1@sha256:02"));
+    let updated = update_service(&state, base.0, base.1, web("app:1@sha256:02"));
     commit(&mut state, updated.expect("it is valid").0);
     assert_eq!(find_with(&state, ResolveImage::Always), "app:1@sha256:02");
 }
@@ -152,7 +152,7 @@ fn deploy(history: &[&str], on_nodes: &[&NodeImage], registry: &[&str]) -> (Stri
         let spec = web(&format!("me/app:1@sha256:{digest}"));
         let changes = match state.service_named("web") {
             None => create_service(&state, spec, &mut IdGen::from_seed(1)).map(|it| it.changes),
-            Some(it) => update_service(&state, (it.id, it.version), spec).map(|it| it.0),
+            Some(it) => update_service(&state, it.id, it.version, spec).map(|it| it.0),
         };
         commit(&mut state, changes.expect("it is valid"));
     }

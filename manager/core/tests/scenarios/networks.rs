@@ -287,8 +287,8 @@ fn networks_in_use_cannot_be_removed() {
     let service = world.state.service_named("web").expect("a service");
     let mut spec = service.spec.clone();
     Arc::make_mut(&mut spec.task).networks.clear();
-    let looked_at = (service.id, service.version);
-    let (changes, _) = requests::update_service(&world.state, looked_at, spec).expect("an update");
+    let (changes, _) = requests::update_service(&world.state, service.id, service.version, spec)
+        .expect("an update");
     world.must(changes);
     world.remove("back").expect("it is unused");
     assert!(lookup::network(&world.state, "back").is_err());

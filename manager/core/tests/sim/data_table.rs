@@ -174,7 +174,7 @@ impl Case {
             .expect("it exists");
         let mut spec = service.spec.clone();
         Arc::make_mut(&mut spec.task).force += 1;
-        let updated = requests::update_service(self.state(), (service.id, service.version), spec);
+        let updated = requests::update_service(self.state(), service.id, service.version, spec);
         let risks = self.commit(updated.expect("the spec is valid").0);
         self.expect_confirmation(&risks, false);
     }

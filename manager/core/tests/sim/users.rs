@@ -262,8 +262,9 @@ pub(crate) fn update_service(world: &mut World) {
             task.force += 1;
         }
     }
-    let looked_at = (service.id, service.version);
-    if let Ok((changes, _)) = requests::update_service(world.log.state(), looked_at, spec) {
+    if let Ok((changes, _)) =
+        requests::update_service(world.log.state(), service.id, service.version, spec)
+    {
         world.request(changes);
     }
 }
@@ -277,8 +278,8 @@ pub(crate) fn roll_back(world: &mut World) {
     if previous.is_some_and(|it| it.spec.task.container.image == bootstrap::bad_image()) {
         return;
     }
-    if let Ok((_, _, change)) = requests::roll_back(state, &name, None) {
-        world.request(vec![change]);
+    if let Ok(rollback) = requests::roll_back(state, &name, None) {
+        world.request(vec![rollback.change]);
     }
 }
 

@@ -301,8 +301,9 @@ async fn update_service(
     let resolve = ResolveImage::try_from(request.resolve_image())?;
     let mut new: ServiceSpec = read_spec(request.new)?;
     let mut warnings = image_versions::resolve(manager, from_mut(&mut new), resolve).await?;
-    let (edit, state) = ([read_spec(request.old)?, new], manager.state());
-    let updated = requests::edit_service(&state, (id, version), edit);
+    let old = read_spec(request.old)?;
+    let state = manager.state();
+    let updated = requests::edit_service(&state, id, version, &old, &new);
     let (changes, more_warnings) = updated.map_err(refused)?;
     risks::check(&state, &changes, request.is_confirmed)?;
     warnings.extend(more_warnings);
@@ -317,7 +318,11 @@ async fn roll_back_service(
 ) -> Reply<v1::RollBackServiceResponse> {
     let state = manager.state();
     let rolled_back = requests::roll_back(&state, &request.service, request.to);
-    let (id, to, change) = rolled_back.map_err(refused)?;
+    let requests::Rollback {
+        service: id,
+        to,
+        change,
+    } = rolled_back.map_err(refused)?;
     let changes = vec![change];
     risks::check(&state, &changes, request.is_confirmed)?;
     let reached = dry_run::reached(&state, &changes, id);

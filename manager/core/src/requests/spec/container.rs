@@ -1,6 +1,6 @@
 //! Validation of container settings: command, environment, DNS, logging and health check.
 
-use super::{Checked, contains, refuse_if};
+use super::contains;
 use common::container::{ContainerSpec, HealthCheck, Probe, ProbeCommand};
 use std::time::Duration;
 
@@ -9,36 +9,75 @@ const HOSTNAME_BYTES_MAX: usize = 64;
 /// The minimum of Docker Engine.
 const PROBE_MIN: Duration = Duration::from_millis(1);
 
+/// Why the settings of a container are invalid.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ContainerError {
+    #[error("`{0}` is not a signal: use for example SIGTERM, INT, 9 or SIGRTMIN+3")]
+    Signal(String),
+    #[error("`{0}` is not an environment variable: use NAME=value")]
+    Variable(String),
+    #[error("the working directory `{0}` is not an absolute path")]
+    Workdir(String),
+    #[error("`{0}` is not a host name: use one word of at most 64 bytes")]
+    Hostname(String),
+    #[error("a container with the host's UTS namespace cannot have its own host name")]
+    HostnameWithHostUts,
+    #[error("`{item}` is not {what}: use one word")]
+    NotAWord { what: &'static str, item: String },
+    #[error("`{0}` is not a host: it contains a colon")]
+    HostWithColon(String),
+    #[error("{0} has no name")]
+    NoName(&'static str),
+    #[error("the health check has no command")]
+    NoHealthCommand,
+    #[error("the health check's {0} is below 1ms, the minimum")]
+    HealthTimeTooShort(&'static str),
+}
+
+type Checked = Result<(), ContainerError>;
+
 pub(super) fn check(spec: &ContainerSpec) -> Checked {
-    if let Some(signal) = spec.stop_signal.as_deref().filter(|it| !is_signal(it)) {
-        return Err(format!(
-            "`{signal}` is not a signal: use for example SIGTERM, INT, 9 or SIGRTMIN+3"
-        ));
-    }
-    if let Some(variable) = spec
-        .env
-        .iter()
-        .find(|it| it.is_empty() || it.starts_with('='))
+    if let Some(signal) = &spec.stop_signal
+        && !is_signal(signal)
     {
-        return Err(format!(
-            "`{variable}` is not an environment variable: use NAME=value"
-        ));
+        return Err(ContainerError::Signal(signal.clone()));
     }
-    if let Some(workdir) = spec.workdir.as_ref().filter(|it| !it.starts_with('/')) {
-        return Err(format!(
-            "the working directory `{workdir}` is not an absolute path"
-        ));
+    for variable in &spec.env {
+        if variable.is_empty() || variable.starts_with('=') {
+            return Err(ContainerError::Variable(variable.clone()));
+        }
     }
-    if let Some(hostname) = spec.hostname.as_ref().filter(|it| !is_hostname(it)) {
-        return Err(format!(
-            "`{hostname}` is not a host name: use one word of at most 64 bytes"
-        ));
+    if let Some(workdir) = &spec.workdir
+        && !workdir.starts_with('/')
+    {
+        return Err(ContainerError::Workdir(workdir.clone()));
     }
-    if spec.hostname.is_some() && spec.kernel.uts.is_some() {
-        let text = "a container with the host's UTS namespace cannot have its own host name";
-        return Err(text.to_owned());
+
+    if let Some(hostname) = &spec.hostname {
+        if !is_hostname(hostname) {
+            return Err(ContainerError::Hostname(hostname.clone()));
+        }
+        if spec.kernel.uts.is_some() {
+            return Err(ContainerError::HostnameWithHostUts);
+        }
     }
-    check_words(spec)?;
+
+    check_words("a group", &spec.groups)?;
+    check_words("a DNS search domain", &spec.dns.search)?;
+    check_words("a DNS option", &spec.dns.options)?;
+    check_words("a host", spec.extra_hosts.keys())?;
+    if let Some(host) = spec.extra_hosts.keys().find(|it| it.contains(':')) {
+        return Err(ContainerError::HostWithColon(host.clone()));
+    }
+
+    if spec.annotations.contains_key("") {
+        return Err(ContainerError::NoName("an annotation"));
+    }
+    if spec.labels.contains_key("") {
+        return Err(ContainerError::NoName("a label"));
+    }
+    check_logging(spec)?;
+
     match &spec.health {
         Some(HealthCheck::Enabled(probe)) => check_probe(probe),
         Some(HealthCheck::Disabled) | None => Ok(()),
@@ -51,76 +90,54 @@ fn is_hostname(text: &str) -> bool {
 }
 
 /// These items are written into files such as `/etc/hosts`, which separate them by white space.
-fn check_words(spec: &ContainerSpec) -> Checked {
-    let is_word = |it: &str| !it.is_empty() && !it.contains(char::is_whitespace);
-    let lists: [(&str, Vec<&String>); 4] = [
-        ("a group", spec.groups.iter().collect()),
-        ("a DNS search domain", spec.dns.search.iter().collect()),
-        ("a DNS option", spec.dns.options.iter().collect()),
-        ("a host", spec.extra_hosts.keys().collect()),
-    ];
-    for (what, items) in lists {
-        if let Some(item) = items.iter().find(|it| !is_word(it)) {
-            return Err(format!("`{item}` is not {what}: use one word"));
+fn check_words<'a>(what: &'static str, items: impl IntoIterator<Item = &'a String>) -> Checked {
+    for item in items {
+        if item.is_empty() || item.contains(char::is_whitespace) {
+            return Err(ContainerError::NotAWord {
+                what,
+                item: item.clone(),
+            });
         }
     }
-    if let Some(host) = spec.extra_hosts.keys().find(|it| it.contains(':')) {
-        return Err(format!("`{host}` is not a host: it contains a colon"));
-    }
-    let pairs = [
-        ("an annotation", &spec.annotations),
-        ("a label", &spec.labels),
-    ];
-    match pairs.iter().find(|(_, pairs)| pairs.contains_key("")) {
-        Some((what, _)) => Err(format!("{what} has no name")),
-        None => check_logging(spec),
-    }
+    Ok(())
 }
 
 fn check_logging(spec: &ContainerSpec) -> Checked {
     let Some(logging) = &spec.logging else {
         return Ok(());
     };
-    refuse_if([
-        (logging.driver.as_deref() == Some(""), &|| {
-            "the log driver has no name".to_owned()
-        }),
-        (logging.options.contains_key(""), &|| {
-            "a log option has no name".to_owned()
-        }),
-    ])
+
+    if logging.driver.as_deref() == Some("") {
+        return Err(ContainerError::NoName("the log driver"));
+    }
+    if logging.options.contains_key("") {
+        return Err(ContainerError::NoName("a log option"));
+    }
+    Ok(())
 }
 
 fn check_probe(probe: &Probe) -> Checked {
-    let Probe {
-        test,
-        interval,
-        timeout,
-        retries: _,
-        start_period,
-        start_interval,
-    } = probe;
-    let is_empty = match test {
+    let is_empty = match &probe.test {
         Some(ProbeCommand::Exec(words)) => words.is_empty(),
         Some(ProbeCommand::Shell(line)) => line.trim().is_empty(),
         None => false,
     };
     if is_empty {
-        return Err("the health check has no command".to_owned());
+        return Err(ContainerError::NoHealthCommand);
     }
+
     let durations = [
-        ("interval", interval),
-        ("timeout", timeout),
-        ("start period", start_period),
-        ("start interval", start_interval),
+        ("interval", probe.interval),
+        ("timeout", probe.timeout),
+        ("start period", probe.start_period),
+        ("start interval", probe.start_interval),
     ];
-    let is_short = |it: &Option<Duration>| it.is_some_and(|it| !it.is_zero() && it < PROBE_MIN);
-    match durations.iter().find(|(_, it)| is_short(it)) {
-        Some((name, _)) => Err(format!(
-            "the health check's {name} is below 1ms, the minimum"
-        )),
-        None => Ok(()),
+    for (name, duration) in durations {
+        if duration.is_some_and(|it| !it.is_zero() && it < PROBE_MIN) {
+            return Err(ContainerError::HealthTimeTooShort(name));
+        }
     }
+    Ok(())
 }
 
 /// The signals that Docker Engine accepts. With any other, no container would start.
@@ -129,9 +146,11 @@ fn is_signal(given: &str) -> bool {
         ABRT ALRM BUS CHLD CLD CONT FPE HUP ILL INT IO IOT KILL PIPE POLL PROF PWR QUIT RTMAX \
         RTMIN SEGV STKFLT STOP SYS TERM TRAP TSTP TTIN TTOU URG USR1 USR2 VTALRM WINCH XCPU XFSZ";
     const REAL_TIME: std::ops::RangeInclusive<u32> = 1..=15;
+
     if let Ok(number) = given.parse::<u32>() {
         return (1..=64).contains(&number);
     }
+
     let name = given.to_ascii_uppercase();
     let name = name.strip_prefix("SIG").unwrap_or(&name);
     let offset = name

@@ -1,28 +1,56 @@
 //! Validation of mounts: bind mounts, volumes and tmpfs.
 
-use super::{Checked, contains, refuse_if};
+use super::contains;
 use common::container::{
     Access, BindMount, Mount, MountSource, Propagation, Recursion, TmpfsMount, VolumeMount,
     is_volume_name,
 };
 use std::collections::BTreeSet;
 
+/// Why a mount is invalid.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum MountError {
+    #[error("mount target `{0}` is not an absolute path")]
+    RelativeTarget(String),
+    #[error("`/` cannot be a mount target")]
+    RootTarget,
+    #[error("two mounts have the target `{0}`")]
+    SameTarget(String),
+    #[error("bind source `{0}` is not an absolute path")]
+    RelativeSource(String),
+    #[error("bind-recursive={} is only for read-only mounts", .0.as_str())]
+    RecursionOfWritable(Recursion),
+    #[error("bind-recursive=readonly requires bind-propagation=rprivate")]
+    RecursionWithPropagation,
+    #[error("`{0}` is not a volume name: use letters, digits, `_`, `.` and `-`, at least two")]
+    VolumeName(String),
+    #[error("an anonymous volume has no subpath to mount")]
+    AnonymousSubpath,
+    #[error("the subpath `{0}` is not a path inside the volume")]
+    Subpath(String),
+    #[error("{0:o} is not a file mode such as 1777")]
+    FileMode(u32),
+    #[error("`{0}` is not a tmpfs option: use for example noexec or uid=1000")]
+    TmpfsOption(String),
+}
+
+type Checked = Result<(), MountError>;
+
 pub(super) fn check(mounts: &[Mount]) -> Checked {
     let mut targets = BTreeSet::new();
     for mount in mounts {
         let target = &mount.target;
         let bare = target.trim_end_matches('/');
-        refuse_if([
-            (!target.starts_with('/'), &|| {
-                format!("mount target `{target}` is not an absolute path")
-            }),
-            (bare.is_empty(), &|| {
-                "`/` cannot be a mount target".to_owned()
-            }),
-            (!targets.insert(bare), &|| {
-                format!("two mounts have the target `{target}`")
-            }),
-        ])?;
+        if !target.starts_with('/') {
+            return Err(MountError::RelativeTarget(target.clone()));
+        }
+        if bare.is_empty() {
+            return Err(MountError::RootTarget);
+        }
+        if !targets.insert(bare) {
+            return Err(MountError::SameTarget(target.clone()));
+        }
+
         match &mount.source {
             MountSource::Bind(bind) => check_bind(mount.access, bind)?,
             MountSource::Volume(volume) => check_volume(volume)?,
@@ -33,48 +61,46 @@ pub(super) fn check(mounts: &[Mount]) -> Checked {
 }
 
 fn check_bind(access: Access, bind: &BindMount) -> Checked {
-    let path = &bind.path;
+    if !bind.path.starts_with('/') {
+        return Err(MountError::RelativeSource(bind.path.clone()));
+    }
+
     let needs_read_only = match bind.recursion {
         Recursion::Enabled | Recursion::Disabled => false,
         Recursion::Writable | Recursion::ReadOnly => true,
     };
+    if needs_read_only && access == Access::ReadWrite {
+        return Err(MountError::RecursionOfWritable(bind.recursion));
+    }
+
     let is_private = bind
         .propagation
         .is_none_or(|it| it == Propagation::RecursivePrivate);
-    let recursion = bind.recursion.as_str();
-    refuse_if([
-        (!path.starts_with('/'), &|| {
-            format!("bind source `{path}` is not an absolute path")
-        }),
-        (needs_read_only && access == Access::ReadWrite, &|| {
-            format!("bind-recursive={recursion} is only for read-only mounts")
-        }),
-        (
-            bind.recursion == Recursion::ReadOnly && !is_private,
-            &|| "bind-recursive=readonly requires bind-propagation=rprivate".to_owned(),
-        ),
-    ])
+    if bind.recursion == Recursion::ReadOnly && !is_private {
+        return Err(MountError::RecursionWithPropagation);
+    }
+    Ok(())
 }
 
 fn check_volume(volume: &VolumeMount) -> Checked {
-    let name = volume.name.as_deref();
-    if let Some(name) = name.filter(|it| !is_volume_name(it)) {
-        return Err(format!(
-            "`{name}` is not a volume name: use letters, digits, `_`, `.` and `-`, at least two"
-        ));
+    if let Some(name) = &volume.name
+        && !is_volume_name(name)
+    {
+        return Err(MountError::VolumeName(name.clone()));
     }
+
     let Some(subpath) = &volume.subpath else {
         return Ok(());
     };
+    if volume.name.is_none() {
+        return Err(MountError::AnonymousSubpath);
+    }
+
     let is_inside = !subpath.starts_with('/') && subpath.split('/').all(|it| it != "..");
-    refuse_if([
-        (name.is_none(), &|| {
-            "an anonymous volume has no subpath to mount".to_owned()
-        }),
-        (subpath.is_empty() || !is_inside, &|| {
-            format!("the subpath `{subpath}` is not a path inside the volume")
-        }),
-    ])
+    if subpath.is_empty() || !is_inside {
+        return Err(MountError::Subpath(subpath.clone()));
+    }
+    Ok(())
 }
 
 /// The options that Docker Engine accepts.
@@ -84,22 +110,19 @@ const TMPFS_FLAGS: &str = "\
 const TMPFS_SETTINGS: &str = "gid mode mpol nr_blocks nr_inodes size uid";
 
 fn check_tmpfs(tmpfs: &TmpfsMount) -> Checked {
-    let is_known = |option: &str| match option.split_once('=') {
-        Some((name, value)) => contains(TMPFS_SETTINGS, name) && !value.is_empty(),
-        None => contains(TMPFS_FLAGS, option),
-    };
     let mode = tmpfs.mode.unwrap_or_default();
     if mode > 0o7777 {
-        return Err(format!("{mode:o} is not a file mode such as 1777"));
+        return Err(MountError::FileMode(mode));
     }
-    match tmpfs
-        .options
-        .iter()
-        .find(|it| !is_known(it) || it.contains([',', ' ']))
-    {
-        Some(unknown) => Err(format!(
-            "`{unknown}` is not a tmpfs option: use for example noexec or uid=1000"
-        )),
-        None => Ok(()),
+
+    for option in &tmpfs.options {
+        let is_known = match option.split_once('=') {
+            Some((name, value)) => contains(TMPFS_SETTINGS, name) && !value.is_empty(),
+            None => contains(TMPFS_FLAGS, option),
+        };
+        if !is_known || option.contains([',', ' ']) {
+            return Err(MountError::TmpfsOption(option.clone()));
+        }
     }
+    Ok(())
 }

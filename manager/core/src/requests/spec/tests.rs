@@ -438,7 +438,8 @@ fn mount_targets() {
     for (targets, expected) in cases {
         let mount = |it: &&str| at(it, Access::ReadWrite, volume(None, None));
         let result = mounts::check(&targets.iter().map(mount).collect::<Vec<_>>());
-        assert_eq!(result.err().unwrap_or_default(), expected, "{targets:?}");
+        let error = result.err().map(|it| it.to_string());
+        assert_eq!(error.unwrap_or_default(), expected, "{targets:?}");
     }
 }
 
@@ -516,7 +517,7 @@ fn mount_sources() {
         let mount = at("/data", access, source);
         let error = mounts::check(std::slice::from_ref(&mount)).err();
         let is_expected = match &error {
-            Some(error) => !expected.is_empty() && error.contains(expected),
+            Some(error) => !expected.is_empty() && error.to_string().contains(expected),
             None => expected.is_empty(),
         };
         assert!(is_expected, "{mount:?}: {error:?} instead of `{expected}`");

@@ -96,7 +96,7 @@ impl Remedies<'_> {
 
     fn rollback(&self) -> Option<Remedy> {
         let name = self.service.spec.name.as_str();
-        let (_, to, _) = requests::roll_back(self.state, name, None).ok()?;
+        let to = requests::roll_back(self.state, name, None).ok()?.to;
         Some(remedy(
             format!("return to version {to}"),
             format!("skep service rollback {name}"),

@@ -230,7 +230,7 @@ fn scaling_down_keeps_the_task_that_is_reachable() {
     cluster.run(5_000);
 
     let service = cluster.service("web");
-    let scaled = requests::update_service(&cluster.state, (service.id, service.version), web(1));
+    let scaled = requests::update_service(&cluster.state, service.id, service.version, web(1));
     cluster.request(scaled.expect("the spec is valid").0);
     cluster.run(1_000);
 

@@ -247,7 +247,7 @@ fn an_update_cancels_a_move_and_no_other_one_begins() {
     let mut spec = service.spec.clone();
     Arc::make_mut(&mut spec.task).force = 1;
     spec.update.delay = Duration::from_secs(30);
-    let update = requests::update_service(&cluster.state, (service.id, service.version), spec);
+    let update = requests::update_service(&cluster.state, service.id, service.version, spec);
     cluster.request(update.expect("the spec is valid").0);
 
     cluster.run(100);

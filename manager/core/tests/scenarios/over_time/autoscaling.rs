@@ -165,7 +165,7 @@ fn an_update_and_a_user_keep_the_replicas() {
     cluster.serve(30, |_| 1_700.0);
     let (service, mut slow) = (cluster.service(), cluster.service().spec.clone());
     (Arc::make_mut(&mut slow.task).force, slow.update.delay) = (1, Duration::from_secs(300));
-    let update = requests::update_service(&cluster.state, (service.id, service.version), slow);
+    let update = requests::update_service(&cluster.state, service.id, service.version, slow);
     cluster.commit(update.unwrap().0);
     cluster.serve(800, |_| 0.0);
     assert_eq!(cluster.steps().last().unwrap().1, 3);

@@ -145,7 +145,7 @@ impl World {
                 self.commit(vec![change]);
             }
             ["rollback", name] => match requests::roll_back(&self.state, name, None) {
-                Ok((_, _, change)) => self.commit(vec![change]),
+                Ok(rollback) => self.commit(vec![rollback.change]),
                 Err(refused) => self.show(&[refused.to_string()]),
             },
             ["settle"] => self.settle(),
