@@ -1,5 +1,6 @@
 //! nftables: loads the rules once. After that only set elements change.
 
+mod attributes;
 mod rule_builder;
 mod rules;
 mod set_names;

@@ -1,6 +1,6 @@
-//! Builds a single nftables rule. The kernel's header `linux/netfilter/nf_tables.h` lists the
-//! attributes of each expression; most are numbers.
+//! Builds a single nftables rule. A rule is a list of expressions, each with its attributes.
 
+use super::attributes::*;
 use netlink::message::Attributes;
 use netlink::nftables;
 use nix::libc::{
@@ -13,6 +13,8 @@ use nix::libc::{
 
 /// The register of values that are compared or looked up.
 const FIRST: i32 = NFT_REG32_00;
+/// The direction of a connection's first packet: `IP_CT_DIR_ORIGINAL`.
+const DIRECTION_ORIGINAL: u8 = 0;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct RuleBuilder(pub(super) Attributes);
@@ -54,8 +56,9 @@ impl Field {
 }
 
 impl RuleBuilder {
-    fn with(self, expression: &str, attributes: &[i32]) -> RuleBuilder {
-        self.with_all(expression, |it| it.numbers(1, attributes))
+    /// Adds an expression whose attributes are all numbers.
+    fn with(self, expression: &str, attributes: &[(u16, i32)]) -> RuleBuilder {
+        self.with_all(expression, |it| numbers(it, attributes))
     }
 
     fn with_all(
@@ -68,15 +71,33 @@ impl RuleBuilder {
 
     fn load_field(self, field: Field, register: i32) -> RuleBuilder {
         match field {
-            Field::Payload(header, offset, length) => {
-                self.with("payload", &[register, header, offset, length])
+            Field::Payload(header, offset, length) => self.with(
+                "payload",
+                &[
+                    (NFTA_PAYLOAD_DREG, register),
+                    (NFTA_PAYLOAD_BASE, header),
+                    (NFTA_PAYLOAD_OFFSET, offset),
+                    (NFTA_PAYLOAD_LEN, length),
+                ],
+            ),
+            Field::Meta(key) => {
+                self.with("meta", &[(NFTA_META_DREG, register), (NFTA_META_KEY, key)])
             }
-            Field::Meta(key) => self.with("meta", &[register, key]),
-            Field::Connection(key) => self.with("ct", &[register, key]),
-            Field::Original(key) => {
-                self.with_all("ct", |it| it.numbers(1, &[register, key]).put(3, [0]))
+            Field::Connection(key) => {
+                self.with("ct", &[(NFTA_CT_DREG, register), (NFTA_CT_KEY, key)])
             }
-            Field::Route(result, flags) => self.with("fib", &[register, result, flags]),
+            Field::Original(key) => self.with_all("ct", |it| {
+                numbers(it, &[(NFTA_CT_DREG, register), (NFTA_CT_KEY, key)])
+                    .put(NFTA_CT_DIRECTION, [DIRECTION_ORIGINAL])
+            }),
+            Field::Route(result, flags) => self.with(
+                "fib",
+                &[
+                    (NFTA_FIB_DREG, register),
+                    (NFTA_FIB_RESULT, result),
+                    (NFTA_FIB_FLAGS, flags),
+                ],
+            ),
         }
     }
 
@@ -99,21 +120,28 @@ impl RuleBuilder {
     }
 
     fn mask(self, field: Field, bits: u32) -> RuleBuilder {
-        let rule = self.load(&[field]);
-        rule.with_all("bitwise", |it| {
-            let it = it.numbers(1, &[FIRST, FIRST, 4]);
-            it.constant(4, bits.to_ne_bytes()).constant(5, [0; 4])
+        let operands = [
+            (NFTA_BITWISE_SREG, FIRST),
+            (NFTA_BITWISE_DREG, FIRST),
+            (NFTA_BITWISE_LEN, 4),
+        ];
+        self.load(&[field]).with_all("bitwise", |it| {
+            numbers(it, &operands)
+                .constant(NFTA_BITWISE_MASK, bits.to_ne_bytes())
+                .constant(NFTA_BITWISE_XOR, [0; 4])
         })
     }
 
     fn compare(self, comparison: i32, value: &[u8]) -> RuleBuilder {
-        let numbers = [FIRST, comparison];
-        self.with_all("cmp", |it| it.numbers(1, &numbers).constant(3, value))
+        let operation = [(NFTA_CMP_SREG, FIRST), (NFTA_CMP_OP, comparison)];
+        self.with_all("cmp", |it| {
+            numbers(it, &operation).constant(NFTA_CMP_DATA, value)
+        })
     }
 
     fn set_register(self, register: i32, value: &[u8]) -> RuleBuilder {
         self.with_all("immediate", |it| {
-            it.numbers(1, &[register]).constant(2, value)
+            numbers(it, &[(NFTA_IMMEDIATE_DREG, register)]).constant(NFTA_IMMEDIATE_DATA, value)
         })
     }
 
@@ -128,31 +156,39 @@ impl RuleBuilder {
     }
 
     pub(super) fn in_set(self, fields: &[Field], set: &str) -> RuleBuilder {
-        let rule = self.load(fields);
-        rule.with_all("lookup", |it| it.put(1, set).numbers(2, &[FIRST]))
+        self.load(fields)
+            .with_lookup(set, &[(NFTA_LOOKUP_SREG, FIRST)])
     }
 
     pub(super) fn not_in_set(self, fields: &[Field], set: &str) -> RuleBuilder {
-        let rule = self.load(fields);
-        let lookup = |it: Attributes| {
-            it.put(1, set)
-                .numbers(2, &[FIRST])
-                .numbers(5, &[NFT_LOOKUP_F_INV])
-        };
-        rule.with_all("lookup", lookup)
+        let inverted = [
+            (NFTA_LOOKUP_SREG, FIRST),
+            (NFTA_LOOKUP_FLAGS, NFT_LOOKUP_F_INV),
+        ];
+        self.load(fields).with_lookup(set, &inverted)
     }
 
     /// Replaces the fields in the registers by their value in the map. Without one, the rule has no
     /// effect.
     fn look_up(self, map: &str) -> RuleBuilder {
-        self.with_all("lookup", |it| it.put(1, map).numbers(2, &[FIRST, FIRST]))
+        self.with_lookup(map, &[(NFTA_LOOKUP_SREG, FIRST), (NFTA_LOOKUP_DREG, FIRST)])
+    }
+
+    fn with_lookup(self, set: &str, attributes: &[(u16, i32)]) -> RuleBuilder {
+        self.with_all("lookup", |it| {
+            numbers(it.put(NFTA_LOOKUP_SET, set), attributes)
+        })
     }
 
     /// Matches if the fields are not in the set yet, and adds them.
     pub(super) fn add_to_set(self, fields: &[Field], set: &str) -> RuleBuilder {
+        let add = [
+            (NFTA_DYNSET_OP, NFT_DYNSET_OP_ADD),
+            (NFTA_DYNSET_SREG_KEY, FIRST),
+        ];
         let rule = self.not_in_set(fields, set);
         rule.with_all("dynset", |it| {
-            it.put(1, set).numbers(3, &[NFT_DYNSET_OP_ADD, FIRST])
+            numbers(it.put(NFTA_DYNSET_SET_NAME, set), &add)
         })
     }
 
@@ -169,12 +205,25 @@ impl RuleBuilder {
         let slot = FIRST + fields.iter().map(|it| it.words()).sum::<i32>();
         let rule = self.load(fields);
         let rule = match selection {
-            SlotSelection::Random => rule.with("numgen", &[slot, SLOTS, NFT_NG_RANDOM]),
+            SlotSelection::Random => rule.with(
+                "numgen",
+                &[
+                    (NFTA_NG_DREG, slot),
+                    (NFTA_NG_MODULUS, SLOTS),
+                    (NFTA_NG_TYPE, NFT_NG_RANDOM),
+                ],
+            ),
             SlotSelection::BySource => {
                 const SEED: i32 = 0;
                 let source = slot + 1;
-                rule.load_field(Field::SOURCE, source)
-                    .with("hash", &[source, slot, 4, SLOTS, SEED])
+                let hash = [
+                    (NFTA_HASH_SREG, source),
+                    (NFTA_HASH_DREG, slot),
+                    (NFTA_HASH_LEN, 4),
+                    (NFTA_HASH_MODULUS, SLOTS),
+                    (NFTA_HASH_SEED, SEED),
+                ];
+                rule.load_field(Field::SOURCE, source).with("hash", &hash)
             }
         };
         rule.look_up(map)
@@ -183,9 +232,15 @@ impl RuleBuilder {
     /// DNAT to the looked-up address, and to the port that follows it.
     pub(super) fn dnat(self, has_port: bool) -> RuleBuilder {
         // The kernel expects the first and the last register of each range.
-        let mut attributes = vec![NFT_NAT_DNAT, NFPROTO_IPV4, FIRST, FIRST];
+        let mut attributes = vec![
+            (NFTA_NAT_TYPE, NFT_NAT_DNAT),
+            (NFTA_NAT_FAMILY, NFPROTO_IPV4),
+            (NFTA_NAT_REG_ADDR_MIN, FIRST),
+            (NFTA_NAT_REG_ADDR_MAX, FIRST),
+        ];
         if has_port {
-            attributes.extend([FIRST + 1, FIRST + 1]);
+            attributes.push((NFTA_NAT_REG_PROTO_MIN, FIRST + 1));
+            attributes.push((NFTA_NAT_REG_PROTO_MAX, FIRST + 1));
         }
         self.with("nat", &attributes)
     }
@@ -206,16 +261,17 @@ impl RuleBuilder {
         const NFT_CT_ZONE: i32 = 17;
         let rule = self.load(&[field]);
         rule.with_all("ct", |it| {
-            it.numbers(2, &[NFT_CT_ZONE])
-                .put(3, [0])
-                .numbers(4, &[FIRST])
+            let key = numbers(it, &[(NFTA_CT_KEY, NFT_CT_ZONE)]);
+            let key = key.put(NFTA_CT_DIRECTION, [DIRECTION_ORIGINAL]);
+            numbers(key, &[(NFTA_CT_SREG, FIRST)])
         })
     }
 
     fn store_mark(self, register: i32) -> RuleBuilder {
-        self.with_all("ct", |it| {
-            it.numbers(2, &[NFT_CT_MARK]).numbers(4, &[register])
-        })
+        self.with(
+            "ct",
+            &[(NFTA_CT_KEY, NFT_CT_MARK), (NFTA_CT_SREG, register)],
+        )
     }
 
     pub(super) fn mark_packet_as_connection(self) -> RuleBuilder {
@@ -228,21 +284,26 @@ impl RuleBuilder {
     }
 
     fn store_meta(self, key: i32) -> RuleBuilder {
-        self.with_all("meta", |it| it.numbers(2, &[key, FIRST]))
+        self.with("meta", &[(NFTA_META_KEY, key), (NFTA_META_SREG, FIRST)])
     }
 
     /// Makes the bridge deliver the frame to the host instead of forwarding it.
     pub(super) fn redirect_to_host(self, destination: Field, map: &str) -> RuleBuilder {
         let rule = self.load(&[destination]).look_up(map);
         // Replaces the MAC address at the start of the frame.
-        let set_mac = [NFT_PAYLOAD_LL_HEADER, 0, 6, FIRST];
-        let rule = rule.with_all("payload", |it| it.numbers(2, &set_mac));
+        let set_mac = [
+            (NFTA_PAYLOAD_BASE, NFT_PAYLOAD_LL_HEADER),
+            (NFTA_PAYLOAD_OFFSET, 0),
+            (NFTA_PAYLOAD_LEN, 6),
+            (NFTA_PAYLOAD_SREG, FIRST),
+        ];
+        let rule = rule.with("payload", &set_mac);
         rule.set_meta(NFT_META_PKTTYPE, &[0])
     }
 
     pub(super) fn redirect(self, port: u16) -> RuleBuilder {
         self.set_register(FIRST, &port.to_be_bytes())
-            .with("redir", &[FIRST])
+            .with("redir", &[(NFTA_REDIR_REG_PROTO_MIN, FIRST)])
     }
 
     /// Replaces the source address by this node's.
@@ -256,15 +317,15 @@ impl RuleBuilder {
     }
 
     pub(super) fn reject_with_reset(self) -> RuleBuilder {
-        self.with("reject", &[NFT_REJECT_TCP_RST])
+        self.with("reject", &[(NFTA_REJECT_TYPE, NFT_REJECT_TCP_RST)])
     }
 
     /// Rejects the packet with the ICMP error "port unreachable".
     pub(super) fn reject(self) -> RuleBuilder {
         const PORT_UNREACHABLE: u8 = 3;
         let reject = |it: Attributes| {
-            it.numbers(1, &[NFT_REJECT_ICMP_UNREACH])
-                .put(2, [PORT_UNREACHABLE])
+            numbers(it, &[(NFTA_REJECT_TYPE, NFT_REJECT_ICMP_UNREACH)])
+                .put(NFTA_REJECT_ICMP_CODE, [PORT_UNREACHABLE])
         };
         self.with_all("reject", reject)
     }
@@ -282,10 +343,20 @@ impl RuleBuilder {
     }
 
     fn verdict(self, code: i32, chain: Option<&str>) -> RuleBuilder {
-        let verdict = |it: Attributes| it.numbers(1, &[code]).put_some(2, chain);
+        let verdict =
+            |it| numbers(it, &[(NFTA_VERDICT_CODE, code)]).put_some(NFTA_VERDICT_CHAIN, chain);
         self.with_all("immediate", |it| {
-            it.numbers(1, &[NFT_REG_VERDICT])
-                .nest(2, |it| it.nest(2, verdict))
+            numbers(it, &[(NFTA_IMMEDIATE_DREG, NFT_REG_VERDICT)]).nest(NFTA_IMMEDIATE_DATA, |it| {
+                it.nest(NFTA_DATA_VERDICT, verdict)
+            })
         })
     }
+}
+
+/// Appends attributes whose values are numbers.
+fn numbers(mut attributes: Attributes, values: &[(u16, i32)]) -> Attributes {
+    for (attribute, value) in values {
+        attributes = attributes.put(*attribute, value.to_be_bytes());
+    }
+    attributes
 }
