@@ -37,7 +37,7 @@ use withdrawals::Withdrawals;
 
 /// The map may change often, so it is saved at most once in this time.
 const SAVE_AFTER: Duration = Duration::from_secs(1);
-/// After an error of the kernel.
+/// The time until the next attempt if the kernel or the DNS server has failed.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// Many firewall configurations begin with `nft flush ruleset`, which also removes our rules.
 const INSPECT_EVERY: Duration = Duration::from_secs(10);
@@ -49,7 +49,7 @@ pub(crate) fn keys(run_dir: &Path) -> WireGuardKeys {
 /// Nodes from which this one receives no heartbeats. The session and the node's manager read it.
 pub type UnresponsivePeers = watch::Sender<BTreeSet<common::NodeId>>;
 
-/// `docker` is `None` for a fake engine, which has no networks.
+/// Starts the controller. `docker` is `None` for a fake engine, which has no networks.
 pub(crate) fn start(
     scope: &Scope,
     docker: Option<&Docker>,
@@ -58,13 +58,17 @@ pub(crate) fn start(
     unresponsive_peers: &UnresponsivePeers,
 ) -> Networks {
     let Some(docker) = docker else {
-        return Networks::connect(NetworkMap::default()).0;
+        let (networks, _) = Networks::connect(NetworkMap::default());
+        return networks;
     };
+
     let map_cache = NetworkMapCache::at(run_dir);
     let map = map_cache.load();
     let (networks, requests) = Networks::connect(map.clone());
+
     let peer_map = watch::Sender::new(Arc::new(map.clone()));
     let peers = peers::start(scope, owner.node, peers::PORT, peer_map.subscribe());
+
     let view = LocalView {
         own: owner.node,
         map,
@@ -91,6 +95,7 @@ pub(crate) fn start(
         networks: networks.clone(),
         schedule: Schedule(BTreeMap::new()),
     };
+
     scope.spawn_until_cancelled("networks", OnFailure::StopScope, controller.run());
     networks
 }
@@ -98,12 +103,12 @@ pub(crate) fn start(
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
     SaveMap,
-    /// From then on, connections to an unavailable service are refused.
+    /// From this time on, connections to an unavailable service are refused.
     Availability,
     /// The kernel has connections to delete.
     Conntrack,
     Repair,
-    /// Check whether another program has removed our firewall rules.
+    /// The controller checks whether another program has removed our firewall rules.
     Inspect,
 }
 
@@ -147,13 +152,15 @@ impl NetworkController {
         loop {
             self.reconcile().await;
             self.bridges.reply(&self.view);
+
             let mut event = Some(self.next().await);
-            // Handle all pending events before the kernel is programmed once.
+            // Handle all pending events first, so that the kernel is programmed only once for them.
             while let Some(current) = event.take() {
                 match current {
                     Event::Request(Request::Clear { done }) => {
                         self.clear().await;
-                        return drop(done);
+                        drop(done);
+                        return;
                     }
                     Event::Request(Request::Diagnose { reply }) => {
                         // The receiver may have timed out.
@@ -161,11 +168,8 @@ impl NetworkController {
                     }
                     current => self.handle(current),
                 }
-                event = tokio::select! {
-                    biased;
-                    more = self.next() => Some(more),
-                    () = std::future::ready(()) => None,
-                };
+
+                event = self.next_if_ready().await;
             }
         }
     }
@@ -184,12 +188,23 @@ impl NetworkController {
         }
     }
 
+    async fn next_if_ready(&mut self) -> Option<Event> {
+        tokio::select! {
+            biased;
+            event = self.next() => Some(event),
+            () = std::future::ready(()) => None,
+        }
+    }
+
+    fn schedule_after(&mut self, timer: Timer, delay: Duration) {
+        self.schedule.request(timer, Instant::now() + delay);
+    }
+
     fn handle(&mut self, event: Event) {
         match event {
             Event::MapChanged => {
                 self.apply_map();
-                self.schedule
-                    .request(Timer::SaveMap, Instant::now() + SAVE_AFTER);
+                self.schedule_after(Timer::SaveMap, SAVE_AFTER);
             }
             Event::PeersChanged => self.apply_observations(),
             Event::TasksEnded => self.withdraw_ended(),
@@ -207,8 +222,10 @@ impl NetworkController {
             Event::Request(Request::TasksStarted(tasks)) => {
                 self.process_watches.watch(&self.view.map, tasks);
             }
-            Event::TasksWithdrawn
-            | Event::Request(Request::Clear { .. } | Request::Diagnose { .. }) => {}
+            // `Withdrawals::next` has already published the tasks.
+            Event::TasksWithdrawn => {}
+            // `run` handles these, because they have to wait.
+            Event::Request(Request::Clear { .. } | Request::Diagnose { .. }) => {}
             Event::Timer => self.check_schedule(),
         }
     }
@@ -217,7 +234,7 @@ impl NetworkController {
         while let Some(timer) = self.schedule.take_due(Instant::now()) {
             match timer {
                 Timer::SaveMap => self.map_cache.save(&self.view.map),
-                // `reconcile` always does that.
+                // These only wake the loop: `reconcile` does their work after every event.
                 Timer::Availability | Timer::Conntrack => {}
                 Timer::Repair => self.kernel.needs_repair = true,
                 Timer::Inspect => self.kernel.needs_inspection = true,
@@ -228,26 +245,24 @@ impl NetworkController {
     fn apply_map(&mut self) {
         self.view.map = self.map.borrow_and_update().clone();
         self.peer_map.send_replace(Arc::new(self.view.map.clone()));
+
         self.reserve_ports();
         self.bridges.update(&self.view);
         self.withdraw_ended();
     }
 
-    /// Also called without a change of the map: another program may have released a port.
+    /// Reserves the published ports. This also runs without a change of the map, because another
+    /// program may have released a port.
     fn reserve_ports(&mut self) {
-        if let Some(own) = self.view.map.peers.get(&self.view.own) {
-            self.reserved_ports.update(&self.view.map, own.address);
-            self.view
-                .foreign_ports
-                .clone_from(&self.reserved_ports.foreign);
-            self.view
-                .loopback_ports
-                .clone_from(&self.reserved_ports.loopback);
-            send_if_new(
-                &self.networks.foreign_ports,
-                self.reserved_ports.foreign.clone(),
-            );
-        }
+        let Some(own) = self.view.map.peers.get(&self.view.own) else {
+            return;
+        };
+        self.reserved_ports.update(&self.view.map, own.address);
+
+        let ports = &self.reserved_ports;
+        self.view.foreign_ports.clone_from(&ports.foreign);
+        self.view.loopback_ports.clone_from(&ports.loopback);
+        send_if_new(&self.networks.foreign_ports, ports.foreign.clone());
     }
 
     fn apply_observations(&mut self) {
@@ -268,29 +283,32 @@ impl NetworkController {
     async fn reconcile(&mut self) {
         self.update_availability();
         self.view.engine_name_servers = dns::engine_name_servers();
+
         if !self.kernel.is_open() && self.view.map.segments.is_empty() {
-            return self.peers.mark_applied(self.observed_version);
+            // Without a network there is nothing to program.
+            self.peers.mark_applied(self.observed_version);
+            return;
         }
+
         if !self.dns_server.start() {
-            self.schedule
-                .request(Timer::Repair, Instant::now() + RETRY_AFTER);
+            self.schedule_after(Timer::Repair, RETRY_AFTER);
         }
+
         let affected = self.kernel.program(&self.view).await;
         if let Some(affected) = affected {
             self.bridges
                 .reject(self.kernel.error(), affected, &self.view);
-            self.schedule
-                .request(Timer::Repair, Instant::now() + RETRY_AFTER);
+            self.schedule_after(Timer::Repair, RETRY_AFTER);
         }
         if affected != Some(AffectedNetworks::All) {
             self.bridges.mark_applied();
             self.peers.mark_applied(self.observed_version);
-            self.schedule
-                .request(Timer::Inspect, Instant::now() + INSPECT_EVERY);
+            self.schedule_after(Timer::Inspect, INSPECT_EVERY);
             if let Some(at) = self.kernel.next_program_at() {
                 self.schedule.request(Timer::Conntrack, at);
             }
         }
+
         self.dns_server.publish(&self.view);
     }
 
@@ -298,10 +316,10 @@ impl NetworkController {
         let now = host::boot_time();
         let (unavailable, next) = self.availability.update(&self.view, now);
         self.view.unavailable = unavailable;
+
         self.schedule.0.remove(&Timer::Availability);
         if let Some(next) = next {
-            self.schedule
-                .request(Timer::Availability, Instant::now() + now.until(next));
+            self.schedule_after(Timer::Availability, now.until(next));
         }
     }
 

@@ -50,22 +50,25 @@ pub(crate) fn parse(given: &str) -> Result<Option<SocketAddr>, AddressError> {
     if given.is_empty() {
         return Ok(None);
     }
+
     let bare = given.trim_start_matches('[').trim_end_matches(']');
     if let Ok(ip) = bare.parse::<IpAddr>() {
         return Ok(Some(SocketAddr::new(ip, PORT)));
     }
-    given
-        .parse()
-        .map(Some)
-        .map_err(|_| AddressError::NotAnAddress(given.to_owned()))
+
+    match given.parse() {
+        Ok(address) => Ok(Some(address)),
+        Err(_) => Err(AddressError::NotAnAddress(given.to_owned())),
+    }
 }
 
 /// Adds the default port to `HOST`. Leaves `HOST:PORT` as it is.
 pub(crate) fn with_port(given: &str) -> String {
-    let bare_v6 = given.parse::<std::net::Ipv6Addr>().is_ok();
-    if bare_v6 {
+    let is_bare_ipv6 = given.parse::<std::net::Ipv6Addr>().is_ok();
+    if is_bare_ipv6 {
         return format!("[{given}]:{PORT}");
     }
+
     let has_port = given
         .rsplit_once(':')
         .is_some_and(|(_, port)| port.parse::<u16>().is_ok());
@@ -76,11 +79,13 @@ pub(crate) fn with_port(given: &str) -> String {
     }
 }
 
+/// Returns the address that the user has given, or else the only address of this machine.
 pub(crate) fn advertised(given: &str) -> Result<SocketAddr, AddressError> {
     let own = host::addresses()?;
     if let Some(address) = parse(given)? {
         return check_ours(address, &own);
     }
+
     match own.first() {
         None => Err(AddressError::None),
         Some(only) if own.len() == 1 => Ok(SocketAddr::new(*only, PORT)),
@@ -88,7 +93,8 @@ pub(crate) fn advertised(given: &str) -> Result<SocketAddr, AddressError> {
     }
 }
 
-/// The address that a joining node advertises: the one from which it reaches the manager.
+/// Returns the address that a joining node advertises: the given one, or else the one from which it
+/// reaches the manager.
 pub(crate) async fn advertised_towards(
     given: &str,
     manager: &str,
@@ -96,38 +102,45 @@ pub(crate) async fn advertised_towards(
     if let Some(address) = parse(given)? {
         return check_ours(address, &host::addresses()?);
     }
+
     let target = resolve(manager).await?;
     if target.is_ipv6() {
         return Err(AddressError::Ipv6Manager(manager.to_owned()));
     }
 
-    // This sends nothing: the kernel only selects the local address for this route.
-    let local = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).and_then(|socket| {
-        socket.connect(target)?;
-        socket.local_addr()
-    });
+    let local = source_address(target);
     let local = local.map_err(|error| AddressError::NoRoute(manager.to_owned(), error))?;
     Ok(SocketAddr::new(local.ip(), PORT))
 }
 
-/// The new address of a node, if the machine no longer has the previous one.
+/// This sends nothing: the kernel only selects the local address for the route to `target`.
+fn source_address(target: SocketAddr) -> std::io::Result<SocketAddr> {
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+    socket.connect(target)?;
+    socket.local_addr()
+}
+
+/// Returns the new address of a node, if the machine no longer has the previous one.
 pub(crate) async fn changed_address(previous: SocketAddr, manager: &str) -> Option<SocketAddr> {
     if !is_gone(previous) {
         return None;
     }
-    let now = advertised_towards("", manager).await.ok()?;
-    Some(SocketAddr::new(now.ip(), previous.port())).filter(|it| !it.ip().is_loopback())
+
+    let current = advertised_towards("", manager).await.ok()?;
+    if current.ip().is_loopback() {
+        return None;
+    }
+    Some(SocketAddr::new(current.ip(), previous.port()))
 }
 
-/// Where the agent reaches the manager on its own machine, even without a network.
+/// Returns where the agent reaches the manager on its own machine, even without a network.
 pub(crate) fn own_manager(port: u16) -> SocketAddr {
     // A machine assigns such an address to itself if it finds no DHCP server.
     let is_link_local = |it: &IpAddr| matches!(it, IpAddr::V4(it) if it.is_link_local());
-    let own = host::addresses()
-        .unwrap_or_default()
-        .into_iter()
-        .find(|it| !is_link_local(it));
-    SocketAddr::new(own.unwrap_or([127, 0, 0, 1].into()), port)
+
+    let addresses = host::addresses().unwrap_or_default();
+    let own = addresses.into_iter().find(|it| !is_link_local(it));
+    SocketAddr::new(own.unwrap_or(Ipv4Addr::LOCALHOST.into()), port)
 }
 
 pub(crate) fn is_gone(address: SocketAddr) -> bool {
@@ -135,12 +148,16 @@ pub(crate) fn is_gone(address: SocketAddr) -> bool {
     !ip.is_loopback() && host::addresses().is_ok_and(|it| !it.contains(&ip))
 }
 
-/// Prefers IPv4: a name such as `rasp1.local` often has an IPv6 address first.
+/// Looks up the manager's address. It prefers IPv4, because a name such as `rasp1.local` often has
+/// an IPv6 address first.
 pub(crate) async fn resolve(manager: &str) -> Result<SocketAddr, AddressError> {
-    let found = tokio::time::timeout(RESOLVE_LIMIT, tokio::net::lookup_host(manager)).await;
-    let found = found.map_err(|_| AddressError::NoNameServer(manager.to_owned()))?;
-    let first = found.ok().and_then(|it| it.min_by_key(SocketAddr::is_ipv6));
-    first.ok_or_else(|| AddressError::Unresolved(manager.to_owned()))
+    let lookup = tokio::net::lookup_host(manager);
+    let Ok(found) = tokio::time::timeout(RESOLVE_LIMIT, lookup).await else {
+        return Err(AddressError::NoNameServer(manager.to_owned()));
+    };
+
+    let preferred = found.ok().and_then(|it| it.min_by_key(SocketAddr::is_ipv6));
+    preferred.ok_or_else(|| AddressError::Unresolved(manager.to_owned()))
 }
 
 fn check_ours(address: SocketAddr, own: &BTreeSet<IpAddr>) -> Result<SocketAddr, AddressError> {

@@ -1,7 +1,9 @@
 //! The engine's bridge network for each cluster network that tasks of this node use. The engine may
 //! be slow, so only containers that need a network wait for it.
 
-use crate::engine::{EngineResult, ExistingNetwork, NetworkAttachment, NetworkAttachments, Owner};
+use crate::engine::{
+    EngineError, EngineResult, ExistingNetwork, NetworkAttachment, NetworkAttachments, Owner,
+};
 use crate::{engine::docker::Docker, waiting::Running};
 use agent_core::network::LocalView;
 use common::NetworkId;
@@ -13,6 +15,16 @@ const CLEAR_LIMIT: Duration = Duration::from_secs(10);
 /// An engine that has just started may be busy.
 const LIST_RETRY: Duration = Duration::from_secs(1);
 
+/// Why a container cannot get its networks on this node.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AttachmentError {
+    #[error(transparent)]
+    Engine(EngineError),
+    #[error("cannot configure its networks on this node: {detail}")]
+    Kernel { detail: String },
+}
+
+/// The result of a request to the engine.
 #[derive(Debug)]
 pub(super) enum Done {
     Listed(EngineResult<Vec<ExistingNetwork>>),
@@ -29,7 +41,7 @@ pub(super) enum AffectedNetworks {
 #[derive(Debug)]
 struct PendingAttachments {
     addresses: BTreeMap<NetworkId, IpAddr>,
-    reply: oneshot::Sender<Result<NetworkAttachments, String>>,
+    reply: oneshot::Sender<Result<NetworkAttachments, AttachmentError>>,
 }
 
 pub(super) struct Bridges {
@@ -40,10 +52,12 @@ pub(super) struct Bridges {
     is_listed: bool,
     /// The networks for which the kernel is programmed.
     applied: BTreeSet<NetworkId>,
+    /// The networks that are being created or removed.
     busy: BTreeSet<NetworkId>,
-    /// The ones of them that are being removed. A new network may need their subnets.
+    /// The busy networks that are being removed. A new network may need their subnets.
     removing: BTreeSet<NetworkId>,
-    failed: BTreeMap<NetworkId, String>,
+    /// The networks that the engine could not create.
+    failed: BTreeMap<NetworkId, EngineError>,
     waiting: Vec<PendingAttachments>,
     running: Running<Done>,
 }
@@ -73,7 +87,8 @@ impl Bridges {
     }
 
     fn list_after(&mut self, delay: Duration) {
-        let (docker, owner) = (self.docker.clone(), self.owner);
+        let docker = self.docker.clone();
+        let owner = self.owner;
         self.running.push(async move {
             tokio::time::sleep(delay).await;
             Done::Listed(docker.networks(owner).await)
@@ -90,10 +105,13 @@ impl Bridges {
         &mut self,
         view: &LocalView,
         addresses: BTreeMap<NetworkId, IpAddr>,
-        reply: oneshot::Sender<Result<NetworkAttachments, String>>,
+        reply: oneshot::Sender<Result<NetworkAttachments, AttachmentError>>,
     ) {
         // The container is created again, so try to create its networks again, too.
-        addresses.keys().for_each(|it| drop(self.failed.remove(it)));
+        for network in addresses.keys() {
+            self.failed.remove(network);
+        }
+
         self.waiting.push(PendingAttachments { addresses, reply });
         self.create_missing(view);
     }
@@ -102,26 +120,31 @@ impl Bridges {
         if !self.is_listed || !self.removing.is_empty() {
             return;
         }
+
         let awaited = self
             .waiting
             .iter()
             .flat_map(|it| it.addresses.keys().copied());
         let desired: BTreeSet<NetworkId> = awaited.chain(view.attachable_networks()).collect();
+
         for network in desired {
             let is_settled = self.existing.contains_key(&network)
                 || self.busy.contains(&network)
                 || self.failed.contains_key(&network);
-            let Some(segment) = view.map.segments.get(&network).filter(|_| !is_settled) else {
+            if is_settled {
+                continue;
+            }
+            let Some(segment) = view.map.segments.get(&network) else {
                 continue;
             };
+
             self.busy.insert(network);
-            let (docker, owner) = (self.docker.clone(), self.owner);
+            let docker = self.docker.clone();
+            let owner = self.owner;
             let segment = Arc::clone(segment);
             self.running.push(async move {
-                Done::Created(
-                    network,
-                    docker.create_network(owner, network, &segment).await,
-                )
+                let created = docker.create_network(owner, network, &segment).await;
+                Done::Created(network, created)
             });
         }
     }
@@ -132,11 +155,12 @@ impl Bridges {
                 self.is_listed = true;
                 // The cause of earlier failures may be gone.
                 self.failed.clear();
-                let found = found.into_iter().map(|it| (it.network, it));
+
                 // The list may not contain networks that are being created.
-                let busy = std::mem::take(&mut self.existing);
-                let busy = busy.into_iter().filter(|(id, _)| self.busy.contains(id));
-                self.existing = busy.chain(found).collect();
+                self.existing.retain(|id, _| self.busy.contains(id));
+                self.existing
+                    .extend(found.into_iter().map(|it| (it.network, it)));
+
                 // Networks that were still in use at the last attempt may be unused now.
                 self.remove_unneeded(view);
             }
@@ -151,20 +175,27 @@ impl Bridges {
             Done::Created(network, created) => {
                 self.busy.remove(&network);
                 match created {
-                    Ok(found) => drop(self.existing.insert(network, found)),
-                    Err(error) => drop(self.failed.insert(network, error.to_string())),
+                    Ok(found) => {
+                        self.existing.insert(network, found);
+                    }
+                    Err(error) => {
+                        self.failed.insert(network, error);
+                    }
                 }
             }
             Done::Removed(network, removed) => {
                 self.busy.remove(&network);
                 self.removing.remove(&network);
                 match removed {
-                    Ok(()) => drop(self.existing.remove(&network)),
+                    Ok(()) => {
+                        self.existing.remove(&network);
+                    }
                     // A container that does not belong to the cluster may use it.
                     Err(error) => tracing::debug!(%error, %network, "cannot remove a network yet"),
                 }
             }
         }
+
         self.create_missing(view);
     }
 
@@ -174,6 +205,7 @@ impl Bridges {
         if self.existing.is_empty() || view.map.peers.is_empty() {
             return;
         }
+
         let needed = view.needed_networks();
         let awaited = |id: &NetworkId| self.waiting.iter().any(|it| it.addresses.contains_key(id));
         let is_unneeded = |it: &&ExistingNetwork| {
@@ -186,6 +218,7 @@ impl Bridges {
             .filter(is_unneeded)
             .cloned()
             .collect();
+
         for ExistingNetwork { network, name, .. } in unneeded {
             self.busy.insert(network);
             self.removing.insert(network);
@@ -195,73 +228,80 @@ impl Bridges {
         }
     }
 
+    /// Records that the kernel is programmed for all networks that exist now.
     pub(super) fn mark_applied(&mut self) {
         self.applied = self.existing.keys().copied().collect();
     }
 
-    /// The kernel cannot be programmed: fails the waiting containers, so that the managers can
+    /// Fails the waiting containers if the kernel cannot be programmed, so that the managers can
     /// place them on other nodes.
     pub(super) fn reject(&mut self, error: &str, affected: AffectedNetworks, view: &LocalView) {
         let is_encrypted =
-            |it: &NetworkId| view.map.segments.get(it).is_some_and(|it| it.encrypted);
+            |id: &NetworkId| view.map.segments.get(id).is_some_and(|it| it.encrypted);
         let is_affected = |it: &mut PendingAttachments| {
             affected == AffectedNetworks::All || it.addresses.keys().any(is_encrypted)
         };
+
         for waiting in self.waiting.extract_if(.., is_affected) {
-            let refused = format!("cannot configure its networks on this node: {error}");
+            let refused = AttachmentError::Kernel {
+                detail: error.to_owned(),
+            };
             // The receiver may have timed out.
             drop(waiting.reply.send(Err(refused)));
         }
     }
 
+    /// Answers the waiting containers whose networks are ready or have failed.
     pub(super) fn reply(&mut self, view: &LocalView) {
         for waiting in std::mem::take(&mut self.waiting) {
             if waiting.reply.is_closed() {
                 continue;
             }
-            let failure = waiting
-                .addresses
-                .keys()
-                .find_map(|it| self.failed.get(it))
-                .cloned();
-            let attachments = || self.attachments(view, &waiting.addresses).map(Ok);
-            match failure.map(Err).or_else(attachments) {
-                // The receiver may have timed out.
-                Some(result) => drop(waiting.reply.send(result)),
-                None => self.waiting.push(waiting),
-            }
+
+            let failure = waiting.addresses.keys().find_map(|it| self.failed.get(it));
+            let result = if let Some(error) = failure {
+                Err(AttachmentError::Engine(error.clone()))
+            } else if let Some(attachments) = self.attachments(view, &waiting.addresses) {
+                Ok(attachments)
+            } else {
+                self.waiting.push(waiting);
+                continue;
+            };
+
+            // The receiver may have timed out.
+            drop(waiting.reply.send(result));
         }
     }
 
+    /// Returns `None` while one of the networks is not ready.
     fn attachments(
         &self,
         view: &LocalView,
         addresses: &BTreeMap<NetworkId, IpAddr>,
     ) -> Option<NetworkAttachments> {
-        let is_there = |it: &NetworkId| self.applied.contains(it) && !self.busy.contains(it);
-        if !addresses.keys().all(is_there) {
+        let is_ready = |it: &NetworkId| self.applied.contains(it) && !self.busy.contains(it);
+        if !addresses.keys().all(is_ready) {
             return None;
         }
-        let attachment = |(id, address): (&NetworkId, &IpAddr)| {
-            Some(NetworkAttachment {
-                name: self.existing.get(id)?.name.clone(),
-                address: *address,
-            })
-        };
-        let segments = &view.map.segments;
+
         // The engine sets the default route through the first network that is not internal.
-        let mut networks: Vec<_> = addresses.iter().collect();
-        networks.sort_by_key(|(id, _)| segments.get(id).is_none_or(|it| it.internal));
-        let gateway = networks
-            .first()
-            .and_then(|(id, _)| Some(segments.get(id)?.gateway));
-        let networks = networks
-            .into_iter()
-            .map(attachment)
-            .collect::<Option<_>>()?;
+        let segments = &view.map.segments;
+        let mut ordered: Vec<_> = addresses.iter().collect();
+        ordered.sort_by_key(|(id, _)| segments.get(id).is_none_or(|it| it.internal));
+        let first_segment = ordered.first().and_then(|(id, _)| segments.get(id));
+
+        let mut networks = Vec::new();
+        for (id, address) in ordered {
+            let name = self.existing.get(id)?.name.clone();
+            networks.push(NetworkAttachment {
+                name,
+                address: *address,
+            });
+        }
+
         Some(NetworkAttachments {
             networks,
-            name_server: gateway,
+            name_server: first_segment.map(|it| it.gateway),
         })
     }
 
@@ -272,6 +312,7 @@ impl Bridges {
             tracing::warn!("the engine does not respond; networks of the cluster may be left");
             return;
         };
+
         for ExistingNetwork { name, .. } in networks {
             let removal = self.docker.remove_network(&name);
             if let Ok(Err(error)) = tokio::time::timeout(CLEAR_LIMIT, removal).await {

@@ -22,17 +22,19 @@ impl DnsServer {
 
     /// Starts the server unless it is running. Returns false if another program uses its port.
     pub(super) fn start(&mut self) -> bool {
-        if !self.is_running {
-            match dns::Sockets::on_all_addresses() {
-                Ok(sockets) => {
-                    let (view, name_servers) = (self.view.subscribe(), dns::NameServers::of_host());
-                    dns::serve(&self.scope, sockets, view, name_servers);
-                    self.is_running = true;
-                }
-                Err(error) => {
-                    let cause = error.source().map(ToString::to_string).unwrap_or_default();
-                    tracing::error!(%error, %cause, "cannot start the DNS server; trying again");
-                }
+        if self.is_running {
+            return true;
+        }
+
+        match dns::Sockets::on_all_addresses() {
+            Ok(sockets) => {
+                let view = self.view.subscribe();
+                dns::serve(&self.scope, sockets, view, dns::NameServers::of_host());
+                self.is_running = true;
+            }
+            Err(error) => {
+                let cause = error.source().map(ToString::to_string).unwrap_or_default();
+                tracing::error!(%error, %cause, "cannot start the DNS server; trying again");
             }
         }
         self.is_running

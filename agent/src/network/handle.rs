@@ -1,5 +1,6 @@
 //! The handle with which the agent's loop and its operations use the network controller.
 
+use super::bridges::AttachmentError;
 use crate::engine::{NetworkAttachments, OperationResult};
 use agent_core::container::{ContainerId, OperationFailure};
 use agent_core::network::LocalView;
@@ -22,7 +23,7 @@ pub(super) enum Request {
     /// Returns the networks for a container with these addresses, as soon as they are ready.
     Attachments {
         addresses: BTreeMap<NetworkId, IpAddr>,
-        reply: oneshot::Sender<Result<NetworkAttachments, String>>,
+        reply: oneshot::Sender<Result<NetworkAttachments, AttachmentError>>,
     },
     TasksStarted(Vec<(TaskId, ContainerId)>),
     Diagnose {
@@ -53,7 +54,7 @@ pub(crate) struct Networks {
     pub(super) map: watch::Sender<NetworkMap>,
     /// This node's tasks that have ended or are about to be stopped.
     pub(super) ended: watch::Sender<BTreeSet<TaskId>>,
-    /// The ones that are no longer in the load balancing of any node.
+    /// The ended tasks that are no longer in the load balancing of any node.
     pub(super) withdrawn: watch::Sender<BTreeSet<TaskId>>,
     requests: mpsc::Sender<Request>,
     /// Published ports that other programs on this machine use.
@@ -63,31 +64,23 @@ pub(crate) struct Networks {
 impl Networks {
     /// Whether the certificate belongs to a node of the cluster, and was not replaced.
     pub(crate) fn is_member(&self, member: &runtime::tls::Member) -> bool {
-        self.map
-            .borrow()
-            .peers
-            .get(&member.node)
-            .is_some_and(|it| member.serial >= it.serial_min)
+        let map = self.map.borrow();
+        let peer = map.peers.get(&member.node);
+        peer.is_some_and(|it| member.serial >= it.serial_min)
     }
 
     pub(crate) fn is_member_address(&self, address: IpAddr) -> bool {
-        self.map
-            .borrow()
-            .peers
-            .values()
-            .any(|it| it.address == address)
+        let map = self.map.borrow();
+        map.peers.values().any(|it| it.address == address)
     }
 
     pub(crate) fn listening_ports(&self, service: ServiceId) -> Option<ListeningPorts> {
-        self.map
-            .borrow()
-            .services
-            .get(&service)?
-            .listening_ports
-            .clone()
+        let map = self.map.borrow();
+        map.services.get(&service)?.listening_ports.clone()
     }
 
-    /// The controller handles the requests. Without one, drop the receiver.
+    /// Returns a handle, and the receiver of its requests for the controller. If there is no
+    /// controller, the caller drops the receiver.
     pub(super) fn connect(cached: NetworkMap) -> (Networks, mpsc::Receiver<Request>) {
         let (requests, received_requests) = mpsc::channel(REQUESTS_MAX);
         let networks = Networks {
@@ -118,16 +111,14 @@ impl Networks {
         self.ended.send_if_modified(|ended| {
             let before = ended.clone();
             edit(ended);
+
             if !ended.is_empty() {
                 let map = self.map.borrow();
-                let mapped = map
-                    .services
-                    .values()
-                    .flat_map(|it| &it.tasks)
-                    .map(|it| it.id);
-                let mapped: BTreeSet<TaskId> = mapped.collect();
+                let tasks = map.services.values().flat_map(|it| &it.tasks);
+                let mapped: BTreeSet<TaskId> = tasks.map(|it| it.id).collect();
                 ended.retain(|it| mapped.contains(it));
             }
+
             *ended != before
         });
     }
@@ -137,10 +128,13 @@ impl Networks {
         if self.is_fake() {
             return;
         }
+
         self.tasks_ended([task]);
         if !self.ended.borrow().contains(&task) {
+            // The task is not in the map, so it is not in any load balancing.
             return;
         }
+
         let mut withdrawn = self.withdrawn.subscribe();
         let is_withdrawn = withdrawn.wait_for(|withdrawn| withdrawn.contains(&task));
         if tokio::time::timeout(LOAD_BALANCING_LIMIT, is_withdrawn)
@@ -158,6 +152,7 @@ impl Networks {
         if addresses.is_empty() || self.is_fake() {
             return Ok(NetworkAttachments::default());
         }
+
         let (reply, answer) = oneshot::channel();
         let request = Request::Attachments {
             addresses: addresses.clone(),
@@ -167,27 +162,26 @@ impl Networks {
             self.requests.send(request).await.ok()?;
             answer.await.ok()
         };
-        let refused = |detail| OperationFailure::Refused { detail };
-        match tokio::time::timeout(ATTACHMENTS_LIMIT, ask).await {
-            Ok(Some(attachments)) => attachments.map_err(refused),
-            Ok(None) => Err(refused("this node is leaving the cluster".to_owned())),
+
+        let detail = match tokio::time::timeout(ATTACHMENTS_LIMIT, ask).await {
+            Ok(Some(Ok(attachments))) => return Ok(attachments),
+            Ok(Some(Err(error))) => error.to_string(),
+            Ok(None) => "this node is leaving the cluster".to_owned(),
             Err(_) => {
                 let seconds = ATTACHMENTS_LIMIT.as_secs();
-                Err(refused(format!(
-                    "its networks are not ready after {seconds} s"
-                )))
+                format!("its networks are not ready after {seconds} s")
             }
-        }
+        };
+        Err(OperationFailure::Refused { detail })
     }
 
-    /// `None`: there is no controller, or it is busy.
+    /// Returns `None` if there is no controller, or if it is busy.
     pub(crate) async fn diagnose(&self) -> Option<NetworkDiagnostics> {
         let (reply, answer) = oneshot::channel();
         self.requests.try_send(Request::Diagnose { reply }).ok()?;
-        tokio::time::timeout(DIAGNOSE_LIMIT, answer)
-            .await
-            .ok()?
-            .ok()
+
+        let answered = tokio::time::timeout(DIAGNOSE_LIMIT, answer).await.ok()?;
+        answered.ok()
     }
 
     pub(crate) fn tasks_started(&self, tasks: Vec<(TaskId, ContainerId)>) {

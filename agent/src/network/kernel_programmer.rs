@@ -6,14 +6,16 @@ use overlay::{KernelError, KernelNetwork, WireGuardKeys};
 use std::path::PathBuf;
 
 pub(super) struct KernelProgrammer {
-    /// `None` until this cluster has a network.
+    /// This is `None` until the cluster has a network.
     kernel: Option<KernelNetwork>,
     keys: WireGuardKeys,
     /// The file with the kernel settings from before skep has changed them.
     original_settings: PathBuf,
+    /// The error of the last attempt. It is empty after a success.
     error: String,
     /// The kernel's state may differ from what was programmed.
     pub(super) needs_repair: bool,
+    /// The next attempt first checks whether the firewall rules are still there.
     pub(super) needs_inspection: bool,
 }
 
@@ -48,6 +50,7 @@ impl KernelProgrammer {
             Ok(Some(encryption_error)) => (encryption_error, Some(AffectedNetworks::Encrypted)),
             Err(error) => (error.to_string(), Some(AffectedNetworks::All)),
         };
+
         // Log an error once, even if the retries fail too.
         if affected.is_some() && error != self.error {
             tracing::warn!(%error, "cannot configure the networks on this node; trying again");
@@ -60,12 +63,14 @@ impl KernelProgrammer {
     async fn program_or_repair(&mut self, view: &LocalView) -> Result<Option<String>, KernelError> {
         let needs_inspection = std::mem::take(&mut self.needs_inspection);
         let needs_repair = std::mem::take(&mut self.needs_repair);
+
         let kernel = self.open().await?;
-        if needs_repair || needs_inspection && !kernel.is_intact().await? {
+        if needs_repair || (needs_inspection && !kernel.is_intact().await?) {
             kernel.repair(view).await?;
         } else {
             kernel.program(view).await?;
         }
+
         Ok(kernel.encryption_error().map(ToString::to_string))
     }
 
@@ -81,13 +86,14 @@ impl KernelProgrammer {
         let Some(kernel) = &mut self.kernel else {
             return Vec::new();
         };
-        kernel
-            .describe()
-            .await
-            .unwrap_or_else(|error| vec![error.to_string()])
+        match kernel.describe().await {
+            Ok(lines) => lines,
+            Err(error) => vec![error.to_string()],
+        }
     }
 
-    /// Also useful if this agent has not used the kernel: a previous one may have left something.
+    /// Removes what skep has added to the kernel. This is also needed if this agent has not used
+    /// the kernel, because a previous one may have left something.
     pub(super) async fn clear(&mut self) {
         let cleared = async { self.open().await?.clear().await };
         if let Err(error) = cleared.await {

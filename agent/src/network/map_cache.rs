@@ -19,13 +19,17 @@ impl NetworkMapCache {
 
     /// Returns an empty map if none is cached, or if another version has written it.
     pub(super) fn load(&self) -> NetworkMap {
-        let text = files::if_exists(std::fs::read(&self.path));
-        let map = text.and_then(|it| Ok(it.map(|it| serde_json::from_slice(&it)).transpose()?));
-        map.unwrap_or_else(|error| {
+        self.read().unwrap_or_else(|error| {
             tracing::info!(%error, path = %self.path.display(), "ignoring the cached network map");
-            None
+            NetworkMap::default()
         })
-        .unwrap_or_default()
+    }
+
+    fn read(&self) -> std::io::Result<NetworkMap> {
+        match files::if_exists(std::fs::read(&self.path))? {
+            Some(json) => Ok(serde_json::from_slice(&json)?),
+            None => Ok(NetworkMap::default()),
+        }
     }
 
     pub(super) fn save(&self, map: &NetworkMap) {

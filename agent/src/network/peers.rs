@@ -25,7 +25,7 @@ pub(crate) const PORT: u16 = ports::PEER_HEARTBEAT;
 const ENDED_TASKS_MAX: usize = 64;
 /// A task that stops waits no longer than this for the other nodes.
 const WITHDRAW_LIMIT: Duration = Duration::from_secs(1);
-/// A later answer would change nothing.
+/// A later answer to a probe would change nothing.
 const PROBE_LIMIT: Duration = Duration::from_millis(400);
 
 #[derive(Debug, Clone)]
@@ -42,7 +42,7 @@ struct EndedTasks {
     _withdrawn: oneshot::Sender<Infallible>,
 }
 
-/// Runs until the scope is stopped. Then it tells the other nodes that this one restarts.
+/// Starts the monitor. When the scope is stopped, it announces the restart to the other nodes.
 pub(crate) fn start(
     scope: &Scope,
     own: NodeId,
@@ -57,6 +57,7 @@ pub(crate) fn start(
         applied_version,
         ended_tasks,
     };
+
     let mut monitor = PeerMonitor {
         own,
         machine: StateMachine::new(own, runtime::clock::seed()),
@@ -69,6 +70,7 @@ pub(crate) fn start(
         waiting: Vec::new(),
         probes: FuturesUnordered::new(),
     };
+
     let token = scope.token();
     scope.spawn("peers", OnFailure::Log, async move {
         token.run_until_cancelled(monitor.run()).await;
@@ -79,14 +81,14 @@ pub(crate) fn start(
 }
 
 impl Peers {
-    /// What this node has observed of the others. Each change must be applied to the kernel, and
-    /// then confirmed with [`Peers::mark_applied`].
+    /// Returns what this node has observed of the others. Each change must be applied to the
+    /// kernel, and then confirmed with [`Peers::mark_applied`].
     pub(crate) fn observations(&self) -> watch::Receiver<Arc<PeerObservations>> {
         self.observations.clone()
     }
 
-    /// The kernel has applied the observations up to `version`. Only then this node confirms to the
-    /// others that ended tasks get no new connections from it.
+    /// Records that the kernel has applied the observations up to `version`. Only then this node
+    /// confirms to the others that ended tasks get no new connections from it.
     pub(crate) fn mark_applied(&self, version: u64) {
         send_if_new(&self.applied_version, version);
     }
@@ -114,7 +116,7 @@ struct PeerMonitor {
     ended_tasks: mpsc::Receiver<EndedTasks>,
     /// Ended tasks that some nodes have not removed from load balancing yet.
     waiting: Vec<EndedTasks>,
-    /// Each ends with its node, if that has answered.
+    /// The running probes. Each returns its node if that has answered.
     probes: FuturesUnordered<BoxFuture<'static, Option<NodeId>>>,
 }
 
@@ -139,6 +141,7 @@ impl PeerMonitor {
                     self.waiting.push(ended);
                 }
             }
+
             // Read everything before `poll` checks for timeouts.
             self.read();
         }
@@ -147,33 +150,39 @@ impl PeerMonitor {
     async fn update_map(&mut self) {
         let map = Arc::clone(&self.map.borrow_and_update());
         self.key = map.key.as_ref().map(DatagramKey::new);
-        let address = map.peers.get(&self.own).map(|it| it.address);
+
+        // A node that is alone needs no socket.
         let is_alone = map.peers.len() < 2 || self.key.is_none();
-        self.socket.bind_to(address.filter(|_| !is_alone)).await;
+        let address = if is_alone {
+            None
+        } else {
+            map.peers.get(&self.own).map(|it| it.address)
+        };
+        self.socket.bind_to(address).await;
+
         self.machine.update_map(&map, host::boot_time());
     }
 
     fn probe_ended(&mut self, answered: Option<NodeId>) {
-        answered
-            .into_iter()
-            .for_each(|it| self.machine.probe_answered(it));
+        if let Some(node) = answered {
+            self.machine.probe_answered(node);
+        }
     }
 
     fn read(&mut self) {
         while let Some(Some(answered)) = self.probes.next().now_or_never() {
             self.probe_ended(answered);
         }
-        let (Some(key), machine) = (&self.key, &mut self.machine) else {
-            return;
-        };
+
+        let Some(key) = &self.key else { return };
         let peers = &self.map.borrow().peers;
         self.socket.read(|bytes, sender| {
-            if let Some(datagram) = key.verify(bytes)
-                && peers
-                    .get(&datagram.from)
-                    .is_some_and(|it| it.address == sender)
-            {
-                machine.receive(&datagram, host::boot_time());
+            let Some(datagram) = key.verify(bytes) else {
+                return;
+            };
+            let peer = peers.get(&datagram.from);
+            if peer.is_some_and(|it| it.address == sender) {
+                self.machine.receive(&datagram, host::boot_time());
             }
         });
     }
@@ -185,11 +194,28 @@ impl PeerMonitor {
             let Some(address) = self.map.borrow().peers.get(&node).map(|it| it.address) else {
                 continue;
             };
-            self.probes
-                .push(probe(address).map(move |it| it.then_some(node)).boxed());
+            let answer = probe(address).map(move |has_answered| has_answered.then_some(node));
+            self.probes.push(answer.boxed());
         }
+
         let (datagrams, wake_at) = self.machine.poll(now);
         self.send(&datagrams);
+
+        self.publish_observations();
+
+        // Dropping an entry wakes the caller of `remove_from_load_balancing`.
+        let is_withdrawn = |task: &TaskId| self.machine.is_withdrawn(*task);
+        self.waiting.retain(|it| !it.tasks.iter().all(is_withdrawn));
+
+        let wake_at = Instant::now() + now.until(wake_at?);
+        if self.machine.is_probing() {
+            Some(wake_at)
+        } else {
+            Some(next_timer_tick(wake_at))
+        }
+    }
+
+    fn publish_observations(&self) {
         let observations = self.machine.observations();
         self.observations.send_if_modified(|published| {
             let is_new = published.version != observations.version;
@@ -198,15 +224,6 @@ impl PeerMonitor {
             }
             is_new
         });
-        let machine = &self.machine;
-        self.waiting
-            .retain(|it| !it.tasks.iter().all(|task| machine.is_withdrawn(*task)));
-        let wake_at = Instant::now() + now.until(wake_at?);
-        Some(if machine.is_probing() {
-            wake_at
-        } else {
-            next_timer_tick(wake_at)
-        })
     }
 
     fn send(&self, datagrams: &[Datagram]) {
@@ -226,7 +243,7 @@ impl PeerMonitor {
     }
 }
 
-/// Whether the machine's kernel answers. Firewalls between nodes have this port open.
+/// Returns whether the machine's kernel answers. Firewalls between nodes have this port open.
 async fn probe(address: IpAddr) -> bool {
     match tokio::time::timeout(PROBE_LIMIT, TcpStream::connect((address, ports::IMAGES))).await {
         Ok(Ok(_)) => true,

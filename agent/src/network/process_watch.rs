@@ -31,6 +31,7 @@ impl ProcessWatches {
             .filter(|it| !it.addresses.is_empty())
             .map(|it| it.id)
             .collect();
+
         for (task, container) in started {
             if mapped.contains(&task) && self.watched.insert(task) {
                 let exit = wait_for_exit(self.docker.clone(), container);
@@ -68,6 +69,7 @@ async fn wait_for_pid(pid: i32, container: &ContainerId) -> io::Result<()> {
         Err(rustix::io::Errno::SRCH) => return Ok(()),
         handle => handle?,
     };
+
     // The engine may be in another PID namespace, or the PID may have been reused.
     let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup"))?;
     if !groups.contains(&container.0) {
@@ -75,6 +77,7 @@ async fn wait_for_pid(pid: i32, container: &ContainerId) -> io::Result<()> {
             "the process does not belong to the container",
         ));
     }
+
     #[expect(deprecated, reason = "its replacement is an unsafe function")]
     let handle = AsyncFd::new(handle)?;
     handle.readable().await.map(drop)

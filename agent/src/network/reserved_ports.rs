@@ -28,12 +28,14 @@ impl ReservedPorts {
     pub(super) fn update(&mut self, map: &NetworkMap, own: IpAddr) {
         let ports = map.services.values().flat_map(|it| &it.ports);
         let published: BTreeSet<Port> = ports.map(|it| (it.protocol, it.published)).collect();
+
         self.held.retain(|port, _| published.contains(port));
         self.foreign.retain(|port| published.contains(port));
         for port in std::mem::take(&mut self.loopback) {
             // The other program may have released it.
             self.held.remove(&port);
         }
+
         for port in published {
             if !self.held.contains_key(&port) {
                 self.reserve(port, own);
@@ -41,38 +43,40 @@ impl ReservedPorts {
         }
     }
 
-    /// A program that listens on loopback addresses only does not conflict.
     fn reserve(&mut self, port: Port, own: IpAddr) {
-        let all_addresses = bind(port, Ipv4Addr::UNSPECIFIED.into());
-        let held = all_addresses.or_else(|_| {
-            let held = bind(port, own)?;
-            self.loopback.insert(port);
-            Ok::<_, io::Error>(held)
-        });
-        match held {
-            Ok(held) => {
-                self.held.insert(port, held);
+        let (protocol, number) = port;
+
+        let mut bound = bind(protocol, (Ipv4Addr::UNSPECIFIED, number).into());
+        if bound.is_err() {
+            // A program that listens on loopback addresses only does not conflict.
+            bound = bind(protocol, (own, number).into());
+            if bound.is_ok() {
+                self.loopback.insert(port);
+            }
+        }
+
+        match bound {
+            Ok(socket) => {
+                self.held.insert(port, socket);
                 if self.foreign.remove(&port) {
-                    tracing::info!(port = port.1, "a published port is free on this node now");
+                    tracing::info!(port = number, "a published port is free on this node now");
                 }
             }
-            Err(error) if error.kind() != ErrorKind::AddrInUse => {
-                tracing::debug!(%error, port = port.1, "cannot reserve a published port");
+            Err(error) if error.kind() == ErrorKind::AddrInUse => {
+                if self.foreign.insert(port) {
+                    let protocol = protocol.as_str();
+                    tracing::warn!(
+                        "port {number}/{protocol} is published by the cluster, but another program \
+                         on this node uses it and keeps it (`ss -lnp` shows which one)"
+                    );
+                }
             }
-            Err(_) if self.foreign.insert(port) => {
-                let (protocol, port) = (port.0.as_str(), port.1);
-                tracing::warn!(
-                    "port {port}/{protocol} is published by the cluster, but another program on \
-                     this node uses it and keeps it (`ss -lnp` shows which one)"
-                );
-            }
-            Err(_) => {}
+            Err(error) => tracing::debug!(%error, port = number, "cannot reserve a published port"),
         }
     }
 }
 
-fn bind((protocol, port): Port, address: IpAddr) -> io::Result<ReservedPort> {
-    let address = SocketAddr::from((address, port));
+fn bind(protocol: Protocol, address: SocketAddr) -> io::Result<ReservedPort> {
     match protocol {
         Protocol::Tcp => {
             let socket = match address {
@@ -87,7 +91,7 @@ fn bind((protocol, port): Port, address: IpAddr) -> io::Result<ReservedPort> {
             Ok(Box::new(socket))
         }
         Protocol::Udp => Ok(Box::new(UdpSocket::bind(address)?)),
-        // Not reserved: other programs rarely use SCTP.
+        // SCTP ports are not reserved, because other programs rarely use them.
         Protocol::Sctp => Ok(Box::new(())),
     }
 }

@@ -9,7 +9,8 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// For requests that were routed to a task just before. Many programs exit at once on SIGTERM.
+/// The time for requests that were routed to a task just before its withdrawal. Many programs exit
+/// at once on SIGTERM.
 const DRAIN_TIME: Duration = Duration::from_millis(100);
 
 pub(super) struct Withdrawals {
@@ -38,29 +39,39 @@ impl Withdrawals {
     /// Asks all nodes to remove the tasks that have ended since the last call.
     pub(super) fn withdraw_ended(&mut self, ended: &BTreeSet<TaskId>, view: &LocalView) {
         self.update_balanced(view);
+
         let balanced = &self.balanced;
         let is_new = |it: &&TaskId| balanced.contains(it) && !self.withdrawing.contains(it);
         let new: Vec<TaskId> = ended.iter().filter(is_new).copied().collect();
+
         self.withdrawing.retain(|it| balanced.contains(it));
         self.withdrawn.send_modify(|withdrawn| {
             withdrawn.retain(|it| ended.contains(it));
             // These were never in load balancing.
             withdrawn.extend(ended.difference(balanced));
         });
+
         if !new.is_empty() {
-            self.withdrawing.extend(&new);
-            let (peers, addresses) = (self.peers.clone(), addresses(view, &new));
-            self.running.push(async move {
-                peers.remove_from_load_balancing(new.clone()).await;
-                tokio::time::sleep(DRAIN_TIME).await;
-                for address in addresses {
-                    if let Err(error) = overlay::forget_closed_connections(address).await {
-                        tracing::debug!(%error, "cannot forget the closed connections of a task");
-                    }
-                }
-                new
-            });
+            self.withdraw(new, view);
         }
+    }
+
+    fn withdraw(&mut self, tasks: Vec<TaskId>, view: &LocalView) {
+        self.withdrawing.extend(&tasks);
+
+        let peers = self.peers.clone();
+        let addresses = addresses(view, &tasks);
+        self.running.push(async move {
+            peers.remove_from_load_balancing(tasks.clone()).await;
+            tokio::time::sleep(DRAIN_TIME).await;
+
+            for address in addresses {
+                if let Err(error) = overlay::forget_closed_connections(address).await {
+                    tracing::debug!(%error, "cannot forget the closed connections of a task");
+                }
+            }
+            tasks
+        });
     }
 
     /// Adds this node's tasks that are in load balancing, and drops those that have left the map.
@@ -71,6 +82,7 @@ impl Withdrawals {
         self.balanced = own.filter(is_balanced).map(|it| it.id).collect();
     }
 
+    /// Waits until a withdrawal has finished, and publishes its tasks.
     pub(super) async fn next(&mut self) {
         let tasks = self.running.next().await;
         self.withdrawn.send_modify(|it| it.extend(tasks));

@@ -21,10 +21,8 @@ impl fmt::Debug for DatagramKey {
 impl DatagramKey {
     pub(super) fn new(key: &Secret) -> DatagramKey {
         let root = hmac::Key::new(hmac::HMAC_SHA256, key.reveal());
-        DatagramKey(hmac::Key::new(
-            hmac::HMAC_SHA256,
-            hmac::sign(&root, PURPOSE).as_ref(),
-        ))
+        let derived = hmac::sign(&root, PURPOSE);
+        DatagramKey(hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref()))
     }
 
     pub(super) fn sign(&self, datagram: &Datagram) -> Vec<u8> {
@@ -34,16 +32,17 @@ impl DatagramKey {
         bytes
     }
 
-    /// `None`: the signature is wrong, or this node does not support the datagram's version.
+    /// Returns `None` if the signature is wrong, or if the datagram's version is not supported.
     pub(super) fn verify(&self, bytes: &[u8]) -> Option<Datagram> {
         let (content, signature) = bytes.split_last_chunk::<SIGNATURE_BYTES>()?;
-        self.signature(content)
-            .matches(signature)
-            .then(|| Datagram::read(content))
-            .flatten()
+        if !self.signature(content).matches(signature) {
+            return None;
+        }
+        Datagram::read(content)
     }
 
     fn signature(&self, bytes: &[u8]) -> Secret {
-        Secret::new(hmac::sign(&self.0, bytes).as_ref()[..SIGNATURE_BYTES].to_vec())
+        let digest = hmac::sign(&self.0, bytes);
+        Secret::new(digest.as_ref()[..SIGNATURE_BYTES].to_vec())
     }
 }

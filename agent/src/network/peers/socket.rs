@@ -33,12 +33,16 @@ impl PeerSocket {
         self.port
     }
 
-    /// `None` closes the socket.
+    /// Moves the socket to this address. `None` closes it.
     pub(super) async fn bind_to(&mut self, address: Option<IpAddr>) {
-        if address != self.address {
-            (self.address, self.socket, self.retry_at) = (address, None, None);
-            self.open().await;
+        if address == self.address {
+            return;
         }
+
+        self.address = address;
+        self.socket = None;
+        self.retry_at = None;
+        self.open().await;
     }
 
     async fn open(&mut self) {
@@ -71,11 +75,13 @@ impl PeerSocket {
             sleep_until(self.retry_at).await;
             self.open().await;
         }
+
         if let Some(socket) = &self.socket
             && let Err(error) = socket.readable().await
         {
             tracing::debug!(%error, "reopening the socket to the other nodes");
-            (self.socket, self.retry_at) = (None, Some(Instant::now() + RETRY_AFTER));
+            self.socket = None;
+            self.retry_at = Some(Instant::now() + RETRY_AFTER);
         }
     }
 
@@ -112,6 +118,7 @@ async fn bind(address: IpAddr, port: u16) -> io::Result<UdpSocket> {
         }
         bound => bound?,
     };
+
     // `try_send_to` fails before the socket is writable for the first time.
     socket.writable().await?;
     Ok(socket)
