@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// Its value is the name of the slot, for users of `docker volume inspect`.
 const LABEL: &str = "skep.anonymous-volume";
 
-/// The assignment with a name for each anonymous volume, including those that the image declares.
+/// Returns the assignment with a name for each anonymous volume, including those of the image.
 pub(super) async fn name_volumes(
     client: &bollard::Docker,
     assignment: &Assignment,
@@ -27,9 +27,13 @@ pub(super) async fn name_volumes(
     if !assignment.keeps_anonymous_volumes {
         return Ok(named);
     }
-    let image = client.inspect_image(image).await;
-    let image = image.map_err(|error| operation_failure(Context::Create, &error))?;
-    let of_image = image.config.and_then(|it| it.volumes).unwrap_or_default();
+
+    let inspected = client.inspect_image(image).await;
+    let inspected = inspected.map_err(|error| operation_failure(Context::Create, &error))?;
+    let of_image = inspected
+        .config
+        .and_then(|it| it.volumes)
+        .unwrap_or_default();
 
     for target in assignment.spec.container.anonymous_volumes(&of_image) {
         let mounts = &mut Arc::make_mut(&mut named.spec).container.mounts;
@@ -43,24 +47,22 @@ pub(super) async fn name_volumes(
     Ok(named)
 }
 
-/// Adds an anonymous volume if there is no mount at this path.
+/// Returns the mount at this path. Adds an anonymous volume if there is none.
 fn mount_at<'a>(mounts: &'a mut Vec<Mount>, target: &str) -> &'a mut Mount {
-    let found = mounts
-        .iter()
-        .position(|it| it.target.trim_end_matches('/') == target);
-    let position = found.unwrap_or_else(|| {
-        let source = MountSource::Volume(VolumeMount::default());
-        mounts.push(Mount {
-            target: target.to_owned(),
-            access: Access::ReadWrite,
-            source,
-        });
-        mounts.len() - 1
+    let is_at_target = |it: &Mount| it.target.trim_end_matches('/') == target;
+    if let Some(position) = mounts.iter().position(is_at_target) {
+        return &mut mounts[position];
+    }
+
+    mounts.push(Mount {
+        target: target.to_owned(),
+        access: Access::ReadWrite,
+        source: MountSource::Volume(VolumeMount::default()),
     });
-    &mut mounts[position]
+    mounts.last_mut().expect("a mount was just added")
 }
 
-/// It has the form of Docker's own names, so that all tools treat the volume as anonymous.
+/// The name has the form of Docker's own names, so that all tools treat the volume as anonymous.
 fn name(assignment: &Assignment, target: &str) -> String {
     let owner = format!("{} {} {target}", assignment.service, assignment.slot);
     Digest::of(owner.as_bytes()).hex().to_owned()

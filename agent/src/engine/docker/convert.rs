@@ -15,9 +15,11 @@ use common::TaskId;
 use std::collections::HashMap;
 
 pub(super) const TASK_LABEL: &str = "skep.task.id";
-const NODE_LABEL: &str = "skep.node.id";
+pub(super) const NODE_LABEL: &str = "skep.node.id";
 const CLUSTER_LABEL: &str = "skep.cluster.id";
 const STACK_LABEL: &str = "com.docker.stack.namespace";
+
+pub(super) const EXIT_CODE_UNKNOWN: i64 = -1;
 
 pub(super) fn api_version(text: &str) -> Option<ClientVersion> {
     let (major, minor) = text.split_once('.')?;
@@ -27,6 +29,7 @@ pub(super) fn api_version(text: &str) -> Option<ClientVersion> {
     })
 }
 
+/// Puts the API version in front of the request's path.
 pub(super) fn with_version(mut request: BollardRequest, version: ClientVersion) -> BollardRequest {
     let mut parts = request.uri().clone().into_parts();
     let path = parts.path_and_query.as_ref().map_or("/", |it| it.as_str());
@@ -40,15 +43,18 @@ pub(super) fn with_version(mut request: BollardRequest, version: ClientVersion) 
 /// bollard encodes credentials in the standard alphabet of base64. The engine expects the alphabet
 /// for URLs, and ignores credentials with other characters.
 pub(super) fn with_readable_login(mut request: BollardRequest) -> BollardRequest {
-    if let Some(login) = request.headers_mut().get_mut("x-registry-auth") {
-        let encoded = login.as_bytes().iter().map(|byte| match byte {
-            b'+' => b'-',
-            b'/' => b'_',
-            other => *other,
-        });
-        if let Ok(encoded) = http::HeaderValue::from_bytes(&encoded.collect::<Vec<u8>>()) {
-            *login = encoded;
-        }
+    let Some(login) = request.headers_mut().get_mut("x-registry-auth") else {
+        return request;
+    };
+
+    let for_urls = |byte: &u8| match byte {
+        b'+' => b'-',
+        b'/' => b'_',
+        other => *other,
+    };
+    let encoded: Vec<u8> = login.as_bytes().iter().map(for_urls).collect();
+    if let Ok(encoded) = http::HeaderValue::from_bytes(&encoded) {
+        *login = encoded;
     }
     request
 }
@@ -58,6 +64,12 @@ pub(super) fn owner_labels(owner: Owner) -> [(&'static str, String); 2] {
         (NODE_LABEL, owner.node.to_string()),
         (CLUSTER_LABEL, owner.cluster.to_string()),
     ]
+}
+
+pub(super) fn has_labels(labels: &HashMap<String, String>, wanted: &[(&str, String)]) -> bool {
+    wanted
+        .iter()
+        .all(|(name, value)| labels.get(*name) == Some(value))
 }
 
 pub(super) fn owner_filter(owner: Owner) -> Vec<String> {
@@ -75,6 +87,7 @@ pub(super) fn listed_container(summary: &ContainerSummary) -> Option<ListedConta
     let names = summary.names.as_deref().unwrap_or_default();
     let task = task_of(labels, names.iter().map(String::as_str))?;
     let id = ContainerId(summary.id.clone()?);
+
     let status = summary.status.as_deref().unwrap_or_default();
     let phase = match summary.state? {
         State::CREATED => Phase::Created,
@@ -82,13 +95,14 @@ pub(super) fn listed_container(summary: &ContainerSummary) -> Option<ListedConta
             Phase::Running(health_from_status(status))
         }
         State::EXITED | State::DEAD => Phase::Exited(Exit {
-            code: exit_code(status),
+            code: exit_code(status).unwrap_or(EXIT_CODE_UNKNOWN),
             out_of_memory: false,
         }),
         // It is gone in a moment.
         State::REMOVING => return None,
         State::EMPTY => return None,
     };
+
     Some(ListedContainer { task, id, phase })
 }
 
@@ -98,15 +112,17 @@ pub(super) fn task_of<'a>(
 ) -> Option<TaskId> {
     let task = labels.get(TASK_LABEL)?;
     let is_its_name = |name: &str| name.rsplit_once('.').is_some_and(|(_, end)| end == task);
-    names.any(is_its_name).then(|| task.parse().ok())?
+    if !names.any(is_its_name) {
+        return None;
+    }
+    task.parse().ok()
 }
 
-/// `Exited (137) 3 minutes ago`
-fn exit_code(status: &str) -> i64 {
-    let code = status
-        .split_once('(')
-        .and_then(|(_, rest)| rest.split_once(')'));
-    code.and_then(|(code, _)| code.parse().ok()).unwrap_or(-1)
+/// Parses a status like `Exited (137) 3 minutes ago`.
+fn exit_code(status: &str) -> Option<i64> {
+    let (_, rest) = status.split_once('(')?;
+    let (code, _) = rest.split_once(')')?;
+    code.parse().ok()
 }
 
 #[cfg(test)]

@@ -11,17 +11,19 @@ use common::container::ContainerSpec;
 use common::task::assignment::Assignment;
 use runtime::threads::run_blocking;
 
-/// `image`: the engine's name of the image.
+/// `image` is the name under which the engine has the image.
 pub(super) async fn create(
     client: &bollard::Docker,
     owner: Owner,
-    (assignment, image): (&Assignment, &str),
+    assignment: &Assignment,
+    image: &str,
     attachments: &NetworkAttachments,
 ) -> OperationResult<ContainerId> {
     let spec = &assignment.spec.container;
     if let Some(detail) = convert::unsupported_by(client.client_version(), spec) {
         return Err(OperationFailure::Refused { detail });
     }
+
     for folder in convert::folders_to_create(spec) {
         run_blocking(|| std::fs::create_dir_all(&folder)).map_err(|error| {
             OperationFailure::Refused {
@@ -29,10 +31,12 @@ pub(super) async fn create(
             }
         })?;
     }
+
     let mut options = CreateContainerOptionsBuilder::new().name(&assignment.container_name());
     if let Some(platform) = &spec.platform {
         options = options.platform(&platform.to_string());
     }
+
     let mut body = convert::container(owner, assignment);
     body.image = Some(image.to_owned());
     bridge_networks::attach(&mut body, attachments);
@@ -44,6 +48,7 @@ pub(super) async fn create(
     if has_empty_arguments(spec) {
         body.entrypoint = Some(entrypoint(client, spec, image).await?);
     }
+
     let created = client.create_container(Some(options.build()), body).await;
     let created = created.map_err(|error| operation_failure(Context::Create, &error))?;
     Ok(ContainerId(created.id))
@@ -67,8 +72,9 @@ async fn entrypoint(
     if spec.entrypoint.is_some() {
         return Ok(none);
     }
-    let image = client.inspect_image(image).await;
-    let image = image.map_err(|error| operation_failure(Context::Create, &error))?;
-    let own = image.config.and_then(|it| it.entrypoint);
+
+    let inspected = client.inspect_image(image).await;
+    let inspected = inspected.map_err(|error| operation_failure(Context::Create, &error))?;
+    let own = inspected.config.and_then(|it| it.entrypoint);
     Ok(own.filter(|it| !it.is_empty()).unwrap_or(none))
 }

@@ -15,9 +15,11 @@ pub(super) fn description(info: &SystemInfo, version: &SystemVersion) -> NodeDes
         .architecture
         .as_deref()
         .unwrap_or(std::env::consts::ARCH);
+
     // 32-bit Raspberry Pi OS has a 64-bit kernel, but its engine needs 32-bit images.
     let is_32_bit = machine == "aarch64" && version.arch.as_deref() == Some("arm");
     let machine = if is_32_bit { "armv7l" } else { machine };
+
     NodeDescription {
         platform: Platform::from_machine(os, machine),
         resources: Resources {
@@ -35,13 +37,14 @@ pub(super) fn description(info: &SystemInfo, version: &SystemVersion) -> NodeDes
     }
 }
 
-/// Discrete resources, which are counted. Named ones are not supported: skep would have to assign a
-/// specific one to each task.
+/// Returns the discrete resources, which are counted. Named ones are not supported: skep would have
+/// to assign a specific one to each task.
 fn generic(info: &SystemInfo) -> GenericResources {
     let all = info.generic_resources.iter().flatten();
-    let counted = all.filter_map(|it| {
-        let it = it.discrete_resource_spec.as_ref()?;
-        Some((it.kind.clone()?, u64::try_from(it.value?).ok()?))
+    let counted = all.filter_map(|resource| {
+        let discrete = resource.discrete_resource_spec.as_ref()?;
+        let count = u64::try_from(discrete.value?).ok()?;
+        Some((discrete.kind.clone()?, count))
     });
     counted.collect()
 }

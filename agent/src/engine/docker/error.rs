@@ -69,9 +69,11 @@ pub(super) fn operation_failure(context: Context, error: &Error) -> OperationFai
             detail: shortened(&with_causes(error)),
         };
     };
+
     if let Some(path) = missing_bind_source(message) {
         return OperationFailure::BindSourceMissing { path };
     }
+
     match (context, status_code) {
         (Context::Create, 404) if is_missing_image(message) => OperationFailure::ImageMissing,
         (Context::Create, 409) if message.contains("is already in use") => {
@@ -112,13 +114,31 @@ fn is_missing_image(message: &str) -> bool {
 fn missing_bind_source(message: &str) -> Option<String> {
     const WORDS: &str = "bind source path does not exist";
     let (_, rest) = message.split_once(WORDS)?;
-    Some(
-        rest.trim_start_matches(':')
-            .trim()
-            .trim_end_matches(['\n', '"'])
-            .to_owned(),
-    )
+    let path = rest.trim_start_matches(':').trim();
+    Some(path.trim_end_matches(['\n', '"']).to_owned())
 }
+
+const LOGIN_ERRORS: &[&str] = &[
+    "unauthorized",
+    "no basic auth",
+    "forbidden",
+    "authentication required",
+];
+const CONNECTION_ERRORS: &[&str] = &[
+    "connection refused",
+    "connection reset",
+    "no route to host",
+    "dial tcp",
+    "eof",
+    "network is unreachable",
+    "timeout",
+    "timed out",
+    "deadline exceeded",
+    "temporary failure",
+    "service unavailable",
+    "bad gateway",
+    "context canceled",
+];
 
 /// Why a registry does not provide an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -131,46 +151,32 @@ pub(crate) enum RegistryError {
 }
 
 impl RegistryError {
-    /// `None`: the error has another cause, such as a full disk.
+    /// Returns `None` if the error has another cause, such as a full disk.
     pub(super) fn of(message: &str) -> Option<RegistryError> {
-        use RegistryError::{Denied, NotFound, RateLimited, Unreachable, Untrusted};
         let message = message.to_ascii_lowercase();
-        let has = |words: &str| words.split('|').any(|it| message.contains(it));
-        // In this order, because some messages contain several of these words.
-        let kinds = [
-            (RateLimited, has("toomanyrequests|too many requests")),
-            (Unreachable, has("no such host|server misbehaving")),
-            (Untrusted, has("x509: |tls: |http response to https client")),
-            (
-                Denied,
-                has("unauthorized|no basic auth|forbidden|authentication required"),
-            ),
-            (Denied, has("denied") && !has("permission denied")),
-            (
-                NotFound,
-                has("manifest unknown|not found|no matching manifest"),
-            ),
-            (
-                Unreachable,
-                has("connection refused|connection reset|no route to host|dial tcp|eof"),
-            ),
-            (
-                Unreachable,
-                has("network is unreachable|timeout|timed out|deadline exceeded"),
-            ),
-            (
-                Unreachable,
-                has("temporary failure|service unavailable|bad gateway"),
-            ),
-            (Unreachable, has("context canceled")),
-        ];
-        kinds
-            .into_iter()
-            .find(|(_, is_it)| *is_it)
-            .map(|(kind, _)| kind)
+        let has = |words: &[&str]| words.iter().any(|it| message.contains(it));
+        // "permission denied" is an error of the engine's own machine.
+        let is_denied = has(&["denied"]) && !has(&["permission denied"]);
+
+        // The order matters, because some messages contain several of these words.
+        if has(&["toomanyrequests", "too many requests"]) {
+            Some(RegistryError::RateLimited)
+        } else if has(&["no such host", "server misbehaving"]) {
+            Some(RegistryError::Unreachable)
+        } else if has(&["x509: ", "tls: ", "http response to https client"]) {
+            Some(RegistryError::Untrusted)
+        } else if is_denied || has(LOGIN_ERRORS) {
+            Some(RegistryError::Denied)
+        } else if has(&["manifest unknown", "not found", "no matching manifest"]) {
+            Some(RegistryError::NotFound)
+        } else if has(CONNECTION_ERRORS) {
+            Some(RegistryError::Unreachable)
+        } else {
+            None
+        }
     }
 
-    /// The cause and the remedy.
+    /// Returns the cause and the remedy, for the user.
     pub(super) fn describe(self, registry: &Registry, message: &str) -> String {
         match self {
             RegistryError::Denied => format!(
@@ -225,6 +231,7 @@ pub(super) fn pull_failure(registry: &Registry, error: &Error) -> OperationFailu
             };
         }
     };
+
     let by_status = || match status_code {
         404 => Some(RegistryError::NotFound),
         500.. if message.contains("Get ") => Some(RegistryError::Unreachable),
@@ -242,7 +249,7 @@ pub(super) fn pull_failure(registry: &Registry, error: &Error) -> OperationFailu
     }
 }
 
-/// One line, of a length that fits in a table.
+/// Returns the text as one line, of a length that fits in a table.
 pub(super) fn shortened(text: &str) -> String {
     let text = text.trim().replace(['\n', '\r', '\t'], " ");
     match text.char_indices().nth(DETAIL_CHARACTERS_MAX) {

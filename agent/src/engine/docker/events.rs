@@ -1,6 +1,6 @@
 //! Reads Docker's event stream.
 
-use super::convert::{self, task_of};
+use super::convert::{self, EXIT_CODE_UNKNOWN, has_labels, task_of};
 use super::health_checks;
 use crate::engine::{EngineError, EngineEvent, Owner};
 use agent_core::container::{ContainerEvent, ContainerEventKind, ContainerId, Exit};
@@ -20,7 +20,7 @@ const OOM_CHECK_PERIOD: Duration = Duration::from_millis(50);
 const OOM_CHECKS_MAX: usize = 10;
 const CONCURRENT_INSPECTIONS_MAX: usize = 16;
 const CONTAINER_EVENTS: [&str; 4] = ["start", "die", "destroy", "health_status"];
-/// Containers also have `destroy` events.
+/// The subscription needs only the first: containers also have `destroy` events.
 const VOLUME_EVENTS: [&str; 2] = ["create", "destroy"];
 const IMAGE_EVENTS: [&str; 6] = ["pull", "tag", "untag", "delete", "load", "import"];
 
@@ -30,9 +30,9 @@ pub(super) async fn watch(
     owner: Owner,
     events: mpsc::Sender<EngineEvent>,
 ) -> EngineError {
-    let since = (runtime::clock::wall().0 / 1_000)
-        .saturating_sub(OVERLAP_SECONDS)
-        .to_string();
+    let now_seconds = runtime::clock::wall().0 / 1_000;
+    let since = now_seconds.saturating_sub(OVERLAP_SECONDS).to_string();
+
     // Subscribe only to what is handled below: each run of a health check causes three more events,
     // which would wake up an idle board. The engine matches these names as prefixes.
     let actions = [&CONTAINER_EVENTS[..], &IMAGE_EVENTS, &VOLUME_EVENTS[..1]].concat();
@@ -44,6 +44,7 @@ pub(super) async fn watch(
         .since(&since)
         .filters(&filters)
         .build();
+
     let ours = convert::owner_labels(owner);
     // Some events need a request to inspect the container. These requests run concurrently, and the
     // events stay in order.
@@ -59,6 +60,7 @@ pub(super) async fn watch(
     });
     let converted = converted.buffered(CONCURRENT_INSPECTIONS_MAX);
     tokio::pin!(converted);
+
     while let Some(converted) = converted.next().await {
         match converted {
             Ok(None) => {}
@@ -70,6 +72,7 @@ pub(super) async fn watch(
             Err(error) => return engine.error(error),
         }
     }
+
     EngineError::Unresponsive {
         detail: "its event stream has ended".to_owned(),
     }
@@ -81,19 +84,20 @@ async fn convert_event(
     message: EventMessage,
 ) -> Result<Option<EngineEvent>, Error> {
     let action = message.action.unwrap_or_default();
-    Ok(match (message.typ, message.actor) {
-        (Some(Type::IMAGE), _) => IMAGE_EVENTS
-            .contains(&&*action)
-            .then_some(EngineEvent::Images),
-        (Some(Type::VOLUME), _) => VOLUME_EVENTS
-            .contains(&&*action)
-            .then_some(EngineEvent::Volumes),
-        (Some(Type::CONTAINER), Some(actor)) => container_event(client, ours, &action, actor)
-            .await?
-            .map(EngineEvent::Container),
-        // The subscription has no other types.
-        _ => None,
-    })
+    let action = action.as_str();
+
+    match (message.typ, message.actor) {
+        (Some(Type::IMAGE), _) if IMAGE_EVENTS.contains(&action) => Ok(Some(EngineEvent::Images)),
+        (Some(Type::VOLUME), _) if VOLUME_EVENTS.contains(&action) => {
+            Ok(Some(EngineEvent::Volumes))
+        }
+        (Some(Type::CONTAINER), Some(actor)) => {
+            let event = container_event(client, ours, action, actor).await?;
+            Ok(event.map(EngineEvent::Container))
+        }
+        // The subscription has no other types, but its actions apply to all three.
+        _ => Ok(None),
+    }
 }
 
 async fn container_event(
@@ -103,18 +107,22 @@ async fn container_event(
     actor: EventActor,
 ) -> Result<Option<ContainerEvent>, Error> {
     let attributes = actor.attributes.unwrap_or_default();
-    let is_ours = ours
-        .iter()
-        .all(|(label, value)| attributes.get(*label) == Some(value));
+    if !has_labels(&attributes, ours) {
+        return Ok(None);
+    }
     let name = attributes.get("name").map(String::as_str);
-    let (true, Some(task), Some(id)) = (is_ours, task_of(&attributes, name.into_iter()), actor.id)
-    else {
+    let Some(task) = task_of(&attributes, name.into_iter()) else {
         return Ok(None);
     };
+    let Some(id) = actor.id else {
+        return Ok(None);
+    };
+
     let kind = match action {
-        "start" => ContainerEventKind::Started(
-            confirmed_health(client, &id, health_checks::unknown()).await?,
-        ),
+        "start" => {
+            let health = confirmed_health(client, &id, health_checks::unknown()).await?;
+            ContainerEventKind::Started(health)
+        }
         "health_status: healthy" => ContainerEventKind::Checked(Health::Healthy),
         // Not every engine includes the output of the check, so inspect the container.
         "health_status: unhealthy" => {
@@ -125,14 +133,13 @@ async fn container_event(
         }
         "destroy" => ContainerEventKind::Removed,
         "die" => {
-            let code = attributes
-                .get("exitCode")
-                .and_then(|it| it.parse().ok())
-                .unwrap_or(-1);
+            let code = attributes.get("exitCode").and_then(|it| it.parse().ok());
+            let code = code.unwrap_or(EXIT_CODE_UNKNOWN);
             ContainerEventKind::Died(confirmed_exit(client, &id, code).await?)
         }
         _ => return Ok(None),
     };
+
     Ok(Some(ContainerEvent {
         task,
         id: ContainerId(id),
@@ -149,6 +156,7 @@ async fn confirmed_exit(client: &Docker, id: &str, code: i64) -> Result<Exit, Er
         let Some(inspected) = health_checks::if_possible(inspected)? else {
             break;
         };
+
         let has_memory_limit = inspected.host_config.and_then(|it| it.memory) > Some(0);
         let out_of_memory = inspected.state.and_then(|it| it.oom_killed) == Some(true);
         if code != EXIT_CODE_KILLED || out_of_memory || !has_memory_limit {
@@ -159,14 +167,15 @@ async fn confirmed_exit(client: &Docker, id: &str, code: i64) -> Result<Exit, Er
         }
         tokio::time::sleep(OOM_CHECK_PERIOD).await;
     }
+
     Ok(Exit {
         code,
         out_of_memory: false,
     })
 }
 
-/// The current health, or the reported one if the container cannot be inspected. If the health has
-/// changed since the event, another event follows and repeats it.
+/// Returns the current health, or the reported one if the container cannot be inspected. If the
+/// health has changed since the event, another event follows and repeats it.
 async fn confirmed_health(client: &Docker, id: &str, reported: Health) -> Result<Health, Error> {
     let found = health_checks::inspect_health(client, id).await;
     Ok(health_checks::if_possible(found)?.unwrap_or(reported))

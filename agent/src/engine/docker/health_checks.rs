@@ -38,7 +38,7 @@ impl StartIntervals {
     }
 }
 
-/// The health check of a new container. The engine takes missing values from the image's check.
+/// Converts the check of a new container. The engine takes missing values from the image's check.
 pub(super) fn health_config(check: &HealthCheck, start_intervals: StartIntervals) -> HealthConfig {
     let probe = match check {
         HealthCheck::Disabled => {
@@ -49,12 +49,16 @@ pub(super) fn health_config(check: &HealthCheck, start_intervals: StartIntervals
         }
         HealthCheck::Enabled(probe) => probe,
     };
+
     let test = probe.test.as_ref().map(|test| match test {
-        ProbeCommand::Exec(arguments) => std::iter::once("CMD".to_owned())
-            .chain(arguments.iter().cloned())
-            .collect(),
+        ProbeCommand::Exec(arguments) => {
+            let mut test = vec!["CMD".to_owned()];
+            test.extend_from_slice(arguments);
+            test
+        }
         ProbeCommand::Shell(line) => vec!["CMD-SHELL".to_owned(), line.clone()],
     });
+
     HealthConfig {
         test,
         interval: probe.interval.map(nanoseconds),
@@ -90,7 +94,7 @@ pub(super) struct Check {
     retries: u64,
 }
 
-/// `None`: the container has no health check, or it is disabled.
+/// Returns `None` if the container has no health check, or if it is disabled.
 pub(super) fn check_of(inspected: &ContainerInspectResponse) -> Option<Check> {
     let config = inspected.config.as_ref()?;
     let health = config.healthcheck.as_ref()?;
@@ -105,6 +109,7 @@ pub(super) fn check_of(inspected: &ContainerInspectResponse) -> Option<Check> {
         // The engine ignores all other kinds.
         _ => return None,
     };
+
     let positive = |it: Option<i64>| {
         it.and_then(|it| u64::try_from(it).ok())
             .filter(|it| *it > 0)
@@ -126,20 +131,18 @@ pub(super) fn health_of(
     let Some(check) = check_of(inspected) else {
         return Health::Unchecked;
     };
-    let health = inspected
-        .state
-        .as_ref()
-        .and_then(|it| it.health.clone())
-        .unwrap_or_default();
+
+    let state = inspected.state.as_ref();
     let DockerHealth {
         status,
         failing_streak,
         log,
-    } = health;
+    } = state.and_then(|it| it.health.clone()).unwrap_or_default();
     let failures = failing_streak
         .and_then(|it| u64::try_from(it).ok())
         .unwrap_or(0);
     let last = log.as_ref().and_then(|it| it.last());
+
     match status {
         Some(Status::HEALTHY) => return Health::Healthy,
         Some(Status::UNHEALTHY) if failures >= check.retries => {
@@ -154,29 +157,29 @@ pub(super) fn health_of(
         }
         Some(Status::UNHEALTHY | Status::STARTING | Status::NONE | Status::EMPTY) | None => {}
     }
+
+    let startup_probes = match start_intervals {
+        // Without a start period, the engine waits a whole interval before the first check.
+        StartIntervals::Supported if check.has_start_period => StartupProbes::Engine,
+        StartIntervals::Supported | StartIntervals::Unsupported => StartupProbes::Agent {
+            interval: check.interval,
+        },
+    };
     Health::Starting(StartupHealth {
         failures,
         failures_max: check.retries,
         output: last.map(failure_output).unwrap_or_default(),
-        startup_probes: match start_intervals {
-            // Without a start period, the engine waits a whole interval before the first check.
-            StartIntervals::Supported if check.has_start_period => StartupProbes::Engine,
-            StartIntervals::Supported | StartIntervals::Unsupported => StartupProbes::Agent {
-                interval: check.interval,
-            },
-        },
+        startup_probes,
     })
 }
 
 fn failure_output(result: &HealthcheckResult) -> String {
-    failure_message(
-        result.output.as_deref().unwrap_or_default(),
-        result.exit_code,
-    )
+    let output = result.output.as_deref().unwrap_or_default();
+    failure_message(output, result.exit_code)
 }
 
-/// The last line of the output, because it usually contains the error. The lines before are often
-/// progress meters and stack traces. Without output, returns the exit code.
+/// Returns the last line of the output, because it usually contains the error. The lines before are
+/// often progress meters and stack traces. Without output, returns the exit code.
 pub(super) fn failure_message(output: &str, exit_code: Option<i64>) -> String {
     let mut lines = output.split(['\n', '\r']).rev().map(str::trim);
     let last = lines.find(|it| !it.is_empty()).unwrap_or_default();
@@ -213,8 +216,8 @@ pub(super) fn unknown() -> Health {
     })
 }
 
-/// `None`: the engine cannot inspect the container. For example, it was removed in the meantime,
-/// which an event reports.
+/// Returns `None` if the engine cannot inspect the container. For example, it was removed in the
+/// meantime, which an event reports.
 pub(super) fn if_possible<T>(inspected: Result<T, Error>) -> Result<Option<T>, Error> {
     match inspected {
         Err(Error::DockerResponseServerError { .. } | Error::JsonDataError { .. }) => Ok(None),
@@ -223,10 +226,8 @@ pub(super) fn if_possible<T>(inspected: Result<T, Error>) -> Result<Option<T>, E
 }
 
 pub(super) async fn inspect_health(client: &Docker, id: &str) -> Result<Health, Error> {
-    Ok(health_of(
-        &inspect(client, id).await?,
-        StartIntervals::of(client),
-    ))
+    let inspected = inspect(client, id).await?;
+    Ok(health_of(&inspected, StartIntervals::of(client)))
 }
 
 pub(super) async fn inspect(client: &Docker, id: &str) -> Result<ContainerInspectResponse, Error> {

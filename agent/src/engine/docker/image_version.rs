@@ -7,8 +7,8 @@ use archive::Digest;
 use bollard::models::{HealthConfig, ImageConfig, ImageInspect};
 use std::collections::BTreeMap;
 
-/// The digest of the layers and of the settings for containers. Engines return a missing setting as
-/// null, as an empty value, or not at all.
+/// Returns the digest of the layers and of the settings for containers. Engines return a missing
+/// setting as null, as an empty value, or not at all.
 pub(super) fn version(image: &ImageInspect) -> Digest {
     let mut text = String::new();
     let layers = image.root_fs.as_ref().and_then(|it| it.layers.clone());
@@ -28,6 +28,7 @@ fn add_config(text: &mut String, config: &ImageConfig) {
         list.sort();
         list
     };
+
     add_list(text, "env", list(&config.env));
     add_list(text, "entrypoint", list(&config.entrypoint));
     add_list(text, "cmd", list(&config.cmd));
@@ -39,32 +40,25 @@ fn add_config(text: &mut String, config: &ImageConfig) {
     if let Some(health) = &config.healthcheck {
         add_health_check(text, health);
     }
+
     let labels: BTreeMap<_, _> = config.labels.iter().flatten().collect();
-    add_list(
-        text,
-        "labels",
-        labels.iter().map(|(name, value)| format!("{name}={value}")),
-    );
+    let labels = labels.iter().map(|(name, value)| format!("{name}={value}"));
+    add_list(text, "labels", labels);
 }
 
-/// Without the start interval, which engines before version 25 do not return.
+/// Leaves out the start interval, which engines before version 25 do not return.
 fn add_health_check(text: &mut String, health: &HealthConfig) {
-    add_list(
-        text,
-        "health check",
-        health.test.clone().unwrap_or_default(),
-    );
+    let test = health.test.clone().unwrap_or_default();
+    add_list(text, "health check", test);
+
     for (name, number) in [
         ("interval", health.interval),
         ("timeout", health.timeout),
         ("retries", health.retries),
         ("start period", health.start_period),
     ] {
-        add_list(
-            text,
-            name,
-            number.filter(|it| *it != 0).map(|it| it.to_string()),
-        );
+        let number = number.filter(|it| *it != 0);
+        add_list(text, name, number.map(|it| it.to_string()));
     }
 }
 

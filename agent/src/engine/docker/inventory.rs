@@ -1,7 +1,7 @@
 //! Lists the images of the engine, and removes them.
 
 use super::image_version::version;
-use super::{Docker, image_digests};
+use super::{Docker, allow_missing, image_digests};
 use crate::engine::{EngineError, EngineResult};
 use bollard::errors::Error;
 use bollard::models::ImageSummary;
@@ -15,88 +15,89 @@ use common::time::calendar::parse_rfc3339;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-/// By the engine's ID: the tags that an image had when it was inspected, and the result.
-pub(super) type InspectedImages = BTreeMap<String, (Vec<String>, NodeImage)>;
+/// The images that were inspected, by the engine's ID.
+pub(super) type InspectedImages = BTreeMap<String, InspectedImage>;
+
+#[derive(Debug)]
+pub(super) struct InspectedImage {
+    /// The tags that the image had when it was inspected.
+    tags: Vec<String>,
+    image: NodeImage,
+}
 
 impl Docker {
-    /// All images, by the engine's ID. Inspects an image again only if its tags have changed.
+    /// Returns all images by the engine's ID. Inspects an image again only if its tags change.
     pub(crate) async fn inventory(&self) -> EngineResult<BTreeMap<String, NodeImage>> {
         let client = self.client().await?;
         let listed = self
             .quickly(client.list_images(None::<ListImagesOptions>))
             .await?;
+
         let mut inspected = self.inspected_images.lock().await;
-        inspected.retain(|id, (tags, _)| {
-            listed
+        inspected.retain(|id, cached| {
+            let has_same_tags = listed
                 .iter()
-                .any(|it| (&it.id, &it.repo_tags) == (id, tags))
+                .any(|it| it.id == *id && it.repo_tags == cached.tags);
+            // An image without layer files has its ID as its version. They may have arrived since.
+            has_same_tags && cached.image.version != *id
         });
-        // Missing layer files may have arrived since.
-        inspected.retain(|id, (_, image)| image.version != *id);
+
         let mut images = BTreeMap::new();
         for summary in &listed {
-            if !inspected.contains_key(&summary.id) {
-                let found = self
-                    .quickly(Box::pin(inspect(&client, &summary.id)))
-                    .await?;
+            let id = &summary.id;
+            if !inspected.contains_key(id) {
+                let Some(image) = self.quickly(Box::pin(inspect(&client, id))).await? else {
+                    // The image was removed after it was listed.
+                    continue;
+                };
                 let tags = summary.repo_tags.clone();
-                inspected.extend(found.map(|it| (summary.id.clone(), (tags, it))));
+                inspected.insert(id.clone(), InspectedImage { tags, image });
             }
-            // Without an entry, the image was removed after it was listed.
-            if let Some((_, image)) = inspected.get(&summary.id) {
-                images.insert(summary.id.clone(), with_summary(image, summary));
-            }
+            images.insert(id.clone(), with_summary(&inspected[id].image, summary));
         }
         Ok(images)
     }
 
-    /// An image and the engine's ID for it.
+    /// Returns the engine's ID for an image, and the image.
     pub(crate) async fn find_image(
         &self,
         image: &ImageRef,
     ) -> EngineResult<Option<(String, NodeImage)>> {
-        Ok(self
-            .inventory()
-            .await?
-            .into_iter()
-            .find(|(_, it)| it.is(image)))
+        let images = self.inventory().await?;
+        Ok(images.into_iter().find(|(_, it)| it.is(image)))
     }
 
-    /// The IDs of the images that containers use, even stopped ones.
+    /// Returns the IDs of the images that containers use, even stopped ones.
     pub(crate) async fn images_in_use(&self) -> EngineResult<BTreeSet<String>> {
         let client = self.client().await?;
         let all = ListContainersOptionsBuilder::new().all(true).build();
         let containers = self.quickly(client.list_containers(Some(all))).await?;
-        Ok(containers
-            .into_iter()
-            .filter_map(|it| it.image_id)
-            .collect())
+        let images = containers.into_iter().filter_map(|it| it.image_id);
+        Ok(images.collect())
     }
 
     /// Removes a name of an image, and the image with its last name. `name` can be an ID.
     pub(crate) async fn remove_image(&self, name: &str, force: bool) -> EngineResult {
         let client = self.client().await?;
         let options = RemoveImageOptionsBuilder::new().force(force).build();
-        // Without a time limit: a slow disk needs minutes for a large image.
-        match client.remove_image(name, Some(options), None).await {
-            Ok(_)
-            | Err(Error::DockerResponseServerError {
-                status_code: 404, ..
-            }) => Ok(()),
-            Err(error) => Err(self.error(error)),
-        }
+
+        // There is no time limit, because a slow disk needs minutes for a large image.
+        let removed = client.remove_image(name, Some(options), None).await;
+        allow_missing(removed.map(drop)).map_err(|error| self.error(error))
     }
 
-    /// The free space of the disk where the engine stores images.
+    /// Returns the free space of the disk where the engine stores images.
     pub(crate) async fn free_space(&self) -> EngineResult<FreeSpace> {
         let client = self.client().await?;
         let info = self.quickly(Box::pin(client.info())).await?;
+
         let folder = PathBuf::from(info.docker_root_dir.unwrap_or_default());
         *self.data_root.lock().await = Some(folder.clone());
         FreeSpace::of(folder)
     }
 
-    /// For display. Asking the engine for its folder takes longer than all the rest of a status.
+    /// Returns the free space for display. It reuses the folder of the last call, because asking
+    /// the engine for it takes longer than all the rest of a status.
     pub(crate) async fn free_space_in_known_folder(&self) -> EngineResult<FreeSpace> {
         let known = self.data_root.lock().await.clone();
         let Some(folder) = known else {
@@ -116,6 +117,7 @@ impl Docker {
             labels: Some(given.labels.into_iter().collect()),
             ..Default::default()
         };
+
         let client = self.client().await?;
         self.quickly(Box::pin(client.create_volume(request)))
             .await
@@ -139,6 +141,7 @@ impl FreeSpace {
                 folder.display()
             ),
         })?;
+
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
         Ok(FreeSpace {
             bytes: bytes(disk.f_bavail),
@@ -148,11 +151,12 @@ impl FreeSpace {
     }
 }
 
-/// The properties that are not in the list. `None`: the image does not exist.
+/// Returns the properties that are not in the list, or `None` if the image does not exist.
 async fn inspect(client: &bollard::Docker, id: &str) -> Result<Option<NodeImage>, Error> {
     let Some(image) = image_digests::inspect(client, id).await? else {
         return Ok(None);
     };
+
     // Without a description, the image has no platform, so no node tries to copy it.
     let version = if image.os.is_some() {
         version(&image).to_string()
@@ -170,6 +174,7 @@ async fn inspect(client: &bollard::Docker, id: &str) -> Result<Option<NodeImage>
         .unwrap_or_default();
     let mut volumes = image.config.and_then(|it| it.volumes).unwrap_or_default();
     volumes.sort();
+
     Ok(Some(NodeImage {
         version,
         platform,
@@ -179,14 +184,16 @@ async fn inspect(client: &bollard::Docker, id: &str) -> Result<Option<NodeImage>
     }))
 }
 
-/// `2026-03-01T12:00:00.123456789Z`
+/// Parses a time like `2026-03-01T12:00:00.123456789Z`.
 fn parse_time(text: &str) -> Option<WallTime> {
     let seconds = u64::try_from(parse_rfc3339(text)?).ok()?;
-    let fraction = text.split_once('.').map_or("", |(_, it)| it).chars();
-    let fraction: String = fraction.take_while(char::is_ascii_digit).collect();
-    Some(WallTime(
-        seconds * 1_000 + format!("{fraction:0<3.3}").parse::<u64>().ok()?,
-    ))
+
+    let after_dot = text.split_once('.').map_or("", |(_, it)| it);
+    let digits: String = after_dot.chars().take_while(char::is_ascii_digit).collect();
+    // The format cuts or pads the fraction to three digits.
+    let millis: u64 = format!("{digits:0<3.3}").parse().ok()?;
+
+    Some(WallTime(seconds * 1_000 + millis))
 }
 
 fn with_summary(image: &NodeImage, summary: &ImageSummary) -> NodeImage {
@@ -196,11 +203,13 @@ fn with_summary(image: &NodeImage, summary: &ImageSummary) -> NodeImage {
         created: WallTime(seconds.saturating_mul(1_000)),
         ..image.clone()
     };
+
     // An image that has lost its name is listed as `<none>:<none>`.
     let names = summary.repo_tags.iter().chain(&summary.repo_digests);
     for name in names.filter_map(|it| it.parse::<ImageRef>().ok()) {
         image.add_name(&name);
     }
+
     // A tag for the digest shows that a deployment has found it in a registry.
     let has_id = |names: &[String]| {
         names

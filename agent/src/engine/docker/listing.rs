@@ -1,6 +1,6 @@
 //! Lists containers, and removes those of earlier memberships.
 
-use super::convert::{TASK_LABEL, listed_container, owner_labels};
+use super::convert::{NODE_LABEL, TASK_LABEL, listed_container};
 use super::{Docker, OPERATION_LIMIT, allow_missing, events, health_checks};
 use crate::engine::{EngineResult, Owner, within};
 use agent_core::container::{ListedContainer, Phase};
@@ -22,14 +22,11 @@ pub(super) async fn with_labels(
     labels: Vec<String>,
 ) -> Result<Vec<ContainerSummary>, Error> {
     let filters = HashMap::from([("label", labels)]);
-    client
-        .list_containers(Some(
-            ListContainersOptionsBuilder::new()
-                .all(true)
-                .filters(&filters)
-                .build(),
-        ))
-        .await
+    let options = ListContainersOptionsBuilder::new()
+        .all(true)
+        .filters(&filters)
+        .build();
+    client.list_containers(Some(options)).await
 }
 
 /// A list shows neither the results of health checks nor whether a container was out of memory.
@@ -41,16 +38,16 @@ pub(super) async fn add_details(client: &bollard::Docker, containers: &mut [List
     }
 }
 
-async fn inspect(
-    client: &bollard::Docker,
-    ListedContainer { id, phase, .. }: &mut ListedContainer,
-) {
+async fn inspect(client: &bollard::Docker, container: &mut ListedContainer) {
+    let ListedContainer { id, phase, .. } = container;
+
     if let Phase::Exited(exit) = phase
         && exit.code == events::EXIT_CODE_KILLED
         && let Ok(inspected) = health_checks::inspect(client, &id.0).await
     {
         exit.out_of_memory = inspected.state.and_then(|it| it.oom_killed) == Some(true);
     }
+
     if let Phase::Running(health @ (Health::Starting(_) | Health::Unhealthy { .. })) = phase
         && let Ok(found) = health_checks::inspect_health(client, &id.0).await
     {
@@ -69,24 +66,29 @@ impl Docker {
         if !self.has_leftovers.load(Ordering::Relaxed) {
             return Ok(());
         }
+
         let mut all = self
             .quickly(with_labels(client, vec![TASK_LABEL.to_owned()]))
             .await?;
-        let [(label, node), _] = owner_labels(owner);
-        all.retain(|it| it.labels.as_ref().and_then(|it| it.get(label)) != Some(&node));
+        let node = owner.node.to_string();
+        all.retain(|container| {
+            let labels = container.labels.as_ref();
+            labels.and_then(|it| it.get(NODE_LABEL)) != Some(&node)
+        });
+
         let remove = |ListedContainer { id, .. }| async move {
             tracing::warn!(%id, "removing a container of an earlier membership; its volumes stay");
-            allow_missing(client.stop_container(&id.0, None).await).map_err(|it| self.error(it))?;
+            let stopped = client.stop_container(&id.0, None).await;
+            allow_missing(stopped).map_err(|error| self.error(error))?;
             // A stopped container does no harm.
             drop(client.remove_container(&id.0, None).await);
             Ok(())
         };
+
         let leftovers: Vec<_> = all.iter().filter_map(listed_container).collect();
-        within(
-            OPERATION_LIMIT,
-            try_join_all(leftovers.into_iter().map(remove)),
-        )
-        .await?;
+        let removals = try_join_all(leftovers.into_iter().map(remove));
+        within(OPERATION_LIMIT, removals).await?;
+
         self.has_leftovers.store(false, Ordering::Relaxed);
         Ok(())
     }

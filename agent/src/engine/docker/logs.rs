@@ -16,6 +16,10 @@ pub(super) async fn read(
     lines: mpsc::Sender<LogLine>,
 ) -> Result<(), Error> {
     let seconds = |it: i64| i32::try_from(it).unwrap_or(i32::MAX).max(0);
+    let tail = match query.tail {
+        Some(count) => count.to_string(),
+        None => "all".to_owned(),
+    };
     let options = LogsOptionsBuilder::new()
         .follow(query.follow)
         .stdout(true)
@@ -23,14 +27,11 @@ pub(super) async fn read(
         .timestamps(true)
         .since(seconds(query.since_seconds))
         .until(seconds(query.until_seconds))
-        .tail(
-            &query
-                .tail
-                .map_or_else(|| "all".to_owned(), |it| it.to_string()),
-        )
+        .tail(&tail)
         .build();
     let pieces = client.logs(&container.0, Some(options));
     tokio::pin!(pieces);
+
     let forward = async {
         let mut joiner = Joiner::default();
         while let Some(piece) = pieces.next().await {
@@ -44,6 +45,7 @@ pub(super) async fn read(
         }
         Ok::<(), Error>(())
     };
+
     tokio::select! {
         read = forward => read,
         // The receiver is gone. Without output of the container, `send` would not notice it.
@@ -67,12 +69,14 @@ impl Joiner {
                 LogStream::Stdout
             }
         };
+
         let bytes = piece.into_bytes();
         let (timestamp, text) = split_time(&bytes);
         let (text, is_end) = match text.strip_suffix(b"\n") {
             Some(text) => (text.strip_suffix(b"\r").unwrap_or(text), true),
             None => (text, false),
         };
+
         let open = match stream {
             LogStream::Stdout => &mut self.stdout,
             LogStream::Stderr => &mut self.stderr,
@@ -82,6 +86,7 @@ impl Joiner {
             line: Vec::new(),
             timestamp: timestamp.to_owned(),
         });
+
         let room = LINE_BYTES_MAX.saturating_sub(line.line.len());
         line.line.extend_from_slice(&text[..text.len().min(room)]);
         if is_end { open.take() } else { None }
@@ -92,7 +97,7 @@ impl Joiner {
     }
 }
 
-/// `2026-11-21T10:00:00.123456789Z text`
+/// Splits `2026-11-21T10:00:00.123456789Z text`. The time is empty if the piece has none.
 fn split_time(bytes: &[u8]) -> (&str, &[u8]) {
     let Some(space) = bytes.iter().position(|it| *it == b' ') else {
         return ("", bytes);

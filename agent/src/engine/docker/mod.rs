@@ -66,8 +66,8 @@ const CALL_LIMIT_SECONDS: u64 = 10 * 365 * 24 * 3_600;
 #[derive(Debug, Clone)]
 pub struct Docker {
     address: String,
-    /// Created on first use, and again after the connection was lost: the engine may have been
-    /// upgraded.
+    /// The client is created on first use, and again after the connection was lost: the engine may
+    /// have been upgraded.
     client: Arc<Mutex<Option<bollard::Docker>>>,
     inspected_images: Arc<Mutex<inventory::InspectedImages>>,
     /// Where the engine had its data when it was last asked.
@@ -80,20 +80,16 @@ pub struct Docker {
 
 impl Docker {
     pub(crate) fn socket(&self) -> &Path {
-        Path::new(
-            self.address
-                .strip_prefix("unix://")
-                .unwrap_or(&self.address),
-        )
+        let path = self.address.strip_prefix("unix://");
+        Path::new(path.unwrap_or(&self.address))
     }
 
     /// Does not connect yet: the engine may start later.
     pub fn new(address: &str) -> Docker {
-        let (client, inspected_images) = (Arc::default(), Arc::default());
         Docker {
             address: address.to_owned(),
-            client,
-            inspected_images,
+            client: Arc::default(),
+            inspected_images: Arc::default(),
             data_root: Arc::default(),
             has_leftovers: Arc::default(),
             had_containers: Arc::new(true.into()),
@@ -113,6 +109,7 @@ impl Docker {
         if let Some(client) = client.as_ref() {
             return Ok(client.clone());
         }
+
         let connected = within(QUICK_LIMIT, self.connect()).await?;
         Ok(client.insert(connected).clone())
     }
@@ -124,24 +121,25 @@ impl Docker {
                 address: self.address.clone(),
             });
         }
+
         let client_of = |version: &ClientVersion| {
             bollard::Docker::connect_with_unix(&self.address, CALL_LIMIT_SECONDS, version)
                 .map_err(|error| self.error(error))
         };
         let client = client_of(API_DEFAULT_VERSION)?;
         let version = client.version().await.map_err(|error| self.error(error))?;
+
         let api = version
             .api_version
             .as_deref()
             .and_then(convert::api_version);
-        let api = api
-            .filter(|it| *it >= API_VERSION_MIN)
-            .ok_or_else(|| EngineError::TooOld {
-                version: version
-                    .version
-                    .clone()
-                    .unwrap_or_else(|| "of an unknown version".to_owned()),
-            })?;
+        let Some(api) = api.filter(|it| *it >= API_VERSION_MIN) else {
+            let version = version
+                .version
+                .unwrap_or_else(|| "of an unknown version".to_owned());
+            return Err(EngineError::TooOld { version });
+        };
+
         // bollard sends paths without an API version. A newer engine would then use its own newest
         // version.
         let agreed = if api < *API_DEFAULT_VERSION {
@@ -159,6 +157,7 @@ impl Docker {
         engine_error(&self.address, &error)
     }
 
+    /// Runs a request that a working engine answers at once.
     async fn quickly<T>(&self, request: impl Future<Output = Result<T, Error>>) -> EngineResult<T> {
         within(QUICK_LIMIT, async {
             request.await.map_err(|error| self.error(error))
@@ -167,10 +166,9 @@ impl Docker {
     }
 
     async fn client_for_task(&self) -> OperationResult<bollard::Docker> {
-        let client = self.client().await;
-        client.map_err(|error| OperationFailure::EngineUnreachable {
-            detail: error.to_string(),
-        })
+        self.client()
+            .await
+            .map_err(|error| engine_unreachable(&error))
     }
 
     fn failure(&self, context: Context) -> impl Fn(Error) -> OperationFailure {
@@ -183,7 +181,8 @@ impl Docker {
         login: Option<RegistryCredentials>,
         progress: mpsc::Sender<PullProgress>,
     ) -> OperationResult {
-        pull::pull(&self.client_for_task().await?, request, login, progress).await
+        let client = self.client_for_task().await?;
+        pull::pull(&client, request, login, progress).await
     }
 
     pub(crate) async fn networks(&self, owner: Owner) -> EngineResult<Vec<ExistingNetwork>> {
@@ -209,14 +208,18 @@ impl Docker {
             .await
     }
 
+    /// Returns the PID of the container's first process, if it is running.
     pub(crate) async fn process(&self, container: &ContainerId) -> Option<i32> {
         let client = self.client().await.ok()?;
         let inspected = health_checks::inspect(&client, &container.0).await.ok()?;
-        inspected
-            .state?
-            .pid
-            .and_then(|it| i32::try_from(it).ok())
-            .filter(|it| *it > 0)
+        let pid = inspected.state?.pid?;
+        i32::try_from(pid).ok().filter(|it| *it > 0)
+    }
+}
+
+fn engine_unreachable(error: &EngineError) -> OperationFailure {
+    OperationFailure::EngineUnreachable {
+        detail: error.to_string(),
     }
 }
 
@@ -231,14 +234,12 @@ fn allow_missing(removed: Result<(), Error>) -> Result<(), Error> {
 }
 
 async fn within_operation<T>(call: impl Future<Output = OperationResult<T>>) -> OperationResult<T> {
-    tokio::time::timeout(OPERATION_LIMIT, call)
-        .await
-        .unwrap_or_else(|_| {
-            let seconds = OPERATION_LIMIT.as_secs();
-            Err(OperationFailure::EngineUnreachable {
-                detail: format!("no answer within {seconds} s"),
-            })
-        })
+    match tokio::time::timeout(OPERATION_LIMIT, call).await {
+        Ok(result) => result,
+        Err(_) => Err(OperationFailure::EngineUnreachable {
+            detail: format!("no answer within {} s", OPERATION_LIMIT.as_secs()),
+        }),
+    }
 }
 
 impl ContainerEngine for Docker {
@@ -247,12 +248,9 @@ impl ContainerEngine for Docker {
     }
 
     async fn ping(&self) -> EngineResult {
-        self.client()
-            .await?
-            .ping()
-            .await
-            .map(drop)
-            .map_err(|error| self.error(error))
+        let client = self.client().await?;
+        client.ping().await.map_err(|error| self.error(error))?;
+        Ok(())
     }
 
     async fn describe(&self) -> EngineResult<NodeDescription> {
@@ -268,10 +266,12 @@ impl ContainerEngine for Docker {
 
     async fn volumes(&self) -> EngineResult<BTreeSet<String>> {
         let client = self.client().await?;
+
         // The engine would query other drivers one by one, and one that hangs would block the list.
         let filters = HashMap::from([("driver", vec!["local"])]);
         let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
         let list = self.quickly(client.list_volumes(Some(options))).await?;
+
         let names = list.volumes.into_iter().flatten().map(|it| it.name);
         Ok(names.filter(|it| !is_anonymous(it)).collect())
     }
@@ -286,22 +286,18 @@ impl ContainerEngine for Docker {
     async fn list(&self, owner: Owner) -> EngineResult<Vec<ListedContainer>> {
         let client = self.client().await?;
         Box::pin(self.remove_leftovers(&client, owner)).await?;
-        let list = self
-            .quickly(Box::pin(listing::with_labels(
-                &client,
-                convert::owner_filter(owner),
-            )))
-            .await?;
+
+        let labels = convert::owner_filter(owner);
+        let listed = Box::pin(listing::with_labels(&client, labels));
+        let list = self.quickly(listed).await?;
         let mut containers: Vec<ListedContainer> =
             list.iter().filter_map(convert::listed_container).collect();
         Box::pin(listing::add_details(&client, &mut containers)).await;
 
         // If a user has removed the last container, no later removal finds its volumes.
-        if self
-            .had_containers
-            .swap(!containers.is_empty(), Ordering::Relaxed)
-            && containers.is_empty()
-        {
+        let has_containers = !containers.is_empty();
+        let had_containers = self.had_containers.swap(has_containers, Ordering::Relaxed);
+        if had_containers && !has_containers {
             Box::pin(self.remove_unused_anonymous_volumes(&client)).await;
         }
         Ok(containers)
@@ -312,6 +308,7 @@ impl ContainerEngine for Docker {
             Ok(client) => client,
             Err(error) => return error,
         };
+
         let error = events::watch(self, &client, owner, events).await;
         *self.client.lock().await = None;
         error
@@ -332,17 +329,15 @@ impl ContainerEngine for Docker {
         attachments: &NetworkAttachments,
     ) -> OperationResult<ContainerId> {
         let client = self.client_for_task().await?;
-        let image = Box::pin(self.local_name(&assignment.spec.container.image)).await;
-        let image = image
-            .map_err(|error| OperationFailure::EngineUnreachable {
-                detail: error.to_string(),
-            })?
-            .ok_or(OperationFailure::ImageMissing)?;
+        let found = Box::pin(self.local_name(&assignment.spec.container.image)).await;
+        let Some(image) = found.map_err(|error| engine_unreachable(&error))? else {
+            return Err(OperationFailure::ImageMissing);
+        };
 
         self.had_containers.store(true, Ordering::Relaxed);
         within_operation(Box::pin(async {
             let assignment = anonymous_volumes::name_volumes(&client, assignment, &image).await?;
-            create::create(&client, owner, (&assignment, &image), attachments).await
+            create::create(&client, owner, &assignment, &image, attachments).await
         }))
         .await
     }
@@ -367,10 +362,12 @@ impl ContainerEngine for Docker {
             if state.and_then(|it| it.status) == Some(ContainerStateStatusEnum::EXITED) {
                 return Err(OperationFailure::AlreadyExited);
             }
+
             let started = client
                 .start_container(&container.0, None::<StartContainerOptions>)
                 .await;
             started.map_err(self.failure(Context::Other))?;
+
             // The container is running now, so an error below must not count as a failed start.
             let health = health_checks::inspect_health(&client, &container.0).await;
             health.map_err(|error| match self.failure(Context::Other)(error) {

@@ -14,7 +14,7 @@ use tokio_stream::StreamExt;
 /// Without a first answer in this time, the registry counts as unreachable. It is enough for a DNS
 /// server or a mirror that does not respond.
 const ANSWER_LIMIT: Duration = Duration::from_secs(20);
-/// The same for a download without progress, which Docker Engine reports only every 512 KB.
+/// The limit for a download without progress, which Docker Engine reports only every 512 KB.
 const STALL_LIMIT: Duration = Duration::from_secs(60);
 /// Docker Engine downloads three layers at a time, so layers may wait for other pulls.
 const QUEUE_LIMIT: Duration = Duration::from_secs(1_800);
@@ -28,7 +28,9 @@ pub(super) async fn pull(
     login: Option<RegistryCredentials>,
     reports: mpsc::Sender<PullProgress>,
 ) -> OperationResult {
-    let (image, registry) = (&request.image, request.image.registry());
+    let image = &request.image;
+    let registry = image.registry();
+
     // The reference in full always has a tag or a digest: without one, all tags would be pulled.
     let mut options = CreateImageOptionsBuilder::new().from_image(image.full());
     if let Some(platform) = &request.platform {
@@ -37,8 +39,10 @@ pub(super) async fn pull(
     let login = login.map(|it| credentials(&registry, &it));
     let steps = client.create_image(Some(options.build()), None, login);
     tokio::pin!(steps);
+
     let mut meter = Meter::default();
-    let (mut last_progress, mut last_report) = (Instant::now(), Instant::now());
+    let mut last_progress = Instant::now();
+    let mut last_report = last_progress;
     loop {
         let limit = meter.limit();
         let step = match tokio::time::timeout_at(last_progress + limit, steps.next()).await {
@@ -49,23 +53,26 @@ pub(super) async fn pull(
                 return Err(RegistryError::Unreachable.failure(&registry, &message));
             }
         };
+
         // Docker repeats its messages while it waits, so only changes of the meter count.
         if !meter.take(&step) {
             continue;
         }
         last_progress = Instant::now();
+
         if last_report.elapsed() >= REPORT_EVERY {
             last_report = last_progress;
-            // If the channel is full, the next report replaces this one.
-            let message = meter.message(image);
-            drop(reports.try_send(PullProgress {
+            let report = PullProgress {
                 image: image.full().to_owned(),
-                message,
-            }));
+                message: meter.message(image),
+            };
+            // If the channel is full, the next report replaces this one.
+            drop(reports.try_send(report));
         }
     }
 }
 
+/// The progress of a pull, by layer.
 #[derive(Debug, Default)]
 struct Meter {
     layers: BTreeMap<String, Layer>,
@@ -79,10 +86,12 @@ struct Layer {
 }
 
 impl Meter {
+    /// Records a message of the engine. Returns whether it shows progress.
     fn take(&mut self, step: &CreateImageInfo) -> bool {
         let id = step.id.clone().unwrap_or_default();
         let status = step.status.clone().unwrap_or_default();
         let before = self.layers.get(&id);
+
         let detail = step.progress_detail.as_ref();
         let number = |it: Option<i64>| it.and_then(|it| u64::try_from(it).ok());
         let current = number(detail.and_then(|it| it.current));
@@ -93,6 +102,7 @@ impl Meter {
             total_bytes: total.or(before.map(|it| it.total_bytes)).unwrap_or(0),
             status,
         };
+
         // While Docker waits for a retry, its message changes every second. That is no progress.
         let is_retry = layer.status.starts_with("Retrying");
         let is_new = before != Some(&layer) && !is_retry;
@@ -102,7 +112,7 @@ impl Meter {
         is_new
     }
 
-    /// How long the next progress may take.
+    /// Returns how long the next progress may take.
     fn limit(&self) -> Duration {
         let any = |words: &[&str]| self.layers.values().any(|it| words.contains(&&*it.status));
         if self.layers.is_empty() {
@@ -125,6 +135,7 @@ impl Meter {
             "Waiting" | "Pulling fs layer" => 0,
             _ => it.total_bytes,
         });
+
         let mebibytes = |bytes: u64| bytes >> 20;
         match total {
             0 => format!("pulling {}", image.name()),

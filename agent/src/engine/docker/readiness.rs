@@ -23,9 +23,9 @@ impl Docker {
         published: &[u16],
         of_other_tasks: ListeningPorts,
     ) -> Option<String> {
-        let inspected = health_checks::inspect(&self.client().await.ok()?, &id.0)
-            .await
-            .ok()?;
+        let client = self.client().await.ok()?;
+        let inspected = health_checks::inspect(&client, &id.0).await.ok()?;
+
         let exposed = inspected.config?.exposed_ports.into_iter().flatten();
         let exposed: Vec<u16> = exposed
             .filter_map(|it| it.strip_suffix("/tcp")?.parse().ok())
@@ -44,16 +44,15 @@ impl Docker {
         }
     }
 
-    /// Returns the container's ports as soon as they differ from the known ones. `None`: that has
-    /// not happened in time, or the container has stopped.
+    /// Returns the container's ports as soon as they differ from the known ones. Returns `None` if
+    /// that has not happened in time, or if the container has stopped.
     pub(crate) async fn wait_for_other_ports(
         &self,
         id: &ContainerId,
         known: Option<&ListeningPorts>,
     ) -> Option<ListeningPorts> {
-        let inspected = health_checks::inspect(&self.client().await.ok()?, &id.0)
-            .await
-            .ok()?;
+        let client = self.client().await.ok()?;
+        let inspected = health_checks::inspect(&client, &id.0).await.ok()?;
         let process = inspected.state?.pid?;
 
         let started = Instant::now();
@@ -67,14 +66,16 @@ impl Docker {
     }
 }
 
-/// `None`: the process has ended.
+/// Returns the rows of the listening TCP sockets, or `None` if the process has ended.
 fn read_listeners(process: i64) -> Option<String> {
     let read = |name| File::open(format!("/proc/{process}/net/{name}")).map(listeners);
 
     // The kernel may search its table of all connections, and heartbeats must not wait for that.
     run_blocking(|| {
+        let ipv4 = read("tcp").ok()?;
         // The kernel may have no IPv6.
-        Some(read("tcp").ok()? + &read("tcp6").unwrap_or_default())
+        let ipv6 = read("tcp6").unwrap_or_default();
+        Some(ipv4 + &ipv6)
     })
 }
 

@@ -21,6 +21,8 @@ pub(in crate::engine::docker) fn container(
     assignment: &Assignment,
 ) -> ContainerCreateBody {
     let spec = &assignment.spec.container;
+    let ports: Vec<String> = assignment.spec.host_ports.iter().map(exposed).collect();
+
     ContainerCreateBody {
         image: Some(spec.image.as_given().to_owned()),
         // An empty entry point means none. A missing one means the image's own.
@@ -38,14 +40,7 @@ pub(in crate::engine::docker) fn container(
         stdin_once: assignment.is_one_off().then_some(true),
         stop_signal: spec.stop_signal.clone(),
         stop_timeout: Some(whole_seconds(spec.stop_grace)),
-        exposed_ports: non_empty(
-            &assignment
-                .spec
-                .host_ports
-                .iter()
-                .map(exposed)
-                .collect::<Vec<_>>(),
-        ),
+        exposed_ports: non_empty(&ports),
         host_config: Some(host_config(&assignment.spec)),
         ..ContainerCreateBody::default()
     }
@@ -53,15 +48,11 @@ pub(in crate::engine::docker) fn container(
 
 /// Adds the reserved generic resources as variables, like Swarm.
 fn environment(task: &TaskSpec) -> Vec<String> {
-    let reserved = task.generic.iter();
-    let variables =
-        reserved.map(|(kind, n)| format!("DOCKER_RESOURCE_{}={n}", kind.to_uppercase()));
-    task.container
-        .env
-        .iter()
-        .cloned()
-        .chain(variables)
-        .collect()
+    let mut variables = task.container.env.clone();
+    for (kind, count) in &task.generic {
+        variables.push(format!("DOCKER_RESOURCE_{}={count}", kind.to_uppercase()));
+    }
+    variables
 }
 
 fn non_empty(texts: &[String]) -> Option<Vec<String>> {
@@ -87,6 +78,7 @@ fn host_config(task: &TaskSpec) -> HostConfig {
     let dns = &spec.dns;
     let servers: Vec<String> = dns.servers.iter().map(ToString::to_string).collect();
     let mounts = mount::mounts(&spec.mounts);
+
     HostConfig {
         memory: positive(task.limits.memory_bytes),
         memory_reservation: positive(task.reservations.memory_bytes),
@@ -145,11 +137,8 @@ fn port_bindings(ports: &[Port]) -> Option<PortMap> {
             // An empty string means any free port.
             host_port: Some(port.published.map(|it| it.to_string()).unwrap_or_default()),
         };
-        bindings
-            .entry(exposed(port))
-            .or_default()
-            .get_or_insert_default()
-            .push(binding);
+        let of_port = bindings.entry(exposed(port)).or_default();
+        of_port.get_or_insert_default().push(binding);
     }
     (!bindings.is_empty()).then_some(bindings)
 }
@@ -164,14 +153,18 @@ fn log_config(logging: &Logging) -> HostConfigLogConfig {
 fn kernel(kernel: &Kernel) -> HostConfig {
     let devices: Vec<DeviceMapping> = kernel.devices.iter().map(device).collect();
     let requests: Vec<DeviceRequest> = kernel.device_requests.iter().map(device_request).collect();
-    let ulimits: Vec<ResourcesUlimits> = kernel.ulimits.iter().map(ulimit).collect();
-    // The API does not have this option. Docker's command line also replaces it by empty lists.
-    let (unmasks, security): (Vec<String>, Vec<String>) = kernel
-        .security_options
+    let ulimits: Vec<ResourcesUlimits> = kernel
+        .ulimits
         .iter()
-        .cloned()
-        .partition(|it| it == SYSTEM_PATHS_UNCONFINED);
-    let unmasked = (!unmasks.is_empty()).then(Vec::new);
+        .map(|(name, limit)| ulimit(name, limit))
+        .collect();
+
+    // The API does not have this option. Docker's command line also replaces it by empty lists.
+    let mut security = kernel.security_options.clone();
+    let is_unconfined = security.iter().any(|it| it == SYSTEM_PATHS_UNCONFINED);
+    security.retain(|it| it != SYSTEM_PATHS_UNCONFINED);
+    let unmasked = is_unconfined.then(Vec::new);
+
     HostConfig {
         privileged: Some(kernel.privileged),
         cap_add: non_empty(&kernel.capabilities_added),
@@ -239,52 +232,38 @@ fn device_request(request: &DeviceRequestSpec) -> DeviceRequest {
     }
 }
 
-fn ulimit((name, limit): (&String, &Ulimit)) -> ResourcesUlimits {
+fn ulimit(name: &str, limit: &Ulimit) -> ResourcesUlimits {
     ResourcesUlimits {
-        name: Some(name.clone()),
+        name: Some(name.to_owned()),
         soft: Some(limit.soft),
         hard: Some(limit.hard),
     }
 }
 
-/// skep's labels, and Swarm's labels with the same meaning, so that existing dashboards and queries
-/// keep working.
+/// Returns skep's labels, and Swarm's labels with the same meaning, so that existing dashboards and
+/// queries keep working.
 pub(super) fn labels(owner: Owner, assignment: &Assignment) -> HashMap<String, String> {
-    let mut labels: HashMap<_, _> = assignment
-        .spec
-        .container
-        .labels
-        .clone()
-        .into_iter()
-        .collect();
-    let task_name = assignment.container_name();
-    let values = [
-        (
-            "skep.service.name",
-            "com.docker.swarm.service.name",
-            assignment.service_name.clone(),
-        ),
-        (
-            "skep.service.id",
-            "com.docker.swarm.service.id",
-            assignment.service.to_string(),
-        ),
-        (
-            TASK_LABEL,
-            "com.docker.swarm.task.id",
-            assignment.task.to_string(),
-        ),
-        ("skep.task.name", "com.docker.swarm.task.name", task_name),
-        (
-            NODE_LABEL,
-            "com.docker.swarm.node.id",
-            owner.node.to_string(),
-        ),
-    ];
-    for (ours, swarms, value) in values {
+    let of_user = assignment.spec.container.labels.clone();
+    let mut labels: HashMap<_, _> = of_user.into_iter().collect();
+
+    let mut add = |ours: &str, in_swarm: &str, value: String| {
         labels.insert(ours.to_owned(), value.clone());
-        labels.insert(swarms.to_owned(), value);
-    }
+        labels.insert(format!("com.docker.swarm.{in_swarm}"), value);
+    };
+    add(
+        "skep.service.name",
+        "service.name",
+        assignment.service_name.clone(),
+    );
+    add(
+        "skep.service.id",
+        "service.id",
+        assignment.service.to_string(),
+    );
+    add(TASK_LABEL, "task.id", assignment.task.to_string());
+    add("skep.task.name", "task.name", assignment.container_name());
+    add(NODE_LABEL, "node.id", owner.node.to_string());
+
     labels.insert("com.docker.swarm.task".to_owned(), String::new());
     labels.insert(CLUSTER_LABEL.to_owned(), owner.cluster.to_string());
     labels.insert("skep.task.slot".to_owned(), assignment.slot.to_string());

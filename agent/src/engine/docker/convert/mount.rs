@@ -32,16 +32,15 @@ pub(super) fn mounts(specs: &[Mount]) -> Mounts {
                 mounts.mounts.push(tmpfs(mount, source));
             }
             MountSource::Tmpfs(source) => {
-                mounts
-                    .tmpfs
-                    .insert(mount.target.clone(), tmpfs_options(mount, source));
+                let options = tmpfs_options(mount, source);
+                mounts.tmpfs.insert(mount.target.clone(), options);
             }
         }
     }
     mounts
 }
 
-/// The missing folders that skep must create, because the engine does not do it for their format.
+/// Returns the folders that skep must create, because the engine does not do it for their format.
 pub(in crate::engine::docker) fn folders_to_create(spec: &ContainerSpec) -> Vec<String> {
     let folder = |mount: &Mount| {
         let MountSource::Bind(source) = &mount.source else {
@@ -53,8 +52,8 @@ pub(in crate::engine::docker) fn folders_to_create(spec: &ContainerSpec) -> Vec<
     spec.mounts.iter().filter_map(folder).collect()
 }
 
-/// The error for a mount option that an engine of this version silently ignores. The container
-/// would then have more access than the spec allows.
+/// Returns the error for a mount option that an engine of this version silently ignores. The
+/// container would then have more access than the spec allows.
 pub(in crate::engine::docker) fn unsupported_by(
     version: ClientVersion,
     spec: &ContainerSpec,
@@ -67,6 +66,7 @@ pub(in crate::engine::docker) fn unsupported_by(
         major_version: 1,
         minor_version: 44,
     };
+
     spec.mounts.iter().find_map(|mount| {
         let (what, since) = match &mount.source {
             MountSource::Bind(BindMount {
@@ -78,35 +78,35 @@ pub(in crate::engine::docker) fn unsupported_by(
             }) => ("a subpath of a volume", SUBPATHS),
             MountSource::Bind(_) | MountSource::Volume(_) | MountSource::Tmpfs(_) => return None,
         };
-        (version < since).then(|| {
-            format!(
-                "the engine is too old to mount {what} at {}: it has API {version}, but {since} is \
-                 required",
-                mount.target
-            )
-        })
+        if version >= since {
+            return None;
+        }
+
+        Some(format!(
+            "the engine is too old to mount {what} at {}: it has API {version}, but {since} is \
+             required",
+            mount.target
+        ))
     })
 }
 
-/// `None`: this format cannot express the mount.
+/// Returns `source:target:options`, or `None` if this format cannot express the mount.
 fn bind_format(mount: &Mount, source: &BindMount) -> Option<String> {
     let is_plain = source.missing == MissingPath::Create && source.recursion == Recursion::Enabled;
     if !is_plain || source.path.contains(':') || mount.target.contains(':') {
         return None;
     }
+
     let mut options = vec![match mount.access {
         Access::ReadWrite => "rw",
         Access::ReadOnly => "ro",
     }];
     options.extend(source.propagation.map(Propagation::as_str));
-    Some(format!(
-        "{}:{}:{}",
-        source.path,
-        mount.target,
-        options.join(",")
-    ))
+    let options = options.join(",");
+    Some(format!("{}:{}:{options}", source.path, mount.target))
 }
 
+/// Returns the fields that all kinds of mounts have.
 fn shared(mount: &Mount) -> DockerMount {
     DockerMount {
         target: Some(mount.target.clone()),
@@ -129,6 +129,7 @@ fn bind(mount: &Mount, source: &BindMount) -> DockerMount {
         Propagation::Slave => DockerPropagation::SLAVE,
         Propagation::RecursiveSlave => DockerPropagation::RSLAVE,
     });
+
     let is = |recursion: Recursion| (source.recursion == recursion).then_some(true);
     let options = MountBindOptions {
         propagation,
@@ -137,6 +138,7 @@ fn bind(mount: &Mount, source: &BindMount) -> DockerMount {
         read_only_non_recursive: is(Recursion::Writable),
         read_only_force_recursive: is(Recursion::ReadOnly),
     };
+
     DockerMount {
         typ: Some(MountType::BIND),
         source: Some(source.path.clone()),
@@ -153,6 +155,7 @@ fn volume(mount: &Mount, source: &VolumeMount) -> DockerMount {
         name: Some(source.driver.clone().unwrap_or_else(|| "local".to_owned())),
         options: Some(pairs(&source.options)),
     });
+
     let options = MountVolumeOptions {
         no_copy: source.nocopy.then_some(true),
         labels: (!source.labels.is_empty()).then(|| pairs(&source.labels)),
