@@ -108,7 +108,7 @@ pub struct PullProgress {
 pub struct LogQuery {
     pub follow: bool,
     pub tail: Option<u32>,
-    /// Seconds since 1970; 0: no limit.
+    /// Both times are in seconds since 1970. Zero means no limit.
     pub since_seconds: i64,
     pub until_seconds: i64,
 }
@@ -122,9 +122,9 @@ pub enum LogStream {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogLine {
     pub stream: LogStream,
-    /// Without the line break.
+    /// The text of the line, without the line break.
     pub line: Vec<u8>,
-    /// In the format of RFC 3339.
+    /// The time of the line, in the format of RFC 3339.
     pub timestamp: String,
 }
 
@@ -132,7 +132,7 @@ pub type EngineResult<T = ()> = Result<T, EngineError>;
 pub type OperationResult<T = ()> = Result<T, OperationFailure>;
 
 pub trait ContainerEngine: Send + Sync + 'static {
-    /// `None`: this is a fake engine, which needs neither networks nor a watchdog.
+    /// Returns `None` for a fake engine, which needs neither networks nor a watchdog.
     fn docker(&self) -> Option<&Docker>;
 
     /// Checks that the engine responds and has a supported version.
@@ -142,7 +142,7 @@ pub trait ContainerEngine: Send + Sync + 'static {
 
     fn images(&self) -> impl Future<Output = EngineResult<Vec<NodeImage>>> + Send;
 
-    /// The names of all volumes of the driver `local`, without anonymous volumes.
+    /// Returns the names of all volumes of the driver `local`, without anonymous volumes.
     fn volumes(&self) -> impl Future<Output = EngineResult<BTreeSet<String>>> + Send;
 
     /// Succeeds if the volume does not exist.
@@ -191,7 +191,7 @@ pub trait ContainerEngine: Send + Sync + 'static {
         container: &ContainerId,
     ) -> impl Future<Output = OperationResult<Health>> + Send;
 
-    /// `None`: uses the grace period of the container.
+    /// Stops the container. Without `grace`, the engine uses the grace period of the container.
     fn stop(
         &self,
         container: &ContainerId,
@@ -209,13 +209,15 @@ pub trait ContainerEngine: Send + Sync + 'static {
     ) -> impl Future<Output = EngineResult> + Send;
 }
 
+/// Counts the engine as unresponsive if the call takes longer than `limit`.
 async fn within<T>(
     limit: Duration,
     call: impl Future<Output = EngineResult<T>>,
 ) -> EngineResult<T> {
-    tokio::time::timeout(limit, call).await.unwrap_or_else(|_| {
-        Err(EngineError::Unresponsive {
+    match tokio::time::timeout(limit, call).await {
+        Ok(result) => result,
+        Err(_) => Err(EngineError::Unresponsive {
             detail: format!("no answer within {} s", limit.as_secs()),
-        })
-    })
+        }),
+    }
 }

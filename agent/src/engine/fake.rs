@@ -103,9 +103,10 @@ pub struct FakeContainer {
     pub mounts: Vec<Mount>,
     owner: Owner,
     log: Vec<LogLine>,
+    /// When the container exits by itself, and with which code.
     ends: Option<(Instant, i64)>,
     check_interval: Option<Duration>,
-    /// `None`: the container is not running, or has no health check.
+    /// `None` means that the container is not running, or has no health check.
     next_check: Option<Instant>,
 }
 
@@ -116,11 +117,14 @@ impl FakeContainer {
 
     /// Returns the event, unless the container was not running.
     fn exit(&mut self, exit: Exit) -> Option<ContainerEventKind> {
-        (self.ends, self.next_check) = (None, None);
-        self.is_running().then(|| {
-            self.phase = Phase::Exited(exit);
-            ContainerEventKind::Died(exit)
-        })
+        self.ends = None;
+        self.next_check = None;
+        if !self.is_running() {
+            return None;
+        }
+
+        self.phase = Phase::Exited(exit);
+        Some(ContainerEventKind::Died(exit))
     }
 }
 
@@ -143,7 +147,9 @@ impl FakeEngine {
 
     pub fn with_images(images: &[&str]) -> FakeEngine {
         let engine = FakeEngine::new();
-        images.iter().for_each(|it| engine.add_image(it));
+        for image in images {
+            engine.add_image(image);
+        }
         engine
     }
 
@@ -173,8 +179,8 @@ impl FakeEngine {
     /// Lets all calls of this kind fail. `None` ends that.
     pub fn set_refusal(&self, call: Call, failure: Option<OperationFailure>) {
         self.change(|state| match failure {
-            Some(failure) => drop(state.refusals.insert(call, failure)),
-            None => drop(state.refusals.remove(&call)),
+            Some(failure) => state.refusals.insert(call, failure),
+            None => state.refusals.remove(&call),
         });
     }
 
@@ -198,11 +204,12 @@ impl FakeEngine {
 
     /// Like `docker start` by a user.
     pub fn start_from_outside(&self, task: TaskId) {
-        self.change_task(task, |it| {
-            (!it.is_running()).then(|| {
-                it.phase = Phase::Running(Health::Unchecked);
-                ContainerEventKind::Started(Health::Unchecked)
-            })
+        self.change_task(task, |container| {
+            if container.is_running() {
+                return None;
+            }
+            container.phase = Phase::Running(Health::Unchecked);
+            Some(ContainerEventKind::Started(Health::Unchecked))
         });
     }
 
@@ -223,7 +230,9 @@ impl FakeEngine {
         };
         self.change(|state| {
             let of_task = state.containers.values_mut().filter(|it| it.task == task);
-            of_task.for_each(|it| it.log.push(line.clone()));
+            for container in of_task {
+                container.log.push(line.clone());
+            }
         });
     }
 
@@ -240,7 +249,7 @@ impl FakeEngine {
             .collect()
     }
 
-    /// All calls so far, with the name of the container or the image.
+    /// Returns all calls so far, with the name of the container or the image.
     pub fn calls(&self) -> Vec<(Call, String)> {
         self.state().calls.clone()
     }
@@ -287,12 +296,14 @@ impl FakeEngine {
                 .containers
                 .iter_mut()
                 .find(|(_, it)| it.task == task)?;
+            let kind = change(container)?;
             Some(ContainerEvent {
                 task,
                 id: id.clone(),
-                kind: change(container)?,
+                kind,
             })
         });
+
         if let Some(event) = event {
             self.send(EngineEvent::Container(event));
         }

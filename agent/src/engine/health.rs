@@ -12,7 +12,7 @@ const FAILED_LISTINGS_MAX: u32 = 3;
 pub(crate) struct HealthTracker {
     has_answered: bool,
     failing_since: Option<Instant>,
-    /// In a row.
+    /// How many listings have failed in a row.
     failed_listings: u32,
     /// The hanging operations, the latest one last. A successful ping does not clear them: each
     /// must finish first.
@@ -25,28 +25,28 @@ impl HealthTracker {
     pub(crate) fn answered(&mut self) {
         self.has_answered = true;
         self.failing_since = None;
-        self.update_from_hanging();
+        self.update_failure();
     }
 
     pub(crate) fn failed(&mut self, detail: String, now: Instant) {
         let since = *self.failing_since.get_or_insert(now);
         // An engine that has never responded is unhealthy after its first failure.
-        if !self.has_answered || now > since && now - since >= UNHEALTHY_AFTER {
+        if !self.has_answered || now.saturating_duration_since(since) >= UNHEALTHY_AFTER {
             self.failure = detail;
         }
     }
 
     pub(crate) fn listed<T, E>(&mut self, result: &Result<T, E>) {
-        self.failed_listings = if result.is_ok() {
-            0
+        if result.is_ok() {
+            self.failed_listings = 0;
         } else {
-            self.failed_listings + 1
-        };
+            self.failed_listings += 1;
+        }
     }
 
     pub(crate) fn hangs(&mut self, detail: String) {
         self.hanging.push(detail);
-        self.update_from_hanging();
+        self.update_failure();
     }
 
     /// Called once for each call of `hangs`, with the same `detail`.
@@ -55,19 +55,18 @@ impl HealthTracker {
             self.hanging.remove(at);
         }
         if self.failing_since.is_none() {
-            self.update_from_hanging();
+            self.update_failure();
         }
     }
 
-    fn update_from_hanging(&mut self) {
-        let listing =
-            (self.failed_listings >= FAILED_LISTINGS_MAX).then_some("cannot list containers");
-        self.failure = self
-            .hanging
-            .last()
-            .cloned()
-            .or(listing.map(str::to_owned))
-            .unwrap_or_default();
+    fn update_failure(&mut self) {
+        self.failure = if let Some(latest) = self.hanging.last() {
+            latest.clone()
+        } else if self.failed_listings >= FAILED_LISTINGS_MAX {
+            "cannot list containers".to_owned()
+        } else {
+            String::new()
+        };
     }
 
     pub(crate) fn failure(&self) -> &str {

@@ -13,12 +13,13 @@ const BOOT_MARK_FILE: &str = "agent-ran";
 const ROUTES: &str = "/proc/net/route";
 const PREFIX_LENGTH_MIN: u32 = 8;
 
-/// Time since the machine booted, suspend included.
+/// Returns the time since the machine booted, suspend included.
 pub(crate) fn boot_time() -> BootTime {
-    BootTime(u64::try_from(runtime::clock::since_boot().as_nanos()).unwrap_or(u64::MAX))
+    let nanos = runtime::clock::since_boot().as_nanos();
+    BootTime(u64::try_from(nanos).unwrap_or(u64::MAX))
 }
 
-/// The description of this node without the engine's part.
+/// Returns the description of this node without the engine's part.
 pub(crate) fn description() -> NodeDescription {
     NodeDescription {
         hostname: hostname(),
@@ -35,7 +36,7 @@ pub(crate) fn description() -> NodeDescription {
     }
 }
 
-/// What programs can still use without swapping.
+/// Returns the memory that programs can still use without swapping.
 pub(crate) fn available_memory_bytes() -> Option<u64> {
     memory_bytes("MemAvailable:")
 }
@@ -44,23 +45,23 @@ pub(crate) fn total_memory_bytes() -> Option<u64> {
     memory_bytes("MemTotal:")
 }
 
-/// The time that all CPUs have worked since the boot, and the total time, in ticks.
+/// Returns the time that all CPUs have worked since the boot, and the total time, in ticks.
 pub(crate) fn cpu_ticks() -> Option<(u64, u64)> {
     let text = std::fs::read_to_string("/proc/stat").ok()?;
-    let numbers = text
-        .lines()
-        .next()?
-        .split_whitespace()
-        .filter_map(|it| it.parse().ok());
+    let all_cpus = text.lines().next()?;
+    let numbers = all_cpus.split_whitespace().filter_map(|it| it.parse().ok());
     let ticks: [u64; 8] = numbers.take(8).collect::<Vec<_>>().try_into().ok()?;
-    let ([_, _, _, idle, io_wait, ..], total) = (ticks, ticks.iter().sum());
+
+    let [_user, _nice, _system, idle, io_wait, ..] = ticks;
+    let total: u64 = ticks.iter().sum();
     Some((total - idle - io_wait, total))
 }
 
 fn memory_bytes(name: &str) -> Option<u64> {
     let text = std::fs::read_to_string("/proc/meminfo").ok()?;
     let line = text.lines().find_map(|it| it.strip_prefix(name))?;
-    Some(line.trim_end_matches("kB").trim().parse::<u64>().ok()? << 10)
+    let kibibytes: u64 = line.trim_end_matches("kB").trim().parse().ok()?;
+    Some(kibibytes << 10)
 }
 
 pub(crate) fn hostname() -> String {
@@ -71,8 +72,8 @@ pub(crate) fn hostname() -> String {
         .unwrap_or_else(|| "node".to_owned())
 }
 
-/// The IPv4 addresses at which other machines may reach this one, without loopback and without the
-/// interfaces of container engines.
+/// Returns the IPv4 addresses at which other machines may reach this one, without loopback and
+/// without the interfaces of container engines.
 pub(crate) fn addresses() -> nix::Result<BTreeSet<IpAddr>> {
     let interfaces =
         nix::ifaddrs::getifaddrs()?.filter(|it| !is_virtual_interface(&it.interface_name));
@@ -86,17 +87,12 @@ pub(crate) fn addresses() -> nix::Result<BTreeSet<IpAddr>> {
 /// The interface name of routes that reject packets.
 const NO_INTERFACE: &str = "*";
 
-/// The IPv4 subnets to which this machine has a route, the engine's other networks included. The
-/// cluster's networks must not overlap with them.
+/// Returns the IPv4 subnets to which this machine has a route, the engine's other networks
+/// included. The cluster's networks must not overlap with them.
 pub(crate) fn subnets() -> Vec<Subnet> {
     let table = std::fs::read_to_string(ROUTES).unwrap_or_default();
-    table
-        .lines()
-        .skip(1)
-        .filter_map(route)
-        .collect::<BTreeSet<_>>()
-        .into_iter()
-        .collect()
+    let distinct: BTreeSet<Subnet> = table.lines().skip(1).filter_map(route).collect();
+    distinct.into_iter().collect()
 }
 
 /// Parses `eth0 0001A8C0 00000000 0001 0 0 100 00FFFFFF …`: the interface, the destination and, in
@@ -105,16 +101,22 @@ pub(crate) fn subnets() -> Vec<Subnet> {
 fn route(line: &str) -> Option<Subnet> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let number = |at: usize| u32::from_str_radix(fields.get(at)?, 16).ok();
-    let (destination, mask) = (number(1)?.to_ne_bytes(), number(7)?.count_ones());
     let interface = *fields.first()?;
-    let is_relevant =
-        mask >= PREFIX_LENGTH_MIN && interface != NO_INTERFACE && !is_own_interface(interface);
-    let subnet = Subnet::new(IpAddr::from(destination), u8::try_from(mask).ok()?);
-    subnet.filter(|it| is_relevant && !it.first().is_loopback())
+    let destination = IpAddr::from(number(1)?.to_ne_bytes());
+    let prefix_length = number(7)?.count_ones();
+
+    if prefix_length < PREFIX_LENGTH_MIN || interface == NO_INTERFACE || is_own_interface(interface)
+    {
+        return None;
+    }
+
+    let subnet = Subnet::new(destination, u8::try_from(prefix_length).ok()?);
+    subnet.filter(|it| !it.first().is_loopback())
 }
 
-/// The file is on a tmpfs, so it is missing after a reboot. The kernel's boot ID is not suitable,
-/// because hosts that share a kernel also share the boot ID.
+/// Returns whether an agent has run since the boot. The mark is a file on a tmpfs, so it is missing
+/// after a reboot. The kernel's boot ID is not suitable, because hosts that share a kernel also
+/// share the boot ID.
 pub(crate) fn boot_mark(run_dir: &Path) -> AgentStart {
     if run_dir.join(BOOT_MARK_FILE).exists() {
         AgentStart::Restart

@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-/// By the version of an image.
+/// The keys of both maps are the versions of images.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Records {
-    /// When skep has tagged its copy. `None`: a user has built it with skep.
+    /// When skep has tagged its copy. `None` means that a user has built it with skep.
     own: BTreeMap<String, Option<WallTime>>,
     /// The engine has only the time of the last tag, but skep's tags must not make an image newer.
     tagged: BTreeMap<String, TagTimes>,
@@ -44,11 +44,17 @@ impl OwnImages {
     }
 
     pub(crate) fn add_copy(&self, image: &NodeImage) {
-        self.edit(|it| it.own.extend([(image.version.clone(), Some(image.tagged))]));
+        self.edit(|records| {
+            records
+                .own
+                .insert(image.version.clone(), Some(image.tagged));
+        });
     }
 
     pub(crate) fn add_build(&self, image: &NodeImage) {
-        self.edit(|it| it.own.extend([(image.version.clone(), None)]));
+        self.edit(|records| {
+            records.own.insert(image.version.clone(), None);
+        });
     }
 
     /// Forgets removed images.
@@ -60,9 +66,9 @@ impl OwnImages {
     }
 
     pub(crate) fn is_copy(&self, image: &NodeImage) -> bool {
-        let mut images = [image.clone()];
-        self.annotate(&mut images);
-        images[0].is_copy
+        let mut image = image.clone();
+        self.annotate(std::slice::from_mut(&mut image));
+        image.is_copy
     }
 
     /// Records that skep has tagged an image.
@@ -72,20 +78,24 @@ impl OwnImages {
             before: before.tagged,
             by_skep: after.tagged,
         };
-        self.edit(|it| it.tagged.extend([(before.version, times)]));
+        self.edit(|records| {
+            records.tagged.insert(before.version, times);
+        });
     }
 
     /// Sets [`NodeImage::is_copy`], and leaves skep's tags out of [`NodeImage::tagged`].
     pub(crate) fn annotate(&self, images: &mut [NodeImage]) {
         let Records { own, tagged } = self.read();
         for image in images {
-            let times = tagged
-                .get(&image.version)
-                .filter(|it| it.by_skep == image.tagged);
-            image.tagged = times.map_or(image.tagged, |it| it.before);
-            image.is_copy = own
-                .get(&image.version)
-                .is_some_and(|it| Some(image.tagged) <= *it);
+            if let Some(times) = tagged.get(&image.version)
+                && times.by_skep == image.tagged
+            {
+                image.tagged = times.before;
+            }
+
+            // An image is no longer a copy if a user has tagged it since.
+            let copied_at = own.get(&image.version).copied().flatten();
+            image.is_copy = copied_at.is_some_and(|it| image.tagged <= it);
         }
     }
 
@@ -99,19 +109,22 @@ impl OwnImages {
     }
 
     fn read(&self) -> Records {
-        serde_json::from_slice(&std::fs::read(&self.path).unwrap_or_default()).unwrap_or_default()
+        let json = std::fs::read(&self.path).unwrap_or_default();
+        serde_json::from_slice(&json).unwrap_or_default()
     }
 
     fn edit(&self, edit: impl FnOnce(&mut Records)) {
         let before = self.read();
         let mut records = before.clone();
         edit(&mut records);
+
         let json = serde_json::to_vec(&records).expect("all keys are strings");
         if records != before
             && let Err(error) = runtime::files::write_atomic(&self.path, &json)
         {
             tracing::warn!(%error, "cannot update the list of images that skep may remove");
         }
+
         self.request_report();
     }
 }

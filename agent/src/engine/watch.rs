@@ -13,7 +13,7 @@ use common::{image::NodeImage, node::NodeDescription};
 use overlay::{AddressChanges, WireGuardKeys};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::threads::nearest_timer_tick;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -59,7 +59,7 @@ pub(crate) enum EngineRequest {
 pub(crate) struct NodeReport {
     pub(crate) description: NodeDescription,
     pub(crate) images: Vec<NodeImage>,
-    /// `None`: the volumes are not listed yet.
+    /// `None` means that the volumes are not listed yet.
     pub(crate) volumes: Option<BTreeSet<String>>,
 }
 
@@ -103,6 +103,7 @@ pub(crate) fn start<C: ContainerEngine>(
     let (volumes_to_remove, received_volumes) = watch::channel(BTreeSet::new());
     let (published_health, health) = watch::channel(String::new());
     let (node_report, received_report) = watch::channel(None);
+
     let watch = EngineWatch {
         containers,
         owner,
@@ -118,6 +119,7 @@ pub(crate) fn start<C: ContainerEngine>(
         schedule: first_queries(Instant::now()),
     };
     scope.spawn_until_cancelled("engine", OnFailure::StopScope, watch.run());
+
     EngineWatchHandle {
         events: received_events,
         requests,
@@ -130,7 +132,7 @@ pub(crate) fn start<C: ContainerEngine>(
 #[derive(Debug)]
 struct AgentStopped;
 
-/// In the order in which the queries run if they are due at the same time.
+/// Queries that are due at the same time run in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum EngineQuery {
     List,
@@ -149,54 +151,61 @@ enum Done {
 }
 
 fn first_queries(now: Instant) -> Schedule<EngineQuery> {
-    use EngineQuery::{Describe, Images, List, Ping, Volumes};
-    let ping = now + PING_EVERY;
-    Schedule(
-        [
-            (List, now),
-            (Describe, now),
-            (Images, now),
-            (Volumes, now),
-            (Ping, ping),
-        ]
-        .into(),
-    )
+    let mut schedule = Schedule(BTreeMap::new());
+    schedule.request(EngineQuery::List, now);
+    schedule.request(EngineQuery::Describe, now);
+    schedule.request(EngineQuery::Images, now);
+    schedule.request(EngineQuery::Volumes, now);
+    schedule.request(EngineQuery::Ping, now + PING_EVERY);
+    schedule
 }
 
 impl<C: ContainerEngine> EngineWatch<C> {
     async fn run(mut self) {
         let mut attempt = 0;
         loop {
-            match within(PING_LIMIT, self.containers.ping()).await {
+            let outcome = match within(PING_LIMIT, self.containers.ping()).await {
                 Ok(()) => {
                     attempt = 0;
-                    self.update_health(HealthTracker::answered);
-                    match self.watch_engine().await {
-                        Ok(error) => tracing::warn!(%error, "lost the connection to the engine"),
-                        Err(AgentStopped) => return,
-                    }
-                    if self.events.send(EngineWatchEvent::Lost).await.is_err() {
-                        return;
-                    }
+                    self.while_connected().await
                 }
                 Err(error) => {
-                    if attempt == 0 {
-                        tracing::warn!("{error}");
-                    }
-                    self.update_health(|it| it.failed(error.to_string(), Instant::now()));
-                    // Without a report, the agent cannot open a session.
-                    if self.node_report.borrow().is_none() {
-                        self.update_report(|_| {});
-                    }
-                    let (first, max) = (CONNECT_RETRY_FIRST, CONNECT_RETRY_MAX);
-                    let wait = backoff::delay(first, max, attempt, runtime::clock::seed());
+                    let waited = self.back_off(&error, attempt).await;
                     attempt += 1;
-                    if self.wait(wait).await.is_err() {
-                        return;
-                    }
+                    waited
                 }
+            };
+
+            if let Err(AgentStopped) = outcome {
+                return;
             }
         }
+    }
+
+    /// Watches the engine until the connection is lost, and reports that to the agent.
+    async fn while_connected(&mut self) -> Result<(), AgentStopped> {
+        self.update_health(HealthTracker::answered);
+
+        let error = self.watch_engine().await?;
+        tracing::warn!(%error, "lost the connection to the engine");
+        self.send(EngineWatchEvent::Lost).await
+    }
+
+    /// Reports that the engine is unreachable, and waits before the next attempt.
+    async fn back_off(&mut self, error: &EngineError, attempt: u32) -> Result<(), AgentStopped> {
+        if attempt == 0 {
+            tracing::warn!("{error}");
+        }
+        self.update_health(|it| it.failed(error.to_string(), Instant::now()));
+
+        // Without a report, the agent cannot open a session.
+        if self.node_report.borrow().is_none() {
+            self.update_report(|_| {});
+        }
+
+        let seed = runtime::clock::seed();
+        let delay = backoff::delay(CONNECT_RETRY_FIRST, CONNECT_RETRY_MAX, attempt, seed);
+        self.wait(delay).await
     }
 
     /// Waits before the next attempt. Requests to list have no effect, because the containers are
@@ -212,17 +221,21 @@ impl<C: ContainerEngine> EngineWatch<C> {
         }
     }
 
+    /// Forwards events and runs one query at a time. Returns why the connection was lost.
     async fn watch_engine(&mut self) -> Result<EngineError, AgentStopped> {
         let containers = Arc::clone(&self.containers);
         let (sender, mut events) = mpsc::channel(EVENTS_MAX);
         let watching = containers.watch(self.owner, sender);
         tokio::pin!(watching);
+
         self.schedule = first_queries(Instant::now());
         let mut running: Running<(EngineQuery, EngineResult<Done>)> = Running::default();
         let mut is_running = false;
+
         // Without notifications, the next listing finds a new address.
         let address_changes = AddressChanges::subscribe().ok();
         let next_address_change = async || address_changes.as_ref()?.next().await.ok();
+
         loop {
             let due = self.schedule.next();
             // The order matters: the event stream opens before the first listing, so that no change
@@ -244,8 +257,10 @@ impl<C: ContainerEngine> EngineWatch<C> {
                         self.schedule.request(query, Instant::now() + LIST_EVERY);
                         self.send(EngineWatchEvent::ListingBegun).await?;
                     }
+
                     let to_remove = self.volumes_to_remove.borrow_and_update().clone();
-                    let (engine, owner) = (Arc::clone(&containers), self.owner);
+                    let engine = Arc::clone(&containers);
+                    let owner = self.owner;
                     is_running = true;
                     running.push(async move {
                         (query, run_query(&*engine, owner, query, &to_remove).await)
@@ -299,6 +314,7 @@ impl<C: ContainerEngine> EngineWatch<C> {
         if query == EngineQuery::List {
             self.health.listed(&done);
         }
+
         match done {
             Ok(Done::Listed(containers)) => {
                 self.update_host_properties();
@@ -310,7 +326,7 @@ impl<C: ContainerEngine> EngineWatch<C> {
             }
             Ok(Done::Images(mut images)) => {
                 self.own_images.annotate(&mut images);
-                self.update_report(|node_report| node_report.images = images)
+                self.update_report(|node_report| node_report.images = images);
             }
             Ok(Done::Volumes(names)) => {
                 if !names.is_disjoint(&self.volumes_to_remove.borrow()) {
@@ -326,10 +342,10 @@ impl<C: ContainerEngine> EngineWatch<C> {
                 return Ok(());
             }
         }
-        // Each response is as good as a ping.
-        self.schedule
-            .0
-            .insert(EngineQuery::Ping, nearest_timer_tick(now + PING_EVERY));
+
+        // Each response is as good as a ping, so it postpones the next one.
+        let next_ping = nearest_timer_tick(now + PING_EVERY);
+        self.schedule.0.insert(EngineQuery::Ping, next_ping);
         self.update_health(HealthTracker::answered);
         Ok(())
     }
@@ -343,6 +359,7 @@ impl<C: ContainerEngine> EngineWatch<C> {
                 images: Vec::new(),
                 volumes: None,
             });
+
             change(report);
             report.description.public_key = public_key;
             *node_report != before
@@ -353,13 +370,16 @@ impl<C: ContainerEngine> EngineWatch<C> {
     /// report, because the first one must describe the engine.
     fn update_host_properties(&mut self) {
         let foreign_ports = self.foreign_ports.borrow_and_update().clone();
-        if self.node_report.borrow().is_some() {
-            self.update_report(|NodeReport { description, .. }| {
-                description.addresses = host::addresses().into_iter().flatten().collect();
-                description.subnets = host::subnets();
-                description.foreign_ports = foreign_ports;
-            });
+        if self.node_report.borrow().is_none() {
+            return;
         }
+
+        self.update_report(|report| {
+            let description = &mut report.description;
+            description.addresses = host::addresses().into_iter().flatten().collect();
+            description.subnets = host::subnets();
+            description.foreign_ports = foreign_ports;
+        });
     }
 
     fn public_key(&self) -> Option<PublicKey> {

@@ -34,18 +34,18 @@ impl FakeContainer {
             return Health::Unchecked;
         };
         self.next_check = Some(Instant::now() + interval);
-        let (startup_probes, output) = (StartupProbes::Agent { interval }, String::new());
+
         Health::Starting(StartupHealth {
             failures: 0,
             failures_max: 1,
-            output,
-            startup_probes,
+            output: String::new(),
+            startup_probes: StartupProbes::Agent { interval },
         })
     }
 }
 
 impl State {
-    /// The interval of the spec's check, or else of the image's.
+    /// Returns the interval of the spec's check, or else of the image's.
     pub(super) fn check_interval(&self, spec: &ContainerSpec) -> Option<Duration> {
         let own = self.checks.get(spec.image.full()).map(|it| it.interval);
         match &spec.health {
@@ -55,10 +55,9 @@ impl State {
         }
     }
 
-    fn check_result(&self, container: &FakeContainer) -> Result<(), String> {
-        self.checks
-            .get(&container.image)
-            .map_or(Ok(()), |it| it.result.clone())
+    /// Returns the output of the check if it fails.
+    fn check_failure(&self, container: &FakeContainer) -> Option<String> {
+        self.checks.get(&container.image)?.result.clone().err()
     }
 }
 
@@ -70,33 +69,38 @@ impl FakeEngine {
 
     pub(super) fn check(&self, id: &ContainerId) {
         let checked = self.update_container(id, |state| {
-            let result = state.check_result(state.containers.get(id)?);
+            let failure = state.check_failure(state.containers.get(id)?);
             let container = state.containers.get_mut(id)?;
             container.next_check = container.check_interval.map(|it| Instant::now() + it);
-            let Phase::Running(before) = &mut container.phase else {
+            let Phase::Running(health) = &mut container.phase else {
                 return None;
             };
-            let found = match result {
-                Ok(()) => Health::Healthy,
-                Err(detail) => Health::Unhealthy { detail },
+
+            let found = match failure {
+                None => Health::Healthy,
+                Some(detail) => Health::Unhealthy { detail },
             };
-            let before = std::mem::replace(before, found.clone());
-            (before != found).then_some(ContainerEventKind::Checked(found))
+            if *health == found {
+                return None;
+            }
+            *health = found.clone();
+            Some(ContainerEventKind::Checked(found))
         });
         // This fails only if the container was removed in the meantime.
         drop(checked);
     }
 
-    /// The result of the agent's own probe. It does not change the container's health.
+    /// Returns the result of the agent's own probe. It does not change the container's health.
     pub(super) fn probe_health(&self, id: &ContainerId) -> Option<Health> {
         let state = self.state();
         let container = state.containers.get(id)?;
         let Phase::Running(health) = container.phase.clone() else {
             return None;
         };
-        Some(match (health, state.check_result(container)) {
-            (Health::Starting(_), Ok(())) => Health::Healthy,
-            (Health::Starting(startup), Err(output)) => {
+
+        Some(match (health, state.check_failure(container)) {
+            (Health::Starting(_), None) => Health::Healthy,
+            (Health::Starting(startup), Some(output)) => {
                 Health::Starting(StartupHealth { output, ..startup })
             }
             (health, _) => health,

@@ -40,9 +40,13 @@ impl FakeEngine {
         self.check_power().await.map_err(unreachable)?;
         tokio::time::sleep(takes).await;
         self.check_power().await.map_err(unreachable)?;
+
         self.change(|state| {
             state.calls.push((call, on));
-            state.refusals.get(&call).cloned().map_or(Ok(()), Err)
+            match state.refusals.get(&call) {
+                Some(failure) => Err(failure.clone()),
+                None => Ok(()),
+            }
         })
     }
 
@@ -63,10 +67,11 @@ impl FakeEngine {
         change: impl FnOnce(&mut State) -> Option<ContainerEventKind>,
     ) -> OperationResult {
         let changed = self.change(|state| {
-            let task = state.containers.get(id).map(|it| it.task);
-            task.map(|task| (task, change(state)))
+            let task = state.containers.get(id)?.task;
+            Some((task, change(state)))
         });
         let (task, kind) = changed.ok_or(OperationFailure::NoSuchContainer)?;
+
         if let Some(kind) = kind {
             self.send(EngineEvent::Container(ContainerEvent {
                 task,
@@ -77,19 +82,47 @@ impl FakeEngine {
         Ok(())
     }
 
-    fn next_scheduled_event(&self) -> Option<(Instant, ContainerId, ScheduledEvent)> {
+    fn next_scheduled_event(&self) -> Option<Scheduled> {
         let state = self.state();
-        let scheduled = state.containers.iter().flat_map(|(id, it)| {
-            let end = it
+        let scheduled = state.containers.iter().flat_map(|(id, container)| {
+            let scheduled = |at, event| Scheduled {
+                at,
+                container: id.clone(),
+                event,
+            };
+            let end = container
                 .ends
-                .map(|(at, code)| (at, id.clone(), ScheduledEvent::End { code }));
-            let check = it
+                .map(|(at, code)| scheduled(at, ScheduledEvent::End { code }));
+            let check = container
                 .next_check
-                .map(|at| (at, id.clone(), ScheduledEvent::Check));
+                .map(|at| scheduled(at, ScheduledEvent::Check));
             [end, check]
         });
         scheduled.flatten().min()
     }
+
+    fn run_scheduled(&self, scheduled: &Scheduled) {
+        let id = &scheduled.container;
+        match scheduled.event {
+            ScheduledEvent::End { code } => {
+                let exit = Exit {
+                    code,
+                    out_of_memory: false,
+                };
+                // This fails only if the container was removed in the meantime.
+                drop(self.update_container(id, |state| state.containers.get_mut(id)?.exit(exit)));
+            }
+            ScheduledEvent::Check => self.check(id),
+        }
+    }
+}
+
+/// The time is the first field, so that the earliest event is the smallest.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Scheduled {
+    at: Instant,
+    container: ContainerId,
+    event: ScheduledEvent,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -166,10 +199,12 @@ impl ContainerEngine for FakeEngine {
 
     async fn watch(&self, _owner: Owner, events: mpsc::Sender<EngineEvent>) -> EngineError {
         let mut received = self.events.subscribe();
-        let (mut power, mut changes) = (self.power.subscribe(), self.changes.subscribe());
+        let mut power = self.power.subscribe();
+        let mut changes = self.changes.subscribe();
         let ended = || EngineError::Unresponsive {
             detail: "its event stream has ended".to_owned(),
         };
+
         loop {
             let next = self.next_scheduled_event();
             tokio::select! {
@@ -181,17 +216,11 @@ impl ContainerEngine for FakeEngine {
                     },
                     Err(RecvError::Lagged(_) | RecvError::Closed) => return ended(),
                 },
-                () = sleep_until(next.as_ref().map(|(at, ..)| *at)) => match next {
-                    Some((_, id, ScheduledEvent::End { code })) => {
-                        let exit = Exit { code, out_of_memory: false };
-                        // This fails only if the container was removed in the meantime.
-                        drop(self.update_container(&id, |state| {
-                            state.containers.get_mut(&id)?.exit(exit)
-                        }));
+                () = sleep_until(next.as_ref().map(|it| it.at)) => {
+                    if let Some(scheduled) = &next {
+                        self.run_scheduled(scheduled);
                     }
-                    Some((_, id, ScheduledEvent::Check)) => self.check(&id),
-                    None => {}
-                },
+                }
                 // The next scheduled event may have changed.
                 _ = changes.changed() => {}
             }
@@ -206,6 +235,7 @@ impl ContainerEngine for FakeEngine {
         let image = &request.image;
         self.record_call(Call::Pull, image.full().to_owned(), Duration::ZERO)
             .await?;
+
         let registry = self.state().registry.get(image.full()).copied();
         match registry {
             Some(Registry::Available { after }) => {
@@ -240,6 +270,7 @@ impl ContainerEngine for FakeEngine {
         let name = assignment.container_name();
         self.record_call(Call::Create, name.clone(), self.delays().create)
             .await?;
+
         let image = assignment.spec.container.image.full().to_owned();
         self.change(|state| {
             if !state.images.contains(&image) {
@@ -248,11 +279,13 @@ impl ContainerEngine for FakeEngine {
             if state.containers.values().any(|it| it.name == name) {
                 return Err(OperationFailure::NameTaken);
             }
+
             for mount in &assignment.spec.container.mounts {
                 if let MountSource::Volume(volume) = &mount.source {
                     state.volumes.extend(volume.name.clone());
                 }
             }
+
             state.created += 1;
             let id = ContainerId(format!("{:012x}", state.created));
             let container = FakeContainer {
@@ -279,11 +312,13 @@ impl ContainerEngine for FakeEngine {
     async fn start(&self, id: &ContainerId) -> OperationResult<Health> {
         self.record_call(Call::Start, self.name_of(id), self.delays().start)
             .await?;
+
         let mut health = Health::Unchecked;
         self.update_container(id, |state| {
             let container = state.containers.get_mut(id)?;
             health = container.begin_checks();
             container.phase = Phase::Running(health.clone());
+
             let behaviour = state
                 .behaviours
                 .get(&container.image)
@@ -331,6 +366,7 @@ impl ContainerEngine for FakeEngine {
         lines: mpsc::Sender<LogLine>,
     ) -> EngineResult {
         self.check_power().await?;
+
         let _reader = self.log_readers.subscribe();
         let mut changes = self.changes.subscribe();
         let mut sent = 0;
@@ -343,12 +379,14 @@ impl ContainerEngine for FakeEngine {
             let Some((log, is_running)) = log else {
                 return Ok(());
             };
+
             for line in log.into_iter().skip(sent) {
                 sent += 1;
                 if lines.send(line).await.is_err() {
                     return Ok(());
                 }
             }
+
             if !query.follow || !is_running {
                 return Ok(());
             }
