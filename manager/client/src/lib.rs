@@ -36,6 +36,7 @@
 pub mod build;
 pub mod configs;
 mod connection;
+pub mod docker_json;
 mod error;
 mod event;
 pub mod logins;

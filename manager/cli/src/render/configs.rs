@@ -1,11 +1,10 @@
 //! Output of `config` and `secret`, in Docker's format.
 
 use super::display_labels;
-use super::json::{Object, object, page};
+use super::json::page;
 use super::output::{Column, Inspected, List};
-use super::service_json::version;
 use crate::args::filter::{ConfigFilter, passes};
-use base64::prelude::{BASE64_STANDARD, Engine as _};
+use client::docker_json;
 use common::config::ConfigKind;
 use common::formats::units::display_age;
 use common::time::calendar::rfc3339;
@@ -69,30 +68,9 @@ pub(crate) fn list(
     List::new(configs, columns)
 }
 
-fn config_object(config: &ConfigView) -> Object {
-    let spec = object(&[
-        ("Name", &config.name.as_str()),
-        ("Labels", &Some(config.labels.clone())),
-        (
-            "Data",
-            &config
-                .content
-                .as_ref()
-                .map(|it| BASE64_STANDARD.encode(it.bytes())),
-        ),
-    ]);
-    object(&[
-        ("ID", &config.id.to_string()),
-        ("Version", &version(config.version.0)),
-        ("CreatedAt", &rfc3339(config.created.wall)),
-        ("UpdatedAt", &rfc3339(config.updated.wall)),
-        ("Spec", &spec),
-    ])
-}
-
 /// Secrets have no `Data`, because the managers do not return their content.
 pub(crate) fn inspect(configs: &[ConfigView]) -> Inspected {
-    Inspected::new(&configs.iter().map(config_object).collect::<Vec<_>>())
+    Inspected::new(&configs.iter().map(docker_json::config).collect::<Vec<_>>())
 }
 
 pub(crate) fn pretty(config: &ConfigView) -> String {

@@ -1,18 +1,8 @@
-//! The output of `outdated`, and the settings of automatic updates in `service inspect`.
+//! The output of `outdated`.
 
 use super::display_version;
-use super::json::FieldsFormat;
 use super::output::{Column, List};
-use common::service::image_updates::AutoUpdate;
 use proto::v1::NewerImage;
-
-pub(super) fn auto_update<T>(it: &AutoUpdate, format: FieldsFormat<T>) -> T {
-    format(&[
-        ("At", &it.at.to_string()),
-        ("TimeZone", &it.zone.name),
-        ("Follow", &it.follow.as_str()),
-    ])
-}
 
 pub(crate) fn newer_images(images: &[NewerImage]) -> List {
     let columns: &[Column<'_, NewerImage>] = &[

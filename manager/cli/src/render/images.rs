@@ -1,12 +1,11 @@
 //! Output of `skep image …`: one line for each version of an image.
 
-use super::json::{Object, object};
 use super::output::{Column, Inspected, List};
 use super::{display_image, table};
 use crate::args::filter::{ImageFilter, passes};
+use client::docker_json;
 use client::views::ImageView;
 use common::formats::units::{display_age, display_bytes};
-use common::time::calendar::rfc3339;
 use common::{Stamp, Timestamp};
 use proto::v1::RemovedImages;
 use std::collections::BTreeSet;
@@ -113,34 +112,7 @@ fn users(view: &ImageView) -> String {
 }
 
 pub(crate) fn inspect(images: &[ImageView]) -> Inspected {
-    Inspected::new(&images.iter().map(image).collect::<Vec<_>>())
-}
-
-fn image(view: &ImageView) -> Object {
-    let ImageView {
-        image,
-        nodes,
-        services,
-        rollbacks,
-    } = view;
-    let (tags, others): (Vec<String>, Vec<String>) = image
-        .references
-        .iter()
-        .cloned()
-        .partition(|it| !it.contains('@'));
-    object(&[
-        ("ID", &image.version),
-        ("RepoTags", &Some(tags)),
-        ("RepoDigests", &Some(others)),
-        ("Created", &rfc3339(image.created)),
-        ("Os", &image.platform.os),
-        ("Architecture", &image.platform.arch),
-        ("Variant", &image.platform.variant),
-        ("Size", &image.bytes),
-        ("Nodes", &Some(nodes.clone())),
-        ("Services", &Some(services.clone())),
-        ("RollbackServices", &Some(rollbacks.clone())),
-    ])
+    Inspected::new(&images.iter().map(docker_json::image).collect::<Vec<_>>())
 }
 
 /// One line for each image and node, after `image rm`.

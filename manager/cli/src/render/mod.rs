@@ -1,10 +1,8 @@
 //! Renders responses as text or JSON. Pure functions: nothing here prints.
 
 pub(super) mod alerts;
-pub(super) mod autoscaling;
 pub(super) mod cluster;
 pub(super) mod configs;
-mod container_json;
 pub(super) mod contexts;
 pub(super) mod events;
 pub(super) mod history;

@@ -1,8 +1,9 @@
 //! Output of `node ls` and `node inspect --pretty`.
 
-use super::json::{self, ToJson, page};
+use super::json::{self, page};
 use super::output::{Column, List};
 use crate::args::filter::{NodeFilter, passes};
+use client::docker_json::ToJson;
 use client::views::NodeView;
 use common::Stamp;
 use common::formats::units::{display_age, display_bytes, display_duration};

@@ -1,6 +1,5 @@
-//! The output of `cron`, and the schedule in `service inspect`.
+//! The output of `cron`.
 
-use super::json::FieldsFormat;
 use super::output::{Column, List};
 use common::Stamp;
 use common::formats::units::display_duration;
@@ -8,16 +7,6 @@ use common::service::Service;
 use common::service::schedule::{Run, Schedule, ScheduleState};
 use common::time::calendar::rfc3339;
 use std::time::Duration;
-
-pub(super) fn schedule<T>(it: &Schedule, format: FieldsFormat<T>) -> T {
-    format(&[
-        ("Cron", &it.cron.to_string()),
-        ("TimeZone", &it.zone.name),
-        ("Overlap", &it.overlap.as_str()),
-        ("Missed", &it.missed.as_str()),
-        ("Keep", &it.keep),
-    ])
-}
 
 fn took(run: &Run, now: Stamp) -> String {
     let seconds = run

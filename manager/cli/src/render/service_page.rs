@@ -1,10 +1,8 @@
 //! Output of `service inspect --pretty`, in Docker's order.
 
-use super::autoscaling::autoscale;
-use super::image_updates::auto_update;
-use super::json::{self, ToJson, page};
-use super::schedule::schedule;
-use super::{container_json, display_version};
+use super::display_version;
+use super::json::{self, page};
+use client::docker_json::{self, ToJson, auto_update, autoscale, schedule};
 use client::views::ServiceView;
 use common::config::ConfigKind;
 use common::container::*;
@@ -49,7 +47,7 @@ pub(crate) fn pretty(view: &ServiceView) -> String {
         search,
         options: dns_options,
     } = &container.dns;
-    let hosts = container_json::hosts(container);
+    let hosts = docker_json::hosts(container);
     let hosts = hosts.iter().filter_map(|it| it.split_once(' '));
     let Kernel {
         sysctls,
@@ -215,7 +213,7 @@ const ELSEWHERE: &str =
     "Image Labels StopGracePeriod Hosts Sysctls CapabilityAdd CapabilityDrop OomScoreAdj";
 
 fn options(container: &ContainerSpec) -> String {
-    let options = container_json::container(container);
+    let options = docker_json::container(container);
     let is_elsewhere = |key: &str| ELSEWHERE.split(' ').any(|it| it == key);
     let shown = options.0.iter().filter(|(key, _)| !is_elsewhere(key));
     let mut shown: Vec<_> = shown

@@ -1,24 +1,19 @@
 //! Output of `volume ls` and `volume inspect`: Docker's format, with the nodes that have the data.
 
 use super::display_labels;
-use super::json::{Object, object};
 use super::output::{Column, Inspected, List};
 use crate::args::filter::{VolumeFilter, passes};
+use client::docker_json::{self, VOLUME_SCOPE, holder_state, volume_driver};
+use common::NodeId;
 use common::status::VolumeLocation;
-use common::time::calendar::rfc3339;
-use common::volume::{VolumeKind, VolumeName};
-use common::{NodeId, Stamp};
 use proto::v1::volume_holder::State;
-use proto::v1::{self, VolumeHolder, VolumeView};
+use proto::v1::{VolumeHolder, VolumeView};
 use serde_json::{Value, json};
-
-/// Docker's scope for volumes that exist on a single node.
-const SCOPE: &str = "local";
 
 pub(crate) fn matches(volume: &VolumeView, filters: &[VolumeFilter]) -> bool {
     passes(filters, |filter| match filter {
         VolumeFilter::Name(name) => volume.name.contains(name),
-        VolumeFilter::Driver(name) => driver(volume) == name,
+        VolumeFilter::Driver(name) => volume_driver(volume) == name,
         VolumeFilter::Label(label) => label.matches(&volume.labels),
         VolumeFilter::Node(node) => volume
             .holders
@@ -28,17 +23,9 @@ pub(crate) fn matches(volume: &VolumeView, filters: &[VolumeFilter]) -> bool {
     })
 }
 
-fn driver(volume: &VolumeView) -> &str {
-    match VolumeName::new(&volume.name).kind() {
-        VolumeKind::Named => volume.driver.as_deref().unwrap_or("local"),
-        VolumeKind::Bind => "bind",
-        VolumeKind::Device => "device",
-    }
-}
-
 pub(crate) fn list(volumes: &[VolumeView]) -> List {
     let columns: &[Column<'_, VolumeView>] = &[
-        ("DRIVER", "Driver", &|it| driver(it).into()),
+        ("DRIVER", "Driver", &|it| volume_driver(it).into()),
         ("VOLUME NAME", "Name", &|it| it.name.as_str().into()),
         ("HOME", "Home", &|it| {
             nodes(it, |holder| holder.is_home).into()
@@ -50,7 +37,7 @@ pub(crate) fn list(volumes: &[VolumeView]) -> List {
         ("", "HomeReason", &|it| it.home_reason.as_str().into()),
         ("SERVICES", "", &|it| it.services.join(", ").into()),
         ("", "Services", &|it| it.services.join(",").into()),
-        ("", "Scope", &|_| SCOPE.into()),
+        ("", "Scope", &|_| VOLUME_SCOPE.into()),
         ("", "Labels", &|it| display_labels(&it.labels).into()),
     ];
     List::new(volumes, columns)
@@ -65,7 +52,7 @@ fn nodes(volume: &VolumeView, is_shown: impl Fn(&VolumeHolder) -> bool) -> Strin
 fn node(holder: &VolumeHolder) -> String {
     let remark = match holder.state() {
         _ if holder.node_removed => "on a removed node",
-        State::Leaving | State::Lost => state(holder),
+        State::Leaving | State::Lost => holder_state(holder),
         State::Kept | State::Unspecified if holder.is_stray => "stray",
         State::Kept | State::Unspecified if holder.node_down => "down",
         State::Kept | State::Unspecified => return holder.node_name.clone(),
@@ -76,14 +63,6 @@ fn node(holder: &VolumeHolder) -> String {
 pub(super) fn locations_as_json(locations: &[VolumeLocation]) -> Value {
     let location = |it: &VolumeLocation| json!({ "Volume": it.volume, "Home": it.home, "Explanation": it.explanation });
     locations.iter().map(location).collect()
-}
-
-fn state(holder: &VolumeHolder) -> &'static str {
-    match holder.state() {
-        State::Kept | State::Unspecified => "kept",
-        State::Leaving => "removing",
-        State::Lost => "lost",
-    }
 }
 
 pub(crate) fn pending_removal(volume: &VolumeView, holder: &VolumeHolder) -> String {
@@ -98,47 +77,14 @@ pub(crate) fn pending_removal(volume: &VolumeView, holder: &VolumeHolder) -> Str
 }
 
 pub(crate) fn inspect(volumes: &[VolumeView]) -> Inspected {
-    Inspected::new(&volumes.iter().map(volume).collect::<Vec<_>>())
-}
-
-fn volume(volume: &VolumeView) -> Object {
-    object(&[
-        ("CreatedAt", &time(volume.created)),
-        ("Driver", &driver(volume)),
-        ("Labels", &Some(volume.labels.clone())),
-        ("Name", &volume.name),
-        ("Options", &Some(volume.options.clone())),
-        ("Scope", &SCOPE),
-        ("HomeReason", &volume.home_reason),
-        (
-            "Holders",
-            &Some(volume.holders.iter().map(holder).collect::<Vec<_>>()),
-        ),
-        ("Services", &Some(volume.services.clone())),
-    ])
-}
-
-fn holder(holder: &VolumeHolder) -> Object {
-    object(&[
-        ("NodeID", &NodeId(holder.node).to_string()),
-        ("Node", &holder.node_name),
-        ("CreatedAt", &time(holder.since)),
-        ("State", &state(holder)),
-        ("Home", &Some(holder.is_home)),
-        ("Stray", &Some(holder.is_stray)),
-        ("NodeDown", &Some(holder.node_down)),
-        ("NodeRemoved", &Some(holder.node_removed)),
-    ])
-}
-
-fn time(stamp: Option<v1::Stamp>) -> String {
-    rfc3339(stamp.map(Stamp::from).unwrap_or_default().wall)
+    Inspected::new(&volumes.iter().map(docker_json::volume).collect::<Vec<_>>())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use expect_test::expect;
+    use proto::v1;
     use std::collections::BTreeMap;
 
     fn sample() -> Vec<VolumeView> {

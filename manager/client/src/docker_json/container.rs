@@ -1,11 +1,11 @@
 //! `ContainerSpec` in Docker's JSON format.
 
-use super::json::{Object, object};
+use super::value::{Object, object};
 use common::config::{ConfigKind, ConfigRef};
 use common::container::*;
 
-/// A new option needs one line here. `service_page` prints it too.
-pub(super) fn container(it: &ContainerSpec) -> Object {
+/// A new option needs one line here. `service inspect --pretty` then prints it too.
+pub fn container(it: &ContainerSpec) -> Object {
     let pull_policy = Some(it.pull_policy).filter(|it| *it != PullPolicy::default());
     let image_share = Some(it.image_share).filter(|it| *it != ImageShare::default());
     let Dns {
@@ -60,7 +60,7 @@ pub(super) fn container(it: &ContainerSpec) -> Object {
 }
 
 /// `ADDRESS NAME`, as in `/etc/hosts`.
-pub(super) fn hosts(container: &ContainerSpec) -> Vec<String> {
+pub fn hosts(container: &ContainerSpec) -> Vec<String> {
     let lines = container.extra_hosts.iter().flat_map(|(host, addresses)| {
         addresses.iter().map(move |address| match address {
             HostAddress::Ip(ip) => format!("{ip} {host}"),

@@ -1,0 +1,24 @@
+//! The objects of a cluster in the JSON format of Docker's `inspect` commands.
+//!
+//! Each function converts one kind of object. The keys have Docker's names and order, and skep
+//! adds its own for what Docker lacks.
+
+mod config;
+mod container;
+mod image;
+mod network;
+mod node;
+mod service;
+mod settings;
+mod value;
+mod volume;
+
+pub use config::config;
+pub use container::{container, hosts};
+pub use image::image;
+pub use network::{NETWORK_SCOPE, network};
+pub use node::node;
+pub use service::service;
+pub use settings::{FieldsFormat, auto_update, autoscale, schedule};
+pub use value::{Json, Object, ToJson};
+pub use volume::{VOLUME_SCOPE, holder_state, volume, volume_driver};

@@ -1,0 +1,86 @@
+//! A node as `docker node inspect` prints it.
+
+use super::service::{resources, version};
+use super::value::{Object, object};
+use crate::views::NodeView;
+use common::node::NodeDescription;
+use common::time::calendar::rfc3339;
+use proto::v1::node_status::State;
+use proto::v1::node_view::ManagerStatus;
+
+pub fn node(node: &NodeView) -> Object {
+    let spec = object(&[
+        ("Name", &node.name),
+        ("Labels", &Some(node.spec.labels.clone())),
+        ("Role", &node.spec.role.as_str()),
+        ("Availability", &node.spec.availability.as_str()),
+        ("DownAfter", &node.spec.down_after),
+    ]);
+    let state = match node.state {
+        State::Joining | State::Unspecified => "unknown",
+        State::Ready => "ready",
+        State::Down => "down",
+    };
+    let status = object(&[
+        ("State", &state),
+        (
+            "Message",
+            &Some(node.reason.as_str()).filter(|it| !it.is_empty()),
+        ),
+        (
+            "Addr",
+            &node.address.rsplit_once(':').map_or("", |(host, _)| host),
+        ),
+    ]);
+    object(&[
+        ("ID", &node.id.to_string()),
+        ("Version", &version(node.version)),
+        ("CreatedAt", &rfc3339(node.created.wall)),
+        ("UpdatedAt", &rfc3339(node.updated.wall)),
+        ("Spec", &spec),
+        ("Description", &description(&node.description)),
+        ("Status", &status),
+        ("ManagerStatus", &manager_status(node)),
+        ("ClockOffsetMillis", &node.clock_offset_millis),
+        ("Images", &Some(node.images.clone())),
+        ("Obstacles", &node.obstacles),
+    ])
+}
+
+fn description(it: &NodeDescription) -> Object {
+    let platform = object(&[
+        ("Architecture", &it.platform.arch),
+        ("Variant", &it.platform.variant),
+        ("OS", &it.platform.os),
+    ]);
+    let limits = it.engine.unsupported_limits.iter();
+    let engine = object(&[
+        ("EngineVersion", &it.engine.version),
+        ("Labels", &Some(it.engine.labels.clone())),
+        (
+            "WithoutEffect",
+            &limits.map(ToString::to_string).collect::<Vec<_>>(),
+        ),
+    ]);
+    object(&[
+        ("Hostname", &it.hostname),
+        ("Platform", &platform),
+        ("Resources", &resources(it.resources, &it.generic, None)),
+        ("Engine", &engine),
+        ("ProgramVersion", &it.program_version),
+    ])
+}
+
+fn manager_status(node: &NodeView) -> Option<Object> {
+    let reachability = match node.manager {
+        ManagerStatus::None => return None,
+        ManagerStatus::Leader | ManagerStatus::Reachable => "reachable",
+        ManagerStatus::Unreachable => "unreachable",
+        ManagerStatus::Joining => "unknown",
+    };
+    Some(object(&[
+        ("Leader", &Some(node.manager == ManagerStatus::Leader)),
+        ("Reachability", &reachability),
+        ("Addr", &node.address),
+    ]))
+}

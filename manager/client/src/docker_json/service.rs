@@ -1,0 +1,252 @@
+//! A service as `docker service inspect` prints it.
+
+use super::container::container;
+use super::settings::{auto_update, autoscale, schedule};
+use super::value::{Object, object};
+use crate::views::ServiceView;
+use common::container::ContainerNetwork;
+use common::network::{Attachment, Port};
+use common::node::resources::{GenericResources, Resources};
+use common::service::update::{Update, UpdatePolicy, UpdateState};
+use common::service::{Mode, RestartPolicy, Service, ServiceSpec, TaskSpec};
+use common::time::calendar::rfc3339;
+use std::collections::BTreeMap;
+
+pub(super) fn version(index: u64) -> Object {
+    object(&[("Index", &index)])
+}
+
+pub fn service(view: &ServiceView) -> Object {
+    let service = &view.service;
+    let completed = service.spec.mode.is_job().then_some(view.status.completed);
+    let status = object(&[
+        ("RunningTasks", &view.status.running),
+        ("DesiredTasks", &view.status.desired),
+        ("CompletedTasks", &completed),
+    ]);
+    let update = service
+        .update
+        .as_ref()
+        .map(|it| update_status(it, view.update_problem()));
+    object(&[
+        ("ID", &service.id.to_string()),
+        ("Version", &version(service.version.0)),
+        ("CreatedAt", &rfc3339(service.created.wall)),
+        ("UpdatedAt", &rfc3339(service.updated.wall)),
+        ("Spec", &spec(&service.spec)),
+        (
+            "PreviousSpec",
+            &service.history.last().map(|it| spec(&it.spec)),
+        ),
+        ("Endpoint", &endpoint(service)),
+        ("UpdateStatus", &update),
+        ("ServiceStatus", &status),
+    ])
+}
+
+fn update_status(update: &Update, problem: Option<String>) -> Object {
+    let has_ended = !update.state.is_under_way();
+    object(&[
+        ("State", &update.state.as_str()),
+        ("StartedAt", &rfc3339(update.started.wall)),
+        (
+            "CompletedAt",
+            &has_ended.then(|| rfc3339(update.since.wall)),
+        ),
+        (
+            "Message",
+            &problem.unwrap_or_else(|| message(update.state).to_owned()),
+        ),
+    ])
+}
+
+/// Docker's message for an update without problems.
+fn message(state: UpdateState) -> &'static str {
+    match state {
+        UpdateState::Updating => "update in progress",
+        UpdateState::Paused => "update paused",
+        UpdateState::Completed => "update completed",
+        UpdateState::RollingBack => "rollback in progress",
+        UpdateState::RollbackPaused => "rollback paused",
+        UpdateState::RolledBack => "rollback completed",
+    }
+}
+
+fn spec(spec: &ServiceSpec) -> Object {
+    object(&[
+        ("Name", &spec.name.as_str()),
+        ("Labels", &Some(spec.labels.clone())),
+        ("TaskTemplate", &task(&spec.task)),
+        ("Mode", &mode(spec.mode)),
+        ("UpdateConfig", &update_policy(&spec.update)),
+        ("RollbackConfig", &update_policy(&spec.rollback)),
+        ("EndpointSpec", &endpoint_spec(spec)),
+        (
+            "Autoscale",
+            &spec.autoscale.as_ref().map(|it| autoscale(it, object)),
+        ),
+        (
+            "Schedule",
+            &spec.schedule.as_ref().map(|it| schedule(it, object)),
+        ),
+        (
+            "AutoUpdate",
+            &spec.auto_update.as_ref().map(|it| auto_update(it, object)),
+        ),
+    ])
+}
+
+fn endpoint_spec(spec: &ServiceSpec) -> Object {
+    let ports: Vec<Object> = spec.ports.iter().map(port).collect();
+    object(&[("Mode", &spec.endpoint.as_str()), ("Ports", &ports)])
+}
+
+fn mode(mode: Mode) -> Object {
+    let (name, settings) = match mode {
+        Mode::Replicated { replicas } => ("Replicated", object(&[("Replicas", &replicas)])),
+        Mode::Global => ("Global", object(&[])),
+        Mode::ReplicatedJob {
+            completions,
+            concurrent_max,
+        } => {
+            let max = if concurrent_max == 0 {
+                completions
+            } else {
+                concurrent_max
+            };
+            let numbers = object(&[("MaxConcurrent", &max), ("TotalCompletions", &completions)]);
+            ("ReplicatedJob", numbers)
+        }
+        Mode::GlobalJob => ("GlobalJob", object(&[])),
+    };
+    object(&[(name, &Some(settings))])
+}
+
+fn task(task: &TaskSpec) -> Object {
+    let limits = resources(task.limits, &GenericResources::new(), task.pids_max);
+    let reservations = resources(task.reservations, &task.generic, None);
+    let log_driver = task.container.logging.as_ref();
+    let log_driver = log_driver.map(|it| object(&[("Name", &it.driver), ("Options", &it.options)]));
+    object(&[
+        ("ContainerSpec", &container(&task.container)),
+        (
+            "Resources",
+            &Some(object(&[
+                ("Limits", &limits),
+                ("Reservations", &reservations),
+            ])),
+        ),
+        ("RestartPolicy", &restart_policy(&task.restart)),
+        ("Placement", &Some(placement(task))),
+        ("Networks", &networks(task)),
+        ("LogDriver", &log_driver),
+        ("ForceUpdate", &task.force),
+        ("AtMostOne", &task.at_most_one),
+    ])
+}
+
+fn placement(task: &TaskSpec) -> Object {
+    let constraints: Vec<String> = task.constraints.iter().map(ToString::to_string).collect();
+    let preference = |it: &String| object(&[("Spread", &object(&[("SpreadDescriptor", it)]))]);
+    let policies = task.volume_policies.iter();
+    let policies: BTreeMap<String, String> = policies
+        .map(|(name, it)| (name.clone(), it.as_str().to_owned()))
+        .collect();
+    object(&[
+        ("Constraints", &constraints),
+        (
+            "Preferences",
+            &task.spread.iter().map(preference).collect::<Vec<_>>(),
+        ),
+        ("MaxReplicas", &task.replicas_max_per_node),
+        ("VolumePolicies", &policies),
+    ])
+}
+
+fn update_policy(policy: &UpdatePolicy) -> Object {
+    object(&[
+        ("Parallelism", &policy.parallelism),
+        ("Delay", &policy.delay),
+        ("FailureAction", &policy.on_failure.as_str()),
+        ("Monitor", &policy.monitor),
+        ("MaxFailureRatio", &policy.failure_ratio_max.share()),
+        ("Order", &policy.order.as_str()),
+    ])
+}
+
+fn restart_policy(policy: &RestartPolicy) -> Object {
+    object(&[
+        ("Condition", &policy.condition.as_str()),
+        ("Delay", &policy.delay),
+        ("MaxAttempts", &policy.attempts_max),
+        ("Window", &Some(policy.window).filter(|it| !it.is_zero())),
+    ])
+}
+
+/// The ports and addresses that the cluster has allocated.
+fn endpoint(service: &Service) -> Object {
+    let virtual_ips = service.endpoint.virtual_ips.iter();
+    let virtual_ips =
+        virtual_ips.map(|(id, it)| object(&[("NetworkID", &id.to_string()), ("Addr", it)]));
+    object(&[
+        ("Spec", &endpoint_spec(&service.spec)),
+        (
+            "Ports",
+            &service.ports().iter().map(port).collect::<Vec<_>>(),
+        ),
+        ("VirtualIPs", &virtual_ips.collect::<Vec<_>>()),
+    ])
+}
+
+fn port(port: &Port) -> Object {
+    object(&[
+        ("Protocol", &port.protocol.as_str()),
+        ("TargetPort", &port.target),
+        ("PublishedPort", &port.published),
+        ("PublishMode", &port.mode.as_str()),
+        ("HostIP", &port.host_ip),
+        ("AllowFrom", &port.allowed_sources),
+    ])
+}
+
+fn networks(task: &TaskSpec) -> Vec<Object> {
+    match task.container.network {
+        ContainerNetwork::Engine => task.networks.iter().map(attachment).collect(),
+        it @ (ContainerNetwork::Host | ContainerNetwork::None) => {
+            vec![object(&[("Target", &it.as_str())])]
+        }
+    }
+}
+
+/// The keys for addresses and links are skep's own.
+fn attachment((network, it): (&String, &Attachment)) -> Object {
+    let links = it
+        .links
+        .iter()
+        .map(|(alias, service)| format!("{service}:{alias}"));
+    object(&[
+        ("Target", network),
+        ("Aliases", &it.aliases),
+        ("Links", &links.collect::<Vec<_>>()),
+        ("IPv4Address", &it.ipv4_address),
+        ("IPv6Address", &it.ipv6_address),
+        ("Priority", &Some(it.priority).filter(|it| *it != 0)),
+        ("DriverOpts", &it.driver_options),
+    ])
+}
+
+/// Resources of a node or a task.
+pub(super) fn resources(it: Resources, generic: &GenericResources, pids: Option<u64>) -> Object {
+    let generic = generic.iter().map(|(kind, value)| {
+        object(&[(
+            "DiscreteResourceSpec",
+            &object(&[("Kind", kind), ("Value", value)]),
+        )])
+    });
+    object(&[
+        ("NanoCPUs", &Some(it.cpu_nanos).filter(|it| *it > 0)),
+        ("MemoryBytes", &Some(it.memory_bytes).filter(|it| *it > 0)),
+        ("Pids", &pids),
+        ("GenericResources", &generic.collect::<Vec<_>>()),
+    ])
+}

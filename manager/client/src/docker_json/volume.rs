@@ -1,0 +1,61 @@
+//! A volume as `docker volume inspect` prints it, with the nodes that have its data.
+
+use super::value::{Object, object};
+use common::time::calendar::rfc3339;
+use common::volume::{VolumeKind, VolumeName};
+use common::{NodeId, Stamp};
+use proto::v1::volume_holder::State;
+use proto::v1::{self, VolumeHolder, VolumeView};
+
+/// Docker's scope for volumes that exist on a single node.
+pub const VOLUME_SCOPE: &str = "local";
+
+pub fn volume(volume: &VolumeView) -> Object {
+    object(&[
+        ("CreatedAt", &time(volume.created)),
+        ("Driver", &volume_driver(volume)),
+        ("Labels", &Some(volume.labels.clone())),
+        ("Name", &volume.name),
+        ("Options", &Some(volume.options.clone())),
+        ("Scope", &VOLUME_SCOPE),
+        ("HomeReason", &volume.home_reason),
+        (
+            "Holders",
+            &Some(volume.holders.iter().map(holder).collect::<Vec<_>>()),
+        ),
+        ("Services", &Some(volume.services.clone())),
+    ])
+}
+
+fn holder(holder: &VolumeHolder) -> Object {
+    object(&[
+        ("NodeID", &NodeId(holder.node).to_string()),
+        ("Node", &holder.node_name),
+        ("CreatedAt", &time(holder.since)),
+        ("State", &holder_state(holder)),
+        ("Home", &Some(holder.is_home)),
+        ("Stray", &Some(holder.is_stray)),
+        ("NodeDown", &Some(holder.node_down)),
+        ("NodeRemoved", &Some(holder.node_removed)),
+    ])
+}
+
+fn time(stamp: Option<v1::Stamp>) -> String {
+    rfc3339(stamp.map(Stamp::from).unwrap_or_default().wall)
+}
+
+pub fn volume_driver(volume: &VolumeView) -> &str {
+    match VolumeName::new(&volume.name).kind() {
+        VolumeKind::Named => volume.driver.as_deref().unwrap_or("local"),
+        VolumeKind::Bind => "bind",
+        VolumeKind::Device => "device",
+    }
+}
+
+pub fn holder_state(holder: &VolumeHolder) -> &'static str {
+    match holder.state() {
+        State::Kept | State::Unspecified => "kept",
+        State::Leaving => "removing",
+        State::Lost => "lost",
+    }
+}
