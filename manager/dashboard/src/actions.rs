@@ -1,88 +1,80 @@
-//! What the buttons do.
+//! What the buttons do. No action confirms a risk to data: that needs the command line.
 
-use crate::api::{Api, Reply};
-use crate::pages::View;
-use proto::v1;
+use crate::error::PageError;
+use crate::view::View;
+use client::{Client, NodeChange, Replicas, Risks};
+use common::image::ResolveImage;
+use common::node::Availability;
 use std::collections::BTreeMap;
-use tonic::Status;
+use std::sync::Arc;
 
-/// `action` selects what to do, and `value` is its number, if it needs one.
+/// The field `action` selects what to do, and `value` is its number, if it needs one.
 pub(crate) type Form = BTreeMap<String, String>;
 
-pub(crate) async fn run(api: &Api, view: &View, form: &Form) -> Reply<()> {
-    let value = form.get("value").and_then(|it| it.parse::<u32>().ok());
-    let value = value.ok_or_else(|| Status::invalid_argument("expected a number"));
-    let mut control = api.control();
-    match (view, form.get("action").map_or("", String::as_str)) {
+pub(crate) async fn run(client: &Client, view: &View, form: &Form) -> Result<(), PageError> {
+    let action = form.get("action").map_or("", String::as_str);
+
+    match (view, action) {
         (View::Service(name), "scale") => {
-            let scale = v1::scale_services_request::Scale {
+            let replicas = Replicas {
                 service: name.to_string(),
-                replicas: value?,
+                count: number(form)?,
             };
-            let request = v1::ScaleServicesRequest {
-                scales: vec![scale],
-                is_confirmed: false,
-            };
-            control.scale_services(request).await.map(drop)
+            client.scale_services(&[replicas], Risks::Refuse).await?;
         }
         (View::Service(name), "rollback") => {
-            let request = v1::RollBackServiceRequest {
-                service: name.to_string(),
-                to: Some(value?),
-                is_confirmed: false,
-            };
-            control.roll_back_service(request).await.map(drop)
+            let version = Some(number(form)?);
+            client
+                .roll_back_service(name.as_str(), version, Risks::Refuse)
+                .await?;
         }
-        (View::Service(name), "restart") => Box::pin(restart(api, name.as_str())).await,
-        (View::Service(name), "autoscale") => {
-            let request = v1::ServiceName {
-                service: name.to_string(),
-            };
-            control.resume_autoscaling(request).await.map(drop)
-        }
+        (View::Service(name), "restart") => Box::pin(restart(client, name.as_str())).await?,
+        (View::Service(name), "autoscale") => client.resume_autoscaling(name.as_str()).await?,
         (View::Service(name), "run") => {
-            let request = v1::ServiceName {
-                service: name.to_string(),
-            };
-            control.run_job(request).await.map(drop)
+            client.run_job(name.as_str()).await?;
         }
-        (View::Node(name), action @ ("drain" | "activate")) => {
-            use v1::Availability::{Active, Drain};
-            let availability = Some(if action == "drain" { Drain } else { Active }.into());
-            let request = v1::UpdateNodeRequest {
-                node: name.to_string(),
-                availability,
-                ..Default::default()
-            };
-            control.update_node(request).await.map(drop)
+        (View::Node(name), "drain") => {
+            set_availability(client, name.as_str(), Availability::Drain).await?
+        }
+        (View::Node(name), "activate") => {
+            set_availability(client, name.as_str(), Availability::Active).await?
         }
         (View::Stack(name), "rollback") => {
-            let request = v1::RollBackStackRequest {
-                stack: name.to_string(),
-                to: Some(value?),
-                is_confirmed: false,
-            };
-            control.roll_back_stack(request).await.map(drop)
+            let version = Some(number(form)?);
+            client.roll_back_stack(name, version, Risks::Refuse).await?;
         }
-        (_, _) => Err(Status::not_found("there is no such action")),
+        (_, _) => return Err(PageError::NoSuchAction),
     }
+    Ok(())
 }
 
-/// Like `service update --force`.
-async fn restart(api: &Api, name: &str) -> Reply<()> {
-    let (service, ..) = api.service(name).await?;
-    let old = v1::ServiceSpec::from(&service.spec);
-    let mut new = old.clone();
-    new.task.iter_mut().for_each(|it| it.force += 1);
-    let request = v1::UpdateServiceRequest {
-        id: service.id.0,
-        version: service.version.0,
-        old: Some(old),
-        new: Some(new),
-        resolve_image: v1::ResolveImage::Never.into(),
-        is_confirmed: false,
+fn number(form: &Form) -> Result<u32, PageError> {
+    let value = form.get("value").ok_or(PageError::NotANumber)?;
+    value.parse().map_err(|_| PageError::NotANumber)
+}
+
+/// Replaces all tasks, like `service update --force`.
+async fn restart(client: &Client, name: &str) -> Result<(), PageError> {
+    let service = client.service(name).await?.value.service;
+
+    let mut spec = service.spec.clone();
+    Arc::make_mut(&mut spec.task).force += 1;
+
+    client
+        .update_service(&service, &spec, ResolveImage::Never, Risks::Refuse)
+        .await?;
+    Ok(())
+}
+
+async fn set_availability(
+    client: &Client,
+    node: &str,
+    availability: Availability,
+) -> Result<(), PageError> {
+    let change = NodeChange {
+        availability: Some(availability),
+        ..NodeChange::default()
     };
-    Box::pin(api.control().update_service(request))
-        .await
-        .map(drop)
+    client.update_node(node, &change, Risks::Refuse).await?;
+    Ok(())
 }

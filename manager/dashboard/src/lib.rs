@@ -3,42 +3,28 @@
 //! It is off until a user asks for a login. Except on loopback, it only speaks HTTPS.
 
 mod actions;
-mod api;
+mod error;
 mod live;
 mod pages;
 mod server;
 mod sessions;
+mod view;
+
+pub use client::Calls;
+pub use sessions::{Login, Role};
 
 use proto::v1;
 use runtime::supervisor::Scope;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use sessions::Sessions;
-use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio_rustls::TlsAcceptor;
-use tonic::body::Body;
-use tower::util::BoxCloneSyncService;
 
 const PORT: u16 = 7380;
 const STOP_GRACE: Duration = Duration::from_secs(1);
-
-/// Carries gRPC calls to the manager.
-pub type Calls = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Infallible>;
-
-#[derive(Debug, Clone)]
-pub struct Login {
-    pub role: Role,
-    pub calls: Calls,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Role {
-    Viewer,
-    Admin,
-}
 
 #[derive(Debug, thiserror::Error)]
 pub enum DashboardError {
@@ -58,7 +44,7 @@ pub struct Dashboard {
 struct Running {
     scope: Scope,
     address: SocketAddr,
-    /// `None`: no TLS.
+    /// The fingerprint of the certificate. `None` means that the server does not use TLS.
     fingerprint: Option<String>,
     sessions: Sessions,
 }
@@ -80,11 +66,15 @@ impl Dashboard {
     ) -> Result<v1::OpenDashboardResponse, DashboardError> {
         let mut running = self.running.lock().await;
         let running = match &mut *running {
-            Some(it) if listen.is_none_or(|listen| listen == it.address) => it,
-            Some(it) => return Err(DashboardError::Running(it.address)),
-            none => none.insert(self.start(own, listen.unwrap_or(SocketAddr::new(own, PORT)))?),
+            Some(running) if listen.is_none_or(|it| it == running.address) => running,
+            Some(running) => return Err(DashboardError::Running(running.address)),
+            stopped @ None => {
+                let address = listen.unwrap_or(SocketAddr::new(own, PORT));
+                stopped.insert(self.start(own, address)?)
+            }
         };
-        let (mut address, token) = (running.address, running.sessions.invite(login));
+
+        let mut address = running.address;
         if address.ip().is_unspecified() {
             address.set_ip(own);
         }
@@ -93,11 +83,11 @@ impl Dashboard {
         } else {
             "http"
         };
-        let login_url = format!("{scheme}://{address}/login/{token}");
-        let fingerprint = running.fingerprint.clone().unwrap_or_default();
+        let token = running.sessions.invite(login);
+
         Ok(v1::OpenDashboardResponse {
-            login_url,
-            fingerprint,
+            login_url: format!("{scheme}://{address}/login/{token}"),
+            fingerprint: running.fingerprint.clone().unwrap_or_default(),
         })
     }
 
@@ -110,13 +100,19 @@ impl Dashboard {
     }
 
     fn start(&self, own: IpAddr, address: SocketAddr) -> Result<Running, DashboardError> {
-        let (tls, fingerprint) = (!address.ip().is_loopback())
-            .then(|| self_signed(own))
-            .unzip();
-        let (scope, sessions) = (self.scope.child("dashboard"), Sessions::default());
+        let certificate = if address.ip().is_loopback() {
+            None
+        } else {
+            Some(self_signed(own))
+        };
+        let (tls, fingerprint) = certificate.unzip();
+
+        let scope = self.scope.child("dashboard");
+        let sessions = Sessions::default();
         let handler = server::handler(sessions.clone(), tls.is_some());
-        let served = runtime::net::http::serve(&scope, address, tls, handler);
-        let address = served.map_err(|error| DashboardError::Listen(address, error))?;
+        let address = runtime::net::http::serve(&scope, address, tls, handler)
+            .map_err(|error| DashboardError::Listen(address, error))?;
+
         Ok(Running {
             scope,
             address,
@@ -126,11 +122,13 @@ impl Dashboard {
     }
 }
 
-/// With the fingerprint as browsers show it. The node's own certificate would not do: it changes
-/// with every renewal, and browsers do not trust the cluster's authority either.
+/// Makes a certificate, and returns its fingerprint too, as browsers show it. The node's own
+/// certificate would not do: it changes with every renewal, and browsers do not trust the cluster's
+/// authority either.
 fn self_signed(own: IpAddr) -> (TlsAcceptor, String) {
     let made = rcgen::generate_simple_self_signed([own.to_string()]).expect("the name is valid");
     let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
+
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -139,6 +137,7 @@ fn self_signed(own: IpAddr) -> (TlsAcceptor, String) {
                 .with_single_cert(vec![made.cert.der().clone()], key.into())
         })
         .expect("ring supports the versions and the key");
+
     (
         Arc::new(config).into(),
         sessions::hex(&runtime::tls::digest_of(made.cert.der())),

@@ -1,8 +1,8 @@
 //! Server-sent events: the sections of a page that have changed, and new lines of logs.
 
-use crate::api::Reply;
-use crate::pages::{self, Charts, View};
+use crate::pages::{self, Charts};
 use crate::sessions::Sessions;
+use crate::view::View;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::{HeaderValue, Response, header};
@@ -11,12 +11,14 @@ use http_body_util::StreamBody;
 use maud::Markup;
 use proto::v1;
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::{Instant, Interval};
-use tonic::{Streaming, body::Body};
+use tonic::Streaming;
+use tonic::body::Body;
 
 const PERIOD: Duration = Duration::from_secs(1);
-/// After these, the stream pauses for a period. The tasks' nodes then hold their lines back.
+/// After this many, the stream pauses for a period. The tasks' nodes then hold their lines back.
 const LOG_LINES_AT_ONCE_MAX: usize = 500;
 
 struct Live {
@@ -25,29 +27,30 @@ struct Live {
     view: View,
     ticks: Interval,
     charts: Charts,
+    /// The sections that the browser has.
     sent: BTreeSet<String>,
     logs: Option<Streaming<v1::LogChunk>>,
+    /// The number of lines that were sent since the last refresh.
     log_lines: usize,
 }
 
-/// It ends with the session.
+/// Streams the updates of a page until the session ends.
 pub(crate) fn stream(sessions: Sessions, cookie: String, view: View) -> Response<Body> {
-    let ticks = tokio::time::interval(PERIOD);
-    let (charts, sent) = (Charts::default(), BTreeSet::new());
     let live = Live {
         sessions,
         cookie,
         view,
-        ticks,
-        charts,
-        sent,
+        ticks: tokio::time::interval(PERIOD),
+        charts: Charts::default(),
+        sent: BTreeSet::new(),
         logs: None,
         log_lines: 0,
     };
     let events = stream::unfold(Box::new(live), |mut live| {
         Box::pin(async move { Some((live.next().await?, live)) })
     });
-    let frames = events.map(|it| Reply::Ok(Frame::data(Bytes::from(it))));
+    let frames = events.map(|it| Ok::<_, Infallible>(Frame::data(Bytes::from(it))));
+
     let mut response = Response::new(Body::new(StreamBody::new(frames)));
     response.headers_mut().insert(
         header::CONTENT_TYPE,
@@ -57,11 +60,11 @@ pub(crate) fn stream(sessions: Sessions, cookie: String, view: View) -> Response
 }
 
 impl Live {
+    /// Returns the text of the next events, or `None` if the session has ended.
     async fn next(&mut self) -> Option<String> {
-        let logs = self
-            .logs
-            .as_mut()
-            .filter(|_| self.log_lines < LOG_LINES_AT_ONCE_MAX);
+        let may_send_logs = self.log_lines < LOG_LINES_AT_ONCE_MAX;
+        let logs = self.logs.as_mut();
+
         tokio::select! {
             biased;
             _ = self.ticks.tick() => {
@@ -71,7 +74,7 @@ impl Live {
                 self.ticks.reset_after((4 * start.elapsed()).clamp(PERIOD, 5 * PERIOD));
                 events
             }
-            Some(chunk) = async { Some(logs?.message().await) } => {
+            Some(chunk) = async { Some(logs?.message().await) }, if may_send_logs => {
                 self.log_lines += 1;
                 let Ok(Some(chunk)) = chunk else {
                     self.logs = None;
@@ -86,35 +89,27 @@ impl Live {
         let session = self.sessions.find(&self.cookie)?;
         let sections = match pages::sections(&session, &self.view, &mut self.charts).await {
             Ok(sections) => sections,
-            Err(error) => {
-                return Some(event(
-                    "state",
-                    &format!("Not up to date: {}", error.message()),
-                ));
-            }
+            Err(error) => return Some(event("state", &format!("Not up to date: {error}"))),
         };
-        let sections = sections.into_iter().map(Markup::into_string).collect();
-        let before = std::mem::replace(&mut self.sent, sections);
-        let mut events: String = self
-            .sent
-            .difference(&before)
-            .map(|it| event("section", it))
-            .collect();
+
+        let current: BTreeSet<String> = sections.into_iter().map(Markup::into_string).collect();
+        let changed = current.difference(&self.sent);
+        let mut events: String = changed.map(|it| event("section", it)).collect();
+        self.sent = current;
+
         self.log_lines = 0;
-        if let (View::Service(name), None) = (&self.view, &self.logs) {
+        if let View::Service(name) = &self.view
+            && self.logs.is_none()
+        {
             let request = v1::ServiceLogsRequest {
                 follow: true,
                 ..pages::log_request(name)
             };
-            self.logs = session
-                .api
-                .control()
-                .service_logs(request)
-                .await
-                .ok()
-                .map(|it| it.into_inner());
+            self.logs = session.client.logs(request).await.ok();
+            // The new stream repeats the last lines.
             events += &event("clear-log", "");
         }
+
         Some(events + &event("state", ""))
     }
 }

@@ -10,77 +10,36 @@ mod widgets;
 pub(crate) use chart::Charts;
 pub(crate) use service::{log_line, log_request};
 
-use crate::Role;
-use crate::api::Reply;
-use crate::sessions::Session;
-use common::Name;
+use crate::error::PageError;
+use crate::sessions::{Role, Session};
+use crate::view::View;
 use maud::{DOCTYPE, Markup, html};
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum View {
-    Now,
-    Events,
-    Service(Name),
-    /// The last lines, for browsers without JavaScript.
-    Logs(Name),
-    Node(Name),
-    Stack(Name),
-}
-
-impl View {
-    pub(crate) fn of(path: &str) -> Option<View> {
-        Some(match path.split('/').collect::<Vec<_>>()[..] {
-            ["", ""] => View::Now,
-            ["", "events"] => View::Events,
-            ["", "services", name] => View::Service(name.parse().ok()?),
-            ["", "logs", name] => View::Logs(name.parse().ok()?),
-            ["", "nodes", name] => View::Node(name.parse().ok()?),
-            ["", "stacks", name] => View::Stack(name.parse().ok()?),
-            _ => return None,
-        })
-    }
-
-    pub(crate) fn path(&self) -> String {
-        match self {
-            View::Now => "/".to_owned(),
-            View::Events => "/events".to_owned(),
-            View::Service(name) => format!("/services/{name}"),
-            View::Logs(name) => format!("/logs/{name}"),
-            View::Node(name) => format!("/nodes/{name}"),
-            View::Stack(name) => format!("/stacks/{name}"),
-        }
-    }
-
-    fn title(&self) -> &str {
-        match self {
-            View::Now => "Now",
-            View::Events => "Events",
-            View::Service(name) | View::Logs(name) | View::Node(name) | View::Stack(name) => {
-                name.as_str()
-            }
-        }
-    }
-}
 
 pub(crate) async fn sections(
     session: &Session,
     view: &View,
     charts: &mut Charts,
-) -> Reply<Vec<Markup>> {
+) -> Result<Vec<Markup>, PageError> {
     match view {
-        View::Now => Box::pin(overview::now(&session.api)).await,
-        View::Events => overview::events(&session.api).await,
+        View::Now => Box::pin(overview::now(&session.client)).await,
+        View::Events => overview::events(&session.client).await,
         View::Service(name) => Box::pin(service::sections(session, name, charts)).await,
-        View::Logs(name) => service::logs(&session.api, name).await,
+        View::Logs(name) => service::logs(&session.client, name).await,
         View::Node(name) => Box::pin(node::sections(session, name, charts)).await,
         View::Stack(name) => Box::pin(stack::sections(session, name)).await,
     }
 }
 
-/// `base`: the path below which the dashboard is.
-pub(crate) async fn document(base: &str, session: &Session, view: &View) -> Reply<Markup> {
+/// Renders a whole page. All paths of the dashboard are below `base`.
+pub(crate) async fn document(
+    base: &str,
+    session: &Session,
+    view: &View,
+) -> Result<Markup, PageError> {
     let sections = sections(session, view, &mut Charts::for_first_paint()).await?;
-    let live = (!matches!(view, View::Logs(_))).then(|| format!("live{}", view.path()));
+    let is_live = !matches!(view, View::Logs(_));
+    let live = is_live.then(|| format!("live{}", view.path()));
+
     let navigation = html! {
         @for it in [View::Now, View::Events] {
             a href={ "." (it.path()) } aria-current=[(it == *view).then_some("page")] { (it.title()) }
@@ -97,12 +56,8 @@ pub(crate) async fn document(base: &str, session: &Session, view: &View) -> Repl
 }
 
 pub(crate) fn message(base: &str, title: &str, text: &str) -> Markup {
-    layout(
-        base,
-        title,
-        &html! {},
-        &html! { main { section { h1 { (title) } p { (text) } } } },
-    )
+    let main = html! { main { section { h1 { (title) } p { (text) } } } };
+    layout(base, title, &html! {}, &main)
 }
 
 fn layout(base: &str, title: &str, navigation: &Markup, main: &Markup) -> Markup {

@@ -1,16 +1,17 @@
 //! Routes, logins and security headers.
 
-use crate::pages::{self, View};
-use crate::sessions::{Session, Sessions, new_token};
-use crate::{Role, actions, live};
-use http::{HeaderValue, Method, Request, Response, StatusCode, header};
+use crate::error::PageError;
+use crate::sessions::{Role, Session, Sessions, new_token};
+use crate::view::View;
+use crate::{actions, live, pages};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use maud::Markup;
 use runtime::net::http::{Handler, response};
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::{Code, Status, body::Body};
+use tonic::body::Body;
 
 const COOKIE: &str = "skep-session=";
 const FORM_BYTES_MAX: usize = 4 << 10;
@@ -23,24 +24,30 @@ const HEADERS: [(header::HeaderName, &str); 4] = [
     (header::REFERRER_POLICY, "no-referrer"),
     (header::CACHE_CONTROL, "no-store"),
 ];
-const FILES: [(&str, &str, &str); 3] = [
-    (
-        "/style.css",
-        "text/css",
-        include_str!("../static/style.css"),
-    ),
-    (
-        "/live.js",
-        "text/javascript",
-        include_str!("../static/live.js"),
-    ),
-    (
-        "/icon.svg",
-        "image/svg+xml",
-        include_str!("../static/icon.svg"),
-    ),
+const FILES: [StaticFile; 3] = [
+    StaticFile {
+        path: "/style.css",
+        content_type: "text/css",
+        text: include_str!("../static/style.css"),
+    },
+    StaticFile {
+        path: "/live.js",
+        content_type: "text/javascript",
+        text: include_str!("../static/live.js"),
+    },
+    StaticFile {
+        path: "/icon.svg",
+        content_type: "image/svg+xml",
+        text: include_str!("../static/icon.svg"),
+    },
 ];
 const LOG_IN: &str = "Run `skep dashboard` on a manager. It prints an address that works once.";
+
+struct StaticFile {
+    path: &'static str,
+    content_type: &'static str,
+    text: &'static str,
+}
 
 struct Server {
     sessions: Sessions,
@@ -56,6 +63,7 @@ pub(crate) fn handler(sessions: Sessions, has_tls: bool) -> Handler {
         has_tls,
         base: format!("/{:.12}", new_token()),
     });
+
     Arc::new(move |request| {
         let server = Arc::clone(&server);
         Box::pin(async move {
@@ -73,128 +81,135 @@ pub(crate) fn handler(sessions: Sessions, has_tls: bool) -> Handler {
 
 impl Server {
     async fn route(&self, request: Request<Incoming>) -> Response<Body> {
-        let (Server { sessions, base, .. }, (head, body)) = (self, request.into_parts());
-        let Some(path) = head.uri.path().strip_prefix(base) else {
+        let (head, body) = request.into_parts();
+        let Some(path) = head.uri.path().strip_prefix(&self.base) else {
             return self.public(&head);
         };
-        let cookies = head
-            .headers
-            .get_all(header::COOKIE)
-            .iter()
-            .flat_map(|it| it.to_str());
-        let cookies = cookies.flat_map(|it| it.split("; "));
-        let mut cookies = cookies.filter_map(|it| it.strip_prefix(COOKIE));
-        let Some((cookie, session)) = cookies.find_map(|it| Some((it, sessions.find(it)?))) else {
+        let Some((cookie, session)) = self.find_session(&head.headers) else {
             return not_logged_in();
         };
+
         let answered = match (&head.method, path.strip_prefix("/live")) {
-            (&Method::POST, _) if path == "/logout" => read_form(&session, body).await.map(|_| {
-                sessions.log_out(cookie);
-                redirect("/")
-            }),
-            (&Method::POST, _) => Box::pin(act(base, &session, path, body)).await,
-            (_, Some(path)) => {
-                view(path).map(|it| live::stream(sessions.clone(), cookie.to_owned(), it))
-            }
-            (_, None) => Box::pin(page(base, &session, path)).await,
+            (&Method::POST, _) if path == "/logout" => self.log_out(cookie, &session, body).await,
+            (&Method::POST, _) => Box::pin(self.act(&session, path, body)).await,
+            (_, Some(path)) => self.live(cookie, path),
+            (_, None) => Box::pin(self.page(&session, path)).await,
         };
-        answered.unwrap_or_else(|error| refusal(base, &error))
+
+        answered.unwrap_or_else(|error| {
+            let page = pages::message(&self.base, error.title(), &error.to_string());
+            html(error.status(), page)
+        })
     }
 
-    /// Files, and the login.
+    /// Returns the first cookie that has a session, and that session.
+    fn find_session<'a>(&self, headers: &'a HeaderMap) -> Option<(&'a str, Session)> {
+        headers
+            .get_all(header::COOKIE)
+            .iter()
+            .flat_map(|it| it.to_str())
+            .flat_map(|it| it.split("; "))
+            .filter_map(|it| it.strip_prefix(COOKIE))
+            .find_map(|cookie| Some((cookie, self.sessions.find(cookie)?)))
+    }
+
+    /// Serves what needs no session: static files, and the login.
     fn public(&self, head: &http::request::Parts) -> Response<Body> {
-        let (path, base) = (head.uri.path(), &self.base);
-        if let Some((_, kind, text)) = FILES.iter().find(|(it, ..)| *it == path) {
-            let mut file = response(StatusCode::OK, kind, (*text).to_owned());
-            file.headers_mut().insert(
-                header::CACHE_CONTROL,
-                HeaderValue::from_static("max-age=300"),
-            );
-            return file;
+        let path = head.uri.path();
+        if let Some(file) = FILES.iter().find(|it| it.path == path) {
+            return static_file(file);
         }
-        let token = path
-            .strip_prefix("/login/")
-            .filter(|_| head.method == Method::GET);
-        let Some(cookie) = token.and_then(|it| self.sessions.log_in(it)) else {
+
+        match path.strip_prefix("/login/") {
+            Some(token) if head.method == Method::GET => self.log_in(token),
+            Some(_) | None => not_logged_in(),
+        }
+    }
+
+    fn log_in(&self, token: &str) -> Response<Body> {
+        let Some(value) = self.sessions.log_in(token) else {
             return not_logged_in();
         };
+
+        let base = &self.base;
         let secure = if self.has_tls { "; Secure" } else { "" };
         let cookie = format!(
-            "{COOKIE}{cookie}; Path={base}/; Max-Age=604800; HttpOnly; SameSite=Lax{secure}"
+            "{COOKIE}{value}; Path={base}/; Max-Age=604800; HttpOnly; SameSite=Lax{secure}"
         );
+        let cookie = cookie.parse().expect("it is ASCII");
+
         let mut response = redirect(&format!("{base}/"));
+        response.headers_mut().insert(header::SET_COOKIE, cookie);
         response
-            .headers_mut()
-            .insert(header::SET_COOKIE, cookie.parse().expect("it is ASCII"));
-        response
+    }
+
+    async fn log_out(
+        &self,
+        cookie: &str,
+        session: &Session,
+        body: Incoming,
+    ) -> Result<Response<Body>, PageError> {
+        read_form(session, body).await?;
+
+        self.sessions.log_out(cookie);
+        Ok(redirect("/"))
+    }
+
+    async fn page(&self, session: &Session, path: &str) -> Result<Response<Body>, PageError> {
+        let view = View::of(path).ok_or(PageError::NoSuchPage)?;
+        let document = pages::document(&self.base, session, &view).await?;
+        Ok(html(StatusCode::OK, document))
+    }
+
+    fn live(&self, cookie: &str, path: &str) -> Result<Response<Body>, PageError> {
+        let view = View::of(path).ok_or(PageError::NoSuchPage)?;
+        Ok(live::stream(self.sessions.clone(), cookie.to_owned(), view))
+    }
+
+    async fn act(
+        &self,
+        session: &Session,
+        path: &str,
+        body: Incoming,
+    ) -> Result<Response<Body>, PageError> {
+        if session.role == Role::Viewer {
+            return Err(PageError::ReadOnly);
+        }
+        let view = View::of(path).ok_or(PageError::NoSuchPage)?;
+        let form = read_form(session, body).await?;
+
+        actions::run(&session.client, &view, &form).await?;
+        Ok(redirect(&format!("{}{}", self.base, view.path())))
+    }
+}
+
+/// Reads a form, and checks that it comes from a page of this session.
+async fn read_form(session: &Session, body: Incoming) -> Result<actions::Form, PageError> {
+    let read = Limited::new(body, FORM_BYTES_MAX).collect();
+    let Ok(Ok(body)) = tokio::time::timeout(FORM_LIMIT, read).await else {
+        return Err(PageError::ForeignForm);
+    };
+
+    let bytes = body.to_bytes();
+    let form: actions::Form = url::form_urlencoded::parse(&bytes).into_owned().collect();
+    match form.get("token") {
+        Some(token) if session.form_token.matches(token.as_bytes()) => Ok(form),
+        Some(_) | None => Err(PageError::ForeignForm),
     }
 }
 
 fn not_logged_in() -> Response<Body> {
-    html(
-        StatusCode::UNAUTHORIZED,
-        pages::message("", "Not logged in", LOG_IN),
-    )
+    let page = pages::message("", "Not logged in", LOG_IN);
+    html(StatusCode::UNAUTHORIZED, page)
 }
 
-fn view(path: &str) -> Result<View, Status> {
-    View::of(path).ok_or_else(|| Status::not_found("there is no such page"))
-}
-
-async fn page(base: &str, session: &Session, path: &str) -> Result<Response<Body>, Status> {
-    Ok(html(
-        StatusCode::OK,
-        pages::document(base, session, &view(path)?).await?,
-    ))
-}
-
-async fn act(
-    base: &str,
-    session: &Session,
-    path: &str,
-    body: Incoming,
-) -> Result<Response<Body>, Status> {
-    if session.role == Role::Viewer {
-        return Err(Status::permission_denied("this login is read-only"));
-    }
-    let (view, form) = (view(path)?, read_form(session, body).await?);
-    actions::run(&session.api, &view, &form).await?;
-    Ok(redirect(&format!("{base}{}", view.path())))
-}
-
-async fn read_form(session: &Session, body: Incoming) -> Result<actions::Form, Status> {
-    let read = tokio::time::timeout(FORM_LIMIT, Limited::new(body, FORM_BYTES_MAX).collect()).await;
-    let bytes = read
-        .ok()
-        .and_then(Result::ok)
-        .map(|it| it.to_bytes())
-        .unwrap_or_default();
-    let form: actions::Form = url::form_urlencoded::parse(&bytes).into_owned().collect();
-    let is_own = form
-        .get("token")
-        .is_some_and(|it| session.form_token.matches(it.as_bytes()));
-    is_own
-        .then_some(form)
-        .ok_or_else(|| Status::permission_denied("reload the page, and try again"))
-}
-
-fn refusal(base: &str, error: &Status) -> Response<Body> {
-    if error.code() == proto::NEEDS_CONFIRMATION {
-        let risks = error.message().replace('\n', ". ");
-        let text = format!("{risks}. To do it anyway, use the command line.");
-        return html(
-            StatusCode::CONFLICT,
-            pages::message(base, "Not changed", &text),
-        );
-    }
-
-    let (status, title) = match error.code() {
-        Code::NotFound => (StatusCode::NOT_FOUND, "Not found"),
-        Code::PermissionDenied => (StatusCode::FORBIDDEN, "Not allowed"),
-        Code::InvalidArgument | Code::FailedPrecondition => (StatusCode::CONFLICT, "Not changed"),
-        _ => (StatusCode::SERVICE_UNAVAILABLE, "Not available"),
-    };
-    html(status, pages::message(base, title, error.message()))
+fn static_file(file: &StaticFile) -> Response<Body> {
+    let mut response = response(StatusCode::OK, file.content_type, file.text.to_owned());
+    let caching = HeaderValue::from_static("max-age=300");
+    response
+        .headers_mut()
+        .insert(header::CACHE_CONTROL, caching);
+    response
 }
 
 fn html(status: StatusCode, page: Markup) -> Response<Body> {

@@ -1,7 +1,7 @@
 //! The load of the last hour, as SVG.
 
 use super::widgets::size;
-use crate::api::Api;
+use client::Client;
 use common::node::load::{HISTORY_POINTS, HISTORY_STEP, Load};
 use maud::{Markup, html};
 use proto::v1::read_load_history_request::Of;
@@ -28,25 +28,29 @@ impl Charts {
         }
     }
 
-    pub(super) async fn section(&mut self, api: &Api, of: Of) -> Markup {
-        if let Some((_, section)) = self
-            .last
-            .as_ref()
-            .filter(|(at, _)| at.elapsed() < HISTORY_STEP)
+    pub(super) async fn section(&mut self, client: &Client, of: Of) -> Markup {
+        if let Some((drawn_at, section)) = &self.last
+            && drawn_at.elapsed() < HISTORY_STEP
         {
             return section.clone();
         }
+
         let is_service = matches!(of, Of::Service(_));
-        let limit = self.limit.filter(|_| is_service).unwrap_or(Duration::MAX);
-        let loads = tokio::time::timeout(limit, api.history(of))
-            .await
-            .unwrap_or_default();
+        let limit = match self.limit {
+            Some(limit) if is_service => limit,
+            Some(_) | None => Duration::MAX,
+        };
+        let loads = match tokio::time::timeout(limit, client.load_history(of)).await {
+            Ok(Ok(loads)) => loads,
+            // The rest of the page is useful without a leader, too.
+            Ok(Err(_)) | Err(_) => Vec::new(),
+        };
+
         let series = |read: fn(&Load) -> u64| loads.iter().map(read).collect::<Vec<_>>();
-        let (cpu, memory) = (
-            series(|it| it.millicores.into()),
-            series(|it| it.memory_bytes.unwrap_or(0)),
-        );
+        let cpu = series(|it| it.millicores.into());
+        let memory = series(|it| it.memory_bytes.unwrap_or(0));
         let is_uncounted = !memory.is_empty() && memory.iter().all(|it| *it == 0);
+
         let section = html! {
             section #load .cards {
                 (chart("CPU", &cpu, 100, |it| format!("{:.2} cores", it as f64 / 1000.0)))
@@ -60,21 +64,27 @@ impl Charts {
                 }
             }
         };
-        self.last.insert((Instant::now(), section)).1.clone()
+
+        self.last = Some((Instant::now(), section.clone()));
+        section
     }
 }
 
-/// `values`: the newest first. Below `top_min`, noise would look like load.
+/// Draws values, of which the newest comes first. The scale goes at least up to `top_min`, because
+/// noise would otherwise look like load.
 fn chart(title: &str, values: &[u64], top_min: u64, display: fn(u64) -> String) -> Markup {
     let peak = values.iter().copied().max().unwrap_or(0);
-    let (top, points) = (
-        peak.max(top_min) as f64,
-        values.len().clamp(POINTS_MIN, HISTORY_POINTS),
-    );
-    let point =
-        |(age, value): (usize, &u64)| format!("-{age},{:.0} ", 100.0 - 90.0 * *value as f64 / top);
-    let line: String = values.iter().take(points).enumerate().map(point).collect();
+    let top = peak.max(top_min) as f64;
+    let points = values.len().clamp(POINTS_MIN, HISTORY_POINTS);
     let minutes = HISTORY_STEP.as_secs() * points as u64 / 60;
+
+    // The newest value is at x = 0, and older ones are to its left.
+    let mut line = String::new();
+    for (age, value) in values.iter().take(points).enumerate() {
+        let y = 100.0 - 90.0 * *value as f64 / top;
+        line += &format!("-{age},{y:.0} ");
+    }
+
     html! {
         figure.card {
             figcaption {

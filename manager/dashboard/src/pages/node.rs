@@ -1,42 +1,38 @@
 //! The view of a node.
 
-use super::Charts;
-use super::widgets::{self, badge, size};
-use crate::api::Reply;
+use super::chart::Charts;
+use super::widgets::{self, Tone, badge, size};
+use crate::error::PageError;
 use crate::sessions::Session;
+use client::views::NodeView;
 use common::Name;
+use common::node::Availability;
 use maud::{Markup, html};
+use proto::v1::node_status::State;
+use proto::v1::node_view::ManagerStatus;
 use proto::v1::read_load_history_request::Of;
-use proto::v1::{self, Availability, node_status::State, node_view::ManagerStatus};
 
 pub(super) async fn sections(
     session: &Session,
     name: &Name,
     charts: &mut Charts,
-) -> Reply<Vec<Markup>> {
-    let api = &session.api;
-    let tasks = api.tasks(v1::ListTasksRequest {
-        nodes: vec![name.to_string()],
-        ..Default::default()
-    });
-    let ((mut nodes, now), status, tasks) =
-        tokio::try_join!(api.nodes(Some(name.as_str())), api.problems(), tasks)?;
-    let view = nodes.pop().unwrap_or_default();
-    let node = view.node.clone().unwrap_or_default();
-    let is_active = node.spec.unwrap_or_default().availability() == Availability::Active;
-    let description = node.description.unwrap_or_default();
-    let (action, label) = if is_active {
-        ("drain", "Drain")
-    } else {
-        ("activate", "Activate")
-    };
-    let question = is_active.then(|| format!("Move all tasks away from {name}?"));
-    let button = html! { button data-confirm=[question] { (label) } };
+) -> Result<Vec<Markup>, PageError> {
+    let client = &session.client;
+    let names = [name.to_string()];
+    let (nodes, status, tasks) = tokio::try_join!(
+        client.nodes(&names),
+        client.problems(),
+        client.tasks_on_nodes(&names)
+    )?;
+    let node = nodes.value.first().ok_or(PageError::NoSuchPage)?;
+
     let head = html! {
         section #head {
-            h1 { (name) " " (badges(&view)) }
-            p.facts { span { (node.address) } span { "skep " (description.program_version) } }
-            div.actions { (widgets::form(session, action, &button)) }
+            h1 { (name) " " (badges(node)) }
+            p.facts {
+                span { (node.address) } span { "skep " (node.description.program_version) }
+            }
+            div.actions { (availability_form(session, name, node)) }
         }
     };
     let problems = status
@@ -44,73 +40,73 @@ pub(super) async fn sections(
         .iter()
         .filter(|it| !it.is_of_service && it.subject == name.as_str());
     let meters =
-        html! { section #meters { @if view.load.is_some() { div.card { (meters(&view)) } } } };
-    let charts = charts.section(api, Of::Node(name.to_string())).await;
+        html! { section #meters { @if node.load.is_some() { div.card { (meters(node)) } } } };
+    let charts = charts.section(client, Of::Node(name.to_string())).await;
+
     Ok(vec![
         head,
         widgets::problems(problems),
         charts,
         meters,
-        widgets::tasks(&tasks, now),
+        widgets::tasks(&tasks.value, nodes.now),
     ])
 }
 
-pub(super) fn badges(view: &v1::NodeView) -> Markup {
-    let node = view.node.as_ref();
-    let state = node
-        .and_then(|it| it.status.as_ref())
-        .map(v1::NodeStatus::state);
-    let availability = node
-        .and_then(|it| it.spec.as_ref())
-        .map(v1::NodeSpec::availability);
-    let (tone, text) = match (state, availability) {
-        (Some(State::Down), _) => ("bad", "down"),
-        (_, Some(Availability::Drain)) => ("busy", "drain"),
-        (_, Some(Availability::Pause)) => ("busy", "pause"),
-        (Some(State::Ready), _) => ("good", "ready"),
-        (_, _) => ("busy", "joining"),
+fn availability_form(session: &Session, name: &Name, node: &NodeView) -> Markup {
+    if node.spec.availability != Availability::Active {
+        return widgets::form(session, "activate", &html! { button { "Activate" } });
+    }
+
+    let question = format!("Move all tasks away from {name}?");
+    let button = html! { button data-confirm=(question) { "Drain" } };
+    widgets::form(session, "drain", &button)
+}
+
+pub(super) fn badges(node: &NodeView) -> Markup {
+    let state = match (node.state, node.spec.availability) {
+        (State::Down, _) => badge(Tone::Bad, "down"),
+        (_, Availability::Drain) => badge(Tone::Busy, "drain"),
+        (_, Availability::Pause) => badge(Tone::Busy, "pause"),
+        (State::Ready, Availability::Active) => badge(Tone::Good, "ready"),
+        (State::Joining | State::Unspecified, Availability::Active) => badge(Tone::Busy, "joining"),
     };
-    let role = match view.manager_status() {
+    let role = match node.manager {
         ManagerStatus::None => "worker",
         ManagerStatus::Leader => "leader",
         ManagerStatus::Reachable | ManagerStatus::Unreachable | ManagerStatus::Joining => "manager",
     };
-    html! { span.role.muted { (role) } " " (badge(tone, text)) }
+
+    html! { span.role.muted { (role) } " " (state) }
 }
 
-pub(super) fn meters(view: &v1::NodeView) -> Markup {
-    let Some(load) = view.load else {
+pub(super) fn meters(node: &NodeView) -> Markup {
+    let Some(load) = node.load else {
         return html! {};
     };
-    let percent = |part: u64, whole: u64| part.saturating_mul(100) / whole.max(1);
+
     let temperature = load
         .temperature_celsius
         .map_or(String::new(), |it| format!(", {it} °C"));
+    let cpu_text = format!("{}%{temperature}", load.cpu_percent);
+
+    let percent = |part: u64, whole: u64| part.saturating_mul(100) / whole.max(1);
+    let memory_percent = percent(load.memory_bytes, load.memory_total_bytes);
     let disk_used = load.disk_bytes.saturating_sub(load.disk_free_bytes);
-    let rows = [
-        (
-            "CPU",
-            load.cpu_percent.into(),
-            format!("{}%{temperature}", load.cpu_percent),
-        ),
-        (
-            "Memory",
-            percent(load.memory_bytes, load.memory_total_bytes),
-            size(load.memory_bytes),
-        ),
-        (
-            "Disk",
-            percent(disk_used, load.disk_bytes),
-            size(load.disk_free_bytes) + " free",
-        ),
-    ];
+    let disk_text = size(load.disk_free_bytes) + " free";
+
     html! {
         div.meters {
-            @for (name, percent, text) in rows {
-                span.muted { (name) }
-                progress.high[percent >= 90] max="100" value=(percent) aria-label=(name) {}
-                span.end { (text) }
-            }
+            (meter("CPU", load.cpu_percent.into(), &cpu_text))
+            (meter("Memory", memory_percent, &size(load.memory_bytes)))
+            (meter("Disk", percent(disk_used, load.disk_bytes), &disk_text))
         }
+    }
+}
+
+fn meter(name: &str, percent: u64, text: &str) -> Markup {
+    html! {
+        span.muted { (name) }
+        progress.high[percent >= 90] max="100" value=(percent) aria-label=(name) {}
+        span.end { (text) }
     }
 }

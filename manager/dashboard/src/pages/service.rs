@@ -1,15 +1,18 @@
 //! The view of a service.
 
-use super::Charts;
-use super::widgets::{self, ago, badge, form};
-use crate::api::{Api, Reply};
+use super::chart::Charts;
+use super::widgets::{self, Tone, ago, badge, form};
+use crate::error::PageError;
 use crate::sessions::Session;
+use client::Client;
+use client::views::ServiceView;
 use common::formats::units::display_duration;
 use common::service::schedule::RunState;
-use common::service::{Mode, Service};
+use common::service::{Mode, Service, ServiceSpec};
 use common::{Name, Stamp};
 use maud::{Markup, html};
-use proto::v1::{self, read_load_history_request::Of};
+use proto::v1;
+use proto::v1::read_load_history_request::Of;
 use std::time::Duration;
 
 const LOG_LINES_PER_TASK: u32 = 30;
@@ -21,14 +24,17 @@ pub(super) async fn sections(
     session: &Session,
     name: &Name,
     charts: &mut Charts,
-) -> Reply<Vec<Markup>> {
-    let api = &session.api;
-    let tasks = api.tasks(v1::ListTasksRequest {
-        services: vec![name.to_string()],
-        ..Default::default()
-    });
-    let ((service, status, now), problems, tasks) =
-        tokio::try_join!(Box::pin(api.service(name.as_str())), api.problems(), tasks)?;
+) -> Result<Vec<Markup>, PageError> {
+    let client = &session.client;
+    let names = [name.to_string()];
+    let (found, problems, tasks) = tokio::try_join!(
+        Box::pin(client.service(name.as_str())),
+        client.problems(),
+        client.tasks(&names)
+    )?;
+    let ServiceView { service, status } = found.value;
+    let now = found.now;
+
     let head = html! {
         section #head {
             h1 { (name) " " (widgets::replicas(&service, &status)) }
@@ -52,12 +58,13 @@ pub(super) async fn sections(
             div.log {}
         }
     };
+
     Ok(vec![
         head,
         actions(session, &service),
         widgets::problems(problems),
-        charts.section(api, Of::Service(name.to_string())).await,
-        widgets::tasks(&tasks, now),
+        charts.section(client, Of::Service(name.to_string())).await,
+        widgets::tasks(&tasks.value, now),
         runs(&service, now),
         logs,
         versions(session, &service, now),
@@ -102,10 +109,10 @@ fn runs(service: &Service, now: Stamp) -> Markup {
                 table {
                     @for run in service.schedule.runs.iter().rev() {
                         @let tone = match run.state {
-                            RunState::Succeeded => "good",
-                            RunState::Queued | RunState::Running => "busy",
-                            RunState::Failed | RunState::Missed => "bad",
-                            RunState::Stopped | RunState::Skipped => "idle",
+                            RunState::Succeeded => Tone::Good,
+                            RunState::Queued | RunState::Running => Tone::Busy,
+                            RunState::Failed | RunState::Missed => Tone::Bad,
+                            RunState::Stopped | RunState::Skipped => Tone::Idle,
                         };
                         tr {
                             td.name { (schedule.zone.display(run.due, now.wall)) }
@@ -123,34 +130,49 @@ fn runs(service: &Service, now: Stamp) -> Markup {
     }
 }
 
+/// A row of the table of versions.
+struct Version<'a> {
+    number: u32,
+    since: Stamp,
+    spec: &'a ServiceSpec,
+    author: &'a str,
+    has_failed: bool,
+}
+
 fn versions(session: &Session, service: &Service, now: Stamp) -> Markup {
-    let current = (
-        service.number,
-        service.renewed,
-        &service.spec,
-        &service.author,
-        false,
-    );
-    let previous = service.history.iter().rev();
-    let previous = previous.map(|it| (it.number, it.since, &*it.spec, &it.author, it.has_failed));
+    let current = Version {
+        number: service.number,
+        since: service.renewed,
+        spec: &service.spec,
+        author: &service.author,
+        has_failed: false,
+    };
+    let previous = service.history.iter().rev().map(|version| Version {
+        number: version.number,
+        since: version.since,
+        spec: &version.spec,
+        author: &version.author,
+        has_failed: version.has_failed,
+    });
     let all = [current].into_iter().chain(previous);
+
     html! {
         section #versions {
             h2 { "Versions" }
             table {
-                @for (number, since, spec, author, has_failed) in all {
+                @for Version { number, since, spec, author, has_failed } in all {
                     tr {
                         td.name { "v" (number) }
                         td.text {
                             (spec.task.container.image.name()) @if has_failed {
-                                " " (badge("bad", "failed"))
+                                " " (badge(Tone::Bad, "failed"))
                             }
                         }
                         td.wide.muted {
                             (ago(since, now)) @if !author.is_empty() { ", by " (author) }
                         }
                         td.end {
-                            @if number == service.number { (badge("good", "current")) }
+                            @if number == service.number { (badge(Tone::Good, "current")) }
                             @else { (widgets::rollback(session, number)) }
                         }
                     }
@@ -161,10 +183,9 @@ fn versions(session: &Session, service: &Service, now: Stamp) -> Markup {
 }
 
 pub(crate) fn log_request(service: &Name) -> v1::ServiceLogsRequest {
-    let (targets, tail) = (vec![service.to_string()], Some(LOG_LINES_PER_TASK));
     v1::ServiceLogsRequest {
-        targets,
-        tail,
+        targets: vec![service.to_string()],
+        tail: Some(LOG_LINES_PER_TASK),
         ..Default::default()
     }
 }
@@ -175,12 +196,10 @@ pub(crate) fn log_line(chunk: &v1::LogChunk) -> Markup {
     html! { p data-time=(chunk.timestamp) { span.muted { (source) } (line) } }
 }
 
-pub(super) async fn logs(api: &Api, name: &Name) -> Reply<Vec<Markup>> {
-    let mut stream = api
-        .control()
-        .service_logs(log_request(name))
-        .await?
-        .into_inner();
+pub(super) async fn logs(client: &Client, name: &Name) -> Result<Vec<Markup>, PageError> {
+    let mut stream = client.logs(log_request(name)).await?;
+
+    // These are the newest lines so far, sorted by their timestamps.
     let mut lines: Vec<(String, Markup)> = Vec::new();
     let read = async {
         while let Ok(Some(chunk)) = stream.message().await {
@@ -191,10 +210,11 @@ pub(super) async fn logs(api: &Api, name: &Name) -> Reply<Vec<Markup>> {
     };
     // A node that does not respond must not hide the lines of the others.
     drop(tokio::time::timeout(LOG_LIMIT, read).await);
+
     Ok(vec![
         html! { section { h1 { a href={ "services/" (name) } { (name) } } } },
         Charts::default()
-            .section(api, Of::Service(name.to_string()))
+            .section(client, Of::Service(name.to_string()))
             .await,
         html! { section { div.log { @for (_, line) in lines { (line) } } } },
     ])

@@ -1,42 +1,42 @@
 //! The view of a stack.
 
-use super::widgets::{self, ago, badge};
-use crate::api::Reply;
+use super::widgets::{self, Tone, ago, badge};
+use crate::error::PageError;
 use crate::sessions::Session;
 use common::{Name, Stamp};
 use maud::{Markup, html};
 use proto::v1;
 
-pub(super) async fn sections(session: &Session, name: &Name) -> Reply<Vec<Markup>> {
-    let (api, request) = (
-        &session.api,
-        v1::ListStackVersionsRequest {
-            stack: name.to_string(),
-        },
-    );
-    let versions = api
-        .control()
-        .list_stack_versions(request)
-        .await?
-        .into_inner()
-        .versions;
-    let ((mut services, now), status) = tokio::try_join!(api.services(None), api.problems())?;
-    services.retain(|(it, _)| it.spec.stack.as_ref() == Some(name));
+pub(super) async fn sections(session: &Session, name: &Name) -> Result<Vec<Markup>, PageError> {
+    let client = &session.client;
+    let history = client.stack_versions(name).await?.versions;
+    let (found, status) = tokio::try_join!(client.services(), client.problems())?;
+
+    let mut services = found.value;
+    services.retain(|it| it.service.spec.stack.as_ref() == Some(name));
     let names: Vec<String> = services
         .iter()
-        .map(|(it, _)| it.spec.name.to_string())
+        .map(|it| it.service.spec.name.to_string())
         .collect();
+    let tasks = client.tasks(&names).await?.value;
+
+    let head = html! { section #head { h1 { (name) " " span.role.muted { "stack" } } } };
     let problems = status
         .problems
         .iter()
         .filter(|it| it.is_of_service && names.contains(&it.subject));
-    let tasks = api
-        .tasks(v1::ListTasksRequest {
-            services: names.clone(),
-            ..Default::default()
-        })
-        .await?;
-    let versions = html! {
+
+    Ok(vec![
+        head,
+        widgets::problems(problems),
+        widgets::services(&services),
+        widgets::tasks(&tasks, found.now),
+        versions(session, &history, found.now),
+    ])
+}
+
+fn versions(session: &Session, versions: &[v1::StackVersion], now: Stamp) -> Markup {
+    html! {
         section #versions {
             h2 { "Versions" }
             table {
@@ -49,7 +49,7 @@ pub(super) async fn sections(session: &Session, name: &Name) -> Reply<Vec<Markup
                             @if let Some(number) = it.restored { ", restores v" (number) }
                         }
                         td.end {
-                            @if age == 0 { (badge("good", "current")) } @else {
+                            @if age == 0 { (badge(Tone::Good, "current")) } @else {
                                 (widgets::rollback(session, it.number))
                             }
                         }
@@ -57,14 +57,5 @@ pub(super) async fn sections(session: &Session, name: &Name) -> Reply<Vec<Markup
                 }
             }
         }
-    };
-    let head = html! { section #head { h1 { (name) " " span.role.muted { "stack" } } } };
-    let (services, tasks) = (widgets::services(&services), widgets::tasks(&tasks, now));
-    Ok(vec![
-        head,
-        widgets::problems(problems),
-        services,
-        tasks,
-        versions,
-    ])
+    }
 }

@@ -1,7 +1,7 @@
 //! Parts that several pages have.
 
-use crate::Role;
-use crate::sessions::Session;
+use crate::sessions::{Role, Session};
+use client::views::ServiceView;
 use common::Stamp;
 use common::formats::units::display_age;
 use common::service::Service;
@@ -12,13 +12,35 @@ use proto::v1;
 
 /// Keeps the pages of large clusters small.
 pub(super) const ROWS_MAX: usize = 100;
+const FAILED_TASKS_MAX: usize = 5;
+
+/// The colour of a badge.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Tone {
+    Good,
+    Busy,
+    Bad,
+    Idle,
+}
+
+impl Tone {
+    /// Returns its class in `style.css`.
+    pub(super) fn class(self) -> &'static str {
+        match self {
+            Tone::Good => "good",
+            Tone::Busy => "busy",
+            Tone::Bad => "bad",
+            Tone::Idle => "idle",
+        }
+    }
+}
 
 pub(super) fn token(session: &Session) -> Markup {
     let token = String::from_utf8_lossy(session.form_token.reveal());
     html! { input type="hidden" name="token" value=(token); }
 }
 
-/// Read-only visitors get none.
+/// Renders the form of an action, except for read-only visitors.
 pub(super) fn form(session: &Session, action: &str, content: &Markup) -> Markup {
     html! {
         @if session.role == Role::Admin {
@@ -30,16 +52,12 @@ pub(super) fn form(session: &Session, action: &str, content: &Markup) -> Markup 
 }
 
 pub(super) fn rollback(session: &Session, version: u32) -> Markup {
-    form(
-        session,
-        "rollback",
-        &html! { button name="value" value=(version) { "Back to this one" } },
-    )
+    let button = html! { button name="value" value=(version) { "Back to this one" } };
+    form(session, "rollback", &button)
 }
 
-/// `tone` is `good`, `busy`, `bad` or `idle`.
-pub(super) fn badge(tone: &str, text: &str) -> Markup {
-    html! { span class={ "badge " (tone) } { (text) } }
+pub(super) fn badge(tone: Tone, text: &str) -> Markup {
+    html! { span class={ "badge " (tone.class()) } { (text) } }
 }
 
 pub(super) fn ago(then: Stamp, now: Stamp) -> String {
@@ -79,26 +97,27 @@ pub(super) fn problems<'a>(problems: impl Iterator<Item = &'a v1::Problem>) -> M
 
 pub(super) fn replicas(service: &Service, status: &ServiceStatus) -> Markup {
     let tone = match status.progress {
-        Progress::Converged if status.desired == 0 => "idle",
-        Progress::Converged => "good",
-        Progress::Progressing { .. } => "busy",
-        Progress::Failed { .. } => "bad",
+        Progress::Converged if status.desired == 0 => Tone::Idle,
+        Progress::Converged => Tone::Good,
+        Progress::Progressing { .. } => Tone::Busy,
+        Progress::Failed { .. } => Tone::Bad,
     };
     let count = if service.spec.mode.is_job() {
         status.completed
     } else {
         status.running
     };
+
     html! {
         @match &service.spec.schedule {
-            Some(schedule) if status.desired == 0 => (badge("idle", &schedule.cron.to_string())),
+            Some(schedule) if status.desired == 0 => (badge(Tone::Idle, &schedule.cron.to_string())),
             _ => (badge(tone, &format!("{count}/{}", status.desired))),
         }
         @if let Some(limits) = service.describe_autoscaling() { " " span.muted { (limits) } }
     }
 }
 
-pub(super) fn services(all: &[(Service, ServiceStatus)]) -> Markup {
+pub(super) fn services(all: &[ServiceView]) -> Markup {
     html! {
         section #services {
             h2 { "Services" }
@@ -106,7 +125,7 @@ pub(super) fn services(all: &[(Service, ServiceStatus)]) -> Markup {
                 p.muted { "None yet. Start one with " code { "skep stack deploy" } }
             }
             table {
-                @for (service, status) in all.iter().take(ROWS_MAX) {
+                @for ServiceView { service, status } in all.iter().take(ROWS_MAX) {
                     @let spec = &service.spec;
                     tr {
                         td.name { a href={ "services/" (spec.name) } { (spec.name) } }
@@ -132,17 +151,17 @@ pub(super) fn is_current(task: &TaskView) -> bool {
     task.desired <= DesiredState::Running && !task.state.is_terminal()
 }
 
-pub(super) fn tone(task: &TaskView) -> &'static str {
+pub(super) fn tone(task: &TaskView) -> Tone {
     match task.state {
-        _ if task.node_is_down && is_current(task) => "bad",
-        TaskState::Running if is_current(task) => "good",
-        TaskState::Failed | TaskState::Rejected => "bad",
-        _ if is_current(task) => "busy",
-        _ => "idle",
+        _ if task.node_is_down && is_current(task) => Tone::Bad,
+        TaskState::Running if is_current(task) => Tone::Good,
+        TaskState::Failed | TaskState::Rejected => Tone::Bad,
+        _ if is_current(task) => Tone::Busy,
+        _ => Tone::Idle,
     }
 }
 
-/// Without the long ID of a node.
+/// Returns the name of a task without the long ID of a node.
 pub(super) fn task_name(task: &TaskView) -> String {
     match task.slot {
         Slot::Replica(_) => task.name(),
@@ -150,15 +169,18 @@ pub(super) fn task_name(task: &TaskView) -> String {
     }
 }
 
-/// The current tasks, and then the latest failures.
+/// Lists the current tasks, and then the latest failures.
 pub(super) fn tasks(all: &[TaskView], now: Stamp) -> Markup {
     let mut failed: Vec<_> = all
         .iter()
-        .filter(|it| !is_current(it) && tone(it) == "bad")
+        .filter(|it| !is_current(it) && tone(it) == Tone::Bad)
         .collect();
     failed.sort_by_key(|it| std::cmp::Reverse(it.since));
     let current = all.iter().filter(|it| is_current(it));
-    let shown: Vec<_> = current.chain(failed.into_iter().take(5)).collect();
+    let shown: Vec<_> = current
+        .chain(failed.into_iter().take(FAILED_TASKS_MAX))
+        .collect();
+
     html! {
         section #tasks {
             h2 { "Tasks" }

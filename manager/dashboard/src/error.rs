@@ -1,0 +1,60 @@
+//! Why a page cannot be shown, or why a button has no effect.
+
+use http::StatusCode;
+use tonic::Code;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PageError {
+    #[error("there is no such page")]
+    NoSuchPage,
+    #[error("there is no such action")]
+    NoSuchAction,
+    #[error("expected a number")]
+    NotANumber,
+    #[error("this login is read-only")]
+    ReadOnly,
+    /// The form lacks the token of the session, so another site may have sent it.
+    #[error("reload the page, and try again")]
+    ForeignForm,
+    /// The dashboard never confirms a risk to data.
+    #[error("{}. To do it anyway, use the command line.", .0.join(". "))]
+    Risks(Vec<String>),
+    #[error(transparent)]
+    Call(client::Error),
+}
+
+impl From<client::Error> for PageError {
+    fn from(error: client::Error) -> PageError {
+        match error {
+            client::Error::Unconfirmed { risks } => PageError::Risks(risks),
+            other => PageError::Call(other),
+        }
+    }
+}
+
+impl PageError {
+    pub(crate) fn status(&self) -> StatusCode {
+        match self {
+            PageError::NoSuchPage | PageError::NoSuchAction => StatusCode::NOT_FOUND,
+            PageError::ReadOnly | PageError::ForeignForm => StatusCode::FORBIDDEN,
+            PageError::NotANumber | PageError::Risks(_) => StatusCode::CONFLICT,
+            PageError::Call(client::Error::Refused(status)) => match status.code() {
+                Code::NotFound => StatusCode::NOT_FOUND,
+                Code::PermissionDenied => StatusCode::FORBIDDEN,
+                Code::InvalidArgument | Code::FailedPrecondition => StatusCode::CONFLICT,
+                _ => StatusCode::SERVICE_UNAVAILABLE,
+            },
+            PageError::Call(_) => StatusCode::SERVICE_UNAVAILABLE,
+        }
+    }
+
+    /// Returns the heading of the page that shows the error.
+    pub(crate) fn title(&self) -> &'static str {
+        match self.status() {
+            StatusCode::NOT_FOUND => "Not found",
+            StatusCode::FORBIDDEN => "Not allowed",
+            StatusCode::CONFLICT => "Not changed",
+            _ => "Not available",
+        }
+    }
+}
