@@ -1,5 +1,10 @@
 //! Reconciles the actual state with the desired state. New services, failures and failover all take
 //! the same path.
+//!
+//! Events only mark what has to be checked. [`Planner::plan`] then reads the state, and its stages
+//! write their decisions into a [`Draft`]: eviction stops tasks that must leave their node, the
+//! orchestrator creates and stops tasks, the reaper removes old ones, and the scheduler chooses
+//! nodes. The result is a list of changes, which the leader commits.
 
 pub(crate) mod anonymous_volumes;
 mod at_most_one;
@@ -43,17 +48,19 @@ use common::{NodeId, ServiceId, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Maximum of new tasks per plan, to limit the size of a log entry. The next plan creates the rest.
+/// Limits the new tasks of a plan, and so the size of a log entry. The next plan creates the rest.
 pub const CREATED_PER_PLAN_MAX: usize = 4_000;
 /// A plan ends when it has checked so many tasks, so that heartbeats do not wait for it.
 const CHECKED_PER_PLAN_MAX: usize = 20_000;
-/// After an election. Much less than the minute after which a scheduled run counts as missed.
+/// How long a check may be postponed after an election. It is much less than the minute after which
+/// a scheduled run counts as missed.
 const CHECK_DELAY_MAX: Duration = Duration::from_secs(20);
 
 /// Keeps only what to check next, and the recent load of services. That may be lost at any time:
 /// [`Event::Resync`] marks everything for a check.
 #[derive(Debug, Default)]
 pub struct Planner {
+    /// The services that the next plan checks.
     dirty: BTreeSet<ServiceId>,
     /// Where the last plan has reached its limit. The services take turns, so that none starves.
     resume_at: ServiceId,
@@ -81,7 +88,7 @@ pub struct Plan {
     pub inspected: BTreeSet<VolumeName>,
     /// The plan reached its limit. The next plan has to continue.
     pub unfinished: bool,
-    /// It has created tasks before that, so more are likely to follow.
+    /// The plan has created tasks before it reached its limit, so more are likely to follow.
     pub has_backlog: bool,
 }
 
@@ -104,6 +111,7 @@ impl Planner {
 
     pub fn on_event(&mut self, state: &State, event: Event) {
         self.mark_moves_due(state, event);
+
         match event {
             Event::ServiceChanged(service) => {
                 self.unused_due = true;
@@ -118,10 +126,13 @@ impl Planner {
                 node,
             } => {
                 self.mark_changed(state, service);
-                let mounts = state
-                    .task_of(service, task)
-                    .is_some_and(|it| mounts_volumes(state, it));
-                self.volumes_due.extend(node.filter(|_| mounts));
+
+                if let Some(node) = node
+                    && let Some(task) = state.task_of(service, task)
+                    && mounts_volumes(state, task)
+                {
+                    self.volumes_due.insert(node);
+                }
             }
             // A changed node affects the services that run on it, and every global service.
             Event::NodeChanged(node) => {
@@ -149,10 +160,9 @@ impl Planner {
         match event {
             Event::NodeChanged(node) => {
                 self.outage.mark_due();
-                if state
-                    .node(node)
-                    .is_some_and(|it| it.status.state == NodeState::Ready)
-                {
+
+                let node = state.node(node);
+                if node.is_some_and(|it| it.status.state == NodeState::Ready) {
                     self.rebalancer.mark_all_due();
                 }
             }
@@ -175,27 +185,31 @@ impl Planner {
     pub fn spread_checks(&mut self, state: &State, now: Timestamp) {
         let mut tasks = 0;
         self.dirty.retain(|service| {
-            let delay = Duration::from_secs((tasks / CHECKED_PER_PLAN_MAX) as u64);
+            let plans_before = tasks / CHECKED_PER_PLAN_MAX;
             tasks += state.task_count_of(*service);
-            if !delay.is_zero() {
-                self.timers
-                    .insert(*service, now + delay.min(CHECK_DELAY_MAX));
+            if plans_before == 0 {
+                return true;
             }
-            delay.is_zero()
+
+            let delay = Duration::from_secs(plans_before as u64).min(CHECK_DELAY_MAX);
+            self.timers.insert(*service, now + delay);
+            false
         });
+
         // The previous leader may not have finished their failover.
         self.mark_services_on_down_nodes(state);
     }
 
     fn mark_services_on_down_nodes(&mut self, state: &State) {
-        let down = state.nodes().filter(|it| it.status.state.is_down());
-        self.dirty
-            .extend(down.flat_map(|it| state.services_on(it.id)));
+        for node in state.nodes().filter(|it| it.status.state.is_down()) {
+            self.dirty.extend(state.services_on(node.id));
+        }
     }
 
-    /// Services on which a removed service depended may be removed next.
+    /// Marks the service. If it is being removed, the services on which it depends may be next.
     fn mark_changed(&mut self, state: &State, service: ServiceId) {
         self.dirty.insert(service);
+
         match state.service(service) {
             Some(service) if service.phase == ServicePhase::Removing => {
                 self.dirty
@@ -203,10 +217,8 @@ impl Planner {
             }
             Some(_) => {}
             None => {
-                let removing = state
-                    .services()
-                    .filter(|it| it.phase == ServicePhase::Removing);
-                self.dirty.extend(removing.map(|it| it.id));
+                self.dirty
+                    .extend(dependencies::removing_services(state).map(|it| it.id));
             }
         }
     }
@@ -232,41 +244,44 @@ impl Planner {
             let with_volumes = draft.state.services().filter(|it| has_volumes(it));
             self.dirty.extend(with_volumes.map(|it| it.id));
         }
+
         let replacements = self.outage.evict(&mut draft);
-        self.dirty
-            .extend(replacements.keys().map(|(service, _)| *service));
+        for (service, _) in replacements.keys() {
+            self.dirty.insert(*service);
+        }
+
         let unfinished = self.plan_services(&mut draft);
         self.autoscaler.plan(&mut draft);
+
         if std::mem::take(&mut self.unused_due) {
-            for config in draft.state.unused_configs() {
-                draft.push(Change::Config(ConfigChange::Remove { config }));
-            }
-            for network in draft.state.unused_networks() {
-                draft.push(Change::Network(NetworkChange::Remove { network }));
-            }
+            remove_unused(&mut draft);
         }
         for node in std::mem::take(&mut self.volumes_due) {
             volumes::record_reported_volumes(&mut draft, node);
         }
         volumes::inspect_paths_of_former_members(&mut draft);
+
         let mut waiting = scheduler::place(&mut draft, &replacements);
         self.homes_changed = draft.has_new_homes();
         let inspected = draft.take_inspected();
+
+        // Prepared tasks may wait for a task of another service, so every plan checks them.
         let prepared = draft.take_waiting();
-        // They may wait for a task of another service, so every plan checks them.
-        self.dirty.extend(
-            prepared
-                .keys()
-                .filter_map(|it| draft.task(*it))
-                .map(|it| it.service),
-        );
+        for task in prepared.keys().filter_map(|it| draft.task(*it)) {
+            self.dirty.insert(task.service);
+        }
         waiting.extend(prepared);
         rolling_update::fail_updates_without_image(&mut draft, &waiting);
+
         // Only services that this plan has reconciled may be rebalanced.
         if !unfinished {
             self.rebalancer.plan(&mut draft);
         }
-        self.timers.values().for_each(|at| draft.wake_at(*at));
+
+        for at in self.timers.values() {
+            draft.wake_at(*at);
+        }
+
         let has_backlog = unfinished && draft.created() > 0;
         let (changes, wake_at) = draft.finish();
         Plan {
@@ -279,47 +294,80 @@ impl Planner {
         }
     }
 
-    /// Returns whether services are left for the next plan.
+    /// Reconciles the marked services. Returns whether some are left for the next plan.
     fn plan_services(&mut self, draft: &mut Draft<'_>) -> bool {
         let due = self.timers.extract_if(.., |_, at| *at <= draft.now.at);
         self.dirty.extend(due.map(|(id, _)| id));
-        let (first, mut checked) = (std::mem::take(&mut self.resume_at), 0);
-        while let Some(id) = self.dirty.range(first..).chain(&self.dirty).next().copied() {
+
+        let first = std::mem::take(&mut self.resume_at);
+        let mut checked = 0;
+        while let Some(id) = self.next_dirty(first) {
             if checked >= CHECKED_PER_PLAN_MAX {
                 self.resume_at = id;
                 return true;
             }
+
             self.dirty.remove(&id);
             self.timers.remove(&id);
             let Some(service) = draft.service(id) else {
                 continue;
             };
-            let evicts_at = eviction::evict(draft, service);
-            let moves_at = rebalance::continue_move(draft, service);
             self.rebalancer.mark_due(id);
-            let created = draft.created();
-            let budget = self.created_max.saturating_sub(created);
-            let outcome = orchestrator::orchestrate(draft, service, budget);
-            let outcome = outcome.requeue_at(evicts_at).requeue_at(moves_at);
-            match outcome.requeue_at(reaper::reap(draft, service)) {
+
+            let created_before = draft.created();
+            let budget = self.created_max.saturating_sub(created_before);
+            match reconcile_service(draft, service, budget) {
                 ReconcileOutcome::Done => {}
-                ReconcileOutcome::RequeueAt(at) => drop(self.timers.insert(id, at)),
+                ReconcileOutcome::RequeueAt(at) => {
+                    self.timers.insert(id, at);
+                }
                 ReconcileOutcome::PlanFull => {
-                    self.dirty.insert(id);
+                    // A service that had the whole budget lets the others go first next time.
                     let had_its_turn = budget == self.created_max;
-                    self.resume_at = ServiceId(id.0.wrapping_add(had_its_turn.into()));
+                    self.resume_at = if had_its_turn {
+                        ServiceId(id.0.wrapping_add(1))
+                    } else {
+                        id
+                    };
+                    self.dirty.insert(id);
                     return true;
                 }
             }
+
             checked += draft.state.task_count_of(id);
             // For new tasks, the scheduler checks all nodes.
-            checked += if draft.created() > created {
-                draft.state.node_count() / 2
-            } else {
-                0
-            };
+            if draft.created() > created_before {
+                checked += draft.state.node_count() / 2;
+            }
         }
         false
+    }
+
+    /// Returns the next marked service from `first` on, and then those before it.
+    fn next_dirty(&self, first: ServiceId) -> Option<ServiceId> {
+        self.dirty.range(first..).chain(&self.dirty).next().copied()
+    }
+}
+
+/// Runs the stages that concern one service. They create at most `budget` tasks.
+fn reconcile_service(draft: &mut Draft<'_>, service: &Service, budget: usize) -> ReconcileOutcome {
+    let evicts_at = eviction::evict(draft, service);
+    let moves_at = rebalance::continue_move(draft, service);
+    let outcome = orchestrator::orchestrate(draft, service, budget);
+    let reaps_at = reaper::reap(draft, service);
+
+    outcome
+        .requeue_at(evicts_at)
+        .requeue_at(moves_at)
+        .requeue_at(reaps_at)
+}
+
+fn remove_unused(draft: &mut Draft<'_>) {
+    for config in draft.state.unused_configs() {
+        draft.push(Change::Config(ConfigChange::Remove { config }));
+    }
+    for network in draft.state.unused_networks() {
+        draft.push(Change::Network(NetworkChange::Remove { network }));
     }
 }
 
@@ -329,7 +377,7 @@ fn mounts_volumes(state: &State, task: &Task) -> bool {
         .is_some_and(|it| homes::has_sources(it))
 }
 
-/// Tasks of previous specs may still have volumes.
+/// Whether any spec of the service has volumes. Tasks of previous specs may still run.
 fn has_volumes(service: &Service) -> bool {
     let mut previous = service.history.iter().map(|it| &it.spec.task);
     homes::has_sources(&service.spec.task) || previous.any(|it| homes::has_sources(it))

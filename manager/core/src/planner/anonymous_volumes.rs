@@ -10,18 +10,20 @@ use common::service::{Service, TaskSpec};
 use common::task::{DesiredState, Slot, Task};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Each run of a job starts afresh, and with `start-first` two tasks would write at once.
+/// Whether a task gets the volumes of the previous one. Each run of a job starts without them, and
+/// with `start-first` two tasks would write at once.
 pub(crate) fn are_kept(service: &Service) -> bool {
     !service.spec.mode.is_job() && !service.spec.starts_first()
 }
 
-/// Their paths in the container. Those of the image are known once some node has the image.
+/// Returns the paths of the anonymous volumes in the container. Those of the image are known once
+/// some node has the image.
 pub(crate) fn all<'a>(reported: &'a ReportedState, spec: &'a TaskSpec) -> BTreeSet<&'a str> {
     spec.container
         .anonymous_volumes(reported.volumes_of_image(&spec.container.image))
 }
 
-/// Those that outlive a task with this spec.
+/// Returns the anonymous volumes that outlive a task with this spec.
 pub(crate) fn kept<'a>(
     reported: &'a ReportedState,
     service: &Service,
@@ -34,7 +36,7 @@ pub(crate) fn kept<'a>(
     }
 }
 
-/// For each slot with anonymous volumes: the node of its last task.
+/// Returns the node of the last task, for each slot with anonymous volumes.
 ///
 /// That task's spec counts, because no node may have the image of an update yet.
 pub(crate) fn nodes_by_slot(draft: &Draft<'_>, service: &Service) -> BTreeMap<Slot, NodeId> {
@@ -54,6 +56,8 @@ pub(crate) fn nodes_by_slot(draft: &Draft<'_>, service: &Service) -> BTreeMap<Sl
             && !kept(draft.reported, service, spec).is_empty()
     };
     let mut tasks: Vec<&Task> = draft.tasks_of(service.id).filter(has_volumes).collect();
+
+    // A later entry of a slot replaces an earlier one.
     tasks.sort_by_key(|it| it.ran);
     tasks
         .iter()

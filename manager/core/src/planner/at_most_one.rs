@@ -5,21 +5,23 @@
 //! managers. So the replacement waits until the node reports the end of the previous task. If the
 //! node is down, it waits until the node's last lease has expired.
 
+use crate::planner::dependencies::removing_services;
 use crate::planner::draft::Draft;
 use crate::planner::pending_reason::PendingReason;
 use crate::state::addresses::fixed_addresses;
 use common::node::Node;
-use common::service::{Service, ServicePhase};
+use common::service::{Service, TaskSpec};
 use common::task::lease::LEASE_WITH_MARGIN;
 use common::task::{DesiredState, Slot, Task, TaskState};
 use common::{TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 /// Until when the record of an ended task must be kept, because its replacement has to wait for it.
 pub(crate) fn keep_until(draft: &Draft<'_>, task: &Task) -> Option<Timestamp> {
-    let is_at_most_one = draft.spec(task).is_some_and(|it| it.at_most_one);
-    end(draft, task).filter(|at| is_at_most_one && *at > draft.now.at)
+    if !draft.spec(task)?.at_most_one {
+        return None;
+    }
+    end(draft, task).filter(|at| *at > draft.now.at)
 }
 
 /// Keeps the tasks that may start. The others wait for a previous task to stop.
@@ -31,11 +33,14 @@ pub(crate) fn hold_back(
 ) {
     let mut started = BTreeSet::<Slot>::new();
     tasks.retain(|id| {
+        let Some(task) = draft.task(*id) else {
+            return true;
+        };
         // A prepared task does not start yet.
-        let task = draft
-            .task(*id)
-            .filter(|it| it.desired != DesiredState::Ready);
-        let Some(task) = task else { return true };
+        if task.desired == DesiredState::Ready {
+            return true;
+        }
+
         let slot = task.slot;
         match start_delay(draft, service, task) {
             Some(why) => {
@@ -49,7 +54,8 @@ pub(crate) fn hold_back(
     });
 }
 
-/// Why a task must not start yet: of the slot's earlier tasks, the one that may run longest.
+/// Returns why a task must not start yet. Of several earlier tasks, the reason names the one that
+/// may run longest.
 pub(crate) fn start_delay(
     draft: &Draft<'_>,
     service: &Service,
@@ -63,46 +69,54 @@ pub(crate) fn start_delay(
             until,
         }
     };
+
     if let Some(previous) = running_migration(draft, service, task) {
         return Some(wait_for(previous, None));
     }
     if !spec.at_most_one {
-        // A task with a fixed address waits as long as another task may still use the address.
-        let holders = fixed_addresses(spec)
-            .flat_map(|(network, address)| draft.state.tasks_with_address(network, address));
-        let holder = holders.filter(|it| *it != task.id).find_map(|it| {
-            draft
-                .task(it)
-                .filter(|it| it.desired != DesiredState::Ready && draft.may_run(it))
-        });
-        return holder.map(|it| wait_for(it, None));
+        let holder = address_holder(draft, spec, task)?;
+        return Some(wait_for(holder, None));
     }
-    let own = draft
+
+    let of_slot = draft
         .tasks_of(service.id)
         .filter(|it| it.slot == task.slot && it.id != task.id);
-    // A service that was removed and created again counts as the same one, even with a new name.
-    let has_same_storage = |other: &Service| {
-        let mut theirs = other.spec.task.written_shared_storage();
-        theirs.any(|it| spec.written_shared_storage().any(|own| own == it))
-    };
-    let is_same_service = |it: &&Arc<Service>| {
-        it.phase == ServicePhase::Removing
-            && it.spec.task.at_most_one
-            && it.id != service.id
-            && (it.spec.name == service.spec.name || has_same_storage(it))
-    };
-    let removed = draft.state.services().filter(is_same_service);
-    let previous = own.chain(removed.flat_map(|it| draft.tasks_of(it.id)));
-    let may_run = |end: &Option<Timestamp>| end.is_none_or(|at| at > draft.now.at);
-    let ends = previous
-        .map(|it| (end(draft, it), it))
-        .filter(|(end, _)| may_run(end));
-    let (end, last) = ends.max_by_key(|(end, _)| (end.is_none(), *end))?;
-    Some(wait_for(last, end))
+    let of_removed = removing_services(draft.state)
+        .filter(|removed| is_same_service(removed, service, spec))
+        .flat_map(|removed| draft.tasks_of(removed.id));
+
+    // A task without a known end may run longest.
+    let (last, until) = of_slot
+        .chain(of_removed)
+        .map(|previous| (previous, end(draft, previous)))
+        .filter(|(_, end)| end.is_none_or(|at| at > draft.now.at))
+        .max_by_key(|(_, end)| (end.is_none(), *end))?;
+    Some(wait_for(last, until))
 }
 
-/// For the task of a migration: an earlier one that has not ended, even of a removed stack. It has
-/// no lease, so only its node can report that.
+/// Returns another task that may still use one of the task's fixed addresses.
+fn address_holder<'a>(draft: &'a Draft<'_>, spec: &TaskSpec, task: &Task) -> Option<&'a Task> {
+    fixed_addresses(spec)
+        .flat_map(|(network, address)| draft.state.tasks_with_address(network, address))
+        .filter(|id| *id != task.id)
+        .filter_map(|id| draft.task(id))
+        .find(|it| it.desired != DesiredState::Ready && draft.may_run(it))
+}
+
+/// Whether `service` is an at-most-one service that was `removed` and created again. That counts
+/// even with a new name, if it writes to the same storage.
+fn is_same_service(removed: &Service, service: &Service, spec: &TaskSpec) -> bool {
+    if !removed.spec.task.at_most_one || removed.id == service.id {
+        return false;
+    }
+
+    let mut storage = removed.spec.task.written_shared_storage();
+    removed.spec.name == service.spec.name
+        || storage.any(|theirs| spec.written_shared_storage().any(|own| own == theirs))
+}
+
+/// Returns an earlier migration that has not ended, even of a removed stack, if the task is one.
+/// A migration has no lease, so only its node can report its end.
 fn running_migration<'a>(draft: &'a Draft<'_>, service: &Service, task: &Task) -> Option<&'a Task> {
     if !service.spec.is_update_hook() {
         return None;
@@ -118,12 +132,14 @@ fn running_migration<'a>(draft: &'a Draft<'_>, service: &Service, task: &Task) -
     others.find(|it| it.placement.node().is_some() && !it.status.state.is_terminal())
 }
 
-/// When a task no longer runs: in the past if it has ended, or when the node's leases have expired.
-/// `None`: when the node reports it, because the node is up or the task runs without a lease.
+/// Returns when a task no longer runs: in the past if it has ended, or when the node's leases have
+/// expired. `None` means that only a report can tell, because the node is up or the task runs
+/// without a lease.
 fn end(draft: &Draft<'_>, task: &Task) -> Option<Timestamp> {
     let Some(node) = task.placement.node() else {
         return Some(Timestamp::default());
     };
+
     let leases_end = draft.reported.leases_expire_at(node);
     if task.status.state == TaskState::Orphaned {
         return Some(leases_end.max(task.status.since.at + LEASE_WITH_MARGIN));
@@ -131,6 +147,7 @@ fn end(draft: &Draft<'_>, task: &Task) -> Option<Timestamp> {
     if task.status.state.is_terminal() {
         return Some(Timestamp::default());
     }
+
     // The state must already show the node as down, not only this plan. Until the change is
     // applied, the node may come back and get a new lease.
     let is_down = |it: &Node| it.status.state.is_down();

@@ -9,7 +9,7 @@ use crate::state::autoscaling::AutoscalingChange;
 use crate::state::change::Change;
 use common::node::load::Load;
 use common::service::autoscaling::Autoscale;
-use common::service::{Mode, Service};
+use common::service::{Mode, Service, TaskSpec};
 use common::task::TaskState;
 use common::{ServiceId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ const TOLERANCE: f64 = 0.1;
 const WARM_UP: Duration = Duration::from_secs(5);
 /// Agents sample every second.
 const SAMPLE_AGE_MAX: Duration = Duration::from_secs(5);
-/// Between two steps down, unless the service's delay is shorter.
+/// The time between two steps down, unless the service's delay is shorter.
 const STEP_DOWN_EVERY: Duration = Duration::from_secs(30);
 const CORE_NANOS: u64 = 1_000_000_000;
 
@@ -33,18 +33,28 @@ pub(super) struct Autoscaler {
 
 /// When a service has last needed each number of replicas. A new leader starts with the current
 /// number, so an election can only delay scaling down.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Needed {
     at: BTreeMap<u32, Timestamp>,
     /// The time of the last decision.
     checked_at: Timestamp,
 }
 
+/// One kind of load that a service can be scaled by.
+struct Metric {
+    name: &'static str,
+    unit: &'static str,
+    /// The sum over all tasks.
+    total: f64,
+    /// The load that each task should have.
+    target: Option<u32>,
+}
+
 struct Demand {
     replicas: f64,
     /// The number of tasks whose load is known.
     tasks: u32,
-    /// `CPU 93% per task, target 60%`
+    /// A text such as `CPU 93% per task, target 60%`.
     figures: String,
 }
 
@@ -61,11 +71,8 @@ impl Autoscaler {
                 self.needed.remove(&id);
                 continue;
             };
-            let new = || Needed {
-                at: BTreeMap::new(),
-                checked_at: Timestamp::default(),
-            };
-            let needed = self.needed.entry(id).or_insert_with(new);
+
+            let needed = self.needed.entry(id).or_default();
             if let Some(change) = decide(draft, service, policy, needed) {
                 draft.push(Change::Autoscaling {
                     service: id,
@@ -85,38 +92,31 @@ fn decide(
     let Mode::Replicated { replicas: from } = service.spec.mode else {
         return None;
     };
-    let (now, autoscaling) = (draft.now.at, &service.autoscaling);
-    let scale = |to, wanted, reason| {
-        Some(AutoscalingChange::Scale {
-            from,
-            to,
-            wanted,
-            reason,
-        })
+    let now = draft.now.at;
+    let scale_to = |to, reason| AutoscalingChange::Scale {
+        from,
+        to,
+        wanted: None,
+        reason,
     };
+
     let allowed = from.max(policy.min).min(policy.max);
     if allowed != from {
-        return scale(
-            allowed,
-            None,
-            format!("the limits are {} to {}", policy.min, policy.max),
-        );
+        let reason = format!("the limits are {} to {}", policy.min, policy.max);
+        return Some(scale_to(allowed, reason));
     }
+
+    // While the picture of the load is incomplete, the current number counts as needed.
     let demand = demand(draft, service, policy);
-    let is_updating = service
-        .update
-        .as_ref()
-        .is_some_and(|it| it.state.is_under_way());
-    if is_updating
-        || demand.tasks < placed(draft, service)
-        || now.since(needed.checked_at) > SAMPLE_AGE_MAX
-    {
+    let update = service.update.as_ref();
+    let is_updating = update.is_some_and(|it| it.state.is_under_way());
+    let was_unwatched = now.since(needed.checked_at) > SAMPLE_AGE_MAX;
+    if is_updating || was_unwatched || demand.tasks < placed(draft, service) {
         needed.at.insert(from, now);
     }
-    needed.at.insert(
-        round_up(demand.replicas / (1.0 - TOLERANCE)).min(policy.max),
-        now,
-    );
+
+    let enough = round_up(demand.replicas / (1.0 - TOLERANCE)).min(policy.max);
+    needed.at.insert(enough, now);
     needed
         .at
         .retain(|_, at| now.since(*at) <= policy.down_delay);
@@ -124,42 +124,71 @@ fn decide(
     let recently_needed = needed.at.keys().next_back().copied().unwrap_or(from);
 
     if demand.replicas > f64::from(from) * (1.0 + TOLERANCE) && from < policy.max {
-        // The samples do not show the effect of the last step yet.
-        if now.since(autoscaling.scaled_at) < WARM_UP {
-            return None;
-        }
-        let wanted = round_up(demand.replicas).min(policy.max);
-        let step = wanted.min(2 * from);
-        let room = room(draft, service, step).max(from);
-        if room == step {
-            return scale(step, None, demand.figures);
-        }
-        let is_news = room > from || autoscaling.replicas_wanted < Some(wanted);
-        let reason = format!("wants {wanted}, room for {room}: {}", demand.figures);
-        return scale(room, Some(wanted), reason).filter(|_| is_news);
+        return scale_up(draft, service, policy, from, demand);
     }
-    if autoscaling.replicas_wanted.is_some() && recently_needed <= from {
-        return scale(
+
+    if service.autoscaling.replicas_wanted.is_some() && recently_needed <= from {
+        let reason = format!("{from} replicas are enough: {}", demand.figures);
+        return Some(scale_to(from, reason));
+    }
+
+    let step_every = STEP_DOWN_EVERY.min(policy.down_delay);
+    let has_waited = now.since(service.autoscaling.scaled_at) >= step_every;
+    if recently_needed < from && from > policy.min && has_waited {
+        return Some(scale_to(from - 1, demand.figures));
+    }
+    None
+}
+
+/// Adds replicas as far as the nodes have room. One step at most doubles them.
+fn scale_up(
+    draft: &Draft<'_>,
+    service: &Service,
+    policy: &Autoscale,
+    from: u32,
+    demand: Demand,
+) -> Option<AutoscalingChange> {
+    // The samples do not show the effect of the last step yet.
+    if draft.now.at.since(service.autoscaling.scaled_at) < WARM_UP {
+        return None;
+    }
+
+    let wanted = round_up(demand.replicas).min(policy.max);
+    let step = wanted.min(2 * from);
+    let room = room(draft, service, step).max(from);
+    if room == step {
+        return Some(AutoscalingChange::Scale {
             from,
-            None,
-            format!("{from} replicas are enough: {}", demand.figures),
-        );
+            to: step,
+            wanted: None,
+            reason: demand.figures,
+        });
     }
-    let has_waited = now.since(autoscaling.scaled_at) >= STEP_DOWN_EVERY.min(policy.down_delay);
-    scale(from - 1, None, demand.figures)
-        .filter(|_| recently_needed < from && from > policy.min && has_waited)
+
+    // The same lack of room is recorded only once.
+    if room == from && service.autoscaling.replicas_wanted >= Some(wanted) {
+        return None;
+    }
+    Some(AutoscalingChange::Scale {
+        from,
+        to: room,
+        wanted: Some(wanted),
+        reason: format!("wants {wanted}, room for {room}: {}", demand.figures),
+    })
 }
 
 fn round_up(replicas: f64) -> u32 {
     replicas.ceil() as u32
 }
 
-/// The slots with a task on a node that is up.
+/// Counts the slots with a task on a node that is up.
 fn placed(draft: &Draft<'_>, service: &Service) -> u32 {
-    let placed = draft
+    let slots: BTreeSet<_> = draft
         .tasks_of(service.id)
-        .filter(|it| it.is_live() && draft.may_run(it));
-    u32::try_from(placed.map(|it| it.slot).collect::<BTreeSet<_>>().len()).unwrap_or(u32::MAX)
+        .filter(|it| it.is_live() && draft.may_run(it))
+        .map(|it| it.slot)
+        .collect();
+    u32::try_from(slots.len()).unwrap_or(u32::MAX)
 }
 
 /// How many of `replicas` fit on the nodes, including those that are placed already.
@@ -168,47 +197,92 @@ fn room(draft: &Draft<'_>, service: &Service, replicas: u32) -> u32 {
     placed + scheduler::room(draft, service, replicas - placed)
 }
 
-/// By the metric that needs the most replicas.
+/// Returns the demand by the metric that needs the most replicas.
 fn demand(draft: &Draft<'_>, service: &Service, policy: &Autoscale) -> Demand {
-    let now = draft.now.at;
-    let running = draft.tasks_of(service.id).filter(|it| {
-        let is_warm = it.ran.is_some_and(|at| now.since(at) >= WARM_UP);
-        it.is_live() && it.status.state == TaskState::Running && is_warm
-    });
-    let loads = running.filter_map(|it| draft.reported.sustained_load(it.id));
-    let loads = loads.filter(|(load, at)| {
-        let is_useful =
-            policy.cpu_percent.or(policy.requests).is_some() || load.memory_bytes.is_some();
-        is_useful && now.since(*at) <= SAMPLE_AGE_MAX
-    });
-    let (total, tasks) = loads.fold((Load::default(), 0), |(sum, n), (it, _)| (sum + it, n + 1));
+    let (total, tasks) = total_load(draft, service, policy);
 
-    let (limits, reserved) = (service.spec.task.limits, service.spec.task.reservations);
-    let whole = |sizes: [u64; 3]| sizes.into_iter().find(|it| *it > 0).unwrap_or(1) as f64;
-    let cpu = f64::from(total.millicores) * 1e6;
-    let cpu = cpu / whole([limits.cpu_nanos, reserved.cpu_nanos, CORE_NANOS]);
-    let memory = total.memory_bytes.unwrap_or(0) as f64;
-    let memory = memory / whole([limits.memory_bytes, reserved.memory_bytes, 0]);
-    let metrics = [
-        ("CPU", "%", 100.0 * cpu, policy.cpu_percent),
-        ("memory", "%", 100.0 * memory, policy.memory_percent),
-        ("requests", "/s", f64::from(total.requests), policy.requests),
-    ];
-    let demands = metrics
+    let demands = metrics(&service.spec.task, policy, total)
         .into_iter()
-        .filter_map(|(name, unit, total, target)| {
-            let (target, each) = (target?, total / f64::from(tasks.max(1)));
-            let figures = format!("{name} {each:.0}{unit} per task, target {target}{unit}");
+        .filter_map(|metric| {
+            let Metric {
+                name,
+                unit,
+                total,
+                target,
+            } = metric;
+            let target = target?;
+            let each = total / f64::from(tasks.max(1));
             Some(Demand {
                 replicas: total / f64::from(target),
                 tasks,
-                figures,
+                figures: format!("{name} {each:.0}{unit} per task, target {target}{unit}"),
             })
         });
+
     let highest = demands.max_by(|a, b| a.replicas.total_cmp(&b.replicas));
     highest.unwrap_or(Demand {
         replicas: 0.0,
         tasks: 0,
         figures: String::new(),
     })
+}
+
+/// Returns the sum of the recent loads of warm tasks, and the number of those tasks.
+fn total_load(draft: &Draft<'_>, service: &Service, policy: &Autoscale) -> (Load, u32) {
+    let now = draft.now.at;
+    let needs_memory = policy.cpu_percent.is_none() && policy.requests.is_none();
+
+    let mut total = Load::default();
+    let mut tasks = 0;
+    for task in draft.tasks_of(service.id) {
+        let is_running = task.is_live() && task.status.state == TaskState::Running;
+        let is_warm = task.ran.is_some_and(|at| now.since(at) >= WARM_UP);
+        if !is_running || !is_warm {
+            continue;
+        }
+        let Some((load, at)) = draft.reported.sustained_load(task.id) else {
+            continue;
+        };
+
+        let is_useful = !needs_memory || load.memory_bytes.is_some();
+        if is_useful && now.since(at) <= SAMPLE_AGE_MAX {
+            total = total + load;
+            tasks += 1;
+        }
+    }
+    (total, tasks)
+}
+
+fn metrics(spec: &TaskSpec, policy: &Autoscale, total: Load) -> [Metric; 3] {
+    // 100 % is the limit, or else the reservation, or else a default.
+    let first_set = |sizes: &[u64]| sizes.iter().copied().find(|it| *it > 0).unwrap_or(1) as f64;
+    let full_cpu = first_set(&[
+        spec.limits.cpu_nanos,
+        spec.reservations.cpu_nanos,
+        CORE_NANOS,
+    ]);
+    let full_memory = first_set(&[spec.limits.memory_bytes, spec.reservations.memory_bytes]);
+
+    let cpu_share = f64::from(total.millicores) * 1e6 / full_cpu;
+    let memory_share = total.memory_bytes.unwrap_or(0) as f64 / full_memory;
+    [
+        Metric {
+            name: "CPU",
+            unit: "%",
+            total: 100.0 * cpu_share,
+            target: policy.cpu_percent,
+        },
+        Metric {
+            name: "memory",
+            unit: "%",
+            total: 100.0 * memory_share,
+            target: policy.memory_percent,
+        },
+        Metric {
+            name: "requests",
+            unit: "/s",
+            total: f64::from(total.requests),
+            target: policy.requests,
+        },
+    ]
 }

@@ -12,54 +12,66 @@ const FAILURES_MIN: usize = 4;
 pub(crate) const STABLE_AFTER: Duration = Duration::from_secs(60);
 pub(crate) const INTERVAL_MAX: Duration = Duration::from_secs(300);
 
-/// The earliest time for the next task. `history`: the slot's tasks, oldest first.
+/// Returns the earliest time for the next task, if the slot is in a crash loop. `history` contains
+/// the slot's tasks, oldest first.
 pub(crate) fn next_start<'a>(
     history: &[&Task],
     node: impl Fn(NodeId) -> Option<&'a Node>,
 ) -> Option<Timestamp> {
     let recent @ [.., last] = history.last_chunk::<FAILURES_MIN>()?;
+
     let failed_at = |task: &Task| failed_at(task, node(task.placement.node()?)?);
     let has_failed_soon = |task: &Task| {
         // A node that has returned reports the end of its task late.
-        let is_end_unknown = task.desired > DesiredState::Running && task.id != last.id
+        let is_end_unknown = (task.desired > DesiredState::Running && task.id != last.id)
             || task.status.failure == Some(Failure::MachineRestarted);
         let started = task.ran.unwrap_or(task.created.at);
         failed_at(task).is_some_and(|at| is_end_unknown || at.since(started) < STABLE_AFTER)
     };
+    let have_all_failed = recent
+        .iter()
+        .all(|it| it.template == last.template && has_failed_soon(it));
+    if !have_all_failed {
+        return None;
+    }
+
     let intervals = recent
         .windows(2)
         .rev()
-        .map(|it| it[1].created.at.since(it[0].created.at));
-    let is_loop = recent
-        .iter()
-        .all(|it| it.template == last.template && has_failed_soon(it))
-        && intervals.clone().all(|it| it < 2 * INTERVAL_MAX);
-    // Twice the last interval. The earlier ones count too, because an outage may have caused it.
+        .map(|pair| pair[1].created.at.since(pair[0].created.at));
+    if intervals.clone().any(|it| it >= 2 * INTERVAL_MAX) {
+        return None;
+    }
+
+    // The next interval is twice the last one. The earlier ones limit it, because an outage may
+    // have made the last one long.
     let doubled = intervals
         .zip([2, 4, 8])
         .map(|(interval, factor)| interval * factor)
         .min()?;
-    is_loop.then(|| last.created.at + doubled.min(INTERVAL_MAX))
+    Some(last.created.at + doubled.min(INTERVAL_MAX))
 }
 
-/// `None`: neither the task nor its node has failed.
+/// Returns when the task or its node has failed. `None` means that neither has.
 fn failed_at(task: &Task, node: &Node) -> Option<Timestamp> {
     if task.desired <= DesiredState::Running {
         // The scheduler has its own intervals for missing images.
-        let failure = task
-            .status
-            .failure
-            .as_ref()
-            .filter(|it| !it.is_missing_image() && **it != Failure::CutOff);
-        return failure.map(|_| task.status.since.at);
+        let failure = task.status.failure.as_ref()?;
+        let counts = !failure.is_missing_image() && *failure != Failure::CutOff;
+        return counts.then_some(task.status.since.at);
     }
+
     let has_node_failed = node.status.flaps > 0
         && node.status.since.at > task.ran.unwrap_or(task.created.at)
         && node.spec.availability != Availability::Drain;
+    if !has_node_failed {
+        return None;
+    }
+
     let is_reported = task.status.state.is_terminal();
-    has_node_failed.then_some(if is_reported {
-        task.status.since.at
+    if is_reported {
+        Some(task.status.since.at)
     } else {
-        node.status.since.at
-    })
+        Some(node.status.since.at)
+    }
 }

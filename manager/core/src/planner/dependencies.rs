@@ -26,17 +26,23 @@ pub(crate) fn hold_back(
     if depends_on.is_empty() {
         return;
     }
+
     let was_assigned = |it: &&Task| it.status.state >= TaskState::Assigned;
     let started: BTreeSet<Slot> = draft
         .tasks_of(service.id)
         .filter(was_assigned)
         .map(|it| it.slot)
         .collect();
+
     tasks.retain(|id| {
-        let task = draft.task(*id).filter(|it| !started.contains(&it.slot));
-        let Some(timeout_at) = task.map(|it| it.created.at + OPTIONAL_TIMEOUT) else {
+        let Some(task) = draft.task(*id) else {
             return true;
         };
+        if started.contains(&task.slot) {
+            return true;
+        }
+
+        let timeout_at = task.created.at + OPTIONAL_TIMEOUT;
         let is_timed_out = draft.now.at >= timeout_at;
         let unmet: Vec<String> = depends_on
             .iter()
@@ -46,16 +52,20 @@ pub(crate) fn hold_back(
         if unmet.is_empty() {
             return true;
         }
+
         let waits_for_optional = !is_timed_out && depends_on.iter().any(|it| !it.required);
-        let (unmet, until) = (unmet.into(), waits_for_optional.then_some(timeout_at));
-        let why = PendingReason::Dependencies { unmet, until };
+
+        let why = PendingReason::Dependencies {
+            unmet: unmet.into(),
+            until: waits_for_optional.then_some(timeout_at),
+        };
         draft.wake_for_retry(&why);
         waiting.insert(*id, why);
         false
     });
 }
 
-/// What the service waits for, such as `db to be healthy (its last task failed)`.
+/// Returns what a task waits for, such as `db to be healthy (its last task failed)`.
 fn unmet(draft: &Draft<'_>, dependency: &Dependency) -> Option<String> {
     let Dependency {
         service,
@@ -67,9 +77,11 @@ fn unmet(draft: &Draft<'_>, dependency: &Dependency) -> Option<String> {
         DependencyCondition::Healthy => "be healthy",
         DependencyCondition::CompletedSuccessfully => "complete",
     };
+
     let Some(found) = draft.state.service_named(service.as_str()) else {
         return required.then(|| format!("{service} to {what} (there is no such service)"));
     };
+
     let mut tasks = draft.tasks_of(found.id);
     let is_met = match condition {
         // A short task may end before it is reported as running.
@@ -88,6 +100,7 @@ fn unmet(draft: &Draft<'_>, dependency: &Dependency) -> Option<String> {
     if is_met {
         return None;
     }
+
     let last = draft
         .tasks_of(found.id)
         .max_by_key(|it| (it.created.at, it.id));
@@ -103,11 +116,7 @@ fn unmet(draft: &Draft<'_>, dependency: &Dependency) -> Option<String> {
 
 /// Whether another service that is being removed still needs this one.
 pub(crate) fn is_needed(draft: &Draft<'_>, service: &Service) -> bool {
-    let removing = draft
-        .state
-        .services()
-        .filter(|it| it.phase == ServicePhase::Removing);
-    removing
+    removing_services(draft.state)
         .filter(|it| depends(it, &service.spec.name))
         // Services that depend on each other are removed at the same time.
         .filter(|it| !depends_transitively(draft.state, service, it.id))
@@ -119,7 +128,8 @@ fn depends(service: &Service, on: &Name) -> bool {
 }
 
 fn depends_transitively(state: &State, from: &Service, to: ServiceId) -> bool {
-    let (mut seen, mut next) = (BTreeSet::new(), vec![from.id]);
+    let mut seen = BTreeSet::new();
+    let mut next = vec![from.id];
     while let Some(id) = next.pop() {
         if seen.insert(id)
             && let Some(service) = state.service(id)
@@ -130,13 +140,17 @@ fn depends_transitively(state: &State, from: &Service, to: ServiceId) -> bool {
     seen.contains(&to)
 }
 
-/// Dependencies of the service that are being removed, too.
+/// Returns the dependencies of the service that are being removed, too.
 pub(crate) fn removing_dependencies(state: &State, service: &Service) -> Vec<ServiceId> {
-    let removing = state
-        .services()
-        .filter(|it| it.phase == ServicePhase::Removing);
-    removing
+    removing_services(state)
         .filter(|it| depends(service, &it.spec.name))
         .map(|it| it.id)
         .collect()
+}
+
+pub(super) fn removing_services(state: &State) -> impl Iterator<Item = &Service> {
+    state
+        .services()
+        .map(|it| &**it)
+        .filter(|it| it.phase == ServicePhase::Removing)
 }

@@ -5,6 +5,7 @@ use crate::planner::pending_reason::PendingReason;
 use crate::planner::reported_state::ReportedState;
 use crate::state::apply::{place_task, set_state};
 use crate::state::change::Change;
+use crate::state::homes::TaskVolume;
 use crate::state::{Load, State};
 use common::node::{Node, NodeDescription, NodeKind, NodeState, NodeStatus};
 use common::service::{Service, TaskSpec};
@@ -24,10 +25,13 @@ pub struct Draft<'a> {
     pub reported: &'a ReportedState,
     pub now: Stamp,
     ids: &'a mut IdGen,
+    /// The tasks that this plan creates, changes or removes.
     tasks: BTreeMap<TaskId, ChangedTask<'a>>,
+    /// The new tasks in `tasks`, by service.
     created_of: BTreeMap<ServiceId, Vec<TaskId>>,
-    /// The stored tasks in `tasks`.
+    /// The stored tasks in `tasks`, by service.
     changed_of: BTreeMap<ServiceId, BTreeSet<TaskId>>,
+    /// The nodes that this plan changes.
     nodes: BTreeMap<NodeId, Node>,
     /// Changes that the maps above do not contain.
     others: Vec<Change>,
@@ -42,9 +46,9 @@ pub struct Draft<'a> {
 
 #[derive(Debug)]
 struct ChangedTask<'a> {
-    /// `None`: the plan creates the task.
+    /// `None` means that the plan creates the task.
     stored: Option<&'a Task>,
-    /// `None`: the plan removes the task.
+    /// `None` means that the plan removes the task.
     planned: Option<Box<Task>>,
 }
 
@@ -80,21 +84,18 @@ impl<'a> Draft<'a> {
     }
 
     pub fn tasks_of(&self, service: ServiceId) -> impl Iterator<Item = &Task> {
-        let created = self.created_of.get(&service).into_iter().flatten();
-        // Both are ordered by ID.
-        let mut changed = self
-            .changed_of
-            .get(&service)
-            .into_iter()
-            .flatten()
-            .peekable();
-        self.state
-            .tasks_of(service)
-            .filter_map(move |it| match changed.next_if_eq(&&it.id) {
+        // The stored and the changed tasks are both ordered by ID, so one pass matches them.
+        let changed = self.changed_of.get(&service).into_iter().flatten();
+        let mut changed = changed.peekable();
+        let stored = self.state.tasks_of(service).filter_map(move |task| {
+            match changed.next_if_eq(&&task.id) {
                 Some(id) => self.task(*id),
-                None => Some(&**it),
-            })
-            .chain(created.filter_map(|id| self.tasks.get(id)?.planned.as_deref()))
+                None => Some(&**task),
+            }
+        });
+
+        let created = self.created_of.get(&service).into_iter().flatten();
+        stored.chain(created.filter_map(|id| self.tasks.get(id)?.planned.as_deref()))
     }
 
     pub fn node(&self, id: NodeId) -> Option<&Node> {
@@ -124,59 +125,52 @@ impl<'a> Draft<'a> {
         self.state.task_spec(task)
     }
 
-    /// Number of new tasks in this plan. The planner limits it.
+    /// Returns the number of new tasks in this plan. The planner limits it.
     pub fn created(&self) -> usize {
         self.created_of.values().map(Vec::len).sum()
     }
 
-    /// Resources reserved by the live tasks of each node, including this plan's tasks. In the order
-    /// of [`Draft::nodes`].
+    /// Returns what the live tasks of each node reserve, including this plan's tasks. The order is
+    /// that of [`Draft::nodes`].
     pub fn loads(&self) -> Vec<Load> {
         let mut loads: Vec<_> = self.state.loads().collect();
-        let loaded_node = |task: Option<&Task>| task.filter(|it| it.is_live())?.placement.node();
-        for ChangedTask { stored, planned } in self.tasks.values() {
-            if loaded_node(*stored) != loaded_node(planned.as_deref()) {
-                self.update_load(&mut loads, *stored, false);
-                self.update_load(&mut loads, planned.as_deref(), true);
+        let node_of = |task: Option<&Task>| task?.placement.node();
+
+        for changed in self.tasks.values() {
+            let before = changed.stored.filter(|it| it.is_live());
+            let after = changed.planned.as_deref().filter(|it| it.is_live());
+            if node_of(before) == node_of(after) {
+                continue;
+            }
+
+            if let Some(task) = before
+                && let Some(load) = load_of_node(&mut loads, task)
+            {
+                load.reserved = load.reserved.saturating_sub(self.state.reservation(task));
+                load.tasks = load.tasks.saturating_sub(1);
+            }
+            if let Some(task) = after
+                && let Some(load) = load_of_node(&mut loads, task)
+            {
+                load.reserved = load.reserved.saturating_add(self.state.reservation(task));
+                load.tasks += 1;
             }
         }
+
         loads.into_iter().map(|(_, load)| load).collect()
     }
 
-    fn update_load(&self, loads: &mut [(NodeId, Load)], task: Option<&Task>, add: bool) {
-        let Some(task) = task.filter(|it| it.is_live()) else {
-            return;
-        };
-        let node = task.placement.node();
-        let Ok(index) = loads.binary_search_by_key(&node, |(it, _)| Some(*it)) else {
-            return;
-        };
-        let (_, load) = &mut loads[index];
-        let reserved = self.state.reservation(task);
-        if add {
-            load.reserved = load.reserved.saturating_add(reserved);
-            load.tasks += 1;
-        } else {
-            load.reserved = load.reserved.saturating_sub(reserved);
-            load.tasks = load.tasks.saturating_sub(1);
-        }
-    }
-
-    /// Live tasks without a node, grouped by service and template.
+    /// Returns the live tasks without a node, grouped by service and template.
     pub fn unplaced(&self) -> BTreeMap<(ServiceId, Version), Vec<TaskId>> {
         let is_pending = |it: &&Task| it.placement == Placement::Unplaced && it.is_live();
         let old = self.state.unplaced().filter_map(|it| self.task(it.id));
-        let new = self
-            .created_of
-            .values()
-            .flatten()
-            .filter_map(|id| self.task(*id));
+        let created = self.created_of.values().flatten();
+        let new = created.filter_map(|id| self.task(*id));
+
         let mut unplaced: BTreeMap<(ServiceId, Version), Vec<TaskId>> = BTreeMap::new();
         for task in old.chain(new).filter(is_pending) {
-            unplaced
-                .entry((task.service, task.template))
-                .or_default()
-                .push(task.id);
+            let group = (task.service, task.template);
+            unplaced.entry(group).or_default().push(task.id);
         }
         unplaced
     }
@@ -188,13 +182,14 @@ impl<'a> Draft<'a> {
     }
 
     pub fn create_task(&mut self, service: &Service, slot: Slot) {
-        self.create_task_of(service, (slot, service.template), DesiredState::Running);
+        self.create_task_of(service, slot, service.template, DesiredState::Running);
     }
 
     pub fn create_task_of(
         &mut self,
         service: &Service,
-        (slot, template): (Slot, Version),
+        slot: Slot,
+        template: Version,
         desired: DesiredState,
     ) -> TaskId {
         let id = self.ids.task().with_suffix_of(service.id);
@@ -214,13 +209,12 @@ impl<'a> Draft<'a> {
             ran: None,
             addresses: BTreeMap::new(),
         };
-        self.tasks.insert(
-            id,
-            ChangedTask {
-                stored: None,
-                planned: Some(Box::new(task)),
-            },
-        );
+
+        let created = ChangedTask {
+            stored: None,
+            planned: Some(Box::new(task)),
+        };
+        self.tasks.insert(id, created);
         self.created_of.entry(service.id).or_default().push(id);
         id
     }
@@ -266,21 +260,24 @@ impl<'a> Draft<'a> {
 
     /// Applies an agent's report, if the task is assigned to that node and the state is newer.
     pub fn observe(&mut self, id: TaskId, node: NodeId, report: &Observation) -> ObservationResult {
-        let placed = self
-            .task(id)
-            .filter(|it| it.placement == Placement::OnNode(node));
-        let Some(task) = placed else {
+        let Some(task) = self.task(id) else {
             return ObservationResult::Unknown;
         };
+        if task.placement != Placement::OnNode(node) {
+            return ObservationResult::Unknown;
+        }
         if task.check_transition(report.state).is_err() {
             return ObservationResult::Stale;
         }
+
         let failure = report.failure.clone().map(|failure| {
             let earlier = image_history::rejections(self.state, task, self.tasks_of(task.service));
             image_history::with_attempt_count(failure, earlier, self.now.at)
         });
-        let (service, state, now) = (task.service, report.state, self.now);
-        self.change(id, |it| set_state(it, state, failure, now));
+
+        let service = task.service;
+        let now = self.now;
+        self.change(id, |it| set_state(it, report.state, failure, now));
         ObservationResult::Accepted(service)
     }
 
@@ -297,6 +294,7 @@ impl<'a> Draft<'a> {
         if node.status.state == state {
             return;
         }
+
         node.status = NodeStatus {
             state,
             since: self.now,
@@ -317,8 +315,10 @@ impl<'a> Draft<'a> {
         let Some(mut node) = self.node(id).cloned() else {
             return;
         };
+
         node.description = description.clone();
-        (node.kind, node.address) = (kind, address);
+        node.kind = kind;
+        node.address = address;
         self.nodes.insert(id, node);
     }
 
@@ -328,7 +328,15 @@ impl<'a> Draft<'a> {
             .or_else(|| self.new_homes.get(volume).copied())
     }
 
-    /// This is no change of its own: the state machine derives the home from the placement.
+    /// Whether the homes of these volumes allow a task on the node.
+    pub(crate) fn homes_allow(&self, volumes: &[TaskVolume<'_>], node: NodeId) -> bool {
+        volumes
+            .iter()
+            .all(|it| it.tie.allows(node, self.home(&it.name)))
+    }
+
+    /// Notes the home for the rest of this plan. It is no change of its own, because the state
+    /// machine derives the home from the placement.
     pub(crate) fn set_home(&mut self, volume: &VolumeName, node: NodeId) {
         self.new_homes.insert(volume.clone(), node);
     }
@@ -377,6 +385,7 @@ impl<'a> Draft<'a> {
         }
     }
 
+    /// Returns this plan's copy of the task, which is made at the first change.
     fn changed(&mut self, id: TaskId) -> &mut ChangedTask<'a> {
         self.tasks.entry(id).or_insert_with(|| {
             let stored = self.state.task(id).map(|it| &**it);
@@ -390,15 +399,17 @@ impl<'a> Draft<'a> {
         })
     }
 
-    /// The plan's changes to the state, in an order in which they can be applied.
+    /// Returns the plan's changes in an order in which they can be applied, and when to plan again.
     pub fn finish(self) -> (Vec<Change>, Option<Timestamp>) {
         let mut changes = Vec::with_capacity(self.tasks.len() + self.nodes.len());
+
         for (id, node) in self.nodes {
             if let Some(old) = self.state.node(id) {
                 push_node_changes(id, old, node, &mut changes);
             }
         }
-        // By service, so that the tasks of a service are also close to each other in memory.
+
+        // The order is by service, so that its tasks are also close to each other in memory.
         let mut tasks: Vec<_> = self.tasks.into_iter().collect();
         tasks.sort_unstable_by_key(|(id, _)| id.grouped_by_service());
         for (id, ChangedTask { stored, planned }) in tasks {
@@ -409,48 +420,46 @@ impl<'a> Draft<'a> {
                 (None, None) => {}
             }
         }
+
         changes.extend(self.others);
         (changes, self.wake_at)
     }
 }
 
-/// Result of an agent's report.
+/// What has become of an agent's report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ObservationResult {
     Accepted(ServiceId),
+    /// The task cannot change to the reported state.
     Stale,
+    /// The node has no such task.
     Unknown,
 }
 
+/// Finds the load of the task's node. `loads` is sorted by node ID.
+fn load_of_node<'a>(loads: &'a mut [(NodeId, Load)], task: &Task) -> Option<&'a mut Load> {
+    let node = task.placement.node()?;
+    let index = loads.binary_search_by_key(&node, |(id, _)| *id).ok()?;
+    let (_, load) = &mut loads[index];
+    Some(load)
+}
+
 fn push_node_changes(id: NodeId, old: &Node, new: Node, changes: &mut Vec<Change>) {
-    let Node {
-        description,
-        kind,
-        address,
-        status,
-        ..
-    } = new;
-    if (&old.description, old.kind, old.address) != (&description, kind, address) {
-        let description = Box::new(description);
+    if old.description != new.description || old.kind != new.kind || old.address != new.address {
         changes.push(Change::DescribeNode {
             node: id,
-            description,
-            kind,
-            address,
+            description: Box::new(new.description),
+            kind: new.kind,
+            address: new.address,
         });
     }
-    if old.status.state != status.state {
-        let NodeStatus {
-            state,
-            schedulable_at,
-            flaps,
-            ..
-        } = status;
+
+    if old.status.state != new.status.state {
         changes.push(Change::SetNodeState {
             node: id,
-            state,
-            schedulable_at,
-            flaps,
+            state: new.status.state,
+            schedulable_at: new.status.schedulable_at,
+            flaps: new.status.flaps,
         });
     }
 }
@@ -462,26 +471,28 @@ fn push_task_changes(old: &Task, new: &Task, changes: &mut Vec<Change>) {
     {
         changes.push(Change::PlaceTask { task, node });
     } else if old.status.state != new.status.state {
-        changes.push(match (new.status.state, new.placement.node()) {
-            (TaskState::Orphaned, _) | (_, None) => Change::OrphanTask { task },
-            (state, Some(node)) => {
-                let failure = new.status.failure.clone();
-                let observed = Observation {
-                    failure,
-                    ..Observation::of(state)
-                };
-                Change::ObserveTask {
-                    task,
-                    node,
-                    observed,
-                }
-            }
-        });
+        changes.push(state_change(new));
     }
+
     if old.desired != new.desired {
         changes.push(Change::RaiseDesired {
             task,
             desired: new.desired,
         });
+    }
+}
+
+/// Returns the change that gives the stored task the state of the planned one.
+fn state_change(planned: &Task) -> Change {
+    match (planned.status.state, planned.placement.node()) {
+        (TaskState::Orphaned, _) | (_, None) => Change::OrphanTask { task: planned.id },
+        (state, Some(node)) => Change::ObserveTask {
+            task: planned.id,
+            node,
+            observed: Observation {
+                failure: planned.status.failure.clone(),
+                ..Observation::of(state)
+            },
+        },
     }
 }

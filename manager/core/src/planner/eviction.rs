@@ -29,8 +29,8 @@ pub(crate) enum Failover {
     Never,
 }
 
-/// Tasks become orphaned if their node was removed from the cluster or has been down for too long.
-/// Returns when the next task is evicted or becomes orphaned.
+/// Stops the tasks that must leave their node. Tasks become orphaned if their node was removed from
+/// the cluster or has been down for too long. Returns when the next task is evicted or orphaned.
 pub(crate) fn evict(draft: &mut Draft<'_>, service: &Service) -> Option<Timestamp> {
     let mut evicted = Vec::new();
     let mut lost = Vec::new();
@@ -42,7 +42,9 @@ pub(crate) fn evict(draft: &mut Draft<'_>, service: &Service) -> Option<Timestam
         };
         let node = draft.node(node);
 
-        if let Some(node) = node.filter(|_| task.is_live()) {
+        if let Some(node) = node
+            && task.is_live()
+        {
             let failover = failover(draft, service, task, node);
             if failover == Failover::Now || must_leave(draft, service, task, node) {
                 evicted.push(task.id);
@@ -51,7 +53,10 @@ pub(crate) fn evict(draft: &mut Draft<'_>, service: &Service) -> Option<Timestam
             }
         }
 
-        let orphaned_at = node.map_or(Some(draft.now.at), |it| orphaned_at(task, it));
+        let orphaned_at = match node {
+            Some(node) => orphaned_at(task, node),
+            None => Some(draft.now.at),
+        };
         if orphaned_at.is_some_and(|at| at <= draft.now.at) {
             lost.push(task.id);
         } else {
@@ -66,7 +71,10 @@ pub(crate) fn evict(draft: &mut Draft<'_>, service: &Service) -> Option<Timestam
             draft.raise_desired(*task, DesiredState::Shutdown);
         }
     }
-    lost.into_iter().for_each(|it| draft.orphan(it));
+    for task in lost {
+        draft.orphan(task);
+    }
+
     times.into_iter().min()
 }
 
@@ -83,7 +91,9 @@ pub(crate) fn failover(draft: &Draft<'_>, service: &Service, task: &Task, node: 
         return Failover::Now;
     }
 
-    if let Some(until) = job_waits_until(draft, node).filter(|_| service.spec.mode.is_job()) {
+    if service.spec.mode.is_job()
+        && let Some(until) = job_waits_until(draft, node)
+    {
         return Failover::At(until);
     }
 
@@ -96,7 +106,7 @@ pub(crate) fn failover(draft: &Draft<'_>, service: &Service, task: &Task, node: 
     }
 }
 
-/// `None`: the node is up, or jobs no longer wait for it.
+/// Returns until when jobs wait for the node. `None` means that it is up, or that they do not wait.
 pub(super) fn job_waits_until(draft: &Draft<'_>, node: &Node) -> Option<Timestamp> {
     let may_run = matches!(&node.status.state, NodeState::Down(reason) if !reason.is_orderly());
     let until = (node.status.since.at + JOB_WAIT).max(draft.reported.leader_since + RECONNECT_WAIT);
@@ -111,9 +121,10 @@ fn can_move(draft: &Draft<'_>, service: &Service, task: &Task, node: &Node) -> b
     !service.spec.mode.is_per_node() && !is_pinned
 }
 
-/// `scheduler::filter` has the same conditions for new tasks of global services.
+/// Whether the task is stuck, or its node is drained or no longer suits it. `scheduler::filter` has
+/// the same conditions for new tasks of global services.
 fn must_leave(draft: &Draft<'_>, service: &Service, task: &Task, node: &Node) -> bool {
-    // The constraints of the task's own template: an update handles new constraints of the service.
+    // The task's own template counts, because an update handles new constraints of the service.
     let constraints = &service.task_spec(task.template).constraints;
     let no_longer_fits = !constraints.iter().all(|it| it.matches(&node.attributes()))
         || homes::forbidding_volume(draft.state, task, node.id).is_some();
@@ -122,13 +133,14 @@ fn must_leave(draft: &Draft<'_>, service: &Service, task: &Task, node: &Node) ->
     is_stuck || node.spec.availability == Availability::Drain || no_longer_fits
 }
 
+/// Whether the task's node is connected, but has not begun to start the task for a long time.
 pub(crate) fn is_stuck(reported: &ReportedState, task: &Task, now: Timestamp) -> bool {
+    let waiting_since = task.status.since.at.max(reported.leader_since);
+    let node = task.placement.node();
+
     task.status.state == TaskState::Assigned
-        && now.since(task.status.since.at.max(reported.leader_since)) > STUCK_AFTER
-        && task
-            .placement
-            .node()
-            .is_some_and(|it| reported.is_up_to_date(it))
+        && now.since(waiting_since) > STUCK_AFTER
+        && node.is_some_and(|it| reported.is_up_to_date(it))
         && reported.newer_than(task.id, TaskState::Accepted).is_none()
 }
 

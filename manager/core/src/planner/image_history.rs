@@ -9,16 +9,20 @@ use std::time::Duration;
 /// An older failure does not count: the backoff starts again from the first value.
 const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(900);
 
-pub(super) fn is_image_rejection(task: &Task) -> bool {
-    task.status.state == TaskState::Rejected
-        && task
-            .status
-            .failure
-            .as_ref()
-            .is_some_and(Failure::is_missing_image)
+/// Of several rejections on a node, the one with the highest priority decides.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Priority {
+    is_final: bool,
+    failed_at: Timestamp,
+    task: TaskId,
 }
 
-/// The number of consecutive failures, if the last one may be temporary.
+pub(super) fn is_image_rejection(task: &Task) -> bool {
+    let failure = task.status.failure.as_ref();
+    task.status.state == TaskState::Rejected && failure.is_some_and(Failure::is_missing_image)
+}
+
+/// Returns the number of consecutive failures, if the last one may be temporary.
 pub(super) fn tries(rejected: &Task) -> Option<u32> {
     use Failure::{ImageCopyFailed, RegistryUnreachable};
     match rejected.status.failure {
@@ -27,14 +31,14 @@ pub(super) fn tries(rejected: &Task) -> Option<u32> {
     }
 }
 
-/// A missing image outweighs temporary failures, unless the node can copy the image now. Otherwise
-/// the latest failure counts.
-pub(super) fn priority(rejected: &Task, can_copy: bool) -> (bool, Timestamp, TaskId) {
-    (
-        !can_copy && tries(rejected).is_none(),
-        rejected.status.since.at,
-        rejected.id,
-    )
+/// Ranks a rejection. A missing image outweighs temporary failures, unless the node can copy the
+/// image now. Otherwise the latest failure counts.
+pub(super) fn priority(rejected: &Task, can_copy: bool) -> Priority {
+    Priority {
+        is_final: !can_copy && tries(rejected).is_none(),
+        failed_at: rejected.status.since.at,
+        task: rejected.id,
+    }
 }
 
 /// Adds the number of consecutive failures on the node to an agent's report, because the agent has

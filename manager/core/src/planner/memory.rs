@@ -14,33 +14,28 @@ const USED_PERCENT_MAX: u64 = 90;
 const MEASURED_AFTER: Duration = Duration::from_secs(30);
 
 pub(super) fn has_room(draft: &Draft<'_>, node: &Node, spec: &TaskSpec) -> bool {
-    let load = draft
-        .reported
-        .node_load(node.id)
-        .filter(|it| it.memory_total_bytes > 0);
-    let total = load.map_or(node.description.resources.memory_bytes, |it| {
-        it.memory_total_bytes
-    });
+    let report = draft.reported.node_load(node.id);
+    let load = report.filter(|it| it.memory_total_bytes > 0);
+    let total = match load {
+        Some(load) => load.memory_total_bytes,
+        None => node.description.resources.memory_bytes,
+    };
     let measured = load.map_or(0, |it| it.memory_bytes);
 
+    // The report does not show the full size of young tasks, so their estimates are added.
     let is_measured = |task: &Task| {
-        load.is_some()
-            && task
-                .ran
-                .is_some_and(|at| draft.now.at.since(at) >= MEASURED_AFTER)
+        let age = task.ran.map(|at| draft.now.at.since(at));
+        load.is_some() && age.is_some_and(|it| it >= MEASURED_AFTER)
     };
-    let others = draft
+    let used = draft
         .state
         .tasks_on(node.id)
-        .filter(|it| it.is_live() && !is_measured(it));
-    let others = others
+        .filter(|it| it.is_live() && !is_measured(it))
         .filter_map(|it| draft.spec(it))
-        .map(|it| estimate(it));
-
-    let needed = others
-        .chain([estimate(spec)])
+        .map(|it| estimate(it))
         .fold(measured, u64::saturating_add);
-    needed <= total / 100 * USED_PERCENT_MAX
+
+    used.saturating_add(estimate(spec)) <= total / 100 * USED_PERCENT_MAX
 }
 
 fn estimate(spec: &TaskSpec) -> u64 {

@@ -13,9 +13,11 @@ use crate::planner::reconcile_outcome::ReconcileOutcome;
 use crate::state::State;
 use common::ServiceId;
 use common::service::{Mode, Service, ServicePhase};
-use common::task::{DesiredState, Slot};
+use common::task::{DesiredState, Slot, Task};
+use job::Job;
 use std::collections::BTreeSet;
 
+/// Reconciles the tasks of one service. It creates at most `budget` tasks.
 pub(crate) fn orchestrate(
     draft: &mut Draft<'_>,
     service: &Service,
@@ -28,13 +30,8 @@ pub(crate) fn orchestrate(
         }
         return ReconcileOutcome::Done;
     }
+
     let slots = slot::slots(draft, service);
-    let is_scheduled = service.spec.schedule.is_some();
-    let orchestrate_job = if is_scheduled {
-        schedule::orchestrate
-    } else {
-        job::orchestrate
-    };
     match service.spec.mode {
         Mode::Replicated { replicas } => {
             replicated::orchestrate(draft, service, slots, replicas as usize, budget)
@@ -45,15 +42,37 @@ pub(crate) fn orchestrate(
             concurrent_max,
         } => {
             let wanted: BTreeSet<Slot> = (1..=completions).map(Slot::Replica).collect();
-            draft.raise_all(service, DesiredState::Remove, |it| {
-                !wanted.contains(&it.slot)
-            });
-            orchestrate_job(draft, service, (&slots, wanted), concurrent_max, budget)
+            let is_unwanted = |task: &Task| !wanted.contains(&task.slot);
+            draft.raise_all(service, DesiredState::Remove, is_unwanted);
+
+            let job = Job {
+                slots: &slots,
+                wanted,
+                concurrent_max,
+            };
+            orchestrate_job(draft, service, job, budget)
         }
         Mode::GlobalJob => {
-            let wanted = global::wanted_slots(draft, service);
-            orchestrate_job(draft, service, (&slots, wanted), job::NO_LIMIT, budget)
+            let job = Job {
+                slots: &slots,
+                wanted: global::wanted_slots(draft, service),
+                concurrent_max: job::NO_LIMIT,
+            };
+            orchestrate_job(draft, service, job, budget)
         }
+    }
+}
+
+fn orchestrate_job(
+    draft: &mut Draft<'_>,
+    service: &Service,
+    job: Job<'_>,
+    budget: usize,
+) -> ReconcileOutcome {
+    if service.spec.schedule.is_some() {
+        schedule::orchestrate(draft, service, job, budget)
+    } else {
+        job::orchestrate(draft, service, job, budget)
     }
 }
 

@@ -6,7 +6,7 @@
 use crate::planner::draft::Draft;
 use crate::planner::eviction::{self, Failover, RECONNECT_WAIT};
 use crate::planner::memory;
-use crate::planner::replacements::{Replacements, unreachable_nodes};
+use crate::planner::replacements::{Replacements, left_behind, unreachable_nodes};
 use crate::planner::scheduler::{self, TaskGroup};
 use crate::state::homes;
 use common::node::{DownReason, NetworkFault, Node, NodeState};
@@ -17,14 +17,14 @@ use std::time::Duration;
 
 /// Nodes that go down within this time of each other have the same cause.
 pub(crate) const TOGETHER_WITHIN: Duration = Duration::from_secs(10);
-/// Enough for the reboot of a switch.
+/// How long no task is replaced. It is enough for the reboot of a switch.
 const OUTAGE_WAIT: Duration = Duration::from_secs(60);
 /// Each remaining node gets one replacement task in this time.
 const STEP: Duration = Duration::from_secs(5);
 
-/// When to check the unreachable nodes again. `None`: they have no tasks to replace.
 #[derive(Debug, Default)]
 pub(super) struct Outage {
+    /// When to check the unreachable nodes again. `None` means that they have no tasks to replace.
     check_at: Option<Timestamp>,
 }
 
@@ -44,12 +44,15 @@ impl Outage {
             replacements = evict_where_there_is_room(draft, due);
         }
 
-        self.check_at.into_iter().for_each(|at| draft.wake_at(at));
+        if let Some(at) = self.check_at {
+            draft.wake_at(at);
+        }
         replacements
     }
 }
 
-/// Until when none of the node's tasks is replaced. `None`: the network is not suspected.
+/// Returns until when none of the node's tasks is replaced. `None` means that the network is not
+/// suspected.
 pub(crate) fn waits_until(draft: &Draft<'_>, node: &Node) -> Option<Timestamp> {
     let NodeState::Down(DownReason::Unreachable(fault)) = node.status.state else {
         return None;
@@ -64,9 +67,9 @@ pub(crate) fn waits_until(draft: &Draft<'_>, node: &Node) -> Option<Timestamp> {
 
     let may_last = match fault {
         NetworkFault::NoCarrier | NetworkFault::NoGateway => true,
-        NetworkFault::SeveralNodes | NetworkFault::NoQuorum => others().any(|it| {
-            let distance = it.since.at.since(since).max(since.since(it.since.at));
-            it.state.is_without_heartbeats() && distance <= TOGETHER_WITHIN
+        NetworkFault::SeveralNodes | NetworkFault::NoQuorum => others().any(|other| {
+            let distance = other.since.at.since(since).max(since.since(other.since.at));
+            other.state.is_without_heartbeats() && distance <= TOGETHER_WITHIN
         }),
     };
     let outage_end = if may_last { since + OUTAGE_WAIT } else { since };
@@ -81,7 +84,7 @@ pub(crate) fn waits_until(draft: &Draft<'_>, node: &Node) -> Option<Timestamp> {
     Some(outage_end.max(last_change + RECONNECT_WAIT))
 }
 
-/// The tasks that wait on an unreachable node, although they could run on another one.
+/// Returns the tasks that wait on an unreachable node, although they could run on another one.
 pub(crate) fn waiting_tasks<'a>(draft: &Draft<'a>, node: &Node) -> Vec<&'a Task> {
     let waits = |task: &&Task| {
         let service = draft.service(task.service);
@@ -97,7 +100,7 @@ pub(crate) fn waiting_tasks<'a>(draft: &Draft<'a>, node: &Node) -> Vec<&'a Task>
         .collect()
 }
 
-/// The tasks that have waited long enough, and when to look again.
+/// Returns the tasks that have waited long enough, and when to look again.
 fn due_tasks<'a>(draft: &Draft<'a>) -> (Vec<&'a Task>, Option<Timestamp>) {
     let now = draft.now.at;
     let mut due = Vec::new();
@@ -115,12 +118,13 @@ fn due_tasks<'a>(draft: &Draft<'a>) -> (Vec<&'a Task>, Option<Timestamp>) {
         }
 
         checks.push(now + STEP);
-        due.extend(tasks.into_iter().filter(|task| {
-            let service = draft.service(task.service);
-            service.is_some_and(|it| {
-                eviction::failover(draft, it, task, node) == Failover::AfterOutage
-            })
-        }));
+        for task in tasks {
+            if let Some(service) = draft.service(task.service)
+                && eviction::failover(draft, service, task, node) == Failover::AfterOutage
+            {
+                due.push(task);
+            }
+        }
     }
     (due, checks.into_iter().min())
 }
@@ -157,9 +161,7 @@ fn evict_where_there_is_room(draft: &mut Draft<'_>, due: Vec<&Task>) -> Replacem
         let volumes = homes::volumes(draft.state, service, group.spec, tasks[0].slot);
         let has_room = |node: &Node| {
             free_nodes.contains(&node.id)
-                && volumes
-                    .iter()
-                    .all(|it| it.tie.allows(node.id, draft.home(&it.name)))
+                && draft.homes_allow(&volumes, node.id)
                 && memory::has_room(draft, node, group.spec)
         };
         let nodes = scheduler::best_nodes(draft, group, tasks.len().min(share), has_room);
@@ -179,23 +181,22 @@ fn running_tasks(draft: &Draft<'_>, service: ServiceId) -> usize {
 }
 
 fn nodes_without_recent_replacement(draft: &Draft<'_>) -> BTreeSet<NodeId> {
-    let left_behind = unreachable_nodes(draft).flat_map(|it| draft.state.tasks_on(it.id));
-    let replaced = left_behind.filter(|it| !it.is_live() && !it.status.state.is_terminal());
-    let replaced: BTreeSet<(ServiceId, Slot)> = replaced.map(|it| (it.service, it.slot)).collect();
+    let replaced: BTreeSet<(ServiceId, Slot)> = left_behind(draft)
+        .filter(|it| !it.is_live())
+        .map(|it| (it.service, it.slot))
+        .collect();
 
     let is_recent_replacement = |task: &Task| {
         draft.now.at.since(task.created.at) < STEP && replaced.contains(&(task.service, task.slot))
     };
-    let ready = draft
+    let is_busy = |node: NodeId| {
+        let mut tasks = draft.state.tasks_on(node);
+        tasks.any(|it| is_recent_replacement(it))
+    };
+
+    draft
         .nodes()
-        .filter(|it| it.status.state == NodeState::Ready)
-        .map(|it| it.id);
-    ready
-        .filter(|node| {
-            !draft
-                .state
-                .tasks_on(*node)
-                .any(|it| is_recent_replacement(it))
-        })
+        .filter(|it| it.status.state == NodeState::Ready && !is_busy(it.id))
+        .map(|it| it.id)
         .collect()
 }

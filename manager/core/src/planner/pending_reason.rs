@@ -12,18 +12,17 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// Shared by all tasks that wait for the same reason.
+/// Why a task waits. It is cheap to clone, because many tasks wait for the same reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PendingReason {
-    // One refusal per node.
-    NoSuitableNode {
-        refusals: Arc<[(NodeId, Refusal)]>,
-    },
+    /// Each node has refused the task.
+    NoSuitableNode { refusals: Arc<[(NodeId, Refusal)]> },
+    /// The conditions of `depends_on` are not met.
     Dependencies {
         unmet: Arc<[String]>,
         until: Option<Timestamp>,
     },
-    // The slot's previous task may still run on this node, and both must not run at the same time.
+    /// The slot's previous task may still run on this node, and both must not run at the same time.
     PreviousTask {
         node: Option<Name>,
         until: Option<Timestamp>,
@@ -87,7 +86,7 @@ pub enum Refusal {
     /// Other nodes have the image, but not for the node's platform.
     #[error("without the image for {0}")]
     ImageForOtherPlatform(Platform),
-    /// By an earlier task.
+    /// An earlier task is trying to get the image.
     #[error("pulling the image")]
     ImageBeingPulled,
     #[error("without an address ({0})")]
@@ -103,16 +102,14 @@ fn lacking(shortage: &Shortage) -> &'static str {
 }
 
 impl PendingReason {
-    /// The reason, with the maximum waiting time if there is one.
+    /// Returns the reason, with the maximum waiting time if there is one.
     pub fn describe(&self, now: Timestamp) -> String {
         if let PendingReason::PreviousTask {
             until: Some(until), ..
         } = self
         {
-            return format!(
-                "{self} (at most {} s)",
-                until.since(now).as_secs_f64().ceil()
-            );
+            let seconds = until.since(now).as_secs_f64().ceil();
+            return format!("{self} (at most {seconds} s)");
         }
         self.to_string()
     }
@@ -140,69 +137,82 @@ fn retry_at(refusal: &Refusal) -> Option<Timestamp> {
     None
 }
 
-/// `no suitable node: 1 draining, 2 lacking memory (need 512MiB, best has 300MiB)`
 impl fmt::Display for PendingReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let refusals = match self {
-            PendingReason::NoSuitableNode { refusals } => refusals,
+        match self {
+            PendingReason::NoSuitableNode { refusals } => {
+                write!(f, "no suitable node: {}", summarize(refusals))
+            }
             PendingReason::Dependencies { unmet, .. } => {
-                return write!(f, "waits for {}", unmet.join(", "));
+                write!(f, "waits for {}", unmet.join(", "))
             }
-            PendingReason::PreviousTask { node, .. } => {
-                let on = node
-                    .as_ref()
-                    .map_or(String::new(), |it| format!(" on {it}"));
-                return write!(f, "waits until the previous task{on} has stopped");
-            }
-        };
-        if refusals.is_empty() {
-            return f.write_str("no suitable node: the cluster has none");
+            PendingReason::PreviousTask { node, .. } => match node {
+                Some(node) => write!(f, "waits until the previous task on {node} has stopped"),
+                None => f.write_str("waits until the previous task has stopped"),
+            },
         }
-        let mut groups: BTreeMap<String, Vec<&Refusal>> = BTreeMap::new();
-        for (_, refusal) in refusals.iter() {
-            groups.entry(refusal.to_string()).or_default().push(refusal);
-        }
-        let parts = groups.iter().map(|(reason, refusals)| {
-            let smallest = refusals.iter().filter_map(|it| shortage(it)).min();
-            let shortage = smallest.map_or(String::new(), |(_, it)| format!(" ({it})"));
-            format!("{} {reason}{shortage}", refusals.len())
-        });
-        write!(
-            f,
-            "no suitable node: {}",
-            parts.collect::<Vec<_>>().join(", ")
-        )
     }
 }
 
-/// The missing resources: first their amounts, for comparing nodes, then the text.
-fn shortage(refusal: &Refusal) -> Option<((u64, u64), String)> {
+/// Returns a text such as `1 draining, 2 lacking memory (need 512MiB, best has 300MiB)`.
+fn summarize(refusals: &[(NodeId, Refusal)]) -> String {
+    if refusals.is_empty() {
+        return "the cluster has none".to_owned();
+    }
+
+    let mut groups: BTreeMap<String, Vec<&Refusal>> = BTreeMap::new();
+    for (_, refusal) in refusals {
+        groups.entry(refusal.to_string()).or_default().push(refusal);
+    }
+
+    let mut parts = Vec::new();
+    for (reason, group) in groups {
+        let nodes = group.len();
+        match group.into_iter().filter_map(deficit).min() {
+            Some(smallest) => parts.push(format!("{nodes} {reason} ({})", smallest.text)),
+            None => parts.push(format!("{nodes} {reason}")),
+        }
+    }
+    parts.join(", ")
+}
+
+/// The resources that a node lacks. The amounts come first, so that the best node is the smallest.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Deficit {
+    generic: u64,
+    memory_bytes: u64,
+    cpu_nanos: u64,
+    text: String,
+}
+
+fn deficit(refusal: &Refusal) -> Option<Deficit> {
     if let Refusal::Generic { needed, free, .. } = refusal {
-        return Some((
-            (needed - free, 0),
-            format!("need {needed}, best has {free}"),
-        ));
+        return Some(Deficit {
+            generic: needed - free,
+            text: format!("need {needed}, best has {free}"),
+            ..Deficit::default()
+        });
     }
     let Refusal::Resources { shortage, free } = refusal else {
         return None;
     };
+
     let mut parts = Vec::new();
     if shortage.memory_bytes > 0 {
         let needed = display_bytes(free.memory_bytes + shortage.memory_bytes);
-        parts.push(format!(
-            "need {needed}, best has {}",
-            display_bytes(free.memory_bytes)
-        ));
+        let free = display_bytes(free.memory_bytes);
+        parts.push(format!("need {needed}, best has {free}"));
     }
     if shortage.cpu_nanos > 0 {
         let needed = display_cpus(free.cpu_nanos + shortage.cpu_nanos);
-        parts.push(format!(
-            "need {needed} CPUs, best has {}",
-            display_cpus(free.cpu_nanos)
-        ));
+        let free = display_cpus(free.cpu_nanos);
+        parts.push(format!("need {needed} CPUs, best has {free}"));
     }
-    Some((
-        (shortage.memory_bytes, shortage.cpu_nanos),
-        parts.join("; "),
-    ))
+
+    Some(Deficit {
+        generic: 0,
+        memory_bytes: shortage.memory_bytes,
+        cpu_nanos: shortage.cpu_nanos,
+        text: parts.join("; "),
+    })
 }

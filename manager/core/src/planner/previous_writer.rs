@@ -4,31 +4,33 @@
 //! the same node long before that, such as after a short drain or when a stack is deployed again.
 
 use crate::planner::anonymous_volumes;
+use crate::planner::dependencies::removing_services;
 use crate::planner::draft::Draft;
 use crate::planner::pending_reason::PendingReason;
 use crate::state::homes::{self, Tie};
 use common::NodeId;
-use common::service::{Service, ServicePhase};
+use common::service::Service;
 use common::task::{DesiredState, Task};
 use std::collections::BTreeSet;
 
-/// Why a prepared task must not start on its node yet.
+/// Returns why a prepared task must not start on its node yet.
 pub(crate) fn start_delay(
     draft: &Draft<'_>,
     service: &Service,
     task: &Task,
 ) -> Option<PendingReason> {
-    let node = task
-        .placement
-        .node()
-        .filter(|it| nodes(draft, service, task).contains(it))?;
+    let node = task.placement.node()?;
+    if !nodes(draft, service, task).contains(&node) {
+        return None;
+    }
+
     Some(PendingReason::PreviousTask {
         node: draft.node(node).map(|it| it.name.clone()),
         until: None,
     })
 }
 
-/// The nodes on which the task must not start yet.
+/// Returns the nodes on which the task must not start yet.
 pub(crate) fn nodes(draft: &Draft<'_>, service: &Service, task: &Task) -> BTreeSet<NodeId> {
     let state = draft.state;
     let spec = service.task_spec(task.template);
@@ -39,6 +41,7 @@ pub(crate) fn nodes(draft: &Draft<'_>, service: &Service, task: &Task) -> BTreeS
     if written.is_empty() && !has_anonymous {
         return BTreeSet::new();
     }
+
     let writes_too = |other: &Task| {
         let mut theirs = homes::volumes_of_task(state, other).into_iter();
         theirs.any(|it| it.source.is_writable && written.iter().any(|own| own.name == it.name))
@@ -49,16 +52,13 @@ pub(crate) fn nodes(draft: &Draft<'_>, service: &Service, task: &Task) -> BTreeS
     for other in draft.tasks_of(service.id).filter(|it| is_stopping(it)) {
         let is_same_slot = other.slot == task.slot;
         let is_earlier = is_same_slot || other.desired == DesiredState::Remove;
-        if is_same_slot && has_anonymous || is_earlier && writes_too(other) {
+        if (is_same_slot && has_anonymous) || (is_earlier && writes_too(other)) {
             previous.push(other);
         }
     }
 
     // A removed service may wait for others before its tasks begin to stop.
-    let removed = state
-        .services()
-        .filter(|it| it.phase == ServicePhase::Removing);
-    let of_removed = removed
+    let of_removed = removing_services(state)
         .filter(|it| it.id != service.id)
         .flat_map(|it| draft.tasks_of(it.id));
     previous.extend(of_removed.filter(|it| !it.status.state.is_terminal() && writes_too(it)));

@@ -86,14 +86,11 @@ impl Rebalancer {
     pub(super) fn plan(&mut self, draft: &mut Draft<'_>) {
         let now = draft.now.at;
         if self.paused_until <= now {
-            self.due.extend(
-                self.timers
-                    .extract_if(.., |_, at| *at <= now)
-                    .map(|(id, _)| id),
-            );
+            let expired = self.timers.extract_if(.., |_, at| *at <= now);
+            self.due.extend(expired.map(|(id, _)| id));
             if std::mem::take(&mut self.are_all_due) {
-                self.due
-                    .extend(draft.state.active_services().map(|it| it.id));
+                let services = draft.state.active_services();
+                self.due.extend(services.map(|it| it.id));
             }
             self.check_services(draft);
         }
@@ -115,15 +112,16 @@ impl Rebalancer {
             }
             self.timers.remove(&id);
 
-            let service = draft
-                .service(id)
-                .filter(|it| it.phase == ServicePhase::Active);
-            if let Some(service) = service {
+            if let Some(service) = draft.service(id)
+                && service.phase == ServicePhase::Active
+            {
                 checked += draft.state.task_count_of(id);
 
                 match decide(draft, service, &mut checked) {
                     Decision::Nothing => {}
-                    Decision::WaitUntil(at) => drop(self.timers.insert(id, at)),
+                    Decision::WaitUntil(at) => {
+                        self.timers.insert(id, at);
+                    }
                     Decision::Start(next) => {
                         // The service stays due: the end of a move causes the next plan.
                         if !is_any_task_moving(draft) {
@@ -143,16 +141,18 @@ fn check_stateless(draft: &Draft<'_>, service: &Service) -> Result<(), Obstacle>
     let spec = &service.spec;
     let task = &spec.task;
     let kernel = &task.container.kernel;
-    let holds_data = |it: &Mount| match &it.source {
+    let holds_data = |mount: &Mount| match &mount.source {
         MountSource::Bind(bind) if !bind.is_relative && is_system_path(&bind.path) => false,
-        MountSource::Bind(_) | MountSource::Volume(_) => it.access == Access::ReadWrite,
+        MountSource::Bind(_) | MountSource::Volume(_) => mount.access == Access::ReadWrite,
         MountSource::Tmpfs(_) => false,
     };
+
     // Without a policy, nothing says that another node has the files too.
     let is_on_all_nodes =
         |it: &TaskVolume<'_>| it.tie == Tie::Shared || it.policy == Some(VolumePolicy::None);
     let has_anonymous_volumes = !anonymous_volumes::kept(draft.reported, service, task).is_empty();
     let volumes = homes::volumes(draft.state, service, task, homes::FIRST_SLOT);
+
     let has_own_address = !task.host_ports.is_empty()
         || task.container.network == ContainerNetwork::Host
         || fixed_addresses(task).next().is_some()
@@ -198,8 +198,8 @@ fn was_ready_too_early(draft: &Draft<'_>, service: &Service, task: &Task) -> boo
     is_running && has_clients && !report.message.is_empty()
 }
 
-/// The moves that a user's request would cause now, each with its task. They are added to the
-/// `loads` of the nodes, so that the moves of the next service can follow them.
+/// Returns the moves that a user's request would cause now, each with its task. They are added to
+/// the `loads` of the nodes, so that the moves of the next service can follow them.
 pub(crate) fn planned_moves(
     draft: &Draft<'_>,
     service: &Service,
@@ -222,7 +222,7 @@ pub(crate) fn planned_moves(
     Ok(moves)
 }
 
-/// The new task of a move, for as long as the old task fills the slot.
+/// Returns the new task of a move, for as long as the old task fills the slot.
 pub(crate) fn starting_task(draft: &Draft<'_>, service: &Service) -> Option<TaskId> {
     let TaskMove { old, new } = service.rebalancing.task_move?;
     draft.task(old).is_some_and(Task::is_live).then_some(new)
@@ -230,22 +230,18 @@ pub(crate) fn starting_task(draft: &Draft<'_>, service: &Service) -> Option<Task
 
 /// Completes or cancels the move of one of the service's tasks. Returns when to check again.
 pub(super) fn continue_move(draft: &mut Draft<'_>, service: &Service) -> Option<Timestamp> {
-    let task_move = service
-        .rebalancing
-        .task_move
-        .filter(|_| service.phase == ServicePhase::Active)?;
-    let now = draft.now.at;
+    let task_move = service.rebalancing.task_move?;
+    if service.phase != ServicePhase::Active {
+        return None;
+    }
 
     if starting_task(draft, service).is_none() {
         return end_move(draft, service, None);
     }
 
     let Some(new) = draft.task(task_move.new).cloned() else {
-        return end_move(
-            draft,
-            service,
-            Some("the new task could not be created".to_owned()),
-        );
+        let failure = "the new task could not be created".to_owned();
+        return end_move(draft, service, Some(failure));
     };
 
     let deadline = new.created.at + PROGRESS_DEADLINE_DEFAULT;
@@ -256,6 +252,7 @@ pub(super) fn continue_move(draft: &mut Draft<'_>, service: &Service) -> Option<
         return end_move(draft, service, failure);
     }
 
+    let now = draft.now.at;
     let Some(stable_at) = new.ran.map(|it| it + UPDATE_MONITOR_DEFAULT) else {
         return Some(deadline);
     };
@@ -264,11 +261,8 @@ pub(super) fn continue_move(draft: &mut Draft<'_>, service: &Service) -> Option<
     }
 
     // The task may have failed without a report.
-    if !new
-        .placement
-        .node()
-        .is_some_and(|it| draft.reported.is_up_to_date(it))
-    {
+    let node = new.placement.node();
+    if !node.is_some_and(|it| draft.reported.is_up_to_date(it)) {
         return Some(now + UP_TO_DATE_POLL);
     }
 
@@ -284,13 +278,13 @@ fn failure_of(draft: &Draft<'_>, new: &Task, deadline: Timestamp) -> Option<Stri
         None if new.ran.is_none() && deadline <= draft.now.at => "it does not start".to_owned(),
         None => return None,
     };
+
     let node = lookup::node_name(draft.state, new.placement.node()?);
-    Some(format!(
-        "{} on {node}: {cause}",
-        lookup::slot_name(draft.state, new)
-    ))
+    let slot = lookup::slot_name(draft.state, new);
+    Some(format!("{slot} on {node}: {cause}"))
 }
 
+/// Records the end of the move. Returns `None`, because nothing has to be checked later.
 fn end_move(
     draft: &mut Draft<'_>,
     service: &Service,
@@ -303,16 +297,16 @@ fn end_move(
     None
 }
 
-/// Adds the nodes that it has checked to `checked`.
+/// Decides on the service's next move. Adds the number of nodes that it has checked to `checked`.
 fn decide(draft: &mut Draft<'_>, service: &Service, checked: &mut usize) -> Decision {
     let is_requested = service.rebalancing.is_requested;
-    if service.rebalancing.task_move.is_some() || service.spec.no_rebalance && !is_requested {
+    let is_turned_off = service.spec.no_rebalance && !is_requested;
+    if service.rebalancing.task_move.is_some() || is_turned_off {
         return Decision::Nothing;
     }
 
-    let is_possible = check_movable(draft, service)
-        .and_then(|()| check_running(draft, service))
-        .is_ok();
+    let is_possible =
+        check_movable(draft, service).is_ok() && check_running(draft, service).is_ok();
     let is_stopping = |it: &Task| it.desired > DesiredState::Running && draft.may_run(it);
     if is_possible && draft.tasks_of(service.id).any(is_stopping) {
         return Decision::Nothing;
@@ -368,22 +362,20 @@ fn choose_move(draft: &Draft<'_>, service: &Service) -> Decision {
     }
 }
 
-/// `None`: a task would probably fail there again, until the node or the service changes.
+/// Returns when the node may get a task of the service. `None` means that a task would probably
+/// fail there again, until the node or the service changes.
 fn earliest_move_to(draft: &Draft<'_>, service: &Service, node: &Node) -> Option<Timestamp> {
     if service.rebalancing.is_requested {
         return Some(node.status.schedulable_at);
     }
 
-    let changed_at = node
-        .updated
-        .at
-        .max(service.updated.at)
-        .max(node.status.since.at);
-    let has_failed_there = |it: &Task| {
-        it.placement.node() == Some(node.id)
-            && it.created.at >= changed_at
-            && it.desired <= DesiredState::Running
-            && it.status.failure.is_some()
+    let node_changed_at = node.updated.at.max(node.status.since.at);
+    let changed_at = node_changed_at.max(service.updated.at);
+    let has_failed_there = |task: &Task| {
+        task.placement.node() == Some(node.id)
+            && task.created.at >= changed_at
+            && task.desired <= DesiredState::Running
+            && task.status.failure.is_some()
     };
     let failed_move = service.rebalancing.failed_move.as_ref();
     if failed_move.is_some_and(|it| it.at >= changed_at)
@@ -409,7 +401,7 @@ fn start_move(draft: &mut Draft<'_>, service: &Service, next: Move) {
     let slot = old.slot;
     let old = old.id;
 
-    let new = draft.create_task_of(service, (slot, service.template), DesiredState::Running);
+    let new = draft.create_task_of(service, slot, service.template, DesiredState::Running);
     draft.place(new, next.to);
 
     let change = RebalancingChange::StartMove(TaskMove { old, new });
@@ -430,10 +422,10 @@ fn check_movable(draft: &Draft<'_>, service: &Service) -> Result<(), Obstacle> {
     check_stateless(draft, service)?;
 
     let update = service.update.as_ref().map(|it| it.state);
-    match update.is_some_and(|it| it.is_under_way() || it.is_paused()) {
-        true => Err(Obstacle::Updating),
-        false => Ok(()),
+    if update.is_some_and(|it| it.is_under_way() || it.is_paused()) {
+        return Err(Obstacle::Updating);
     }
+    Ok(())
 }
 
 fn check_running(draft: &Draft<'_>, service: &Service) -> Result<(), Obstacle> {
@@ -445,13 +437,13 @@ fn check_running(draft: &Draft<'_>, service: &Service) -> Result<(), Obstacle> {
         replicas += 1;
     }
 
-    match service.spec.mode == (Mode::Replicated { replicas }) {
-        true => Ok(()),
-        false => Err(Obstacle::NotRunning),
+    if service.spec.mode != (Mode::Replicated { replicas }) {
+        return Err(Obstacle::NotRunning);
     }
+    Ok(())
 }
 
-/// The live tasks of each node, ordered by their slots.
+/// Returns the live tasks of each node, ordered by their slots.
 fn tasks_by_node<'a>(draft: &'a Draft<'_>, service: &Service) -> BTreeMap<NodeId, Vec<&'a Task>> {
     let mut tasks: BTreeMap<NodeId, Vec<&Task>> = BTreeMap::new();
     for task in draft.tasks_of(service.id).filter(|it| it.is_live()) {
@@ -460,8 +452,8 @@ fn tasks_by_node<'a>(draft: &'a Draft<'_>, service: &Service) -> BTreeMap<NodeId
         }
     }
 
-    tasks
-        .values_mut()
-        .for_each(|it| it.sort_by_key(|task| task.slot));
+    for on_node in tasks.values_mut() {
+        on_node.sort_by_key(|it| it.slot);
+    }
     tasks
 }

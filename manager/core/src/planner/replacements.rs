@@ -12,10 +12,15 @@ pub(crate) type Replacements = BTreeMap<(ServiceId, Slot), NodeId>;
 
 /// Whether an earlier task of the slot was left on an unreachable node.
 pub(crate) fn is_replacement(draft: &Draft<'_>, task: &Task) -> bool {
-    let mut left_behind = unreachable_nodes(draft).flat_map(|it| draft.state.tasks_on(it.id));
-    left_behind.any(|it| {
-        it.service == task.service && it.slot == task.slot && !it.status.state.is_terminal()
-    })
+    left_behind(draft).any(|it| it.service == task.service && it.slot == task.slot)
+}
+
+/// Returns the tasks on unreachable nodes that have not ended.
+pub(super) fn left_behind<'a>(draft: &'a Draft<'_>) -> impl Iterator<Item = &'a Task> {
+    unreachable_nodes(draft)
+        .flat_map(|node| draft.state.tasks_on(node.id))
+        .map(|task| &**task)
+        .filter(|task| !task.status.state.is_terminal())
 }
 
 pub(super) fn unreachable_nodes<'a>(draft: &'a Draft<'_>) -> impl Iterator<Item = &'a Node> {

@@ -13,13 +13,14 @@ use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 #[derive(Debug, Clone, Default)]
 pub struct ReportedState {
     images: BTreeMap<NodeId, Vec<NodeImage>>,
-    /// For each name or version: the nodes that have it, with its position in their `images`.
+    /// The nodes that have an image, by its name or version, with its position in their `images`.
     holders: BTreeMap<String, BTreeMap<NodeId, usize>>,
     volumes: BTreeMap<NodeId, BTreeSet<String>>,
     /// The volumes that pending tasks need, and since when.
     inspected: BTreeMap<VolumeName, Timestamp>,
     /// What the nodes have at the paths among them.
     paths: BTreeMap<NodeId, BTreeMap<String, PathState>>,
+    /// The last report about each task, and since when the task has the reported state.
     latest: BTreeMap<TaskId, (Observation, Stamp)>,
     clock_offset_millis: BTreeMap<NodeId, i64>,
     /// Nodes with an up-to-date session.
@@ -29,8 +30,16 @@ pub struct ReportedState {
     /// When this leader last granted a node a lease.
     leases: BTreeMap<NodeId, Timestamp>,
     node_loads: BTreeMap<NodeId, NodeLoad>,
-    /// The last two samples of autoscaled tasks, and when the last one has arrived.
-    task_loads: BTreeMap<TaskId, ([Load; 2], Timestamp)>,
+    task_loads: BTreeMap<TaskId, Samples>,
+}
+
+/// The last two loads of an autoscaled task.
+#[derive(Debug, Clone)]
+struct Samples {
+    previous: Load,
+    last: Load,
+    /// When the last one has arrived.
+    at: Timestamp,
 }
 
 /// Each name of an image, and its version.
@@ -50,17 +59,16 @@ impl ReportedState {
         self.forget_images(node);
         for (position, image) in images.iter().enumerate() {
             for name in names(image) {
-                self.holders
-                    .entry(name.clone())
-                    .or_default()
-                    .insert(node, position);
+                let holders = self.holders.entry(name.clone()).or_default();
+                holders.insert(node, position);
             }
         }
         self.images.insert(node, images);
     }
 
     fn forget_images(&mut self, node: NodeId) {
-        for name in self.images.remove(&node).iter().flatten().flat_map(names) {
+        let images = self.images.remove(&node).unwrap_or_default();
+        for name in images.iter().flat_map(names) {
             let Some(holders) = self.holders.get_mut(name) else {
                 continue;
             };
@@ -71,9 +79,13 @@ impl ReportedState {
         }
     }
 
-    /// `None`: the node has not reported to this leader yet.
+    /// Whether the node has the image. `None` means that it has not reported to this leader yet.
     pub fn has_image(&self, node: NodeId, image: &ImageRef) -> Option<bool> {
-        self.finder(image)(node).map(|it| it.is_some())
+        if !self.has_reported_images(node) {
+            return None;
+        }
+        let find = self.finder(image);
+        Some(find(node).is_some())
     }
 
     /// The nodes that have reported the image, ordered by ID.
@@ -88,24 +100,21 @@ impl ReportedState {
         self.images.contains_key(&node)
     }
 
+    /// Returns the holders of the image's name, and those of its digest.
     fn holders_of(&self, image: &ImageRef) -> [Option<&BTreeMap<NodeId, usize>>; 2] {
         [Some(image.full()), image.digest()].map(|it| self.holders.get(it?))
     }
 
-    /// Finds the image on a node. `None`: the node has not reported to this leader yet.
+    /// Returns a function that finds the image on a node. It looks up the names only once.
     fn finder<'a>(
         &'a self,
         image: &ImageRef,
-    ) -> impl Fn(NodeId) -> Option<Option<&'a NodeImage>> + use<'a> {
+    ) -> impl Fn(NodeId) -> Option<&'a NodeImage> + use<'a> {
         let holders = self.holders_of(image);
         move |node| {
             let images = self.images.get(&node)?;
-            Some(
-                holders
-                    .iter()
-                    .flatten()
-                    .find_map(|it| images.get(*it.get(&node)?)),
-            )
+            let mut holders = holders.iter().flatten();
+            holders.find_map(|positions| images.get(*positions.get(&node)?))
         }
     }
 
@@ -115,28 +124,27 @@ impl ReportedState {
         nodes: impl Iterator<Item = &'a Node>,
         image: &ImageRef,
     ) -> impl Iterator<Item = (&'a Node, &'a NodeImage)> {
-        let (nodes, find) = (
-            nodes.filter(|it| !it.status.state.is_down()),
-            self.finder(image),
-        );
-        nodes.filter_map(move |it| Some((it, find(it.id)??)))
+        let find = self.finder(image);
+        nodes
+            .filter(|it| !it.status.state.is_down())
+            .filter_map(move |node| Some((node, find(node.id)?)))
     }
 
     pub fn images(&self, node: NodeId) -> impl Iterator<Item = &NodeImage> {
         self.images.get(&node).into_iter().flatten()
     }
 
-    /// `names`: all named volumes on the node.
+    /// Stores the names of all named volumes on the node.
     pub fn set_volumes(&mut self, node: NodeId, names: BTreeSet<String>) {
         self.volumes.insert(node, names);
     }
 
-    /// `None`: the node has not reported to this leader yet.
+    /// Returns the named volumes. `None` means that the node has not reported to this leader yet.
     pub fn volumes_of(&self, node: NodeId) -> Option<&BTreeSet<String>> {
         self.volumes.get(&node)
     }
 
-    /// Whether the node has the volume. `None`: the node has not reported that yet.
+    /// Whether the node has the volume. `None` means that it has not reported that yet.
     pub fn volume_state(&self, node: NodeId, volume: &VolumeName) -> Option<PathState> {
         if volume.kind() != VolumeKind::Named {
             return self.paths.get(&node)?.get(volume.source()).copied();
@@ -187,7 +195,8 @@ impl ReportedState {
         self.paths.insert(node, paths);
     }
 
-    /// A new session may follow a reboot, after which a disk is not mounted.
+    /// Drops the reports about paths. A new session may follow a reboot, after which a disk is not
+    /// mounted.
     pub(crate) fn forget_paths(&mut self, node: NodeId) {
         self.paths.remove(&node);
     }
@@ -243,17 +252,19 @@ impl ReportedState {
     }
 
     pub fn add_task_load(&mut self, task: TaskId, load: Load, now: Timestamp) {
-        let previous = self
-            .task_loads
-            .get(&task)
-            .map(|([_, it], _)| *it)
-            .unwrap_or_default();
-        self.task_loads.insert(task, ([previous, load], now));
+        let known = self.task_loads.get(&task);
+        let samples = Samples {
+            previous: known.map(|it| it.last).unwrap_or_default(),
+            last: load,
+            at: now,
+        };
+        self.task_loads.insert(task, samples);
     }
 
-    /// The lower of the last two samples, so that a single peak does not count, and its time.
+    /// Returns the lower of the last two samples, so that a single peak does not count, and the
+    /// time of the last one.
     pub(crate) fn sustained_load(&self, task: TaskId) -> Option<(Load, Timestamp)> {
-        let ([previous, last], at) = self.task_loads.get(&task)?;
+        let Samples { previous, last, at } = self.task_loads.get(&task)?;
         let load = Load {
             millicores: previous.millicores.min(last.millicores),
             memory_bytes: previous.memory_bytes.min(last.memory_bytes),
@@ -266,7 +277,7 @@ impl ReportedState {
         self.node_loads.insert(node, load);
     }
 
-    /// `None`: the node has not reported to this leader yet.
+    /// Returns the last load. `None` means that the node has not reported to this leader yet.
     pub fn node_load(&self, node: NodeId) -> Option<NodeLoad> {
         self.node_loads.get(&node).copied()
     }
@@ -292,7 +303,7 @@ impl ReportedState {
         self.up_to_date.contains(&node)
     }
 
-    /// `forget_node` keeps the lease: it stays valid until it expires.
+    /// Records a lease. `forget_node` keeps it, because it stays valid until it expires.
     pub fn grant_lease(&mut self, node: NodeId, now: Timestamp) {
         self.leases.insert(node, now);
     }

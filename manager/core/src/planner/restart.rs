@@ -14,10 +14,12 @@ pub(crate) enum Restart {
     Never,
 }
 
-/// `history`: the slot's tasks, oldest first. None of them is live.
+/// Combines the restart policy with the back-off of crash loops. `history` contains the tasks of
+/// the slot, oldest first. None of them is live.
 pub(crate) fn decide(draft: &Draft<'_>, spec: &ServiceSpec, history: &[&Task]) -> Restart {
     let now = draft.now.at;
     let back_off = crash_loop::next_start(history, |it| draft.node(it)).filter(|it| *it > now);
+
     match (by_policy(spec, history, now), back_off) {
         (Restart::Now, Some(at)) => Restart::At(at),
         (Restart::At(delayed), Some(at)) => Restart::At(at.max(delayed)),
@@ -30,16 +32,19 @@ fn by_policy(spec: &ServiceSpec, history: &[&Task], now: Timestamp) -> Restart {
     let Some(last) = history.last() else {
         return Restart::Now;
     };
+
     // A scheduled run must not happen twice, unless its policy allows restarts.
     let is_single_attempt = spec.schedule.is_some() && policy.condition == RestartCondition::Never;
-    if is_single_attempt && last.desired > DesiredState::Running && last.placement.node().is_some()
-    {
+    let was_stopped = last.desired > DesiredState::Running;
+    if is_single_attempt && was_stopped && last.placement.node().is_some() {
         return Restart::Never;
     }
+
     // The planner stopped the task, because its node is down or draining: replace it at once.
-    if last.desired > DesiredState::Running {
+    if was_stopped {
         return Restart::Now;
     }
+
     match outcome(last) {
         Outcome::ImageMissing => Restart::Now,
         Outcome::NodeFailed => match policy.condition {
@@ -56,19 +61,19 @@ fn by_policy(spec: &ServiceSpec, history: &[&Task], now: Timestamp) -> Restart {
 
 fn after_delay(policy: &RestartPolicy, history: &[&Task], last: &Task, now: Timestamp) -> Restart {
     // Attempts before an update do not matter after it.
-    let is_attempt = |task: &&&Task| {
+    let is_attempt = |task: &Task| {
         task.template == last.template
             && task.desired <= DesiredState::Running
             && matches!(outcome(task), Outcome::Completed | Outcome::Failed)
             && (policy.window == Duration::ZERO || now.since(task.status.since.at) <= policy.window)
     };
-    let attempts = history.iter().filter(is_attempt).count();
-    if policy
-        .attempts_max
-        .is_some_and(|max| attempts > max as usize)
+    let attempts = history.iter().filter(|it| is_attempt(it)).count();
+    if let Some(max) = policy.attempts_max
+        && attempts > max as usize
     {
         return Restart::Never;
     }
+
     let at = last.status.since.at + policy.delay;
     if at <= now {
         Restart::Now

@@ -49,26 +49,27 @@ enum Stage {
 
 /// While an update is paused, new slots get the version from before the update, if that still runs.
 pub(crate) fn new_slot_template(draft: &Draft<'_>, service: &Service) -> Version {
-    let base = service
-        .update
-        .as_ref()
-        .filter(|it| it.state.is_paused())
-        .and_then(|it| it.base);
-    let base = service
-        .history
-        .iter()
-        .find(|it| Some(it.number) == base)
-        .map(|it| it.template);
-    let runs = |base: &Version| {
-        draft
+    if let Some(update) = &service.update
+        && update.state.is_paused()
+        && let Some(base) = service
+            .history
+            .iter()
+            .find(|it| Some(it.number) == update.base)
+        && draft
             .tasks_of(service.id)
-            .any(|it| it.template == *base && it.is_live())
-    };
-    base.filter(runs).unwrap_or(service.template)
+            .any(|it| it.template == base.template && it.is_live())
+    {
+        return base.template;
+    }
+    service.template
 }
 
 /// A slot with its tasks before this plan, and its stage.
-type SlotStage<'a> = (Slot, &'a SlotView, Stage);
+struct SlotStage<'a> {
+    slot: Slot,
+    view: &'a SlotView,
+    stage: Stage,
+}
 
 /// Reconciles the slots of a service: stops duplicate tasks, replaces ended ones and continues the
 /// update. `missing` slots were just created by this plan.
@@ -80,36 +81,43 @@ pub(crate) fn reconcile_slots(
     budget: usize,
 ) -> ReconcileOutcome {
     let decision = outcome::on_failures(draft, service, slots, missing);
-    let outcome = ReconcileOutcome::Done;
+
     let mut reconciler = SlotReconciler {
         draft,
         service,
         decision,
         budget,
-        outcome,
+        outcome: ReconcileOutcome::Done,
     };
+
     let stages: Vec<SlotStage<'_>> = slots
         .iter()
-        .map(|(slot, view)| (*slot, view, reconciler.reconcile_slot(*slot, view)))
+        .map(|(slot, view)| SlotStage {
+            slot: *slot,
+            view,
+            stage: reconciler.reconcile_slot(*slot, view),
+        })
         .collect();
+
     match decision {
-        RolloutDecision::Continue => reconciler.update_slots(&stages, missing),
+        RolloutDecision::Continue => {
+            reconciler.update_slots(&stages, missing);
+            let check_at = outcome::on_progress(reconciler.draft, service, &stages, missing);
+            reconciler.outcome.requeue_at(check_at)
+        }
+        // An update that fails or is paused in this plan cannot complete in it.
         RolloutDecision::Hold => {
             reconciler.fill_empty_slots(&stages, 0);
+            reconciler.outcome
         }
     }
-    let outcome = reconciler.outcome;
-    // An update that fails or is paused in this plan cannot complete in it.
-    if decision == RolloutDecision::Hold {
-        return outcome;
-    }
-    outcome.requeue_at(outcome::on_progress(draft, service, &stages, missing))
 }
 
 struct SlotReconciler<'a, 'b> {
     draft: &'a mut Draft<'b>,
     service: &'a Service,
     decision: RolloutDecision,
+    /// How many more tasks this plan may create.
     budget: usize,
     outcome: ReconcileOutcome,
 }
@@ -118,17 +126,17 @@ impl SlotReconciler<'_, '_> {
     /// Does what is needed in the slot whether or not an update is in progress. Returns the slot's
     /// stage.
     fn reconcile_slot(&mut self, slot: Slot, view: &SlotView) -> Stage {
-        let new = self.keep_one(view, |it| it.is_current);
         let is_prepared = |it: &LiveTask| it.desired == DesiredState::Ready;
+        let new = self.keep_one(view, |it| it.is_current);
         let old = self.keep_one(view, |it| !it.is_current && !is_prepared(it));
+
         // A prepared task that no longer matches the spec never ran, so it can be removed.
-        for task in view
-            .live
-            .iter()
-            .filter(|it| !it.is_current && is_prepared(it))
-        {
-            self.draft.raise_desired(task.id, DesiredState::Remove);
+        for task in &view.live {
+            if !task.is_current && is_prepared(task) {
+                self.draft.raise_desired(task.id, DesiredState::Remove);
+            }
         }
+
         match (new, old) {
             (Some(new), old) if new.desired == DesiredState::Running => {
                 self.stage_of_started(view, new, old)
@@ -166,6 +174,7 @@ impl SlotReconciler<'_, '_> {
             at_most_one::start_delay(self.draft, self.service, task)
                 .or_else(|| previous_writer::start_delay(self.draft, self.service, task))
         });
+
         match delay {
             None => self.draft.raise_desired(replacement, DesiredState::Running),
             Some(why) => {
@@ -196,6 +205,7 @@ impl SlotReconciler<'_, '_> {
         Some(task_to_keep)
     }
 
+    /// Returns the stage of a slot whose new task should run. The old task stops once it does.
     fn stage_of_started(
         &mut self,
         view: &SlotView,
@@ -212,21 +222,22 @@ impl SlotReconciler<'_, '_> {
                 Stage::Switching
             };
         }
+
         if let Some(old) = old {
             self.draft.raise_desired(old.id, DesiredState::Shutdown);
         }
-        let update = self
-            .service
-            .update
-            .as_ref()
-            .filter(|it| new.created >= it.started.at);
-        match update
-            .and(new.ran)
-            .map(|it| it + policy(self.service).delay)
+
+        // The delay applies only to the tasks that the update has created.
+        if let Some(update) = &self.service.update
+            && new.created >= update.started.at
+            && let Some(ran) = new.ran
         {
-            Some(until) if until > self.draft.now.at => Stage::Delay(until),
-            Some(_) | None => Stage::UpToDate,
+            let until = ran + policy(self.service).delay;
+            if until > self.draft.now.at {
+                return Stage::Delay(until);
+            }
         }
+        Stage::UpToDate
     }
 
     fn stage_of_prepared(&mut self, new: &LiveTask) -> Stage {
@@ -234,6 +245,7 @@ impl SlotReconciler<'_, '_> {
             self.draft.raise_desired(new.id, DesiredState::Remove);
             return Stage::Outdated;
         }
+
         if new.node.is_none() && self.service.spec.mode.is_per_node() {
             Stage::Waiting
         } else if new.state >= TaskState::Ready {
@@ -246,17 +258,15 @@ impl SlotReconciler<'_, '_> {
     /// Applies the restart policy. The new task gets the template of the last one, unless that has
     /// failed in an update that is paused now.
     fn restart(&mut self, slot: Slot, view: &SlotView) {
-        let is_paused = self
-            .service
-            .update
-            .as_ref()
-            .is_some_and(|it| it.state.is_paused());
-        let template = match is_paused && view.last_is_current && view.failed.is_some() {
-            true => view
-                .previous_template
-                .unwrap_or(new_slot_template(self.draft, self.service)),
-            false => view.last_template,
+        let update = self.service.update.as_ref();
+        let is_paused = update.is_some_and(|it| it.state.is_paused());
+        let template = if is_paused && view.last_is_current && view.failed.is_some() {
+            view.previous_template
+                .unwrap_or_else(|| new_slot_template(self.draft, self.service))
+        } else {
+            view.last_template
         };
+
         match view.restart {
             Restart::Never => {}
             Restart::At(at) => self.outcome = self.outcome.requeue_at(Some(at)),
@@ -271,42 +281,50 @@ impl SlotReconciler<'_, '_> {
         }
         self.budget -= 1;
         self.draft
-            .create_task_of(self.service, (slot, template), desired);
+            .create_task_of(self.service, slot, template, desired);
     }
 
     /// Updates up to `parallelism` slots at the same time, and prepares tasks for as many other
-    /// slots.
-    fn update_slots(&mut self, stages: &[SlotStage<'_>], mut turns: usize) {
+    /// slots. The `missing` slots, which this plan has just created, count as being updated.
+    fn update_slots(&mut self, stages: &[SlotStage<'_>], missing: usize) {
         let limit = match policy(self.service).parallelism {
             0 => usize::MAX,
             limit => limit as usize,
         };
-        for (_, _, stage) in stages {
-            if let Stage::Delay(at) = stage {
-                self.outcome = self.outcome.requeue_at(Some(*at));
+
+        let mut updating = missing;
+        for slot in stages {
+            if let Stage::Delay(at) = slot.stage {
+                self.outcome = self.outcome.requeue_at(Some(at));
             }
-            turns += usize::from(matches!(stage, Stage::Delay(_) | Stage::Switching));
+            if matches!(slot.stage, Stage::Delay(_) | Stage::Switching) {
+                updating += 1;
+            }
         }
-        turns += self.fill_empty_slots(stages, limit.saturating_sub(turns));
-        for (_, _, stage) in stages {
-            if let Stage::NotRunning(old) = stage
-                && turns < limit
+
+        // Slots without a running task go first, because their update interrupts nothing.
+        updating += self.fill_empty_slots(stages, limit.saturating_sub(updating));
+        for slot in stages {
+            if let Stage::NotRunning(old) = slot.stage
+                && updating < limit
             {
-                turns += 1;
-                self.draft.raise_desired(*old, DesiredState::Shutdown);
+                updating += 1;
+                self.draft.raise_desired(old, DesiredState::Shutdown);
             }
         }
+
         let mut prepared = 0;
-        for (_, view, stage) in stages {
-            if let Stage::Prepared(replacement) = stage
-                && turns < limit
+        for slot in stages {
+            if let Stage::Prepared(replacement) = slot.stage
+                && updating < limit
             {
-                turns += 1;
-                self.switch(view, *replacement);
-            } else {
-                prepared += usize::from(matches!(stage, Stage::Prepared(_) | Stage::Preparing));
+                updating += 1;
+                self.switch(slot.view, replacement);
+            } else if matches!(slot.stage, Stage::Prepared(_) | Stage::Preparing) {
+                prepared += 1;
             }
         }
+
         let slots = self.slots_to_prepare(stages);
         for slot in slots.into_iter().take(limit.saturating_sub(prepared)) {
             self.create(slot, self.service.template, DesiredState::Ready);
@@ -317,12 +335,12 @@ impl SlotReconciler<'_, '_> {
     /// their previous template. Returns how many got the new spec.
     fn fill_empty_slots(&mut self, stages: &[SlotStage<'_>], turns: usize) -> usize {
         let mut updated = 0;
-        for (slot, view, _) in stages.iter().filter(|(_, _, it)| *it == Stage::Empty) {
+        for empty in stages.iter().filter(|it| it.stage == Stage::Empty) {
             if updated < turns {
                 updated += 1;
-                self.create(*slot, self.service.template, DesiredState::Running);
+                self.create(empty.slot, self.service.template, DesiredState::Running);
             } else {
-                self.restart(*slot, view);
+                self.restart(empty.slot, empty.view);
             }
         }
         updated
@@ -339,11 +357,13 @@ impl SlotReconciler<'_, '_> {
         }
     }
 
-    /// Slots for which to prepare a new task. Slots whose new task failed come last, after the
-    /// restart delay.
+    /// Returns the slots that need a prepared task. Those whose new task has failed come last,
+    /// after the restart delay.
     fn slots_to_prepare(&mut self, stages: &[SlotStage<'_>]) -> Vec<Slot> {
-        let (mut running, mut failed_before) = (Vec::new(), Vec::new());
-        for (slot, view, stage) in stages {
+        let mut running = Vec::new();
+        let mut failed_before = Vec::new();
+
+        for SlotStage { slot, view, stage } in stages {
             let has_only_outdated = || view.live.iter().all(|it| !it.is_current);
             match (stage, view.failed) {
                 (Stage::Outdated, _) => running.push(*slot),
@@ -358,6 +378,7 @@ impl SlotReconciler<'_, '_> {
                 (_, _) => {}
             }
         }
+
         running.append(&mut failed_before);
         running
     }

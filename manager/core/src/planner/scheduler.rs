@@ -41,37 +41,32 @@ pub(crate) fn place(
     if unplaced.is_empty() {
         return waiting;
     }
+
     let mut loads = draft.loads();
     for ((service, template), mut tasks) in unplaced {
         let Some(service) = draft.service(service) else {
             continue;
         };
+
         dependencies::hold_back(draft, service, &mut tasks, &mut waiting);
         at_most_one::hold_back(draft, service, &mut tasks, &mut waiting);
-        let group = TaskGroup {
-            service,
-            template,
-            spec: service.task_spec(template),
+
+        let mut placer = Placer {
+            draft,
+            group: TaskGroup::of(service, template),
+            waiting: &mut waiting,
         };
-        place_group(draft, &mut loads, group, tasks, replacements, &mut waiting);
+        placer.place_group(tasks, &mut loads, replacements);
     }
     waiting
 }
 
-/// How many more tasks of the service the nodes can take, up to `limit`.
+/// Returns how many more tasks of the service the nodes can take, up to `limit`.
 pub(crate) fn room(draft: &Draft<'_>, service: &Service, limit: u32) -> u32 {
-    let group = TaskGroup {
-        service,
-        template: service.template,
-        spec: &service.spec.task,
-    };
+    let group = TaskGroup::of(service, service.template);
     let volumes = homes::volumes(draft.state, service, group.spec, homes::SECOND_SLOT);
     let mut candidates = candidates(draft, &draft.loads(), group);
-    candidates.retain(|it| {
-        volumes
-            .iter()
-            .all(|on| on.tie.allows(it.node, draft.home(&on.name)))
-    });
+    candidates.retain(|it| draft.homes_allow(&volumes, it.node));
 
     let mut room = 0;
     for mut candidate in candidates {
@@ -86,7 +81,7 @@ pub(crate) fn room(draft: &Draft<'_>, service: &Service, limit: u32) -> u32 {
     room
 }
 
-/// Up to `count` different nodes that can take a task of the group, the best one first.
+/// Returns up to `count` different nodes that can take a task of the group, the best one first.
 pub(crate) fn best_nodes(
     draft: &Draft<'_>,
     group: TaskGroup<'_>,
@@ -96,121 +91,179 @@ pub(crate) fn best_nodes(
     let candidates = candidates(draft, &draft.loads(), group);
     let mut ranking = Ranking::default();
 
-    let ranked = std::iter::from_fn(|| ranking.pop_best(&candidates)).map(|it| &candidates[it]);
-    let suitable = ranked.filter(|it| filter::check(draft, group.spec, it).is_ok());
-    let accepted = suitable
+    std::iter::from_fn(|| ranking.pop_best(&candidates))
+        .map(|index| &candidates[index])
+        .filter(|it| filter::check(draft, group.spec, it).is_ok())
         .map(|it| it.node)
-        .filter(|it| draft.node(*it).is_some_and(&accepts));
-    accepted.take(count).collect()
+        .filter(|it| draft.node(*it).is_some_and(&accepts))
+        .take(count)
+        .collect()
 }
 
-fn place_group(
-    draft: &mut Draft<'_>,
-    loads: &mut [Load],
-    group: TaskGroup<'_>,
-    mut tasks: Vec<TaskId>,
-    replacements: &Replacements,
-    waiting: &mut BTreeMap<TaskId, PendingReason>,
-) {
-    let mut candidates = candidates(draft, loads, group);
-    let (mut free, mut ranking, mut live_tasks) = (Vec::new(), Ranking::default(), None);
-    let previous_nodes = anonymous_volumes::nodes_by_slot(draft, group.service);
+/// Places the tasks of one group.
+struct Placer<'a, 'd> {
+    draft: &'a mut Draft<'d>,
+    group: TaskGroup<'d>,
+    /// The tasks that no node can take, with the reason.
+    waiting: &'a mut BTreeMap<TaskId, PendingReason>,
+}
 
-    // The first slot chooses a new home, and further replicas depend on that choice.
-    if homes::has_sources(group.spec) {
-        tasks.sort_by_key(|it| draft.task(*it).map(|it| it.slot));
+impl Placer<'_, '_> {
+    /// Places the tasks with needs of their own one by one, and then all others in one pass. Adds
+    /// them to the `loads` of the nodes.
+    fn place_group(
+        &mut self,
+        mut tasks: Vec<TaskId>,
+        loads: &mut [Load],
+        replacements: &Replacements,
+    ) {
+        let group = self.group;
+        let mut candidates = candidates(self.draft, loads, group);
+        let mut ranking = Ranking::default();
+        let previous_nodes = anonymous_volumes::nodes_by_slot(self.draft, group.service);
+        // Only updates need this, so it is computed at its first use.
+        let mut live_tasks = None;
+        let mut alike = Vec::new();
+
+        // The first slot chooses a new home, and further replicas depend on that choice.
+        if homes::has_sources(group.spec) {
+            tasks.sort_by_key(|it| self.draft.task(*it).map(|task| task.slot));
+        }
+
+        for id in tasks {
+            let Some(task) = self.draft.task(id) else {
+                continue;
+            };
+
+            let mut replaced = None;
+            if task.desired == DesiredState::Ready {
+                let by_slot =
+                    live_tasks.get_or_insert_with(|| live_tasks_by_slot(self.draft, group));
+                replaced = replaced_task(self.draft, by_slot, task);
+            }
+            if let Some(replaced) = replaced
+                && let Some(index) = release(self.draft, group, replaced, &mut candidates)
+            {
+                ranking.update(&candidates, index);
+            }
+
+            let volumes = homes::volumes(self.draft.state, group.service, group.spec, task.slot);
+            let data = TaskData {
+                group,
+                task: task.clone(),
+                created_directories: homes::created_directories(self.draft.state, &volumes),
+                volumes,
+                previous_node: previous_nodes.get(&task.slot).copied(),
+            };
+
+            // Data counts more than the free memory for which a node was chosen in an outage.
+            let chosen = replacements.get(&(task.service, task.slot));
+            let chosen = chosen.and_then(|it| index_of(&candidates, *it));
+            match (task.slot, chosen) {
+                (Slot::Replica(_), _) if data.has_affinity() => {
+                    self.place_with_data(&data, &mut candidates);
+                    ranking = Ranking::default();
+                }
+                (Slot::Replica(_), Some(index)) => {
+                    self.place_with_data(&data, &mut candidates[index..=index]);
+                    ranking = Ranking::default();
+                }
+                (Slot::Replica(_), None) if replaced.is_some() => {
+                    self.place_on_best(&[id], &mut candidates, &mut ranking);
+                }
+                (Slot::Replica(_), None) => alike.push(id),
+                (Slot::Node(node), _) => {
+                    if let Some(index) = index_of(&candidates, node) {
+                        self.place_with_data(&data, &mut candidates[index..=index]);
+                    }
+                }
+            }
+        }
+
+        self.place_on_best(&alike, &mut candidates, &mut ranking);
+        for (load, candidate) in loads.iter_mut().zip(candidates) {
+            *load = candidate.load;
+        }
     }
-    for id in tasks {
-        let Some(task) = draft.task(id) else { continue };
-        let replaced = (task.desired == DesiredState::Ready).then(|| {
-            let live_tasks = live_tasks.get_or_insert_with(|| live_tasks_by_slot(draft, group));
-            draft.task(*live_tasks.get(&task.slot)?.iter().find(|it| **it != id)?)
+
+    /// Places one task by its own volumes. Afterwards the candidates are valid for other tasks
+    /// again.
+    fn place_with_data(&mut self, data: &TaskData<'_>, candidates: &mut [Candidate]) {
+        if data.has_affinity() {
+            volume_affinity::annotate(self.draft, data, candidates);
+        }
+        if replacements::is_replacement(self.draft, &data.task) {
+            let has_room = |node| memory::has_room(self.draft, node, self.group.spec);
+            for candidate in candidates.iter_mut() {
+                candidate.lacks_memory = !self.draft.node(candidate.node).is_some_and(has_room);
+            }
+        }
+
+        let id = data.task.id;
+        self.place_on_best(&[id], candidates, &mut Ranking::default());
+        if let Some(node) = self.draft.task(id).and_then(|it| it.placement.node()) {
+            volume_affinity::record_placement(self.draft, data, node);
+        }
+
+        volume_affinity::annotate_removals(self.draft, &data.volumes, candidates);
+        for candidate in candidates {
+            candidate.lacks_memory = false;
+        }
+    }
+
+    /// Places each task on the best node at that moment. A node that refuses one task leaves the
+    /// ranking.
+    fn place_on_best(
+        &mut self,
+        mut tasks: &[TaskId],
+        candidates: &mut [Candidate],
+        ranking: &mut Ranking,
+    ) {
+        let spec = self.group.spec;
+        while let [task, rest @ ..] = tasks
+            && let Some(index) = ranking.pop_best(candidates)
+        {
+            if filter::check(self.draft, spec, &candidates[index]).is_ok() {
+                self.draft.place(*task, candidates[index].node);
+                candidates[index].take(spec);
+                ranking.task_added(candidates, index);
+                tasks = rest;
+            }
+        }
+
+        if !tasks.is_empty() {
+            self.leave_pending(tasks, candidates);
+        }
+    }
+
+    /// Notes for tasks without a node why each of the candidates refuses them.
+    fn leave_pending(&mut self, tasks: &[TaskId], candidates: &[Candidate]) {
+        let refusals = candidates.iter().filter_map(|candidate| {
+            let refusal = filter::check(self.draft, self.group.spec, candidate).err()?;
+            Some((candidate.node, refusal))
         });
-        let replaced = replaced
-            .flatten()
-            .filter(|it| it.placement.node().is_some());
-        if let Some(index) = replaced.and_then(|it| release(draft, group, it, &mut candidates)) {
-            ranking.update(&candidates, index);
-        }
-        let is_replacement = replaced.is_some();
-
-        let volumes = homes::volumes(draft.state, group.service, group.spec, task.slot);
-        let data = TaskData {
-            group,
-            task: task.clone(),
-            created_directories: homes::created_directories(draft.state, &volumes),
-            volumes,
-            previous_node: previous_nodes.get(&task.slot).copied(),
+        let why = PendingReason::NoSuitableNode {
+            refusals: refusals.collect(),
         };
-        let with_room = replacements.get(&(task.service, task.slot));
-        let with_room = with_room.and_then(|it| index_of(&candidates, *it));
 
-        match task.slot {
-            Slot::Replica(_) if data.has_affinity() || with_room.is_some() => {
-                // Data counts more than the free memory for which a node was chosen.
-                let allowed = match with_room.filter(|_| !data.has_affinity()) {
-                    Some(index) => &mut candidates[index..=index],
-                    None => &mut candidates,
-                };
-                place_with_data(draft, &data, allowed, waiting);
-                ranking = Ranking::default();
-            }
-            Slot::Replica(_) if is_replacement => {
-                place_on_best(
-                    draft,
-                    group,
-                    (&mut candidates, &mut ranking),
-                    vec![id],
-                    waiting,
-                );
-            }
-            Slot::Replica(_) => free.push(id),
-            Slot::Node(node) => {
-                let Some(index) = index_of(&candidates, node) else {
-                    continue;
-                };
-                place_with_data(draft, &data, &mut candidates[index..=index], waiting);
-            }
+        self.draft.wake_for_retry(&why);
+        for task in tasks {
+            self.waiting.insert(*task, why.clone());
         }
     }
-    place_on_best(draft, group, (&mut candidates, &mut ranking), free, waiting);
-    loads
-        .iter_mut()
-        .zip(candidates)
-        .for_each(|(load, it)| *load = it.load);
 }
 
-/// Places one task by its own volumes. Afterwards the candidates are valid for other tasks again.
-fn place_with_data(
-    draft: &mut Draft<'_>,
-    data: &TaskData<'_>,
-    candidates: &mut [Candidate],
-    waiting: &mut BTreeMap<TaskId, PendingReason>,
-) {
-    let task = data.task.id;
-    if data.has_affinity() {
-        volume_affinity::annotate(draft, data, candidates);
-    }
-    if replacements::is_replacement(draft, &data.task) {
-        for candidate in candidates.iter_mut() {
-            let has_room = |node| memory::has_room(draft, node, data.group.spec);
-            candidate.lacks_memory = !draft.node(candidate.node).is_some_and(has_room);
-        }
-    }
-
-    place_on_best(
-        draft,
-        data.group,
-        (candidates, &mut Ranking::default()),
-        vec![task],
-        waiting,
-    );
-
-    if let Some(node) = draft.task(task).and_then(|it| it.placement.node()) {
-        volume_affinity::record_placement(draft, data, node);
-    }
-    volume_affinity::annotate_removals(draft, &data.volumes, candidates);
-    candidates.iter_mut().for_each(|it| it.lacks_memory = false);
+/// Returns the task that a prepared one will replace, if that has a node.
+fn replaced_task<'a>(
+    draft: &'a Draft<'_>,
+    live_tasks: &BTreeMap<Slot, Vec<TaskId>>,
+    prepared: &Task,
+) -> Option<&'a Task> {
+    let in_slot = live_tasks.get(&prepared.slot)?;
+    let other = in_slot.iter().find(|it| **it != prepared.id)?;
+    draft
+        .task(*other)
+        .filter(|it| it.placement.node().is_some())
 }
 
 fn live_tasks_by_slot(draft: &Draft<'_>, group: TaskGroup<'_>) -> BTreeMap<Slot, Vec<TaskId>> {
@@ -237,6 +290,7 @@ fn release(
     Some(index)
 }
 
+/// Returns all nodes, with everything that the filter and the ranking need for the group.
 fn candidates(draft: &Draft<'_>, loads: &[Load], group: TaskGroup<'_>) -> Vec<Candidate> {
     let candidate = |(load, node): (&Load, &Node)| Candidate {
         node: node.id,
@@ -247,6 +301,7 @@ fn candidates(draft: &Draft<'_>, loads: &[Load], group: TaskGroup<'_>) -> Vec<Ca
     };
     let mut candidates = Vec::with_capacity(loads.len());
     candidates.extend(loads.iter().zip(draft.nodes()).map(candidate));
+
     rank::count_service(draft, group, &mut candidates);
     zones::annotate(draft, group, &mut candidates);
     images::annotate(draft, group, &mut candidates);
@@ -255,32 +310,4 @@ fn candidates(draft: &Draft<'_>, loads: &[Load], group: TaskGroup<'_>) -> Vec<Ca
     exclusive::annotate(draft, group.spec, &mut candidates);
     filter::annotate_addresses(draft, group.spec, &mut candidates);
     candidates
-}
-
-/// Places each task on the best node at that moment.
-fn place_on_best(
-    draft: &mut Draft<'_>,
-    group: TaskGroup<'_>,
-    (candidates, ranking): (&mut [Candidate], &mut Ranking),
-    tasks: Vec<TaskId>,
-    waiting: &mut BTreeMap<TaskId, PendingReason>,
-) {
-    let mut tasks = tasks.into_iter();
-    while let Some(&task) = tasks.as_slice().first()
-        && let Some(index) = ranking.pop_best(candidates)
-    {
-        if filter::check(draft, group.spec, &candidates[index]).is_ok() {
-            tasks.next();
-            draft.place(task, candidates[index].node);
-            candidates[index].take(group.spec);
-            ranking.task_added(candidates, index);
-        }
-    }
-    if !tasks.as_slice().is_empty() {
-        let refusal = |it: &Candidate| Some((it.node, filter::check(draft, group.spec, it).err()?));
-        let refusals = candidates.iter().filter_map(refusal).collect();
-        let why = PendingReason::NoSuitableNode { refusals };
-        draft.wake_for_retry(&why);
-        waiting.extend(tasks.map(|it| (it, why.clone())));
-    }
 }

@@ -5,37 +5,41 @@ use crate::state::State;
 use common::service::{Mode, Service};
 use common::task::{DesiredState, Slot, Task, TaskState};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// How many tasks the service should have now. For global services, that depends on the nodes.
 pub fn desired_tasks(state: &State, service: &Service) -> usize {
+    if service.spec.schedule.is_some() && !service.schedule.is_running() {
+        return 0;
+    }
+
     match service.spec.mode {
-        _ if service.spec.schedule.is_some() && !service.schedule.is_running() => 0,
         Mode::Replicated { replicas } => replicas as usize,
         Mode::ReplicatedJob { completions, .. } => completions as usize,
         Mode::Global | Mode::GlobalJob => desired_global_tasks(state, service),
     }
 }
 
-/// Number of a job's slots that have completed. Zero for services that are not jobs.
+/// Counts the slots of a job that have completed. Other services have none.
 pub fn completed_slots(state: &State, service: &Service) -> usize {
     if !service.spec.mode.is_job() {
         return 0;
     }
-    let is_done = |it: &&Arc<Task>| {
-        it.status.state == TaskState::Complete
-            && it.desired <= DesiredState::Running
-            && !service.is_of_earlier_run(it.created)
-            && service
-                .spec
-                .task
-                .is_satisfied_by(service.task_spec(it.template))
+
+    let is_done = |task: &Task| {
+        let spec = &service.spec.task;
+        task.status.state == TaskState::Complete
+            && task.desired <= DesiredState::Running
+            && !service.is_of_earlier_run(task.created)
+            && spec.is_satisfied_by(service.task_spec(task.template))
     };
+    let done = state.tasks_of(service.id).filter(|it| is_done(it));
+    let done: BTreeSet<Slot> = done.map(|it| it.slot).collect();
+
     // After a rollback, a slot runs again although an earlier task with this spec has completed.
     let live = state.tasks_of(service.id).filter(|it| it.is_live());
     let busy: BTreeSet<Slot> = live.map(|it| it.slot).collect();
-    let done = state.tasks_of(service.id).filter(is_done).map(|it| it.slot);
-    done.collect::<BTreeSet<Slot>>().difference(&busy).count()
+
+    done.difference(&busy).count()
 }
 
 /// Counts the eligible nodes. A node that is down keeps its task, but gets no new one.

@@ -12,6 +12,7 @@ pub(crate) struct FailedTask {
     pub(crate) at: Timestamp,
 }
 
+/// Returns the policy for rollbacks if the latest update is one, and else that for updates.
 pub(crate) fn policy(service: &Service) -> &UpdatePolicy {
     let is_rollback = service
         .update
@@ -24,7 +25,8 @@ pub(crate) fn policy(service: &Service) -> &UpdatePolicy {
     }
 }
 
-/// With fixed addresses, the previous task must stop first: two tasks cannot have the same address.
+/// Returns the order of the policy, unless the tasks have fixed addresses. Then the previous task
+/// must stop first, because two tasks cannot have the same address.
 pub(crate) fn order(service: &Service) -> UpdateOrder {
     match fixed_addresses(&service.spec.task).next() {
         Some(_) => UpdateOrder::StopFirst,
@@ -32,7 +34,8 @@ pub(crate) fn order(service: &Service) -> UpdateOrder {
     }
 }
 
-/// When the update last made progress. The delay between two slots does not count as a stall.
+/// Returns when the update last made progress. `ran` is when its newest task began to run. The
+/// delay between two slots does not count as a stall.
 pub(crate) fn last_progress_at(
     service: &Service,
     update: &Update,
@@ -41,8 +44,8 @@ pub(crate) fn last_progress_at(
     ran.unwrap_or_default().max(update.since.at) + policy(service).delay
 }
 
-/// A failure that counts against the current update: a new task ended by itself within the
-/// monitoring period.
+/// Returns the failure of a task if it counts against the current update: a new task has ended by
+/// itself within the monitoring period.
 pub(crate) fn update_failure(service: &Service, task: &Task) -> Option<FailedTask> {
     let update = service.update.as_ref()?;
     let is_of_update = task.template == service.template && task.created.at >= update.started.at;
@@ -50,6 +53,7 @@ pub(crate) fn update_failure(service: &Service, task: &Task) -> Option<FailedTas
     if !is_of_update || !ended_by_itself || !is_caused_by_task(service, task) {
         return None;
     }
+
     let at = task.status.since.at;
     let is_soon = task
         .ran

@@ -17,11 +17,8 @@ const RECOGNITION_LIMIT: Duration = Duration::from_secs(600);
 /// that it had in an earlier membership.
 pub(crate) fn record_reported_volumes(draft: &mut Draft<'_>, node: NodeId) {
     // The old report of a down node would bring back a volume that a user has forgotten.
-    let Some(member) = draft
-        .state
-        .node(node)
-        .filter(|it| !it.status.state.is_down())
-    else {
+    let member = draft.state.node(node);
+    let Some(member) = member.filter(|it| !it.status.state.is_down()) else {
         return;
     };
     let Some(reported) = draft.reported.volumes_of(node) else {
@@ -60,20 +57,21 @@ pub(crate) fn record_reported_volumes(draft: &mut Draft<'_>, node: NodeId) {
 /// waits for them, and nodes report only named volumes by themselves.
 pub(crate) fn inspect_paths_of_former_members(draft: &mut Draft<'_>) {
     let state = draft.state;
-
-    for volume in state
+    let paths = state
         .volumes()
-        .filter(|it| it.name.kind() != VolumeKind::Named)
-    {
-        for former in volume
-            .holders
-            .keys()
-            .filter_map(|it| state.former_member(volume, *it))
-        {
-            let successors = state.nodes().filter(|it| may_be_same_machine(&former, it));
-            let until = successors.map(|it| it.created.at + RECOGNITION_LIMIT).max();
+        .filter(|it| it.name.kind() != VolumeKind::Named);
 
-            if let Some(until) = until.filter(|it| *it > draft.now.at) {
+    for volume in paths {
+        for holder in volume.holders.keys() {
+            let Some(former) = state.former_member(volume, *holder) else {
+                continue;
+            };
+            let similar = state.nodes().filter(|it| may_be_same_machine(&former, it));
+            let until = similar.map(|it| it.created.at + RECOGNITION_LIMIT).max();
+
+            if let Some(until) = until
+                && until > draft.now.at
+            {
                 draft.inspect(&volume.name);
                 draft.wake_at(until);
             }
@@ -81,10 +79,11 @@ pub(crate) fn inspect_paths_of_former_members(draft: &mut Draft<'_>) {
     }
 }
 
-/// Named volumes that the node has, that its tasks mount, and that the state does not show there.
+/// Returns the named volumes that the node has and its tasks mount, but that the state does not
+/// show there.
 fn created_by_tasks(draft: &Draft<'_>, node: NodeId) -> BTreeSet<VolumeName> {
     let state = draft.state;
-    // Without the tasks that this plan removes.
+    // The tasks that this plan removes do not count.
     let tasks = state
         .tasks_on(node)
         .filter(|it| draft.task(it.id).is_some());
@@ -100,8 +99,9 @@ fn created_by_tasks(draft: &Draft<'_>, node: NodeId) -> BTreeSet<VolumeName> {
     local.map(|it| it.name).filter(is_new).collect()
 }
 
-/// Docker does not remove a volume while a stopped container mounts it. The last task of a slot
-/// stays, because it decides whether the slot starts again.
+/// Returns the ended tasks that are in the way: Docker does not remove a volume while a stopped
+/// container mounts it. The last task of a slot stays, because it decides whether the slot starts
+/// again.
 fn old_tasks_with(draft: &Draft<'_>, volume: &Volume, node: NodeId) -> Vec<TaskId> {
     let is_replaced = |old: &Task| {
         draft
@@ -116,7 +116,7 @@ fn old_tasks_with(draft: &Draft<'_>, volume: &Volume, node: NodeId) -> Vec<TaskI
     old.map(|it| it.id).collect()
 }
 
-/// The node that this machine was before it joined again.
+/// Returns the node that this machine was before it joined again.
 ///
 /// The host name alone is no proof, because a new SD card has the same one. So the machine must
 /// also have one of that node's volumes, which none of its own tasks can have created. If several
@@ -143,7 +143,11 @@ fn earlier_membership(draft: &Draft<'_>, node: &Node) -> Option<NodeId> {
             }
         }
     }
-    fitting.pop_first().filter(|_| fitting.is_empty())
+
+    if fitting.len() > 1 {
+        return None;
+    }
+    fitting.pop_first()
 }
 
 fn may_be_same_machine(former: &NodeIdentity, node: &Node) -> bool {

@@ -22,7 +22,8 @@ pub(super) fn orchestrate(
         let last = Slot::Replica(service.spec.mode.slot_count());
         slots.keys().copied().filter(|it| *it > last).collect()
     } else {
-        surplus(draft, &slots, slots.len().saturating_sub(replicas))
+        let count = slots.len().saturating_sub(replicas);
+        surplus(draft, &slots, count)
     };
     if !surplus.is_empty() {
         slots.retain(|slot, _| !surplus.contains(slot));
@@ -30,6 +31,7 @@ pub(super) fn orchestrate(
             surplus.contains(&it.slot)
         });
     }
+
     let missing = replicas.saturating_sub(slots.len());
     let free = (1..)
         .map(Slot::Replica)
@@ -38,11 +40,12 @@ pub(super) fn orchestrate(
     let is_plan_full = missing > budget;
     for slot in free.take(missing.min(budget)) {
         budget -= 1;
-        draft.create_task_of(service, (slot, template), DesiredState::Running);
+        draft.create_task_of(service, slot, template, DesiredState::Running);
     }
     if is_plan_full {
         return ReconcileOutcome::PlanFull;
     }
+
     rolling_update::reconcile_slots(draft, service, &slots, missing, budget)
 }
 
@@ -67,6 +70,7 @@ fn surplus(draft: &Draft<'_>, slots: &BTreeMap<Slot, SlotView>, count: usize) ->
             .node(node)
             .is_some_and(|it| !it.status.state.is_down())
     };
+
     let mut idle = BTreeSet::new();
     let mut running: BTreeMap<Option<NodeId>, BTreeSet<Slot>> = BTreeMap::new();
     for (slot, view) in slots {
@@ -79,6 +83,7 @@ fn surplus(draft: &Draft<'_>, slots: &BTreeMap<Slot, SlotView>, count: usize) ->
             }
         }
     }
+
     let mut surplus: BTreeSet<Slot> = idle.into_iter().rev().take(count).collect();
     while surplus.len() < count {
         let fullest = running

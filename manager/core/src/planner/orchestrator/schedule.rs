@@ -3,7 +3,7 @@
 //! The last time that was due is in the replicated state, and only moves forward.
 //! So a time runs once or is listed as missed, whatever the clock of the leader shows.
 
-use super::job;
+use super::job::{self, Job};
 use super::slot::SlotView;
 use crate::planner::draft::Draft;
 use crate::planner::eviction;
@@ -11,20 +11,19 @@ use crate::planner::reconcile_outcome::ReconcileOutcome;
 use crate::planner::restart::Restart;
 use crate::state::change::Change;
 use crate::state::lookup;
-use crate::state::schedule::Missed;
-use crate::state::schedule::ScheduleChange;
+use crate::state::schedule::{Missed, ScheduleChange};
 use common::node::Availability;
 use common::service::Service;
 use common::service::schedule::{Gap, MissedRuns, Schedule, ScheduleState};
 use common::service::update::UpdateFailure;
-use common::task::{DesiredState, Slot, TaskState};
+use common::task::{DesiredState, Slot, Task, TaskState};
 use common::{Timestamp, WallTime};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A run that is later counts as missed. An election takes much less.
 const LATE_MILLIS_MAX: u64 = 60_000;
-/// The wall clock can jump meanwhile.
+/// The leader does not sleep until the next run, because the wall clock can jump meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(15);
 /// Counting more would block the leader, after its clock was set for the first time.
 const MISSED_COUNTED_MAX: usize = 10_000;
@@ -32,51 +31,80 @@ const MISSED_COUNTED_MAX: usize = 10_000;
 pub(super) fn orchestrate(
     draft: &mut Draft<'_>,
     service: &Service,
-    (slots, mut wanted): (&BTreeMap<Slot, SlotView>, BTreeSet<Slot>),
-    concurrent_max: u32,
+    job: Job<'_>,
     budget: usize,
 ) -> ReconcileOutcome {
+    let is_earlier = |task: &Task| service.is_of_earlier_run(task.created);
     draft.raise_all(service, DesiredState::Shutdown, |it| {
-        it.is_live() && service.is_of_earlier_run(it.created)
+        it.is_live() && is_earlier(it)
     });
-    let is_stopping = (draft.tasks_of(service.id))
-        .any(|it| service.is_of_earlier_run(it.created) && draft.may_run(it));
-    let mut outcome = ReconcileOutcome::Done;
-    if service.schedule.is_running() && !is_stopping {
-        wanted.retain(|it| slots.contains_key(it) || !is_on_paused_node(draft, *it));
-        let has_ended = |it: &SlotView| it.live.is_empty() && job::restart(it) == Restart::Never;
-        if !wanted.iter().all(|it| slots.get(it).is_some_and(has_ended)) {
-            outcome = job::orchestrate(draft, service, (slots, wanted), concurrent_max, budget);
-        } else if let Some(until) = waits_for_down_node(draft, slots) {
-            outcome = ReconcileOutcome::RequeueAt(until);
-        } else {
-            end_run(draft, service, slots);
-        }
-    }
-    let (progress, now) = (&service.schedule, draft.now);
-    let schedule = service
-        .spec
-        .schedule
-        .as_ref()
-        .filter(|_| !progress.is_paused);
-    let Some(schedule) = schedule else {
-        return outcome;
+
+    // Runs never overlap: the current one waits until all earlier tasks have stopped.
+    let is_stopping = draft
+        .tasks_of(service.id)
+        .any(|it| is_earlier(it) && draft.may_run(it));
+    let outcome = if service.schedule.is_running() && !is_stopping {
+        continue_run(draft, service, job, budget)
+    } else {
+        ReconcileOutcome::Done
     };
+
+    outcome.requeue_at(advance_schedule(draft, service))
+}
+
+/// Starts the tasks of the current run, or ends the run if all of them have ended.
+fn continue_run(
+    draft: &mut Draft<'_>,
+    service: &Service,
+    mut job: Job<'_>,
+    budget: usize,
+) -> ReconcileOutcome {
+    let slots = job.slots;
+    // A new task on a paused node would wait, and the run would never end.
+    job.wanted
+        .retain(|it| slots.contains_key(it) || !is_on_paused_node(draft, *it));
+
+    let has_ended = |view: &SlotView| view.live.is_empty() && job::restart(view) == Restart::Never;
+    let have_all_ended = job
+        .wanted
+        .iter()
+        .all(|it| slots.get(it).is_some_and(has_ended));
+    if !have_all_ended {
+        return job::orchestrate(draft, service, job, budget);
+    }
+    if let Some(until) = waits_for_down_node(draft, slots) {
+        return ReconcileOutcome::RequeueAt(until);
+    }
+
+    end_run(draft, service, slots);
+    ReconcileOutcome::Done
+}
+
+/// Adds a run if one is due. Returns when to look at the clock again.
+fn advance_schedule(draft: &mut Draft<'_>, service: &Service) -> Option<Timestamp> {
+    let schedule = service.spec.schedule.as_ref()?;
+    let progress = &service.schedule;
+    if progress.is_paused {
+        return None;
+    }
+
+    let now = draft.now;
     if let Some(change) = tick(schedule, progress, now.wall) {
         draft.push(Change::Schedule {
             service: service.id,
             change,
         });
     }
-    let wait = progress
-        .next_run
-        .and_then(|it| it.0.checked_sub(now.wall.0).filter(|it| *it > 0));
-    outcome.requeue_at(Some(
-        now.at + wait.map_or(SLEEP_MAX, Duration::from_millis).min(SLEEP_MAX),
-    ))
+
+    let wait = match progress.next_run {
+        Some(next) if next > now.wall => Duration::from_millis(next.0 - now.wall.0),
+        Some(_) | None => SLEEP_MAX,
+    };
+    Some(now.at + wait.min(SLEEP_MAX))
 }
 
-/// A global job has no slot on a node that is down, but its task there may still complete.
+/// Returns until when the run waits for nodes that are down. A global job has no slot on such a
+/// node, but its task there may still complete.
 fn waits_for_down_node(draft: &Draft<'_>, slots: &BTreeMap<Slot, SlotView>) -> Option<Timestamp> {
     let nodes = slots
         .values()
@@ -87,7 +115,6 @@ fn waits_for_down_node(draft: &Draft<'_>, slots: &BTreeMap<Slot, SlotView>) -> O
         .max()
 }
 
-/// Its task would wait, and the run would never end.
 fn is_on_paused_node(draft: &Draft<'_>, slot: Slot) -> bool {
     let Slot::Node(node) = slot else { return false };
     draft
@@ -95,88 +122,122 @@ fn is_on_paused_node(draft: &Draft<'_>, slot: Slot) -> bool {
         .is_some_and(|it| it.spec.availability == Availability::Pause)
 }
 
-/// The first run with the image of an automatic update decides whether it stays.
+/// Records the result of the current run. The first run with the image of an automatic update
+/// decides whether that image stays.
 fn end_run(draft: &mut Draft<'_>, service: &Service, slots: &BTreeMap<Slot, SlotView>) {
-    let Some(number) = service.schedule.current_run().map(|it| it.number) else {
+    let Some(run) = service.schedule.current_run() else {
         return;
     };
+
     let last_task = |slot: &Slot| {
         let tasks = draft.tasks_of(service.id).filter(|it| it.slot == *slot);
         tasks.max_by_key(|it| (it.created.at, it.id))
     };
-    let mut tasks = slots.keys().filter_map(last_task);
-    let failed = tasks.find(|it| it.status.state != TaskState::Complete);
-    let failure = failed.map(|task| {
-        let reason = task.status.failure.as_ref().map(ToString::to_string);
-        let reason = reason.unwrap_or_else(|| "its node went down or was drained".to_owned());
-        format!("{}: {reason}", lookup::slot_name(draft.state, task))
-    });
-    let failure = failure.or(slots.is_empty().then(|| "no suitable node".to_owned()));
-    let base = service.update.as_ref().and_then(|it| it.base);
-    let broken =
-        failed.filter(|it| it.status.failure.is_some() && service.is_updated_automatically());
-    let rollback = base.zip(broken).map(|(to, task)| {
-        let (of, failure) = (
-            u32::try_from(slots.len()).unwrap_or(1),
-            task.status.failure.clone(),
-        );
-        let trouble = Some(UpdateFailure::TasksFailed {
-            slots: 1,
-            of,
-            task: task.id,
-            failure,
-        });
-        Change::RollBackService {
-            service: service.id,
-            from: service.number,
-            to,
-            trouble,
-        }
-    });
-    let change = ScheduleChange::EndRun { number, failure };
+    let mut last_tasks = slots.keys().filter_map(last_task);
+    let failed = last_tasks.find(|it| it.status.state != TaskState::Complete);
+
+    let failure = match failed {
+        Some(task) => Some(describe_failure(draft, task)),
+        None if slots.is_empty() => Some("no suitable node".to_owned()),
+        None => None,
+    };
+    let rollback = failed.and_then(|task| undo_automatic_update(service, task, slots.len()));
+
     draft.push(Change::Schedule {
         service: service.id,
-        change,
+        change: ScheduleChange::EndRun {
+            number: run.number,
+            failure,
+        },
     });
-    rollback.into_iter().for_each(|it| draft.push(it));
+    if let Some(rollback) = rollback {
+        draft.push(rollback);
+    }
 }
 
-fn tick(schedule: &Schedule, progress: &ScheduleState, now: WallTime) -> Option<ScheduleChange> {
-    let from = progress.next_run;
-    let Some(first) = from.filter(|it| *it <= now) else {
-        // The next time is too late if the clock was ahead when it was planned.
-        let next = schedule.next(now.max(progress.last_due));
-        let is_better = |next| from.is_none_or(|it| next < it && now >= WallTime::PLAUSIBLE);
-        let planned = ScheduleChange::Tick {
-            from,
-            next,
-            missed: None,
-            run: None,
-        };
-        let planned = next.is_some_and(is_better).then_some(planned);
-        return planned.or_else(|| tick_in_gap(schedule, progress, now));
+fn describe_failure(draft: &Draft<'_>, task: &Task) -> String {
+    let slot = lookup::slot_name(draft.state, task);
+    match &task.status.failure {
+        Some(failure) => format!("{slot}: {failure}"),
+        None => format!("{slot}: its node went down or was drained"),
+    }
+}
+
+/// Returns a rollback if the task has failed with the image of an automatic update.
+fn undo_automatic_update(service: &Service, failed: &Task, slot_count: usize) -> Option<Change> {
+    if failed.status.failure.is_none() || !service.is_updated_automatically() {
+        return None;
+    }
+    let base = service.update.as_ref()?.base?;
+
+    let trouble = UpdateFailure::TasksFailed {
+        slots: 1,
+        of: u32::try_from(slot_count).unwrap_or(1),
+        task: failed.id,
+        failure: failed.status.failure.clone(),
     };
-    let latest = latest_time(schedule, now).map_or(first, |it| it.max(first));
-    let runs = now.0 - latest.0 < LATE_MILLIS_MAX || schedule.missed == MissedRuns::Once;
-    let gap = Gap {
-        first,
-        last: WallTime(latest.0 - u64::from(runs)),
-    };
-    let missed = times_from(schedule, Some(first)).take_while(|it| gap.contains(*it));
-    let count = u32::try_from(missed.take(MISSED_COUNTED_MAX).count()).unwrap_or(u32::MAX);
-    let (missed, run) = (
-        (count > 0).then_some(Missed { gap, count }),
-        runs.then_some(latest),
-    );
-    Some(ScheduleChange::Tick {
-        from,
-        next: schedule.next(now),
-        missed,
-        run,
+    Some(Change::RollBackService {
+        service: service.id,
+        from: service.number,
+        to: base,
+        trouble: Some(trouble),
     })
 }
 
-/// A clock that was a year ahead must not stop the schedule for a year.
+/// Returns the change that brings the schedule up to `now`, if it needs one.
+fn tick(schedule: &Schedule, progress: &ScheduleState, now: WallTime) -> Option<ScheduleChange> {
+    match progress.next_run {
+        Some(first) if first <= now => Some(catch_up(schedule, first, now)),
+        Some(_) | None => {
+            plan_next_run(schedule, progress, now).or_else(|| tick_in_gap(schedule, progress, now))
+        }
+    }
+}
+
+/// Handles all scheduled times from `first` until now. At most the latest one runs, and the others
+/// are missed.
+fn catch_up(schedule: &Schedule, first: WallTime, now: WallTime) -> ScheduleChange {
+    let latest = latest_time(schedule, now).map_or(first, |it| it.max(first));
+    let is_on_time = now.0 - latest.0 < LATE_MILLIS_MAX;
+    let runs = is_on_time || schedule.missed == MissedRuns::Once;
+
+    let last = if runs { WallTime(latest.0 - 1) } else { latest };
+    let gap = Gap { first, last };
+    let missed_times = times_from(schedule, Some(first)).take_while(|it| gap.contains(*it));
+    let count = missed_times.take(MISSED_COUNTED_MAX).count();
+    let count = u32::try_from(count).unwrap_or(u32::MAX);
+
+    ScheduleChange::Tick {
+        from: Some(first),
+        next: schedule.next(now),
+        missed: (count > 0).then_some(Missed { gap, count }),
+        run: runs.then_some(latest),
+    }
+}
+
+/// Plans the first run, or an earlier one than planned. The planned time is too late if the clock
+/// was ahead when it was planned.
+fn plan_next_run(
+    schedule: &Schedule,
+    progress: &ScheduleState,
+    now: WallTime,
+) -> Option<ScheduleChange> {
+    let next = schedule.next(now.max(progress.last_due))?;
+    let is_better = match progress.next_run {
+        Some(planned) => next < planned && now >= WallTime::PLAUSIBLE,
+        None => true,
+    };
+
+    is_better.then_some(ScheduleChange::Tick {
+        from: progress.next_run,
+        next: Some(next),
+        missed: None,
+        run: None,
+    })
+}
+
+/// Runs a time that is due now, although it was listed as missed. A clock that was a year ahead
+/// must not stop the schedule for a year.
 fn tick_in_gap(
     schedule: &Schedule,
     progress: &ScheduleState,
@@ -187,16 +248,22 @@ fn tick_in_gap(
         .gaps
         .iter()
         .filter(|it| it.first <= now && recently < it.last);
-    let mut due = gaps.filter_map(|gap| schedule.next(recently).filter(|it| gap.contains(*it)));
-    due.find(|it| *it <= now)
-        .map(|due| ScheduleChange::RunInGap { due })
+
+    for gap in gaps {
+        let due = schedule.next(recently)?;
+        if gap.contains(due) && due <= now {
+            return Some(ScheduleChange::RunInGap { due });
+        }
+    }
+    None
 }
 
 fn times_from(schedule: &Schedule, first: Option<WallTime>) -> impl Iterator<Item = WallTime> {
     std::iter::successors(first, |it| schedule.next(*it))
 }
 
-/// Looks back further and further, so that it needs few steps for any schedule.
+/// Returns the last scheduled time until now. It looks back four times as far in each round, so
+/// that it needs few steps for any schedule.
 fn latest_time(schedule: &Schedule, now: WallTime) -> Option<WallTime> {
     let mut periods = (0..12).map(|it| LATE_MILLIS_MAX << (2 * it));
     periods.find_map(|period| {

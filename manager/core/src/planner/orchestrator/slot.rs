@@ -15,12 +15,13 @@ pub(crate) struct SlotView {
     pub(crate) live: Vec<LiveTask>,
     /// A task is still stopping, on a node that is up.
     pub(crate) is_stopping: bool,
-    /// Only relevant if the slot has no live task.
+    /// What the restart policy says. It is `Never` while the slot has a live task.
     pub(crate) restart: Restart,
-    /// Of the newest task.
+    /// The template of the newest task.
     pub(crate) last_template: Version,
+    /// The newest task satisfies the current spec.
     pub(crate) last_is_current: bool,
-    /// Of the task that ran before the current update, unless that version has failed too.
+    /// The template that ran before the current update, unless that version has failed too.
     pub(crate) previous_template: Option<Version>,
     /// The newest task whose failure counts against the current update.
     pub(crate) failed: Option<FailedTask>,
@@ -38,31 +39,30 @@ pub(crate) struct LiveTask {
     pub(crate) is_current: bool,
 }
 
-/// Slots with at least one task that is not being removed. All other slots are free.
+/// Returns the slots with at least one task that is not being removed. All other slots are free.
 pub(crate) fn slots(draft: &Draft<'_>, service: &Service) -> BTreeMap<Slot, SlotView> {
-    let tasks = draft
-        .tasks_of(service.id)
-        .filter(|it| it.desired != DesiredState::Remove && !service.is_of_earlier_run(it.created));
     let starting = rebalance::starting_task(draft, service);
-    let mut tasks: Vec<&Task> = tasks.filter(|it| Some(it.id) != starting).collect();
+    let mut tasks: Vec<&Task> = draft
+        .tasks_of(service.id)
+        .filter(|it| it.desired != DesiredState::Remove && !service.is_of_earlier_run(it.created))
+        .filter(|it| Some(it.id) != starting)
+        .collect();
     tasks.sort_by_cached_key(|it| (it.slot, it.created.at, it.id));
-    let over_max_per_node = over_max_per_node(
-        &service.spec.task,
-        service.template,
-        draft.tasks_of(service.id),
-    );
+
+    let all_tasks = draft.tasks_of(service.id);
     let mut check = UpToDateCheck {
         service,
-        over_max_per_node,
+        over_max_per_node: over_max_per_node(&service.spec.task, service.template, all_tasks),
         compared: BTreeMap::new(),
     };
-    let slots = tasks.chunk_by(|a, b| a.slot == b.slot);
-    slots
+
+    tasks
+        .chunk_by(|a, b| a.slot == b.slot)
         .map(|tasks| (tasks[0].slot, view(draft, &mut check, tasks)))
         .collect()
 }
 
-/// `tasks`: oldest first.
+/// Summarizes the tasks of one slot, which must be sorted oldest first.
 fn view(draft: &Draft<'_>, check: &mut UpToDateCheck<'_>, tasks: &[&Task]) -> SlotView {
     let is_stopping = tasks
         .iter()
@@ -71,6 +71,7 @@ fn view(draft: &Draft<'_>, check: &mut UpToDateCheck<'_>, tasks: &[&Task]) -> Sl
         .iter()
         .rev()
         .find_map(|it| update_policy::update_failure(check.service, it));
+
     let mut live = Vec::new();
     for task in tasks.iter().filter(|it| it.is_live()) {
         live.push(LiveTask {
@@ -83,35 +84,30 @@ fn view(draft: &Draft<'_>, check: &mut UpToDateCheck<'_>, tasks: &[&Task]) -> Sl
             is_current: check.is_current(draft, task),
         });
     }
+
     // A task that was prepared but never started did not occupy the slot.
-    let tasks = tasks
+    let started = tasks
         .iter()
         .copied()
         .filter(|it| it.desired != DesiredState::Ready);
     let restart = if live.is_empty() {
-        restart::decide(
-            draft,
-            &check.service.spec,
-            &tasks.clone().collect::<Vec<_>>(),
-        )
+        let history: Vec<&Task> = started.clone().collect();
+        restart::decide(draft, &check.service.spec, &history)
     } else {
         Restart::Never
     };
-    let last = tasks.clone().next_back();
+
+    let last = started.clone().next_back();
     let last_template = last.map_or(check.service.template, |it| it.template);
     let last_is_current = last.is_none_or(|it| check.is_current(draft, it));
-    let previous = tasks.rev().find(|it| {
-        it.ran.is_some() && it.desired > DesiredState::Running && !check.is_current(draft, it)
+
+    let previous = started.rev().find(|task| {
+        task.ran.is_some() && task.desired > DesiredState::Running && !check.is_current(draft, task)
     });
-    let has_failed = |template: &Version| {
-        let version = check
-            .service
-            .history
-            .iter()
-            .rfind(|it| it.template == *template);
-        version.is_some_and(|it| it.has_failed)
-    };
-    let previous_template = previous.map(|it| it.template).filter(|it| !has_failed(it));
+    let previous_template = previous
+        .map(|it| it.template)
+        .filter(|it| !has_version_failed(check.service, *it));
+
     SlotView {
         live,
         is_stopping,
@@ -123,8 +119,13 @@ fn view(draft: &Draft<'_>, check: &mut UpToDateCheck<'_>, tasks: &[&Task]) -> Sl
     }
 }
 
-/// Tasks beyond the spec's `replicas_max_per_node`. Tasks with the current template stay, then the
-/// oldest ones.
+fn has_version_failed(service: &Service, template: Version) -> bool {
+    let version = service.history.iter().rfind(|it| it.template == template);
+    version.is_some_and(|it| it.has_failed)
+}
+
+/// Returns the tasks beyond the spec's `replicas_max_per_node`. Tasks with the current template
+/// stay, then the oldest ones.
 pub(crate) fn over_max_per_node<'t>(
     spec: &TaskSpec,
     template: Version,
@@ -133,12 +134,14 @@ pub(crate) fn over_max_per_node<'t>(
     let Some(max) = spec.replicas_max_per_node else {
         return BTreeSet::new();
     };
+
     let mut tasks_by_node: BTreeMap<NodeId, Vec<&Task>> = BTreeMap::new();
     for task in tasks.filter(|it| it.is_live()) {
         if let Some(node) = task.placement.node() {
             tasks_by_node.entry(node).or_default().push(task);
         }
     }
+
     let mut over_max_per_node = BTreeSet::new();
     for mut tasks in tasks_by_node.into_values() {
         tasks.sort_by_key(|it| (it.template != template, it.created.at, it.id));
@@ -161,12 +164,17 @@ impl UpToDateCheck<'_> {
         if task.template == self.service.template || self.service.spec.schedule.is_some() {
             return true;
         }
+
         let spec = &self.service.spec.task;
-        let satisfies = || spec.is_satisfied_by(self.service.task_spec(task.template));
-        let satisfies = *self.compared.entry(task.template).or_insert_with(satisfies);
+        let compare = || spec.is_satisfied_by(self.service.task_spec(task.template));
+        let satisfies = *self.compared.entry(task.template).or_insert_with(compare);
+
         let node = task.placement.node().and_then(|it| draft.node(it));
-        let fits =
-            node.is_some_and(|it| spec.constraints.iter().all(|c| c.matches(&it.attributes())));
+        let fits = node.is_some_and(|node| {
+            let mut constraints = spec.constraints.iter();
+            constraints.all(|it| it.matches(&node.attributes()))
+        });
+
         satisfies
             && (fits || task.status.state.is_terminal())
             && !self.over_max_per_node.contains(&task.id)
@@ -181,13 +189,9 @@ impl SlotView {
 }
 
 pub(crate) fn task_to_keep<'a>(live: impl Iterator<Item = &'a LiveTask>) -> Option<&'a LiveTask> {
-    live.min_by_key(|it| {
-        let runs = it.state == TaskState::Running && it.desired == DesiredState::Running;
-        (
-            !runs,
-            it.desired != DesiredState::Running,
-            it.created,
-            it.id,
-        )
+    live.min_by_key(|task| {
+        let should_run = task.desired == DesiredState::Running;
+        let runs = should_run && task.state == TaskState::Running;
+        (!runs, !should_run, task.created, task.id)
     })
 }

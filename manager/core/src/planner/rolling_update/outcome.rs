@@ -3,7 +3,7 @@
 
 use super::{SlotStage, Stage};
 use crate::planner::draft::Draft;
-use crate::planner::orchestrator::slot::SlotView;
+use crate::planner::orchestrator::slot::{LiveTask, SlotView};
 use crate::planner::pending_reason::{PendingReason, Refusal};
 use crate::planner::scheduler::images;
 use crate::planner::update_policy::{FailedTask, last_progress_at, policy};
@@ -11,7 +11,7 @@ use crate::state::change::Change;
 use common::service::Service;
 use common::service::update::{FailureAction, Update, UpdateFailure, UpdateState};
 use common::task::Slot;
-use common::{NodeId, TaskId, Timestamp};
+use common::{TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -39,18 +39,23 @@ pub(super) fn on_failures(
     if update.state.is_paused() {
         return RolloutDecision::Hold;
     }
+    if !update.state.is_under_way() {
+        return RolloutDecision::Continue;
+    }
+
     let failed: Vec<FailedTask> = slots.values().filter_map(|it| it.failed).collect();
-    let of = slots.len() + missing;
-    let is_exceeded = policy(service)
-        .failure_ratio_max
-        .is_exceeded_by(failed.len(), of);
-    let newest = failed.iter().max_by_key(|it| it.at);
-    let Some(newest) = newest.filter(|_| update.state.is_under_way() && is_exceeded) else {
+    let Some(newest) = failed.iter().max_by_key(|it| it.at) else {
         return RolloutDecision::Continue;
     };
+    let slot_count = slots.len() + missing;
+    let ratio_max = policy(service).failure_ratio_max;
+    if !ratio_max.is_exceeded_by(failed.len(), slot_count) {
+        return RolloutDecision::Continue;
+    }
+
     let trouble = UpdateFailure::TasksFailed {
         slots: u32::try_from(failed.len()).unwrap_or(u32::MAX),
-        of: u32::try_from(of).unwrap_or(u32::MAX),
+        of: u32::try_from(slot_count).unwrap_or(u32::MAX),
         task: newest.task,
         failure: draft
             .task(newest.task)
@@ -68,29 +73,27 @@ fn fail(
 ) -> RolloutDecision {
     let is_stalled = matches!(trouble, UpdateFailure::NoProgress { .. });
     let has_failed = matches!(trouble, UpdateFailure::TasksFailed { .. });
+    let is_rollback = update.state.is_rollback();
+
+    // A rollback without progress has no alternative, so it keeps waiting. But a user who has
+    // chosen a version without an image can choose another one.
+    if is_rollback && !has_failed && (is_stalled || update.trouble.is_some()) {
+        return RolloutDecision::Continue;
+    }
+
     // No user watches an automatic update.
-    let is_automatic = service.is_updated_automatically();
-    let action = if is_automatic {
+    let action = if service.is_updated_automatically() {
         FailureAction::Rollback
     } else {
         policy(service).on_failure
     };
     let rollback = match action {
-        // A rollback without progress has no alternative, so it keeps waiting. But a user who
-        // has chosen a version without an image can choose another one.
-        _ if update.state.is_rollback()
-            && !has_failed
-            && (is_stalled || update.trouble.is_some()) =>
-        {
-            return RolloutDecision::Continue;
-        }
         FailureAction::Continue if !is_stalled => return RolloutDecision::Continue,
-        FailureAction::Rollback if !update.state.is_rollback() => {
-            rollback(draft, service, update, &trouble)
-        }
+        FailureAction::Rollback if !is_rollback => rollback(draft, service, update, &trouble),
         // A stalled update cannot continue, so it is paused.
         FailureAction::Pause | FailureAction::Continue | FailureAction::Rollback => None,
     };
+
     match rollback {
         Some(change) => draft.push(change),
         None => set_state(draft, service, update.state.paused(), Some(trouble)),
@@ -98,30 +101,25 @@ fn fail(
     RolloutDecision::Hold
 }
 
-/// The change that rolls the service back. `None`: the previous spec no longer works, because a
-/// config, network, port or address is missing or used by another service.
+/// Returns the change that rolls the service back. `None` means that the previous spec no longer
+/// works, because a config, network, port or address is missing or used by another service.
 fn rollback(
     draft: &Draft<'_>,
     service: &Service,
     update: &Update,
     trouble: &UpdateFailure,
 ) -> Option<Change> {
-    let base = service
-        .history
-        .iter()
-        .find(|it| Some(it.number) == update.base)?;
-    let (from, to, trouble) = (service.number, base.number, Some(trouble.clone()));
+    let mut history = service.history.iter();
+    let base = history.find(|it| Some(it.number) == update.base)?;
     let change = Change::RollBackService {
         service: service.id,
-        from,
-        to,
-        trouble,
+        from: service.number,
+        to: base.number,
+        trouble: Some(trouble.clone()),
     };
-    draft
-        .state
-        .dry_run(vec![change.clone()])
-        .is_ok()
-        .then_some(change)
+
+    let is_possible = draft.state.dry_run(vec![change.clone()]).is_ok();
+    is_possible.then_some(change)
 }
 
 fn set_state(
@@ -130,10 +128,9 @@ fn set_state(
     state: UpdateState,
     trouble: Option<UpdateFailure>,
 ) {
-    let number = service.number;
     draft.push(Change::SetUpdateState {
         service: service.id,
-        number,
+        number: service.number,
         state,
         trouble,
     });
@@ -147,42 +144,53 @@ pub(super) fn on_progress(
     stages: &[SlotStage<'_>],
     missing: usize,
 ) -> Option<Timestamp> {
-    let update = service
-        .update
-        .as_ref()
-        .filter(|it| it.state.is_under_way())?;
+    let update = service.update.as_ref()?;
+    if !update.state.is_under_way() {
+        return None;
+    }
+
     let policy = policy(service);
-    let live = || stages.iter().flat_map(|(_, view, _)| &view.live);
-    let new = live().filter(|it| it.is_current && it.created >= update.started.at);
-    let ran = new.filter_map(|it| it.ran).max();
-    if missing == 0 && stages.iter().all(|(_, _, stage)| *stage == Stage::UpToDate) {
-        let at = ran.map_or(update.started.at, |it| it + policy.monitor);
-        if at > draft.now.at {
-            return Some(at);
+    let last_ran = live_tasks(stages)
+        .filter(|it| it.is_current && it.created >= update.started.at)
+        .filter_map(|it| it.ran)
+        .max();
+
+    if missing == 0 && stages.iter().all(|it| it.stage == Stage::UpToDate) {
+        let monitored_until = last_ran.map_or(update.started.at, |it| it + policy.monitor);
+        if monitored_until > draft.now.at {
+            return Some(monitored_until);
         }
-        // Wait for nodes with missing reports: a task may have failed there. Do not wait for nodes
-        // that are down, because they may never return.
-        let is_down = |it: &NodeId| draft.node(*it).is_none_or(|it| it.status.state.is_down());
-        let nodes = live().filter_map(|it| it.node);
-        if !nodes
-            .filter(|it| !is_down(it))
-            .all(|it| draft.reported.is_up_to_date(it))
-        {
+        if awaits_reports(draft, stages) {
             return Some(draft.now.at + UP_TO_DATE_POLL);
         }
+
         set_state(draft, service, update.state.completed(), None);
         return None;
     }
-    let progress_at = last_progress_at(service, update, ran);
-    let at = progress_at + policy.progress_deadline;
-    if at > draft.now.at {
-        return Some(at);
+
+    let progress_at = last_progress_at(service, update, last_ran);
+    let deadline = progress_at + policy.progress_deadline;
+    if deadline > draft.now.at {
+        return Some(deadline);
     }
+
     let trouble = UpdateFailure::NoProgress {
         for_at_least: policy.progress_deadline,
     };
     fail(draft, service, update, trouble);
     None
+}
+
+fn live_tasks<'a>(stages: &'a [SlotStage<'_>]) -> impl Iterator<Item = &'a LiveTask> {
+    stages.iter().flat_map(|it| &it.view.live)
+}
+
+/// Whether reports are missing from a node with a task, which may have failed there. Nodes that are
+/// down do not count, because they may never return.
+fn awaits_reports(draft: &Draft<'_>, stages: &[SlotStage<'_>]) -> bool {
+    live_tasks(stages)
+        .filter_map(|it| draft.node(it.node?))
+        .any(|node| !node.status.state.is_down() && !draft.reported.is_up_to_date(node.id))
 }
 
 /// Fails updates whose image no suitable node can get. This happens soon after the request, so the
@@ -194,6 +202,7 @@ pub(crate) fn fail_updates_without_image(
 ) {
     let mut failed = BTreeSet::new();
     let state = draft.state;
+
     for (id, why) in waiting {
         let Some(task) = draft.task(*id) else {
             continue;
@@ -201,21 +210,21 @@ pub(crate) fn fail_updates_without_image(
         let Some(service) = state.service(task.service) else {
             continue;
         };
+        let Some(update) = &service.update else {
+            continue;
+        };
+
         // In a global service, each node has its own slot, so one node's refusal says nothing about
         // the other nodes.
         let is_new = task.template == service.template && !service.spec.mode.is_per_node();
-        let under_way = service.update.as_ref().filter(|it| it.state.is_under_way());
-        let Some(update) = under_way.filter(|_| is_new && is_image_unavailable(why)) else {
+        if !is_new || !update.state.is_under_way() || !is_image_unavailable(why) {
             continue;
-        };
+        }
+
         if !images::is_retried_soon(draft, task) && failed.insert(service.id) {
             let image = service.spec.task.container.image.as_given().to_owned();
-            fail(
-                draft,
-                service,
-                update,
-                UpdateFailure::ImageUnavailable { image },
-            );
+            let trouble = UpdateFailure::ImageUnavailable { image };
+            fail(draft, service, update, trouble);
         }
     }
 }
@@ -224,6 +233,7 @@ fn is_image_unavailable(why: &PendingReason) -> bool {
     let PendingReason::NoSuitableNode { refusals } = why else {
         return false;
     };
+
     let lacks_image = |refusal: &Refusal| {
         matches!(
             refusal,
@@ -232,12 +242,19 @@ fn is_image_unavailable(why: &PendingReason) -> bool {
     };
     // All other refusals may be temporary, and those nodes may have the image.
     let is_permanent = |refusal: &Refusal| {
-        use Refusal::{Constraint, Draining, MaxPerNode, Paused, VolumeMissing, VolumeOnOtherNode};
         lacks_image(refusal)
-            || matches!(refusal, Constraint(_) | Paused | Draining | MaxPerNode(_))
-            || matches!(refusal, VolumeOnOtherNode { .. } | VolumeMissing { .. })
-            || matches!(refusal, Refusal::AnonymousVolumesOnOtherNode { .. })
+            || matches!(
+                refusal,
+                Refusal::Constraint(_)
+                    | Refusal::Paused
+                    | Refusal::Draining
+                    | Refusal::MaxPerNode(_)
+                    | Refusal::VolumeOnOtherNode { .. }
+                    | Refusal::VolumeMissing { .. }
+                    | Refusal::AnonymousVolumesOnOtherNode { .. }
+            )
     };
+
     refusals.iter().any(|(_, it)| lacks_image(it))
         && refusals.iter().all(|(_, it)| is_permanent(it))
 }

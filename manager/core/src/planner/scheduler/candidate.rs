@@ -23,13 +23,14 @@ pub(crate) struct Candidate {
     /// The task is of a global service, so it cannot go to a more stable node instead.
     pub(crate) is_only_choice: bool,
     pub(crate) image: ImageView,
-    /// Only for the replacement of a task on an unreachable node, which must not overload this one.
+    /// The task would overload the node. It is set only for a task that replaces one on an
+    /// unreachable node.
     pub(crate) lacks_memory: bool,
     pub(crate) volume_affinity: VolumeAffinity,
     pub(crate) address_error: Option<AllocationError>,
-    /// Free generic resources. Only set if the spec requests some.
+    /// The free generic resources. They are set only if the spec requests some.
     pub(crate) generic_free: GenericResources,
-    /// Host-mode ports in use. Only set if the spec requests one.
+    /// The host-mode ports in use. They are set only if the spec requests one.
     pub(crate) host_ports: Vec<Port>,
 }
 

@@ -1,6 +1,6 @@
 //! What a task uses alone: generic resources, such as GPUs, and ports published in host mode.
 
-use super::candidate::{Candidate, take_generic};
+use super::candidate::{Candidate, index_of, take_generic};
 use crate::planner::draft::Draft;
 use crate::planner::pending_reason::Refusal;
 use common::network::Port;
@@ -12,19 +12,26 @@ pub(crate) fn annotate(draft: &Draft<'_>, spec: &TaskSpec, candidates: &mut [Can
     if spec.generic.is_empty() && spec.host_ports.is_empty() {
         return;
     }
+
     for candidate in candidates.iter_mut() {
         let Some(node) = draft.node(candidate.node) else {
             continue;
         };
         candidate.generic_free.clone_from(&node.description.generic);
     }
+
     for task in draft.state.services().flat_map(|it| draft.tasks_of(it.id)) {
-        let (Some(node), Some(spec)) = (task.placement.node(), draft.spec(task)) else {
+        let Some(node) = task.placement.node() else {
             continue;
         };
-        let Some(candidate) = candidates.iter_mut().find(|it| it.node == node) else {
+        let Some(spec) = draft.spec(task) else {
             continue;
         };
+        let Some(index) = index_of(candidates, node) else {
+            continue;
+        };
+        let candidate = &mut candidates[index];
+
         if task.is_live() {
             take_generic(&mut candidate.generic_free, &spec.generic);
         }
@@ -36,42 +43,37 @@ pub(crate) fn annotate(draft: &Draft<'_>, spec: &TaskSpec, candidates: &mut [Can
 }
 
 pub(crate) fn check_generic(free: &GenericResources, spec: &TaskSpec) -> Result<(), Refusal> {
-    let free = |kind: &String| free.get(kind).copied().unwrap_or(0);
-    match spec
-        .generic
-        .iter()
-        .find(|(kind, needed)| free(kind) < **needed)
-    {
-        Some((kind, needed)) => Err(Refusal::Generic {
-            kind: kind.clone(),
-            needed: *needed,
-            free: free(kind),
-        }),
-        None => Ok(()),
+    for (kind, &needed) in &spec.generic {
+        let free = free.get(kind).copied().unwrap_or(0);
+        if free < needed {
+            return Err(Refusal::Generic {
+                kind: kind.clone(),
+                needed,
+                free,
+            });
+        }
     }
+    Ok(())
 }
 
 pub(crate) fn check_ports(taken: &[Port], spec: &TaskSpec) -> Result<(), Refusal> {
-    let is_taken = |port: &&Port| taken.iter().any(|it| conflicts(it, port));
-    match spec.host_ports.iter().find(is_taken) {
-        Some(Port {
-            published: Some(port),
-            protocol,
-            ..
-        }) => Err(Refusal::PortTaken {
-            port: *port,
-            protocol: *protocol,
-        }),
-        // The node chooses a free port.
-        Some(Port {
-            published: None, ..
-        })
-        | None => Ok(()),
+    for wanted in &spec.host_ports {
+        // Without a number, the node chooses a free port.
+        let Some(port) = wanted.published else {
+            continue;
+        };
+        if taken.iter().any(|it| conflicts(it, wanted)) {
+            return Err(Refusal::PortTaken {
+                port,
+                protocol: wanted.protocol,
+            });
+        }
     }
+    Ok(())
 }
 
 fn conflicts(one: &Port, other: &Port) -> bool {
-    let is_same = (one.published, one.protocol) == (other.published, other.protocol);
+    let is_same = one.published == other.published && one.protocol == other.protocol;
     let differ_in_address = match (one.bind_address(), other.bind_address()) {
         (Some(one), Some(other)) => one != other,
         (None, _) | (_, None) => false,

@@ -18,11 +18,13 @@ pub(crate) fn check(
     let Some(node) = draft.node(candidate.node) else {
         return Err(Refusal::Down);
     };
+
     check_ready(node, candidate, draft.now.at)?;
     if let Some(refusal) = &candidate.volume_affinity.refusal {
         return Err(refusal.clone());
     }
     check_constraints(node, spec)?;
+
     if let Some(shortage) = candidate.free().shortage_for(spec.reservations) {
         return Err(Refusal::Resources {
             shortage,
@@ -31,12 +33,12 @@ pub(crate) fn check(
     }
     exclusive::check_generic(&candidate.generic_free, spec)?;
     exclusive::check_ports(&candidate.host_ports, spec)?;
-    if let Some(max) = spec
-        .replicas_max_per_node
-        .filter(|it| candidate.service_tasks >= *it)
+    if let Some(max) = spec.replicas_max_per_node
+        && candidate.service_tasks >= max
     {
         return Err(Refusal::MaxPerNode(max));
     }
+
     if let Some(address_error) = &candidate.address_error {
         return Err(Refusal::Address(address_error.clone()));
     }
@@ -79,11 +81,12 @@ pub(crate) fn check_availability(node: &Node) -> Result<(), Refusal> {
 }
 
 pub(crate) fn check_constraints(node: &Node, spec: &TaskSpec) -> Result<(), Refusal> {
-    let unmet = spec
-        .constraints
-        .iter()
-        .find(|it| !it.matches(&node.attributes()));
-    unmet.map_or(Ok(()), |it| Err(Refusal::Constraint(it.clone())))
+    for constraint in &spec.constraints {
+        if !constraint.matches(&node.attributes()) {
+            return Err(Refusal::Constraint(constraint.clone()));
+        }
+    }
+    Ok(())
 }
 
 /// Whether a global service should have a task on the node. That includes nodes that are down or

@@ -17,10 +17,10 @@ use common::task::{DesiredState, Task, TaskState};
 use common::time::backoff::doubled;
 use common::{NodeId, Timestamp};
 use std::cell::{LazyCell, OnceCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// First and longest backoff after a failure that may be temporary. Each failure doubles it.
+/// The back-off after a failure that may be temporary. Each failure doubles it, up to the maximum.
 const BACKOFF_FIRST: Duration = Duration::from_secs(10);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 /// A failure that may be temporary fails an update only after so many attempts on a node.
@@ -29,69 +29,101 @@ const UPDATE_ATTEMPTS: u32 = 3;
 /// Derives the image view of each node from the service's tasks and the nodes' reports. No other
 /// state is kept.
 pub(crate) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut [Candidate]) {
+    let attempts = Attempts::of(draft, group);
+    let holders = draft.reported.nodes_with(&group.spec.container.image);
     let sharing = LazyCell::new(|| Sharing::new(draft, &group.spec.container));
-    let image = &group.spec.container.image;
-    // Most tasks have the same template, so the image comparison is rarely needed.
-    let is_of_image = |task: &&Task| {
-        task.template == group.template
-            || draft
-                .spec(task)
-                .is_some_and(|it| it.container.image == *image)
-    };
-    // A user's update or login makes earlier failures obsolete: the registry may provide the image.
-    let update = group.service.update.as_ref().map(|it| it.started.at);
-    let login = draft.state.login(&image.registry()).map(|it| it.since.at);
-    let is_obsolete = |task: &Task| Some(task.created.at) < update.max(login);
-    let mut rejected: BTreeMap<NodeId, Vec<&Task>> = BTreeMap::new();
-    let mut is_being_pulled: BTreeMap<NodeId, bool> = BTreeMap::new();
-    for task in draft.tasks_of(group.service.id).filter(is_of_image) {
-        let Some(node) = task.placement.node() else {
-            continue;
-        };
-        if is_image_rejection(task) && !is_obsolete(task) {
-            rejected.entry(node).or_default().push(task);
-        }
-        // A running task proves that the image is there, even before the node reports it.
-        let running = task.status.state == TaskState::Running;
-        let under_way =
-            task.status.state < TaskState::Running && task.desired <= DesiredState::Running;
-        if running || under_way {
-            let pulling = is_being_pulled.entry(node).or_insert(true);
-            *pulling &= !running;
-        }
-    }
-    let holders = draft.reported.nodes_with(image);
-    for candidate in candidates.iter_mut() {
-        if holders.binary_search(&candidate.node).is_ok() {
-            candidate.image = ImageView {
+
+    for candidate in candidates {
+        candidate.image = if holders.binary_search(&candidate.node).is_ok() {
+            ImageView {
                 is_available: true,
                 ..ImageView::default()
-            };
-            continue;
-        }
-        let pulling = is_being_pulled.get(&candidate.node).copied();
-        let is_available =
-            !draft.reported.has_reported_images(candidate.node) || pulling == Some(false);
-        let can_copy = sharing.can_copy(candidate.node);
-        let rejected_here = rejected.get(&candidate.node);
-        let refusal = rejected_here.and_then(|it| refusal(it, draft.now.at, can_copy));
-        let other_platform = sharing
-            .missing_platform(candidate.node)
-            .filter(|_| !is_available);
-        // Otherwise, all but one task for each node would go to the nodes that have the image.
-        let is_available = is_available || can_copy && rejected.is_empty();
-        candidate.image = ImageView {
-            is_available,
-            is_being_pulled: !is_available && pulling == Some(true),
-            is_last_choice: !rejected.is_empty()
-                || other_platform.is_some() && !sharing.is_in_registry(),
-            refusal: match other_platform {
-                Some(platform) if sharing.is_only_source() || is_final(refusal.as_ref()) => {
-                    Some(Refusal::ImageForOtherPlatform(platform.clone()))
-                }
-                Some(_) | None => refusal,
-            },
+            }
+        } else {
+            view_without_report(draft, candidate.node, &attempts, &sharing)
         };
+    }
+}
+
+/// What the tasks of a service show about its image.
+#[derive(Default)]
+struct Attempts<'a> {
+    /// The tasks that have failed to get the image, by node.
+    rejected: BTreeMap<NodeId, Vec<&'a Task>>,
+    /// The nodes with a task that is about to run.
+    starting: BTreeSet<NodeId>,
+    /// A running task proves that its node has the image, even before the node reports it.
+    running: BTreeSet<NodeId>,
+}
+
+impl<'a> Attempts<'a> {
+    fn of(draft: &'a Draft<'_>, group: TaskGroup<'_>) -> Attempts<'a> {
+        let image = &group.spec.container.image;
+        // Most tasks have the same template, so the image comparison is rarely needed.
+        let is_of_image = |task: &&Task| {
+            task.template == group.template
+                || draft
+                    .spec(task)
+                    .is_some_and(|it| it.container.image == *image)
+        };
+
+        // After a user's update or login, the registry may provide the image.
+        let updated_at = group.service.update.as_ref().map(|it| it.started.at);
+        let logged_in_at = draft.state.login(&image.registry()).map(|it| it.since.at);
+        let is_obsolete = |task: &Task| Some(task.created.at) < updated_at.max(logged_in_at);
+
+        let mut attempts = Attempts::default();
+        for task in draft.tasks_of(group.service.id).filter(is_of_image) {
+            let Some(node) = task.placement.node() else {
+                continue;
+            };
+            let state = task.status.state;
+
+            if is_image_rejection(task) && !is_obsolete(task) {
+                attempts.rejected.entry(node).or_default().push(task);
+            } else if state == TaskState::Running {
+                attempts.running.insert(node);
+            } else if state < TaskState::Running && task.desired <= DesiredState::Running {
+                attempts.starting.insert(node);
+            }
+        }
+        attempts
+    }
+}
+
+/// Returns the view of a node that has not reported the image.
+fn view_without_report(
+    draft: &Draft<'_>,
+    node: NodeId,
+    attempts: &Attempts<'_>,
+    sharing: &Sharing<'_>,
+) -> ImageView {
+    let may_have_it = !draft.reported.has_reported_images(node) || attempts.running.contains(&node);
+    let can_copy = sharing.can_copy(node);
+    let has_any_node_failed = !attempts.rejected.is_empty();
+    let missing_platform = if may_have_it {
+        None
+    } else {
+        sharing.missing_platform(node)
+    };
+
+    let rejected_here = attempts.rejected.get(&node);
+    let mut refusal = rejected_here.and_then(|it| refusal(it, draft.now.at, can_copy));
+    if let Some(platform) = missing_platform
+        && (sharing.is_only_source() || is_final(refusal.as_ref()))
+    {
+        refusal = Some(Refusal::ImageForOtherPlatform(platform.clone()));
+    }
+
+    // If a possible copy did not count, all but one task for each node would go to the nodes that
+    // have the image.
+    let is_available = may_have_it || (can_copy && !has_any_node_failed);
+    ImageView {
+        is_available,
+        is_being_pulled: !is_available && attempts.starting.contains(&node),
+        is_last_choice: has_any_node_failed
+            || (missing_platform.is_some() && !sharing.is_in_registry()),
+        refusal,
     }
 }
 
@@ -128,15 +160,17 @@ impl<'a> Sharing<'a> {
         sources.map(|(_, image)| image)
     }
 
-    /// `false` if other nodes must not copy the image.
+    /// Whether a node can send a suitable image. None can if the spec forbids copies.
     fn has_source(&self, is_suitable: impl Fn(&NodeImage) -> bool) -> bool {
-        let all = || {
-            self.all_sources
-                .get_or_init(|| self.sources().collect())
-                .iter()
+        let Some(first) = self.first_source else {
+            return false;
         };
-        self.first_source
-            .is_some_and(|first| is_suitable(first) || all().any(|it| is_suitable(it)))
+        if is_suitable(first) {
+            return true;
+        }
+
+        let all = self.all_sources.get_or_init(|| self.sources().collect());
+        all.iter().any(|it| is_suitable(it))
     }
 
     /// The platform that the image must have on the node.
@@ -152,8 +186,10 @@ impl<'a> Sharing<'a> {
 
     /// The node's platform, if nodes have the image only for other ones.
     fn missing_platform(&self, node: NodeId) -> Option<&'a Platform> {
+        if self.first_source.is_none() || self.can_copy(node) {
+            return None;
+        }
         self.platform(node)
-            .filter(|_| self.first_source.is_some() && !self.can_copy(node))
     }
 
     /// Whether a registry has the image, perhaps for more platforms. `false` is not certain:
@@ -171,15 +207,17 @@ fn is_final(refusal: Option<&Refusal>) -> bool {
     matches!(refusal, Some(Refusal::ImageMissing { until: None }))
 }
 
+/// Returns the refusal of a node that has `rejected` tasks, unless its back-off has ended.
 fn refusal(rejected: &[&Task], now: Timestamp, can_copy: bool) -> Option<Refusal> {
     let deciding = rejected.iter().max_by_key(|it| priority(it, can_copy))?;
-    let backoff = tries(deciding)
-        .map(|it| doubled(BACKOFF_FIRST, BACKOFF_MAX, it.saturating_sub(1)))
-        .or(can_copy.then_some(BACKOFF_FIRST));
-    let until = backoff.map(|it| deciding.status.since.at + it);
-    until
-        .is_none_or(|at| now < at)
-        .then_some(Refusal::ImageMissing { until })
+    let backoff = match tries(deciding) {
+        Some(tries) => doubled(BACKOFF_FIRST, BACKOFF_MAX, tries.saturating_sub(1)),
+        None if can_copy => BACKOFF_FIRST,
+        None => return Some(Refusal::ImageMissing { until: None }),
+    };
+
+    let until = deciding.status.since.at + backoff;
+    (now < until).then_some(Refusal::ImageMissing { until: Some(until) })
 }
 
 /// Whether a node had a failure that may be temporary, and will soon try to get the image again.
@@ -187,7 +225,7 @@ pub(crate) fn is_retried_soon(draft: &Draft<'_>, waiting: &Task) -> bool {
     let of_template = draft
         .tasks_of(waiting.service)
         .filter(|it| it.template == waiting.template);
-    let has_attempts_left = |it: &&Task| tries(it).is_some_and(|it| it < UPDATE_ATTEMPTS);
+    let has_attempts_left = |task: &&Task| tries(task).is_some_and(|it| it < UPDATE_ATTEMPTS);
     of_template
         .filter(has_attempts_left)
         .any(|it| excludes_node(draft, it))
@@ -195,7 +233,10 @@ pub(crate) fn is_retried_soon(draft: &Draft<'_>, waiting: &Task) -> bool {
 
 /// Whether the scheduler avoids the node because of this task, so its record must be kept.
 pub(crate) fn excludes_node(draft: &Draft<'_>, task: &Task) -> bool {
-    let (Some(node), Some(spec)) = (task.placement.node(), draft.spec(task)) else {
+    let Some(node) = task.placement.node() else {
+        return false;
+    };
+    let Some(spec) = draft.spec(task) else {
         return false;
     };
     if !is_image_rejection(task)
@@ -204,6 +245,7 @@ pub(crate) fn excludes_node(draft: &Draft<'_>, task: &Task) -> bool {
     {
         return false;
     }
+
     let can_copy = Sharing::new(draft, &spec.container).can_copy(node);
     let rejected = rejections(draft.state, task, draft.tasks_of(task.service));
     let deciding = rejected.max_by_key(|it| priority(it, can_copy));

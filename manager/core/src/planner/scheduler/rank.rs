@@ -8,7 +8,7 @@ use crate::planner::eviction;
 use common::NodeId;
 use common::task::{DesiredState, Failure, Slot, Task, TaskState};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::collections::{BTreeSet, BinaryHeap};
 use std::time::Duration;
 
 /// After this many failures within [`FAILURES_WINDOW`] on one node, the service prefers other
@@ -16,11 +16,12 @@ use std::time::Duration;
 const FAILURES_TOLERATED: u32 = 3;
 const FAILURES_WINDOW: Duration = Duration::from_secs(300);
 
+/// The fields are compared in their order, so the most important one comes first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     image_is_last_choice: bool,
     failures: u32,
-    /// After the failures, because a preference must not keep a task on a node where it fails.
+    /// It follows the failures, because a preference must not keep a task on a node where it fails.
     volumes_elsewhere: u32,
     lacks_memory: bool,
     zone_tasks: Vec<u32>,
@@ -38,6 +39,7 @@ pub(crate) struct Ranking {
 }
 
 impl Ranking {
+    /// Takes the best candidate out of the queue. Ranks that have become worse are corrected here.
     pub(crate) fn pop_best(&mut self, candidates: &[Candidate]) -> Option<usize> {
         let zones = self.zones.get_or_insert_with(|| {
             let zones = Zones::count(candidates);
@@ -45,6 +47,7 @@ impl Ranking {
             self.heap = ranks.zip(0..).map(Reverse).collect();
             zones
         });
+
         loop {
             let Reverse((known, index)) = self.heap.pop()?;
             let rank = rank(&candidates[index], zones);
@@ -57,19 +60,18 @@ impl Ranking {
     }
 
     pub(crate) fn task_added(&mut self, candidates: &[Candidate], index: usize) {
-        self.zones
-            .iter_mut()
-            .for_each(|it| it.add(&candidates[index], 1));
+        if let Some(zones) = &mut self.zones {
+            zones.add(&candidates[index], 1);
+        }
         self.update(candidates, index);
     }
 
     /// Queues the candidate with its current rank.
     pub(crate) fn update(&mut self, candidates: &[Candidate], index: usize) {
-        let ranked = self
-            .zones
-            .iter()
-            .map(|it| Reverse((rank(&candidates[index], it), index)));
-        self.heap.extend(ranked);
+        if let Some(zones) = &self.zones {
+            let rank = rank(&candidates[index], zones);
+            self.heap.push(Reverse((rank, index)));
+        }
     }
 }
 
@@ -94,56 +96,64 @@ fn share_permille(candidate: &Candidate) -> u64 {
         let permille = u128::from(reserved) * 1_000 / u128::from(total.max(1));
         u64::try_from(permille).unwrap_or(u64::MAX)
     };
-    let (reserved, total) = (candidate.load.reserved, candidate.total);
-    share(reserved.cpu_nanos, total.cpu_nanos).max(share(reserved.memory_bytes, total.memory_bytes))
+
+    let reserved = candidate.load.reserved;
+    let cpu = share(reserved.cpu_nanos, candidate.total.cpu_nanos);
+    let memory = share(reserved.memory_bytes, candidate.total.memory_bytes);
+    cpu.max(memory)
 }
 
 /// Counts the service's live tasks and recent failures on each node.
 pub(crate) fn count_service(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut [Candidate]) {
-    let mut counts: BTreeMap<NodeId, (u32, u32)> = BTreeMap::new();
+    let now = draft.now.at;
     let is_new = |task: &Task| task.template == group.template;
-    // If all live tasks have the same template, none of them is a replacement.
-    let is_updating = draft
-        .tasks_of(group.service.id)
-        .any(|it| it.is_live() && !is_new(it));
-    let replacements = draft
-        .tasks_of(group.service.id)
-        .filter(|it| is_updating && it.is_live() && is_new(it));
-    let replaced: BTreeSet<Slot> = replacements.map(|it| it.slot).collect();
+    let replaced = slots_with_replacement(draft, group);
+
     for task in draft.tasks_of(group.service.id) {
-        let Some(node) = task.placement.node() else {
+        let node = task.placement.node();
+        let Some(index) = node.and_then(|it| index_of(candidates, it)) else {
             continue;
         };
-        let (live, failed) = counts.entry(node).or_default();
+        let candidate = &mut candidates[index];
+
         // A task with a replacement does not count: only one of the two will stay.
         if task.is_live() && (is_new(task) || !replaced.contains(&task.slot)) {
-            *live += 1;
+            candidate.service_tasks += 1;
         }
-        let weight = match (task.status.state, &task.status.failure) {
-            // The node was only cut off from the managers.
-            (TaskState::Failed, Some(Failure::CutOff)) => 0,
-            // The task always fails on this node until a user creates the directory. One such
-            // failure must be enough to prefer another node. With a smaller weight, the task could
-            // alternate between two nodes forever, as old failures expire.
-            (TaskState::Rejected, Some(Failure::BindSourceMissing { .. })) => FAILURES_TOLERATED,
-            (TaskState::Failed | TaskState::Rejected, _) => 1,
-            (_, _) => 0,
-        };
-        if eviction::is_stuck(draft.reported, task, draft.now.at) {
-            *failed += FAILURES_TOLERATED;
+
+        if eviction::is_stuck(draft.reported, task, now) {
+            candidate.recent_failures += FAILURES_TOLERATED;
         }
-        let is_recent = draft.now.at.since(task.status.since.at) <= FAILURES_WINDOW;
+        let is_recent = now.since(task.status.since.at) <= FAILURES_WINDOW;
         if is_recent && is_new(task) && task.desired <= DesiredState::Running {
-            *failed += weight;
+            candidate.recent_failures += failure_weight(task);
         }
     }
-    for (node, counts) in counts {
-        let Some(index) = index_of(candidates, node) else {
-            continue;
-        };
-        (
-            candidates[index].service_tasks,
-            candidates[index].recent_failures,
-        ) = counts;
+}
+
+/// Returns the slots that have a live task of the group, if an update is replacing other tasks.
+fn slots_with_replacement(draft: &Draft<'_>, group: TaskGroup<'_>) -> BTreeSet<Slot> {
+    let live = || draft.tasks_of(group.service.id).filter(|it| it.is_live());
+    if live().all(|it| it.template == group.template) {
+        return BTreeSet::new();
+    }
+
+    live()
+        .filter(|it| it.template == group.template)
+        .map(|it| it.slot)
+        .collect()
+}
+
+/// Returns as how many failures of its node the task counts.
+fn failure_weight(task: &Task) -> u32 {
+    match (task.status.state, &task.status.failure) {
+        // The node was only cut off from the managers.
+        (TaskState::Failed, Some(Failure::CutOff)) => 0,
+        // The task always fails on this node until a user creates the directory. One such
+        // failure must be enough to prefer another node. With a smaller weight, the task could
+        // alternate between two nodes forever, as old failures expire.
+        (TaskState::Rejected, Some(Failure::BindSourceMissing { .. })) => FAILURES_TOLERATED,
+        (TaskState::Failed | TaskState::Rejected, _) => 1,
+        (_, _) => 0,
     }
 }

@@ -25,7 +25,7 @@ pub(crate) struct Move {
 pub(crate) enum Goal {
     /// No node has two tasks of the service more than another.
     EvenService,
-    /// The same also for the tasks of all services. This moves single replicas too, which then run
+    /// The same holds for the tasks of all services. This moves single replicas too, which then run
     /// twice for a moment, so it needs a user's request.
     EvenNodes,
 }
@@ -57,7 +57,8 @@ impl<'a> Spread<'a> {
         self.candidates.into_iter().map(|it| it.load).collect()
     }
 
-    /// `accepts` is asked only about nodes that would improve the spread, the best one first.
+    /// Finds the next move and applies it to the counts. `accepts` is asked only about nodes that
+    /// would improve the spread, the best one first.
     pub(crate) fn next_move(&mut self, mut accepts: impl FnMut(&Node) -> bool) -> Option<Move> {
         let zones = Zones::count(&self.candidates);
         let mut emptiest_first: Vec<usize> = (0..self.candidates.len()).collect();
@@ -94,13 +95,14 @@ impl<'a> Spread<'a> {
         self.candidates[to].take(self.group.spec);
         // The next move begins after this one, when the node has the image.
         self.candidates[to].image.is_being_pulled = false;
+
         Some(Move {
             from: self.candidates[from].node,
             to: self.candidates[to].node,
         })
     }
 
-    /// A paused node keeps its tasks.
+    /// Whether a task may leave the node. A paused node keeps its tasks.
     fn may_give(&self, candidate: &Candidate) -> bool {
         let node = self.draft.node(candidate.node);
         candidate.service_tasks > 0 && node.is_some_and(|it| filter::check_availability(it).is_ok())
@@ -108,15 +110,17 @@ impl<'a> Spread<'a> {
 
     fn may_take(&self, candidate: &Candidate) -> bool {
         // The caller decides how long a node that has returned must wait.
-        let patient = Candidate {
+        let without_wait = Candidate {
             is_only_choice: true,
             ..candidate.clone()
         };
         !candidate.image.is_last_choice
-            && filter::check(self.draft, self.group.spec, &patient).is_ok()
+            && filter::check(self.draft, self.group.spec, &without_wait).is_ok()
     }
 }
 
+/// Whether a move from `source` to `target` evens out the largest zones in which they differ, or
+/// else the two nodes.
 fn improves(goal: Goal, zones: &Zones, source: &Candidate, target: &Candidate) -> bool {
     let counts = zones.tasks(source).into_iter().zip(zones.tasks(target));
     let shared_zones = source

@@ -9,15 +9,15 @@ use crate::planner::pending_reason::Refusal;
 use crate::planner::previous_writer;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{TaskVolume, Tie};
-use common::node::{Availability, Node, NodeState};
+use common::NodeId;
+use common::node::{Availability, NodeState};
 use common::task::{DesiredState, Task};
 use common::volume::{PathState, VolumeHolderPhase, VolumeKind, VolumeName};
-use common::{NodeId, Timestamp};
 use std::time::Duration;
 
 /// How long the first task of a volume waits until all nodes have reported whether they have it.
 const REPORTS_WAIT: Duration = Duration::from_secs(10);
-/// The same for files that a task only reads. They must not hold back a failover.
+/// The wait is shorter for files that a task only reads, which must not hold back a failover.
 const READER_REPORTS_WAIT: Duration = Duration::from_millis(250);
 
 /// What the placement of one task depends on.
@@ -41,7 +41,8 @@ impl TaskData<'_> {
     }
 }
 
-/// For tasks without an affinity: a node must not get a task while it removes one of its volumes.
+/// Resets the affinities to what holds for every task: a node must not get a task while it removes
+/// one of its volumes.
 pub(super) fn annotate_removals(
     draft: &Draft<'_>,
     volumes: &[TaskVolume<'_>],
@@ -62,6 +63,7 @@ pub(super) fn annotate_removals(
     }
 }
 
+/// Sets how well each node suits the data of one task.
 pub(super) fn annotate(draft: &mut Draft<'_>, data: &TaskData<'_>, candidates: &mut [Candidate]) {
     annotate_removals(draft, &data.volumes, candidates);
 
@@ -75,23 +77,28 @@ pub(super) fn annotate(draft: &mut Draft<'_>, data: &TaskData<'_>, candidates: &
                 await_reports(draft, data, &volume.name, READER_REPORTS_WAIT, candidates);
                 prefer(candidates, |node| has_content(draft, &volume.name, node));
             }
-            (Tie::AvoidHome, Some(home)) => refuse(candidates, |node| {
-                let volume = volume.name.clone();
-                (node == home).then_some(Refusal::VolumeOfFirstReplica { volume })
-            }),
+            (Tie::AvoidHome, Some(home)) => {
+                let refusal = Refusal::VolumeOfFirstReplica {
+                    volume: volume.name.clone(),
+                };
+                refuse(candidates, &refusal, |node| node == home);
+            }
             (Tie::AvoidHome, None) | (Tie::EachNode | Tie::Shared, _) => {}
         }
     }
     if !homeless.is_empty() {
         first_home::annotate(draft, data, &homeless, candidates);
     }
+
     for directory in &data.created_directories {
         let Some(home) = draft.home(directory) else {
             continue;
         };
-        let at_home = check_exists(draft, directory, home);
-        refuse(candidates, |node| at_home.clone().filter(|_| node == home));
+        if let Some(refusal) = check_exists(draft, directory, home) {
+            refuse(candidates, &refusal, |node| node == home);
+        }
     }
+
     if let Some(previous) = data.previous_node {
         follow_anonymous_volumes(draft, data, previous, candidates);
     }
@@ -99,8 +106,8 @@ pub(super) fn annotate(draft: &mut Draft<'_>, data: &TaskData<'_>, candidates: &
     // A prepared task does not start yet. The rolling update checks this when it starts it.
     if data.task.desired != DesiredState::Ready {
         let writers = previous_writer::nodes(draft, data.group.service, &data.task);
-        refuse(candidates, |node| {
-            writers.contains(&node).then_some(Refusal::VolumeInUse)
+        refuse(candidates, &Refusal::VolumeInUse, |node| {
+            writers.contains(&node)
         });
     }
 }
@@ -147,28 +154,21 @@ fn require_home(
 
     // Nodes do not report the volumes of plugins, because a plugin that hangs would block them.
     let is_of_plugin = volume.source.named.is_some_and(|it| it.plugin().is_some());
-    let at_home = if is_of_plugin {
-        None
-    } else {
-        check_exists(draft, name, home)
-    };
+    if !is_of_plugin && let Some(refusal) = check_exists(draft, name, home) {
+        refuse(candidates, &refusal, |node| node == home);
+    }
 
     let on = draft.state.describe_holder(name, home);
     let elsewhere = Refusal::VolumeOnOtherNode {
         volume: name.clone(),
         on,
     };
-    refuse(candidates, |node| {
-        if node == home {
-            at_home.clone()
-        } else {
-            Some(elsewhere.clone())
-        }
-    });
+    refuse(candidates, &elsewhere, |node| node != home);
 }
 
-/// A disk is not mounted, or a user has removed the volume by hand. Docker would create an empty
-/// one, which looks like data loss. A directory that is only empty may have been so before.
+/// Refuses the home if the data is missing there: a disk is not mounted, or a user has removed the
+/// volume by hand. Docker would create an empty one, which looks like data loss. A directory that
+/// is only empty may have been so before.
 fn check_exists(draft: &mut Draft<'_>, name: &VolumeName, home: NodeId) -> Option<Refusal> {
     draft.inspect(name);
 
@@ -197,20 +197,19 @@ fn follow_anonymous_volumes(
     prefer(candidates, |node| node == previous);
 
     let is_update = data.task.desired == DesiredState::Ready;
-    let may_stay = |node: &&Node| {
-        !node.status.state.is_down()
-            && node.spec.availability != Availability::Drain
-            && data.group.spec.allows(node)
-            && data
-                .volumes
-                .iter()
-                .all(|it| it.tie.allows(node.id, draft.home(&it.name)))
+    let Some(node) = draft.node(previous) else {
+        return;
     };
-    if let Some(node) = draft.node(previous).filter(may_stay).filter(|_| is_update) {
+    let may_stay = !node.status.state.is_down()
+        && node.spec.availability != Availability::Drain
+        && data.group.spec.allows(node)
+        && draft.homes_allow(&data.volumes, previous);
+
+    if is_update && may_stay {
         let elsewhere = Refusal::AnonymousVolumesOnOtherNode {
             on: node.name.clone(),
         };
-        refuse(candidates, |it| (it != previous).then(|| elsewhere.clone()));
+        refuse(candidates, &elsewhere, |node| node != previous);
     }
 }
 
@@ -222,16 +221,17 @@ fn await_reports(
     wait: Duration,
     candidates: &mut [Candidate],
 ) {
-    let until: Timestamp = draft.inspect(name).max(data.task.created.at) + wait;
+    let asked_since = draft.inspect(name);
+    let until = asked_since.max(data.task.created.at) + wait;
+
     let mut ready = draft
         .nodes()
         .filter(|it| it.status.state == NodeState::Ready);
     let is_incomplete = ready.any(|it| draft.reported.volume_state(it.id, name).is_none());
 
     if is_incomplete && draft.now.at < until {
-        refuse(candidates, |_| {
-            Some(Refusal::VolumesNotReported { until: Some(until) })
-        });
+        let refusal = Refusal::VolumesNotReported { until: Some(until) };
+        refuse(candidates, &refusal, |_| true);
     }
 }
 
@@ -240,13 +240,13 @@ fn has_content(draft: &Draft<'_>, name: &VolumeName, node: NodeId) -> bool {
         && draft.state.phase_on(name, node) != Some(VolumeHolderPhase::Leaving)
 }
 
-/// A node keeps its first refusal.
-fn refuse(candidates: &mut [Candidate], refusal: impl Fn(NodeId) -> Option<Refusal>) {
-    for candidate in candidates
-        .iter_mut()
-        .filter(|it| it.volume_affinity.refusal.is_none())
-    {
-        candidate.volume_affinity.refusal = refusal(candidate.node);
+/// Gives the refusal to the matching nodes. A node keeps its first refusal.
+fn refuse(candidates: &mut [Candidate], refusal: &Refusal, is_refused: impl Fn(NodeId) -> bool) {
+    for candidate in candidates {
+        let affinity = &mut candidate.volume_affinity;
+        if affinity.refusal.is_none() && is_refused(candidate.node) {
+            affinity.refusal = Some(refusal.clone());
+        }
     }
 }
 

@@ -12,33 +12,36 @@ pub(crate) struct Zones(BTreeMap<Vec<String>, u32>);
 
 /// Sets the values of the labels. Nodes without a label are a zone, too.
 pub(crate) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut [Candidate]) {
-    let value = |node: &Node, label: &String| {
-        let labels = [
-            ("node.labels.", &node.spec.labels),
-            ("engine.labels.", &node.description.engine.labels),
-        ];
-        let found = labels
-            .iter()
-            .find_map(|(prefix, it)| it.get(label.strip_prefix(prefix)?));
-        found.cloned().unwrap_or_default()
-    };
-    for candidate in candidates
-        .iter_mut()
-        .filter(|_| !group.spec.spread.is_empty())
-    {
+    let labels = &group.spec.spread;
+    if labels.is_empty() {
+        return;
+    }
+
+    for candidate in candidates {
         let Some(node) = draft.node(candidate.node) else {
             continue;
         };
-        candidate.zone = group.spec.spread.iter().map(|it| value(node, it)).collect();
+        candidate.zone = labels
+            .iter()
+            .map(|it| label_value(node, it).cloned().unwrap_or_default())
+            .collect();
     }
+}
+
+fn label_value<'a>(node: &'a Node, label: &str) -> Option<&'a String> {
+    if let Some(key) = label.strip_prefix("node.labels.") {
+        return node.spec.labels.get(key);
+    }
+    let key = label.strip_prefix("engine.labels.")?;
+    node.description.engine.labels.get(key)
 }
 
 impl Zones {
     pub(crate) fn count(candidates: &[Candidate]) -> Zones {
         let mut zones = Zones(BTreeMap::new());
-        candidates
-            .iter()
-            .for_each(|it| zones.add(it, it.service_tasks));
+        for candidate in candidates {
+            zones.add(candidate, candidate.service_tasks);
+        }
         zones
     }
 

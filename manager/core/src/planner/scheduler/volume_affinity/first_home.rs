@@ -44,10 +44,9 @@ pub(super) fn annotate(
         suit_volumes(draft, data, member, candidates);
     }
     for member in &others {
-        let suits = |it: &Candidate| {
-            draft
-                .node(it.node)
-                .is_some_and(|node| member.service.spec.task.allows(node))
+        let suits = |candidate: &Candidate| {
+            let node = draft.node(candidate.node);
+            node.is_some_and(|it| member.service.spec.task.allows(it))
         };
         narrow(draft, data, member, candidates, suits);
     }
@@ -67,7 +66,7 @@ fn require_existing(
             device: name.clone(),
         };
         let is_missing = |node| state_on(node) == Some(PathState::Missing);
-        refuse(candidates, |node| is_missing(node).then(|| missing.clone()));
+        refuse(candidates, &missing, is_missing);
         return;
     }
 
@@ -77,6 +76,7 @@ fn require_existing(
         prefer(candidates, |node| state_on(node) == Some(PathState::Empty));
         return;
     }
+
     let names: Vec<String> = holders
         .iter()
         .map(|it| draft.state.holder_name(name, *it))
@@ -85,12 +85,10 @@ fn require_existing(
         volume: name.clone(),
         on: names.join(", "),
     };
-    refuse(candidates, |node| {
-        (!holders.contains(&node)).then(|| elsewhere.clone())
-    });
+    refuse(candidates, &elsewhere, |node| !holders.contains(&node));
 }
 
-/// The nodes that are up and have data for a volume without a home.
+/// Returns the nodes that are up and have data for a volume without a home.
 fn nodes_with(draft: &Draft<'_>, service: &Service, name: &VolumeName) -> BTreeSet<NodeId> {
     // A path such as `/data` may hold anything on a node that the user has excluded.
     let is_named = name.kind() == VolumeKind::Named;
@@ -108,7 +106,7 @@ fn nodes_with(draft: &Draft<'_>, service: &Service, name: &VolumeName) -> BTreeS
     up.filter(has_data).collect()
 }
 
-/// The other services that must run on the same node, directly or through a third one.
+/// Returns the other services that must run on the same node, directly or through a third one.
 fn other_members<'a>(draft: &Draft<'a>, data: &TaskData<'a>) -> Vec<Member<'a>> {
     let state = draft.state;
     let member = |service, volumes: &[TaskVolume<'_>]| {
@@ -120,16 +118,17 @@ fn other_members<'a>(draft: &Draft<'a>, data: &TaskData<'a>) -> Vec<Member<'a>> 
     };
 
     let mut outside = Vec::new();
-    for service in state
-        .active_services()
-        .filter(|it| it.id != data.group.service.id)
-    {
+    for service in state.active_services() {
+        if service.id == data.group.service.id {
+            continue;
+        }
         let volumes = homes::volumes(state, service, &service.spec.task, FIRST_SLOT);
         if !volumes.is_empty() {
             outside.push(member(&**service, &volumes));
         }
     }
 
+    // The group grows from the service of the task, which is left out of the result.
     let mut group = vec![member(data.group.service, &data.volumes)];
     let mut checked = 0;
     while let Some(current) = group.get(checked) {
@@ -151,6 +150,7 @@ fn share_data(one: &Member<'_>, other: &Member<'_>) -> bool {
         .any(|a| other.volumes.iter().any(|b| overlap(a, b)))
 }
 
+/// Refuses the nodes that do not have the volumes of another member.
 fn suit_volumes(
     draft: &Draft<'_>,
     data: &TaskData<'_>,
@@ -168,7 +168,7 @@ fn suit_volumes(
     }
 }
 
-/// The node needs room for the members that have no node yet, too.
+/// Refuses the nodes without room for this task and for the members that have no node yet.
 fn suit_reservations(
     draft: &Draft<'_>,
     data: &TaskData<'_>,
@@ -196,19 +196,19 @@ fn narrow(
     candidates: &mut [Candidate],
     suits: impl Fn(&Candidate) -> bool,
 ) {
-    let is_possible = |it: &Candidate| {
-        let node = draft.node(it.node);
-        it.volume_affinity.refusal.is_none()
+    let is_possible = |candidate: &Candidate| {
+        let node = draft.node(candidate.node);
+        candidate.volume_affinity.refusal.is_none()
             && node.is_some_and(|node| filter::check_constraints(node, data.group.spec).is_ok())
     };
     if !candidates.iter().any(|it| is_possible(it) && suits(it)) {
         return;
     }
 
-    for candidate in candidates
+    let unsuitable = candidates
         .iter_mut()
-        .filter(|it| is_possible(it) && !suits(it))
-    {
+        .filter(|it| is_possible(it) && !suits(it));
+    for candidate in unsuitable {
         let service = member.service.spec.name.clone();
         candidate.volume_affinity.refusal = Some(Refusal::UnsuitableForGroup { service });
     }
