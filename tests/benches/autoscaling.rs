@@ -1,7 +1,7 @@
 //! A producer under a growing load: with one replica, with a script that asks Prometheus, and with
 //! skep's autoscaling. Prints the figures, and draws `docs/images/autoscaling.svg`.
 //!
-//! `deploy/bench autoscaling` runs it, for six minutes.
+//! `deploy/dev/bench autoscaling` runs it, for six minutes.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -1,6 +1,6 @@
 //! Runs the same scenarios with skep and Docker Swarm, and publishes the results.
 //!
-//! `deploy/bench compare` runs it. With `SKEP_BENCH_SCENARIOS`, such as `power leader`, it measures
+//! `deploy/dev/bench compare` runs it. With `SKEP_BENCH_SCENARIOS`, such as `power leader`, it measures
 //! only those, only for skep, and publishes nothing.
 
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Measures what skep and Docker Swarm add to Docker Engine, and publishes the results.
 //!
-//! `deploy/bench cost` runs it. `SKEP_BENCH_SECONDS` sets the length of each of its two phases.
+//! `deploy/dev/bench cost` runs it. `SKEP_BENCH_SECONDS` sets the length of each of its two phases.
 
 use std::time::Duration;
 use tests::bench::{cost, rounds};

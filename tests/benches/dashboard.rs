@@ -1,6 +1,6 @@
 //! What autoscaling and an open dashboard cost, and how fast its pages load.
 //!
-//! `deploy/bench dashboard` runs it. `SKEP_BENCH_SECONDS` sets the length of each phase.
+//! `deploy/dev/bench dashboard` runs it. `SKEP_BENCH_SECONDS` sets the length of each phase.
 
 use std::time::Duration;
 use tests::bench::cost::Counters;

@@ -1,6 +1,6 @@
 //! Counts false alarms on a bad network with busy cores, and fails if a task has moved.
 //!
-//! `deploy/bench flaky_link` runs it. `SKEP_BENCH_SECONDS` sets its length.
+//! `deploy/dev/bench flaky_link` runs it. `SKEP_BENCH_SECONDS` sets its length.
 
 use std::time::Duration;
 use tests::torture::number;

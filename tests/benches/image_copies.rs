@@ -2,7 +2,7 @@
 //! four others at once, until its containers run. Compares this with `docker save | docker load`
 //! for one node after another, and with four pulls at once from a registry on the first node.
 //!
-//! `deploy/bench image_copies` runs it. `SKEP_BENCH_MBIT` sets the speed
+//! `deploy/dev/bench image_copies` runs it. `SKEP_BENCH_MBIT` sets the speed
 //! of the network (default: that of a Raspberry Pi 3 B+), `SKEP_BENCH_ROUNDS` the repetitions.
 //! `SKEP_BENCH_OTHERS=0` leaves out the comparisons.
 

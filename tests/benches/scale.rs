@@ -1,7 +1,7 @@
 //! Deploys many tasks on many simulated agents, takes nodes and the leader away, updates the tasks,
 //! and publishes the results.
 //!
-//! `deploy/bench scale` runs it. With `SKEP_BENCH_NODES` and `SKEP_BENCH_TASKS`, it measures only
+//! `deploy/dev/bench scale` runs it. With `SKEP_BENCH_NODES` and `SKEP_BENCH_TASKS`, it measures only
 //! that size, and publishes nothing.
 
 use tests::bench::{Results, rounds, scale};

@@ -76,7 +76,7 @@ fn main() -> anyhow::Result<ExitCode> {
         lab.report();
         eprintln!("seed {seed}: a violation after {count} rounds in {seconds} s");
         eprintln!(
-            "repeat it: deploy/chaos --seed {seed} --minutes {}",
+            "repeat it: deploy/dev/chaos --seed {seed} --minutes {}",
             options.minutes
         );
         return Ok(ExitCode::FAILURE);

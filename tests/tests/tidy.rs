@@ -312,7 +312,7 @@ fn architecture_lists_the_dependencies_between_crates() {
     }));
 }
 
-/// `deploy/planted-bugs` is rarely run, so this test checks that its patches still apply.
+/// `deploy/dev/planted-bugs` is rarely run, so this test checks that its patches still apply.
 #[test]
 fn the_patches_with_planted_bugs_apply() {
     let folders = ["manager/core/tests/planted", "tests/chaos/planted"].map(|it| root().join(it));
@@ -321,7 +321,7 @@ fn the_patches_with_planted_bugs_apply() {
         .flat_map(|it| fs::read_dir(it).expect("the folder exists"));
     let patches = entries.map(|it| it.expect("the folder can be read").path());
     let patches = patches.filter(|it| it.extension().is_some_and(|it| it == "patch"));
-    // The same options as in `deploy/planted-bugs`.
+    // The same options as in `deploy/dev/planted-bugs`.
     let fits = |patch: &Path| {
         let arguments = ["apply", "--recount", "-C1", "--check"];
         let mut git = Command::new("git");

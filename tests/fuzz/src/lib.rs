@@ -1,6 +1,6 @@
 //! Targets for coverage-guided fuzzing: functions that take any bytes, and panic if skep has a bug.
 //!
-//! `deploy/fuzz` runs them with libFuzzer. The tests of this crate run them on their seeds, so
+//! `deploy/dev/fuzz` runs them with libFuzzer. The tests of this crate run them on their seeds, so
 //! that they keep working. What a fuzzer finds becomes a test of the crate that has the bug.
 
 mod cluster;

@@ -1,4 +1,4 @@
-//! The benchmarks of `deploy/bench`. The system tests run a short form of each.
+//! The benchmarks of `deploy/dev/bench`. The system tests run a short form of each.
 
 pub mod compare;
 pub mod cost;

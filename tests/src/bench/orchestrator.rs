@@ -39,7 +39,7 @@ pub(super) struct Cluster {
     managers: usize,
 }
 
-/// Hosts with the newer Docker Engine of `deploy/test-tools`, and the image `box:1`.
+/// Hosts with the newer Docker Engine of `deploy/dev/test-tools`, and the image `box:1`.
 pub(super) fn boot(name: &str, hosts: usize) -> Lab {
     let lab = Lab::with_engines(name, &vec![Engine::ClassicStore; hosts]);
     lab.load_image(&testbox("box:1").archive());

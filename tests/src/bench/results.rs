@@ -200,7 +200,7 @@ impl Results {
             .chain(readme)
             .map(in_repository)
         {
-            let marker = format!("<!-- deploy/bench {benchmark} -->\n");
+            let marker = format!("<!-- deploy/dev/bench {benchmark} -->\n");
             let text = std::fs::read_to_string(&path)?;
             let [before, _, after] = text.split(&marker).collect::<Vec<_>>()[..] else {
                 return Err(io::Error::other(format!(

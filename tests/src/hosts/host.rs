@@ -45,7 +45,7 @@ pub enum Engine {
     Installed,
     /// The installed one, on a kernel that reports the 32-bit variant of its architecture.
     Linux32,
-    /// The one of `deploy/test-tools`, with the classic image store.
+    /// The one of `deploy/dev/test-tools`, with the classic image store.
     ClassicStore,
     /// The same with the containerd image store.
     ContainerdStore,

@@ -1,4 +1,4 @@
-//! The short form of `deploy/bench scale`, and the published results of the benchmarks.
+//! The short form of `deploy/dev/bench scale`, and the published results of the benchmarks.
 
 /// Each phase checks that all tasks run.
 #[test]
@@ -16,7 +16,7 @@ fn the_documents_show_the_published_results() {
             let found = std::fs::read_to_string(&path).unwrap();
             assert!(
                 found == expected,
-                "{} differs from `deploy/bench {benchmark}`",
+                "{} differs from `deploy/dev/bench {benchmark}`",
                 path.display()
             );
         }

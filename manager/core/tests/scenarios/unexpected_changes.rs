@@ -1,4 +1,4 @@
-//! Changes that no request or plan contains. `deploy/fuzz` has found that they damaged the state.
+//! Changes that no request or plan contains. `deploy/dev/fuzz` has found that they damaged the state.
 
 use crate::image_requests::{commit, web};
 use common::ServiceId;
