@@ -13,11 +13,13 @@ use std::net::{TcpStream, UdpSocket};
 use std::time::Duration;
 
 #[test]
+#[ignore = "needs root for network namespaces: run deploy/test"]
 fn with_bridge_netfilter() {
     check_all(&Lab::new("filtered", BridgeNetfilter::On));
 }
 
 #[test]
+#[ignore = "needs root for network namespaces: run deploy/test"]
 fn without_bridge_netfilter() {
     check_all(&Lab::new("direct", BridgeNetfilter::Off));
 }
@@ -216,6 +218,7 @@ fn hosts_are_protected(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "needs root for network namespaces: run deploy/test"]
 fn ports_are_published_on_a_second_network() {
     let mut lab = Lab::new("second", BridgeNetfilter::On);
     lab.run("m1", "sysctl -q -w net.ipv4.conf.all.rp_filter=0");
@@ -256,6 +259,7 @@ fn ports_are_published_on_a_second_network() {
 }
 
 #[test]
+#[ignore = "needs root for network namespaces: run deploy/test"]
 fn tunnel_packets_may_arrive_on_a_second_device_on_the_same_network() {
     let mut lab = Lab::new("flux", BridgeNetfilter::On);
     lab.run("m1", "sysctl -q -w net.ipv4.conf.all.rp_filter=2");
@@ -275,6 +279,7 @@ fn tunnel_packets_may_arrive_on_a_second_device_on_the_same_network() {
 }
 
 #[test]
+#[ignore = "needs root for network namespaces: run deploy/test"]
 fn published_ports_can_be_limited_to_source_networks() {
     let mut lab = Lab::new("limited", BridgeNetfilter::On);
     let by_client = ["web1 sees client", "web2 sees client", "web3 sees client"];
@@ -325,6 +330,7 @@ fn published_ports_can_be_limited_to_source_networks() {
 }
 
 #[test]
+#[ignore = "needs root for network namespaces: run deploy/test"]
 fn a_forged_tunnel_packet_does_not_get_past_the_allowed_sources() {
     let mut lab = Lab::new("forged", BridgeNetfilter::On);
     // The outer packets have the address of the third node, and the inner ones that of the client.
@@ -353,6 +359,7 @@ fn route_localhost(lab: &Lab, at: &str, route: &str) {
 }
 
 #[test]
+#[ignore = "needs root for network namespaces: run deploy/test"]
 fn ports_that_are_bound_to_localhost_are_closed_to_neighbors() {
     let lab = Lab::new("localhost", BridgeNetfilter::On);
     route_localhost(&lab, "client", "via 10.98.0.1 src 10.98.0.9");
@@ -372,6 +379,7 @@ fn ports_that_are_bound_to_localhost_are_closed_to_neighbors() {
 }
 
 #[test]
+#[ignore = "needs root for network namespaces: run deploy/test"]
 fn a_node_that_is_not_on_a_network_reaches_only_its_published_ports() {
     let mut lab = Lab::new("outsider", BridgeNetfilter::On);
     lab.serve("web1", "0.0.0.0:91");
@@ -397,6 +405,7 @@ fn a_node_that_is_not_on_a_network_reaches_only_its_published_ports() {
 }
 
 #[test]
+#[ignore = "needs root for network namespaces: run deploy/test"]
 fn ingress_network_allows_published_ports_only() {
     for (name, bridge_netfilter) in [
         ("ports", BridgeNetfilter::On),
@@ -429,6 +438,7 @@ fn ingress_network_allows_published_ports_only() {
 }
 
 #[test]
+#[ignore = "needs root for network namespaces: run deploy/test"]
 fn connections_avoid_unresponsive_and_ended_tasks() {
     let mut lab = Lab::new("masked", BridgeNetfilter::On);
     let (service, port) = ("10.61.15.1:80", "10.98.0.1:8080");
@@ -488,6 +498,7 @@ fn connections_avoid_unresponsive_and_ended_tasks() {
 }
 
 #[test]
+#[ignore = "needs root for network namespaces: run deploy/test"]
 fn no_handshake_is_lost_when_a_task_leaves_load_balancing() {
     let mut lab = Lab::new("leaving", BridgeNetfilter::On);
     let mut machines = std::mem::take(&mut lab.machines);
@@ -508,6 +519,7 @@ fn no_handshake_is_lost_when_a_task_leaves_load_balancing() {
 }
 
 #[test]
+#[ignore = "needs root for network namespaces: run deploy/test"]
 fn closed_connections_are_forgotten_unless_one_is_open() {
     let mut lab = Lab::new("forget", BridgeNetfilter::On);
     lab.machine(1).view.ended.extend([TaskId(0), TaskId(1)]);
@@ -539,6 +551,7 @@ fn closed_connections_are_forgotten_unless_one_is_open() {
 
 /// A task that has just stopped refuses connections before the node notices.
 #[test]
+#[ignore = "needs root for network namespaces: run deploy/test"]
 fn first_refusal_is_dropped_so_that_clients_retry() {
     const REFUSE: &str = "INPUT -p tcp --syn --dport 80 -j REJECT --reject-with tcp-reset";
     const ONCE: &str = "-m limit --limit 1/hour --limit-burst 1";
@@ -577,6 +590,7 @@ fn first_refusal_is_dropped_so_that_clients_retry() {
 }
 
 #[test]
+#[ignore = "needs root for network namespaces: run deploy/test"]
 fn restart_keeps_and_clear_removes_the_configuration() {
     for (name, bridge_netfilter) in [
         ("restart", BridgeNetfilter::On),
@@ -616,6 +630,7 @@ fn assert_same(before: &BTreeSet<String>, after: &BTreeSet<String>) {
 }
 
 #[test]
+#[ignore = "needs root for network namespaces: run deploy/test"]
 fn sticky_sessions() {
     let mut lab = Lab::new("sticky", BridgeNetfilter::On);
     let services = &mut lab.machine(1).view.map.services;
@@ -630,6 +645,7 @@ fn sticky_sessions() {
 
 /// The traffic of encrypted networks is unreadable on the wire.
 #[test]
+#[ignore = "needs root for network namespaces: run deploy/test"]
 fn encrypted_networks_work_and_send_nothing_in_clear_text() {
     for (name, bridge_netfilter) in [
         ("safe", BridgeNetfilter::On),
@@ -691,6 +707,7 @@ fn encrypted_tasks_answer(lab: &Lab) {
 
 /// A load balancer in front of the nodes does this. Some of its connections get the same task.
 #[test]
+#[ignore = "needs root for network namespaces: run deploy/test"]
 fn a_client_can_use_the_same_source_port_for_several_nodes() {
     let lab = Lab::new("sameport", BridgeNetfilter::On);
     for _ in 0..20 {

@@ -28,6 +28,7 @@ fn exit(code: i64) -> Exit {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn the_engine_and_its_images_are_described() {
     let engine = TestEngine::open().await;
     engine.docker.ping().await.unwrap();
@@ -50,6 +51,7 @@ async fn the_engine_and_its_images_are_described() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn events_and_lists_follow_a_container() {
     let engine = TestEngine::open().await;
     let (sender, mut events) = mpsc::channel(64);
@@ -122,6 +124,7 @@ async fn events_and_lists_follow_a_container() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn errors_of_create_and_start() {
     let engine = TestEngine::open().await;
     let nowhere = Mount {
@@ -170,6 +173,7 @@ async fn errors_of_create_and_start() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn an_unreachable_registry() {
     let engine = TestEngine::open().await;
     let (progress, _reports) = mpsc::channel(8);
@@ -190,6 +194,7 @@ async fn an_unreachable_registry() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn an_unresponsive_registry() {
     let engine = TestEngine::open().await;
     // This registry accepts connections and never responds.
@@ -217,6 +222,7 @@ async fn an_unresponsive_registry() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn mounts_environment_and_output() {
     let engine = TestEngine::open().await;
     let folder = tempfile::tempdir().unwrap();
@@ -307,6 +313,7 @@ async fn mounts_environment_and_output() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn a_kept_anonymous_volume_is_removed_after_a_user_has_removed_the_last_container() {
     let engine = TestEngine::open().await;
     let source = MountSource::Volume(VolumeMount::default());
@@ -335,6 +342,7 @@ async fn a_kept_anonymous_volume_is_removed_after_a_user_has_removed_the_last_co
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn logs_are_followed_until_the_exit() {
     let engine = TestEngine::open().await;
     for tty in [false, true] {
@@ -361,6 +369,7 @@ async fn logs_are_followed_until_the_exit() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn out_of_memory_is_reported() {
     let engine = TestEngine::open().await;
     let spec = engine.script("x=x; while true; do x=$x$x; done");
@@ -389,6 +398,7 @@ async fn out_of_memory_is_reported() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn containers_of_other_owners_are_ignored() {
     let engine = TestEngine::open().await;
     let other = TestEngine::open().await;
@@ -402,6 +412,7 @@ async fn containers_of_other_owners_are_ignored() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn an_unavailable_engine() {
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("docker.sock");

@@ -91,6 +91,7 @@ async fn end(engine: &TestEngine, id: &ContainerId) {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn events_and_lists_contain_check_results() {
     let (engine, shared) = (TestEngine::open().await, Shared::new());
     let (sender, mut events) = mpsc::channel(64);
@@ -133,6 +134,7 @@ async fn events_and_lists_contain_check_results() {
 
 /// The engine reports a paused container as unhealthy, without running the check.
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn paused_containers_keep_their_health() {
     let engine = TestEngine::open().await;
     let short = Probe {
@@ -169,6 +171,7 @@ async fn paused_containers_keep_their_health() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn probes_run_the_health_check() {
     let (engine, shared) = (TestEngine::open().await, Shared::new());
     let probe = Probe {
@@ -199,6 +202,7 @@ async fn probes_run_the_health_check() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn failed_probes_have_a_reason() {
     let engine = TestEngine::open().await;
     let exec = |words: &[&str]| {
@@ -230,6 +234,7 @@ async fn failed_probes_have_a_reason() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn the_check_of_the_image_applies_unless_disabled() {
     let engine = TestEngine::open().await;
     let image = ContainerSpec {
@@ -280,6 +285,7 @@ fn only(task: TaskId, spec: ContainerSpec) -> AssignmentSet {
 
 /// The agent has the same owner in every test, so there must be only one such test.
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn the_agent_waits_until_a_task_is_healthy() {
     let (cluster, engine, shared) = (Cluster::new(), TestEngine::open().await, Shared::new());
     let mut manager: FakeManager = cluster.manager(1).await;

@@ -42,6 +42,7 @@ fn bind(target: &str, path: &str, missing: MissingPath) -> Mount {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn missing_folders_are_created_on_request() {
     let engine = TestEngine::open().await;
     let folder = tempfile::tempdir().unwrap();
@@ -79,6 +80,7 @@ async fn missing_folders_are_created_on_request() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn mounts_with_options() {
     let engine = TestEngine::open().await;
     let mount = |target: &str, access, source| Mount {
@@ -124,6 +126,7 @@ async fn mounts_with_options() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn names_and_addresses() {
     let engine = TestEngine::open().await;
     let script = "cat /etc/hosts /etc/resolv.conf; hostname; while read a b; do \
@@ -157,6 +160,7 @@ async fn names_and_addresses() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn host_network_and_processes() {
     let engine = TestEngine::open().await;
     let namespaces = |of: &str| {
@@ -175,6 +179,7 @@ async fn host_network_and_processes() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn kernel_options() {
     let engine = TestEngine::open().await;
     let script = "ulimit -n; ulimit -Hn; cat /proc/sys/net/ipv4/ip_unprivileged_port_start; \
@@ -210,6 +215,7 @@ async fn kernel_options() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn the_number_of_processes_is_limited() {
     let engine = TestEngine::open().await;
     let spec = engine.script("for i in 1 2 3 4 5 6 7 8; do sleep 60 & done; echo all");
@@ -240,6 +246,7 @@ async fn the_number_of_processes_is_limited() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn health_checks_are_passed_to_the_engine() {
     let engine = TestEngine::open().await;
     let probe = Probe {
@@ -260,6 +267,7 @@ async fn health_checks_are_passed_to_the_engine() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn entry_points_and_arguments_replace_those_of_the_image() {
     let engine = TestEngine::open().await;
     let image = || ContainerSpec::of_image(IMAGE_WITH_ENTRY.parse().unwrap());
@@ -311,6 +319,7 @@ async fn entry_points_and_arguments_replace_those_of_the_image() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker Engine: run deploy/test"]
 async fn images_of_another_platform_are_ignored() {
     let engine = TestEngine::open().await;
     let spec = ContainerSpec {

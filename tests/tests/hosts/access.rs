@@ -70,6 +70,7 @@ fn exec(terminal: &Terminal<'_>) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn exec_behaves_like_a_local_shell_and_leaves_no_process() {
     let cluster = Cluster::new("exec");
     let terminal = Terminal::open(&cluster.0, cluster.client(), (100, 30));
@@ -119,6 +120,7 @@ fn exec_behaves_like_a_local_shell_and_leaves_no_process() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn exec_and_run_work_in_scripts() {
     let cluster = Cluster::new("run");
     let done = cluster.shell("echo in | skep exec -i web.1 sh -c 'cat; echo err >&2; exit 3'");
@@ -192,6 +194,7 @@ fn exec_and_run_work_in_scripts() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn files_and_connections_reach_a_task() {
     let cluster = Cluster::new("cp");
     cluster

@@ -20,6 +20,7 @@ fn wait_recovered(lab: &Lab, managers: usize, what: &str) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_cluster_continues_with_new_addresses() {
     let lab = boot("new-addresses", 5);
     form(&lab, 3);
@@ -38,6 +39,7 @@ fn a_cluster_continues_with_new_addresses() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_single_node_starts_without_its_address() {
     let lab = boot("new-address", 1);
     form(&lab, 1);
@@ -57,6 +59,7 @@ fn a_single_node_starts_without_its_address() {
 
 /// As if the nodes had joined a VPN.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn published_ports_work_on_addresses_that_nodes_get_later() {
     let lab = boot("second-addresses", 2);
     form(&lab, 1);

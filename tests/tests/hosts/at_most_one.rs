@@ -79,6 +79,7 @@ fn wait_replaced(lab: &Lab, via: usize, service: &str, instances: usize) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn an_at_most_one_task_never_runs_twice() {
     let lab = boot("at-most-one", HOSTS);
     form_with(&lab, MANAGERS, Daemon::Worker);

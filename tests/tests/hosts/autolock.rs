@@ -25,6 +25,7 @@ fn restart(host: &Host) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn managers_start_only_with_the_unlock_key() {
     let lab = boot("autolock", 2);
     form(&lab, 2);
@@ -108,6 +109,7 @@ fn managers_start_only_with_the_unlock_key() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn no_request_fails_during_a_rotation_of_the_ca() {
     let lab = boot("ca-rotation", 3);
     form(&lab, 2);

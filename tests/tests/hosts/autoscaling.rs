@@ -30,6 +30,7 @@ pub(crate) fn start_testbox(host: &Host, name: &'static str, arguments: &str) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn replicas_follow_cpu_and_requests() {
     let lab = boot("autoscale", 2);
     form(&lab, 1);

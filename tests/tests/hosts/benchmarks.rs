@@ -16,18 +16,21 @@ fn compare(orchestrator: Orchestrator, scenarios: &[&str]) -> Results {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn skep_completes_the_scenarios_of_the_comparison() {
     let results = compare(Orchestrator::Skep, &["power", "update", "crash", "leader"]);
     assert_eq!(results.rows.len(), 5);
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn the_overlay_network_of_docker_swarm_is_measured() {
     let results = compare(Orchestrator::TunedSwarm, &["overlay"]);
     assert!(results.median("Swarm, tuned", "Overlay network: TCP throughput") > 0.0);
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn the_cost_of_both_orchestrators_is_measured() {
     let results = cost::run(2, Duration::ZERO, Duration::from_secs(1), 1);
     assert!(results.median("skep", "Idle, manager: resident memory") > 0.0);
@@ -35,6 +38,7 @@ fn the_cost_of_both_orchestrators_is_measured() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn short_pauses_of_the_links_move_no_task() {
     let outcome = flaky_link::run(Duration::from_secs(10), 0);
     assert_eq!(

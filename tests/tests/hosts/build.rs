@@ -24,6 +24,7 @@ COPY ignored /
 ";
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_stack_is_built_on_one_node_and_runs_on_all() {
     let lab = boot("build", 2);
     form(&lab, 1);
@@ -75,6 +76,7 @@ fn a_stack_is_built_on_one_node_and_runs_on_all() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn each_node_runs_the_image_for_its_architecture() {
     let lab = Lab::with_engines(
         "platforms",
@@ -106,6 +108,7 @@ fn each_node_runs_the_image_for_its_architecture() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_build_is_cancelled_before_its_node_runs_out_of_memory() {
     let lab = boot("build-memory", 1);
     form(&lab, 1);

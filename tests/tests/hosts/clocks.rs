@@ -27,6 +27,7 @@ fn join(host: &Host, manager: &Host, role: &str) -> tests::hosts::Output {
 /// A clock may be slow by years. If it is fast by more than the lifetime of certificates, a join
 /// fails.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_node_with_a_wrong_clock_joins_or_reports_the_cause() {
     let lab = boot("clock", 3);
     let (manager, slow, fast) = (lab.host(1), lab.host(2), lab.host(3));
@@ -95,6 +96,7 @@ fn a_node_with_a_wrong_clock_joins_or_reports_the_cause() {
 /// All hosts were off for a year, so their certificates have expired, or their clocks are a year
 /// fast. The cluster recovers by itself, also after the clocks are corrected.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_cluster_that_was_off_for_a_year_recovers_by_itself() {
     let lab = boot("year", 3);
     form(&lab, 2);

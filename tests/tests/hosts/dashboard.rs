@@ -79,6 +79,7 @@ fn check_viewer(browser: &Browser<'_>, host: &Host, origin: &str) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn the_dashboard_shows_and_changes_the_cluster() {
     let lab = boot("dashboard", 3);
     form(&lab, 3);

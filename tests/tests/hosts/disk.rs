@@ -28,6 +28,7 @@ fn write_until(host: &Host, done: impl Fn() -> bool) {
 
 /// First a follower's disk is full, then the leader's.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_manager_with_a_full_disk_keeps_its_tasks_and_recovers() {
     let lab = Lab::new("full", 3);
     for host in lab.hosts() {
@@ -112,6 +113,7 @@ const DAMAGES: [(&str, &str); 7] = [
 
 /// After each damage the manager either continues, or reports a remedy that works.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_manager_with_damaged_files_recovers_or_reports_a_remedy() {
     let lab = boot("damage", 3);
     form(&lab, 3);
@@ -188,6 +190,7 @@ fn rejoin_with_token(lab: &Lab, host: &Host) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn the_only_manager_continues_with_its_reserve() {
     let lab = boot("reserve", 1);
     let host = lab.host(1);

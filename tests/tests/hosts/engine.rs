@@ -25,6 +25,7 @@ fn join(host: &Host, manager: &Host) {
 
 /// Only the first host has a working engine. Each of the others has another problem.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn node_inspect_shows_why_docker_engine_cannot_be_used() {
     let lab = Lab::new("engines", 4);
     let (manager, absent, killed, forbidden) = (lab.host(1), lab.host(2), lab.host(3), lab.host(4));
@@ -117,6 +118,7 @@ fn node_inspect_shows_why_docker_engine_cannot_be_used() {
 
 /// The engine of 2018 is later replaced by a new one.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_node_with_an_outdated_engine_shows_the_required_version() {
     let lab = boot("old-engine", 2);
     form(&lab, 1);

@@ -30,6 +30,7 @@ fn on(lab: &Lab, host: usize) -> usize {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn tasks_of_failed_and_disconnected_nodes_move_to_other_nodes() {
     let lab = boot("lost", 3);
     form_with(&lab, 1, Daemon::Worker);
@@ -74,6 +75,7 @@ fn tasks_of_failed_and_disconnected_nodes_move_to_other_nodes() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_node_with_a_hanging_engine_is_down() {
     let lab = boot("hung", 2);
     form(&lab, 1);
@@ -95,6 +97,7 @@ fn a_node_with_a_hanging_engine_is_down() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_cluster_recovers_from_the_loss_of_its_leader_and_its_quorum() {
     let lab = boot("leader", 3);
     form(&lab, 3);
@@ -143,6 +146,7 @@ fn a_cluster_recovers_from_the_loss_of_its_leader_and_its_quorum() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_cluster_recovers_from_a_power_failure_of_all_nodes() {
     let lab = boot("dark", 3);
     form(&lab, 3);
@@ -163,6 +167,7 @@ fn a_cluster_recovers_from_a_power_failure_of_all_nodes() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn containers_keep_running_when_a_daemon_is_killed_or_restarted() {
     let lab = boot("adopt", 2);
     form(&lab, 1);
@@ -187,6 +192,7 @@ fn containers_keep_running_when_a_daemon_is_killed_or_restarted() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn nodes_can_be_promoted_demoted_and_removed() {
     let lab = boot("roles", 3);
     form_with(&lab, 1, Daemon::Full);
@@ -223,6 +229,7 @@ fn nodes_can_be_promoted_demoted_and_removed() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_worker_leaves_a_leader_that_is_cut_off_from_the_other_managers() {
     let lab = boot("two-leaders", 4);
     form(&lab, 3);

@@ -62,6 +62,7 @@ fn cluster_with_counters(name: &str) -> Lab {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn no_failure_of_a_node_separates_a_task_from_its_data() {
     let lab = cluster_with_counters("home-faults");
     let manager = lab.host(1);
@@ -120,6 +121,7 @@ fn no_failure_of_a_node_separates_a_task_from_its_data() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn no_command_separates_a_task_from_its_data() {
     let lab = cluster_with_counters("home-commands");
     let manager = lab.host(1);
@@ -181,6 +183,7 @@ fn no_command_separates_a_task_from_its_data() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn existing_files_attract_a_task_and_anonymous_volumes_survive_updates() {
     let lab = Lab::with_image(
         "home-first",

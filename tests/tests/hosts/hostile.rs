@@ -16,6 +16,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 const CALL_LIMIT: Duration = Duration::from_secs(2);
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn floods_neither_stop_nor_fill_a_manager() {
     let mut cluster = LoopbackCluster::new(1);
     cluster.form();

@@ -27,6 +27,7 @@ fn names(host: &Host) -> Vec<String> {
 
 /// Three hosts with the same host name, such as from a copied SD card.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn nodes_with_the_same_host_name_get_different_names() {
     let lab = boot("names", 3);
     for host in lab.hosts() {
@@ -110,6 +111,7 @@ fn remove(lab: &Lab, manager: &Host, node: &str) {
 
 /// A node that is removed while it is disconnected must not come back by itself.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_removed_node_stops_its_tasks_and_must_join_again() {
     let lab = boot("removed", 4);
     form(&lab, 3);
@@ -168,6 +170,7 @@ fn a_removed_node_stops_its_tasks_and_must_join_again() {
 
 /// A node whose data was deleted joins as a new node, and the old one is removed.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_node_that_lost_its_data_can_join_again() {
     let lab = boot("lost-data", 4);
     form(&lab, 3);
@@ -230,6 +233,7 @@ fn a_node_that_lost_its_data_can_join_again() {
 
 /// A manager that leaves with `--force` is no longer a voter, so the next one can leave too.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn managers_can_leave_and_rejoin_one_after_another() {
     let lab = boot("leaving", 3);
     form(&lab, 3);
@@ -268,6 +272,7 @@ fn managers_can_leave_and_rejoin_one_after_another() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn only_the_current_join_token_is_accepted() {
     let lab = Lab::new("tokens", 4);
     form_with_members(&lab, &[1]);
@@ -330,6 +335,7 @@ fn form_with_members(lab: &Lab, members: &[usize]) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn joining_with_a_wrong_address_reports_the_cause() {
     let lab = Lab::new("addresses", 4);
     form_with_members(&lab, &[1]);
@@ -386,6 +392,7 @@ fn joining_with_a_wrong_address_reports_the_cause() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_second_daemon_or_a_used_port_is_reported() {
     let lab = boot("twice", 1);
     form_with(&lab, 1, Daemon::Full);

@@ -58,6 +58,7 @@ fn push_and_run(lab: &Lab, image: &str) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn images_are_pushed_and_removed() {
     let lab = boot("imgcmd", 2);
     form(&lab, 1);

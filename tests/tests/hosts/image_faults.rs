@@ -92,6 +92,7 @@ fn wait_clean(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn another_node_continues_the_copy_of_a_failed_source() {
     let lab = cluster("image-sources", 3);
     let size = load(&lab, &[2, 3]);
@@ -109,6 +110,7 @@ fn another_node_continues_the_copy_of_a_failed_source() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_copy_succeeds_after_its_only_source_is_back() {
     let lab = cluster("image-source", 2);
     let size = load(&lab, &[2]);
@@ -127,6 +129,7 @@ fn a_copy_succeeds_after_its_only_source_is_back() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_copy_continues_after_a_network_failure() {
     let lab = cluster("image-link", 2);
     let size = load(&lab, &[1]);
@@ -145,6 +148,7 @@ fn a_copy_continues_after_a_network_failure() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_copy_succeeds_after_a_restart_of_the_receiver_s_engine() {
     let lab = cluster("image-engine", 2);
     let size = load(&lab, &[1]);
@@ -157,6 +161,7 @@ fn a_copy_succeeds_after_a_restart_of_the_receiver_s_engine() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn the_source_sends_an_image_only_once_for_four_nodes() {
     let lab = cluster("image-chain", 5);
     let size = load(&lab, &[1]);
@@ -170,6 +175,7 @@ fn the_source_sends_an_image_only_once_for_four_nodes() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn an_update_sends_only_the_changed_layer() {
     let lab = cluster("image-update", 2);
     let (source, receiver) = (lab.host(1), lab.host(2));
@@ -192,6 +198,7 @@ fn an_update_sends_only_the_changed_layer() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_copy_continues_after_a_changed_byte() {
     let lab = cluster("image-byte", 2);
     let (source, size) = (lab.host(1), load(&lab, &[1]));
@@ -244,6 +251,7 @@ fn set_free_space(lab: &Lab, mebibytes: u64) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_copy_succeeds_after_the_receiver_s_disk_was_full() {
     let lab = cluster_with_small_disk("image-full");
     lab.host(1).limit_speed(SPEED);
@@ -261,6 +269,7 @@ fn a_copy_succeeds_after_the_receiver_s_disk_was_full() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_pull_is_cancelled_before_the_disk_is_full() {
     let lab = cluster_with_small_disk("pull-full");
     let (registry, image) = (Registry::new(&lab), format!("{ADDRESS}/{IMAGE}"));
@@ -281,6 +290,7 @@ fn a_pull_is_cancelled_before_the_disk_is_full() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn the_oldest_unused_copy_is_removed_when_space_is_low() {
     let lab = cluster_with_small_disk("image-space");
     let run = |image: Image| {

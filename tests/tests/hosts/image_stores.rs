@@ -9,6 +9,7 @@ const DOCKERFILE: &[u8] = b"FROM box:1\nCOPY large /\nCOPY version /";
 const CREATE: &str = "service create -q --mode global --update-parallelism 0 --update-monitor 1ms";
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn each_store_sends_an_image_and_its_update_to_all_others() {
     let lab = Lab::with_engines(
         "stores",

@@ -29,6 +29,7 @@ impl Nights<'_> {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_broken_image_is_taken_at_night_and_rolled_back() {
     let lab = Lab::new("night", 1);
     let (clock, host, registry) = (with_clock(&lab), lab.host(1), Registry::new(&lab));
@@ -76,6 +77,7 @@ fn a_broken_image_is_taken_at_night_and_rolled_back() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn automatic_updates_take_builds_and_pushes_but_not_the_tags_of_a_worker() {
     let lab = Lab::new("night-tags", 2);
     let manager = lab.host(1);

@@ -52,6 +52,7 @@ fn versions(lab: &Lab) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn all_replicas_run_the_version_of_the_last_deployment() {
     let lab = boot("versions", 2);
     form(&lab, 1);
@@ -83,6 +84,7 @@ fn all_replicas_run_the_version_of_the_last_deployment() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn only_the_tags_of_users_make_a_version_the_newest() {
     let lab = boot("tag-times", 2);
     form(&lab, 1);

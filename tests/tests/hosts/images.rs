@@ -6,6 +6,7 @@ use tests::cluster::{
 use tests::images::testbox;
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn an_image_of_one_node_runs_on_all_nodes() {
     let lab = boot("images", 3);
     form(&lab, 2);
@@ -47,6 +48,7 @@ fn an_image_of_one_node_runs_on_all_nodes() {
 
 /// At first, no node has the image. After it was loaded on one node, both nodes run it.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn an_image_that_must_not_be_pulled_comes_from_another_node() {
     let lab = boot("share", 2);
     form(&lab, 1);
@@ -77,6 +79,7 @@ fn an_image_that_must_not_be_pulled_comes_from_another_node() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_service_survives_the_node_that_has_built_its_image() {
     let lab = boot("spare-image", 2);
     form(&lab, 1);

@@ -42,6 +42,7 @@ fn package(lab: &Lab) -> String {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_laptop_installs_and_upgrades_a_cluster() {
     let lab = Lab::new("install", 4);
     let (laptop, nodes) = (lab.host(4), [1, 2, 3].map(|it| lab.host(it)));

@@ -64,6 +64,7 @@ fn query(host: &Host, query: &str) -> Option<f64> {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn prometheus_scrapes_all_nodes() {
     let lab = boot("metrics", 3);
     for host in lab.hosts() {

@@ -8,6 +8,7 @@ use tests::terminal::Terminal;
 const LINES_EACH: u32 = 5_000;
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn events_name_their_author_and_survive_the_leader() {
     let lab = boot("events", 3);
     form(&lab, 3);
@@ -86,6 +87,7 @@ fn events_name_their_author_and_survive_the_leader() {
 
 /// Twenty replicas on the hosts that stay, and one on the host that dies.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn merged_logs_are_complete_and_in_order_with_a_dead_host() {
     let lab = boot("merged-logs", 3);
     form_with(&lab, 1, Daemon::Worker);
@@ -131,6 +133,7 @@ fn merged_logs_are_complete_and_in_order_with_a_dead_host() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn stats_and_top_show_the_usage_on_all_nodes() {
     let lab = boot("top", 2);
     form_with(&lab, 1, Daemon::Worker);

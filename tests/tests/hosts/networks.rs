@@ -41,6 +41,7 @@ fn network_state(host: &Host) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn services_are_reachable_by_name_and_by_published_port() {
     let lab = boot("networks", 3);
     let before: Vec<Vec<String>> = lab.hosts().map(network_state).collect();

@@ -50,6 +50,7 @@ fn expect_failed(most: usize, calls: &[Calls]) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn no_connection_fails_during_updates_and_restarts() {
     let lab = boot("calls", 3);
     form(&lab, 3);

@@ -5,6 +5,7 @@ use tests::hosts::{Daemon, Lab, binary};
 use tests::images::testbox;
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn operators_have_the_access_that_they_were_given() {
     let lab = Lab::new("operators", 3);
     let (first, second, laptop) = (lab.host(1), lab.host(2), lab.host(3));

@@ -68,6 +68,7 @@ fn assert_switch_reboot_replaces_nothing(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn one_manager_keeps_the_tasks_of_its_workers_while_the_network_is_down() {
     let lab = boot("switch", 3);
     let manager = lab.host(1);
@@ -120,6 +121,7 @@ fn one_manager_keeps_the_tasks_of_its_workers_while_the_network_is_down() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn three_managers_wait_for_the_network_replace_lost_tasks_and_spread_them_again() {
     let lab = boot("outage", 5);
     form_with(&lab, 3, Daemon::Worker);

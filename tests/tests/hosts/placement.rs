@@ -7,6 +7,7 @@ use tests::cluster::{
 /// Only one of three hosts has the folder. The others reject the task, which then runs on that
 /// host.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_task_with_a_bind_mount_runs_where_the_folder_exists() {
     let lab = boot("bind", 3);
     form(&lab, 1);
@@ -53,6 +54,7 @@ fn a_task_with_a_bind_mount_runs_where_the_folder_exists() {
 
 /// A drained leader stops its tasks, but stays the leader.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn the_leader_can_be_drained() {
     let lab = boot("drained", 3);
     form(&lab, 3);
@@ -104,6 +106,7 @@ fn the_leader_can_be_drained() {
 
 /// A task that needs more memory than available stays pending, and shows how much is missing.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_task_stays_pending_without_enough_memory() {
     let lab = boot("room", 2);
     form(&lab, 1);

@@ -16,6 +16,7 @@ fn number(variable: &str, default: u64) -> u64 {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn acknowledged_writes_survive_power_cuts() {
     let home = tempfile::tempdir().unwrap();
     let keep = std::env::var_os(KEEP_VARIABLE).map(PathBuf::from);

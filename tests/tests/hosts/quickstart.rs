@@ -21,6 +21,7 @@ fn quickstart(host: &Host, arguments: &[&str]) -> Output {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn quickstart_can_be_repeated_and_reverted() {
     let lab = Lab::new("quickstart", 1);
     let host = lab.host(1);

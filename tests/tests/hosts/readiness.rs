@@ -4,6 +4,7 @@ use tests::calls::{Calls, call_published_port, exec_in_service};
 use tests::cluster::{WAIT_LIMIT, boot, form, skep, wait_error};
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_task_gets_connections_once_it_listens() {
     let lab = boot("readiness", 2);
     form(&lab, 1);
@@ -24,6 +25,7 @@ fn a_task_gets_connections_once_it_listens() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_task_waits_for_the_port_on_which_other_tasks_listen() {
     let lab = boot("other-tasks", 2);
     form(&lab, 1);

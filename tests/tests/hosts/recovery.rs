@@ -29,6 +29,7 @@ fn wipe(lab: &Lab, host: &Host) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_backup_restores_the_cluster_on_new_machines() {
     let lab = boot("restore", 3);
     form(&lab, 3);
@@ -93,6 +94,7 @@ fn a_backup_restores_the_cluster_on_new_machines() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn the_last_manager_continues_after_the_quorum_is_lost() {
     let lab = boot("force-new", 4);
     form(&lab, 3);

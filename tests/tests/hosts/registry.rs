@@ -32,6 +32,7 @@ fn assert_runs(lab: &Lab, number: &str) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn three_nodes_run_a_private_image_after_a_login_and_one_download() {
     let lab = boot("registry", 3);
     form(&lab, 1);
@@ -78,6 +79,7 @@ fn three_nodes_run_a_private_image_after_a_login_and_one_download() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn all_replicas_run_the_pinned_version_while_the_tag_moves() {
     let lab = Lab::with_engines("moving-tag", &[Engine::Installed, Engine::ContainerdStore]);
     form(&lab, 1);
@@ -118,6 +120,7 @@ fn all_replicas_run_the_pinned_version_while_the_tag_moves() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_pull_succeeds_after_a_restart_of_the_registry() {
     let lab = boot("registry-restart", 2);
     form(&lab, 1);
@@ -141,6 +144,7 @@ fn a_pull_succeeds_after_a_restart_of_the_registry() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn builds_get_their_base_images_from_the_registry_and_from_other_nodes() {
     let lab = Lab::with_engines("base-images", &[Engine::Installed, Engine::ContainerdStore]);
     form(&lab, 1);
@@ -174,6 +178,7 @@ fn builds_get_their_base_images_from_the_registry_and_from_other_nodes() {
 
 /// Both nodes have the first layer already, and the registry has it with another compression.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn an_image_runs_although_the_containerd_store_lacks_its_layer_files() {
     let lab = Lab::with_engines("no-files", &[Engine::Installed, Engine::ContainerdStore]);
     form(&lab, 1);

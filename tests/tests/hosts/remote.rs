@@ -7,6 +7,7 @@ use tests::images::testbox;
 const STACK: &str = "services: {web: {image: 'box:1', command: [graceful]}}";
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_laptop_manages_a_cluster_over_ssh() {
     let lab = Lab::new("remote", 2);
     let (manager, laptop) = (lab.host(1), lab.host(2));

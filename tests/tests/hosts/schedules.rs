@@ -24,6 +24,7 @@ pub(crate) fn wait_for_alert(lab: &Lab, title: &str) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_scheduled_job_runs_keeps_its_logs_and_reports_a_failure() {
     let lab = boot("cron", 1);
     let (clock, host) = (with_clock(&lab), lab.host(1));

@@ -113,6 +113,7 @@ fn inside(host: &Host, container: &str, command: &[&str]) -> tests::hosts::Outpu
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_secret_is_only_stored_where_a_container_uses_it() {
     let lab = boot("secrets", MANAGERS + 1);
     form_with(&lab, MANAGERS, Daemon::Worker);

@@ -9,6 +9,7 @@ use tests::images::testbox;
 /// Only the first node has the image, and the second one must not copy it. It rejects one task with
 /// the reason, and then both tasks run on the first node.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn tasks_run_on_nodes_that_have_the_image() {
     let lab = boot("image", 2);
     form(&lab, 1);
@@ -75,6 +76,7 @@ fn tasks_run_on_nodes_that_have_the_image() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn removed_containers_are_replaced() {
     let lab = boot("replace", 2);
     form(&lab, 1);
@@ -131,6 +133,7 @@ fn removed_containers_are_replaced() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn service_ps_shows_why_a_task_is_pending_or_rejected() {
     let lab = boot("reasons", 2);
     form(&lab, 1);
@@ -170,6 +173,7 @@ fn service_ps_shows_why_a_task_is_pending_or_rejected() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn service_logs_shows_the_lines_of_all_replicas() {
     let lab = boot("logs", 2);
     form(&lab, 1);
@@ -237,6 +241,7 @@ fn service_logs_shows_the_lines_of_all_replicas() {
 
 /// The readers use a follower, which forwards all requests to the leader.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_blocked_log_reader_does_not_delay_other_commands() {
     let lab = boot("unread", 2);
     form(&lab, 2);
@@ -270,6 +275,7 @@ fn a_blocked_log_reader_does_not_delay_other_commands() {
 
 /// The leader fails during `service logs --follow`, and with it a replica.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn service_logs_follows_tasks_to_other_nodes() {
     let lab = boot("follow", 3);
     form(&lab, 3);
@@ -328,6 +334,7 @@ fn service_logs_follows_tasks_to_other_nodes() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn invalid_commands_report_the_cause() {
     let lab = Lab::new("refuse", 2);
     lab.host(1).start_daemon(tests::hosts::Daemon::Full);

@@ -47,6 +47,7 @@ fn set_long_timeout(host: &Host, node: &str) {
 /// The leader's machine shuts down. It reports this and transfers the leadership, so that its tasks
 /// move without waiting for a timeout.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_leader_that_shuts_down_transfers_its_leadership_and_tasks() {
     let lab = boot("shutdown", 3);
     form(&lab, 3);
@@ -87,6 +88,7 @@ fn a_leader_that_shuts_down_transfers_its_leadership_and_tasks() {
 
 /// With systemd there is no such file. The daemon runs `systemctl` instead.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_shutdown_is_detected_with_systemd() {
     let lab = boot("systemd", 2);
     form(&lab, 1);
@@ -128,6 +130,7 @@ fn a_shutdown_is_detected_with_systemd() {
 
 /// Restarts the daemon of each manager, like an upgrade. The leader changes, but no task restarts.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn tasks_keep_running_while_all_managers_are_restarted() {
     let lab = boot("restart", 3);
     form(&lab, 3);
@@ -170,6 +173,7 @@ fn tasks_keep_running_while_all_managers_are_restarted() {
 /// Five managers tolerate two failures. The third failure loses the quorum until that manager is
 /// back.
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn five_managers_tolerate_two_failures() {
     let lab = boot("five", 5);
     form(&lab, 5);

@@ -27,6 +27,7 @@ fn wait_reaches(lab: &Lab, expected: &[(usize, usize, bool)]) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_host_keeps_its_disk_after_a_power_failure() {
     let lab = Lab::new("smoke", 2);
     assert_eq!(lab.host(1).run(&["hostname"]).ok(), "rasp1");
@@ -79,6 +80,7 @@ fn a_host_keeps_its_disk_after_a_power_failure() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn docker_stop_returns_the_expected_exit_codes() {
     let lab = Lab::new("smoke-ends", 1);
     let host = lab.host(1);
@@ -114,6 +116,7 @@ fn docker_stop_returns_the_expected_exit_codes() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn network_failures_affect_only_the_chosen_hosts() {
     let lab = Lab::new("smoke-cut", 3);
     let all = [(1, 2, true), (1, 3, true), (2, 3, true)];
@@ -135,6 +138,7 @@ fn network_failures_affect_only_the_chosen_hosts() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn an_engine_can_hang_resume_and_be_killed() {
     let lab = Lab::new("smoke-engine", 1);
     let host = lab.host(1);
@@ -156,6 +160,7 @@ fn an_engine_can_hang_resume_and_be_killed() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_test_that_panics_leaves_nothing_behind() {
     let panicked = std::panic::catch_unwind(|| {
         let lab = Lab::new("smoke-gone", 2);

@@ -112,6 +112,7 @@ fn names(host: &Host, service: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn existing_compose_files_can_be_deployed_unchanged() {
     let lab = boot("files", 3);
     form(&lab, 3);

@@ -20,6 +20,7 @@ secrets:
 "#;
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_stack_is_migrated_before_its_update_and_rolled_back_as_a_whole() {
     let lab = boot("stack-versions", 1);
     form(&lab, 1);
@@ -89,6 +90,7 @@ fn a_stack_is_migrated_before_its_update_and_rolled_back_as_a_whole() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_stack_from_a_url_is_deployed_only_in_its_context() {
     let lab = boot("stack-url", 1);
     form(&lab, 1);

@@ -83,6 +83,7 @@ fn ids(host: &Host, service: &str) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn stack_deploy_starts_services_in_the_order_of_their_dependencies() {
     let lab = boot("stack", 3);
     form(&lab, 1);
@@ -200,6 +201,7 @@ fn dependent_services_start_one_by_one(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn stack_deploy_reports_errors() {
     let lab = boot("bad-stack", 1);
     form(&lab, 1);

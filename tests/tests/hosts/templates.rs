@@ -50,6 +50,7 @@ const COMMANDS: [&str; 31] = [
 ];
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn templates_print_the_same_as_in_docker() {
     let lab = boot("templates", 2);
     let (ours, theirs) = (lab.host(1), lab.host(2));

@@ -92,6 +92,7 @@ fn check_writes(cluster: &LoopbackCluster, ledger: &Ledger, observer: usize) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn slow_disks_cause_no_election_and_no_node_goes_down() {
     let seconds = number("SKEP_TORTURE_SLOW_SECONDS", SLOW_SECONDS);
     let (mut cluster, shims) = cluster_on_shims();
@@ -135,6 +136,7 @@ fn slow_disks_cause_no_election_and_no_node_goes_down() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_manager_with_a_full_disk_reports_it_and_the_others_continue() {
     let (mut cluster, shims) = cluster_on_shims();
     let ledger = Arc::new(Ledger::default());

@@ -59,6 +59,7 @@ impl Statistics {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn killed_daemons_keep_all_acknowledged_writes() {
     let (kills, seed) = (number("SKEP_TORTURE_KILLS", KILLS), seed());
     let mut cluster = LoopbackCluster::new(MANAGERS);

@@ -53,6 +53,7 @@ fn message(host: &Host) -> String {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn an_update_replaces_all_replicas_and_can_be_rolled_back() {
     let lab = boot("updates", 3);
     form(&lab, 1);
@@ -126,6 +127,7 @@ fn unrelated_updates_restart_nothing(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_failed_update_keeps_or_restores_the_old_version() {
     let lab = boot("failing", 3);
     form(&lab, 3);
@@ -212,6 +214,7 @@ fn a_failed_update_keeps_or_restores_the_old_version() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_task_is_running_when_its_health_check_succeeds() {
     let lab = boot("health", 1);
     form(&lab, 1);
@@ -283,6 +286,7 @@ fn a_task_is_running_when_its_health_check_succeeds() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn jobs_run_until_all_tasks_are_completed() {
     let lab = boot("jobs", 2);
     form(&lab, 1);

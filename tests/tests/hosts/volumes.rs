@@ -57,6 +57,7 @@ fn task_error(host: &Host) -> String {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_database_stays_on_the_node_with_its_volume() {
     let lab = boot("volume", 3);
     form_with(&lab, 1, Daemon::Worker);
@@ -148,6 +149,7 @@ fn a_database_stays_on_the_node_with_its_volume() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn volumes_can_be_listed_and_removed() {
     let lab = boot("volrm", 3);
     // The volume existed before skep was installed.

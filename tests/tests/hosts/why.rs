@@ -158,6 +158,7 @@ fn mend(lab: &Lab, (name, _, cause, remedy): Case<'_>) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn why_names_the_cause_and_its_command_mends_the_service() {
     let lab = boot("why", 2);
     form(&lab, 1);
@@ -190,6 +191,7 @@ fn why_names_the_cause_and_its_command_mends_the_service() {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn why_finds_causes_in_nodes_and_volumes() {
     let lab = boot("why-nodes", 2);
     form(&lab, 1);

@@ -54,6 +54,7 @@ fn create_cluster(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn scaling_draining_and_updating_lose_no_requests() {
     let lab = Lab::new("workshop", 3);
     create_cluster(&lab);
@@ -140,6 +141,7 @@ fn is_number(word: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn ten_thousand_requests_are_counted_exactly_once() {
     let lab = boot("visits", 3);
     form(&lab, 3);
