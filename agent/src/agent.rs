@@ -78,13 +78,12 @@ pub fn start<C: ContainerEngine>(
         own_images.clone(),
     );
     let (sampled, loads) = start_sampler(scope, containers.docker(), &credentials, &config.usage);
-    let reports = (config.unresponsive_peers.subscribe(), loads);
     let session = session::start(
         scope,
         &config,
         &credentials,
         &engine,
-        reports,
+        loads,
         received_disconnects,
     );
     let membership = watch::Sender::new(session::membership(&config, &credentials));
@@ -158,7 +157,9 @@ fn start_sampler(
     credentials: &Credentials,
     usage: &Usage,
 ) -> (watch::Sender<Targets>, watch::Receiver<v1::Loads>) {
-    let (targets, (loads, for_leader)) = (watch::Sender::default(), watch::channel(<_>::default()));
+    let targets = watch::Sender::default();
+    let (loads, for_leader) = watch::channel(v1::Loads::default());
+
     if let Some(docker) = docker.cloned() {
         let sampler = Sampler::new(docker, credentials.clone(), usage.clone(), loads);
         scope.spawn_until_cancelled("sampler", OnFailure::Log, sampler.run(targets.subscribe()));
@@ -182,12 +183,12 @@ struct Agent<C> {
     membership: watch::Sender<Membership>,
     /// True once a manager has removed this node.
     is_removed: watch::Sender<bool>,
-    /// `Some`: all containers are being removed.
+    /// Is `Some` while all containers are being removed, and lists who waits for that.
     leaving: Option<Vec<Done>>,
     networks: Networks,
     streams: Streams,
     containers: Arc<C>,
-    /// `None`: a fake engine.
+    /// A fake engine has neither `images` nor `task_io`.
     images: Option<Images>,
     task_io: Option<TaskIo>,
     engine: EngineWatchHandle,
@@ -231,7 +232,11 @@ impl<C: ContainerEngine> Agent<C> {
         match event {
             Event::Engine(event) => self.on_engine(event),
             Event::Session(event) => self.on_session(event),
-            Event::Tasks(results) => results.into_iter().for_each(|it| self.decide(it)),
+            Event::Tasks(results) => {
+                for input in results {
+                    self.decide(input);
+                }
+            }
             Event::StopAll(done) => self.leave(Some(done)),
         }
         self.executor.retain(&self.worker);
@@ -376,14 +381,12 @@ impl<C: ContainerEngine> Agent<C> {
             return None;
         };
         let task = common::TaskId(task);
-        let addresses = self
-            .worker
-            .assignment(task)?
-            .addresses
-            .values()
-            .copied()
-            .collect();
-        Some((self.worker.container(task)?.clone(), addresses))
+
+        let assignment = self.worker.assignment(task)?;
+        Some(task_io::TaskContainer {
+            id: self.worker.container(task)?.clone(),
+            addresses: assignment.addresses.values().copied().collect(),
+        })
     }
 
     fn open_stream(&mut self, requested: StreamRequest) {
@@ -400,7 +403,10 @@ impl<C: ContainerEngine> Agent<C> {
                 managers: self.membership.borrow().managers.clone(),
             },
             Some(Request::AccessTask(request)) => {
-                let request = Box::new((request.clone(), self.container_of(request)));
+                let request = Box::new(task_io::TaskIoRequest {
+                    request: request.clone(),
+                    container: self.container_of(request),
+                });
                 self.task_io
                     .clone()
                     .map_or(Answer::Unsupported, |it| Answer::TaskIo(it, request))

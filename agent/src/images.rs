@@ -19,8 +19,8 @@ use agent_core::container::{ImageRequest, OperationFailure};
 use archive::Digest;
 use common::container::ImageShare;
 use common::image::platform::Platform;
-use common::image::{ImageRef, NodeImage};
-use proto::v1;
+use common::image::{BadImage, ImageRef, NodeImage};
+use proto::{convert::Malformed, v1};
 use receiver::CopyError;
 use relay::Transfers;
 use std::collections::BTreeMap;
@@ -54,6 +54,16 @@ pub(crate) struct Images {
     /// Locked while the image with this full name is copied or pulled.
     arriving: Arc<Mutex<BTreeMap<String, Weak<Mutex<()>>>>>,
     free_bytes_min: u64,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PrefetchError {
+    #[error(transparent)]
+    Reference(#[from] BadImage),
+    #[error(transparent)]
+    Platform(#[from] Malformed),
+    #[error("{0}")]
+    Copy(OperationFailure),
 }
 
 impl Images {
@@ -162,7 +172,8 @@ impl Images {
     async fn record_builds(&self, names: &[String]) {
         for name in names.iter().filter_map(|it| it.parse::<ImageRef>().ok()) {
             match Box::pin(self.docker.move_tag(&name)).await {
-                Ok(image) => image.iter().for_each(|it| self.own_images.add_build(it)),
+                Ok(Some(image)) => self.own_images.add_build(&image),
+                Ok(None) => {}
                 Err(error) => tracing::warn!(%error, image = %name, "cannot tag the image"),
             }
         }
@@ -209,7 +220,8 @@ impl Images {
             Some(sources) => match self.copy(&request.image, sources, &progress).await {
                 Ok(()) => return Ok(()),
                 // A pull would fill the disk.
-                Err(CopyError::NoSpace(detail)) => {
+                Err(CopyError::NoSpace(error)) => {
+                    let detail = error.to_string();
                     return Err(OperationFailure::ImageCopyFailed { detail });
                 }
                 Err(CopyError::Sources(detail)) => OperationFailure::ImageCopyFailed { detail },
@@ -222,9 +234,11 @@ impl Images {
         if may_be_copied {
             tracing::warn!(%failure, image = %request.image, "pulling the image instead");
         }
-        let pulled = match refusal.is_empty() {
-            true => self.pull(request, login, progress).await,
-            false => Err(no_such_image(&refusal)),
+
+        let pulled = if refusal.is_empty() {
+            self.pull(request, login, progress).await
+        } else {
+            Err(no_such_image(&refusal))
         };
         if let Err(OperationFailure::NoSuchImage { detail }) = &pulled
             && is_puller
@@ -244,44 +258,42 @@ impl Images {
     /// Returns the answer for the manager.
     pub(crate) async fn list(&self) -> v1::frame::Of {
         self.own_images.request_report();
-        let listed = self
-            .docker
-            .inventory()
-            .await
-            .map_err(|error| error.to_string());
-        let listed = listed.map(|it| {
-            let mut images: Vec<NodeImage> = it.into_values().collect();
-            self.own_images.annotate(&mut images);
-            proto::limits::images(images.iter().map(Into::into).collect())
-        });
-        listed.map_or_else(v1::frame::Of::Failure, v1::frame::Of::Images)
+
+        let mut images: Vec<NodeImage> = match self.docker.inventory().await {
+            Ok(inventory) => inventory.into_values().collect(),
+            Err(error) => return v1::frame::Of::Failure(error.to_string()),
+        };
+        self.own_images.annotate(&mut images);
+
+        let listed = images.iter().map(Into::into).collect();
+        v1::frame::Of::Images(proto::limits::images(listed))
     }
 
     /// Copies an image that no task on this node needs yet.
-    pub(crate) async fn prefetch(&self, request: v1::FindImageRequest) -> Result<(), String> {
-        let image = request
-            .reference
-            .parse::<ImageRef>()
-            .map_err(|error| error.to_string())?;
-        let platform = request.platform.map(Platform::try_from).transpose();
-        let platform = platform.map_err(|error| error.to_string())?;
+    pub(crate) async fn prefetch(
+        &self,
+        request: v1::FindImageRequest,
+    ) -> Result<(), PrefetchError> {
+        let image: ImageRef = request.reference.parse()?;
+        let platform = request.platform.map(Platform::try_from).transpose()?;
+
         // Each copy checks the free space only for itself.
         let _one_at_a_time = self.prefetching.lock().await;
         if self.has(&image, platform.as_ref()).await {
             return Ok(());
         }
-        let (is_update, share) = (false, ImageShare::Only);
+
         let request = ImageRequest {
             image,
             platform,
-            is_update,
-            share,
+            is_update: false,
+            share: ImageShare::Only,
         };
         // Without a task, no command shows the progress.
         let (progress, _) = mpsc::channel(1);
         Box::pin(self.get(&request, None, progress))
             .await
-            .map_err(|error| error.to_string())
+            .map_err(PrefetchError::Copy)
     }
 
     /// Other nodes wait for the pull. They need not ask the registry too.
@@ -294,7 +306,7 @@ impl Images {
         drop(self.find(&refused).await);
     }
 
-    /// `None`: no manager responds.
+    /// Asks the leader where to get the image. Returns `None` if no manager responds.
     async fn search(
         &self,
         request: &ImageRequest,
@@ -329,7 +341,7 @@ fn no_such_image(detail: &str) -> OperationFailure {
     }
 }
 
-/// Without the layers from the first invalid digest on.
+/// Returns the layers before the first invalid digest.
 fn parse_layers(image: &v1::StoredImage) -> Vec<Digest> {
     image
         .layers

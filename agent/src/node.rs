@@ -116,7 +116,8 @@ struct Member {
 impl Member {
     /// Whether the node's role has changed, or the CA is rotated.
     fn has_outdated_certificate(&self) -> bool {
-        let (desired, identity) = (self.agent.membership.borrow(), self.credentials.current());
+        let desired = self.agent.membership.borrow();
+        let identity = self.credentials.current();
         identity.role != desired.role || identity.serial() < desired.first_serial
     }
 }
@@ -149,15 +150,15 @@ where
         let identities =
             IdentityFolder::at(options.data_dir.join("identity"), options.keys.clone());
         let record = MemberFile::at(options.data_dir.join("member.json"));
-        let (scope, member) = (scope.clone(), None);
+
         let mut node = LocalNode {
             options,
             engine,
-            scope,
+            scope: scope.clone(),
             managers,
             identities,
             record,
-            member,
+            member: None,
             manager_failures: 0,
         };
         node.resume().await?;
@@ -171,10 +172,14 @@ where
             self.managers.set_role(NonManagerRole::Locked);
             return Ok(());
         }
-        let (Some(identity), Some(record)) = (self.identities.load()?, self.record.load()?) else {
+
+        let identity = self.identities.load()?;
+        let record = self.record.load()?;
+        let (Some(identity), Some(record)) = (identity, record) else {
             self.managers.set_role(NonManagerRole::NotMember);
             return Ok(());
         };
+
         let role = identity.role;
         self.start_agent(record, Credentials::new(identity)?);
         if role == Role::Manager {
@@ -342,15 +347,21 @@ where
             Ok(identity) => identity,
             Err(error) => {
                 tracing::info!(%error, "cannot renew the certificate; trying again");
-                let (first, max) = (RENEW_RETRY_FIRST, RENEW_RETRY_MAX);
-                let attempt = member.renewals_failed;
+                let seed = runtime::clock::seed();
+                let delay = backoff::delay(
+                    RENEW_RETRY_FIRST,
+                    RENEW_RETRY_MAX,
+                    member.renewals_failed,
+                    seed,
+                );
                 member.renewals_failed += 1;
-                member.renew_at =
-                    Instant::now() + backoff::delay(first, max, attempt, runtime::clock::seed());
+                member.renew_at = Instant::now() + delay;
                 return;
             }
         };
-        (member.renew_at, member.renewals_failed) = (next_renewal_check(&identity), 0);
+        member.renew_at = next_renewal_check(&identity);
+        member.renewals_failed = 0;
+
         let role = identity.role;
         if let Err(error) = member.credentials.replace(identity) {
             tracing::error!(%error, "cannot use the new certificate");

@@ -28,7 +28,7 @@ impl<T> Running<T> {
     }
 }
 
-/// `None`: waits forever.
+/// Sleeps until `time`, or forever if there is none.
 pub(crate) async fn sleep_until(time: Option<Instant>) {
     match time {
         Some(time) => tokio::time::sleep_until(time).await,

@@ -28,19 +28,14 @@ pub(crate) async fn check(networks: &Networks, managers: &[String]) -> v1::Netwo
         managers,
         ..v1::NetworkReport::default()
     };
-    if let Some((
-        NetworkDiagnostics {
-            view,
-            kernel_error,
-            added,
-            ..
-        },
-        peers,
-    )) = peer_checks
-    {
+
+    if let Some((diagnostics, peers)) = peer_checks {
+        let view = &diagnostics.view;
         let own = view.map.peers.get(&view.own);
         report.address = own.map(|it| it.address.to_string()).unwrap_or_default();
-        (report.trouble, report.peers, report.added) = (kernel_error, peers, added);
+        report.trouble = diagnostics.kernel_error;
+        report.peers = peers;
+        report.added = diagnostics.added;
         report.has_tunnel = tunnel_mtu(Tunnel::Plain).is_some();
         report.has_encrypted_tunnel = tunnel_mtu(Tunnel::Encrypted).is_some();
     }
@@ -67,11 +62,12 @@ async fn check_peers(diagnostics: &NetworkDiagnostics) -> Vec<PeerCheck> {
         .iter()
         .filter(|(id, _)| **id != diagnostics.view.own);
     let peers: Vec<(NodeId, &Peer)> = peers.map(|(id, it)| (*id, &**it)).collect();
-    let (plain, encrypted) = (
+
+    let (plain, encrypted) = tokio::join!(
         ping_peers(Tunnel::Plain, &peers),
-        ping_peers(Tunnel::Encrypted, &peers),
+        ping_peers(Tunnel::Encrypted, &peers)
     );
-    let (plain, encrypted) = tokio::join!(plain, encrypted);
+
     let micros = |it: Duration| u32::try_from(it.as_micros()).unwrap_or(u32::MAX);
     let results = peers.iter().zip(plain).zip(encrypted);
     let checks = results.map(

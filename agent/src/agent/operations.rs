@@ -1,4 +1,4 @@
-//! Runs container operations in three lanes, each with its own limit of concurrent operations. So
+//! Runs container operations in four lanes, each with its own limit of concurrent operations. So
 //! stops do not wait for hanging starts, and neither of them waits for an image registry.
 
 use crate::agent::task_io::TaskIo;
@@ -55,13 +55,23 @@ struct Queue {
     running_max: usize,
 }
 
-/// The full name of an image, its platform, and where it may come from.
-type ImageKey = (String, Option<Platform>, ImageShare);
+/// Tasks share a pull if they have the same key.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ImageKey {
+    full_name: String,
+    platform: Option<Platform>,
+    share: ImageShare,
+}
 
 /// What a fake engine does not have.
 pub(crate) type DockerExtras = (Images, TaskIo);
 
-type Finished = (Lane, TaskId, Operation, Outcome);
+struct Finished {
+    lane: Lane,
+    task: TaskId,
+    operation: Operation,
+    outcome: Outcome,
+}
 
 pub(crate) struct Operations<C> {
     executor: Arc<Executor<C>>,
@@ -142,7 +152,10 @@ impl<C: ContainerEngine> Operations<C> {
     }
 
     fn progress(&self, PullProgress { image, message }: &PullProgress) -> Vec<Input> {
-        let of_image = self.pulling.iter().filter(|((full, ..), _)| full == image);
+        let of_image = self
+            .pulling
+            .iter()
+            .filter(|(key, _)| key.full_name == *image);
         let tasks = of_image.flat_map(|(_, tasks)| tasks);
         tasks
             .map(|task| Input::Progress {
@@ -152,7 +165,14 @@ impl<C: ContainerEngine> Operations<C> {
             .collect()
     }
 
-    fn finished(&mut self, (lane, task, operation, outcome): Finished) -> Vec<Input> {
+    fn finished(&mut self, finished: Finished) -> Vec<Input> {
+        let Finished {
+            lane,
+            task,
+            operation,
+            outcome,
+        } = finished;
+
         self.queues[lane as usize].running -= 1;
         self.fill(lane);
         let tasks = if let Operation::Pull(request) = operation {
@@ -179,18 +199,23 @@ impl<C: ContainerEngine> Operations<C> {
                     Lane::Launch | Lane::OneOff => executor.launch(&job).await,
                     Lane::Stop | Lane::Pull => executor.execute(&job).await,
                 };
-                (lane, job.task, job.operation, outcome)
+                Finished {
+                    lane,
+                    task: job.task,
+                    operation: job.operation,
+                    outcome,
+                }
             });
         }
     }
 }
 
 fn key(request: &ImageRequest) -> ImageKey {
-    (
-        request.image.full().to_owned(),
-        request.platform.clone(),
-        request.share,
-    )
+    ImageKey {
+        full_name: request.image.full().to_owned(),
+        platform: request.platform.clone(),
+        share: request.share,
+    }
 }
 
 fn lane(operation: &Operation) -> Lane {
@@ -259,21 +284,23 @@ impl<C: ContainerEngine> Executor<C> {
     }
 
     async fn start(&self, id: &ContainerId, job: &Job) -> OperationResult<Health> {
-        let (
-            Executor {
-                containers,
-                networks,
-                ..
-            },
-            Job { addresses, .. },
-        ) = (self, job);
+        let Executor {
+            containers,
+            networks,
+            ..
+        } = self;
+        let addresses = &job.addresses;
+
         // The container was created with its first network only.
         if addresses.len() > 1 {
             containers
                 .connect_networks(id, &networks.attachments_for(addresses).await?)
                 .await?;
         }
-        if let Some(task_io) = self.task_io.as_ref().filter(|_| job.is_one_off) {
+
+        if job.is_one_off
+            && let Some(task_io) = &self.task_io
+        {
             task_io
                 .wait_for_client(id)
                 .await

@@ -117,10 +117,7 @@ pub(crate) fn start(
     config: &AgentConfig,
     credentials: &Credentials,
     engine: &EngineWatchHandle,
-    (unresponsive_peers, loads): (
-        watch::Receiver<BTreeSet<NodeId>>,
-        watch::Receiver<v1::Loads>,
-    ),
+    loads: watch::Receiver<v1::Loads>,
     disconnects: mpsc::Receiver<Disconnect>,
 ) -> SessionHandle {
     let (events, received_events) = mpsc::channel(EVENTS_MAX);
@@ -145,7 +142,7 @@ pub(crate) fn start(
         node_report: engine.node_report.clone(),
         reported: None,
         health: engine.health.clone(),
-        unresponsive_peers,
+        unresponsive_peers: config.unresponsive_peers.subscribe(),
         loads,
         inspected_paths,
         path_states,
@@ -186,7 +183,8 @@ impl Session {
     async fn open(&mut self) -> Option<Stream> {
         // The first message describes the node.
         self.node_report.wait_for(Option::is_some).await.ok()?;
-        let (mut searched, mut is_logged) = (Instant::now(), false);
+        let mut searched = Instant::now();
+        let mut is_logged = false;
         loop {
             if searched.elapsed() >= discovery::SEARCH_EVERY {
                 self.search_managers().await;
@@ -231,7 +229,8 @@ impl Session {
 
     /// The managers may have new addresses.
     async fn search_managers(&mut self) {
-        let (identity, known) = (self.credentials.current(), &self.membership.managers);
+        let identity = self.credentials.current();
+        let known = &self.membership.managers;
         let mut found = discovery::search(identity.cluster, known).await;
         if identity.role == Role::Manager && address::is_gone(self.address) {
             found.insert(address::own_manager(self.address.port()));

@@ -1,7 +1,7 @@
 //! Streams to managers: logs, network checks, images and access to tasks. Each has its own
 //! connection, so that a slow reader delays nothing else.
 
-use crate::agent::task_io::{TaskContainer, TaskIo};
+use crate::agent::task_io::{TaskIo, TaskIoRequest};
 use crate::agent::{logs::Logs, netcheck};
 use crate::engine::{ContainerEngine, docker::Docker};
 use crate::images::Images;
@@ -31,6 +31,15 @@ pub(crate) struct StreamRequest {
     pub(crate) request: Option<open_stream::Request>,
 }
 
+#[derive(Debug, thiserror::Error)]
+enum AttachError {
+    #[error(transparent)]
+    Connect(#[from] runtime::net::ConnectError),
+    #[error("{}", .0.message())]
+    Refused(#[from] tonic::Status),
+}
+
+/// What the agent does in a stream, with all that it needs for that.
 pub(crate) enum Answer<C> {
     Logs(Logs<C>),
     NetworkCheck {
@@ -38,7 +47,7 @@ pub(crate) enum Answer<C> {
         managers: Vec<String>,
     },
     Images(Box<Images>, Box<open_stream::Request>),
-    TaskIo(TaskIo, Box<(v1::TaskRequest, Option<TaskContainer>)>),
+    TaskIo(TaskIo, Box<TaskIoRequest>),
     Usage(Usage, v1::UsageRequest),
     LoadHistory(v1::LoadHistory),
     CreateVolume(Docker, Box<v1::CreateVolumeRequest>),
@@ -63,7 +72,8 @@ impl Streams {
     }
 
     pub(crate) fn open<C: ContainerEngine>(&self, manager: String, id: u64, answer: Answer<C>) {
-        let (credentials, token) = (self.credentials.clone(), self.scope.token());
+        let credentials = self.credentials.clone();
+        let token = self.scope.token();
         self.scope.spawn("stream", OnFailure::Log, async move {
             let answered = tokio::select! {
                 () = token.cancelled() => Ok(()),
@@ -93,18 +103,16 @@ async fn attach<C: ContainerEngine>(
     manager: &str,
     id: u64,
     answer: Answer<C>,
-) -> Result<(), String> {
+) -> Result<(), AttachError> {
     let channel =
         runtime::net::connect(manager, Expect::Manager, Some(credentials), CONNECT_LIMIT).await;
-    let mut client = DispatcherClient::new(channel.map_err(|error| error.to_string())?);
+    let mut client = DispatcherClient::new(channel?);
+
     let (to_manager, queue) = mpsc::channel(FRAMES_MAX);
     let mut request = Request::new(ReceiverStream::new(queue));
     request.metadata_mut().insert(STREAM, id.into());
-    let attached = client
-        .attach(request)
-        .await
-        .map_err(|status| status.message().to_owned())?;
-    let mut from_manager = attached.into_inner();
+    let mut from_manager = client.attach(request).await?.into_inner();
+
     tokio::select! {
         () = run(answer, &mut from_manager, &to_manager) => {}
         // The manager has ended the stream, or the connection is lost.
@@ -169,7 +177,7 @@ async fn with_images(
         Request::ImageDigest(request) => Box::pin(images.find_digest(request)).await,
         Request::CopyImage(request) => match Box::pin(images.prefetch(request)).await {
             Ok(()) => frame::Of::Complete(v1::Empty {}),
-            Err(error) => frame::Of::Failure(error),
+            Err(error) => frame::Of::Failure(error.to_string()),
         },
         Request::Logs(_)
         | Request::NetworkCheck(_)

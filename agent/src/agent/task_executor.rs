@@ -34,7 +34,8 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         engine: &EngineWatchHandle,
         run_dir: &Path,
     ) -> TaskExecutor<C> {
-        let (containers, requests) = (Arc::clone(containers), engine.requests.clone());
+        let containers = Arc::clone(containers);
+        let requests = engine.requests.clone();
         let socket = containers.docker().map(|it| it.socket().to_owned());
         TaskExecutor {
             watchdog: WatchdogHandle::open(run_dir, owner.node, socket),
@@ -87,15 +88,13 @@ impl<C: ContainerEngine> TaskExecutor<C> {
         worker.is_at_most_one(task).then(|| self.watchdog.guard(id))
     }
 
-    pub(super) fn probe(
-        &mut self,
-        Probe {
+    pub(super) fn probe(&mut self, probe: Probe) {
+        let Probe {
             task,
             id,
             number,
             after,
-        }: Probe,
-    ) {
+        } = probe;
         let containers = Arc::clone(&self.containers);
         self.probes.push(async move {
             tokio::time::sleep(after).await;
@@ -144,10 +143,12 @@ impl<C: ContainerEngine> TaskExecutor<C> {
 
     /// Waits for the next results. Returns none when the lease allows less than before.
     pub(super) async fn next(&mut self, worker: &Worker) -> Vec<Input> {
-        let by_lease = worker.has_at_most_one();
-        let status_change = by_lease
-            .then(|| self.watchdog.next_status_change_in())
-            .flatten();
+        let status_change = if worker.has_at_most_one() {
+            self.watchdog.next_status_change_in()
+        } else {
+            None
+        };
+
         tokio::select! {
             results = self.operations.next() => results,
             probed = self.probes.next() => vec![probed],
@@ -175,15 +176,12 @@ impl<C: ContainerEngine> TaskExecutor<C> {
                 let container = worker.container(task);
                 let prevented =
                     container.filter(|id| leased_state::was_start_prevented(state_of(id), outcome));
+                let Some(id) = prevented.cloned() else {
+                    return vec![input];
+                };
+
                 let kind = ContainerEventKind::KilledByWatchdog;
-                let killed = prevented
-                    .cloned()
-                    .map(|id| ContainerEvent { task, id, kind });
-                killed
-                    .map(Input::Container)
-                    .into_iter()
-                    .chain([input])
-                    .collect()
+                vec![Input::Container(ContainerEvent { task, id, kind }), input]
             }
             Input::Assignments(_)
             | Input::Lease(_)

@@ -33,9 +33,18 @@ pub(crate) struct TaskIo {
     cleanup: Cleanup,
 }
 
-/// The container of the requested task, and its addresses.
-pub(crate) type TaskContainer = (ContainerId, Vec<IpAddr>);
+pub(crate) struct TaskIoRequest {
+    pub(crate) request: v1::TaskRequest,
+    /// `None` if the target is a volume, or if the task has no container on this node.
+    pub(crate) container: Option<TaskContainer>,
+}
 
+pub(crate) struct TaskContainer {
+    pub(crate) id: ContainerId,
+    pub(crate) addresses: Vec<IpAddr>,
+}
+
+/// The frames from the client. Data is acknowledged when it is read, so that the client sends more.
 struct Input<'a> {
     frames: mpsc::Receiver<Of>,
     output: Output<'a>,
@@ -107,13 +116,15 @@ impl TaskIo {
     /// Returns the last frame.
     pub(crate) async fn answer(
         &self,
-        (request, container): (v1::TaskRequest, Option<TaskContainer>),
+        request: TaskIoRequest,
         from_manager: &mut Streaming<v1::Frame>,
         to_manager: &mpsc::Sender<v1::Frame>,
     ) -> frame::Of {
-        // With room for signals and resizes.
-        let ((queue, frames), output) =
-            (mpsc::channel(4 * TASK_FRAMES_AHEAD_MAX), Output(to_manager));
+        let TaskIoRequest { request, container } = request;
+        let output = Output(to_manager);
+        // The queue also has room for signals and resizes.
+        let (queue, frames) = mpsc::channel(4 * TASK_FRAMES_AHEAD_MAX);
+
         let until_disconnected = async {
             while let Ok(Some(v1::Frame {
                 of: Some(frame::Of::Task(frame)),
@@ -152,7 +163,9 @@ impl TaskIo {
                 .await
                 .map(|()| 0);
         }
-        let (id, addresses) = container.ok_or("the task has no container on its node")?;
+
+        let TaskContainer { id, addresses } =
+            container.ok_or("the task has no container on its node")?;
         match operation {
             Operation::Exec(exec) => return self.exec(&id, exec, input, output).await,
             Operation::Attach(v1::Empty {}) => return self.attach(id, input, output).await,

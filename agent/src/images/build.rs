@@ -3,7 +3,7 @@
 use super::Images;
 use super::push::receive;
 use crate::engine::{OperationResult, PullProgress, host};
-use agent_core::container::ImageRequest;
+use agent_core::container::{ImageRequest, OperationFailure};
 use common::container::ImageShare;
 use common::image::platform::Platform;
 use proto::{v1, v1::frame};
@@ -20,6 +20,13 @@ const OUTPUT_MAX: usize = 16;
 const MEMORY_BYTES_MIN: u64 = 64 << 20;
 const MEMORY_CHECK_EVERY: Duration = Duration::from_millis(100);
 const OUT_OF_MEMORY: &str = "the node is running out of memory: choose another one with --build-on";
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot get {name}: {failure}")]
+struct BaseImageError {
+    name: String,
+    failure: OperationFailure,
+}
 
 impl Images {
     /// Returns the last frame. Dropping the future cancels the build.
@@ -46,8 +53,13 @@ impl Images {
                 .iter()
                 .filter_map(|it| it.reference.parse().ok());
             let _kept = self.keep(bases.collect()).await;
-            Box::pin(self.make_room(0)).await?;
-            Box::pin(self.get_base_images(&mut options, &output)).await?;
+            Box::pin(self.make_room(0))
+                .await
+                .map_err(|error| error.to_string())?;
+            Box::pin(self.get_base_images(&mut options, &output))
+                .await
+                .map_err(|error| error.to_string())?;
+
             // An engine may reject the build before it has read the whole context.
             let image = tokio::select! {
                 built = self.docker.build(&options, context, output) => built.map_err(|error| error.to_string())?,
@@ -63,17 +75,19 @@ impl Images {
             .map_or_else(frame::Of::Failure, frame::Of::BuiltImage)
     }
 
-    /// The builder could neither copy them from other nodes nor use the cluster's logins.
+    /// Gets the base images before the build, because the builder could neither copy them from
+    /// other nodes nor use the cluster's logins.
     async fn get_base_images(
         &self,
         options: &mut v1::BuildOptions,
         output: &mpsc::Sender<String>,
-    ) -> Result<(), String> {
+    ) -> Result<(), BaseImageError> {
         let platform = options
             .platform
             .clone()
             .and_then(|it| Platform::try_from(it).ok());
-        let (is_update, share) = (std::mem::take(&mut options.pull), ImageShare::Prefer);
+        let is_update = std::mem::take(&mut options.pull);
+
         for base in std::mem::take(&mut options.base_images) {
             let v1::BaseImage { reference, login } = base;
             let Ok(image) = reference.parse() else {
@@ -83,7 +97,7 @@ impl Images {
                 image,
                 platform: platform.clone(),
                 is_update,
-                share,
+                share: ImageShare::Prefer,
             };
             let (progress, mut reports) = mpsc::channel(1);
             let forward = async {
@@ -93,13 +107,16 @@ impl Images {
             };
             let getting = Box::pin(self.get_base_image(&request, login, progress));
             if let Err(error) = tokio::join!(getting, forward).0 {
-                let failure = format!("cannot get {}: {error}", request.image.name());
+                let failure = BaseImageError {
+                    name: request.image.name().to_string(),
+                    failure: error,
+                };
                 // The builder must not use an old version. But it may skip the image's stage.
                 let tag = request.image.without_digest().unwrap_or(request.image);
                 if is_update || self.docker.find_image(&tag).await != Ok(None) {
                     return Err(failure);
                 }
-                drop(output.send(failure + "\n").await);
+                drop(output.send(format!("{failure}\n")).await);
             }
         }
         Ok(())

@@ -31,10 +31,9 @@ impl Images {
     where
         Call: Future<Output = Result<Response<T>, Status>>,
     {
-        let (managers, own) = (
-            self.membership.borrow().managers.clone(),
-            Some(self.peers.credentials()),
-        );
+        let managers = self.membership.borrow().managers.clone();
+        let own = Some(self.peers.credentials());
+
         for manager in &managers {
             let channel = runtime::net::connect(manager, Expect::Manager, own, CONNECT_LIMIT);
             let answer = match channel.await {

@@ -8,29 +8,38 @@ use std::io;
 use tokio::sync::mpsc;
 use tonic::Streaming;
 
+#[derive(Debug, thiserror::Error)]
+#[error("the connection was interrupted")]
+pub(super) struct Interrupted;
+
 impl Images {
     /// Passes the archive to the engine while it arrives. Returns the answer for the manager.
-    /// `bytes`: the size of the archive, or 0 if it is unknown.
+    /// `bytes` is the size of the archive, or 0 if it is unknown.
     pub(crate) async fn load(
         &self,
         bytes: u64,
         from_manager: &mut Streaming<v1::Frame>,
     ) -> frame::Of {
         if let Err(error) = Box::pin(self.make_room(bytes)).await {
-            return frame::Of::Failure(error);
+            return frame::Of::Failure(error.to_string());
         }
+
         let (pieces, archive) = mpsc::channel(PIECES_MAX);
         let (loaded, received) = tokio::join!(
             self.docker.load_archive(archive),
             receive(from_manager, pieces)
         );
+
         // The engine's error is only a consequence if the archive is incomplete.
-        match received.and(loaded.map_err(|error| error.to_string())) {
+        if let Err(error) = received {
+            return frame::Of::Failure(error.to_string());
+        }
+        match loaded {
             Ok(images) => {
                 self.record_builds(&images).await;
                 frame::Of::LoadedImages(v1::LoadedImages { images })
             }
-            Err(error) => frame::Of::Failure(error),
+            Err(error) => frame::Of::Failure(error.to_string()),
         }
     }
 }
@@ -39,7 +48,7 @@ impl Images {
 pub(super) async fn receive(
     from_manager: &mut Streaming<v1::Frame>,
     pieces: mpsc::Sender<io::Result<Bytes>>,
-) -> Result<(), String> {
+) -> Result<(), Interrupted> {
     loop {
         match from_manager.message().await {
             Ok(Some(v1::Frame {
@@ -54,10 +63,9 @@ pub(super) async fn receive(
                 of: Some(frame::Of::Complete(v1::Empty {})),
             })) => return Ok(()),
             Ok(_) | Err(_) => {
-                let reason = "the connection was interrupted";
                 // Without an error, the engine could use a part of the content.
-                drop(pieces.send(Err(io::Error::other(reason))).await);
-                return Err(reason.to_owned());
+                drop(pieces.send(Err(io::Error::other(Interrupted))).await);
+                return Err(Interrupted);
             }
         }
     }

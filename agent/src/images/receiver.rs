@@ -1,6 +1,7 @@
 //! Copies an image from other nodes into this node's engine.
 
 use super::relay::{Transfer, TransferKey};
+use super::space::NoSpace;
 use super::{Images, PIECES_MAX, parse_layers, sender, space};
 use crate::engine::PullProgress;
 use archive::{Verifier, common_layers};
@@ -11,11 +12,12 @@ use futures_util::future::join_all;
 use proto::v1;
 use proto::v1::export_part;
 use proto::v1::image_source_client::ImageSourceClient;
+use runtime::net::ConnectError;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::transport::Channel;
-use tonic::{Code, Response, Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
 /// A source that sends nothing for so long is given up. It may export other images first, and
 /// Docker Engine writes the whole image to its disk before it exports the first byte. Pings detect
@@ -39,9 +41,18 @@ const REFERRALS_MAX: usize = 64;
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) enum CopyError {
-    NoSpace(String),
-    /// Why each of them failed.
+    NoSpace(NoSpace),
+    /// No source has sent the image. The text says why each of them failed.
     Sources(String),
+}
+
+/// A call to another node has failed.
+#[derive(Debug, thiserror::Error)]
+enum PeerError {
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
+    #[error("{}", .0.message())]
+    Refused(#[from] Status),
 }
 
 /// A source and its description of the image.
@@ -77,7 +88,8 @@ impl Images {
         mut peers: Vec<v1::ImagePeer>,
         reports: &mpsc::Sender<PullProgress>,
     ) -> Result<(), CopyError> {
-        let (mut sources, mut failures) = (Vec::new(), Vec::new());
+        let mut sources = Vec::new();
+        let mut failures = Vec::new();
         peers.truncate(SOURCES_MAX);
         let described = join_all(peers.iter().map(|it| self.describe(it, image))).await;
         for (peer, described) in peers.into_iter().zip(described) {
@@ -91,14 +103,14 @@ impl Images {
         let stored = self.docker.stored_layers().await.unwrap_or_default();
         while let Some(first) = sources.first() {
             // Only equal engines export the same bytes, so that another node can continue a copy.
-            let version = (first.image.id.clone(), first.image.engine.clone());
-            let is_equal =
-                |it: &Source| (&it.image.id, &it.image.engine) == (&version.0, &version.1);
+            let id = first.image.id.clone();
+            let engine = first.image.engine.clone();
+            let is_equal = |it: &Source| it.image.id == id && it.image.engine == engine;
             let (mut equal, others): (Vec<_>, Vec<_>) = sources.into_iter().partition(is_equal);
             sources = others;
             let layers = parse_layers(&equal[0].image);
             let known = common_layers(&layers, stored.iter().map(Vec::as_slice));
-            let mut copied = self.copy_from((image, &equal), known, reports).await;
+            let mut copied = self.copy_from(image, &equal, known, reports).await;
             // The engine may lack the files of a layer that it runs.
             let lacks_files = match &copied {
                 _ if known == 0 => false,
@@ -106,7 +118,7 @@ impl Images {
                 Err(error) => !matches!(error, ReceiveError::Connection(_)),
             };
             if lacks_files {
-                copied = copied.or(self.copy_from((image, &equal), 0, reports).await);
+                copied = copied.or(self.copy_from(image, &equal, 0, reports).await);
             }
             match copied {
                 Ok(()) => return Ok(()),
@@ -125,32 +137,33 @@ impl Images {
         Err(CopyError::Sources(failures.join("; ")))
     }
 
-    async fn connect(&self, peer: &v1::ImagePeer) -> Result<ImageSourceClient<Channel>, String> {
+    async fn connect(
+        &self,
+        peer: &v1::ImagePeer,
+    ) -> Result<ImageSourceClient<Channel>, ConnectError> {
         let channel = self.peers.connect(NodeId(peer.node), &peer.address);
-        Ok(ImageSourceClient::new(
-            channel.await.map_err(|error| error.to_string())?,
-        ))
+        Ok(ImageSourceClient::new(channel.await?))
     }
 
     async fn describe(
         &self,
         peer: &v1::ImagePeer,
         image: &ImageRef,
-    ) -> Result<v1::StoredImage, String> {
+    ) -> Result<v1::StoredImage, PeerError> {
         let name = v1::ImageName {
             reference: image.full().to_owned(),
         };
-        let described = self.connect(peer).await?.describe(name).await;
-        described
-            .map(Response::into_inner)
-            .map_err(|status| status.message().to_owned())
+
+        let mut client = self.connect(peer).await?;
+        Ok(client.describe(name).await?.into_inner())
     }
 
     /// Loads the image into the engine while it arrives. Sources after the first one continue the
     /// copy if it is interrupted.
     async fn copy_from(
         &self,
-        (image, sources): (&ImageRef, &[Source]),
+        image: &ImageRef,
+        sources: &[Source],
         known_layers: usize,
         reports: &mpsc::Sender<PullProgress>,
     ) -> Result<(), ReceiveError> {
@@ -219,7 +232,8 @@ impl Images {
         sources: &[Source],
         mut arrival: Arrival<'_>,
     ) -> Result<(), ReceiveError> {
-        let (mut retries, mut last_error) = (0, String::new());
+        let mut retries = 0;
+        let mut last_error = String::new();
         for source in sources.iter().cycle() {
             let before = arrival.bytes;
             match self.receive_from(&source.peer, &mut arrival).await {
@@ -228,7 +242,8 @@ impl Images {
                 Err(ReceiveError::Connection(error)) => last_error = error,
                 Err(error) => return Err(error),
             }
-            let (source, error) = (&source.peer.name, &last_error);
+            let source = &source.peer.name;
+            let error = &last_error;
             tracing::info!(%source, %error, "the copy of an image was interrupted");
             retries = if arrival.bytes > before {
                 0
@@ -253,16 +268,18 @@ impl Images {
         source: &v1::ImagePeer,
         arrival: &mut Arrival<'_>,
     ) -> Result<(), ReceiveError> {
-        let (mut peer, mut direct) = (source.clone(), false);
+        let mut peer = source.clone();
+        let mut direct = false;
         for _ in 0..REFERRALS_MAX {
             let exported = self.export(&peer, arrival, direct).await;
             let mut parts = match exported {
                 Ok(parts) => parts,
                 Err(_) if peer != *source => {
-                    (peer, direct) = (source.clone(), true);
+                    peer = source.clone();
+                    direct = true;
                     continue;
                 }
-                Err(error) => return Err(ReceiveError::Connection(error)),
+                Err(error) => return Err(ReceiveError::Connection(error.to_string())),
             };
             let limit = if peer == *source {
                 SILENCE_LIMIT
@@ -299,7 +316,7 @@ impl Images {
         peer: &v1::ImagePeer,
         arrival: &Arrival<'_>,
         direct: bool,
-    ) -> Result<Streaming<v1::ExportPart>, String> {
+    ) -> Result<Streaming<v1::ExportPart>, PeerError> {
         let request = v1::ExportRequest {
             id: arrival.key.image.clone(),
             skipped_layers: arrival.key.skipped_layers,
@@ -307,10 +324,9 @@ impl Images {
             receiver: Some(self.own_peer()),
             direct,
         };
-        let exported = self.connect(peer).await?.export(request).await;
-        exported
-            .map(Response::into_inner)
-            .map_err(|status| status.message().to_owned())
+
+        let mut client = self.connect(peer).await?;
+        Ok(client.export(request).await?.into_inner())
     }
 }
 
@@ -321,7 +337,7 @@ enum ReceiveError {
     Damaged(String),
     /// This node's engine does not accept the image.
     Refused(String),
-    NoSpace(String),
+    NoSpace(NoSpace),
 }
 
 impl ReceiveError {

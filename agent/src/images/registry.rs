@@ -1,6 +1,6 @@
 //! Pulls images from registries, with the logins that users have given to the cluster.
 
-use super::Images;
+use super::{Images, space::NoSpace};
 use crate::engine::{OperationResult, PullProgress};
 use agent_core::container::{ImageRequest, OperationFailure};
 use common::image::ImageRef;
@@ -20,26 +20,28 @@ impl Images {
         let image = &request.image;
         // The size is unknown before the pull.
         let space = Box::pin(self.make_room(0)).await;
-        space.map_err(|detail| OperationFailure::RegistryUnreachable { detail })?;
-        let login = match login {
+        space.map_err(no_space)?;
+
+        let sealed = match login {
             None => self.login(image).await,
             given => given,
         };
-        let login = login
-            .map(|it| unseal(image, it))
-            .transpose()
-            .unwrap_or_else(|error| {
+        let login = match sealed.map(|it| unseal(image, it)).transpose() {
+            Ok(login) => login,
+            Err(error) => {
                 // The registry may provide the image without a login.
                 tracing::warn!(%error, %image, "cannot decrypt the login to the registry");
                 None
-            });
+            }
+        };
+
         tokio::select! {
             pulled = self.docker.pull_with_login(request, login, progress) => pulled,
-            detail = self.until_full() => Err(OperationFailure::RegistryUnreachable { detail }),
+            error = self.until_full() => Err(no_space(error)),
         }
     }
 
-    /// `None`: the cluster has no login to the image's registry, or no manager responds.
+    /// Returns `None` if the cluster has no login to the image's registry, or no manager responds.
     async fn login(&self, image: &ImageRef) -> Option<v1::SealedLogin> {
         let reference = image.full().to_owned();
         let wanted = v1::FindImageRequest {
@@ -66,6 +68,12 @@ impl Images {
         asked
             .await
             .map_or_else(frame::Of::Failure, frame::Of::ImageDigest)
+    }
+}
+
+fn no_space(error: NoSpace) -> OperationFailure {
+    OperationFailure::RegistryUnreachable {
+        detail: error.to_string(),
     }
 }
 

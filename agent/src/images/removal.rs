@@ -17,13 +17,15 @@ impl Images {
 }
 
 async fn remove_all(
-    Images {
-        docker, own_images, ..
-    }: &Images,
+    node: &Images,
     removal: &v1::ImageRemoval,
     result: &mut v1::RemovedImages,
 ) -> EngineResult {
-    let (images, used) = (docker.inventory().await?, docker.images_in_use().await?);
+    let Images {
+        docker, own_images, ..
+    } = node;
+    let images = docker.inventory().await?;
+    let used = docker.images_in_use().await?;
     let free_before = free_bytes(docker).await;
     for (id, image) in &images {
         let is_excluded = removal.only_unused && used.contains(id)
@@ -66,18 +68,21 @@ fn names_to_remove(id: &str, image: &NodeImage, requested: &[String]) -> Vec<Str
         .cloned()
         .collect();
     let is_last = is_whole || !tags.is_empty() && tags.len() == image.tags().count();
-    let digests = image
-        .references
-        .iter()
-        .filter(|_| is_last)
-        .filter_map(|it| {
-            let tag = it.parse::<ImageRef>().ok()?.digest_tag()?;
-            Some(tag.full().to_owned())
-        });
-    digests
-        .chain(tags)
-        .chain(is_whole.then(|| id.to_owned()))
-        .collect()
+
+    let mut names = Vec::new();
+    if is_last {
+        let references = image
+            .references
+            .iter()
+            .filter_map(|it| it.parse::<ImageRef>().ok());
+        let digest_tags = references.filter_map(|it| it.digest_tag());
+        names.extend(digest_tags.map(|it| it.full().to_owned()));
+    }
+    names.extend(tags);
+    if is_whole {
+        names.push(id.to_owned());
+    }
+    names
 }
 
 #[cfg(test)]

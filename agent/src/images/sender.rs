@@ -87,9 +87,9 @@ impl ImageSource for Source {
             image: id,
             skipped_layers,
         };
-        let joined = match self.transfers.find(&key).filter(|_| offset == 0) {
-            Some(transfer) => transfer.join(receiver.clone(), direct),
-            None => Joined::TooLate,
+        let joined = match self.transfers.find(&key) {
+            Some(transfer) if offset == 0 => transfer.join(receiver.clone(), direct),
+            Some(_) | None => Joined::TooLate,
         };
         let mut pieces = match joined {
             Joined::Pieces(pieces) => pieces,
@@ -136,7 +136,8 @@ impl Source {
         offset: u64,
         receiver: Option<v1::ImagePeer>,
     ) -> Result<mpsc::Receiver<Piece>, Status> {
-        let (id, skipped) = (key.image.clone(), key.skipped_layers as usize);
+        let id = key.image.clone();
+        let skipped = key.skipped_layers as usize;
         // Before the first `await`, so that nodes that ask at the same moment share the export.
         let transfer = match offset {
             0 => self.transfers.begin(key),
@@ -149,7 +150,8 @@ impl Source {
         let image = self.docker.stored_image(&id).await;
         let image = image.map_err(|error| Status::unavailable(error.to_string()))?;
         let image = image.ok_or_else(|| Status::not_found("the node no longer has the image"))?;
-        let (docker, exports) = (self.docker.clone(), Arc::clone(&self.exports));
+        let docker = self.docker.clone();
+        let exports = Arc::clone(&self.exports);
         self.scope.spawn_until_cancelled("image export", OnFailure::Log, async move {
             let _permit = exports.acquire_owned().await;
             tokio::time::sleep(JOIN_TIME).await;
@@ -185,16 +187,19 @@ async fn export(
     offset: u64,
 ) -> Result<(), Status> {
     let useless = |error: ArchiveError| Status::failed_precondition(error.to_string());
-    let (mut layers, mut converted) = (parse_layers(image), Vec::new());
+    let mut layers = parse_layers(image);
+    let mut converted = Vec::new();
     if image.has_containerd_store {
-        let (mut survey, mut pieces) = (Export::survey(), pin!(exported(docker, image)));
+        let mut survey = Export::survey();
+        let mut pieces = pin!(exported(docker, image));
         while let Some(piece) = pieces.next().await {
             survey.push(piece?, &mut converted).map_err(useless)?;
         }
         layers = survey.layer_files(&layers).map_err(useless)?;
     } else if let Ok(free) = docker.free_space().await {
         // The classic store writes the export to its disk first.
-        space::check_free(&free, image.bytes).map_err(Status::failed_precondition)?;
+        space::check_free(&free, image.bytes)
+            .map_err(|error| Status::failed_precondition(error.to_string()))?;
     }
     let mut export = Export::new(layers, skipped_layers);
     let mut sender = Sender {
@@ -221,7 +226,9 @@ pub(super) async fn has_files(docker: &Docker, image: &ImageRef) -> bool {
     if !stored.has_containerd_store {
         return true;
     }
-    let (mut bytes, mut pieces) = (0, pin!(exported(docker, &stored)));
+
+    let mut bytes = 0;
+    let mut pieces = pin!(exported(docker, &stored));
     while let Some(Ok(piece)) = pieces.next().await {
         bytes += piece.len();
         if bytes > EMPTY_EXPORT_MAX {
@@ -233,7 +240,8 @@ pub(super) async fn has_files(docker: &Docker, image: &ImageRef) -> bool {
 
 /// The engine's export.
 fn exported(docker: &Docker, image: &v1::StoredImage) -> impl Stream<Item = Piece> + Send {
-    let (docker, id) = (docker.clone(), image.id.clone());
+    let docker = docker.clone();
+    let id = image.id.clone();
     let (sender, pieces) = mpsc::channel(PIECES_MAX);
     let exporting = async move { docker.export_image(&id, sender).await };
     let failure = stream::once(exporting).filter_map(|exported| {

@@ -5,6 +5,7 @@ use crate::engine::docker::FreeSpace;
 use common::formats::units::display_bytes;
 use common::image::ImageRef;
 use proto::v1;
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -15,8 +16,22 @@ const RESERVED_BYTES: u64 = 64 << 20;
 const CHECK_DURING_PULL_EVERY: Duration = Duration::from_millis(250);
 const CHECK_EVERY: Duration = Duration::from_secs(300);
 
-/// The size of the layers above the known ones. It may be too small, because `layer_bytes` has no
-/// empty layers. But a copy that has enough space is never refused.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "not enough free space in {} on this node: {} needed, {} free (`skep image prune` removes \
+     unused images)",
+    folder.display(),
+    display_bytes(*needed_bytes),
+    display_bytes(*free_bytes)
+)]
+pub(super) struct NoSpace {
+    folder: PathBuf,
+    needed_bytes: u64,
+    free_bytes: u64,
+}
+
+/// Returns the size of the layers above the known ones. It may be too small, because `layer_bytes`
+/// has no empty layers. But a copy that has enough space is never refused.
 pub(super) fn missing_bytes(image: &v1::StoredImage, known_layers: usize) -> u64 {
     match known_layers {
         0 => image.bytes,
@@ -25,7 +40,7 @@ pub(super) fn missing_bytes(image: &v1::StoredImage, known_layers: usize) -> u64
 }
 
 impl Images {
-    /// Volumes and logs fill the disk too.
+    /// Checks the disk regularly, because volumes and logs fill it too.
     pub(crate) async fn keep_space_free(self) {
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
@@ -33,19 +48,20 @@ impl Images {
         }
     }
 
-    /// `missing_bytes`: the size of what the engine does not have yet.
-    pub(super) async fn make_room(&self, missing_bytes: u64) -> Result<(), String> {
+    /// Removes unused images until `missing_bytes` more fit into the engine.
+    pub(super) async fn make_room(&self, missing_bytes: u64) -> Result<(), NoSpace> {
         let bytes = missing_bytes.saturating_mul(COPIES);
         Box::pin(self.remove_unused(bytes)).await;
-        // If the free space is unknown, the engine reports a full disk.
-        self.docker
-            .free_space()
-            .await
-            .map_or(Ok(()), |free| check_free(&free, bytes))
+
+        match self.docker.free_space().await {
+            Ok(free) => check_free(&free, bytes),
+            // If the free space is unknown, the engine reports a full disk.
+            Err(_) => Ok(()),
+        }
     }
 
     /// Resolves when only the reserve is free, so that a pull can be cancelled.
-    pub(super) async fn until_full(&self) -> String {
+    pub(super) async fn until_full(&self) -> NoSpace {
         let Ok(FreeSpace { folder, .. }) = Box::pin(self.docker.free_space()).await else {
             return std::future::pending().await;
         };
@@ -106,18 +122,17 @@ impl Images {
     }
 }
 
-pub(super) fn check_free(free: &FreeSpace, bytes: u64) -> Result<(), String> {
+pub(super) fn check_free(free: &FreeSpace, bytes: u64) -> Result<(), NoSpace> {
     let needed = bytes.saturating_add(RESERVED_BYTES);
     if needed <= free.bytes {
         return Ok(());
     }
-    Err(format!(
-        "not enough free space in {} on this node: {} needed, {} free (`skep image prune` removes \
-         unused images)",
-        free.folder.display(),
-        display_bytes(needed),
-        display_bytes(free.bytes)
-    ))
+
+    Err(NoSpace {
+        folder: free.folder.clone(),
+        needed_bytes: needed,
+        free_bytes: free.bytes,
+    })
 }
 
 #[cfg(test)]
@@ -145,7 +160,7 @@ mod tests {
             folder: "/var/lib/docker".into(),
         };
         assert_eq!(check_free(&free, 200 << 20), Ok(()));
-        let refused = check_free(&free, 202 << 20).unwrap_err();
+        let refused = check_free(&free, 202 << 20).unwrap_err().to_string();
         assert!(
             refused.contains("/var/lib/docker on this node: 266MiB needed"),
             "{refused}"

@@ -49,7 +49,8 @@ where
     }
 
     pub(super) fn set_unlock_key(&self, new: Option<&Secret>) -> std::io::Result<()> {
-        let (keys, old) = (&self.options.keys, self.options.keys.unlock_key());
+        let keys = &self.options.keys;
+        let old = self.options.keys.unlock_key();
         // Backups take seconds. A new key must be on the disk first, and an old one until the end.
         if new.is_some() {
             keys.set_unlock_key(new)?;

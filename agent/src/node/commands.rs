@@ -91,7 +91,8 @@ where
             record,
             worker_token,
         } = saved?;
-        let (node, name) = (credentials.current().node.0, record.name.clone());
+        let node = credentials.current().node.0;
+        let name = record.name.clone();
         let address = record.address.to_string();
         self.start_agent(record, credentials);
         Ok(v1::InitResponse {
@@ -140,19 +141,16 @@ where
             name: joined.name.clone(),
             managers: joined.managers,
         };
-        let (node, role) = (joined.identity.node.0, joined.identity.role);
+        let node = joined.identity.node.0;
+        let role = joined.identity.role;
         self.managers.stop(RaftLog::Replace).await;
         self.forget_network_keys();
         // The keys of a manager must not reach the disk unencrypted.
-        let locked = joined
-            .unlock_key
-            .as_ref()
-            .map_or(Ok(()), |it| self.set_unlock_key(Some(it)));
-        let locked =
-            locked.map_err(|it| NodeError::Failed(format!("cannot turn autolock on: {it}")));
-        locked
-            .and_then(|()| self.save_membership(&joined.identity, &record))
-            .map_err(|error| joined_but_failed(&joined.name, &error))?;
+        let saved = self
+            .lock_keys(joined.unlock_key.as_ref())
+            .and_then(|()| self.save_membership(&joined.identity, &record));
+        saved.map_err(|error| joined_but_failed(&joined.name, &error))?;
+
         self.resume().await?;
         Ok(v1::LocalJoinResponse {
             node,
@@ -161,7 +159,16 @@ where
         })
     }
 
-    /// Saves both, or neither.
+    fn lock_keys(&self, unlock_key: Option<&common::secret::Secret>) -> Result<(), NodeError> {
+        if unlock_key.is_none() {
+            return Ok(());
+        }
+
+        self.set_unlock_key(unlock_key)
+            .map_err(|error| NodeError::Failed(format!("cannot turn autolock on: {error}")))
+    }
+
+    /// Saves both the identity and the record, or neither.
     fn save_membership(&self, identity: &Identity, record: &MemberRecord) -> Result<(), NodeError> {
         let saved = self.record.save(record).map_err(NodeError::from);
         let saved = saved.and_then(|()| Ok(self.identities.save(identity)?));
@@ -181,9 +188,12 @@ where
             return Err(NodeError::NotAMember);
         };
         let stopped = member.start_manager_at.map(|_| STOPPED_MANAGER.to_owned());
-        if let (Some(why), false) = (self.managers.is_needed().or(stopped), request.force) {
+        if let Some(why) = self.managers.is_needed().or(stopped)
+            && !request.force
+        {
             return Err(NodeError::Refused(why));
         }
+
         if let Err(reason) = self.managers.resign().await {
             tracing::warn!(%reason, "cannot remove this manager from the Raft group; leaving anyway");
             self.managers.hand_over().await;

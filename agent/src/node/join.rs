@@ -50,7 +50,8 @@ pub async fn join(
     let expect = Expect::AuthorityDigest(token.authority_digest);
     let channel = runtime::net::connect(&manager, expect, None, CONNECT_LIMIT).await?;
     let certificate = runtime::identity::request_certificate()?;
-    let (secret, csr_der) = (token.secret.to_vec(), certificate.csr_der);
+    let secret = token.secret.to_vec();
+    let csr_der = certificate.csr_der;
     let request = v1::JoinRequest {
         secret,
         csr_der,
@@ -91,7 +92,8 @@ async fn with_any_manager<T, F: Future<Output = Result<T, JoinError>>>(
             .map(ToString::to_string)
             .filter(|it| !known.contains(it)),
     );
-    let (mut refusal, mut unreachable) = (None, "no address is known".to_owned());
+    let mut refusal = None;
+    let mut unreachable = "no address is known".to_owned();
     for manager in managers {
         match runtime::net::connect(&manager, Expect::Manager, Some(credentials), CONNECT_LIMIT)
             .await
@@ -124,9 +126,12 @@ pub async fn renew(
 ) -> Result<Identity, JoinError> {
     let request = |channel| async move {
         let renewed = renew_at(channel, credentials).await?;
-        let is_current = renewed.serial() >= first_serial;
-        let outdated = || JoinError::Refused("the manager's state is outdated".to_owned());
-        is_current.then_some(renewed).ok_or_else(outdated)
+        if renewed.serial() < first_serial {
+            return Err(JoinError::Refused(
+                "the manager's state is outdated".to_owned(),
+            ));
+        }
+        Ok(renewed)
     };
     with_any_manager(credentials, managers, request).await
 }

@@ -83,7 +83,10 @@ where
         if request.token.is_empty() {
             return self.rejoin_with_certificate(request).await;
         }
-        if let Some(member) = self.member.as_ref().filter(|_| request.name.is_empty()) {
+
+        if request.name.is_empty()
+            && let Some(member) = &self.member
+        {
             request.name.clone_from(&member.record.name);
         }
         self.shut_down(ShutdownReason::Restart).await;
@@ -102,15 +105,17 @@ where
             .member
             .as_ref()
             .ok_or_else(|| NodeError::Refused(TOKEN_NEEDED.into()))?;
-        let (mut record, credentials) = (member.record.clone(), member.credentials.clone());
+        let mut record = member.record.clone();
+        let credentials = member.credentials.clone();
         if !request.advertise_addr.is_empty() {
             record.address = address::advertised(&request.advertise_addr)?;
             // A manager that listens on one address must not begin to listen on all.
             let is_specific =
                 request.listen_addr.is_empty() && !record.listen.ip().is_unspecified();
-            record.listen = match is_specific {
-                true => record.address,
-                false => listen_address(&request.listen_addr, record.address)?,
+            record.listen = if is_specific {
+                record.address
+            } else {
+                listen_address(&request.listen_addr, record.address)?
             };
         }
         if !request.manager.is_empty() {

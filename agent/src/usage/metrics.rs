@@ -95,9 +95,12 @@ pub fn serve(
                     "see /metrics\n".to_owned(),
                 );
             }
-            let ((scrapes, usage, of_manager), mut metrics) = (&*shared, Metrics::default());
+
+            let (scrapes, usage, of_manager) = &*shared;
             scrapes.throttle(SCRAPE_COST).await;
             tokio::task::yield_now().await;
+
+            let mut metrics = Metrics::default();
             of_machine(&mut metrics, usage);
             of_network(&mut metrics);
             of_tasks(&mut metrics, usage);
@@ -112,7 +115,8 @@ pub fn serve(
 }
 
 fn of_machine(metrics: &mut Metrics, usage: &Usage) {
-    let (node, (used, total)) = (usage.0.borrow().node, machine::memory_bytes());
+    let node = usage.0.borrow().node;
+    let (used, total) = machine::memory_bytes();
     let build = labels(&[
         ("version", env!("CARGO_PKG_VERSION")),
         ("hostname", &host::hostname()),

@@ -48,7 +48,8 @@ impl Sampler {
         usage: Usage,
         loads: watch::Sender<v1::Loads>,
     ) -> Sampler {
-        let (for_history, for_scaling) = (BTreeMap::new(), BTreeMap::new());
+        let for_history = BTreeMap::new();
+        let for_scaling = BTreeMap::new();
         Sampler {
             docker,
             credentials,
@@ -62,7 +63,8 @@ impl Sampler {
     }
 
     pub(crate) async fn run(mut self, mut targets: watch::Receiver<Targets>) {
-        let (mut history_at, mut scaling_at) = (Instant::now(), Instant::now());
+        let mut history_at = Instant::now();
+        let mut scaling_at = Instant::now();
         let alarm = machine::voltage_alarm(Path::new(machine::DEVICE_CLASSES));
         let mut voltage_at = Instant::now();
         loop {
@@ -170,10 +172,8 @@ impl Sampler {
         let disk = self.docker.free_space_in_known_folder().await;
         let (disk_bytes, disk_free_bytes) = disk.map_or((0, 0), |it| (it.total_bytes, it.bytes));
         let validity = runtime::identity::validity(&self.credentials.current().certificate_pem);
-        let (end, now) = (
-            validity.map_or(0, |(_, end)| end.0),
-            runtime::clock::wall().0,
-        );
+        let end = validity.map_or(0, |(_, end)| end.0);
+        let now = runtime::clock::wall().0;
         let classes = Path::new(machine::DEVICE_CLASSES);
         NodeLoad {
             cpu_percent: cpu.round() as u32,

@@ -4,13 +4,24 @@ use agent_core::container::ContainerId;
 use nix::sys::signal::{Signal, kill};
 use nix::{errno::Errno, unistd::Pid};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Killed {
     /// The container has no processes.
     Gone,
     /// Processes were killed and may take a moment to exit.
     Signalled,
     Forbidden,
+}
+
+impl Killed {
+    /// Combines the results of two processes of one container.
+    fn worse(self, other: Killed) -> Killed {
+        match (self, other) {
+            (Killed::Forbidden, _) | (_, Killed::Forbidden) => Killed::Forbidden,
+            (Killed::Signalled, _) | (_, Killed::Signalled) => Killed::Signalled,
+            (Killed::Gone, Killed::Gone) => Killed::Gone,
+        }
+    }
 }
 
 /// Kills all processes of these containers, without the container engine.
@@ -34,7 +45,7 @@ pub(super) fn kill_all(containers: &[ContainerId]) -> Vec<Killed> {
                     Err(Errno::ESRCH) => Killed::Gone,
                     Ok(()) | Err(_) => Killed::Signalled,
                 };
-                *killed = result.max(*killed);
+                *killed = killed.worse(result);
             }
         }
     }

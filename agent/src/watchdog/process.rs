@@ -30,10 +30,8 @@ pub fn run_if_requested() -> Option<ExitCode> {
     if arguments.next()? != SUBCOMMAND {
         return None;
     }
-    let (folder, socket) = (
-        PathBuf::from(arguments.next()?),
-        PathBuf::from(arguments.next()?),
-    );
+    let folder = PathBuf::from(arguments.next()?);
+    let socket = PathBuf::from(arguments.next()?);
     let watched = Watchdog::begin(Register::at(folder), socket).and_then(Watchdog::run);
     Some(match watched {
         Ok(()) => ExitCode::SUCCESS,
@@ -63,9 +61,9 @@ impl Watchdog {
         // process is already a session leader.
         nix::unistd::setsid().ok();
         let mut mask = SigSet::empty();
-        [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP]
-            .iter()
-            .for_each(|it| mask.add(*it));
+        for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP] {
+            mask.add(signal);
+        }
         mask.thread_block()?;
         let signals = SignalFd::new(&mask)?;
         let timer = TimerFd::new(ClockId::CLOCK_BOOTTIME, TimerFlags::TFD_CLOEXEC)?;
@@ -88,7 +86,8 @@ impl Watchdog {
             if !self.has_agent && self.register.claimed_by() != Some(std::process::id()) {
                 return Ok(());
             }
-            let (deadline, now) = (self.register.deadline(), host::boot_time());
+            let deadline = self.register.deadline();
+            let now = host::boot_time();
             let wake_at = if now < deadline && !self.is_terminating {
                 if self.has_agent {
                     deadline

@@ -96,14 +96,13 @@ struct Heartbeat {
 
 impl Heartbeat {
     fn begin(now: Instant) -> Heartbeat {
-        let (period, sent) = (HEARTBEAT_PERIOD, VecDeque::new());
         Heartbeat {
             leader: None,
             number: 0,
-            period,
+            period: HEARTBEAT_PERIOD,
             next: now,
             last_answer: now,
-            sent,
+            sent: VecDeque::new(),
         }
     }
 
@@ -301,7 +300,10 @@ impl Session {
             Of::Membership(membership) => self.read_membership(membership)?,
             Of::Heartbeat(v1::HeartbeatResponse { number, lease }) => {
                 let sent = heartbeat.answered(number, Instant::now());
-                return Ok(sent.filter(|_| lease).map(SessionEvent::Lease));
+                match sent {
+                    Some(sent) if lease => SessionEvent::Lease(sent),
+                    Some(_) | None => return Ok(None),
+                }
             }
             Of::Assignments(assignments) => {
                 let set = assignments.try_into()?;
