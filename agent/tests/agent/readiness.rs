@@ -35,8 +35,8 @@ fn probed_by_agent() -> HealthCheck {
     })
 }
 
-fn refused() -> Result<(), String> {
-    Err("connection refused".to_owned())
+fn refused() -> Option<String> {
+    Some("connection refused".to_owned())
 }
 
 async fn prepare(manager: &mut FakeManager) {
@@ -106,7 +106,7 @@ async fn a_task_is_running_once_the_engine_reports_it_healthy() {
         IMAGE,
         Check {
             interval: SOON,
-            result: Ok(()),
+            failure: None,
         },
     );
     let mut manager = cluster.manager(1).await;
@@ -120,7 +120,7 @@ async fn a_task_is_running_once_the_engine_reports_it_healthy() {
         IMAGE,
         Check {
             interval: SOON,
-            result: refused(),
+            failure: refused(),
         },
     );
     let failed = manager.wait_for_state(ONE, TaskState::Failed).await;
@@ -143,7 +143,7 @@ async fn the_agent_probes_when_the_engine_does_not() {
         IMAGE,
         Check {
             interval: LONG,
-            result: refused(),
+            failure: refused(),
         },
     );
     let mut manager = cluster.manager(1).await;
@@ -163,7 +163,7 @@ async fn the_agent_probes_when_the_engine_does_not() {
         IMAGE,
         Check {
             interval: LONG,
-            result: Ok(()),
+            failure: None,
         },
     );
     manager.wait_for_state(ONE, TaskState::Running).await;
@@ -197,7 +197,7 @@ async fn an_image_s_health_check_can_be_disabled() {
         IMAGE,
         Check {
             interval: LONG,
-            result: refused(),
+            failure: refused(),
         },
     );
     let mut manager = cluster.manager(1).await;

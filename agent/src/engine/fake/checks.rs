@@ -12,8 +12,8 @@ const INTERVAL_DEFAULT: Duration = Duration::from_secs(30);
 /// The health check of an image's containers, for the engine and for the agent's own probes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Check {
-    /// An error contains the output of the check. One failure makes a container unhealthy.
-    pub result: Result<(), String>,
+    /// The output of the check if it fails. One failure makes a container unhealthy.
+    pub failure: Option<String>,
     /// The engine's check interval. The first check runs after one interval.
     pub interval: Duration,
 }
@@ -21,7 +21,7 @@ pub struct Check {
 impl Default for Check {
     fn default() -> Check {
         Check {
-            result: Ok(()),
+            failure: None,
             interval: INTERVAL_DEFAULT,
         }
     }
@@ -57,7 +57,7 @@ impl State {
 
     /// Returns the output of the check if it fails.
     fn check_failure(&self, container: &FakeContainer) -> Option<String> {
-        self.checks.get(&container.image)?.result.clone().err()
+        self.checks.get(&container.image)?.failure.clone()
     }
 }
 
