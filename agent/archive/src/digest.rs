@@ -2,7 +2,6 @@
 
 use ring::digest::{Context, SHA256};
 use std::fmt;
-use std::fmt::Write as _;
 use std::str::FromStr;
 
 const PREFIX: &str = "sha256:";
@@ -23,13 +22,9 @@ impl Digest {
     }
 
     pub(crate) fn finish(context: Context) -> Digest {
-        let mut hex = String::with_capacity(64);
-        for byte in context.finish().as_ref() {
-            // Writing to a string cannot fail.
-            let written = write!(hex, "{byte:02x}");
-            debug_assert!(written.is_ok());
+        Digest {
+            hex: hex::encode(context.finish()),
         }
-        Digest { hex }
     }
 
     pub fn hex(&self) -> &str {

@@ -55,9 +55,7 @@ enum Lock {
 }
 
 pub fn new_unlock_key() -> Secret {
-    let digits: String = clock::random_bytes::<20>()
-        .map(|it| format!("{it:02x}"))
-        .concat();
+    let digits = hex::encode(clock::random_bytes::<20>());
     Secret::new(format!("SKEPKEY-1-{digits}").into_bytes())
 }
 

@@ -46,25 +46,15 @@ impl FromStr for JoinToken {
 
 fn from_hex<const N: usize>(text: &str) -> Result<[u8; N], BadToken> {
     let mut bytes = [0; N];
-    if text.len() != 2 * N || !text.is_ascii() {
-        return Err(BadToken::Damaged);
-    }
-    for (byte, at) in bytes.iter_mut().zip((0..).step_by(2)) {
-        *byte = u8::from_str_radix(&text[at..at + 2], 16).map_err(|_| BadToken::Damaged)?;
-    }
+    hex::decode_to_slice(text, &mut bytes).map_err(|_| BadToken::Damaged)?;
     Ok(bytes)
 }
 
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(PREFIX)?;
-        self.authority_digest
-            .iter()
-            .try_for_each(|byte| write!(f, "{byte:02x}"))?;
-        f.write_str("-")?;
-        self.secret
-            .iter()
-            .try_for_each(|byte| write!(f, "{byte:02x}"))
+        let digest = hex::encode(self.authority_digest);
+        let secret = hex::encode(self.secret);
+        write!(f, "{PREFIX}{digest}-{secret}")
     }
 }
 

@@ -140,6 +140,6 @@ fn self_signed(own: IpAddr) -> (TlsAcceptor, String) {
 
     (
         Arc::new(config).into(),
-        sessions::hex(&runtime::tls::digest_of(made.cert.der())),
+        hex::encode(runtime::tls::digest_of(made.cert.der())),
     )
 }

@@ -120,9 +120,5 @@ impl Entry {
 }
 
 pub(crate) fn new_token() -> String {
-    hex(&runtime::clock::random_bytes::<16>())
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|it| format!("{it:02x}")).collect()
+    hex::encode(runtime::clock::random_bytes::<16>())
 }

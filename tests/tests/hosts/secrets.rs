@@ -23,10 +23,7 @@ const DATA: &str = "/var/lib/skep";
 
 /// A unique text.
 fn random_text() -> String {
-    runtime::clock::random_bytes::<24>()
-        .iter()
-        .map(|it| format!("{it:02x}"))
-        .collect()
+    hex::encode(runtime::clock::random_bytes::<24>())
 }
 
 /// Creates a config or secret from standard input, so that no file contains it.
