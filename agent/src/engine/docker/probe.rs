@@ -4,6 +4,7 @@ use super::health_checks::{self, Check, StartIntervals};
 use agent_core::health::Health;
 use bollard::exec::{CreateExecOptions, StartExecOptions, StartExecResults};
 use bollard::{Docker, container::LogOutput, errors::Error, models::ContainerInspectResponse};
+use common::time::backoff;
 use std::time::Duration;
 use tokio::time::Instant;
 use tokio_stream::StreamExt;
@@ -86,14 +87,15 @@ async fn run(client: &Docker, id: &str, check: Check) -> Result<CheckResult, Err
 /// Waits until the command has exited. Its output may end earlier: a moment before the engine has
 /// the exit code, or long before if the command closes its output.
 pub(super) async fn exit_code(client: &Docker, exec: &str) -> Result<Option<i64>, Error> {
-    let mut pause = PAUSE_FIRST;
+    let mut polls = 0_u32;
     loop {
         let inspected = client.inspect_exec(exec).await?;
         if inspected.running != Some(true) {
             return Ok(inspected.exit_code);
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+
+        tokio::time::sleep(backoff::doubled(PAUSE_FIRST, PAUSE_MAX, polls)).await;
+        polls = polls.saturating_add(1);
     }
 }
 
