@@ -1,5 +1,4 @@
-//! Formats that other programs have defined: the units of Docker, tar and Prometheus.
+//! Formats that other programs have defined: the units of Docker, and the metrics of Prometheus.
 
 pub mod metrics;
-pub mod tar;
 pub mod units;

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use common::formats::tar::{self, Entry, Kind};
+use archive::tar::{self, Entry, Kind};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde_json::json;
 

@@ -1,7 +1,8 @@
 //! Converts an engine's export of an image into an archive that every engine loads.
 
 use crate::digest::Digest;
-use crate::tar::{self, Entry, Part, Reader};
+use crate::tar::reader::{Entry, Part, Reader};
+use crate::tar::{self, Kind};
 use crate::{ArchiveError, BLOB_MAX};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -91,7 +92,7 @@ impl Export {
                     Current::Ignored => {}
                 },
                 Part::End => match std::mem::replace(&mut self.current, Current::Ignored) {
-                    Current::Layer { size } => output.push(tar::padding_bytes(size)),
+                    Current::Layer { size } => output.push(file_padding(size)),
                     Current::File { path, content } => drop(self.files.insert(path, content)),
                     Current::Ignored => {}
                 },
@@ -114,7 +115,7 @@ impl Export {
                 self.sizes.insert(layer.clone(), size);
                 // The same layer can occur twice in an image.
                 if self.wanted.remove(&layer) {
-                    output.push(tar::header(&layer.path(), size));
+                    output.push(file_header(&layer.path(), size));
                     Current::Layer { size }
                 } else {
                     Current::Ignored
@@ -214,13 +215,9 @@ impl Export {
         let mut output = Vec::new();
         for (path, content) in files {
             let size = content.len() as u64;
-            output.extend([
-                tar::header(&path, size),
-                content.into(),
-                tar::padding_bytes(size),
-            ]);
+            output.extend([file_header(&path, size), content.into(), file_padding(size)]);
         }
-        output.push(tar::end());
+        output.push(Bytes::from_static(&tar::END));
         Ok(output)
     }
 
@@ -269,6 +266,21 @@ struct Manifest {
 #[derive(Debug, Deserialize)]
 struct Reference {
     digest: String,
+}
+
+fn file_header(path: &str, size: u64) -> Bytes {
+    let entry = tar::Entry {
+        path: path.as_bytes(),
+        kind: Kind::File { bytes: size },
+        mode: 0o644,
+        modified: 0,
+    };
+    tar::header(&entry).into()
+}
+
+/// Returns the zeros that follow a file of this size.
+fn file_padding(size: u64) -> Bytes {
+    Bytes::from_static(&tar::END).slice(..tar::padding(size))
 }
 
 fn is_json(beginning: &[u8]) -> bool {

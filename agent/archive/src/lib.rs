@@ -6,7 +6,7 @@
 
 mod digest;
 mod export;
-mod tar;
+pub mod tar;
 mod verifier;
 
 pub use digest::{Digest, common_layers};

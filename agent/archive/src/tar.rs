@@ -1,234 +1,129 @@
-//! Reads and writes tar archives piece by piece.
+//! Writes tar archives: image archives, and the files for image builds.
 
-use crate::ArchiveError;
-use bytes::{Buf as _, Bytes};
-use common::formats::tar::{self, Kind, padding};
+pub(crate) mod reader;
 
 const BLOCK: usize = 512;
-/// Extended headers contain little more than a path.
-const EXTENSION_MAX: u64 = 64 << 10;
+const PATH_MAX: usize = 100;
+/// The path of an entry that contains the path of the next one.
+const LONG_PATH: &[u8] = b"././@LongLink";
 
-/// A file, directory or link of the archive.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Entry {
-    pub(crate) path: String,
-    /// The size of its content, which is 0 for directories and links.
-    pub(crate) size: u64,
-    pub(crate) is_file: bool,
+/// Two empty blocks end an archive.
+pub const END: [u8; 2 * BLOCK] = [0; 2 * BLOCK];
+
+/// The owner is always root.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Entry<'a> {
+    pub path: &'a [u8],
+    pub kind: Kind<'a>,
+    pub mode: u32,
+    /// Seconds since 1970.
+    pub modified: u64,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Part {
-    Begin(Entry),
-    /// A piece of the current file, which is never empty.
-    Content(Bytes),
-    /// The current entry is complete.
-    End,
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind<'a> {
+    File { bytes: u64 },
+    Directory,
+    SymbolicLink { target: &'a [u8] },
 }
 
-/// A reader that receives the archive in pieces of any size.
-#[derive(Debug, Default)]
-pub(crate) struct Reader {
-    state: State,
-    /// From an extended header: the path and size of the next entry.
-    path: Option<String>,
-    size: Option<u64>,
-    pub(crate) has_extended_headers: bool,
-}
-
-#[derive(Debug)]
-enum State {
-    Header(Vec<u8>),
-    Extension {
-        kind: u8,
-        size: u64,
-        content: Vec<u8>,
-    },
-    Content {
-        left: u64,
-        padding: usize,
-    },
-    Padding(usize),
-    /// Behind the last entry.
-    Ended,
-}
-
-impl Default for State {
-    fn default() -> State {
-        State::Header(Vec::with_capacity(BLOCK))
-    }
-}
-
-impl Reader {
-    /// Whether all entries were read.
-    pub(crate) fn has_ended(&self) -> bool {
-        matches!(self.state, State::Ended)
-    }
-
-    /// Removes the next part from `input`. `None`: more input is needed.
-    pub(crate) fn next(&mut self, input: &mut Bytes) -> Result<Option<Part>, ArchiveError> {
-        loop {
-            match &mut self.state {
-                State::Content { left: 0, padding } => {
-                    self.state = State::Padding(*padding);
-                    return Ok(Some(Part::End));
-                }
-                State::Ended => {
-                    input.clear();
-                    return Ok(None);
-                }
-                _ if input.is_empty() => return Ok(None),
-                State::Header(header) => {
-                    take(input, header, BLOCK);
-                    if header.len() == BLOCK {
-                        let header = std::mem::take(header);
-                        if let Some(entry) = self.on_header(&header)? {
-                            return Ok(Some(Part::Begin(entry)));
-                        }
-                    }
-                }
-                State::Extension {
-                    kind,
-                    size,
-                    content,
-                } => {
-                    take(input, content, *size as usize);
-                    if content.len() as u64 == *size {
-                        let (kind, size, content) = (*kind, *size, std::mem::take(content));
-                        self.on_extension(kind, &content)?;
-                        self.state = State::Padding(padding(size));
-                    }
-                }
-                State::Content { left, .. } => {
-                    let length = input
-                        .len()
-                        .min(usize::try_from(*left).unwrap_or(usize::MAX));
-                    *left -= length as u64;
-                    return Ok(Some(Part::Content(input.split_to(length))));
-                }
-                State::Padding(0) => self.state = State::default(),
-                State::Padding(left) => {
-                    let length = input.len().min(*left);
-                    *left -= length;
-                    input.advance(length);
-                }
-            }
-        }
-    }
-
-    fn on_header(&mut self, header: &[u8]) -> Result<Option<Entry>, ArchiveError> {
-        // An empty block ends the archive.
-        if header.iter().all(|it| *it == 0) {
-            self.state = State::Ended;
-            return Ok(None);
-        }
-        let kind = header[156];
-        let size = number(&header[124..136]).ok_or(ArchiveError::Damaged("a size is invalid"))?;
-        if matches!(kind, b'x' | b'g' | b'L' | b'K') {
-            if size > EXTENSION_MAX {
-                return Err(ArchiveError::Damaged("a header is too long"));
-            }
-            self.has_extended_headers = true;
-            self.state = State::Extension {
-                kind,
-                size,
-                content: Vec::new(),
+/// The header of an entry. The content of a file and its [`padding`] follow.
+pub fn header(entry: &Entry<'_>) -> Vec<u8> {
+    let target: &[u8] = match entry.kind {
+        Kind::SymbolicLink { target } => target,
+        Kind::File { .. } | Kind::Directory => b"",
+    };
+    let mut header = Vec::with_capacity(BLOCK);
+    for (kind, path) in [(b'K', target), (b'L', entry.path)] {
+        if path.len() > PATH_MAX {
+            let bytes = path.len() as u64 + 1;
+            let long = Entry {
+                path: LONG_PATH,
+                kind: Kind::File { bytes },
+                ..*entry
             };
-            return Ok(None);
+            header.extend(block(&long, kind, b""));
+            header.extend(path);
+            header.resize(header.len() + 1 + padding(bytes), 0);
         }
-        let (name, prefix) = (text(&header[..100]), text(&header[345..500]));
-        let is_ustar = header[257..263] == *b"ustar\0";
-        let path = if is_ustar && !prefix.is_empty() {
-            format!("{prefix}/{name}")
-        } else {
-            name
+    }
+    let kind = match entry.kind {
+        Kind::File { .. } => b'0',
+        Kind::SymbolicLink { .. } => b'2',
+        Kind::Directory => b'5',
+    };
+    header.extend(block(entry, kind, target));
+    header
+}
+
+fn block(entry: &Entry<'_>, kind: u8, target: &[u8]) -> [u8; BLOCK] {
+    let size = match entry.kind {
+        Kind::File { bytes } => bytes,
+        Kind::Directory | Kind::SymbolicLink { .. } => 0,
+    };
+    let mut block = [0; BLOCK];
+    let mut set = |at: usize, value: &[u8]| block[at..at + value.len()].copy_from_slice(value);
+    set(0, &entry.path[..entry.path.len().min(PATH_MAX)]);
+    set(100, format!("{:07o}\0", entry.mode & 0o7777).as_bytes());
+    set(108, b"0000000\0");
+    set(116, b"0000000\0");
+    if size < 1 << 33 {
+        set(124, format!("{size:011o}\0").as_bytes());
+    } else {
+        set(124, &[0x80]);
+        set(128, &size.to_be_bytes());
+    }
+    set(
+        136,
+        format!("{:011o}\0", entry.modified.min((1 << 33) - 1)).as_bytes(),
+    );
+    // The checksum field contains spaces while the sum is calculated.
+    set(148, b"        ");
+    set(156, &[kind]);
+    set(157, &target[..target.len().min(PATH_MAX)]);
+    set(257, b"ustar\x0000");
+    let sum: u32 = block.iter().map(|it| u32::from(*it)).sum();
+    block[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
+    block
+}
+
+/// The number of zeros behind a file of this size.
+pub fn padding(bytes: u64) -> usize {
+    (bytes.next_multiple_of(BLOCK as u64) - bytes) as usize
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn headers() {
+        let file = Kind::File { bytes: 513 };
+        let entry = Entry {
+            path: b"a/b",
+            kind: file,
+            mode: 0o755,
+            modified: 8,
         };
-        let is_file = matches!(kind, b'0' | 0);
-        let size = self.size.take().unwrap_or(size);
-        let size = if is_file { size } else { 0 };
-        self.state = State::Content {
-            left: size,
-            padding: padding(size),
-        };
-        Ok(Some(Entry {
-            path: self.path.take().unwrap_or(path),
-            size,
-            is_file,
-        }))
+        let short = header(&entry);
+        assert_eq!(
+            (short.len(), &short[..4], short[156]),
+            (BLOCK, &b"a/b\0"[..], b'0')
+        );
+        assert_eq!(&short[100..108], b"0000755\0");
+        assert_eq!(&short[124..148], b"00000001001\x0000000000010\0");
+        assert_eq!(padding(513), 511);
+
+        let target = [b'x'; 512];
+        let kind = Kind::SymbolicLink { target: &target };
+        let long = header(&Entry {
+            path: b"link",
+            kind,
+            ..entry
+        });
+        // A header, the target with its zero, and the link itself.
+        assert_eq!(long.len(), 4 * BLOCK);
+        assert_eq!((long[156], long[3 * BLOCK + 156]), (b'K', b'2'));
+        assert_eq!(&long[BLOCK..2 * BLOCK], &target);
     }
-
-    /// Reads a path or size that does not fit into a normal header.
-    fn on_extension(&mut self, kind: u8, content: &[u8]) -> Result<(), ArchiveError> {
-        match kind {
-            b'L' => self.path = Some(text(content)),
-            b'x' => {
-                for (key, value) in records(content) {
-                    match key {
-                        "path" => self.path = Some(value.to_owned()),
-                        "size" => {
-                            let size = value.parse();
-                            self.size =
-                                Some(size.map_err(|_| ArchiveError::Damaged("a size is invalid"))?);
-                        }
-                        _ => {}
-                    }
-                }
-            }
-            _ => {}
-        }
-        Ok(())
-    }
-}
-
-/// Moves bytes from `input` until `target` has `length` bytes.
-fn take(input: &mut Bytes, target: &mut Vec<u8>, length: usize) {
-    let missing = input.len().min(length - target.len());
-    target.extend_from_slice(&input.split_to(missing));
-}
-
-/// Each record is `LENGTH KEY=VALUE` and a line feed.
-fn records(content: &[u8]) -> impl Iterator<Item = (&str, &str)> {
-    let lines = std::str::from_utf8(content).unwrap_or_default().lines();
-    lines.filter_map(|line| line.split_once(' ')?.1.split_once('='))
-}
-
-fn text(field: &[u8]) -> String {
-    let end = field.iter().position(|it| *it == 0).unwrap_or(field.len());
-    String::from_utf8_lossy(&field[..end]).into_owned()
-}
-
-/// Octal digits, or a binary number if the first bit is set.
-fn number(field: &[u8]) -> Option<u64> {
-    if field[0] & 0x80 != 0 {
-        let (high, low) = field.split_at(field.len() - 8);
-        let is_small = high[0] == 0x80 && high[1..].iter().all(|it| *it == 0);
-        return is_small.then(|| low.iter().fold(0, |sum, it| sum << 8 | u64::from(*it)));
-    }
-    let digits = text(field);
-    match digits.trim() {
-        "" => Some(0),
-        digits => u64::from_str_radix(digits, 8).ok(),
-    }
-}
-
-/// The header of a file.
-pub(crate) fn header(path: &str, size: u64) -> Bytes {
-    let kind = Kind::File { bytes: size };
-    tar::header(&tar::Entry {
-        path: path.as_bytes(),
-        kind,
-        mode: 0o644,
-        modified: 0,
-    })
-    .into()
-}
-
-/// The end of an archive.
-pub(crate) fn end() -> Bytes {
-    Bytes::from_static(&tar::END)
-}
-
-/// The zeros behind a file of this size.
-pub(crate) fn padding_bytes(size: u64) -> Bytes {
-    Bytes::from_static(&[0; BLOCK]).slice(..padding(size))
 }

@@ -1,7 +1,7 @@
 //! Checks an archive while it is passed on to the engine.
 
 use crate::digest::Digest;
-use crate::tar::{Part, Reader};
+use crate::tar::reader::{Part, Reader};
 use crate::{ArchiveError, BLOB_MAX};
 use bytes::Bytes;
 use ring::digest::{Context, SHA256};

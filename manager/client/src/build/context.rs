@@ -1,7 +1,7 @@
 //! The context of an image build: the files of a directory as a tar archive.
 
 use crate::error::Error;
-use common::formats::tar::{self, Entry, Kind};
+use archive::tar::{self, Entry, Kind};
 use common::image::ImageRef;
 use compose::dockerignore::IgnoreRules;
 use proto::{v1, v1::build_image_request::Of};

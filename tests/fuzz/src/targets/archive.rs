@@ -1,9 +1,9 @@
 //! Image archives: as an engine's export that a node converts, and as what another node sends.
 
 use crate::Verdict;
+use archive::tar::{self, Entry, Kind};
 use archive::{ArchiveError, Digest, Export, Verifier};
 use bytes::Bytes;
-use common::formats::tar::{self, Entry, Kind};
 use serde_json::json;
 
 const LAYERS: [&[u8]; 2] = [b"base", b"top"];

@@ -233,7 +233,7 @@ fn read_file(archive: &mut (impl Read + Seek), name: &str) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::formats::tar::{self, Entry, Kind};
+    use archive::tar::{self, Entry, Kind};
     use std::io::Cursor;
 
     fn file(name: &str, content: &str) -> Vec<u8> {
