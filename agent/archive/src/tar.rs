@@ -1,16 +1,24 @@
 //! Writes tar archives: image archives, and the files for image builds.
+//!
+//! Callers stream the content themselves: for each entry its [`header`], its content and its
+//! [`padding`], and finally [`END`].
 
 pub(crate) mod reader;
 
+use tar::{EntryType, Header};
+
 const BLOCK: usize = 512;
+/// A longer path or link target needs an entry of its own, as in GNU tar.
 const PATH_MAX: usize = 100;
+/// The latest time that fits into the octal digits of a header.
+const MODIFIED_MAX: u64 = (1 << 33) - 1;
 /// The path of an entry that contains the path of the next one.
 const LONG_PATH: &[u8] = b"././@LongLink";
 
 /// Two empty blocks end an archive.
 pub const END: [u8; 2 * BLOCK] = [0; 2 * BLOCK];
 
-/// The owner is always root.
+/// A file, directory or link. Its owner is always root.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Entry<'a> {
     pub path: &'a [u8],
@@ -27,67 +35,73 @@ pub enum Kind<'a> {
     SymbolicLink { target: &'a [u8] },
 }
 
-/// The header of an entry. The content of a file and its [`padding`] follow.
+/// Returns the header of an entry. The content of a file and its [`padding`] must follow.
 pub fn header(entry: &Entry<'_>) -> Vec<u8> {
-    let target: &[u8] = match entry.kind {
-        Kind::SymbolicLink { target } => target,
-        Kind::File { .. } | Kind::Directory => b"",
-    };
-    let mut header = Vec::with_capacity(BLOCK);
-    for (kind, path) in [(b'K', target), (b'L', entry.path)] {
-        if path.len() > PATH_MAX {
-            let bytes = path.len() as u64 + 1;
-            let long = Entry {
-                path: LONG_PATH,
-                kind: Kind::File { bytes },
-                ..*entry
-            };
-            header.extend(block(&long, kind, b""));
-            header.extend(path);
-            header.resize(header.len() + 1 + padding(bytes), 0);
+    let mut blocks = Vec::with_capacity(BLOCK);
+
+    if let Kind::SymbolicLink { target } = entry.kind
+        && target.len() > PATH_MAX
+    {
+        append_long_path(&mut blocks, EntryType::GNULongLink, target);
+    }
+    if entry.path.len() > PATH_MAX {
+        append_long_path(&mut blocks, EntryType::GNULongName, entry.path);
+    }
+
+    let mut header = new_header(entry.path);
+    header.set_mode(entry.mode & 0o7777);
+    header.set_mtime(entry.modified.min(MODIFIED_MAX));
+    match entry.kind {
+        Kind::File { bytes } => {
+            header.set_entry_type(EntryType::Regular);
+            header.set_size(bytes);
+        }
+        Kind::Directory => header.set_entry_type(EntryType::Directory),
+        Kind::SymbolicLink { target } => {
+            header.set_entry_type(EntryType::Symlink);
+            copy_truncated(&mut header.as_old_mut().linkname, target);
         }
     }
-    let kind = match entry.kind {
-        Kind::File { .. } => b'0',
-        Kind::SymbolicLink { .. } => b'2',
-        Kind::Directory => b'5',
-    };
-    header.extend(block(entry, kind, target));
+    header.set_cksum();
+
+    blocks.extend(header.as_bytes());
+    blocks
+}
+
+/// Appends an entry whose content is the path or the link target of the next entry.
+fn append_long_path(blocks: &mut Vec<u8>, entry_type: EntryType, path: &[u8]) {
+    // The path ends with a zero.
+    let size = path.len() as u64 + 1;
+
+    let mut header = new_header(LONG_PATH);
+    header.set_entry_type(entry_type);
+    header.set_size(size);
+    header.set_cksum();
+
+    blocks.extend(header.as_bytes());
+    blocks.extend(path);
+    blocks.push(0);
+    blocks.extend(&END[..padding(size)]);
+}
+
+/// Returns the header of an empty entry that belongs to root.
+fn new_header(path: &[u8]) -> Header {
+    let mut header = Header::new_ustar();
+    // `Header::set_path` would normalize the path, and refuse a long one.
+    copy_truncated(&mut header.as_old_mut().name, path);
+    header.set_mode(0o644);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_size(0);
     header
 }
 
-fn block(entry: &Entry<'_>, kind: u8, target: &[u8]) -> [u8; BLOCK] {
-    let size = match entry.kind {
-        Kind::File { bytes } => bytes,
-        Kind::Directory | Kind::SymbolicLink { .. } => 0,
-    };
-    let mut block = [0; BLOCK];
-    let mut set = |at: usize, value: &[u8]| block[at..at + value.len()].copy_from_slice(value);
-    set(0, &entry.path[..entry.path.len().min(PATH_MAX)]);
-    set(100, format!("{:07o}\0", entry.mode & 0o7777).as_bytes());
-    set(108, b"0000000\0");
-    set(116, b"0000000\0");
-    if size < 1 << 33 {
-        set(124, format!("{size:011o}\0").as_bytes());
-    } else {
-        set(124, &[0x80]);
-        set(128, &size.to_be_bytes());
-    }
-    set(
-        136,
-        format!("{:011o}\0", entry.modified.min((1 << 33) - 1)).as_bytes(),
-    );
-    // The checksum field contains spaces while the sum is calculated.
-    set(148, b"        ");
-    set(156, &[kind]);
-    set(157, &target[..target.len().min(PATH_MAX)]);
-    set(257, b"ustar\x0000");
-    let sum: u32 = block.iter().map(|it| u32::from(*it)).sum();
-    block[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
-    block
+fn copy_truncated(field: &mut [u8; PATH_MAX], path: &[u8]) {
+    let length = path.len().min(PATH_MAX);
+    field[..length].copy_from_slice(&path[..length]);
 }
 
-/// The number of zeros behind a file of this size.
+/// Returns the number of zeros that follow a file of this size.
 pub fn padding(bytes: u64) -> usize {
     (bytes.next_multiple_of(BLOCK as u64) - bytes) as usize
 }
@@ -95,6 +109,23 @@ pub fn padding(bytes: u64) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_paths_and_large_sizes_can_be_read() {
+        let path = [b'x'; 300];
+        let bytes = 9 << 30;
+        let written = header(&Entry {
+            path: &path,
+            kind: Kind::File { bytes },
+            mode: 0o644,
+            modified: 0,
+        });
+
+        let mut archive = tar::Archive::new(&written[..]);
+        let entry = archive.entries().unwrap().next().unwrap().unwrap();
+        assert_eq!(&*entry.path_bytes(), &path[..]);
+        assert_eq!(entry.size(), bytes);
+    }
 
     #[test]
     fn headers() {
