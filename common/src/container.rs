@@ -18,53 +18,113 @@ use std::time::Duration;
 
 pub const STOP_GRACE_DEFAULT: Duration = Duration::from_secs(10);
 
-spec! {
-    ContainerSpec, fn with_grace;
-    image: ImageRef,
-    stop_grace: Duration,
-    ;
-    pull_policy: PullPolicy,
-    image_share: ImageShare,
+/// The part of a task spec from which the engine creates the container.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContainerSpec {
+    pub image: ImageRef,
+    pub stop_grace: Duration,
+    #[serde(default)]
+    pub pull_policy: PullPolicy,
+    #[serde(default)]
+    pub image_share: ImageShare,
     /// `None`: the platform of the node that runs the task.
-    platform: Option<Platform>,
+    #[serde(default)]
+    pub platform: Option<Platform>,
     /// `None`: the image's entrypoint. Empty: no entrypoint.
-    entrypoint: Option<Vec<String>>,
+    #[serde(default)]
+    pub entrypoint: Option<Vec<String>>,
     /// The command, or the arguments of the entrypoint. `None`: the image's. Empty: no arguments.
-    args: Option<Vec<String>>,
+    #[serde(default)]
+    pub args: Option<Vec<String>>,
     /// `NAME=value`; a later entry overrides an earlier one.
-    env: Vec<String>,
-    labels: BTreeMap<String, String>,
+    #[serde(default)]
+    pub env: Vec<String>,
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
     /// For the OCI runtime.
-    annotations: BTreeMap<String, String>,
-    hostname: Option<String>,
-    domain_name: Option<String>,
-    workdir: Option<String>,
-    user: Option<String>,
+    #[serde(default)]
+    pub annotations: BTreeMap<String, String>,
+    #[serde(default)]
+    pub hostname: Option<String>,
+    #[serde(default)]
+    pub domain_name: Option<String>,
+    #[serde(default)]
+    pub workdir: Option<String>,
+    #[serde(default)]
+    pub user: Option<String>,
     /// Additional groups of the user; names or numeric IDs.
-    groups: Vec<String>,
-    mounts: Vec<Mount>,
+    #[serde(default)]
+    pub groups: Vec<String>,
+    #[serde(default)]
+    pub mounts: Vec<Mount>,
     /// A number or a name such as `SIGINT`. `None`: the image's stop signal.
-    stop_signal: Option<String>,
+    #[serde(default)]
+    pub stop_signal: Option<String>,
     /// Runs an init as process 1, which reaps zombies and forwards signals. `None`: the engine's
     /// default.
-    init: Option<bool>,
+    #[serde(default)]
+    pub init: Option<bool>,
     /// `None`: the image's health check, if it has one.
-    health: Option<HealthCheck>,
-    tty: bool,
+    #[serde(default)]
+    pub health: Option<HealthCheck>,
+    #[serde(default)]
+    pub tty: bool,
     /// Keeps standard input open, although no input arrives.
-    stdin_open: bool,
-    read_only: bool,
-    network: ContainerNetwork,
-    dns: Dns,
+    #[serde(default)]
+    pub stdin_open: bool,
+    #[serde(default)]
+    pub read_only: bool,
+    #[serde(default)]
+    pub network: ContainerNetwork,
+    #[serde(default)]
+    pub dns: Dns,
     /// Host names and their addresses for `/etc/hosts`.
-    extra_hosts: BTreeMap<String, Vec<HostAddress>>,
+    #[serde(default)]
+    pub extra_hosts: BTreeMap<String, Vec<HostAddress>>,
     /// `None`: the engine's default.
-    logging: Option<Logging>,
-    kernel: Kernel,
-    config_refs: Vec<ConfigRef>,
+    #[serde(default)]
+    pub logging: Option<Logging>,
+    #[serde(default)]
+    pub kernel: Kernel,
+    #[serde(default)]
+    pub config_refs: Vec<ConfigRef>,
 }
 
 impl ContainerSpec {
+    /// Returns a spec in which all other settings have the default of their type.
+    fn with_grace(image: ImageRef, stop_grace: Duration) -> ContainerSpec {
+        ContainerSpec {
+            image,
+            stop_grace,
+            pull_policy: PullPolicy::default(),
+            image_share: ImageShare::default(),
+            platform: None,
+            entrypoint: None,
+            args: None,
+            env: Vec::new(),
+            labels: BTreeMap::new(),
+            annotations: BTreeMap::new(),
+            hostname: None,
+            domain_name: None,
+            workdir: None,
+            user: None,
+            groups: Vec::new(),
+            mounts: Vec::new(),
+            stop_signal: None,
+            init: None,
+            health: None,
+            tty: false,
+            stdin_open: false,
+            read_only: false,
+            network: ContainerNetwork::default(),
+            dns: Dns::default(),
+            extra_hosts: BTreeMap::new(),
+            logging: None,
+            kernel: Kernel::default(),
+            config_refs: Vec::new(),
+        }
+    }
+
     pub fn of_image(image: ImageRef) -> ContainerSpec {
         ContainerSpec::with_grace(image, STOP_GRACE_DEFAULT)
     }

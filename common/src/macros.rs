@@ -1,4 +1,4 @@
-//! Macros for domain types: enums with strings, text in stored data, and specs with defaults.
+//! Macros for domain types: enums with strings, and values that are stored as text.
 
 /// Defines an enum whose variants have a fixed string, as in flags and compose files. `VALUES` has
 /// all strings and variants.
@@ -44,31 +44,6 @@ macro_rules! serde_as_text {
             fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
                 let text = <String as serde::Deserialize>::deserialize(deserializer)?;
                 text.parse().map_err(serde::de::Error::custom)
-            }
-        }
-    };
-}
-
-/// Defines a spec and its constructor. The constructor takes the fields before the semicolon. The
-/// other fields have the default of their type, also if stored data does not have them yet.
-macro_rules! spec {
-    (
-        $(#[$about:meta])*
-        $name:ident, $visibility:vis fn $new:ident;
-        $($(#[$of:meta])* $field:ident: $type:ty,)*
-        ;
-        $($(#[$of_optional:meta])* $optional:ident: $default:ty,)*
-    ) => {
-        $(#[$about])*
-        #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-        pub struct $name {
-            $($(#[$of])* pub $field: $type,)*
-            $($(#[$of_optional])* #[serde(default)] pub $optional: $default,)*
-        }
-
-        impl $name {
-            $visibility fn $new($($field: $type),*) -> $name {
-                $name { $($field,)* $($optional: Default::default(),)* }
             }
         }
     };

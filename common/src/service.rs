@@ -38,37 +38,66 @@ pub const STACK_IMAGE_LABEL: &str = "com.docker.stack.image";
 /// Marks the jobs of `x-before-update`. They belong to a stack only while it is deployed.
 pub const UPDATE_HOOK_LABEL: &str = "skep.before-update";
 
-spec! {
-    ServiceSpec, fn of_task;
-    name: Name,
-    mode: Mode,
-    task: Arc<TaskSpec>,
-    ;
-    labels: BTreeMap<String, String>,
-    stack: Option<Name>,
-    update: UpdatePolicy,
-    rollback: UpdatePolicy,
+/// The settings of a service, as a user has requested them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceSpec {
+    pub name: Name,
+    pub mode: Mode,
+    pub task: Arc<TaskSpec>,
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+    #[serde(default)]
+    pub stack: Option<Name>,
+    #[serde(default)]
+    pub update: UpdatePolicy,
+    #[serde(default)]
+    pub rollback: UpdatePolicy,
     /// Services that must be ready before the first tasks start.
-    depends_on: Vec<Dependency>,
-    ports: Vec<Port>,
-    endpoint: EndpointMode,
+    #[serde(default)]
+    pub depends_on: Vec<Dependency>,
+    #[serde(default)]
+    pub ports: Vec<Port>,
+    #[serde(default)]
+    pub endpoint: EndpointMode,
     /// Whether a client's connections go to the same task, for as long as that task runs.
-    sticky: bool,
+    #[serde(default)]
+    pub sticky: bool,
     /// The leader moves no tasks to nodes that have returned or joined, unless a user requests it.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    no_rebalance: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_rebalance: bool,
     /// The leader sets the number of replicas by their load.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    autoscale: Option<Autoscale>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub autoscale: Option<Autoscale>,
     /// The job runs at these times, instead of once.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    schedule: Option<Schedule>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<Schedule>,
     /// The leader looks for a newer image at these times.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    auto_update: Option<AutoUpdate>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auto_update: Option<AutoUpdate>,
 }
 
 impl ServiceSpec {
+    /// Returns a spec in which all other settings have the default of their type.
+    fn of_task(name: Name, mode: Mode, task: Arc<TaskSpec>) -> ServiceSpec {
+        ServiceSpec {
+            name,
+            mode,
+            task,
+            labels: BTreeMap::new(),
+            stack: None,
+            update: UpdatePolicy::default(),
+            rollback: UpdatePolicy::default(),
+            depends_on: Vec::new(),
+            ports: Vec::new(),
+            endpoint: EndpointMode::default(),
+            sticky: false,
+            no_rebalance: false,
+            autoscale: None,
+            schedule: None,
+            auto_update: None,
+        }
+    }
+
     pub fn new(name: Name, mode: Mode, task: TaskSpec) -> ServiceSpec {
         ServiceSpec::of_task(name, mode, Arc::new(task))
     }
@@ -166,38 +195,70 @@ impl Mode {
     }
 }
 
-spec! {
-    /// The part of a service spec that defines its tasks.
-    TaskSpec, pub fn of_container;
-    container: ContainerSpec,
-    ;
-    limits: Resources,
-    reservations: Resources,
-    generic: GenericResources,
-    restart: RestartPolicy,
-    constraints: Vec<Constraint>,
+/// The part of a service spec that defines its tasks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskSpec {
+    pub container: ContainerSpec,
+    #[serde(default)]
+    pub limits: Resources,
+    #[serde(default)]
+    pub reservations: Resources,
+    #[serde(default)]
+    pub generic: GenericResources,
+    #[serde(default)]
+    pub restart: RestartPolicy,
+    #[serde(default)]
+    pub constraints: Vec<Constraint>,
     /// The maximum number of the service's tasks on one node. `None`: no limit.
-    replicas_max_per_node: Option<u32>,
+    #[serde(default)]
+    pub replicas_max_per_node: Option<u32>,
     /// Node labels for the spread placement preference, the most important first.
-    spread: Vec<String>,
+    #[serde(default)]
+    pub spread: Vec<String>,
     /// The maximum number of processes. `None`: no limit.
-    pids_max: Option<u64>,
+    #[serde(default)]
+    pub pids_max: Option<u64>,
     /// Never runs two tasks in a slot, even if a node is only disconnected. The slot can then be
     /// empty for a while.
-    at_most_one: bool,
+    #[serde(default)]
+    pub at_most_one: bool,
     /// By full network name. Ignored if the container's network is `host` or `none`.
-    networks: BTreeMap<String, Attachment>,
+    #[serde(default)]
+    pub networks: BTreeMap<String, Attachment>,
     /// By the name of a volume, or by the path on the node. Without an entry, the policy depends on
     /// the number of tasks.
-    volume_policies: BTreeMap<String, VolumePolicy>,
+    #[serde(default)]
+    pub volume_policies: BTreeMap<String, VolumePolicy>,
     /// Ports in host mode. The managers copy them from the service, because containers are created
     /// with them.
-    host_ports: Vec<Port>,
+    #[serde(default)]
+    pub host_ports: Vec<Port>,
     /// A counter that forces new tasks when nothing else changes.
-    force: u64,
+    #[serde(default)]
+    pub force: u64,
 }
 
 impl TaskSpec {
+    /// Returns a spec in which all other settings have the default of their type.
+    pub fn of_container(container: ContainerSpec) -> TaskSpec {
+        TaskSpec {
+            container,
+            limits: Resources::default(),
+            reservations: Resources::default(),
+            generic: GenericResources::default(),
+            restart: RestartPolicy::default(),
+            constraints: Vec::new(),
+            replicas_max_per_node: None,
+            spread: Vec::new(),
+            pids_max: None,
+            at_most_one: false,
+            networks: BTreeMap::new(),
+            volume_policies: BTreeMap::new(),
+            host_ports: Vec::new(),
+            force: 0,
+        }
+    }
+
     /// Whether tasks created from `other` can keep running with this spec. Only changes to
     /// placement and restart settings allow that.
     pub fn is_satisfied_by(&self, other: &TaskSpec) -> bool {

@@ -21,7 +21,7 @@ fn serialized_types(source: &str) -> Vec<String> {
         .filter(|it| !it.trim_start().starts_with("//"));
     let (mut types, mut current) = (Vec::new(), None);
     for line in lines {
-        let begins_macro = line.starts_with("spec!") || line.starts_with("string_enum!");
+        let begins_macro = line.starts_with("string_enum!");
         let is_by_hand = line.starts_with("use ") || line.contains("impl");
         if begins_macro || line.contains("Serialize,") && !is_by_hand {
             current.get_or_insert_with(String::new);

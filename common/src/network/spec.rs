@@ -21,23 +21,32 @@ pub struct Network {
     pub spec: NetworkSpec,
 }
 
-spec! {
-    NetworkSpec, pub fn new;
+/// The settings of a network, as a user has requested them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkSpec {
     /// Unique, except for older networks of the same stack that this network replaces.
-    name: Name,
-    ;
-    labels: BTreeMap<String, String>,
-    stack: Option<Name>,
-    driver: NetworkDriver,
-    driver_options: BTreeMap<String, String>,
-    encrypted: bool,
+    pub name: Name,
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+    #[serde(default)]
+    pub stack: Option<Name>,
+    #[serde(default)]
+    pub driver: NetworkDriver,
+    #[serde(default)]
+    pub driver_options: BTreeMap<String, String>,
+    #[serde(default)]
+    pub encrypted: bool,
     /// Has no access to other networks or the internet.
-    internal: bool,
+    #[serde(default)]
+    pub internal: bool,
     /// Containers started by `docker run` can join this network.
-    attachable: bool,
-    ipv6: bool,
+    #[serde(default)]
+    pub attachable: bool,
+    #[serde(default)]
+    pub ipv6: bool,
     /// Empty: the cluster chooses a subnet.
-    pools: Vec<AddressPool>,
+    #[serde(default)]
+    pub pools: Vec<AddressPool>,
 }
 
 string_enum! {
@@ -60,6 +69,22 @@ pub struct AddressPool {
 }
 
 impl NetworkSpec {
+    /// Returns a spec in which all other settings have the default of their type.
+    pub fn new(name: Name) -> NetworkSpec {
+        NetworkSpec {
+            name,
+            labels: BTreeMap::new(),
+            stack: None,
+            driver: NetworkDriver::default(),
+            driver_options: BTreeMap::new(),
+            encrypted: false,
+            internal: false,
+            attachable: false,
+            ipv6: false,
+            pools: Vec::new(),
+        }
+    }
+
     /// Whether running tasks can stay on the network after a change to `other`. Only labels and
     /// `attachable` can change without new tasks.
     pub fn is_same_for_tasks(&self, other: &NetworkSpec) -> bool {
