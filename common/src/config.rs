@@ -38,9 +38,9 @@ impl ConfigObject {
 
 string_enum! {
     #[derive(PartialOrd, Ord)]
-    ConfigKind {
-        Config "config",
-        Secret "secret",
+    pub enum ConfigKind {
+        Config = "config",
+        Secret = "secret",
     }
 }
 

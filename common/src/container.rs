@@ -150,37 +150,37 @@ impl ContainerSpec {
 string_enum! {
     /// When the node pulls the image from its registry.
     #[derive(Default)]
-    PullPolicy {
-        Always "always",
+    pub enum PullPolicy {
+        Always = "always",
         #[default]
-        Missing "missing",
-        Never "never",
+        Missing = "missing",
+        Never = "never",
     }
 }
 
 string_enum! {
     /// Whether a node copies a missing image from other nodes.
     #[derive(Default, PartialOrd, Ord)]
-    ImageShare {
+    pub enum ImageShare {
         /// If no other node can send the image, the node pulls it.
         #[default]
-        Prefer "prefer",
+        Prefer = "prefer",
         /// The node never pulls the image.
-        Only "only",
+        Only = "only",
         /// The node only pulls the image.
-        Never "never",
+        Never = "never",
     }
 }
 
 string_enum! {
     #[derive(Default)]
-    ContainerNetwork {
+    pub enum ContainerNetwork {
         /// The engine's default network.
         #[default]
-        Engine "default",
+        Engine = "default",
         /// The network of the node.
-        Host "host",
-        None "none",
+        Host = "host",
+        None = "none",
     }
 }
 

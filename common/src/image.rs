@@ -106,11 +106,11 @@ impl ImageRef {
 
 string_enum! {
     /// When a stack deployment looks up which version of an image a tag means.
-    ResolveImage {
-        Always "always",
+    pub enum ResolveImage {
+        Always = "always",
         /// If the service is new or its image has another name.
-        Changed "changed",
-        Never "never",
+        Changed = "changed",
+        Never = "never",
     }
 }
 

@@ -1,11 +1,14 @@
 //! Macros for domain types: enums with strings, and values that are stored as text.
 
-/// Defines an enum whose variants have a fixed string, as in flags and compose files. `VALUES` has
-/// all strings and variants.
+/// Defines an enum whose variants have a fixed string, as in flags and compose files:
+/// `pub enum Overlap { Skip = "skip", Queue = "queue" }`.
+///
+/// `as_str` and `Display` give the string, and `VALUES` lists all strings with their variants.
+/// Stored data contains the name of the variant, not the string.
 macro_rules! string_enum {
     (
         $(#[$about:meta])*
-        $name:ident { $($(#[$of:meta])* $variant:ident $word:literal),* $(,)? }
+        pub enum $name:ident { $($(#[$of:meta])* $variant:ident = $word:literal),* $(,)? }
     ) => {
         $(#[$about])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

@@ -49,19 +49,19 @@ impl Port {
 
 string_enum! {
     #[derive(PartialOrd, Ord)]
-    Protocol {
-        Tcp "tcp",
-        Udp "udp",
-        Sctp "sctp",
+    pub enum Protocol {
+        Tcp = "tcp",
+        Udp = "udp",
+        Sctp = "sctp",
     }
 }
 
 string_enum! {
-    PortMode {
+    pub enum PortMode {
         /// Open on every node, no matter which nodes run the tasks.
-        Ingress "ingress",
+        Ingress = "ingress",
         /// Open only on the node that runs the task.
-        Host "host",
+        Host = "host",
     }
 }
 
@@ -94,12 +94,12 @@ impl ListeningPorts {
 string_enum! {
     /// What the DNS name of a service resolves to.
     #[derive(Default)]
-    EndpointMode {
+    pub enum EndpointMode {
         /// One virtual IP for all tasks.
         #[default]
-        VirtualIp "vip",
+        VirtualIp = "vip",
         /// The IP addresses of the tasks.
-        DnsRoundRobin "dnsrr",
+        DnsRoundRobin = "dnsrr",
     }
 }
 

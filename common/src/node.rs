@@ -117,19 +117,19 @@ impl NodeSpec {
 
 string_enum! {
     #[derive(PartialOrd, Ord)]
-    Role {
-        Worker "worker",
-        Manager "manager",
+    pub enum Role {
+        Worker = "worker",
+        Manager = "manager",
     }
 }
 
 string_enum! {
-    Availability {
-        Active "active",
+    pub enum Availability {
+        Active = "active",
         /// Keeps its tasks, but gets no new ones.
-        Pause "pause",
+        Pause = "pause",
         /// Its tasks move to other nodes.
-        Drain "drain",
+        Drain = "drain",
     }
 }
 

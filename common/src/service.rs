@@ -354,10 +354,10 @@ impl Default for RestartPolicy {
 }
 
 string_enum! {
-    RestartCondition {
-        Never "none",
-        OnFailure "on-failure",
-        Any "any",
+    pub enum RestartCondition {
+        Never = "none",
+        OnFailure = "on-failure",
+        Any = "any",
     }
 }
 
@@ -371,13 +371,13 @@ pub struct Dependency {
 }
 
 string_enum! {
-    DependencyCondition {
+    pub enum DependencyCondition {
         /// One of its tasks is running, or was running before.
-        Started "service_started",
+        Started = "service_started",
         /// One of its tasks is running, and healthy if it has a health check.
-        Healthy "service_healthy",
+        Healthy = "service_healthy",
         /// All of its tasks completed successfully.
-        CompletedSuccessfully "service_completed_successfully",
+        CompletedSuccessfully = "service_completed_successfully",
     }
 }
 

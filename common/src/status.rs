@@ -114,12 +114,12 @@ impl TaskView {
 }
 
 string_enum! {
-    DockerDesiredState {
-        Ready "Ready",
-        Running "Running",
-        Complete "Complete",
-        Shutdown "Shutdown",
-        Remove "Remove",
+    pub enum DockerDesiredState {
+        Ready = "Ready",
+        Running = "Running",
+        Complete = "Complete",
+        Shutdown = "Shutdown",
+        Remove = "Remove",
     }
 }
 

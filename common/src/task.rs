@@ -67,35 +67,35 @@ impl Placement {
 string_enum! {
     /// What the managers want the agent to do with a task. It only moves forward.
     #[derive(PartialOrd, Ord)]
-    DesiredState {
+    pub enum DesiredState {
         /// Pull the image and create the container, but do not start it: the slot's previous task
         /// is still running.
-        Ready "Ready",
-        Running "Running",
+        Ready = "Ready",
+        Running = "Running",
         /// Stop the task, but keep its record and its container as history.
-        Shutdown "Shutdown",
-        Remove "Remove",
+        Shutdown = "Shutdown",
+        Remove = "Remove",
     }
 }
 
 string_enum! {
     /// The observed state of a task. It only moves forward: the greater state is the later one.
     #[derive(PartialOrd, Ord, Hash)]
-    TaskState {
-        New "New",
-        Pending "Pending",
-        Assigned "Assigned",
-        Accepted "Accepted",
-        Preparing "Preparing",
-        Ready "Ready",
-        Starting "Starting",
-        Running "Running",
-        Complete "Complete",
-        Shutdown "Shutdown",
-        Failed "Failed",
-        Rejected "Rejected",
+    pub enum TaskState {
+        New = "New",
+        Pending = "Pending",
+        Assigned = "Assigned",
+        Accepted = "Accepted",
+        Preparing = "Preparing",
+        Ready = "Ready",
+        Starting = "Starting",
+        Running = "Running",
+        Complete = "Complete",
+        Shutdown = "Shutdown",
+        Failed = "Failed",
+        Rejected = "Rejected",
         /// The node has been down for too long; managers no longer wait for its report.
-        Orphaned "Orphaned",
+        Orphaned = "Orphaned",
     }
 }
 

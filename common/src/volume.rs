@@ -16,23 +16,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 string_enum! {
     /// Where the tasks that mount a volume may run.
-    VolumePolicy {
+    pub enum VolumePolicy {
         /// All of them only on its home.
-        Strict "strict",
+        Strict = "strict",
         /// On its home if possible.
-        Preferred "preferred",
+        Preferred = "preferred",
         /// On any node: each node has its own data, such as a cache.
-        None "none",
+        None = "none",
         /// On any node: all nodes see the same data, as with NFS.
-        Shared "shared",
+        Shared = "shared",
     }
 }
 
 string_enum! {
-    VolumeKind {
-        Named "volume",
-        Bind "bind mount",
-        Device "device",
+    pub enum VolumeKind {
+        Named = "volume",
+        Bind = "bind mount",
+        Device = "device",
     }
 }
 
@@ -121,11 +121,11 @@ pub struct Home {
 
 string_enum! {
     /// How a volume got its home. The text follows the node's name.
-    HomeReason {
-        FirstTask "where its first task was placed",
-        ExistingData "where it existed before its first task",
-        RelativePath "where the Compose file with the relative path was deployed",
-        Command "which a user has chosen",
+    pub enum HomeReason {
+        FirstTask = "where its first task was placed",
+        ExistingData = "where it existed before its first task",
+        RelativePath = "where the Compose file with the relative path was deployed",
+        Command = "which a user has chosen",
     }
 }
 

@@ -32,25 +32,25 @@ impl Problem {
 string_enum! {
     /// The most urgent first.
     #[derive(PartialOrd, Ord)]
-    ProblemKind {
-        Quorum "quorum",
+    pub enum ProblemKind {
+        Quorum = "quorum",
         /// The tasks of unreachable nodes wait for the end of a network outage.
-        FailoverDelayed "failover-delayed",
-        NodeDown "node-down",
-        CrashLoop "crash-loop",
-        UpdateFailed "update-failed",
-        JobFailed "job-failed",
-        ReplicasMissing "replicas-missing",
+        FailoverDelayed = "failover-delayed",
+        NodeDown = "node-down",
+        CrashLoop = "crash-loop",
+        UpdateFailed = "update-failed",
+        JobFailed = "job-failed",
+        ReplicasMissing = "replicas-missing",
         /// A job runs, or a service changes although it has its replicas.
-        Progressing "progressing",
-        Unbalanced "unbalanced",
-        NoRoom "no-room",
-        DiskFull "disk-full",
-        TooHot "too-hot",
-        UnderVoltage "under-voltage",
-        Certificate "certificate",
-        NodeWarning "node-warning",
-        Versions "versions",
+        Progressing = "progressing",
+        Unbalanced = "unbalanced",
+        NoRoom = "no-room",
+        DiskFull = "disk-full",
+        TooHot = "too-hot",
+        UnderVoltage = "under-voltage",
+        Certificate = "certificate",
+        NodeWarning = "node-warning",
+        Versions = "versions",
     }
 }
 
@@ -74,11 +74,11 @@ pub struct Receiver {
 }
 
 string_enum! {
-    ReceiverKind {
-        Ntfy "ntfy",
-        Webhook "webhook",
-        Gotify "gotify",
-        Email "email",
+    pub enum ReceiverKind {
+        Ntfy = "ntfy",
+        Webhook = "webhook",
+        Gotify = "gotify",
+        Email = "email",
     }
 }
 
@@ -98,11 +98,11 @@ pub struct Notification {
 }
 
 string_enum! {
-    AlertStatus {
-        Firing "firing",
-        Resolved "resolved",
+    pub enum AlertStatus {
+        Firing = "firing",
+        Resolved = "resolved",
         /// It has no end: an image was updated, or a user tests the receiver.
-        Info "info",
+        Info = "info",
     }
 }
 

@@ -19,18 +19,18 @@ pub struct ClusterEvent {
 }
 
 string_enum! {
-    ObjectKind {
-        Alert "alert",
-        Cluster "cluster",
-        Config "config",
-        Network "network",
-        Node "node",
-        Operator "operator",
-        Registry "registry",
-        Secret "secret",
-        Service "service",
-        Stack "stack",
-        Task "task",
-        Volume "volume",
+    pub enum ObjectKind {
+        Alert = "alert",
+        Cluster = "cluster",
+        Config = "config",
+        Network = "network",
+        Node = "node",
+        Operator = "operator",
+        Registry = "registry",
+        Secret = "secret",
+        Service = "service",
+        Stack = "stack",
+        Task = "task",
+        Volume = "volume",
     }
 }

@@ -62,25 +62,37 @@ pub enum DeviceChoice {
     Ids(Vec<String>),
 }
 
-string_enum! { PidNamespace { Host "host" } }
-
 string_enum! {
-    IpcNamespace {
-        Host "host",
-        None "none",
-        Private "private",
-        Shareable "shareable",
+    pub enum PidNamespace {
+        Host = "host",
     }
 }
 
-string_enum! { UtsNamespace { Host "host" } }
-
-string_enum! { UserNamespace { Host "host" } }
+string_enum! {
+    pub enum IpcNamespace {
+        Host = "host",
+        None = "none",
+        Private = "private",
+        Shareable = "shareable",
+    }
+}
 
 string_enum! {
-    CgroupNamespace {
-        Host "host",
-        Private "private",
+    pub enum UtsNamespace {
+        Host = "host",
+    }
+}
+
+string_enum! {
+    pub enum UserNamespace {
+        Host = "host",
+    }
+}
+
+string_enum! {
+    pub enum CgroupNamespace {
+        Host = "host",
+        Private = "private",
     }
 }
 

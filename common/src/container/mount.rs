@@ -58,27 +58,27 @@ pub enum MissingPath {
 
 string_enum! {
     /// Whether later mounts below the path propagate between the node and the container.
-    Propagation {
-        Private "private",
-        RecursivePrivate "rprivate",
-        Shared "shared",
-        RecursiveShared "rshared",
-        Slave "slave",
-        RecursiveSlave "rslave",
+    pub enum Propagation {
+        Private = "private",
+        RecursivePrivate = "rprivate",
+        Shared = "shared",
+        RecursiveShared = "rshared",
+        Slave = "slave",
+        RecursiveSlave = "rslave",
     }
 }
 
 string_enum! {
     /// Whether existing mounts below the path are included.
     #[derive(Default)]
-    Recursion {
+    pub enum Recursion {
         #[default]
-        Enabled "enabled",
-        Disabled "disabled",
+        Enabled = "enabled",
+        Disabled = "disabled",
         /// Included and writable, even if the bind mount is read-only.
-        Writable "writable",
+        Writable = "writable",
         /// Included and read-only. The task is rejected if the kernel does not support this.
-        ReadOnly "readonly",
+        ReadOnly = "readonly",
     }
 }
 

@@ -51,10 +51,10 @@ pub struct NetworkSpec {
 
 string_enum! {
     #[derive(Default)]
-    NetworkDriver {
+    pub enum NetworkDriver {
         /// Spans all nodes.
         #[default]
-        Overlay "overlay",
+        Overlay = "overlay",
     }
 }
 

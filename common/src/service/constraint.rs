@@ -24,21 +24,21 @@ enum Key {
 
 string_enum! {
     #[derive(PartialOrd, Ord)]
-    Attribute {
-        Id "node.id",
-        Hostname "node.hostname",
-        Role "node.role",
-        Ip "node.ip",
-        PlatformOs "node.platform.os",
-        PlatformArch "node.platform.arch",
+    pub enum Attribute {
+        Id = "node.id",
+        Hostname = "node.hostname",
+        Role = "node.role",
+        Ip = "node.ip",
+        PlatformOs = "node.platform.os",
+        PlatformArch = "node.platform.arch",
     }
 }
 
 string_enum! {
     #[derive(PartialOrd, Ord)]
-    Operator {
-        Equal "==",
-        NotEqual "!=",
+    pub enum Operator {
+        Equal = "==",
+        NotEqual = "!=",
     }
 }
 

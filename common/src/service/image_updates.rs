@@ -13,11 +13,11 @@ pub struct AutoUpdate {
 }
 
 string_enum! {
-    Follow {
+    pub enum Follow {
         /// New versions with the same tag.
-        Tag "tag",
+        Tag = "tag",
         /// Also tags with a higher patch number: 1.4.3 after 1.4.2.
-        Patch "patch",
+        Patch = "patch",
     }
 }
 

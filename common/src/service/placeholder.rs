@@ -25,16 +25,16 @@ pub struct PlaceholderContext {
 
 string_enum! {
     /// Placeholders that every task has a value for.
-    Key {
-        ServiceId ".Service.ID",
-        ServiceName ".Service.Name",
-        NodeId ".Node.ID",
-        NodeHostname ".Node.Hostname",
-        NodeArchitecture ".Node.Platform.Architecture",
-        NodeOs ".Node.Platform.OS",
-        TaskId ".Task.ID",
-        TaskName ".Task.Name",
-        TaskSlot ".Task.Slot",
+    pub enum Key {
+        ServiceId = ".Service.ID",
+        ServiceName = ".Service.Name",
+        NodeId = ".Node.ID",
+        NodeHostname = ".Node.Hostname",
+        NodeArchitecture = ".Node.Platform.Architecture",
+        NodeOs = ".Node.Platform.OS",
+        TaskId = ".Task.ID",
+        TaskName = ".Task.Name",
+        TaskSlot = ".Task.Slot",
     }
 }
 

@@ -20,18 +20,18 @@ pub struct Schedule {
 
 string_enum! {
     /// What happens if the previous run has not ended.
-    Overlap {
-        Skip "skip",
-        Queue "queue",
-        Stop "stop",
+    pub enum Overlap {
+        Skip = "skip",
+        Queue = "queue",
+        Stop = "stop",
     }
 }
 
 string_enum! {
     /// What happens after the cluster was down at the time of a run.
-    MissedRuns {
-        Once "once",
-        Skip "skip",
+    pub enum MissedRuns {
+        Once = "once",
+        Skip = "skip",
     }
 }
 
@@ -71,14 +71,14 @@ pub struct Run {
 }
 
 string_enum! {
-    RunState {
-        Queued "queued",
-        Running "running",
-        Succeeded "succeeded",
-        Failed "failed",
-        Stopped "stopped",
-        Skipped "skipped",
-        Missed "missed",
+    pub enum RunState {
+        Queued = "queued",
+        Running = "running",
+        Succeeded = "succeeded",
+        Failed = "failed",
+        Stopped = "stopped",
+        Skipped = "skipped",
+        Missed = "missed",
     }
 }
 

@@ -40,17 +40,17 @@ impl Default for UpdatePolicy {
 }
 
 string_enum! {
-    FailureAction {
-        Pause "pause",
-        Continue "continue",
-        Rollback "rollback",
+    pub enum FailureAction {
+        Pause = "pause",
+        Continue = "continue",
+        Rollback = "rollback",
     }
 }
 
 string_enum! {
-    UpdateOrder {
-        StopFirst "stop-first",
-        StartFirst "start-first",
+    pub enum UpdateOrder {
+        StopFirst = "stop-first",
+        StartFirst = "start-first",
     }
 }
 
@@ -91,13 +91,13 @@ pub struct Update {
 
 string_enum! {
     /// The strings are Docker's names for the states.
-    UpdateState {
-        Updating "updating",
-        Paused "paused",
-        Completed "completed",
-        RollingBack "rollback_started",
-        RollbackPaused "rollback_paused",
-        RolledBack "rollback_completed",
+    pub enum UpdateState {
+        Updating = "updating",
+        Paused = "paused",
+        Completed = "completed",
+        RollingBack = "rollback_started",
+        RollbackPaused = "rollback_paused",
+        RolledBack = "rollback_completed",
     }
 }
 

@@ -19,12 +19,12 @@ const REMOVABLE_DISKS: &str = "/run/media";
 string_enum! {
     /// What a node has at the path of a bind mount or device.
     #[derive(PartialOrd, Ord)]
-    PathState {
-        Missing "missing",
+    pub enum PathState {
+        Missing = "missing",
         /// An empty directory, such as Docker creates for a missing path.
-        Empty "empty",
+        Empty = "empty",
         /// A file, a device, or a directory with entries.
-        Content "content",
+        Content = "content",
     }
 }
 
