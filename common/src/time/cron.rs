@@ -5,6 +5,7 @@ use jiff::civil::{Date, DateTime};
 use jiff::{SignedDuration, Timestamp, tz};
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 const MONTHS: &str = "jan feb mar apr may jun jul aug sep oct nov dec";
@@ -39,7 +40,25 @@ pub struct Cron {
 #[error("`{given}` is not a schedule such as \"0 3 * * *\", @daily or 04:00: {reason}")]
 pub struct BadCron {
     given: String,
-    reason: String,
+    reason: CronDefect,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+enum CronDefect {
+    #[error("it needs five fields: minute, hour, day, month and weekday")]
+    FieldCount,
+    #[error("`{text}` is not a number from {min} to {max}")]
+    Number {
+        text: String,
+        min: usize,
+        max: usize,
+    },
+    #[error("the step of `{part}` must be 1 to {max}")]
+    Step { part: String, max: usize },
+    #[error("the range `{0}` ends before it begins")]
+    ReversedRange(String),
+    #[error("no year has this date")]
+    ImpossibleDate,
 }
 
 /// A time zone with its rule, so that all managers compute the same times.
@@ -56,11 +75,13 @@ pub struct TimeZone {
 struct Numbers(u64);
 
 impl Cron {
-    /// The first time after `after`. A time that daylight saving skips becomes the next valid
-    /// minute. A time that it repeats counts once.
+    /// Returns the first time after `after`. A time that daylight saving skips becomes the next
+    /// valid minute. A time that it repeats counts once.
     pub fn next(&self, zone: &TimeZone, after: WallTime) -> Option<WallTime> {
-        let (zone, after) = (zone.parsed(), timestamp(after));
+        let zone = zone.parsed();
+        let after = timestamp(after);
         let start = zone.to_datetime(after);
+
         let dates = std::iter::successors(Some(start.date()), |it| it.tomorrow().ok());
         let dates = dates.take(SEARCH_DAYS_MAX).filter(|it| self.has_date(*it));
         let times = dates.flat_map(|date| {
@@ -73,6 +94,7 @@ impl Cron {
         let mut times = times
             .filter(|it| *it > start)
             .filter_map(|it| first_instant(&zone, it));
+
         let next = times.find(|it| *it > after)?;
         u64::try_from(next.as_millisecond()).ok().map(WallTime)
     }
@@ -104,7 +126,9 @@ impl TimeZone {
     /// `today 03:00`, `tomorrow 03:00`, `yesterday 03:00` or `2026-03-01 03:00`.
     pub fn display(&self, time: WallTime, now: WallTime) -> String {
         let zone = self.parsed();
-        let [time, now] = [time, now].map(|it| zone.to_datetime(timestamp(it)));
+        let time = zone.to_datetime(timestamp(time));
+        let now = zone.to_datetime(timestamp(now));
+
         let day = match now.date().duration_until(time.date()).as_hours() {
             -24 => "yesterday".to_owned(),
             0 => "today".to_owned(),
@@ -142,70 +166,91 @@ impl Numbers {
         (0..60).filter(move |it| self.has(*it))
     }
 
-    /// `*`, `5`, `1-5`, `*/15`, or a list of those. `names` stand for `min` and the next numbers.
-    fn parse(field: &str, (min, max): (usize, usize), names: &str) -> Result<Numbers, String> {
+    /// Parses `*`, `5`, `1-5`, `*/15`, or a list of those. The words in `names` stand for the first
+    /// numbers of `allowed`.
+    fn parse(
+        field: &str,
+        allowed: RangeInclusive<usize>,
+        names: &str,
+    ) -> Result<Numbers, CronDefect> {
+        let min = *allowed.start();
+        let max = *allowed.end();
         let number = |text: &str| {
-            let named = names
+            let position = names
                 .split_whitespace()
                 .position(|it| it.eq_ignore_ascii_case(text));
-            let number = named.map(|it| it + min).or(text.parse().ok());
-            let number = number.filter(|it| (min..=max).contains(it));
-            number.ok_or_else(|| format!("`{text}` is not a number from {min} to {max}"))
+            let number = position.map(|it| it + min).or(text.parse().ok());
+            match number {
+                Some(number) if allowed.contains(&number) => Ok(number),
+                _ => Err(CronDefect::Number {
+                    text: text.to_owned(),
+                    min,
+                    max,
+                }),
+            }
         };
+
         let mut bits = 0;
         for part in field.split(',') {
             let (range, step) = part.split_once('/').unwrap_or((part, "1"));
-            let step = step.parse().ok().filter(|it| (1..=max).contains(it));
-            let step = step.ok_or_else(|| format!("the step of `{part}` must be 1 to {max}"))?;
-            let (first, last) = match range.split_once('-') {
+            let Some(step) = step.parse().ok().filter(|it| (1..=max).contains(it)) else {
+                return Err(CronDefect::Step {
+                    part: part.to_owned(),
+                    max,
+                });
+            };
+
+            let (first, mut last) = match range.split_once('-') {
                 Some((first, last)) => (number(first)?, number(last)?),
                 None if range == "*" => (min, max),
                 None if range == part => (number(range)?, number(range)?),
                 None => (number(range)?, max),
             };
             // Sunday is both 0 and 7.
-            let last = if names == WEEKDAYS && last == 0 && first > 0 {
-                7
-            } else {
-                last
-            };
-            if first > last {
-                return Err(format!("the range `{range}` ends before it begins"));
+            if names == WEEKDAYS && last == 0 && first > 0 {
+                last = 7;
             }
-            bits = (first..=last)
-                .step_by(step)
-                .fold(bits, |bits, it| bits | 1 << it);
+            if first > last {
+                return Err(CronDefect::ReversedRange(range.to_owned()));
+            }
+
+            for number in (first..=last).step_by(step) {
+                bits |= 1 << number;
+            }
         }
         Ok(Numbers(bits))
     }
 }
 
-fn parse(text: &str) -> Result<Cron, String> {
-    let shortcut = SHORTCUTS
-        .iter()
-        .find(|(name, _)| *name == text)
-        .map_or(text, |(_, it)| it);
+fn parse(text: &str) -> Result<Cron, CronDefect> {
+    let expression = match SHORTCUTS.iter().find(|(name, _)| *name == text) {
+        Some((_, expression)) => *expression,
+        None => text,
+    };
     let fields = match text.split_once(':') {
         Some((hour, minute)) => vec![minute, hour, "*", "*", "*"],
-        None => shortcut.split_whitespace().collect(),
+        None => expression.split_whitespace().collect(),
     };
     let [minutes, hours, days, months, weekdays] = fields[..] else {
-        return Err("it needs five fields: minute, hour, day, month and weekday".to_owned());
+        return Err(CronDefect::FieldCount);
     };
-    let Numbers(weekday_bits) = Numbers::parse(weekdays, (0, 7), WEEKDAYS)?;
+
+    let Numbers(weekday_bits) = Numbers::parse(weekdays, 0..=7, WEEKDAYS)?;
     let cron = Cron {
         text: text.to_owned(),
-        minutes: Numbers::parse(minutes, (0, 59), "")?,
-        hours: Numbers::parse(hours, (0, 23), "")?,
-        days: Numbers::parse(days, (1, 31), "")?,
-        months: Numbers::parse(months, (1, 12), MONTHS)?,
+        minutes: Numbers::parse(minutes, 0..=59, "")?,
+        hours: Numbers::parse(hours, 0..=23, "")?,
+        days: Numbers::parse(days, 1..=31, "")?,
+        months: Numbers::parse(months, 1..=12, MONTHS)?,
+        // Only 0 is looked up for Sunday, so 7 sets that bit too.
         weekdays: Numbers(weekday_bits | weekday_bits >> 7),
         is_either_day: !days.starts_with('*') && !weekdays.starts_with('*'),
     };
-    let first = cron.next(&TimeZone::default(), WallTime(0));
-    first
-        .map(|_| cron)
-        .ok_or_else(|| "no year has this date".to_owned())
+
+    if cron.next(&TimeZone::default(), WallTime(0)).is_none() {
+        return Err(CronDefect::ImpossibleDate);
+    }
+    Ok(cron)
 }
 
 impl FromStr for Cron {
