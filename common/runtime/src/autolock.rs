@@ -76,6 +76,7 @@ impl KeyFiles {
         matches!(*self.lock(), Lock::Locked)
     }
 
+    /// Returns `None` while autolock is off, and while the files are locked.
     pub fn unlock_key(&self) -> Option<Secret> {
         match &*self.lock() {
             Lock::Unlocked { unlock_key, .. } => Some(unlock_key.clone()),
@@ -87,8 +88,12 @@ impl KeyFiles {
         if !self.is_locked() {
             return Err(UnlockError::NotLocked);
         }
-        let file_key = decrypt(&unlock_key, &fs::read(self.data_dir.join(LOCK_FILE))?);
-        let file_key = Secret::new(file_key.ok_or(UnlockError::WrongKey)?);
+
+        let lock_file = fs::read(self.data_dir.join(LOCK_FILE))?;
+        let Some(file_key) = decrypt(&unlock_key, &lock_file).map(Secret::new) else {
+            return Err(UnlockError::WrongKey);
+        };
+
         *self.lock() = Lock::Unlocked {
             file_key,
             unlock_key,
@@ -101,26 +106,27 @@ impl KeyFiles {
     pub fn set_unlock_key(&self, new: Option<&Secret>) -> io::Result<()> {
         let Some(unlock_key) = new else {
             self.convert_files(None)?;
-            return if self.unlock_key().is_some() {
-                self.remove_lock()
-            } else {
-                Ok(())
-            };
+            if self.unlock_key().is_some() {
+                self.remove_lock()?;
+            }
+            return Ok(());
         };
+
+        // The file key is on the disk before any file depends on it.
         let file_key = self.file_key()?.unwrap_or_else(new_unlock_key);
         if self.unlock_key().as_ref() != new {
             let content = encrypt(unlock_key, file_key.reveal())?;
             files::write_and_shred(&self.data_dir.join(LOCK_FILE), &content)?;
-            let (file_key, unlock_key) = (file_key.clone(), unlock_key.clone());
             *self.lock() = Lock::Unlocked {
-                file_key,
-                unlock_key,
+                file_key: file_key.clone(),
+                unlock_key: unlock_key.clone(),
             };
         }
+
         self.convert_files(Some(&file_key))
     }
 
-    /// Key files that are still encrypted can never be read again.
+    /// Turns autolock off. Key files that are still encrypted can never be read again.
     pub fn remove_lock(&self) -> io::Result<()> {
         files::erase(&self.data_dir.join(LOCK_FILE))?;
         *self.lock() = Lock::Off;
@@ -132,6 +138,7 @@ impl KeyFiles {
         if !content.starts_with(HEADER) {
             return Ok(content);
         }
+
         let decrypted = self.file_key()?.and_then(|it| decrypt(&it, &content));
         decrypted.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "cannot decrypt it"))
     }
@@ -143,11 +150,13 @@ impl KeyFiles {
         }
     }
 
+    /// Encrypts the key files that are in clear text. Without a key, decrypts the encrypted ones.
     fn convert_files(&self, file_key: Option<&Secret>) -> io::Result<()> {
         for path in KEY_FILES.map(|it| self.data_dir.join(it)) {
             let Some(stored) = files::if_exists(fs::read(&path))? else {
                 continue;
             };
+
             match (stored.starts_with(HEADER), file_key) {
                 (false, Some(key)) => files::write_and_shred(&path, &encrypt(key, &stored)?)?,
                 (true, None) => files::write_atomic(&path, &self.read(&path)?)?,
@@ -157,6 +166,7 @@ impl KeyFiles {
         Ok(())
     }
 
+    /// Returns `None` if autolock is off, and fails while the files are locked.
     fn file_key(&self) -> io::Result<Option<Secret>> {
         match &*self.lock() {
             Lock::Off => Ok(None),
@@ -171,7 +181,7 @@ impl KeyFiles {
     }
 }
 
-/// Both kinds of keys are random, so a fast hash is enough.
+/// Derives the cipher from an unlock key or a file key. Both are random, so a fast hash is enough.
 fn cipher(key: &Secret) -> SealKey {
     let hash = digest(&SHA256, key.reveal());
     SealKey::from_bytes(

@@ -9,7 +9,7 @@ use std::num::NonZeroU32;
 
 const PLAIN: &[u8] = b"skep backup 1\n";
 const ENCRYPTED: &[u8] = b"skep backup 1, encrypted\n";
-/// As OWASP recommends. A Raspberry Pi needs a few seconds.
+/// The number that OWASP recommends for PBKDF2. A Raspberry Pi needs a few seconds for it.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).expect("it is not zero");
 const CONTEXT: SealContext<'static> = SealContext {
     tree: "backup",
@@ -26,10 +26,12 @@ pub enum BackupError {
     WrongPassphrase,
 }
 
+/// Returns the content of a backup file, which is encrypted if there is a passphrase.
 pub fn pack(state: &[u8], passphrase: Option<&Secret>) -> Result<Vec<u8>, CodecError> {
     let Some(passphrase) = passphrase else {
         return Ok([PLAIN, digest(&SHA256, state).as_ref(), state].concat());
     };
+
     let salt = crate::clock::random_bytes();
     let sealed = key(passphrase, &salt).encode_bytes(CONTEXT, state)?;
     Ok([ENCRYPTED, &salt, &sealed].concat())
@@ -39,22 +41,26 @@ pub fn is_encrypted(file: &[u8]) -> bool {
     file.starts_with(ENCRYPTED)
 }
 
+/// Returns the cluster state in a backup file. A file without encryption needs no passphrase.
 pub fn unpack(file: &[u8], passphrase: Option<&Secret>) -> Result<Vec<u8>, BackupError> {
     if let Some(content) = file.strip_prefix(PLAIN) {
         let (checksum, state) = content
             .split_first_chunk::<32>()
             .ok_or(BackupError::Damaged)?;
-        let is_intact = digest(&SHA256, state).as_ref() == checksum;
-        return is_intact
-            .then(|| state.to_vec())
-            .ok_or(BackupError::Damaged);
+        if digest(&SHA256, state).as_ref() != checksum {
+            return Err(BackupError::Damaged);
+        }
+        return Ok(state.to_vec());
     }
+
     let content = file
         .strip_prefix(ENCRYPTED)
         .ok_or(BackupError::UnknownFormat)?;
     let (salt, sealed) = content.split_first_chunk().ok_or(BackupError::Damaged)?;
-    let state = passphrase.and_then(|it| key(it, salt).decode_bytes(CONTEXT, sealed).ok());
-    state.ok_or(BackupError::WrongPassphrase)
+    let passphrase = passphrase.ok_or(BackupError::WrongPassphrase)?;
+    key(passphrase, salt)
+        .decode_bytes(CONTEXT, sealed)
+        .map_err(|_| BackupError::WrongPassphrase)
 }
 
 fn key(passphrase: &Secret, salt: &[u8; 16]) -> SealKey {

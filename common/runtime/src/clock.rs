@@ -4,6 +4,7 @@ use common::WallTime;
 use ring::rand::{SecureRandom, SystemRandom};
 use std::time::Duration;
 
+/// Reads the wall clock, which may be wrong and may jump.
 pub fn wall() -> WallTime {
     #[expect(
         clippy::disallowed_methods,
@@ -14,7 +15,7 @@ pub fn wall() -> WallTime {
     WallTime(since.map_or(0, common::time::millis))
 }
 
-/// The time since the machine booted, including time in suspend.
+/// Returns the time since the machine booted, including time in suspend.
 pub fn since_boot() -> Duration {
     let now = nix::time::clock_gettime(nix::time::ClockId::CLOCK_BOOTTIME);
     now.expect("every kernel that runs containers has this clock")
@@ -29,7 +30,7 @@ pub fn random_bytes<const N: usize>() -> [u8; N] {
     bytes
 }
 
-/// A seed for IDs and delays. For secrets, use [`random_bytes`].
+/// Returns a seed for IDs and delays. For secrets, use [`random_bytes`].
 pub fn seed() -> u64 {
     u64::from_le_bytes(random_bytes())
 }

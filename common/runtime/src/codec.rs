@@ -69,15 +69,20 @@ pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, CodecError> {
 }
 
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
-    read_payload(open(bytes, SEAL_CLEAR)?).map_err(|detail| CodecError::Unknown { detail })
+    read_payload(open(bytes, SEAL_CLEAR)?)
 }
 
-/// `None`: it is too small to be worth it.
+/// Compresses encoded data. Returns `None` if it is too small to be worth it.
 pub fn compress(encoded: &[u8]) -> Option<Vec<u8>> {
-    let compressed = || [&[COMPRESSED], &lz4_flex::compress_prepend_size(encoded)[..]].concat();
-    (encoded.len() >= COMPRESSED_BYTES_MIN).then(compressed)
+    if encoded.len() < COMPRESSED_BYTES_MIN {
+        return None;
+    }
+
+    let compressed = lz4_flex::compress_prepend_size(encoded);
+    Some([&[COMPRESSED], &compressed[..]].concat())
 }
 
+/// Reverses [`compress`]. Data that is not compressed is returned as it is.
 pub fn decompress(stored: Vec<u8>) -> Result<Vec<u8>, CodecError> {
     let Some(compressed) = stored.strip_prefix(&[COMPRESSED]) else {
         return Ok(stored);
@@ -114,6 +119,7 @@ impl SealKey {
             path: path.to_owned(),
             cause: Arc::new(cause),
         };
+
         let key: [u8; KEY_BYTES] = match files::if_exists(keys.read(path)).map_err(fails)? {
             Some(bytes) => bytes
                 .as_slice()
@@ -136,11 +142,8 @@ impl SealKey {
         context: SealContext<'_>,
         value: &T,
     ) -> Result<Vec<u8>, CodecError> {
-        self.seal(
-            context,
-            clock::random_bytes(),
-            append_payload(Vec::new(), value)?,
-        )
+        let payload = append_payload(Vec::new(), value)?;
+        self.seal(context, clock::random_bytes(), payload)
     }
 
     /// Compresses a large value before it is encrypted. [`SealKey::decode`] reads this too.
@@ -163,7 +166,7 @@ impl SealKey {
         bytes: &[u8],
     ) -> Result<T, CodecError> {
         let payload = decompress(self.decode_bytes(context, bytes)?)?;
-        read_payload(&payload).map_err(|detail| CodecError::Unknown { detail })
+        read_payload(&payload)
     }
 
     /// Encrypts bytes that are already encoded, such as parts of a snapshot.
@@ -187,12 +190,15 @@ impl SealKey {
             .map_err(|_| CodecError::Unwritable {
                 detail: "it is too large to encrypt".into(),
             })?;
+
         let mut bytes = vec![FORMAT_VERSION, SEAL_CHACHA20_POLY1305];
         bytes.extend_from_slice(&nonce);
         bytes.append(&mut payload);
         Ok(bytes)
     }
 
+    /// Decrypts the result of [`SealKey::encode_bytes`].
+    ///
     /// Rejects clear text: otherwise, anyone with write access to the disk could replace values.
     pub fn decode_bytes(
         &self,
@@ -203,6 +209,7 @@ impl SealKey {
         let Some((nonce, ciphertext)) = sealed.split_first_chunk::<NONCE_LEN>() else {
             return Err(damaged("truncated"));
         };
+
         let mut payload = ciphertext.to_vec();
         let nonce = Nonce::assume_unique_for_key(*nonce);
         let length = self
@@ -210,12 +217,14 @@ impl SealKey {
             .open_in_place(nonce, Aad::from(associated_data(context)), &mut payload)
             .map_err(|_| CodecError::WrongKey)?
             .len();
+
         payload.truncate(length);
         Ok(payload)
     }
 }
 
-/// Includes the header bytes, so that changes to them are detected.
+/// Returns the data that is authenticated, but not encrypted. It includes the header bytes, so that
+/// changes to them are detected.
 fn associated_data(context: SealContext<'_>) -> Vec<u8> {
     let mut data = vec![FORMAT_VERSION, SEAL_CHACHA20_POLY1305];
     data.extend_from_slice(context.tree.as_bytes());
@@ -249,16 +258,19 @@ fn append_payload<T: Serialize>(mut bytes: Vec<u8>, value: &T) -> Result<Vec<u8>
     Ok(bytes)
 }
 
-fn read_payload<T: DeserializeOwned>(mut payload: &[u8]) -> Result<T, String> {
+fn read_payload<T: DeserializeOwned>(mut payload: &[u8]) -> Result<T, CodecError> {
     let mut reader = rmp_serde::Deserializer::new(&mut payload);
     reader.set_max_depth(NESTING_MAX);
 
-    let value = T::deserialize(&mut reader).map_err(|error| error.to_string())?;
-    if payload.is_empty() {
-        Ok(value)
-    } else {
-        Err("unexpected bytes after the value".to_owned())
+    let value = T::deserialize(&mut reader).map_err(|error| CodecError::Unknown {
+        detail: error.to_string(),
+    })?;
+    if !payload.is_empty() {
+        return Err(CodecError::Unknown {
+            detail: "unexpected bytes after the value".to_owned(),
+        });
     }
+    Ok(value)
 }
 
 fn damaged(detail: &str) -> CodecError {

@@ -125,6 +125,7 @@ pub fn parse_command<Arguments: FromArgMatches>(
     let parsed = command
         .try_get_matches()
         .and_then(|it| Arguments::from_arg_matches(&it));
+
     parsed.map_err(|mut error| {
         // If standard error is closed, there is nowhere to report the error.
         match in_one_line(&mut error) {
@@ -135,8 +136,10 @@ pub fn parse_command<Arguments: FromArgMatches>(
     })
 }
 
-/// The text of a usage error, without suggestions of destructive commands. None: the user asked for
-/// the help text or the version, which clap also returns as errors.
+/// Returns the text of a usage error, without suggestions of destructive commands.
+///
+/// `None` means that the user asked for the help text or the version, which clap also returns as
+/// errors.
 pub fn in_one_line(error: &mut clap::Error) -> Option<String> {
     match error.kind() {
         ErrorKind::DisplayHelp
@@ -144,15 +147,18 @@ pub fn in_one_line(error: &mut clap::Error) -> Option<String> {
         | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => return None,
         _ => {}
     }
+
     remove_destructive_suggestions(error);
     let text = error.to_string();
+
     let mut parts = Vec::new();
     let mut help = "--help".to_owned();
     for line in text.lines().map(str::trim).filter(|it| !it.is_empty()) {
         if let Some(usage) = line.strip_prefix("Usage: ") {
-            let names = usage.split_whitespace();
-            let names = names.take_while(|it| it.starts_with(|c: char| c.is_ascii_lowercase()));
-            help = format!("{} --help", names.collect::<Vec<_>>().join(" "));
+            // The names of the command and its subcommands come before the first placeholder.
+            let is_name = |word: &&str| word.starts_with(|c: char| c.is_ascii_lowercase());
+            let names: Vec<&str> = usage.split_whitespace().take_while(is_name).collect();
+            help = format!("{} --help", names.join(" "));
             break;
         }
         if line.starts_with("For more information") {
@@ -162,11 +168,13 @@ pub fn in_one_line(error: &mut clap::Error) -> Option<String> {
         if line.contains("as a value, use") {
             continue;
         }
+
         parts.push(match line.strip_prefix("tip: ") {
             Some(tip) => format!("({tip})"),
             None => line.to_owned(),
         });
     }
+
     Some(format!("{} (see `{help}`)", parts.join(" ")))
 }
 

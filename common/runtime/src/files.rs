@@ -15,17 +15,21 @@ pub fn write_atomic(path: &Path, bytes: &[u8]) -> io::Result<()> {
         let temporary_path = temporary(path);
         // A file left by a power cut can have other permissions. Never write a key into it.
         remove(&temporary_path)?;
+
         // On a full disk, a partial file would keep the remaining space.
         write_new(&temporary_path, bytes).inspect_err(|_| drop(remove(&temporary_path)))?;
+
         std::fs::rename(&temporary_path, path)?;
         sync_folder_of(path)
     })
 }
 
-/// Also overwrites the previous content, which would stay readable in the free space of the disk.
+/// Like [`write_atomic`], but also overwrites the previous content, which would otherwise stay
+/// readable in the free space of the disk.
 pub fn write_and_shred(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let previous = if_exists(OpenOptions::new().write(true).open(path))?;
     write_atomic(path, bytes)?;
+
     let Some(mut previous) = previous else {
         return Ok(());
     };

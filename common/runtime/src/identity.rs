@@ -39,6 +39,7 @@ pub struct Identity {
 }
 
 impl Identity {
+    /// Returns the serial number of the certificate, or 0 if the certificate cannot be read.
     pub fn serial(&self) -> u64 {
         member_of(&self.certificate_pem).map_or(0, |it| it.serial)
     }
@@ -75,42 +76,38 @@ impl IdentityFolder {
         Self { folder, keys }
     }
 
-    /// `None`: this node is not a member of a cluster.
+    /// Returns `None` if this node is not a member of a cluster.
     pub fn load(&self) -> Result<Option<Identity>, IdentityError> {
         let path = self.file();
         let text = self
             .keys
             .read(&path)
             .and_then(|it| io::read_to_string(&it[..]));
-        match files::if_exists(text) {
-            Ok(text) => text
-                .map(|it| read(&it))
-                .transpose()
-                .map_err(|detail| IdentityError::Damaged { path, detail }),
+        let text = match files::if_exists(text) {
+            Ok(Some(text)) => text,
+            Ok(None) => return Ok(None),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                Err(IdentityError::Damaged {
-                    path,
-                    detail: "it is not text".to_owned(),
-                })
+                return Err(self.damaged(Defect::NotText));
             }
-            Err(cause) => Err(IdentityError::Io {
-                path,
-                verb: "read",
-                cause,
-            }),
-        }
+            Err(cause) => return Err(self.io("read", cause)),
+        };
+
+        let identity = read(&text).map_err(|defect| self.damaged(defect))?;
+        Ok(Some(identity))
     }
 
     pub fn save(&self, identity: &Identity) -> Result<(), IdentityError> {
-        let mut text = Vec::new();
-        let certificates = [
+        let blocks = [
+            identity.key_pem.reveal(),
             identity.certificate_pem.as_bytes(),
             identity.authority_pem.as_bytes(),
         ];
-        for block in [identity.key_pem.reveal()].into_iter().chain(certificates) {
+        let mut text = Vec::new();
+        for block in blocks {
             text.extend_from_slice(block.trim_ascii());
             text.push(b'\n');
         }
+
         let written = self
             .make_folder()
             .and_then(|()| self.keys.write(&self.file(), &text));
@@ -140,6 +137,13 @@ impl IdentityFolder {
         self.folder.join(FILE_NAME)
     }
 
+    fn damaged(&self, defect: Defect) -> IdentityError {
+        IdentityError::Damaged {
+            path: self.file(),
+            detail: defect.to_string(),
+        }
+    }
+
     fn io(&self, verb: &'static str, cause: io::Error) -> IdentityError {
         IdentityError::Io {
             path: self.file(),
@@ -149,24 +153,47 @@ impl IdentityFolder {
     }
 }
 
-fn read(text: &str) -> Result<Identity, String> {
-    let (keys, certificates) = (blocks(text, "PRIVATE KEY"), blocks(text, "CERTIFICATE"));
-    let ([key_pem], [certificate_pem, authorities @ ..], 2..) =
-        (&keys[..], &certificates[..], certificates.len())
-    else {
-        return Err("a key, a certificate and the cluster's certificate are expected".to_owned());
+/// What is wrong with the content of an identity file.
+#[derive(Debug, thiserror::Error)]
+enum Defect {
+    #[error("it is not text")]
+    NotText,
+    #[error("a key, a certificate and the cluster's certificate are expected")]
+    Blocks,
+    #[error(transparent)]
+    Certificate(#[from] BadCertificate),
+    #[error(transparent)]
+    Key(#[from] rcgen::Error),
+    #[error("the key does not belong to the certificate")]
+    KeyMismatch,
+}
+
+/// Parses an identity file: one key, the node's certificate, and at least one CA certificate.
+fn read(text: &str) -> Result<Identity, Defect> {
+    let keys = blocks(text, "PRIVATE KEY");
+    let [key_pem] = &keys[..] else {
+        return Err(Defect::Blocks);
     };
-    let describe = |error: BadCertificate| error.to_string();
+    let certificates = blocks(text, "CERTIFICATE");
+    let [certificate_pem, authorities @ ..] = &certificates[..] else {
+        return Err(Defect::Blocks);
+    };
+    if authorities.is_empty() {
+        return Err(Defect::Blocks);
+    }
+
     for authority in authorities {
-        Certificate::read(&der(authority).map_err(describe)?).map_err(describe)?;
+        Certificate::read(&der(authority)?)?;
     }
-    let own = der(certificate_pem).map_err(describe)?;
-    let certificate = Certificate::read(&own).map_err(describe)?;
-    let member = certificate.member().map_err(describe)?;
-    let key = KeyPair::from_pem(key_pem).map_err(|error| error.to_string())?;
+    let certificate_der = der(certificate_pem)?;
+    let certificate = Certificate::read(&certificate_der)?;
+    let member = certificate.member()?;
+
+    let key = KeyPair::from_pem(key_pem)?;
     if key.subject_public_key_info() != certificate.public_key() {
-        return Err("the key does not belong to the certificate".to_owned());
+        return Err(Defect::KeyMismatch);
     }
+
     Ok(Identity {
         node: member.node,
         cluster: member.cluster,
@@ -177,11 +204,11 @@ fn read(text: &str) -> Result<Identity, String> {
     })
 }
 
+/// Returns the PEM blocks that have this label.
 fn blocks(text: &str, label: &str) -> Vec<String> {
-    let (begin, end) = (
-        format!("-----BEGIN {label}-----"),
-        format!("-----END {label}-----"),
-    );
+    let begin = format!("-----BEGIN {label}-----");
+    let end = format!("-----END {label}-----");
+
     let bodies = text
         .split(&begin)
         .skip(1)

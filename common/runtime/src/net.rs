@@ -55,14 +55,10 @@ pub async fn connect(
     timeout: Duration,
 ) -> Result<Channel, ConnectError> {
     let open = async {
-        connect_over(
-            connect_tcp(address, timeout).await?,
-            address,
-            expect,
-            credentials,
-        )
-        .await
+        let stream = connect_tcp(address, timeout).await?;
+        connect_over(stream, address, expect, credentials).await
     };
+
     // One timeout for all steps: DNS, TCP, TLS and HTTP/2 can each be slow.
     match tokio::time::timeout(timeout, open).await {
         Ok(opened) => opened,
@@ -74,15 +70,11 @@ pub async fn connect(
 }
 
 pub async fn connect_local(socket: &Path) -> Result<Channel, ConnectError> {
-    channel(
-        "the daemon",
-        connect_socket(socket).await?,
-        CONNECTION_WINDOW_BYTES,
-    )
-    .await
+    let stream = connect_socket(socket).await?;
+    channel("the daemon", stream, CONNECTION_WINDOW_BYTES).await
 }
 
-/// A channel over another program's connection, such as SSH. All calls of a command share it.
+/// Opens a channel over another program's connection, such as SSH. All calls of a command share it.
 pub async fn connect_tunnel<S>(address: &str, stream: S) -> Result<Channel, ConnectError>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -119,9 +111,11 @@ pub async fn connect_over(
 ) -> Result<Channel, ConnectError> {
     let (config, name) = client_config(expect, credentials)?;
     set_socket_options(&stream);
+
     let connector = TlsConnector::from(Arc::new(config));
     let failed = |error| tls_error(address, error, expect);
     let mut stream = connector.connect(name, stream).await.map_err(failed)?;
+
     // In TLS 1.3, the client's handshake completes before the server has verified the client's
     // certificate. The server sends its first bytes only after that. They stay in the buffer for
     // HTTP/2.
@@ -129,6 +123,7 @@ pub async fn connect_over(
     if is_closed {
         return Err(failed(io::ErrorKind::UnexpectedEof.into()));
     }
+
     channel(address, stream, CONNECTION_WINDOW_BYTES).await
 }
 
@@ -139,6 +134,7 @@ async fn connect_tcp(address: &str, timeout: Duration) -> Result<TcpStream, Conn
         address: address.to_owned(),
         source,
     };
+
     let started = Instant::now();
     let found = tokio::net::lookup_host(address)
         .await
@@ -147,12 +143,14 @@ async fn connect_tcp(address: &str, timeout: Duration) -> Result<TcpStream, Conn
             _ => unresolved(source),
         })?;
     let addresses: Vec<SocketAddr> = found.collect();
+
     let mut last_error = unresolved(io::ErrorKind::NotFound.into());
     for (tried, target) in (0_u32..).zip(&addresses) {
         let left = u32::try_from(addresses.len())
             .unwrap_or(u32::MAX)
             .saturating_sub(tried);
         let share = timeout.saturating_sub(started.elapsed()) / left.max(1);
+
         last_error = match connect_with_second_attempt(*target, share).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => tcp_error(address, error, timeout),
@@ -206,12 +204,14 @@ pub fn may_have_arrived(failure: &(dyn Error + 'static)) -> bool {
     true
 }
 
+/// Starts HTTP/2 on an open connection. When tonic tries to reconnect, it gets [`AlreadyClosed`].
 async fn channel<S>(address: &str, stream: S, window_bytes: u32) -> Result<Channel, ConnectError>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
     let mut stream = Some(TokioIo::new(stream));
     let once = tower::service_fn(move |_| std::future::ready(stream.take().ok_or(AlreadyClosed)));
+
     Endpoint::from_static("http://skep")
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(window_bytes)
@@ -243,6 +243,7 @@ fn set_socket_options(stream: &TcpStream) {
             socket.set_tcp_thin_linear_timeouts(true),
         ),
     ];
+
     for (option, set) in settings {
         if let Err(error) = set {
             tracing::debug!(%error, "cannot set {option}");

@@ -52,8 +52,10 @@ impl SecretsKey {
         if key.reveal().len() != SECRETS_KEY_BYTES {
             return Err(SealingError::KeyLength(key.reveal().len()));
         }
+
         let root = hmac::Key::new(hmac::HMAC_SHA256, key.reveal());
         let derived = |purpose| hmac::sign(&root, purpose);
+
         let mut sealing = Zeroizing::new([0; SECRETS_KEY_BYTES]);
         sealing.copy_from_slice(derived(SEALING).as_ref());
         Ok(SecretsKey {
@@ -62,14 +64,15 @@ impl SecretsKey {
         })
     }
 
-    /// A keyed digest, to compare contents. Without the key, it does not help to guess the content.
+    /// Returns a keyed digest, to compare contents. Without the key, it does not help to guess the
+    /// content.
     pub fn digest(&self, content: &[u8]) -> Digest {
         let mut digest = [0; 32];
         digest.copy_from_slice(hmac::sign(&self.digests, content).as_ref());
         Digest(digest)
     }
 
-    /// The content to store: secrets are encrypted, configs are not.
+    /// Returns the content to store: secrets are encrypted, configs are not.
     pub fn content(
         &self,
         kind: ConfigKind,

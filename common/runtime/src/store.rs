@@ -24,7 +24,7 @@ use std::sync::Arc;
 pub const VALUE_BYTES_MAX: usize = 4_096;
 /// Encryption adds this many bytes to a value: a header, a nonce and a tag.
 pub const SEAL_BYTES: usize = 30;
-/// For a database that cannot be used any more.
+/// What a user can do about a database that cannot be used any more.
 pub const REMEDY: &str = "run `skep rejoin --replace-state` to copy the state from other managers, \
                           or else `skep restore` with a file from `backups` in the data directory";
 
@@ -56,7 +56,8 @@ impl Tree {
     }
 }
 
-/// Keys from `from` (inclusive) to `to` (exclusive). `None`: to the end of the tree.
+/// The keys from `from` (inclusive) to `to` (exclusive). Without `to`, the range ends with the
+/// tree.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyRange {
     pub from: Vec<u8>,
@@ -190,7 +191,7 @@ pub struct Store {
 impl Store {
     pub fn open(data_dir: &Path, keys: &KeyFiles) -> Result<(Store, WriterThread), StoreError> {
         let disk = SledDisk::open(&data_dir.join("store"))?;
-        // After the database, because its lock prevents a second daemon from creating another key.
+        // The database's lock comes first: it prevents a second daemon from creating another key.
         let key = SealKey::load_or_create(&data_dir.join("store.key"), keys)?;
         Store::with_disk(Arc::new(disk), key)
     }
@@ -200,7 +201,8 @@ impl Store {
         key: SealKey,
     ) -> Result<(Store, WriterThread), StoreError> {
         let (writer, thread) = Writer::start(Arc::clone(&disk))?;
-        Ok((Store { disk, writer, key }, thread))
+        let store = Store { disk, writer, key };
+        Ok((store, thread))
     }
 
     pub fn disk(&self) -> &dyn Disk {
@@ -218,13 +220,11 @@ impl Store {
         key: Vec<u8>,
         value: &T,
     ) -> Result<Write, StoreError> {
-        let value = self.key.encode(
-            SealContext {
-                tree: tree.name(),
-                key: &key,
-            },
-            value,
-        )?;
+        let context = SealContext {
+            tree: tree.name(),
+            key: &key,
+        };
+        let value = self.key.encode(context, value)?;
         Ok(Write::Put { tree, key, value })
     }
 
@@ -233,10 +233,10 @@ impl Store {
         tree: Tree,
         key: &[u8],
     ) -> Result<Option<T>, StoreError> {
-        let stored = self.disk.get(tree, key)?;
-        stored
-            .map(|value| self.decode(tree, key, &value))
-            .transpose()
+        let Some(stored) = self.disk.get(tree, key)? else {
+            return Ok(None);
+        };
+        self.decode(tree, key, &stored).map(Some)
     }
 
     pub fn decode<T: DeserializeOwned>(
@@ -245,13 +245,11 @@ impl Store {
         key: &[u8],
         value: &[u8],
     ) -> Result<T, StoreError> {
-        let decoded = self.key.decode(
-            SealContext {
-                tree: tree.name(),
-                key,
-            },
-            value,
-        );
+        let context = SealContext {
+            tree: tree.name(),
+            key,
+        };
+        let decoded = self.key.decode(context, value);
         decoded.map_err(|cause| StoreError::Value {
             tree: tree.name(),
             key: key.to_vec(),

@@ -73,12 +73,10 @@ impl Scope {
         )
     }
 
-    /// A scope that is cancelled with its parent, but can also be stopped alone.
+    /// Returns a scope that is cancelled with its parent, but can also be stopped alone.
     pub fn child(&self, name: &'static str) -> Scope {
-        let (cancel, abort) = (
-            self.inner.cancel.child_token(),
-            self.inner.abort.child_token(),
-        );
+        let cancel = self.inner.cancel.child_token();
+        let abort = self.inner.abort.child_token();
         Scope::new(name, Some(self.clone()), cancel, abort)
     }
 
@@ -91,6 +89,7 @@ impl Scope {
         let tasks = TaskTracker::new();
         // `wait` returns only for closed trackers. A closed tracker still accepts new tasks.
         tasks.close();
+
         let failure = watch::Sender::new(None);
         Scope {
             inner: Arc::new(Inner {
@@ -108,7 +107,8 @@ impl Scope {
         self.inner.cancel.clone()
     }
 
-    /// The task must watch the scope's token itself, so that it can clean up before it returns.
+    /// Starts a task. It must watch the scope's token itself, so that it can clean up before it
+    /// returns.
     pub fn spawn<F, E>(&self, name: &'static str, on_failure: OnFailure, task: F)
     where
         F: Future<Output = Result<(), E>> + Send + 'static,
@@ -122,7 +122,9 @@ impl Scope {
             );
             return;
         }
+
         let scope = self.clone();
+        // While these tokens exist, the scopes above this one wait for the task too.
         let ancestor_tokens: Vec<_> = self.ancestors().map(|it| it.inner.tasks.token()).collect();
         self.inner.tasks.spawn(async move {
             let guarded = AssertUnwindSafe(task).catch_unwind();
@@ -135,21 +137,20 @@ impl Scope {
                 },
                 () = scope.inner.abort.cancelled() => Some(FailureCause::Aborted),
             };
+
             if let Some(how) = how {
-                scope.on_failure(
-                    on_failure,
-                    TaskFailed {
-                        scope: scope.inner.name,
-                        task: name,
-                        how,
-                    },
-                );
+                let failed = TaskFailed {
+                    scope: scope.inner.name,
+                    task: name,
+                    how,
+                };
+                scope.on_failure(on_failure, failed);
             }
             drop(ancestor_tokens);
         });
     }
 
-    /// For tasks without cleanup: drops the task when the scope is cancelled.
+    /// Starts a task that needs no cleanup. It is dropped when the scope is cancelled.
     pub fn spawn_until_cancelled(
         &self,
         name: &'static str,
@@ -175,8 +176,10 @@ impl Scope {
             failure,
             ..
         } = &*self.inner;
+
         cancel.cancel();
         let in_time = tokio::time::timeout(grace, tasks.wait()).await.is_ok();
+
         abort.cancel();
         if !in_time
             && tokio::time::timeout(ABORT_LIMIT, tasks.wait())
@@ -190,7 +193,11 @@ impl Scope {
                 how,
             });
         }
-        failure.borrow().clone().map_or(Ok(()), Err)
+
+        match &*failure.borrow() {
+            Some(failed) => Err(failed.clone()),
+            None => Ok(()),
+        }
     }
 
     /// Resolves when a task with `OnFailure::StopScope` fails in this scope or below it.
@@ -207,18 +214,21 @@ impl Scope {
 
     fn on_failure(&self, on_failure: OnFailure, failed: TaskFailed) {
         tracing::error!("{failed}");
+
         let was_stopping = self.inner.cancel.is_cancelled();
-        match on_failure {
-            OnFailure::Log if !was_stopping => return,
-            OnFailure::Log | OnFailure::StopScope => {}
+        if on_failure == OnFailure::Log && !was_stopping {
+            return;
         }
+
         self.record(&failed);
         self.inner.cancel.cancel();
+
         // A failure during a stop matters only to scopes that are stopping too.
-        let scopes = self
-            .ancestors()
-            .filter(|it| !was_stopping || it.inner.cancel.is_cancelled());
-        scopes.for_each(|it| it.record(&failed));
+        for ancestor in self.ancestors() {
+            if !was_stopping || ancestor.inner.cancel.is_cancelled() {
+                ancestor.record(&failed);
+            }
+        }
     }
 
     /// Keeps only the first failure, because later ones are mostly its consequences.
@@ -233,7 +243,7 @@ impl Scope {
     }
 }
 
-/// The message of a panic that was caught.
+/// Returns the message of a panic that was caught.
 pub fn panic_text(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));

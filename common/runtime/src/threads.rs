@@ -49,6 +49,7 @@ where
             // Fails if the task was aborted.
             drop(sender.send(outcome));
         };
+
         let thread = std::thread::Builder::new().name(name.to_owned()).spawn(run);
         thread.map_err(|error| error.to_string())?;
         result
@@ -68,7 +69,7 @@ pub fn nearest_timer_tick(moment: Instant) -> Instant {
     }
 }
 
-/// The first tick at or after this time.
+/// Returns the first tick at or after this time.
 pub fn next_timer_tick(moment: Instant) -> Instant {
     nearest_timer_tick(moment + TICK / 2).max(moment)
 }

@@ -10,8 +10,8 @@ pub use verify::digest_of;
 pub(crate) use verify::{ForeignAuthority, caller};
 
 use crate::identity::{Identity, REMEDY, der};
-use common::NodeId;
 use common::node::Role;
+use common::{ClusterId, NodeId};
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
@@ -28,6 +28,7 @@ use verify::{ClientVerifier, ServerVerifier, Trust};
 
 const APPLICATION_PROTOCOL: &[u8] = b"h2";
 
+/// Who is at the other end of an incoming connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Caller {
     /// A client on the daemon's Unix socket.
@@ -43,7 +44,7 @@ pub enum Caller {
 }
 
 impl Caller {
-    /// The node in the certificate, even if the certificate has expired.
+    /// Returns the node in the certificate, even if the certificate has expired.
     pub fn member(&self) -> Option<&Member> {
         match self {
             Caller::Member(member) | Caller::Expired(member) => Some(member),
@@ -102,17 +103,17 @@ impl Credentials {
         })
     }
 
-    /// Only for connections to managers: an operator is not a node.
+    /// Returns credentials that are only good for connections to managers. An operator is not a
+    /// node, so the node, the cluster and the role are placeholders.
     pub fn of_operator(
         certificate_pem: String,
         key_pem: common::secret::Secret,
         authority_pem: String,
     ) -> Result<Self, TlsError> {
-        let (node, cluster, role) = (NodeId::default(), Default::default(), Role::Worker);
         Self::new(Identity {
-            node,
-            cluster,
-            role,
+            node: NodeId::default(),
+            cluster: ClusterId::default(),
+            role: Role::Worker,
             certificate_pem,
             key_pem,
             authority_pem,
@@ -166,6 +167,7 @@ impl ServerIdentity {
         if !self.0.has_changed().unwrap_or_default() {
             return false;
         }
+
         let verifier = &self.0.borrow_and_update().verifier;
         verifier
             .verify_client_cert(client, &[], UnixTime::now())
@@ -187,23 +189,28 @@ impl TlsIdentity {
             "the cluster's certificate",
             authorities.collect::<Result<_, _>>(),
         )?;
-        let key = PrivateKeyDer::from_pem_slice(identity.key_pem.reveal());
-        let key = provider()
-            .key_provider
-            .load_private_key(unusable("the key", key)?);
-        let key = unusable("the key", key)?;
-        // Includes the CA certificate, because joining nodes know only its digest.
-        let key = CertifiedKey::new([vec![own], authorities.clone()].concat(), key);
+
+        let key_der = PrivateKeyDer::from_pem_slice(identity.key_pem.reveal());
+        let key_der = unusable("the key", key_der)?;
+        let signing_key = provider().key_provider.load_private_key(key_der);
+        let signing_key = unusable("the key", signing_key)?;
+
+        // The chain includes the CA certificate, because joining nodes know only its digest.
+        let chain = [vec![own], authorities.clone()].concat();
+        let key = CertifiedKey::new(chain, signing_key);
         key.keys_match().map_err(|_| TlsError::KeyMismatch)?;
         let key = Arc::new(key);
+
         let verifier = ClientVerifier::new(&authorities, identity.cluster).map(Arc::new);
         let verifier = unusable("the cluster's certificate", verifier)?;
+
         let mut server = tls13(ServerConfig::builder_with_provider(provider()))
             .with_client_cert_verifier(Arc::<ClientVerifier>::clone(&verifier))
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&key))));
         server.alpn_protocols = vec![APPLICATION_PROTOCOL.to_vec()];
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
+
         Ok(TlsIdentity {
             key,
             authorities,
@@ -222,14 +229,18 @@ pub(crate) fn client_config(
         Expect::Node(node) => (node_name(node), None),
         Expect::AuthorityDigest(digest) => (role_name(Role::Manager), Some(digest)),
     };
-    let identity = credentials
-        .filter(|_| digest.is_none())
-        .map(Credentials::tls);
+
+    // A node that joins presents no certificate, even if it has one.
+    let identity = match digest {
+        Some(_) => None,
+        None => credentials.map(Credentials::tls),
+    };
     let trust = match (digest, &identity) {
         (Some(digest), _) => Trust::Digest(digest),
         (None, Some(own)) => Trust::Authorities(own.authorities.clone()),
         (None, None) => return Err(TlsError::NotAMember),
     };
+
     let verifier = Arc::new(ServerVerifier {
         trust,
         provider: provider(),
@@ -244,9 +255,11 @@ pub(crate) fn client_config(
         }
         None => builder.with_no_client_auth(),
     };
+
     config.alpn_protocols = vec![APPLICATION_PROTOCOL.to_vec()];
     config.resumption = Resumption::disabled();
     config.enable_sni = false;
+
     let name = ServerName::try_from(name).expect("IDs and roles make valid DNS names");
     Ok((config, name))
 }

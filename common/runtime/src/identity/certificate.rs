@@ -11,16 +11,17 @@ use x509_parser::prelude::{AttributeTypeAndValue, FromDer as _, X509Certificate}
 /// The organizational unit in the certificates of operators.
 pub const OPERATOR_UNIT: &str = "skep-operator";
 
-/// The DNS name of a role in certificates. TLS clients check it.
+/// Returns the DNS name of a role in certificates. TLS clients check it.
 pub fn role_name(role: Role) -> String {
     format!("{role}.role.skep")
 }
 
-/// The DNS name of a node in certificates. TLS clients check it.
+/// Returns the DNS name of a node in certificates. TLS clients check it.
 pub fn node_name(node: NodeId) -> String {
     format!("{node}.node.skep")
 }
 
+/// The node to which a certificate was issued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Member {
     pub node: NodeId,
@@ -65,6 +66,7 @@ impl<'a> Certificate<'a> {
             "skep-worker" => Role::Worker,
             other => return Err(BadCertificate::new(format!("`{other}` is not a role"))),
         };
+
         Ok(Member {
             node: parsed(one(subject.iter_common_name(), "node")?)?,
             cluster: parsed(one(subject.iter_organization(), "cluster")?)?,
@@ -74,23 +76,17 @@ impl<'a> Certificate<'a> {
         })
     }
 
-    /// `None`: it is not the certificate of an operator.
+    /// Returns `None` if this is not the certificate of an operator.
     pub(crate) fn operator(&self) -> Option<(OperatorId, ClusterId)> {
         let subject = self.0.subject();
-        one(subject.iter_organizational_unit(), "role")
-            .ok()
-            .filter(|it| *it == OPERATOR_UNIT)?;
-        let operator = one(subject.iter_common_name(), "operator")
-            .ok()?
-            .parse()
-            .ok()?;
-        Some((
-            operator,
-            one(subject.iter_organization(), "cluster")
-                .ok()?
-                .parse()
-                .ok()?,
-        ))
+        let unit = one(subject.iter_organizational_unit(), "role").ok()?;
+        if unit != OPERATOR_UNIT {
+            return None;
+        }
+
+        let operator = one(subject.iter_common_name(), "operator").ok()?;
+        let cluster = one(subject.iter_organization(), "cluster").ok()?;
+        Some((operator.parse().ok()?, cluster.parse().ok()?))
     }
 
     pub(crate) fn not_before(&self) -> WallTime {
@@ -111,7 +107,7 @@ fn wall_time(seconds: i64) -> WallTime {
     WallTime(u64::try_from(seconds).unwrap_or(0).saturating_mul(1_000))
 }
 
-/// Requires exactly one value. With two, different programs could use different ones.
+/// Returns the only value of an attribute. With two, different programs could use different ones.
 fn one<'a>(
     mut values: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>,
     what: &str,
@@ -131,13 +127,14 @@ pub fn member_of(certificate_pem: &str) -> Result<Member, BadCertificate> {
     Certificate::read(&der(certificate_pem)?)?.member()
 }
 
+/// Returns the first and the last time at which the certificate is valid.
 pub fn validity(certificate_pem: &str) -> Result<(WallTime, WallTime), IdentityError> {
     let der = der(certificate_pem)?;
     let certificate = Certificate::read(&der)?;
     Ok((certificate.not_before(), certificate.not_after()))
 }
 
-/// Whether a certificate has expired. `false` if it is unreadable: other code reports that.
+/// Whether a certificate has expired. An unreadable one has not: other code reports that.
 pub fn has_expired(certificate_pem: &str, now: WallTime) -> bool {
     validity(certificate_pem).is_ok_and(|(_, end)| end < now)
 }

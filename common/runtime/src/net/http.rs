@@ -18,10 +18,11 @@ use tonic::body::Body;
 
 const CONNECTIONS_MAX: usize = 64;
 const CONNECTIONS_PER_ADDRESS_MAX: usize = 24;
-/// For each IP address: the server shares a thread with Raft and heartbeats.
+/// Connections and requests are throttled for each IP address, because the server shares a thread
+/// with Raft and heartbeats.
 const CONNECTION_COST: Duration = Duration::from_millis(25);
 const REQUEST_COST: Duration = Duration::from_millis(50);
-/// For the TLS handshake, and for the head of each request.
+/// The timeout for the TLS handshake, and for the head of each request.
 const REQUEST_LIMIT: Duration = Duration::from_secs(10);
 const BUFFER_BYTES_MAX: usize = 32 << 10;
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
@@ -42,6 +43,7 @@ pub fn serve(
     listener.set_nonblocking(true)?;
     let listener = TcpListener::from_std(listener)?;
     let address = listener.local_addr()?;
+
     let accepting = accept(scope.clone(), listener, tls, handler);
     scope.spawn_until_cancelled("http listener", OnFailure::Log, accepting);
     Ok(address)
@@ -53,6 +55,7 @@ pub fn response(status: StatusCode, content_type: &'static str, text: String) ->
     response
         .headers_mut()
         .insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+
     // Clients without a login must not keep their connections.
     if status.is_client_error() {
         response
@@ -63,10 +66,9 @@ pub fn response(status: StatusCode, content_type: &'static str, text: String) ->
 }
 
 async fn accept(scope: Scope, listener: TcpListener, tls: Option<TlsAcceptor>, handler: Handler) {
-    let (all, of_address) = (
-        Quota::new(CONNECTIONS_MAX),
-        Quota::new(CONNECTIONS_PER_ADDRESS_MAX),
-    );
+    let all = Quota::new(CONNECTIONS_MAX);
+    let of_address = Quota::new(CONNECTIONS_PER_ADDRESS_MAX);
+
     loop {
         let Ok((stream, client)) = listener.accept().await else {
             tokio::time::sleep(ACCEPT_RETRY).await;
@@ -75,6 +77,7 @@ async fn accept(scope: Scope, listener: TcpListener, tls: Option<TlsAcceptor>, h
         let Some((permit, slot)) = of_address.acquire(client.ip()).zip(all.acquire(())) else {
             continue;
         };
+
         let connection = connect(stream, tls.clone(), Arc::new(permit), Arc::clone(&handler));
         scope.spawn_until_cancelled("http connection", OnFailure::Log, async move {
             Box::pin(connection).await;
@@ -91,15 +94,18 @@ async fn connect(
 ) {
     permit.throttle(CONNECTION_COST).await;
     let handler: Handler = Arc::new(move |request| {
-        let (permit, handler) = (Arc::clone(&permit), Arc::clone(&handler));
+        let permit = Arc::clone(&permit);
+        let handler = Arc::clone(&handler);
         Box::pin(async move {
             permit.throttle(REQUEST_COST).await;
             handler(request).await
         })
     });
+
     // The connection also works without these options.
     drop(stream.set_nodelay(true));
     drop(socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED_LIMIT)));
+
     let Some(tls) = tls else {
         return answer(Box::new(stream), handler).await;
     };
@@ -117,6 +123,7 @@ async fn answer(stream: Box<dyn Stream>, handler: Handler) {
         let response = handler(request);
         async { Ok::<_, Infallible>(response.await) }
     });
+
     let mut server = http1::Builder::new();
     server
         .timer(TokioTimer::new())
@@ -124,6 +131,7 @@ async fn answer(stream: Box<dyn Stream>, handler: Handler) {
     let served = server
         .max_buf_size(BUFFER_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), service);
+
     if let Err(error) = served.await {
         tracing::debug!(%error, "an HTTP connection has failed");
     }

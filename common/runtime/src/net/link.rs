@@ -18,7 +18,8 @@ pub struct Link {
 }
 
 impl Link {
-    /// `None`: no interface has the address, as after the loss of a DHCP lease, or behind NAT.
+    /// Returns `None` if no interface has the address, as after the loss of a DHCP lease, or behind
+    /// NAT.
     pub fn with_address(address: IpAddr) -> Option<Link> {
         let found = nix::ifaddrs::getifaddrs().ok()?.find(|interface| {
             let own = interface
@@ -34,7 +35,7 @@ impl Link {
         })
     }
 
-    /// False if the link has no default route.
+    /// Whether the gateway accepts or refuses a connection. False if the link has no default route.
     pub async fn gateway_answers(&self) -> bool {
         let routes = std::fs::read_to_string(ROUTES).unwrap_or_default();
         let Some(gateway) = default_gateway(&routes, &self.interface) else {

@@ -29,22 +29,25 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
-/// For all addresses that are not those of nodes. Others must not keep nodes from connecting.
+/// Limits the handshakes of addresses that are not those of nodes. Nodes may exceed it, so that
+/// other clients cannot keep them from connecting.
 const HANDSHAKES_MAX: usize = 256;
 const HANDSHAKES_PER_ADDRESS_MAX: usize = 32;
-/// Connections without a certificate.
+/// The number of connections without a certificate.
 const ANONYMOUS_MAX: usize = 48;
 const ANONYMOUS_PER_ADDRESS_MAX: usize = 12;
 /// What a client without a certificate may send, and for how long. A join needs about 1 KiB.
 const ANONYMOUS_BYTES_MAX: usize = 4 << 10;
 const ANONYMOUS_LIMIT: Duration = Duration::from_secs(30);
 const CONNECTIONS_PER_NODE_MAX: usize = 96;
-/// For each IP address: handshakes share a thread with Raft.
+/// Handshakes are throttled for each IP address, because they share a thread with Raft.
 const HANDSHAKE_COST: Duration = Duration::from_millis(25);
 const ACCEPTED_MAX: usize = 16;
 /// The pause after a failed `accept`. It usually fails because there are no free file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
+/// An accepted connection. Reads fail once the client has used up its allowance, or its CA is no
+/// longer trusted.
 #[derive(Debug)]
 pub struct Connection<S> {
     stream: S,
@@ -117,7 +120,9 @@ where
     F: Fn(IpAddr) -> bool + Send + 'static,
 {
     let (ready, accepted) = mpsc::channel(ACCEPTED_MAX);
-    let (handshakes, token) = (scope.clone(), scope.token());
+    let handshakes = scope.clone();
+    let token = scope.token();
+
     scope.spawn("tls listener", OnFailure::StopScope, async move {
         tokio::select! {
             () = accept_tls(&handshakes, &listener, &credentials, is_node, &ready) => {}
@@ -144,10 +149,12 @@ async fn accept_tls(
         anonymous: Quota::new(ANONYMOUS_MAX),
         anonymous_of_address: Quota::new(ANONYMOUS_PER_ADDRESS_MAX),
     };
+
     loop {
         // After an election all nodes connect. Raft must not wait behind all their handshakes.
         tokio::task::yield_now().await;
         let (stream, peer) = accept(|| listener.accept()).await;
+
         let slot = Arc::clone(&slots).try_acquire_owned().ok();
         if slot.is_none() && !is_node(peer.ip().to_canonical()) {
             continue;
@@ -155,8 +162,11 @@ async fn accept_tls(
         let Some(permit) = addresses.acquire(peer.ip()) else {
             continue;
         };
-        let (server, ready) = (credentials.server(), ready.clone());
-        let (token, limits) = (scope.token(), limits.clone());
+
+        let server = credentials.server();
+        let ready = ready.clone();
+        let token = scope.token();
+        let limits = limits.clone();
         scope.spawn("tls handshake", OnFailure::Log, async move {
             let handshake = handshake(server, stream, permit, &limits);
             let handshake = tokio::time::timeout(HANDSHAKE_LIMIT, handshake);
@@ -164,6 +174,7 @@ async fn accept_tls(
                 finished = handshake => finished.unwrap_or_else(|late| Err(late.into())),
                 () = token.cancelled() => return Ok::<(), Infallible>(()),
             };
+
             match finished {
                 // Fails only if the server has stopped.
                 Ok(connection) => drop(ready.send(Ok(connection)).await),
@@ -185,33 +196,34 @@ async fn handshake(
     permit.throttle(HANDSHAKE_COST).await;
     set_socket_options(&stream);
     let stream = TlsAcceptor::from(server.config()).accept(stream).await?;
-    let certificates = stream.get_ref().1.peer_certificates();
+
+    let (tcp, session) = stream.get_ref();
+    let certificates = session.peer_certificates();
     let caller = caller(certificates, crate::clock::wall()).map_err(io::Error::other)?;
     let trust = certificates
         .and_then(<[_]>::first)
         .map(|it| (server, it.clone()));
-    let address = stream.get_ref().0.peer_addr()?.ip().to_canonical();
-    let (permit, anonymous) = if let Some(member) = caller.member() {
-        (limits.of_node.acquire(member.node), None)
-    } else if let Caller::Operator(operator) = caller {
-        (limits.of_operator.acquire(operator), None)
-    } else {
-        let time = Box::pin(tokio::time::sleep(ANONYMOUS_LIMIT));
-        let slot = limits
-            .anonymous
-            .acquire(())
-            .ok_or(io::ErrorKind::QuotaExceeded)?;
-        let permit = limits.anonymous_of_address.acquire(address);
-        (
-            permit,
-            Some(Allowance {
+    let address = tcp.peer_addr()?.ip().to_canonical();
+
+    let mut anonymous = None;
+    let permit = match &caller {
+        Caller::Member(member) | Caller::Expired(member) => limits.of_node.acquire(member.node),
+        Caller::Operator(operator) => limits.of_operator.acquire(*operator),
+        Caller::Local | Caller::Unknown => {
+            let slot = limits
+                .anonymous
+                .acquire(())
+                .ok_or(io::ErrorKind::QuotaExceeded)?;
+            anonymous = Some(Allowance {
                 bytes: ANONYMOUS_BYTES_MAX,
-                time,
+                time: Box::pin(tokio::time::sleep(ANONYMOUS_LIMIT)),
                 _slot: slot,
-            }),
-        )
+            });
+            limits.anonymous_of_address.acquire(address)
+        }
     };
     let permit = permit.ok_or(io::ErrorKind::QuotaExceeded)?;
+
     let client = Client {
         caller,
         address: Some(address),
@@ -252,6 +264,7 @@ pub fn unix_incoming(
         path: path.to_owned(),
         source,
     };
+
     if let Some(folder) = path.parent() {
         DirBuilder::new()
             .recursive(true)
@@ -259,6 +272,7 @@ pub fn unix_incoming(
             .create(folder)
             .map_err(files)?;
     }
+
     match std::fs::symlink_metadata(path) {
         Ok(found) if !found.file_type().is_socket() => {
             return Err(ListenError::NotASocket(path.to_owned()));
@@ -267,9 +281,11 @@ pub fn unix_incoming(
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(files(error)),
     }
+
     let listener = UnixListener::bind(path).map_err(files)?;
     let file = SocketFile::new(path).map_err(files)?;
     std::fs::set_permissions(path, Permissions::from_mode(0o600)).map_err(files)?;
+
     Ok(unfold((listener, file), |(listener, file)| async move {
         let (stream, _) = accept(|| listener.accept()).await;
         let user = stream.peer_cred().ok().map(super::users::login_user);
@@ -345,15 +361,15 @@ impl<S: AsyncRead + Unpin> AsyncRead for Connection<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self
-            .trust
-            .as_mut()
-            .is_some_and(|(server, client)| server.has_lost_trust_in(client))
+        if let Some((server, client)) = &mut self.trust
+            && server.has_lost_trust_in(client)
         {
             return Poll::Ready(Err(io::ErrorKind::PermissionDenied.into()));
         }
+
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
+
         if let Some(Allowance { bytes, time, .. }) = &mut self.anonymous {
             *bytes = bytes.saturating_sub(buffer.filled().len() - before);
             if *bytes == 0 || time.as_mut().poll(context).is_ready() {

@@ -17,6 +17,7 @@ pub struct Quota<K> {
 
 #[derive(Debug)]
 struct Clients<K> {
+    /// When the token bucket of each client is full again. Each permit holds a clone of the `Arc`.
     full_at: BTreeMap<K, Arc<Mutex<Instant>>>,
     /// Idle clients are removed when there are so many.
     sweep_at: usize,
@@ -38,20 +39,27 @@ impl<K: Ord> Quota<K> {
         }
     }
 
-    /// `None`: the client has all its permits already.
+    /// Returns `None` if the client has all its permits already.
     pub fn acquire(&self, client: K) -> Option<Permit> {
-        let (mut clients, now) = (lock(&self.clients), Instant::now());
+        let mut clients = lock(&self.clients);
+        let now = Instant::now();
+
         if clients.full_at.len() >= clients.sweep_at {
             clients
                 .full_at
                 .retain(|_, it| Arc::strong_count(it) > 1 || *lock(it) > now);
             clients.sweep_at = 2 * clients.full_at.len();
         }
+
         let shared = clients
             .full_at
             .entry(client)
             .or_insert_with(|| Arc::new(Mutex::new(now)));
-        (Arc::strong_count(shared) <= self.permits_max).then(|| Permit(Arc::clone(shared)))
+        // The map holds one reference, so the count is the number of permits including the new one.
+        if Arc::strong_count(shared) > self.permits_max {
+            return None;
+        }
+        Some(Permit(Arc::clone(shared)))
     }
 }
 
@@ -59,11 +67,13 @@ impl Permit {
     /// Waits if the client is too fast. A `cost` of 100 ms allows ten calls per second.
     pub async fn throttle(&self, cost: Duration) {
         let wait = {
-            let (mut full_at, now) = (lock(&self.0), Instant::now());
+            let mut full_at = lock(&self.0);
+            let now = Instant::now();
             // Cancelled calls must not add up to a wait of hours.
             *full_at = ((*full_at).max(now) + cost).min(now + 2 * BURST);
             full_at.saturating_duration_since(now + BURST)
         };
+
         if !wait.is_zero() {
             tokio::time::sleep(wait).await;
         }

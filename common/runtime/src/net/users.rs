@@ -3,17 +3,24 @@
 use nix::unistd::{Uid, User};
 use tokio::net::unix::UCred;
 
-/// After `sudo`, this is the user that has logged in, if the kernel has recorded it.
+/// The `loginuid` of a process that does not descend from a login.
+const NO_LOGIN: u32 = u32::MAX;
+
+/// Returns the user of the process. After `sudo`, this is the user that has logged in, if the
+/// kernel has recorded it.
 pub(super) fn login_user(peer: UCred) -> u32 {
-    let read = |process| std::fs::read_to_string(format!("/proc/{process}/loginuid")).ok();
-    let login = peer.pid().filter(|_| peer.uid() == 0).and_then(read);
-    login
-        .and_then(|it| it.parse().ok())
-        .filter(|it| *it != u32::MAX)
-        .unwrap_or(peer.uid())
+    if peer.uid() == 0
+        && let Some(process) = peer.pid()
+        && let Ok(text) = std::fs::read_to_string(format!("/proc/{process}/loginuid"))
+        && let Ok(login) = text.parse::<u32>()
+        && login != NO_LOGIN
+    {
+        return login;
+    }
+    peer.uid()
 }
 
-/// The number, if the user has no name.
+/// Returns the name of the user, or the number if the user has no name.
 pub fn user_name(user: u32) -> String {
     let found = User::from_uid(Uid::from_raw(user)).ok().flatten();
     found.map_or_else(|| user.to_string(), |it| it.name)

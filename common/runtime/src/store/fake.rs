@@ -76,6 +76,7 @@ impl FakeDisk {
         let inner = self.inner();
         let mut random = IdGen::from_seed(seed);
         let mut records = inner.synced.clone();
+
         let unsynced: Vec<&Write> = inner.unsynced.iter().flatten().collect();
         let kept = random.below(unsynced.len() as u64 + 1);
         for (position, write) in (0..).zip(unsynced) {
@@ -87,6 +88,7 @@ impl FakeDisk {
                 apply(&mut records, write);
             }
         }
+
         let inner = Inner {
             synced: records.clone(),
             current: records,
@@ -107,15 +109,15 @@ impl Inner {
     fn check(&self) -> Result<(), StoreError> {
         let folder = PathBuf::from("/fake");
         let done = self.counts.writes + self.counts.syncs;
-        let fault = self
-            .fault
-            .filter(|(after, _)| done >= *after)
-            .map(|(_, fault)| fault);
+        let fault = match self.fault {
+            Some((after, fault)) if done >= after => fault,
+            Some(_) | None => return Ok(()),
+        };
+
         let cause = match fault {
-            None => return Ok(()),
-            Some(Fault::Full) => return Err(StoreError::Full { folder }),
-            Some(Fault::Broken) => io::Error::from_raw_os_error(5),
-            Some(Fault::PowerCut) => io::Error::other("the power is cut"),
+            Fault::Full => return Err(StoreError::Full { folder }),
+            Fault::Broken => io::Error::from_raw_os_error(5),
+            Fault::PowerCut => io::Error::other("the power is cut"),
         };
         Err(StoreError::Io {
             folder,
@@ -147,6 +149,7 @@ impl Disk for FakeDisk {
         let inner = &mut *self.inner();
         inner.check()?;
         inner.counts.writes += 1;
+
         for write in batch {
             if let Write::Put { value, .. } = write {
                 assert!(
@@ -166,16 +169,15 @@ impl Disk for FakeDisk {
             inner.check()?;
             (inner.sync_duration, inner.unsynced.len())
         };
+
         // As on a real disk, the sync does not cover writes that happen during it.
         if !duration.is_zero() {
             std::thread::sleep(duration);
         }
         let inner = &mut *self.inner();
         inner.counts.syncs += 1;
-        for batch in inner.unsynced.drain(..covered) {
-            batch
-                .iter()
-                .for_each(|write| apply(&mut inner.synced, write));
+        for write in inner.unsynced.drain(..covered).flatten() {
+            apply(&mut inner.synced, &write);
         }
         Ok(())
     }

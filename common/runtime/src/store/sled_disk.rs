@@ -66,11 +66,13 @@ impl SledDisk {
             .create(folder)
             .map_err(fails)?;
         remove_incomplete_files(folder).map_err(fails)?;
+
         let database = open_when_unlocked(folder)?;
         call_sled(folder, || {
             database.iter().try_for_each(|record| record.map(drop))
         })?;
         call_sled(folder, || database.flush())?;
+
         sync_new_files(folder).map_err(fails)?;
         let file = File::open(folder.join("db")).map_err(fails)?;
         let folder = folder.to_owned();
@@ -96,11 +98,12 @@ impl SledDisk {
         let Some(bytes_max) = self.file_bytes_max else {
             return Ok(());
         };
-        let bytes = self
+
+        let metadata = self
             .file
             .metadata()
-            .map_err(|it| io_error(&self.folder, it))?
-            .len();
+            .map_err(|it| io_error(&self.folder, it))?;
+        let bytes = metadata.len();
         if bytes < bytes_max {
             return Ok(());
         }
@@ -116,6 +119,7 @@ impl SledDisk {
             return Ok(());
         }
         self.limit_unsynced()?;
+
         let mut batch = sled::Batch::default();
         for (key, value) in step {
             match value {
@@ -139,10 +143,12 @@ impl SledDisk {
             if keys.is_empty() {
                 return Ok(());
             }
+
             self.apply(keys.into_iter().map(|key| (key.to_vec(), None)).collect())?;
         }
     }
 
+    /// Syncs the file if the unsynced part of the log has reached [`UNSYNCED_BYTES_MAX`].
     fn limit_unsynced(&self) -> Result<(), StoreError> {
         call_sled(&self.folder, || self.database.flush())?;
         let unsynced = written_end(&self.database) - self.synced_end.load(Ordering::Acquire);
@@ -157,6 +163,7 @@ impl SledDisk {
 impl Disk for SledDisk {
     fn write(&self, batch: &[Write]) -> Result<(), StoreError> {
         self.check_size()?;
+
         let mut step = Step::new();
         for write in batch {
             match write {
@@ -176,6 +183,7 @@ impl Disk for SledDisk {
                 }
                 Write::DeleteRange { .. } => {}
             }
+
             if step.len() == STEP_KEYS_MAX {
                 self.apply(std::mem::take(&mut step))?;
             }
@@ -189,6 +197,7 @@ impl Disk for SledDisk {
         self.file
             .sync_data()
             .map_err(|error| io_error(&self.folder, error))?;
+
         let synced_end = self.synced_end.swap(end, Ordering::AcqRel);
         debug_assert!(
             end - synced_end < SEGMENT_BYTES,
@@ -207,6 +216,7 @@ impl Disk for SledDisk {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
+
         call_sled(&self.folder, || {
             let records = self.database.range(disk_range(tree, keys)).take(limit);
             let own = records.map(|it| {
@@ -226,6 +236,7 @@ fn open_when_unlocked(folder: &Path) -> Result<sled::Db, StoreError> {
         .path(folder)
         .cache_capacity(CACHE_BYTES)
         .flush_every_ms(None);
+
     let start = Instant::now();
     loop {
         match with_timer_slack(|| call_sled(folder, || config.open())) {
@@ -237,8 +248,8 @@ fn open_when_unlocked(folder: &Path) -> Result<sled::Db, StoreError> {
     }
 }
 
-/// The end of the log, as an offset. sled exposes this only for its own tests, so its version is
-/// pinned.
+/// Returns the end of the log, as an offset. sled exposes this only for its own tests, so its
+/// version is pinned.
 fn written_end(database: &sled::Db) -> i64 {
     database.context.pagecache.log.stable_offset()
 }
@@ -252,10 +263,10 @@ fn disk_key(tree: Tree, key: &[u8]) -> Vec<u8> {
 }
 
 fn disk_range(tree: Tree, keys: &KeyRange) -> Range<Vec<u8>> {
-    let to = keys
-        .to
-        .as_ref()
-        .map_or_else(|| vec![tree.prefix() + 1], |to| disk_key(tree, to));
+    let to = match &keys.to {
+        Some(to) => disk_key(tree, to),
+        None => vec![tree.prefix() + 1],
+    };
     disk_key(tree, &keys.from)..to
 }
 
@@ -299,8 +310,11 @@ fn with_timer_slack<T>(start_threads: impl FnOnce() -> T) -> T {
         .ok()
         .and_then(|it| c_ulong::try_from(it).ok());
     let is_changed = previous.is_some() && set_timerslack(TIMER_SLACK_NANOS).is_ok();
+
     let result = start_threads();
-    if let Some(previous) = previous.filter(|_| is_changed)
+
+    if is_changed
+        && let Some(previous) = previous
         && let Err(error) = set_timerslack(previous)
     {
         tracing::debug!(%error, "cannot reset the timer slack of this thread");
@@ -325,12 +339,14 @@ fn io_error(folder: &Path, error: io::Error) -> StoreError {
     if error.to_string().contains("could not acquire lock") {
         return StoreError::InUse { folder };
     }
+
     if matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
     ) {
         return StoreError::Full { folder };
     }
+
     StoreError::Io {
         folder,
         cause: Arc::new(error),

@@ -40,6 +40,7 @@ impl Writer {
                 run(disk.as_ref(), jobs);
             })
             .map_err(|error| StoreError::NoThread(Arc::new(error)))?;
+
         let thread = WriterThread {
             queue: queue.clone(),
             ended,
@@ -59,6 +60,7 @@ impl Writer {
             // Fails if the caller no longer waits.
             drop(sender.send(result));
         });
+
         self.submit(writes, done).await?;
         receiver.await.map_err(|_| StoreError::Stopped)?
     }
@@ -83,6 +85,7 @@ impl WriterThread {
     }
 }
 
+/// The jobs that are written as one batch.
 #[derive(Default)]
 struct Group {
     writes: Vec<Write>,
@@ -124,6 +127,7 @@ fn run(disk: &dyn Disk, mut jobs: mpsc::Receiver<Job>) {
     }
 }
 
+/// Collects the jobs that are already queued, until the batch is large enough.
 fn gather(first: Job, jobs: &mut mpsc::Receiver<Job>) -> Group {
     let mut group = Group::default();
     let mut next = Some(first);

@@ -26,6 +26,7 @@ use std::time::Duration;
 #[error("the CA does not match the join token")]
 pub(crate) struct ForeignAuthority;
 
+/// The CAs that a client accepts: those that it has, or the one with the digest in a join token.
 #[derive(Debug)]
 pub(super) enum Trust {
     Authorities(Vec<CertificateDer<'static>>),
@@ -70,6 +71,7 @@ impl ServerCertVerifier for ServerVerifier {
         let verifier = verifier
             .build()
             .map_err(|error| Error::General(error.to_string()))?;
+
         let now = lenient_time(now, end_entity)?;
         verifier.verify_server_cert(end_entity, &[], server_name, ocsp_response, now)
     }
@@ -137,9 +139,11 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let now = lenient_time(now, end_entity)?;
+        // An expired certificate is verified as at its last second. `caller` then finds it expired.
         let end = read(end_entity)?.not_after().0 / 1_000;
-        let now = UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs().min(end)));
-        let verified = self.webpki.verify_client_cert(end_entity, &[], now)?;
+        let valid_at = UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs().min(end)));
+        let verified = self.webpki.verify_client_cert(end_entity, &[], valid_at)?;
+
         let cluster = match read(end_entity)?.operator() {
             Some((_, cluster)) => cluster,
             None => member(end_entity)?.cluster,
@@ -174,7 +178,8 @@ impl ClientCertVerifier for ClientVerifier {
     }
 }
 
-/// The SHA-256 digest of a certificate. Join tokens contain the digest of the CA certificate.
+/// Returns the SHA-256 digest of a certificate. Join tokens contain the digest of the CA
+/// certificate.
 pub fn digest_of(certificate: &CertificateDer<'_>) -> [u8; 32] {
     let digest = digest(&SHA256, certificate);
     digest
@@ -191,8 +196,10 @@ pub(crate) fn caller(
     let Some([end_entity, ..]) = certificates else {
         return Ok(Caller::Unknown);
     };
+
     let certificate = read(end_entity)?;
     let has_expired = certificate.not_after() < now;
+
     if let Some((operator, _)) = certificate.operator() {
         return Ok(if has_expired {
             Caller::Unknown
@@ -200,6 +207,7 @@ pub(crate) fn caller(
             Caller::Operator(operator)
         });
     }
+
     let member = member(end_entity)?;
     Ok(if has_expired {
         Caller::Expired(member)
@@ -222,13 +230,13 @@ fn read<'a>(certificate: &'a CertificateDer<'a>) -> Result<Certificate<'a>, Erro
 
 fn roots(authorities: &[CertificateDer<'_>]) -> Result<Arc<RootCertStore>, Error> {
     let mut roots = RootCertStore::empty();
-    authorities
-        .iter()
-        .try_for_each(|it| roots.add(it.clone()))?;
+    for authority in authorities {
+        roots.add(authority.clone())?;
+    }
     Ok(Arc::new(roots))
 }
 
-/// The current time, but not before the start of the certificate's validity.
+/// Returns the current time, but not before the start of the certificate's validity.
 fn lenient_time(now: UnixTime, certificate: &CertificateDer<'_>) -> Result<UnixTime, Error> {
     let seconds = now.as_secs().max(read(certificate)?.not_before().0 / 1_000);
     Ok(UnixTime::since_unix_epoch(Duration::from_secs(seconds)))
