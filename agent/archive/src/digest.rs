@@ -8,7 +8,7 @@ const PREFIX: &str = "sha256:";
 /// The folder of files that are named by their digests.
 const BLOBS: &str = "blobs/sha256/";
 
-/// Printed as `sha256:` and 64 hexadecimal digits.
+/// A SHA-256 digest, which is printed as `sha256:` and 64 hexadecimal digits.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Digest {
     hex: String,
@@ -31,7 +31,7 @@ impl Digest {
         &self.hex
     }
 
-    /// The path of the file with this digest in an archive.
+    /// Returns the path of the file with this digest in an archive.
     pub(crate) fn path(&self) -> String {
         format!("{BLOBS}{}", self.hex)
     }
@@ -42,7 +42,10 @@ impl Digest {
 
     pub(crate) fn from_hex(hex: &str) -> Option<Digest> {
         let is_digit = |it: u8| it.is_ascii_digit() || (b'a'..=b'f').contains(&it);
-        (hex.len() == 64 && hex.bytes().all(is_digit)).then(|| Digest {
+        if hex.len() != 64 || !hex.bytes().all(is_digit) {
+            return None;
+        }
+        Some(Digest {
             hex: hex.to_owned(),
         })
     }
@@ -66,8 +69,10 @@ impl fmt::Display for Digest {
     }
 }
 
-/// How many of an image's layers a receiver has that already stores `stored` images, each with the
-/// base layer first. A layer depends on all layers below it, so only a common beginning counts.
+/// Counts the layers of an image that a receiver has already, as part of its `stored` images.
+///
+/// All lists have the base layer first. A layer depends on all layers below it, so only a common
+/// beginning counts.
 pub fn common_layers<'a>(
     layers: &[Digest],
     stored: impl IntoIterator<Item = &'a [Digest]>,

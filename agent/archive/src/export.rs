@@ -28,6 +28,7 @@ pub struct Export {
     layers: Vec<Digest>,
     /// Directories of layers in the format of Docker Engine before version 25.
     directories: BTreeMap<String, Digest>,
+    /// The layers that the receiver lacks, and that were not passed on yet.
     wanted: BTreeSet<Digest>,
     sizes: BTreeMap<Digest, u64>,
     /// All small JSON files.
@@ -35,6 +36,7 @@ pub struct Export {
     current: Current,
 }
 
+/// What happens to the content of the entry that is being read.
 #[derive(Debug)]
 enum Current {
     Layer { size: u64 },
@@ -52,9 +54,11 @@ struct SavedImage {
 }
 
 impl Export {
-    /// `skipped`: how many layers the receiver has already. `layers`: the digests of the layer
-    /// files. In the classic image store, these are the uncompressed layers in the image's
-    /// description (`RootFS.Layers`). For the containerd store, [`Export::survey`] finds them.
+    /// Starts an export for a receiver that has the first `skipped` layers already.
+    ///
+    /// `layers` are the digests of the layer files. In the classic image store, these are the
+    /// uncompressed layers in the image's description (`RootFS.Layers`). For the containerd store,
+    /// [`Export::survey`] finds them.
     pub fn new(layers: Vec<Digest>, skipped: usize) -> Export {
         let wanted = layers.iter().skip(skipped).cloned().collect();
         let directories = old_directories(&layers)
@@ -82,20 +86,8 @@ impl Export {
         while let Some(part) = self.reader.next(&mut input)? {
             match part {
                 Part::Begin(entry) => self.begin(entry, output),
-                Part::Content(piece) => match &mut self.current {
-                    Current::Layer { .. } => output.push(piece),
-                    // A small layer: during a survey, these could fill the memory.
-                    Current::File { content, .. } if content.is_empty() && !is_json(&piece) => {
-                        self.current = Current::Ignored;
-                    }
-                    Current::File { content, .. } => content.extend_from_slice(&piece),
-                    Current::Ignored => {}
-                },
-                Part::End => match std::mem::replace(&mut self.current, Current::Ignored) {
-                    Current::Layer { size } => output.push(file_padding(size)),
-                    Current::File { path, content } => drop(self.files.insert(path, content)),
-                    Current::Ignored => {}
-                },
+                Part::Content(piece) => self.content(piece, output),
+                Part::End => self.end(output),
             }
         }
         Ok(())
@@ -110,6 +102,7 @@ impl Export {
         if !is_file {
             return;
         }
+
         self.current = match self.layer_at(&path) {
             Some(layer) => {
                 self.sizes.insert(layer.clone(), size);
@@ -129,7 +122,34 @@ impl Export {
         };
     }
 
-    /// The layer that is stored under this path.
+    fn content(&mut self, piece: Bytes, output: &mut Vec<Bytes>) {
+        match &mut self.current {
+            Current::Layer { .. } => output.push(piece),
+            // This is a small layer. During a survey, these could fill the memory.
+            Current::File { content, .. } if content.is_empty() && !is_json(&piece) => {
+                self.current = Current::Ignored;
+            }
+            Current::File { content, .. } => content.extend_from_slice(&piece),
+            Current::Ignored => {}
+        }
+    }
+
+    fn end(&mut self, output: &mut Vec<Bytes>) {
+        match std::mem::replace(&mut self.current, Current::Ignored) {
+            Current::Layer { size } => output.push(file_padding(size)),
+            Current::File { path, content } => {
+                self.files.insert(path, content);
+            }
+            Current::Ignored => {}
+        }
+    }
+
+    /// Returns a JSON file of the export.
+    fn file(&self, path: &str) -> Result<&Vec<u8>, ArchiveError> {
+        self.files.get(path).ok_or(ArchiveError::Incomplete)
+    }
+
+    /// Returns the layer that is stored under this path.
     fn layer_at(&self, path: &str) -> Option<Digest> {
         match path.strip_suffix("/layer.tar") {
             // The name of the top layer's directory depends on settings that are unknown here.
@@ -142,13 +162,11 @@ impl Export {
         }
     }
 
-    /// After a survey: the digests of the layer files of the image with these uncompressed layers.
+    /// Returns the digests of the layer files of the image with these uncompressed layers. Call it
+    /// after a survey.
     pub fn layer_files(&self, uncompressed: &[Digest]) -> Result<Vec<Digest>, ArchiveError> {
         for image in self.saved_images()? {
-            let config = self
-                .files
-                .get(&image.config)
-                .ok_or(ArchiveError::Incomplete)?;
+            let config = self.file(&image.config)?;
             if layers_of(config)? == uncompressed {
                 let files = image.layers.iter().map(|it| Digest::of_path(it));
                 return files
@@ -160,14 +178,10 @@ impl Export {
     }
 
     fn saved_images(&self) -> Result<Vec<SavedImage>, ArchiveError> {
-        let list = self
-            .files
-            .get("manifest.json")
-            .ok_or(ArchiveError::Incomplete)?;
-        parse(list)
+        parse(self.file("manifest.json")?)
     }
 
-    /// Call it after the last piece of the engine's export. Returns the end of the archive.
+    /// Returns the end of the archive. Call it after the last piece of the engine's export.
     pub fn finish(self) -> Result<Vec<Bytes>, ArchiveError> {
         if !self.reader.has_ended() {
             return Err(ArchiveError::Damaged("it is incomplete"));
@@ -175,17 +189,16 @@ impl Export {
         if !self.wanted.is_empty() {
             return Err(ArchiveError::Incomplete);
         }
+
         let is_ours = |image: &SavedImage| {
             let layers = image.layers.iter().map(|it| self.layer_at(it));
             layers.eq(self.layers.iter().cloned().map(Some))
         };
         let image = self.saved_images()?.into_iter().find(is_ours);
         let image = image.ok_or(ArchiveError::UnknownFormat)?;
-        let config = self
-            .files
-            .get(&image.config)
-            .ok_or(ArchiveError::Incomplete)?;
+        let config = self.file(&image.config)?;
         let digest = Digest::of(config);
+
         let manifest = match self.own_manifest(&digest) {
             Some(manifest) => manifest.clone(),
             None => self.new_manifest(&digest, config.len())?,
@@ -195,6 +208,7 @@ impl Export {
             "digest": Digest::of(&manifest).to_string(),
             "size": manifest.len(),
         }]});
+
         // Without a name, a damaged image cannot replace a good one.
         let saved = [SavedImage {
             config: digest.path(),
@@ -202,6 +216,7 @@ impl Export {
             layers: self.layers.iter().map(Digest::path).collect(),
         }];
         let layout = json!({"imageLayoutVersion": "1.0.0"});
+
         let files = [
             (digest.path(), config.clone()),
             (Digest::of(&manifest).path(), manifest),
@@ -212,6 +227,7 @@ impl Export {
                 json!(saved).to_string().into_bytes(),
             ),
         ];
+
         let mut output = Vec::new();
         for (path, content) in files {
             let size = content.len() as u64;
@@ -221,7 +237,7 @@ impl Export {
         Ok(output)
     }
 
-    /// The manifest with which the engine received the image, if it is in the export.
+    /// Returns the manifest with which the engine received the image, if it is in the export.
     fn own_manifest(&self, config: &Digest) -> Option<&Vec<u8>> {
         let blobs = self
             .files
@@ -244,6 +260,7 @@ impl Export {
             .iter()
             .map(layer)
             .collect::<Result<Vec<_>, _>>()?;
+
         let manifest = json!({
             "schemaVersion": 2,
             "mediaType": MANIFEST_TYPE,
@@ -293,13 +310,14 @@ fn media_type(manifest: &[u8]) -> String {
     struct Typed {
         media_type: Option<String>,
     }
+
     let typed: Option<Typed> = serde_json::from_slice(manifest).ok();
     typed
         .and_then(|it| it.media_type)
         .unwrap_or_else(|| MANIFEST_TYPE.to_owned())
 }
 
-/// The uncompressed layers in an image's configuration.
+/// Returns the uncompressed layers in an image's configuration.
 fn layers_of(config: &[u8]) -> Result<Vec<Digest>, ArchiveError> {
     #[derive(Deserialize)]
     struct Config {
@@ -309,6 +327,7 @@ fn layers_of(config: &[u8]) -> Result<Vec<Digest>, ArchiveError> {
     struct Layers {
         diff_ids: Vec<String>,
     }
+
     let config: Config = parse(config)?;
     let layers = config.rootfs.diff_ids.iter().map(|it| it.parse().ok());
     layers
@@ -320,11 +339,13 @@ fn parse<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, ArchiveError> {
     serde_json::from_slice(json).map_err(|_| ArchiveError::UnknownFormat)
 }
 
-/// The directories of all layers but the last, in exports of Docker Engine before version 25. Each
-/// name is a digest of the layer, the layers below it, and constant settings.
+/// Returns the directories of all layers but the last, in exports of Docker Engine before version
+/// 25. Each name is a digest of the layer, the layers below it, and constant settings.
 pub fn old_directories(layers: &[Digest]) -> Vec<String> {
     let mut directories = Vec::new();
-    let (mut chain, mut parent) = (None::<Digest>, None::<Digest>);
+    let mut chain = None::<Digest>;
+    let mut parent = None::<Digest>;
+
     for layer in &layers[..layers.len().saturating_sub(1)] {
         let id = match &chain {
             None => layer.clone(),
@@ -334,14 +355,14 @@ pub fn old_directories(layers: &[Digest]) -> Vec<String> {
             .as_ref()
             .map(|it| format!(r#","parent":"{it}""#))
             .unwrap_or_default();
-        let name = Digest::of(
-            format!(
-                r#"{{"container_config":{NO_CONTAINER},"created":"1970-01-01T00:00:00Z","layer_id":"{id}"{below}}}"#
-            )
-            .as_bytes(),
+        let settings = format!(
+            r#"{{"container_config":{NO_CONTAINER},"created":"1970-01-01T00:00:00Z","layer_id":"{id}"{below}}}"#
         );
+        let name = Digest::of(settings.as_bytes());
+
         directories.push(name.hex().to_owned());
-        (chain, parent) = (Some(id), Some(name));
+        chain = Some(id);
+        parent = Some(name);
     }
     directories
 }

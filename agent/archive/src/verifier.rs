@@ -1,13 +1,13 @@
 //! Checks an archive while it is passed on to the engine.
 
 use crate::digest::Digest;
-use crate::tar::reader::{Part, Reader};
+use crate::tar::reader::{Entry, Part, Reader};
 use crate::{ArchiveError, BLOB_MAX};
 use bytes::Bytes;
 use ring::digest::{Context, SHA256};
 use serde_json::Value;
 
-/// They describe the image. All other files are named by their digests.
+/// The files that describe the image. All other files are named by their digests.
 const DESCRIPTIONS: [&str; 3] = ["index.json", "manifest.json", "oci-layout"];
 /// The keys in these files. Others could name images: engines also accept them in lower case.
 const KEYS: [&str; 8] = [
@@ -26,6 +26,8 @@ const KEYS: [&str; 8] = [
 #[derive(Default)]
 pub struct Verifier {
     reader: Reader,
+    /// The expected digest of the current file and its hash so far, unless the file is a
+    /// description.
     current: Option<(Digest, Context)>,
     /// The content of the current file if its name is not a digest.
     description: Vec<u8>,
@@ -39,42 +41,49 @@ impl Verifier {
         let mut input = piece.clone();
         while let Some(part) = self.reader.next(&mut input)? {
             match part {
-                Part::Begin(entry) => {
-                    let digest = Digest::of_path(&entry.path);
-                    let is_description =
-                        DESCRIPTIONS.contains(&&*entry.path) && entry.size <= BLOB_MAX;
-                    if !entry.is_file || digest.is_none() && !is_description {
-                        return Err(ArchiveError::Unexpected);
-                    }
-                    self.current = digest.map(|it| (it, Context::new(&SHA256)));
-                    self.description.clear();
-                }
+                Part::Begin(entry) => self.begin(&entry)?,
                 Part::Content(content) => match &mut self.current {
                     Some((_, context)) => context.update(&content),
                     None => self.description.extend_from_slice(&content),
                 },
-                Part::End => match self.current.take() {
-                    Some((expected, context)) => {
-                        let found = Digest::finish(context);
-                        if found != expected {
-                            return Err(ArchiveError::WrongDigest { expected, found });
-                        }
-                        self.files += 1;
-                    }
-                    None => {
-                        let description = serde_json::from_slice::<Value>(&self.description);
-                        if !description.is_ok_and(|it| is_unnamed(&it)) {
-                            return Err(ArchiveError::Unexpected);
-                        }
-                    }
-                },
+                Part::End => self.end()?,
             }
         }
-        // Engines could read another path from them.
-        match self.reader.has_extended_headers {
-            true => Err(ArchiveError::Unexpected),
-            false => Ok(()),
+
+        // An engine could read another path from an extended header than this reader did.
+        if self.reader.has_extended_headers {
+            return Err(ArchiveError::Unexpected);
         }
+        Ok(())
+    }
+
+    fn begin(&mut self, entry: &Entry) -> Result<(), ArchiveError> {
+        let digest = Digest::of_path(&entry.path);
+        let is_description = DESCRIPTIONS.contains(&entry.path.as_str()) && entry.size <= BLOB_MAX;
+        let is_expected = entry.is_file && (digest.is_some() || is_description);
+        if !is_expected {
+            return Err(ArchiveError::Unexpected);
+        }
+
+        self.current = digest.map(|it| (it, Context::new(&SHA256)));
+        self.description.clear();
+        Ok(())
+    }
+
+    fn end(&mut self) -> Result<(), ArchiveError> {
+        let Some((expected, context)) = self.current.take() else {
+            return match serde_json::from_slice(&self.description) {
+                Ok(description) if is_unnamed(&description) => Ok(()),
+                Ok(_) | Err(_) => Err(ArchiveError::Unexpected),
+            };
+        };
+
+        let found = Digest::finish(context);
+        if found != expected {
+            return Err(ArchiveError::WrongDigest { expected, found });
+        }
+        self.files += 1;
+        Ok(())
     }
 
     /// Whether the archive is complete.
@@ -83,6 +92,7 @@ impl Verifier {
     }
 }
 
+/// Whether a description has only known keys, and gives the image no name.
 fn is_unnamed(description: &Value) -> bool {
     match description {
         Value::Object(fields) => fields.iter().all(|(key, value)| match key.as_str() {

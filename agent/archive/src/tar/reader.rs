@@ -6,9 +6,23 @@
 use super::{BLOCK, padding};
 use crate::ArchiveError;
 use bytes::{Buf as _, Bytes};
+use std::ops::Range;
 
 /// Extended headers contain little more than a path.
 const EXTENSION_MAX: u64 = 64 << 10;
+
+// The fields of a header, as POSIX defines them for the format ustar.
+const NAME: Range<usize> = 0..100;
+const SIZE: Range<usize> = 124..136;
+const KIND: usize = 156;
+const MAGIC: Range<usize> = 257..263;
+const PREFIX: Range<usize> = 345..500;
+
+// The kinds of extended headers.
+const PAX_LOCAL: u8 = b'x';
+const PAX_GLOBAL: u8 = b'g';
+const GNU_LONG_NAME: u8 = b'L';
+const GNU_LONG_LINK: u8 = b'K';
 
 /// A file, directory or link of the archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,8 +46,9 @@ pub(crate) enum Part {
 #[derive(Debug, Default)]
 pub(crate) struct Reader {
     state: State,
-    /// From an extended header: the path and size of the next entry.
+    /// The path of the next entry, if an extended header has set it.
     path: Option<String>,
+    /// The size of the next entry, if an extended header has set it.
     size: Option<u64>,
     pub(crate) has_extended_headers: bool,
 }
@@ -67,7 +82,7 @@ impl Reader {
         matches!(self.state, State::Ended)
     }
 
-    /// Removes the next part from `input`. `None`: more input is needed.
+    /// Removes the next part from `input`. Returns `None` if more input is needed.
     pub(crate) fn next(&mut self, input: &mut Bytes) -> Result<Option<Part>, ArchiveError> {
         loop {
             match &mut self.state {
@@ -96,7 +111,9 @@ impl Reader {
                 } => {
                     take(input, content, *size as usize);
                     if content.len() as u64 == *size {
-                        let (kind, size, content) = (*kind, *size, std::mem::take(content));
+                        let kind = *kind;
+                        let size = *size;
+                        let content = std::mem::take(content);
                         self.on_extension(kind, &content)?;
                         self.state = State::Padding(padding(size));
                     }
@@ -124,9 +141,10 @@ impl Reader {
             self.state = State::Ended;
             return Ok(None);
         }
-        let kind = header[156];
-        let size = number(&header[124..136]).ok_or(ArchiveError::Damaged("a size is invalid"))?;
-        if matches!(kind, b'x' | b'g' | b'L' | b'K') {
+
+        let kind = header[KIND];
+        let size = number(&header[SIZE]).ok_or(ArchiveError::Damaged("a size is invalid"))?;
+        if matches!(kind, PAX_LOCAL | PAX_GLOBAL | GNU_LONG_NAME | GNU_LONG_LINK) {
             if size > EXTENSION_MAX {
                 return Err(ArchiveError::Damaged("a header is too long"));
             }
@@ -138,13 +156,16 @@ impl Reader {
             };
             return Ok(None);
         }
-        let (name, prefix) = (text(&header[..100]), text(&header[345..500]));
-        let is_ustar = header[257..263] == *b"ustar\0";
+
+        let name = text(&header[NAME]);
+        let prefix = text(&header[PREFIX]);
+        let is_ustar = header[MAGIC] == *b"ustar\0";
         let path = if is_ustar && !prefix.is_empty() {
             format!("{prefix}/{name}")
         } else {
             name
         };
+
         let is_file = matches!(kind, b'0' | 0);
         let size = self.size.take().unwrap_or(size);
         let size = if is_file { size } else { 0 };
@@ -162,8 +183,8 @@ impl Reader {
     /// Reads a path or size that does not fit into a normal header.
     fn on_extension(&mut self, kind: u8, content: &[u8]) -> Result<(), ArchiveError> {
         match kind {
-            b'L' => self.path = Some(text(content)),
-            b'x' => {
+            GNU_LONG_NAME => self.path = Some(text(content)),
+            PAX_LOCAL => {
                 for (key, value) in records(content) {
                     match key {
                         "path" => self.path = Some(value.to_owned()),
@@ -188,7 +209,7 @@ fn take(input: &mut Bytes, target: &mut Vec<u8>, length: usize) {
     target.extend_from_slice(&input.split_to(missing));
 }
 
-/// Each record is `LENGTH KEY=VALUE` and a line feed.
+/// Returns the keys and values of a PAX header. Each record is `LENGTH KEY=VALUE` and a line feed.
 fn records(content: &[u8]) -> impl Iterator<Item = (&str, &str)> {
     let lines = std::str::from_utf8(content).unwrap_or_default().lines();
     lines.filter_map(|line| line.split_once(' ')?.1.split_once('='))
@@ -199,13 +220,17 @@ fn text(field: &[u8]) -> String {
     String::from_utf8_lossy(&field[..end]).into_owned()
 }
 
-/// Octal digits, or a binary number if the first bit is set.
+/// Reads octal digits, or a binary number if the first bit is set.
 fn number(field: &[u8]) -> Option<u64> {
     if field[0] & 0x80 != 0 {
         let (high, low) = field.split_at(field.len() - 8);
         let is_small = high[0] == 0x80 && high[1..].iter().all(|it| *it == 0);
-        return is_small.then(|| low.iter().fold(0, |sum, it| sum << 8 | u64::from(*it)));
+        if !is_small {
+            return None;
+        }
+        return Some(u64::from_be_bytes(low.try_into().ok()?));
     }
+
     let digits = text(field);
     match digits.trim() {
         "" => Some(0),
