@@ -46,11 +46,13 @@ const HIDDEN: [&str; 12] = [
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=skep");
     let descriptors = protox::compile(FILES, ["."])?;
+
     let folder = std::env::var("OUT_DIR")?;
     std::fs::write(
         Path::new(&folder).join("with_fields.rs"),
         with_fields(&descriptors),
     )?;
+
     tonic_prost_build::configure()
         .btree_map(".")
         .skip_debug(HIDDEN)
@@ -58,13 +60,16 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// A macro that calls `messages!` with the fields of a message: see `src/convert/field.rs`.
+/// Generates a macro that calls `messages!` with the fields of a message: see
+/// `src/convert/field.rs`.
 fn with_fields(descriptors: &FileDescriptorSet) -> String {
     let rule = |message: &DescriptorProto| {
-        let (name, fields) = (message.name(), fields(message));
+        let name = message.name();
+        let fields = fields(message);
         let call = format!("$crate::convert::field::messages! {{ $($head)* {{ {fields} }} }}");
         format!("({name}, $($head:tt)*) => {{ {call} }};\n")
     };
+
     let rules: String = descriptors
         .file
         .iter()
@@ -74,12 +79,14 @@ fn with_fields(descriptors: &FileDescriptorSet) -> String {
     format!("macro_rules! with_fields {{\n{rules}}}\n")
 }
 
-/// `, image = image, stop_grace = stop_grace_millis`. In Rust, a `oneof` is one field.
+/// Lists the fields of a message for `messages!`, as in `, image = image, stop_grace =
+/// stop_grace_millis`. In Rust, a `oneof` is one field.
 fn fields(message: &DescriptorProto) -> String {
     let names = message.field.iter().map(|field| match field.oneof_index {
         Some(oneof) if !field.proto3_optional() => message.oneof_decl[oneof as usize].name(),
         _ => field.name(),
     });
+
     let pair = |name: &str| format!(", {} = {name}", name.trim_end_matches("_millis"));
     let mut pairs: Vec<String> = names.map(pair).collect();
     pairs.dedup();

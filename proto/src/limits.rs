@@ -4,12 +4,14 @@ use crate::v1;
 use prost::Message;
 
 pub const AGENT_MESSAGE_BYTES_MAX: usize = 512 << 10;
-/// Of the data in one `TaskFrame`.
+/// The size of the data in one `TaskFrame`.
 pub const TASK_DATA_BYTES_MAX: usize = 64 << 10;
-/// For the images of a node, and for its volumes. One message has both.
+/// The number of frames with data that a client may send before the node has consumed the first.
+pub const TASK_FRAMES_AHEAD_MAX: usize = 4;
+/// The size of the list of a node's images, and of that of its volumes. One message has both.
 const LIST_BYTES_MAX: usize = 240 << 10;
 const LIST_ITEMS_MAX: usize = 4_096;
-/// These reach the Raft log.
+/// Texts and the properties of nodes are short, because they reach the Raft log.
 const TEXT_BYTES_MAX: usize = 1_024;
 const PROPERTY_BYTES_MAX: usize = 4 << 10;
 const DESCRIPTION_BYTES_MAX: usize = 24 << 10;
@@ -18,18 +20,19 @@ pub fn size(message: &impl Message) -> usize {
     message.encoded_len()
 }
 
+/// Truncates a text that is too long.
 pub fn text(mut text: String) -> String {
     text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
     text.shrink_to_fit();
     text
 }
 
-/// The first items that fit.
+/// Returns the first items that fit into a message.
 pub fn list<T: Message>(items: impl IntoIterator<Item = T>) -> Vec<T> {
     within(LIST_BYTES_MAX, items)
 }
 
-/// Prefers images with a name, then newer ones.
+/// Returns the images that fit into a message. Prefers images with a name, then newer ones.
 pub fn images(mut images: Vec<v1::NodeImage>) -> v1::Images {
     let time = |it: &v1::NodeImage| it.created_millis.max(it.tagged_millis);
     images.sort_by_key(|it| (it.references.is_empty(), std::cmp::Reverse(time(it))));
@@ -38,12 +41,16 @@ pub fn images(mut images: Vec<v1::NodeImage>) -> v1::Images {
     }
 }
 
-/// `None`: it is too large, even with shorter lists.
+/// Shortens the lists in a description. Returns `None` if it is still too large.
 pub fn description(mut node: v1::NodeDescription) -> Option<v1::NodeDescription> {
     node.addresses = within(PROPERTY_BYTES_MAX, node.addresses);
     node.subnets = within(PROPERTY_BYTES_MAX, node.subnets);
     node.foreign_ports = within(PROPERTY_BYTES_MAX, node.foreign_ports);
-    Some(node).filter(|it| size(it) <= DESCRIPTION_BYTES_MAX)
+
+    if size(&node) > DESCRIPTION_BYTES_MAX {
+        return None;
+    }
+    Some(node)
 }
 
 fn within<T: Message>(bytes_max: usize, items: impl IntoIterator<Item = T>) -> Vec<T> {
@@ -52,6 +59,7 @@ fn within<T: Message>(bytes_max: usize, items: impl IntoIterator<Item = T>) -> V
         bytes += prost::encoding::message::encoded_len(1, it);
         bytes <= bytes_max
     };
+
     let mut items: Vec<T> = items
         .into_iter()
         .take(LIST_ITEMS_MAX)
@@ -60,5 +68,3 @@ fn within<T: Message>(bytes_max: usize, items: impl IntoIterator<Item = T>) -> V
     items.shrink_to_fit();
     items
 }
-/// Frames with data that a client may send before the node has consumed the first.
-pub const TASK_FRAMES_AHEAD_MAX: usize = 4;

@@ -84,35 +84,23 @@ pub struct ConfigView {
     pub labels: BTreeMap<String, String>,
     pub stack: Option<Name>,
     pub digest: Digest,
-    /// Only for configs, and only on request.
+    /// The content is only sent for configs, and only on request.
     pub content: Option<Blob>,
 }
 
 impl ConfigView {
     pub fn without_content(config: &ConfigObject) -> ConfigView {
-        let (kind, content) = (config.kind(), None);
-        let ConfigObject {
-            id,
-            version,
-            created,
-            updated,
-            name,
-            labels,
-            stack,
-            digest,
-            ..
-        } = config.clone();
         ConfigView {
-            id,
-            version,
-            created,
-            updated,
-            kind,
-            name,
-            labels,
-            stack,
-            digest,
-            content,
+            id: config.id,
+            version: config.version,
+            created: config.created,
+            updated: config.updated,
+            kind: config.kind(),
+            name: config.name.clone(),
+            labels: config.labels.clone(),
+            stack: config.stack.clone(),
+            digest: config.digest,
+            content: None,
         }
     }
 
@@ -138,6 +126,7 @@ impl TryFrom<v1::Configs> for ConfigSet {
             (true, true) => Extent::Complete,
             (true, false) => return Err(Malformed::removals("configs.remove")),
         };
+
         let put = Field::read(wire.put, "configs.put")?;
         let key = wire.key.map(read_secrets_key).transpose()?;
         Ok(ConfigSet { extent, key, put })
@@ -164,6 +153,7 @@ pub fn read_secrets_key(bytes: Vec<u8>) -> Result<Secret, Malformed> {
     if bytes.len() == SECRETS_KEY_BYTES {
         return Ok(Secret::new(bytes));
     }
+
     let reason = format!(
         "{} bytes where {SECRETS_KEY_BYTES} are expected",
         bytes.len()

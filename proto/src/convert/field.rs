@@ -1,7 +1,36 @@
 //! Fields that have another type in protobuf, and macros that convert whole messages.
 //!
-//! Each macro writes both directions from one list. A field that is missing in the list does not
-//! compile.
+//! Each macro writes both directions from one list: `TryFrom<v1::X> for X`, which checks the
+//! message, and `From<&X> for v1::X`. Both convert field by field with the trait [`Field`], for
+//! which the compiler picks the implementation by the two types. A forgotten field is an error.
+//!
+//! # How to add a field
+//!
+//! 1. Add it to the struct in `common`, for example `pub start_delay: Duration`.
+//! 2. Add it to the message in `proto/skep/v1/`, with a new number and the same name. A duration
+//!    or time has the suffix `_millis`: `uint64 start_delay_millis = 9;`.
+//! 3. Find the type in this folder. If it is in `same_messages!`, nothing is left to do: `build.rs`
+//!    takes the list of fields from the `.proto` file. If it is in `messages!`, add the field to
+//!    its list.
+//! 4. If the compiler reports that `Field` is not implemented, the field has a new type. Declare
+//!    it with one of the macros below.
+//! 5. Give the field a value other than its default in the tests (`round_trip.rs` and its
+//!    neighbours).
+//!
+//! # Which macro converts a type
+//!
+//! | type in `common` | in protobuf | macro |
+//! |---|---|---|
+//! | struct | message with the same names | `same_messages!` |
+//! | struct | message with other names | `messages!` |
+//! | enum without values | enum | `enums!` |
+//! | enum with values | `oneof` | `oneofs!` |
+//! | enum with values | message with only a `oneof of` | `oneofs!` and `oneof_messages!` |
+//! | number in a newtype | number | `numbers!` |
+//! | type with `FromStr` and `Display` | string | `texts!` |
+//! | any other | any | `fields!`, or `TryFrom` and `From` by hand and `nested!` |
+//!
+//! `Option`, `Vec`, `BTreeSet`, `BTreeMap`, `Arc` and `Box` of these types need no declaration.
 
 use super::Malformed;
 use crate::v1;

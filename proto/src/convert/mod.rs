@@ -1,7 +1,7 @@
 //! Conversions between protobuf messages and the types in `common`.
 //!
 //! They check every message: enums have a known value, required fields exist, and strings are
-//! valid. Other modules do not need protobuf types.
+//! valid. Other modules do not need protobuf types. `field.rs` explains how to add a field.
 
 mod alert;
 mod autoscaling;

@@ -89,7 +89,7 @@ impl From<&Node> for v1::Node {
     }
 }
 
-/// Unspecified means active.
+/// Converts an availability. One that is not specified means active.
 pub fn availability(wire: v1::Availability) -> Availability {
     match wire {
         v1::Availability::Unspecified | v1::Availability::Active => Availability::Active,

@@ -83,11 +83,10 @@ oneofs! {
 impl Field<Vec<v1::AssignedPort>> for BTreeMap<(Protocol, u16), u16> {
     fn read(wire: Vec<v1::AssignedPort>, field: &'static str) -> Result<Self, Malformed> {
         let read = |it: v1::AssignedPort| {
-            let port = (
-                Field::read(it.protocol, field)?,
-                Field::read(it.target, field)?,
-            );
-            Ok((port, Field::read(it.published, field)?))
+            let protocol = Field::read(it.protocol, field)?;
+            let target = Field::read(it.target, field)?;
+            let published = Field::read(it.published, field)?;
+            Ok(((protocol, target), published))
         };
         wire.into_iter().map(read).collect()
     }
