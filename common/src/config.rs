@@ -9,13 +9,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// The same limits as in Docker.
+/// Configs and secrets have the same size limits as in Docker.
 pub const CONFIG_BYTES_MAX: usize = 1_000 << 10;
 pub const SECRET_BYTES_MAX: usize = 500 << 10;
 /// Encryption adds this many bytes to a secret: a header, a nonce and a tag.
 pub const SEAL_BYTES: usize = 2 + 12 + 16;
 pub const SECRETS_KEY_BYTES: usize = 32;
 
+/// A config or a secret in the cluster state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigObject {
     pub id: ConfigId,
@@ -45,7 +46,7 @@ string_enum! {
 }
 
 impl ConfigKind {
-    /// The size limit of the content before encryption.
+    /// Returns the size limit of the content before encryption.
     pub fn bytes_max(self) -> usize {
         match self {
             ConfigKind::Config => CONFIG_BYTES_MAX,
@@ -72,13 +73,14 @@ impl ConfigContent {
         }
     }
 
-    /// The stored bytes: for secrets, the encrypted content.
+    /// Returns the stored bytes, which are encrypted for a secret.
     pub fn blob(&self) -> &Blob {
         match self {
             ConfigContent::Config(blob) | ConfigContent::Secret(blob) => blob,
         }
     }
 
+    /// Returns the length of the content before encryption.
     pub fn length(&self) -> usize {
         match self {
             ConfigContent::Config(blob) => blob.bytes().len(),
@@ -87,6 +89,7 @@ impl ConfigContent {
     }
 }
 
+/// A request to create a config or a secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewConfig {
     pub name: Name,
@@ -128,9 +131,8 @@ impl Serialize for Blob {
 
 impl<'de> Deserialize<'de> for Blob {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Blob, D::Error> {
-        Ok(serde_bytes::ByteBuf::deserialize(deserializer)?
-            .into_vec()
-            .into())
+        let bytes = serde_bytes::ByteBuf::deserialize(deserializer)?;
+        Ok(Blob::from(bytes.into_vec()))
     }
 }
 
@@ -177,6 +179,7 @@ impl ConfigRef {
         }
     }
 
+    /// Returns the absolute path of the file in the container.
     pub fn path(&self) -> String {
         if self.target.starts_with('/') {
             return self.target.clone();
@@ -188,6 +191,7 @@ impl ConfigRef {
     }
 }
 
+/// A config or a secret, as a manager sends it to a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeliveredConfig {
     pub file: ConfigId,
@@ -212,7 +216,7 @@ impl From<&ConfigObject> for DeliveredConfig {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigSet {
     pub extent: Extent,
-    /// Decrypts the secrets. `None`: there are no secrets.
+    /// The key that decrypts the secrets. `None` means that there are no secrets.
     pub key: Option<Secret>,
     pub put: Vec<DeliveredConfig>,
 }

@@ -27,13 +27,14 @@ pub struct ContainerSpec {
     pub pull_policy: PullPolicy,
     #[serde(default)]
     pub image_share: ImageShare,
-    /// `None`: the platform of the node that runs the task.
+    /// Without a platform, the task gets that of its node.
     #[serde(default)]
     pub platform: Option<Platform>,
-    /// `None`: the image's entrypoint. Empty: no entrypoint.
+    /// `None` keeps the image's entrypoint, and an empty list removes it.
     #[serde(default)]
     pub entrypoint: Option<Vec<String>>,
-    /// The command, or the arguments of the entrypoint. `None`: the image's. Empty: no arguments.
+    /// The command, or the arguments of the entrypoint. `None` keeps those of the image, and an
+    /// empty list removes them.
     #[serde(default)]
     pub args: Option<Vec<String>>,
     /// `NAME=value`; a later entry overrides an earlier one.
@@ -41,7 +42,7 @@ pub struct ContainerSpec {
     pub env: Vec<String>,
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// For the OCI runtime.
+    /// Annotations for the OCI runtime.
     #[serde(default)]
     pub annotations: BTreeMap<String, String>,
     #[serde(default)]
@@ -64,7 +65,7 @@ pub struct ContainerSpec {
     /// default.
     #[serde(default)]
     pub init: Option<bool>,
-    /// `None`: the image's health check, if it has one.
+    /// `None` keeps the image's health check, if it has one.
     #[serde(default)]
     pub health: Option<HealthCheck>,
     #[serde(default)]
@@ -81,7 +82,7 @@ pub struct ContainerSpec {
     /// Host names and their addresses for `/etc/hosts`.
     #[serde(default)]
     pub extra_hosts: BTreeMap<String, Vec<HostAddress>>,
-    /// `None`: the engine's default.
+    /// Without these settings, the engine's default applies.
     #[serde(default)]
     pub logging: Option<Logging>,
     #[serde(default)]
@@ -129,7 +130,7 @@ impl ContainerSpec {
         ContainerSpec::with_grace(image, STOP_GRACE_DEFAULT)
     }
 
-    /// Where the node gets the image if it does not have it. `None`: nowhere.
+    /// Returns where the node gets the image if it lacks it, or `None` if it may not get it at all.
     pub fn missing_image_source(&self) -> Option<ImageShare> {
         match (self.pull_policy, self.image_share) {
             (PullPolicy::Never, ImageShare::Never) => None,

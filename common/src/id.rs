@@ -30,6 +30,7 @@ fn read_id(text: &str) -> Result<u64, NotAnId> {
     if text.len() != DIGITS {
         return Err(wrong());
     }
+
     let mut value: u64 = 0;
     for byte in text.bytes() {
         let digit = ALPHABET
@@ -98,7 +99,8 @@ id! {
 }
 
 impl TaskId {
-    /// Ends like the ID of its service. That gives the indexes of large clusters cache locality.
+    /// Makes the ID end like that of its service, which gives the indexes of large clusters cache
+    /// locality.
     #[must_use]
     pub fn with_suffix_of(self, service: ServiceId) -> TaskId {
         TaskId(self.0 & !SUFFIX_MASK | service.0 & SUFFIX_MASK)
@@ -109,7 +111,7 @@ impl TaskId {
         self.0 & SUFFIX_MASK
     }
 
-    /// A sort key that keeps the tasks of a service together.
+    /// Returns a sort key that keeps the tasks of a service together.
     pub fn grouped_by_service(self) -> (u64, TaskId) {
         (self.suffix(), self)
     }
@@ -148,7 +150,8 @@ impl IdGen {
         mixed ^ mixed >> 31
     }
 
-    /// A number below `bound`. The distribution is even enough for delays and choices.
+    /// Returns a number below `bound`, or 0 if that is 0. The distribution is even enough for
+    /// delays and choices.
     pub fn below(&mut self, bound: u64) -> u64 {
         if bound == 0 {
             0

@@ -27,17 +27,17 @@ pub struct BadImage {
 }
 
 impl ImageRef {
-    /// As the user wrote it.
+    /// Returns the reference as the user wrote it.
     pub fn as_given(&self) -> &str {
         &self.given
     }
 
-    /// For messages: without the digest that a deployment adds.
+    /// Returns the name for messages, which omits the digest that a deployment adds.
     pub fn name(&self) -> &str {
         self.given.split('@').next().unwrap_or(&self.given)
     }
 
-    /// The full form with registry, path, and tag or digest. Use it to compare references.
+    /// Returns the full form with registry, path, and tag or digest. Use it to compare references.
     pub fn full(&self) -> &str {
         &self.full
     }
@@ -52,50 +52,55 @@ impl ImageRef {
         Registry::of_image(&self.full)
     }
 
-    /// `docker.io/library/redis` and `latest`. `None`: the reference has a digest or is an image
-    /// ID.
+    /// Splits the full form, as into `docker.io/library/redis` and `latest`. Returns `None` if the
+    /// reference has a digest or is an image ID.
     pub fn repository_and_tag(&self) -> Option<(&str, &str)> {
-        let is_tag = !self.full.contains('@') && !self.full.starts_with("sha256:");
-        self.full.rsplit_once(':').filter(|_| is_tag)
+        if self.full.contains('@') || self.full.starts_with("sha256:") {
+            return None;
+        }
+        self.full.rsplit_once(':')
     }
 
-    /// The image with this digest: `redis:7@sha256:…`. `None`: the reference has a digest already,
-    /// or is an image ID.
+    /// Adds a digest, as in `redis:7@sha256:…`. Returns `None` if the reference has a digest
+    /// already, or is an image ID.
     pub fn with_digest(&self, digest: &str) -> Option<ImageRef> {
         self.repository_and_tag()?;
         let tag = if has_tag(&self.given) { "" } else { ":latest" };
         format!("{}{tag}@{digest}", self.given).parse().ok()
     }
 
-    /// `redis:7`, also for `redis:7@sha256:…`. `None`: the reference has no tag.
+    /// Returns `redis:7` for `redis:7@sha256:…`, or `None` if the reference has no tag.
     pub fn without_digest(&self) -> Option<ImageRef> {
         match self.given.split_once('@') {
-            Some((name, _)) => name.parse().ok().filter(|_| has_tag(name)),
+            Some((name, _)) if has_tag(name) => name.parse().ok(),
+            Some(_) => None,
             None => self.repository_and_tag().map(|_| self.clone()),
         }
     }
 
-    /// The parts of `app:1.4.2-slim` before, at and after the patch number: `app:1.4.`, 2, `-slim`.
+    /// Splits `app:1.4.2-slim` at the patch number, into `app:1.4.`, 2 and `-slim`.
     pub fn patch(&self) -> Option<(&str, u32, &str)> {
         let name = self.name();
-        let (_, tag) = name.rsplit_once(':').filter(|_| has_tag(name))?;
+        if !has_tag(name) {
+            return None;
+        }
+
+        let (_, tag) = name.rsplit_once(':')?;
         let (version, suffix) = tag.split_at(tag.find(['-', '_']).unwrap_or(tag.len()));
         let [_, _, patch] = version.split('.').collect::<Vec<_>>()[..] else {
             return None;
         };
-        Some((
-            &name[..name.len() - suffix.len() - patch.len()],
-            patch.parse().ok()?,
-            suffix,
-        ))
+
+        let prefix = &name[..name.len() - suffix.len() - patch.len()];
+        Some((prefix, patch.parse().ok()?, suffix))
     }
 
     pub fn digest(&self) -> Option<&str> {
         self.full.split_once('@').map(|(_, digest)| digest)
     }
 
-    /// The tag for the digest: `redis:sha256-…`. OCI tools use such tags too. `None`: the reference
-    /// has no digest.
+    /// Returns the tag that stands for the digest, as in `redis:sha256-…`, or `None` if the
+    /// reference has no digest. OCI tools use such tags too.
     pub fn digest_tag(&self) -> Option<ImageRef> {
         let (repository, digest) = self.full.split_once('@')?;
         format!("{repository}:{}", digest.replace(':', "-"))
@@ -114,6 +119,14 @@ string_enum! {
     }
 }
 
+/// Splits at the first separator. The second part is `None` if there is no separator.
+fn split_optional(text: &str, separator: char) -> (&str, Option<&str>) {
+    match text.split_once(separator) {
+        Some((before, after)) => (before, Some(after)),
+        None => (text, None),
+    }
+}
+
 fn has_tag(name: &str) -> bool {
     name.rsplit('/').next().is_some_and(|it| it.contains(':'))
 }
@@ -129,11 +142,10 @@ fn check(text: &str) -> Result<(), &'static str> {
     if !text.chars().all(allowed) {
         return Err("only letters, digits and `-_./:@+` are allowed");
     }
-    let path = text.split(['@']).next().unwrap_or(text);
+
+    let (path, digest) = split_optional(text, '@');
     let last = path.rsplit('/').next().unwrap_or(path);
-    let (name, tag) = last
-        .split_once(':')
-        .map_or((last, None), |(name, tag)| (name, Some(tag)));
+    let (name, tag) = split_optional(last, ':');
     if path.split('/').any(str::is_empty) || name.is_empty() {
         return Err("a part of its path is empty");
     }
@@ -143,10 +155,7 @@ fn check(text: &str) -> Result<(), &'static str> {
     if tag.is_some_and(str::is_empty) {
         return Err("the tag after the colon is missing");
     }
-    if text
-        .split_once('@')
-        .is_some_and(|(_, digest)| !digest.contains(':'))
-    {
+    if digest.is_some_and(|it| !it.contains(':')) {
         return Err("a digest such as sha256:… is expected after `@`");
     }
     Ok(())
@@ -157,9 +166,8 @@ fn normalize(text: &str) -> String {
     if text.starts_with("sha256:") {
         return text.to_owned();
     }
-    let (path, digest) = text
-        .split_once('@')
-        .map_or((text, None), |(p, d)| (p, Some(d)));
+
+    let (path, digest) = split_optional(text, '@');
     let last_slash = path.rfind('/').map_or(0, |at| at + 1);
     let (name, tag) = match path[last_slash..].find(':') {
         Some(colon) => (
@@ -168,6 +176,7 @@ fn normalize(text: &str) -> String {
         ),
         None => (path, None),
     };
+
     let name = match name.split_once('/') {
         Some(("docker.io" | "index.docker.io", rest)) if rest.contains('/') => {
             format!("docker.io/{rest}")
@@ -177,6 +186,7 @@ fn normalize(text: &str) -> String {
         Some(_) => format!("docker.io/{name}"),
         None => format!("{OFFICIAL}{name}"),
     };
+
     match (digest, tag) {
         (Some(digest), _) => format!("{name}@{digest}"),
         (None, Some(tag)) => format!("{name}:{tag}"),

@@ -33,6 +33,7 @@ impl FromStr for Name {
             })
         };
         let inner = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
+
         if text.is_empty() {
             return invalid("it is empty");
         }
@@ -42,10 +43,12 @@ impl FromStr for Name {
         if !text.chars().all(inner) {
             return invalid("only letters, digits, `-`, `_` and `.` are allowed");
         }
+
         let edge = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
         if !edge(text.chars().next()) || !edge(text.chars().last()) {
             return invalid("it must begin and end with a letter or a digit");
         }
+
         Ok(Self(text.to_owned()))
     }
 }

@@ -29,11 +29,11 @@ pub struct PublicKey(pub [u8; 32]);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Port {
     pub target: u16,
-    /// `None`: the cluster assigns a free port.
+    /// Without a number, the cluster assigns a free port.
     pub published: Option<u16>,
     pub protocol: Protocol,
     pub mode: PortMode,
-    /// `None`: all addresses of the node.
+    /// `None` means all addresses of the node.
     pub host_ip: Option<IpAddr>,
     /// Only clients in these networks may connect. Empty: all clients.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -41,7 +41,7 @@ pub struct Port {
 }
 
 impl Port {
-    /// The address to bind to. `None` and `0.0.0.0` both mean all addresses.
+    /// Returns the address to bind to, or `None` for all addresses, which `0.0.0.0` means too.
     pub fn bind_address(&self) -> Option<IpAddr> {
         self.host_ip.filter(|it| !it.is_unspecified())
     }
@@ -80,7 +80,7 @@ pub struct ListeningPorts {
 }
 
 impl ListeningPorts {
-    /// Every node gets them with the network map.
+    /// The ports are few, because every node gets them with the network map.
     const COUNT_MAX: usize = 16;
 
     /// Keeps only the lowest ports if there are many.

@@ -35,7 +35,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// A node that has joined but not reported yet.
+    /// Returns a node that has joined but not reported yet.
     pub fn joining(
         id: NodeId,
         name: Name,
@@ -86,7 +86,7 @@ impl Node {
 )]
 pub struct AdvertisesIpv6(Ipv6Addr);
 
-/// Other nodes could not reach the containers of a node with an IPv6 address.
+/// Rejects an IPv6 address, because other nodes could not reach the containers of such a node.
 pub fn check_advertised(address: IpAddr) -> Result<(), AdvertisesIpv6> {
     match address {
         IpAddr::V4(_) => Ok(()),
@@ -105,11 +105,10 @@ pub struct NodeSpec {
 
 impl NodeSpec {
     pub fn of_role(role: Role) -> NodeSpec {
-        let (availability, labels) = (Availability::Active, BTreeMap::new());
         NodeSpec {
             role,
-            availability,
-            labels,
+            availability: Availability::Active,
+            labels: BTreeMap::new(),
             down_after: None,
         }
     }

@@ -178,7 +178,7 @@ impl Mode {
         }
     }
 
-    /// The job with the same number of tasks.
+    /// Returns the mode of a job with the same number of tasks.
     pub fn as_job(self) -> Mode {
         match self {
             Mode::Replicated { replicas } => Mode::ReplicatedJob {
@@ -191,7 +191,7 @@ impl Mode {
     }
 
     pub fn is_same_kind(self, other: Mode) -> bool {
-        (self.is_job(), self.is_per_node()) == (other.is_job(), other.is_per_node())
+        self.is_job() == other.is_job() && self.is_per_node() == other.is_per_node()
     }
 }
 
@@ -272,8 +272,8 @@ impl TaskSpec {
             .all(|it| it.matches(&node.attributes()))
     }
 
-    /// For a command that runs once beside the service: without what would conflict with the
-    /// service's own tasks, or attract their traffic.
+    /// Returns the spec for a command that runs once beside the service. It lacks what would
+    /// conflict with the service's own tasks, or attract their traffic.
     pub fn for_one_off(&self) -> TaskSpec {
         let mut task = TaskSpec {
             host_ports: Vec::new(),
@@ -283,16 +283,20 @@ impl TaskSpec {
         task.reservations = Resources::NONE;
         task.restart.condition = RestartCondition::Never;
         task.container.health = Some(HealthCheck::Disabled);
+
         // A reverse proxy may find its backends by their labels.
         task.container.labels.clear();
+
         task.networks.remove(INGRESS);
-        for it in task.networks.values_mut() {
-            (it.aliases, it.ipv4_address, it.ipv6_address) = (Vec::new(), None, None);
+        for attachment in task.networks.values_mut() {
+            attachment.aliases = Vec::new();
+            attachment.ipv4_address = None;
+            attachment.ipv6_address = None;
         }
         task
     }
 
-    /// The names and paths of the writable mounts whose data is the same on all nodes.
+    /// Returns the names and paths of the writable mounts whose data is the same on all nodes.
     pub fn written_shared_storage(&self) -> impl Iterator<Item = &str> {
         let writable = self
             .container
@@ -309,14 +313,15 @@ impl TaskSpec {
                 ),
                 MountSource::Tmpfs(_) => return None,
             };
-            let policy = self.volume_policies.get(source);
-            policy
-                .map_or(is_on_network, |it| *it == VolumePolicy::Shared)
-                .then_some(source)
+            let is_shared = match self.volume_policies.get(source) {
+                Some(policy) => *policy == VolumePolicy::Shared,
+                None => is_on_network,
+            };
+            is_shared.then_some(source)
         })
     }
 
-    /// The fields that cannot change while a task runs.
+    /// Returns the fields that cannot change while a task runs.
     fn fixed_fields(&self) -> impl PartialEq {
         let Self {
             container,
@@ -459,53 +464,52 @@ impl Service {
         }
     }
 
-    /// All ports, including the automatically assigned port numbers.
+    /// Returns all ports, including the automatically assigned port numbers.
     pub fn ports(&self) -> Vec<Port> {
-        let assigned = |it: &Port| self.endpoint.ports.get(&(it.protocol, it.target)).copied();
-        let with_number = |it: &Port| match it.mode {
-            PortMode::Ingress => Port {
-                published: it.published.or(assigned(it)),
-                ..it.clone()
-            },
-            PortMode::Host => it.clone(),
-        };
-        self.spec.ports.iter().map(with_number).collect()
+        let mut ports = self.spec.ports.clone();
+        for port in &mut ports {
+            if port.mode == PortMode::Ingress {
+                port.published = self.published_number(port);
+            }
+        }
+        ports
     }
 
-    /// The ports that are open on every node, with their published port numbers.
+    /// Returns the number that the user has chosen for an ingress port, or else the assigned one.
+    fn published_number(&self, port: &Port) -> Option<u16> {
+        let assigned = || {
+            self.endpoint
+                .ports
+                .get(&(port.protocol, port.target))
+                .copied()
+        };
+        port.published.or_else(assigned)
+    }
+
+    /// Returns the ports that are open on every node, with their published port numbers.
     pub fn ingress_ports(&self) -> impl Iterator<Item = (u16, &Port)> {
         let on_all_nodes = self
             .spec
             .ports
             .iter()
             .filter(|it| it.mode == PortMode::Ingress);
-        on_all_nodes.filter_map(|port| {
-            let assigned = || {
-                self.endpoint
-                    .ports
-                    .get(&(port.protocol, port.target))
-                    .copied()
-            };
-            Some((port.published.or_else(assigned)?, port))
-        })
+        on_all_nodes.filter_map(|port| Some((self.published_number(port)?, port)))
     }
 
-    /// `1–6`, with the reason if the autoscaler does not follow the load.
+    /// Describes the range of replicas, such as `1–6`, with the reason if the autoscaler does not
+    /// follow the load.
     pub fn describe_autoscaling(&self) -> Option<String> {
         let Autoscale { min, max, .. } = self.spec.autoscale.as_ref()?;
-        Some(
-            match (
-                self.autoscaling.is_paused,
-                self.autoscaling.replicas_wanted,
-                self.spec.mode,
-            ) {
-                (true, ..) => format!("{min}–{max}, paused"),
-                (_, Some(wanted), Mode::Replicated { replicas }) => {
-                    format!("{min}–{max}, wants {wanted}, room for {replicas}")
-                }
-                (..) => format!("{min}–{max}"),
-            },
-        )
+
+        if self.autoscaling.is_paused {
+            return Some(format!("{min}–{max}, paused"));
+        }
+        if let Some(wanted) = self.autoscaling.replicas_wanted
+            && let Mode::Replicated { replicas } = self.spec.mode
+        {
+            return Some(format!("{min}–{max}, wants {wanted}, room for {replicas}"));
+        }
+        Some(format!("{min}–{max}"))
     }
 
     /// Whether the current spec is from an automatic update.
@@ -519,10 +523,12 @@ impl Service {
         self.spec.schedule.is_some() && started().is_none_or(|it| created.at <= it.at)
     }
 
+    /// Returns the task spec of this template, or the current one if the history does not have it.
     pub fn task_spec(&self, template: Version) -> &Arc<TaskSpec> {
         if template == self.template {
             return &self.spec.task;
         }
+
         let previous = self.history.iter().rev().find(|it| it.template == template);
         previous.map_or(&self.spec.task, |it| &it.spec.task)
     }

@@ -78,12 +78,12 @@ impl std::fmt::Display for VolumeLocation {
 }
 
 impl TaskView {
-    /// `SERVICE.SLOT`
+    /// Returns the name of the task: `SERVICE.SLOT`.
     pub fn name(&self) -> String {
         format!("{}.{}", self.service_name, self.slot)
     }
 
-    /// `web.1: preparing on rasp1`
+    /// Returns a line such as `web.1: preparing on rasp1`.
     pub fn summary(&self) -> String {
         let on = if self.node_name.is_empty() {
             ""
@@ -94,8 +94,8 @@ impl TaskView {
         format!("{}: {state}{on}{}", self.name(), self.node_name)
     }
 
-    /// The desired state as Docker shows it: `Shutdown` for a failed task, and `Complete` for a
-    /// task of a job.
+    /// Returns the desired state as Docker shows it: `Shutdown` for a failed task, and `Complete`
+    /// for a task of a job.
     pub fn docker_desired_state(&self) -> DockerDesiredState {
         let has_failed = self.state.is_terminal() && self.state != TaskState::Complete;
         match self.desired {
@@ -135,14 +135,14 @@ pub struct Diagnosis {
 /// One cause, with all tasks that have it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Finding {
-    /// Empty: the cause concerns the whole service.
+    /// The names of the tasks. There are none if the cause concerns the whole service.
     pub tasks: Vec<String>,
     pub cause: String,
     /// Why each node cannot run the tasks, by its name.
     pub nodes: BTreeMap<String, String>,
     /// The latest failed tasks, the newest first.
     pub failures: Vec<TaskView>,
-    /// The best one first.
+    /// What a user can do, with the best remedy first.
     pub remedies: Vec<Remedy>,
 }
 

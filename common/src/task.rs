@@ -16,6 +16,7 @@ pub struct Task {
     pub id: TaskId,
     pub service: ServiceId,
     pub slot: Slot,
+    /// The version of the service from whose task spec the task was created.
     pub template: Version,
     pub placement: Placement,
     /// Set by the managers.
@@ -134,7 +135,8 @@ pub struct Observation {
     pub failure: Option<Failure>,
     /// Progress for display, such as `pulling redis:7 (12 of 30 MiB)`. Never stored.
     pub message: String,
-    /// Of a running task without a health check or published ports. `None`: unknown. Never stored.
+    /// The ports of a running task without a health check or published ports. `None` means that
+    /// they are unknown. They are never stored.
     #[serde(skip)]
     pub listening_ports: Option<ListeningPorts>,
 }
@@ -199,7 +201,7 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// The parts that an agent can choose freely.
+    /// Returns the texts that an agent can choose freely.
     pub fn texts_mut(&mut self) -> Vec<&mut String> {
         match self {
             Failure::NoSuchImage { image, detail }

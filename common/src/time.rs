@@ -17,7 +17,7 @@ use std::time::Duration;
 pub struct Timestamp(pub u64);
 
 impl Timestamp {
-    /// The time since `earlier`. Zero if `earlier` is in the future.
+    /// Returns the time since `earlier`, or zero if `earlier` is in the future.
     pub fn since(self, earlier: Timestamp) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }
@@ -53,8 +53,8 @@ pub struct Stamp {
 }
 
 impl Stamp {
-    /// The age for display: the longer one of both clocks. Cluster time stops while no manager
-    /// runs, and a wall clock can be reset.
+    /// Returns the age for display, which is the longer one of both clocks: cluster time stops
+    /// while no manager runs, and a wall clock can be reset.
     pub fn age(self, now: Stamp) -> Duration {
         let by_wall = Duration::from_millis(now.wall.0.saturating_sub(self.wall.0));
         now.at.since(self.at).max(by_wall)

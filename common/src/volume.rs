@@ -57,7 +57,7 @@ impl VolumeName {
         &self.0
     }
 
-    /// The name or the path on the node.
+    /// Returns the name or the path on the node, without the service.
     pub fn source(&self) -> &str {
         self.0.find('/').map_or(&self.0, |start| &self.0[start..])
     }
@@ -77,7 +77,7 @@ impl VolumeName {
         self.source() != self.0
     }
 
-    /// `volume shop_data`, `bind mount /srv/pg`
+    /// Returns a text such as `volume shop_data` or `bind mount /srv/pg`.
     pub fn describe(&self) -> String {
         format!("{} {}", self.kind(), self.source())
     }
@@ -196,7 +196,7 @@ impl VolumeMount {
             || self.options.get("type").is_some_and(is_network_type)
     }
 
-    /// The driver, unless it is the one that is part of Docker Engine.
+    /// Returns the driver, unless it is the one that is part of Docker Engine.
     pub fn plugin(&self) -> Option<&str> {
         self.driver.as_deref().filter(|it| *it != "local")
     }
@@ -211,8 +211,8 @@ impl VolumeMount {
 }
 
 impl ContainerSpec {
-    /// The paths in the container that get an anonymous volume: mounts without a source, and each
-    /// `VOLUME` of the image that no mount replaces.
+    /// Returns the paths in the container that get an anonymous volume: mounts without a source,
+    /// and each `VOLUME` of the image that no mount replaces.
     pub fn anonymous_volumes<'a>(
         &'a self,
         of_image: impl IntoIterator<Item = &'a String>,

@@ -9,13 +9,13 @@ use std::collections::BTreeSet;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     pub kind: ProblemKind,
-    /// The name of the node or service. Empty: the whole cluster.
+    /// The name of the node or service. It is empty if the problem concerns the whole cluster.
     pub subject: String,
     /// What is wrong, in skep's own words. Alerts send it out of the cluster.
     pub summary: String,
     /// The cause. It can contain the output of a container, so alerts never include it.
     pub reason: Option<String>,
-    /// A command that shows more, or mends the problem.
+    /// A command that shows more about the problem, or mends it.
     pub command: String,
 }
 
@@ -84,7 +84,7 @@ string_enum! {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notification {
-    /// Unique in the cluster. A repeated delivery has the same number.
+    /// The number is unique in the cluster. A repeated delivery has the same number.
     pub number: u64,
     pub stamp: Stamp,
     pub status: AlertStatus,
@@ -138,7 +138,7 @@ impl ProblemKind {
 }
 
 impl Notification {
-    /// `[firing] node-down rasp2`
+    /// Returns a title such as `[firing] node-down rasp2`.
     pub fn title(&self) -> String {
         format!("[{}] {} {}", self.status, self.cause, self.subject)
             .trim_end()

@@ -13,7 +13,7 @@ pub struct ClusterEvent {
     /// One word, such as `create` or `down`.
     pub action: String,
     pub name: String,
-    /// The user. Empty: skep has made the change.
+    /// The user who made the change. It is empty if skep has made the change.
     pub author: String,
     pub detail: String,
 }

@@ -35,6 +35,7 @@ impl FromStr for JoinToken {
         if text.starts_with("SWMTKN-") {
             return Err(BadToken::OfSwarm);
         }
+
         let rest = text.strip_prefix(PREFIX).ok_or(BadToken::NotAToken)?;
         let (digest, secret) = rest.split_once('-').ok_or(BadToken::Damaged)?;
         Ok(JoinToken {
@@ -64,15 +65,15 @@ impl fmt::Debug for JoinToken {
     }
 }
 
-/// The role that a secret from a join token gives. `None`: the secret is wrong.
+/// Returns the role that the secret of a join token gives, or `None` if the secret is wrong.
 pub fn role_of(secret: &[u8], cluster: &crate::cluster::Cluster) -> Option<Role> {
     if cluster.manager_secret.matches(secret) {
         return Some(Role::Manager);
     }
-    cluster
-        .worker_secret
-        .matches(secret)
-        .then_some(Role::Worker)
+    if cluster.worker_secret.matches(secret) {
+        return Some(Role::Worker);
+    }
+    None
 }
 
 #[cfg(test)]

@@ -9,7 +9,8 @@ pub enum HealthCheck {
     Enabled(Probe),
 }
 
-/// `None`: use the image's value, or the engine's default.
+/// The settings of a health check. For each that is `None`, the value of the image or the default
+/// of the engine applies.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Probe {

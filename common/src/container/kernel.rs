@@ -96,9 +96,9 @@ string_enum! {
     }
 }
 
+/// The limits of a resource. -1 means that there is no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ulimit {
-    /// -1: no limit.
     pub soft: i64,
     pub hard: i64,
 }

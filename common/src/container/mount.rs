@@ -32,7 +32,7 @@ pub struct BindMount {
     /// The absolute path on the node that runs the task.
     pub path: String,
     pub missing: MissingPath,
-    /// `None`: the engine's default, `rprivate`.
+    /// `None` means the engine's default, `rprivate`.
     pub propagation: Option<Propagation>,
     pub recursion: Recursion,
     /// The path was relative to a Compose file, so only the node that deployed the file has it.
@@ -49,6 +49,7 @@ impl BindMount {
     }
 }
 
+/// What happens if the node does not have the path of a bind mount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum MissingPath {
     #[default]
@@ -85,7 +86,7 @@ string_enum! {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct VolumeMount {
-    /// `None`: an anonymous volume, which is removed with the last container of its slot.
+    /// A volume without a name is anonymous. It is removed with the last container of its slot.
     pub name: Option<String>,
     pub driver: Option<String>,
     pub options: BTreeMap<String, String>,
@@ -95,13 +96,11 @@ pub struct VolumeMount {
     pub subpath: Option<String>,
 }
 
-/// Docker's rule: letters, digits, `_`, `.` and `-`; at least two characters.
+/// Whether Docker accepts the name: it has at least two letters, digits, `_`, `.` or `-`, and
+/// begins with a letter or digit.
 pub fn is_volume_name(text: &str) -> bool {
     let is_inner = |it: u8| it.is_ascii_alphanumeric() || b"_.-".contains(&it);
-    let is_start_valid = text
-        .bytes()
-        .next()
-        .is_some_and(|it| it.is_ascii_alphanumeric());
+    let is_start_valid = text.starts_with(|it: char| it.is_ascii_alphanumeric());
     text.len() >= 2 && is_start_valid && text.bytes().all(is_inner)
 }
 

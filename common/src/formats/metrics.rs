@@ -6,7 +6,8 @@ use std::fmt::Write;
 pub struct Metrics(pub String);
 
 impl Metrics {
-    /// A sample has [`labels`] and a value. By convention, counters end with `_total`.
+    /// Adds a metric, unless it has no samples. A sample has [`labels`] and a value. By the
+    /// convention of Prometheus, the names of counters end with `_total`.
     pub fn add(
         &mut self,
         name: &str,
@@ -18,20 +19,23 @@ impl Metrics {
         } else {
             "gauge"
         };
+
         let mut header = format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
         for (labels, value) in samples {
-            let (header, labels) = (std::mem::take(&mut header), labels.as_ref());
+            // Only the first sample gets the header.
+            let header = std::mem::take(&mut header);
+            let labels = labels.as_ref();
             writeln!(self.0, "{header}{name}{labels} {value}").expect("strings can be written");
         }
     }
 
-    /// For a metric without labels, which may be unknown.
+    /// Adds a metric without labels, unless its value is unknown.
     pub fn add_one(&mut self, name: &str, help: &str, value: impl Into<Option<f64>>) {
         self.add(name, help, value.into().map(|it| ("", it)));
     }
 }
 
-/// `{node="rasp1",role="manager"}`
+/// Formats labels, as in `{node="rasp1",role="manager"}`.
 pub fn labels(pairs: &[(&str, &str)]) -> String {
     let pair = |(name, value): &(&str, &str)| {
         let value = value
@@ -40,8 +44,7 @@ pub fn labels(pairs: &[(&str, &str)]) -> String {
             .replace('\n', r"\n");
         format!("{name}=\"{value}\"")
     };
-    format!(
-        "{{{}}}",
-        pairs.iter().map(pair).collect::<Vec<_>>().join(",")
-    )
+
+    let pairs: Vec<String> = pairs.iter().map(pair).collect();
+    format!("{{{}}}", pairs.join(","))
 }

@@ -10,6 +10,7 @@ pub struct BadQuantity {
     pub expected: &'static str,
 }
 
+/// Each unit with its power of two.
 const BYTE_UNITS: [(&str, u32); 5] = [("b", 0), ("k", 10), ("m", 20), ("g", 30), ("t", 40)];
 
 /// Parses `64m`, `1.5GiB` or `1073741824`. All units are powers of 1024, as in Docker.
@@ -18,11 +19,13 @@ pub fn parse_bytes(text: &str) -> Result<u64, BadQuantity> {
         given: text.to_owned(),
         expected: "a size such as 64m, 1.5g or 1GiB",
     };
+
     let lower = text.trim().to_ascii_lowercase();
     let digits = lower
         .find(|c: char| !c.is_ascii_digit() && c != '.')
         .unwrap_or(lower.len());
     let (number, unit) = lower.split_at(digits);
+
     let unit = unit.trim();
     let unit = unit
         .strip_suffix("ib")
@@ -33,15 +36,16 @@ pub fn parse_bytes(text: &str) -> Result<u64, BadQuantity> {
         .iter()
         .find(|(name, _)| *name == unit)
         .ok_or_else(wrong)?;
+
     if number.contains('.') {
         let value: f64 = number.parse().map_err(|_| wrong())?;
         let bytes = value * f64::from(*shift).exp2();
-        return if bytes < 9e18 {
-            Ok(bytes as u64)
-        } else {
-            Err(wrong())
-        };
+        if bytes < 9e18 {
+            return Ok(bytes as u64);
+        }
+        return Err(wrong());
     }
+
     let value: u64 = number.parse().map_err(|_| wrong())?;
     value.checked_mul(1 << shift).ok_or_else(wrong)
 }
@@ -52,6 +56,7 @@ pub fn parse_cpus(text: &str) -> Result<u64, BadQuantity> {
         given: text.to_owned(),
         expected: "a number of CPUs such as 0.5 or 2",
     };
+
     let cpus: f64 = text.trim().parse().map_err(|_| wrong())?;
     if !cpus.is_finite() || !(0.0..=1e6).contains(&cpus) {
         return Err(wrong());
@@ -76,6 +81,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, BadQuantity> {
         given: text.to_owned(),
         expected: "a duration such as 10s, 1m30s or 500ms",
     };
+
     let mut rest = text.trim();
     if rest == "0" {
         return Ok(Duration::ZERO);
@@ -83,6 +89,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, BadQuantity> {
     if rest.is_empty() {
         return Err(wrong());
     }
+
     let mut seconds = 0.0;
     while !rest.is_empty() {
         let digits = rest
@@ -90,6 +97,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, BadQuantity> {
             .ok_or_else(wrong)?;
         let value: f64 = rest[..digits].parse().map_err(|_| wrong())?;
         rest = &rest[digits..];
+
         let (unit, factor) = DURATION_UNITS
             .iter()
             .find(|(unit, _)| rest.starts_with(unit))
@@ -97,6 +105,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, BadQuantity> {
         seconds += value * factor;
         rest = &rest[unit.len()..];
     }
+
     Duration::try_from_secs_f64(seconds).map_err(|_| wrong())
 }
 
@@ -118,12 +127,12 @@ pub fn display_bytes(bytes: u64) -> impl fmt::Display {
 pub fn display_duration(duration: Duration) -> impl fmt::Display {
     let millis = duration.as_millis();
     if !millis.is_multiple_of(1000) {
-        return if millis < 1000 {
-            format!("{millis}ms")
-        } else {
-            format!("{}s", duration.as_secs_f64())
-        };
+        if millis < 1000 {
+            return format!("{millis}ms");
+        }
+        return format!("{}s", duration.as_secs_f64());
     }
+
     let seconds = millis / 1000;
     let parts = [
         (seconds / 3600, "h"),
@@ -135,6 +144,7 @@ pub fn display_duration(duration: Duration) -> impl fmt::Display {
         .filter(|(n, _)| *n > 0)
         .map(|(n, unit)| format!("{n}{unit}"))
         .collect();
+
     if text.is_empty() {
         "0s".to_owned()
     } else {
@@ -147,6 +157,7 @@ pub fn display_age(age: Duration) -> String {
     let seconds = age.as_secs();
     let minutes = seconds / 60;
     let hours = (age.as_secs_f64() / 3600.0).round() as u64;
+
     match (seconds, minutes, hours) {
         (0, _, _) => "Less than a second".to_owned(),
         (1, _, _) => "1 second".to_owned(),

@@ -10,7 +10,7 @@ const DIGITS: usize = 64;
 /// No image has a real digest that begins like this.
 const BUILD_DIGEST: &str = "sha256:000000000000000000000000";
 
-/// A digest that one build gives to its images for all platforms. `seed`: a random number.
+/// Returns the digest that one build gives to its images for all platforms. `seed` must be random.
 pub fn build_digest(seed: u64) -> String {
     format!("sha256:{seed:0DIGITS$x}")
 }
@@ -44,7 +44,7 @@ pub struct NodeImage {
 }
 
 impl NodeImage {
-    /// An image with one name, for fake engines.
+    /// Returns an image with one name, for fake engines.
     pub fn named(full: &str) -> NodeImage {
         NodeImage {
             version: full.to_owned(),
@@ -62,6 +62,7 @@ impl NodeImage {
         };
         self.references
             .insert(format!("{repository}@{}", self.version));
+
         let digits = tag.strip_prefix("sha256-").filter(|it| it.len() == DIGITS);
         self.references.insert(match digits {
             Some(digits) => format!("{repository}@sha256:{digits}"),
@@ -75,7 +76,7 @@ impl NodeImage {
         self.references.contains(image.full()) || image.digest() == Some(&self.version)
     }
 
-    /// The names with a tag.
+    /// Returns the names that have a tag.
     pub fn tags(&self) -> impl Iterator<Item = &String> {
         self.references.iter().filter(|it| !it.contains('@'))
     }

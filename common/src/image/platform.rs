@@ -32,6 +32,7 @@ impl Platform {
         }
     }
 
+    /// Returns the machine name, as `uname` prints it.
     pub fn machine(&self) -> &str {
         match (self.arch.as_str(), self.variant.as_deref()) {
             ("amd64", _) => "x86_64",
@@ -44,26 +45,26 @@ impl Platform {
         }
     }
 
-    /// Without a variant that makes no difference: `linux/arm64/v8` is `linux/arm64`.
+    /// Drops a variant that makes no difference: `linux/arm64/v8` becomes `linux/arm64`.
     pub fn normalized(&self) -> Platform {
-        Platform {
-            variant: self.variant.clone().filter(|_| self.arch == "arm"),
-            ..self.clone()
+        let mut platform = self.clone();
+        if platform.arch != "arm" {
+            platform.variant = None;
         }
+        platform
     }
 
     /// Whether a machine with this platform can run an image. ARM processors also run the images of
     /// older ones. Many Raspberry Pis have a 64-bit kernel with 32-bit programs.
     pub fn runs(&self, image: &Platform) -> bool {
-        let arm_version = |it: &Platform, unknown: u32| {
-            let number = it
-                .variant
-                .as_deref()
-                .and_then(|it| it.strip_prefix('v')?.parse().ok());
-            number.unwrap_or(unknown)
+        let arm_version = |platform: &Platform| -> Option<u32> {
+            platform.variant.as_deref()?.strip_prefix('v')?.parse().ok()
         };
+
         let fits = match (self.arch.as_str(), image.arch.as_str()) {
-            ("arm" | "arm64", "arm") => arm_version(image, 0) <= arm_version(self, 8),
+            ("arm" | "arm64", "arm") => {
+                arm_version(image).unwrap_or(0) <= arm_version(self).unwrap_or(8)
+            }
             ("amd64", "386") => true,
             (own, other) => own == other,
         };
@@ -80,27 +81,26 @@ pub struct BadPlatform {
 impl FromStr for Platform {
     type Err = BadPlatform;
     fn from_str(text: &str) -> Result<Platform, BadPlatform> {
-        let is_word = |it: &str| {
-            !it.is_empty()
-                && it
+        let wrong = || BadPlatform {
+            given: text.to_owned(),
+        };
+        let is_word = |word: &&str| {
+            !word.is_empty()
+                && word
                     .bytes()
                     .all(|it| it.is_ascii_alphanumeric() || it == b'_')
         };
+
         let words: Vec<&str> = text.split('/').collect();
         let (os, arch, variant) = match words[..] {
             [os, arch] => (os, arch, None),
             [os, arch, variant] => (os, arch, Some(variant)),
-            _ => {
-                return Err(BadPlatform {
-                    given: text.to_owned(),
-                });
-            }
+            _ => return Err(wrong()),
         };
-        if words.iter().any(|it| !is_word(it)) {
-            return Err(BadPlatform {
-                given: text.to_owned(),
-            });
+        if !words.iter().all(is_word) {
+            return Err(wrong());
         }
+
         Ok(Platform {
             os: os.to_owned(),
             arch: arch.to_owned(),

@@ -42,8 +42,8 @@ impl Registry {
         text.contains(['.', ':']) || text == "localhost"
     }
 
-    /// The registry of an image reference in full form. Image IDs have none, so Docker Hub is
-    /// asked.
+    /// Returns the registry of an image reference in full form. Image IDs have none, so Docker Hub
+    /// is asked.
     pub(crate) fn of_image(full: &str) -> Registry {
         Registry::of_host(full.split_once('/').map_or(DOCKER_HUB, |(host, _)| host))
     }
@@ -59,7 +59,7 @@ impl Registry {
         &self.0
     }
 
-    /// The name of the registry in Docker's API and for its credential helpers.
+    /// Returns the name of the registry in Docker's API and for its credential helpers.
     pub fn server_address(&self) -> &str {
         if self.0 == DOCKER_HUB {
             DOCKER_HUB_URL
@@ -75,6 +75,7 @@ impl FromStr for Registry {
     fn from_str(text: &str) -> Result<Registry, BadRegistry> {
         let address = text.split_once("://").map_or(text, |(_, rest)| rest);
         let host = address.split_once('/').map_or(address, |(host, _)| host);
+
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.:[]".contains(c);
         if !Registry::is_host(host) || !host.chars().all(is_allowed) {
             return Err(BadRegistry(text.to_owned()));

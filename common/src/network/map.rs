@@ -22,6 +22,7 @@ pub struct NetworkMap {
     pub services: BTreeMap<ServiceId, Arc<MappedService>>,
 }
 
+/// A node, as other nodes see it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Peer {
     /// The node's address on the physical network.
@@ -38,6 +39,7 @@ pub struct Peer {
     pub serial_min: u64,
 }
 
+/// An overlay network with its addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Segment {
     pub name: Name,
@@ -59,13 +61,16 @@ pub struct Segment {
 }
 
 impl Segment {
-    /// The addresses that a node's engine can assign to containers started by `docker run`.
+    /// Returns the addresses that a node's engine can assign to containers started by `docker run`.
     pub fn external_range(&self, node: NodeId) -> Option<Subnet> {
+        if !self.attachable {
+            return None;
+        }
         self.reserved_external_range(node)
-            .filter(|_| self.attachable)
     }
 
-    /// The same range, even if the network is not attachable. Tasks can then have addresses in it.
+    /// Returns that range even if the network is not attachable. Tasks can then have addresses in
+    /// it.
     pub fn reserved_external_range(&self, node: NodeId) -> Option<Subnet> {
         let own = self.blocks.iter().filter(|(_, it)| **it == node);
         own.filter_map(|(block, _)| block.last_quarter()).next()
@@ -88,6 +93,7 @@ pub struct MappedService {
     pub listening_ports: Option<ListeningPorts>,
 }
 
+/// The address and the names of a service on one network.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct MappedEndpoint {
     /// `None`: the name resolves to the addresses of the tasks.
@@ -135,6 +141,7 @@ pub struct MapUpdate {
     pub keeps_peers: bool,
 }
 
+/// The entries of a map that are new or changed, and the keys of those that are removed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Edits<K, V> {
     pub put: BTreeMap<K, Arc<V>>,
@@ -151,7 +158,7 @@ impl<K, V> Default for Edits<K, V> {
 }
 
 impl NetworkMap {
-    /// The complete map, for a new session.
+    /// Returns the complete map, for a new session.
     pub fn complete(&self, keeps_peers: bool) -> MapUpdate {
         MapUpdate {
             is_complete: true,
@@ -168,10 +175,14 @@ impl NetworkMap {
         }
     }
 
-    /// The changes since `old`. `None`: nothing changed.
+    /// Returns the changes since `old`, or `None` if nothing has changed.
     pub fn since(&self, old: &NetworkMap) -> Option<MapUpdate> {
         let update = MapUpdate {
-            key: self.key.clone().filter(|_| self.key != old.key),
+            key: if self.key == old.key {
+                None
+            } else {
+                self.key.clone()
+            },
             peers: Edits::between(&old.peers, &self.peers),
             segments: Edits::between(&old.segments, &self.segments),
             services: Edits::between(&old.services, &self.services),
@@ -182,13 +193,16 @@ impl NetworkMap {
 
     pub fn update(&mut self, mut update: MapUpdate) {
         self.keep_listening_ports(&mut update);
+
         if update.is_complete {
-            let peers = update.keeps_peers.then(|| std::mem::take(&mut self.peers));
-            *self = NetworkMap {
-                peers: peers.unwrap_or_default(),
-                ..NetworkMap::default()
-            };
+            self.key = None;
+            self.segments.clear();
+            self.services.clear();
+            if !update.keeps_peers {
+                self.peers.clear();
+            }
         }
+
         if update.key.is_some() {
             self.key = update.key;
         }

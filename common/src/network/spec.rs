@@ -44,7 +44,7 @@ pub struct NetworkSpec {
     pub attachable: bool,
     #[serde(default)]
     pub ipv6: bool,
-    /// Empty: the cluster chooses a subnet.
+    /// Without pools, the cluster chooses a subnet.
     #[serde(default)]
     pub pools: Vec<AddressPool>,
 }
@@ -88,37 +88,35 @@ impl NetworkSpec {
     /// Whether running tasks can stay on the network after a change to `other`. Only labels and
     /// `attachable` can change without new tasks.
     pub fn is_same_for_tasks(&self, other: &NetworkSpec) -> bool {
-        let (labels, attachable) = (other.labels.clone(), other.attachable);
-        NetworkSpec {
-            labels,
-            attachable,
-            ..self.clone()
-        } == *other
+        let mut changed = self.clone();
+        changed.labels = other.labels.clone();
+        changed.attachable = other.attachable;
+        changed == *other
     }
 
-    /// Warnings about settings that are stored but have no effect yet.
+    /// Returns warnings about settings that are stored but have no effect yet.
     pub fn unsupported_options(&self) -> Vec<String> {
-        let ipv6 = "IPv6 is not supported yet: the setting is stored, and tasks get IPv4 addresses";
-        let ipv6 = self.ipv6.then(|| ipv6.to_owned()).into_iter();
-        let options = self
-            .driver_options
-            .keys()
-            .filter(|it| !MTU.contains(&it.as_str()));
-        let options = options.map(|it| {
-            format!(
-                "the option `{it}` of network {} is stored, but has no effect",
-                self.name
-            )
-        });
-        ipv6.chain(options).collect()
+        let mut warnings = Vec::new();
+        if self.ipv6 {
+            let warning =
+                "IPv6 is not supported yet: the setting is stored, and tasks get IPv4 addresses";
+            warnings.push(warning.to_owned());
+        }
+
+        for option in self.driver_options.keys() {
+            if !MTU.contains(&option.as_str()) {
+                warnings.push(format!(
+                    "the option `{option}` of network {} is stored, but has no effect",
+                    self.name
+                ));
+            }
+        }
+        warnings
     }
 
     pub fn mtu(&self) -> Option<u16> {
-        MTU.iter()
-            .find_map(|it| self.driver_options.get(*it))?
-            .parse()
-            .ok()
-            .filter(|it| *it > 0)
+        let text = MTU.iter().find_map(|it| self.driver_options.get(*it))?;
+        text.parse().ok().filter(|it| *it > 0)
     }
 
     pub fn subnets(&self) -> impl Iterator<Item = Subnet> {
@@ -139,7 +137,7 @@ impl NetworkSpec {
         Ok(())
     }
 
-    /// All driver options in Docker's form, including `encrypted`.
+    /// Returns all driver options in Docker's form, including `encrypted`.
     pub fn options(&self) -> BTreeMap<String, String> {
         let mut options = self.driver_options.clone();
         if self.encrypted {

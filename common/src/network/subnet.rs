@@ -16,7 +16,7 @@ pub struct Subnet {
 pub struct BadSubnet(pub String);
 
 impl Subnet {
-    /// The subnet that contains `address`. `None`: the prefix is too long.
+    /// Returns the subnet that contains `address`, or `None` if the prefix is too long.
     pub fn new(address: IpAddr, prefix_bits: u8) -> Option<Subnet> {
         let bits = u32::from(prefix_bits);
         let first = match address {
@@ -39,7 +39,7 @@ impl Subnet {
         text.parse().map(Subnet::single).or_else(|_| text.parse())
     }
 
-    /// The subnet that has only this address.
+    /// Returns the subnet that has only this address.
     pub fn single(address: IpAddr) -> Subnet {
         Subnet {
             first: address,
@@ -60,8 +60,8 @@ impl Subnet {
         all - self.prefix_bits
     }
 
-    /// The part of an address block for containers started by `docker run`. `None`: the block is
-    /// too small.
+    /// Returns the part of an address block for containers started by `docker run`, or `None` if
+    /// the block is too small.
     pub fn last_quarter(self) -> Option<Subnet> {
         let bits = self.host_bits().checked_sub(2).filter(|it| *it > 0)?;
         let last = match self.first {

@@ -8,6 +8,7 @@ const FULL_MESH_NODES_MAX: usize = 10;
 /// In larger clusters the nodes form a ring, and each node watches this many on either side.
 const NEIGHBORS_PER_SIDE: usize = 4;
 
+/// Returns how many nodes watch each node in a cluster of this size.
 pub fn watchers(nodes: usize) -> usize {
     if is_ring(nodes) {
         2 * NEIGHBORS_PER_SIDE

@@ -38,12 +38,12 @@ pub struct NodeLoad {
     pub cpu_percent: u32,
     pub memory_bytes: u64,
     pub memory_total_bytes: u64,
-    /// Of the disk with Docker Engine's data.
+    /// The size of the disk with Docker Engine's data.
     pub disk_bytes: u64,
     pub disk_free_bytes: u64,
     pub temperature_celsius: Option<u32>,
     pub is_under_voltage: bool,
-    /// Negative: the node's certificate has expired.
+    /// A negative number means that the node's certificate has expired.
     pub certificate_seconds_left: i64,
 }
 

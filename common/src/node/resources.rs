@@ -38,9 +38,13 @@ impl Resources {
         }
     }
 
-    /// Returns what is missing for `request` if `self` is free. `None`: the request fits.
+    /// Returns what is missing for `request` if `self` is free, or `None` if the request fits.
     pub fn shortage_for(self, request: Resources) -> Option<Shortage> {
-        Some(request.saturating_sub(self)).filter(|it| *it != Resources::NONE)
+        let missing = request.saturating_sub(self);
+        if missing == Resources::NONE {
+            return None;
+        }
+        Some(missing)
     }
 }
 

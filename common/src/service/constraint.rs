@@ -80,7 +80,7 @@ impl Constraint {
         }
     }
 
-    /// The name and value of the label that a node must have.
+    /// Returns the name and value of the label that a node must have.
     pub fn required_label(&self) -> Option<(&str, &str)> {
         let Key::NodeLabel(name) = &self.key else {
             return None;
@@ -117,10 +117,13 @@ impl FromStr for Constraint {
             .filter_map(|(sign, operator)| Some((text.find(sign)?, *operator)))
             .min_by_key(|(at, _)| *at)
             .ok_or_else(|| BadConstraint::NoOperator(text.to_owned()))?;
-        let (key, value) = (text[..at].trim(), text[at + 2..].trim());
+
+        let key = text[..at].trim();
+        let value = text[at + 2..].trim();
         if value.is_empty() {
             return Err(BadConstraint::NoValue(text.to_owned()));
         }
+
         let key = parse_key(key).ok_or_else(|| BadConstraint::UnknownKey(key.to_owned()))?;
         let value = value.to_owned();
         if key == Key::Attribute(Attribute::Role) && !matches!(&*value, "manager" | "worker") {
@@ -130,6 +133,7 @@ impl FromStr for Constraint {
         {
             return Err(BadConstraint::NotAnAddress(value));
         }
+
         Ok(Constraint {
             key,
             operator,

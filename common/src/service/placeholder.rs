@@ -89,8 +89,8 @@ pub fn has_placeholders(text: &str) -> bool {
     text.contains(OPEN)
 }
 
-/// The text as all tasks of the slot get it, on any node. `None`: it depends on the node or on the
-/// task, or it is invalid.
+/// Returns the text as all tasks of the slot get it, on any node. Returns `None` if it depends on
+/// the node or on the task, or is invalid.
 pub fn expand_for_slot(text: &str, service: &Service, slot: Slot) -> Option<String> {
     let labels = &service.spec.labels;
     let mut expanded = String::new();
@@ -172,12 +172,14 @@ fn expand_fields(
     expand: impl Fn(&str) -> Result<String, BadPlaceholder>,
 ) -> Result<(), PlaceholderError> {
     let expand = |text: &mut String, field: String| {
-        let expanded = expand(text).map(|it| *text = it);
-        expanded.map_err(|reason| PlaceholderError { field, reason })
+        *text = expand(text).map_err(|reason| PlaceholderError { field, reason })?;
+        Ok(())
     };
+
     if let Some(hostname) = &mut container.hostname {
         expand(hostname, "host name".to_owned())?;
     }
+
     for variable in &mut container.env {
         if let Some((name, value)) = variable.split_once('=') {
             let mut value = value.to_owned();
@@ -185,6 +187,7 @@ fn expand_fields(
             *variable = format!("{name}={value}");
         }
     }
+
     for mount in &mut container.mounts {
         let target = mount.target.clone();
         expand(&mut mount.target, format!("mount target {target}"))?;
@@ -207,6 +210,7 @@ fn expand_fields(
     Ok(())
 }
 
+/// Splits a text into its literal parts and its placeholders.
 fn parts(mut text: &str) -> Result<Vec<Part<'_>>, BadPlaceholder> {
     let mut parts = Vec::new();
     while let Some(open) = text.find(OPEN) {
@@ -217,11 +221,12 @@ fn parts(mut text: &str) -> Result<Vec<Part<'_>>, BadPlaceholder> {
             });
         };
         let given = at_open.strip_suffix(rest).unwrap_or(at_open);
-        let part = part(&words);
-        parts.push(Part::Text(before));
-        parts.push(part.ok_or_else(|| BadPlaceholder::Unknown {
+        let part = part(&words).ok_or_else(|| BadPlaceholder::Unknown {
             given: given.to_owned(),
-        })?);
+        })?;
+
+        parts.push(Part::Text(before));
+        parts.push(part);
         text = rest;
     }
     parts.push(Part::Text(text));
@@ -234,7 +239,8 @@ enum Word<'a> {
     Quoted(&'a str),
 }
 
-/// Returns the words up to the closing braces, and the text after them. `None`: no closing braces.
+/// Returns the words up to the closing braces, and the text after them. Returns `None` if the
+/// braces are not closed.
 fn words(mut text: &str) -> Option<(Vec<Word<'_>>, &str)> {
     let mut words = Vec::new();
     loop {
@@ -242,6 +248,7 @@ fn words(mut text: &str) -> Option<(Vec<Word<'_>>, &str)> {
         if let Some(rest) = text.strip_prefix(CLOSE) {
             return Some((words, rest));
         }
+
         if let Some(quote) = ["\"", "`"].into_iter().find(|it| text.starts_with(it)) {
             let (quoted, rest) = text.strip_prefix(quote)?.split_once(quote)?;
             // Go would interpret escape sequences, which are not supported here.

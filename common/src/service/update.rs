@@ -12,7 +12,7 @@ pub const PROGRESS_DEADLINE_DEFAULT: Duration = Duration::from_secs(600);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct UpdatePolicy {
-    /// The number of slots updated at the same time. 0: all.
+    /// The number of slots that are updated at the same time. 0 means all of them.
     pub parallelism: u32,
     pub delay: Duration,
     pub on_failure: FailureAction,
@@ -63,7 +63,7 @@ impl Ratio {
     pub const ZERO: Ratio = Ratio(0);
     pub const ONE: Ratio = Ratio(1_000_000);
 
-    /// `None`: `share` is not between 0 and 1.
+    /// Returns `None` if `share` is not between 0 and 1.
     pub fn from_share(share: f64) -> Option<Ratio> {
         let is_share = (0.0..=1.0).contains(&share);
         is_share.then(|| Ratio((share * 1e6).round() as u32))

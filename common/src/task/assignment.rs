@@ -34,12 +34,12 @@ impl Assignment {
             .contains_key(crate::service::ONE_OFF_LABEL)
     }
 
-    /// `SERVICE.SLOT`: the task's name in `skep service ps`.
+    /// Returns the task's name in `skep service ps`: `SERVICE.SLOT`.
     pub fn slot_name(&self) -> String {
         format!("{}.{}", self.service_name, self.slot)
     }
 
-    /// `SERVICE.SLOT.TASK`: the name of its container.
+    /// Returns the name of the task's container: `SERVICE.SLOT.TASK`.
     pub fn container_name(&self) -> String {
         format!("{}.{}.{}", self.service_name, self.slot, self.task)
     }
@@ -77,7 +77,8 @@ impl AssignedTasks {
         self.0.extend(put.iter().map(|it| (it.task, it.desired)));
     }
 
-    /// The same on all processors, and in all versions of skep.
+    /// Returns a hash of the tasks and their desired states. It must be the same on all processors,
+    /// and in all versions of skep.
     pub fn digest(&self) -> u64 {
         let words = self
             .0

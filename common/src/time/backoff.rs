@@ -11,7 +11,7 @@ pub fn delay(initial: Duration, max: Duration, attempt: u32, random: u64) -> Dur
     half + Duration::from_millis(random % jitter_max)
 }
 
-/// `initial`, doubled this many times, but at most `max`.
+/// Returns `initial`, doubled this many times, but at most `max`.
 pub fn doubled(initial: Duration, max: Duration, doublings: u32) -> Duration {
     initial.saturating_mul(1 << doublings.min(16)).min(max)
 }

@@ -6,7 +6,7 @@ use crate::time::WallTime;
 use ::time::{Date, Month, Time, UtcDateTime};
 use std::str::FromStr;
 
-/// `2026-03-01T12:00:00.123Z`
+/// Formats a time, as in `2026-03-01T12:00:00.123Z`.
 pub fn rfc3339(time: WallTime) -> String {
     let seconds = i64::try_from(time.0 / 1000).unwrap_or(i64::MAX);
     let utc = UtcDateTime::from_unix_timestamp(seconds).unwrap_or(UtcDateTime::MAX);
@@ -20,13 +20,15 @@ pub fn rfc3339(time: WallTime) -> String {
 
 /// Returns seconds since 1970. The time of day, its seconds and the zone are optional.
 pub fn parse_rfc3339(text: &str) -> Option<i64> {
-    let (date, time) = text
-        .split_once(['T', 't', ' '])
-        .map_or((text, None), |(d, t)| (d, Some(t)));
+    let (date, time) = match text.split_once(['T', 't', ' ']) {
+        Some((date, time)) => (date, Some(time)),
+        None => (text, None),
+    };
     let midnight = UtcDateTime::new(parse_date(date)?, Time::MIDNIGHT).unix_timestamp();
     let Some(time) = time else {
         return Some(midnight);
     };
+
     let zone_at = time.find(['Z', 'z', '+', '-']).unwrap_or(time.len());
     let (clock, zone) = time.split_at(zone_at);
     let offset = match zone {
@@ -34,6 +36,7 @@ pub fn parse_rfc3339(text: &str) -> Option<i64> {
         _ if zone.starts_with('-') => -parse_clock(&zone[1..])?,
         _ => parse_clock(zone.get(1..)?)?,
     };
+
     let whole = clock.split_once('.').map_or(clock, |(whole, _)| whole);
     Some(midnight + parse_clock(whole)? - offset)
 }
@@ -45,7 +48,7 @@ fn parse_date(text: &str) -> Option<Date> {
     Date::from_calendar_date(year, month, digits(parts.next()?, 2)?).ok()
 }
 
-/// `12:30:05` or `12:30`
+/// Parses `12:30:05` or `12:30` into seconds.
 fn parse_clock(text: &str) -> Option<i64> {
     let mut parts = text.splitn(3, ':');
     let hours = digits::<i64>(parts.next()?, 2).filter(|it| *it < 24)?;

@@ -123,7 +123,7 @@ impl TimeZone {
         tz::TimeZone::posix(&self.rule).is_ok()
     }
 
-    /// `today 03:00`, `tomorrow 03:00`, `yesterday 03:00` or `2026-03-01 03:00`.
+    /// Formats a time as `today 03:00`, `tomorrow 03:00`, `yesterday 03:00` or `2026-03-01 03:00`.
     pub fn display(&self, time: WallTime, now: WallTime) -> String {
         let zone = self.parsed();
         let time = zone.to_datetime(timestamp(time));
@@ -148,6 +148,7 @@ fn timestamp(time: WallTime) -> Timestamp {
     Timestamp::from_millisecond(millis).unwrap_or(Timestamp::MAX)
 }
 
+/// Returns the first instant with this local time, or the next valid minute if the zone skips it.
 fn first_instant(zone: &tz::TimeZone, time: DateTime) -> Option<Timestamp> {
     let minutes = std::iter::successors(Some(time), |it| it.checked_add(MINUTE).ok());
     let mut instants = minutes.map(|it| zone.to_ambiguous_timestamp(it));

@@ -1,14 +1,14 @@
 //! Paths on a node: which of them can hold data, and what a node finds there.
 
-/// Every node has its own, and a container that mounts one wants that of the node it runs on. Users
-/// keep data below some of them, such as in `/tmp/db`.
+/// Paths that every node has for itself. A container that mounts one wants that of the node it runs
+/// on. Users keep data below some of them, such as in `/tmp/db`.
 const SYSTEM_PATHS: &str = "\
     / /dev /etc /tmp /var/log /var/log/journal /var/lib/docker /var/lib/docker/containers \
     /var/lib/docker/volumes /etc/group /etc/hostname /etc/hosts /etc/localtime /etc/machine-id \
     /etc/os-release /etc/passwd /etc/resolv.conf /etc/timezone /etc/TZ /dev/full /dev/fuse \
     /dev/kmsg /dev/log /dev/net /dev/net/tun /dev/null /dev/random /dev/urandom /dev/zero";
 
-/// These too, with everything below them.
+/// System paths that include everything below them.
 const SYSTEM_TREES: &str = "\
     /bin /boot /dev/shm /etc/ssl/certs /lib /proc /run /sbin /sys /tmp/.X11-unix /usr/bin /usr/lib \
     /usr/local/bin /usr/sbin /usr/share/ca-certificates /usr/share/zoneinfo /var/run";
@@ -41,7 +41,7 @@ pub fn is_system_path(path: &str) -> bool {
         || SYSTEM_TREES.split(' ').any(is_inside)
 }
 
-/// `/srv` and `/srv/media` for `/srv/media/tv`.
+/// Returns `/srv` and `/srv/media` for `/srv/media/tv`.
 pub fn parent_paths(path: &str) -> impl Iterator<Item = &str> {
     path.match_indices('/').skip(1).map(|(end, _)| &path[..end])
 }
