@@ -7,6 +7,7 @@ mod smtp;
 use crate::cluster::leader::LeaderHandle;
 use crate::manager::Manager;
 use common::Name;
+use common::time::backoff;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use manager_core::features::alert_monitor::AlertMonitor;
 use manager_core::state::State;
@@ -97,19 +98,22 @@ async fn deliver(manager: &Manager) {
 
 /// Returns the name when the receiver has been removed.
 async fn deliver_to(manager: &Manager, name: Name) -> Name {
-    let (mut states, mut delay, mut sent) = (manager.feed().states(), RETRY_DELAY_MIN, None);
+    let mut states = manager.feed().states();
+    let mut failures = 0_u32;
+    let mut sent = None;
     let exists = |it: &State| it.alerts().receivers.contains_key(&name);
     let is_due = |it: &Arc<State>| !exists(it) || it.alerts().pending(&name).next().is_some();
     while states.wait_for(is_due).await.is_ok_and(|it| exists(&it)) {
         match deliver_next(manager, &name, &mut sent).await {
-            Ok(()) => delay = RETRY_DELAY_MIN,
+            Ok(()) => failures = 0,
             Err(error) => {
                 tracing::warn!(receiver = %name, error, "cannot deliver an alert; trying again");
                 manager
                     .delivery_failures
                     .send_modify(|it| drop(it.insert(name.clone(), error)));
+                let delay = backoff::doubled(RETRY_DELAY_MIN, RETRY_DELAY_MAX, failures);
                 tokio::time::sleep(delay).await;
-                delay = RETRY_DELAY_MAX.min(delay * 2);
+                failures = failures.saturating_add(1);
             }
         }
     }
