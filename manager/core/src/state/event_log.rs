@@ -24,8 +24,6 @@ use std::sync::Arc;
 /// The length of each of the two lists of events.
 const EVENTS_MAX: usize = 500;
 const DETAIL_BYTES_MAX: usize = 200;
-/// These are kept together with the events of tasks.
-const FREQUENT_ACTIONS: [&str; 4] = ["autoscale", "due", "succeed", "fail"];
 
 type Events = Arc<VecDeque<Arc<ClusterEvent>>>;
 
@@ -42,6 +40,9 @@ pub(super) struct Entry {
     action: &'static str,
     name: String,
     detail: String,
+    /// The event can repeat without a user's command. It is kept with the events of tasks, where it
+    /// cannot displace the changes of users.
+    is_frequent: bool,
     /// The change may replace the spec with this number.
     replaces: Option<(ServiceId, u32)>,
 }
@@ -81,10 +82,8 @@ impl State {
             detail,
         };
 
-        let is_frequent =
-            entry.kind == ObjectKind::Task || FREQUENT_ACTIONS.contains(&entry.action);
         let log = &mut self.tables.events;
-        let list = if is_frequent {
+        let list = if entry.is_frequent {
             &mut log.of_tasks
         } else {
             &mut log.of_others
@@ -104,11 +103,19 @@ fn entry(kind: ObjectKind, action: &'static str, name: impl ToString) -> Entry {
         action,
         name: name.to_string(),
         detail: String::new(),
+        is_frequent: kind == ObjectKind::Task,
         replaces: None,
     }
 }
 
 impl Entry {
+    fn frequent(self) -> Entry {
+        Entry {
+            is_frequent: true,
+            ..self
+        }
+    }
+
     fn with(self, detail: impl ToString) -> Entry {
         Entry {
             detail: detail.to_string(),
@@ -344,10 +351,11 @@ fn of_autoscaling(service: &Service, change: &AutoscalingChange) -> Entry {
         AutoscalingChange::Scale {
             from, to, reason, ..
         } => {
+            let scaled = event("autoscale").frequent();
             if from == to {
-                event("autoscale").with(reason)
+                scaled.with(reason)
             } else {
-                event("autoscale").with(format!("replicas {from} -> {to}: {reason}"))
+                scaled.with(format!("replicas {from} -> {to}: {reason}"))
             }
         }
         AutoscalingChange::Pause => event("pause").with("autoscaling"),
@@ -366,13 +374,15 @@ fn of_schedule(service: &Service, change: &ScheduleChange) -> Option<Entry> {
             event("miss").with(format!("missed runs since {since}: {}", missed.count))
         }
         ScheduleChange::Tick { run: Some(due), .. } | ScheduleChange::RunInGap { due } => {
-            event("due").with(rfc3339(*due))
+            event("due").frequent().with(rfc3339(*due))
         }
         ScheduleChange::Tick { .. } => return None,
         ScheduleChange::RunNow => event("run"),
         ScheduleChange::EndRun { number, failure } => match failure {
-            None => event("succeed").with(format!("run {number}")),
-            Some(failure) => event("fail").with(format!("run {number}: {failure}")),
+            None => event("succeed").frequent().with(format!("run {number}")),
+            Some(failure) => event("fail")
+                .frequent()
+                .with(format!("run {number}: {failure}")),
         },
         ScheduleChange::Pause => event("pause").with("schedule"),
         ScheduleChange::Resume => event("resume").with("schedule"),
@@ -403,7 +413,9 @@ fn of_rebalancing(state: &State, service: &Service, change: &RebalancingChange) 
         }
         RebalancingChange::EndMove {
             failure: Some(failure),
-        } => event("fail").with(format!("cannot move {failure}")),
+        } => event("fail")
+            .frequent()
+            .with(format!("cannot move {failure}")),
         RebalancingChange::EndMove { failure: None } | RebalancingChange::EndRequest => {
             return None;
         }
