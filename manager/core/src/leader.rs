@@ -47,10 +47,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Pause after a failed proposal. Without it, a cluster without quorum would retry in a tight loop.
+/// The pause after a failed proposal. Without it, a cluster without quorum would retry in a tight
+/// loop.
 const RETRY_AFTER: Duration = Duration::from_millis(250);
+/// The search for stuck tasks reads all tasks of a node, so only one in so many heartbeats starts
+/// it.
 const HEARTBEATS_PER_STUCK_CHECK: u64 = 32;
 
+/// Everything that a manager keeps in memory while it is the leader.
 #[derive(Debug)]
 pub struct Leader {
     state: Arc<State>,
@@ -67,11 +71,13 @@ pub struct Leader {
     plan_due: bool,
     /// The last plan could not create all tasks.
     has_backlog: bool,
+    /// When to plan again even if no input arrives.
     plan_at: Option<Timestamp>,
     /// The state refused some changes of the last plan.
     last_plan_was_partial: bool,
 }
 
+/// Something that has happened in Raft, in the session of an agent, or in the network.
 #[derive(Debug)]
 pub enum Input {
     StateChanged {
@@ -133,6 +139,7 @@ pub enum Input {
     UplinkChecked(Uplink),
 }
 
+/// An effect that the caller must carry out.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
     Propose(Batch),
@@ -218,7 +225,7 @@ impl Leader {
         &self.reported
     }
 
-    /// Why tasks have no node yet, or are ready but not started.
+    /// Returns why tasks have no node yet, or are ready but not started.
     pub fn waiting(&self) -> &BTreeMap<TaskId, PendingReason> {
         &self.waiting
     }
@@ -227,6 +234,8 @@ impl Leader {
         self.sessions.of_node(node)
     }
 
+    /// Handles one input. It never plans: [`Leader::plan_and_send`] does that for all inputs
+    /// together.
     pub fn handle(&mut self, input: Input, now: Stamp) -> Vec<Output> {
         match input {
             Input::StateChanged { state, events } => self.state_changed(state, events, now),
@@ -326,10 +335,9 @@ impl Leader {
         }
 
         for (id, load) in tasks {
-            if let Some(task) = self
-                .state
-                .task(id)
-                .filter(|it| it.placement.node() == Some(node))
+            // A node may report only its own tasks.
+            if let Some(task) = self.state.task(id)
+                && task.placement.node() == Some(node)
             {
                 self.reported.add_task_load(id, load, now.at);
                 self.planner.on_load_reported(task.service);
@@ -367,12 +375,9 @@ impl Leader {
                 },
                 Event::NodeChanged(node) => self.node_changed(node, now),
                 Event::Resync => {
-                    let nodes = self
-                        .state
-                        .nodes()
-                        .map(|it| it.id)
-                        .chain(self.liveness.nodes());
-                    let nodes: BTreeSet<NodeId> = nodes.collect();
+                    // Nodes that were removed are only among the monitored ones.
+                    let stored = self.state.nodes().map(|it| it.id);
+                    let nodes: BTreeSet<NodeId> = stored.chain(self.liveness.nodes()).collect();
                     for node in nodes {
                         self.node_changed(node, now);
                     }
@@ -448,9 +453,11 @@ impl Leader {
 
         // WireGuard has one peer for each key, so a copied key would disconnect its owner.
         let mut others = self.state.nodes().filter(|it| it.id != id);
-        description
-            .public_key
-            .take_if(|key| others.any(|it| it.description.public_key == Some(*key)));
+        if let Some(key) = description.public_key
+            && others.any(|it| it.description.public_key == Some(key))
+        {
+            description.public_key = None;
+        }
 
         let (kind, address) = kind_and_address.unwrap_or((node.kind, node.address));
         if (&node.description, node.kind, node.address) != (&description, kind, address) {
@@ -506,9 +513,9 @@ impl Leader {
         }
     }
 
-    /// Whether at-most-one tasks may continue on this node. There is no lease when they may be
-    /// replaced: by this leader if the node is going down, or by a new leader if this one has not
-    /// had contact with a quorum recently.
+    /// Returns whether at-most-one tasks may continue on this node. There is no lease when they may
+    /// be replaced: by this leader if the node is going down, or by a new leader if this one has
+    /// not had contact with a quorum recently.
     fn may_grant_lease(&self, node: NodeId, quorum_at: Timestamp, now: Timestamp) -> bool {
         let is_ready = self
             .state
@@ -519,6 +526,7 @@ impl Leader {
         is_ready && !is_going_down && now.since(quorum_at) <= QUORUM_ACK_AGE_MAX
     }
 
+    /// Queues the node as up for the next plan, unless it is ready and about to stay so.
     fn node_is_up(&mut self, id: NodeId, signal: UpSignal) {
         let Some(node) = self.state.node(id) else {
             return;
@@ -541,14 +549,15 @@ impl Leader {
         }
     }
 
-    /// Plans, proposes, and sends changes to agents. To be called when all queued inputs have been
-    /// handled. Returns when to call it again if there is no new input until then.
+    /// Plans, proposes, and sends changes to agents. Call it when all queued inputs have been
+    /// handled. It also returns when to call it again if there is no new input until then.
     pub fn plan_and_send(&mut self, now: Stamp) -> (Vec<Output>, Option<Timestamp>) {
         let check_at = self.report_failed_nodes(now);
         if self.is_plan_due(now.at) {
             self.plan(now);
         }
 
+        // No report waits for a commit, so the agents need not send any of them again.
         if matches!(self.proposal, ProposalState::Idle) && self.pending_reports.is_empty() {
             self.sessions.acknowledge_received();
         }
@@ -556,6 +565,7 @@ impl Leader {
         let round_at = self
             .sessions
             .send_changes(&self.state, self.has_backlog, now.at);
+
         let next_at = [check_at, self.next_plan_at(now.at), round_at]
             .into_iter()
             .flatten()
@@ -563,7 +573,7 @@ impl Leader {
         (std::mem::take(&mut self.sessions.out), next_at)
     }
 
-    /// Whether [`Leader::plan_and_send`] may have work that takes long in a large cluster.
+    /// Returns whether [`Leader::plan_and_send`] may have work that takes long in a large cluster.
     pub fn has_work(&self, now: Timestamp) -> bool {
         let may_find_failures = self.liveness.paused_until(now).is_none();
         may_find_failures
@@ -575,6 +585,8 @@ impl Leader {
         self.next_plan_at(now).is_some_and(|at| at <= now)
     }
 
+    /// Returns when the next plan is due. None is due while a proposal is in progress, because each
+    /// plan must include the previous commit.
     fn next_plan_at(&self, now: Timestamp) -> Option<Timestamp> {
         let must_pause = self.pending_reports.is_retry && self.plan_at.is_some();
         match self.proposal {
@@ -637,7 +649,7 @@ impl Leader {
     }
 }
 
-/// Why the leader considers a node as up.
+/// Why the leader considers a node to be up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum UpSignal {
     /// Its agent has opened a session.

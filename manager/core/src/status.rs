@@ -41,7 +41,7 @@ pub struct ClusterView<'a> {
 }
 
 impl ClusterView<'_> {
-    /// A draft without changes shows the cluster as the planner sees it.
+    /// Calls `read` with a draft without changes, which shows the cluster as the planner sees it.
     fn with_draft<T>(&self, read: impl FnOnce(&Draft<'_>) -> T) -> T {
         let mut ids = IdGen::from_seed(0);
         read(&Draft::new(self.state, self.reported, self.now, &mut ids))

@@ -100,7 +100,8 @@ fn delays(kind: ProblemKind) -> Option<Delays> {
     })
 }
 
-/// A crash loop needs no second alert about its missing replicas.
+/// Returns whether another alert covers this cause: a crash loop needs no second alert about its
+/// missing replicas.
 fn is_explained(view: ClusterView<'_>, cause: &Cause) -> bool {
     let (kind, subject) = cause;
     let firing = &view.state.alerts().firing;
@@ -108,7 +109,8 @@ fn is_explained(view: ClusterView<'_>, cause: &Cause) -> bool {
         && firing.contains_key(&(ProblemKind::CrashLoop, subject.clone()))
 }
 
-/// Whether the problem of an alert still exists, or may exist for all that the leader has received.
+/// Returns whether the problem of an alert still exists, or the leader has no data that shows its
+/// end.
 fn is_unchanged(
     view: ClusterView<'_>,
     cause: &Cause,
@@ -122,7 +124,7 @@ fn is_unchanged(
     let is_unknown = kind.is_measured()
         && node.is_some_and(|it| status::node(view, it).load.is_none_or(lacks_value));
 
-    // The problem of a service can change its kind without an end.
+    // A service can change between a crash loop and missing replicas without recovering.
     let is_about_replicas = matches!(kind, ProblemKind::CrashLoop | ProblemKind::ReplicasMissing);
     let service = view.state.service_named(subject);
     let is_still_broken = is_about_replicas

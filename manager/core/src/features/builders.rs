@@ -21,7 +21,7 @@ pub struct BuildTarget {
     pub image: Option<ImageRef>,
     /// An empty list means the platforms of all nodes that can run tasks.
     pub platforms: Vec<Platform>,
-    /// The name, ID or ID prefix of the only node.
+    /// The name, ID or ID prefix of the node that must build, if the user has chosen one.
     pub node: Option<String>,
 }
 
@@ -59,6 +59,8 @@ pub enum BuildError {
     NoNodes,
 }
 
+/// Chooses a builder for each platform. A platform without one is an error if the user has asked
+/// for it, and otherwise only a warning.
 pub fn choose(
     state: &State,
     reported: &ReportedState,
@@ -85,7 +87,7 @@ pub fn choose(
         target.platforms.iter().cloned().collect()
     };
 
-    // Prefers a node that has built the image before: its cache makes the build faster.
+    // A node that has built the image before is preferred: its cache makes the build faster.
     let has_built = |node| {
         let mut built = reported.images(node).filter(|it| !it.is_copy);
         target
@@ -112,7 +114,7 @@ pub fn choose(
 
     let mut chosen = Builders::default();
     let mut last_error = BuildError::NoNodes;
-    // The newest processors first, because their nodes can also build for older ones.
+    // The newest processors come first, because their nodes can also build for older ones.
     for platform in platforms.into_iter().rev() {
         // Images for two platforms cannot have the same name on one node.
         let is_free = |node: &&Arc<Node>| chosen.builders.iter().all(|it| it.node != node.id);
@@ -187,8 +189,8 @@ fn builder(node: &Node, platform: Platform) -> Builder {
     }
 }
 
-/// Whether a node with the platform `own` builds for `wanted` by default. Some nodes also run
-/// images for other platforms: see [`Platform::runs`].
+/// Returns whether a node with the platform `own` builds for `wanted` by default. Some nodes also
+/// run images for other platforms: see [`Platform::runs`].
 fn is_native(own: &Platform, wanted: &Platform) -> bool {
     let has_variant = wanted.variant.is_none() || own.variant == wanted.variant;
     (&own.os, &own.arch) == (&wanted.os, &wanted.arch) && has_variant

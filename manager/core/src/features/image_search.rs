@@ -11,10 +11,10 @@ use std::time::Duration;
 
 /// A node reports a new image within this time after the pull.
 const REPORT_TIME: Duration = Duration::from_secs(1);
-/// Until then, waiting nodes can read why a pull has failed.
+/// For so long after a pull, waiting nodes can read why it has failed.
 const REFUSAL_MEMORY: Duration = Duration::from_secs(60);
-/// After this time, a node stops waiting for the pull of another one, which may hang. Shorter than
-/// the progress deadline of updates.
+/// After this time, a node stops waiting for the pull of another one, which may hang. It is shorter
+/// than the progress deadline of updates.
 pub const WAIT_LIMIT: Duration = Duration::from_secs(300);
 
 /// The image pulls of all nodes.
@@ -36,7 +36,8 @@ struct Pull {
 }
 
 impl ImagePulls {
-    /// Whether a node may pull the image now. It must call [`ImagePulls::end`] afterwards.
+    /// Returns whether a node may pull the image now. If so, the caller must call
+    /// [`ImagePulls::end`] afterwards.
     pub fn begin(&mut self, node: NodeId, image: &PulledImage, now: Timestamp) -> bool {
         self.0
             .retain(|_, it| it.ended.is_none_or(|at| now.since(at) < REFUSAL_MEMORY));
@@ -55,15 +56,15 @@ impl ImagePulls {
         true
     }
 
-    /// The registry does not have the image, or refuses access. Other nodes would get the same
-    /// answer.
+    /// Records that the registry does not have the image, or refuses access. Other nodes would get
+    /// the same answer.
     pub fn refuse(&mut self, node: NodeId, image: &PulledImage, reason: String) {
         if let Some(pull) = self.0.get_mut(image).filter(|it| it.node == node) {
             pull.refusal = Some(reason);
         }
     }
 
-    /// Why a node that has been waiting since `asked` cannot pull the image either.
+    /// Returns why a node that has been waiting since `asked` cannot pull the image either.
     pub fn refusal(&self, image: &PulledImage, asked: Timestamp) -> Option<String> {
         let pull = self.0.get(image)?;
         if pull.ended? < asked {
@@ -73,8 +74,8 @@ impl ImagePulls {
         pull.refusal.clone()
     }
 
-    /// Whether a node may report the image soon. `asked` is when another node began to wait for it.
-    /// The image may have been built just before that.
+    /// Returns whether a node may report the image soon. `asked` is when another node began to wait
+    /// for it. The image may have been built just before that.
     pub fn is_expected(&self, image: &PulledImage, asked: Timestamp, now: Timestamp) -> bool {
         now.since(asked) < REPORT_TIME || self.is_under_way(image, now)
     }
@@ -92,7 +93,7 @@ impl ImagePulls {
 }
 
 impl Leader {
-    /// The nodes from which `node` can copy the image, and what they have under its name.
+    /// Returns the nodes from which `node` can copy the image, and what they have under its name.
     /// If `platform` is given, it takes the place of the node's own.
     pub fn image_sources(
         &self,
@@ -112,6 +113,7 @@ impl Leader {
         let mut sources: Vec<(&Node, &NodeImage)> = sources
             .filter(|(source, it)| source.id != node && wanted.runs(&it.platform))
             .collect();
+
         // An image for older processors is only the second choice.
         prefer(&mut sources, |it| it.platform.arch == wanted.arch);
         // If the digest is a version, other images do not have it, whatever their node reports.
@@ -138,8 +140,8 @@ impl Leader {
         updated.any(|it| it.spec.task.container.image.full() == image.full())
     }
 
-    /// Whether the registry may have the image for this platform, while the nodes have it only for
-    /// older processors.
+    /// Returns whether the registry may have the image for this platform, while the nodes have it
+    /// only for older processors.
     pub fn prefers_pull(sources: &[(&Node, &NodeImage)], wanted: &Platform) -> bool {
         let is_second_choice = |(node, it): &(&Node, &NodeImage)| {
             // A node like this one has asked the registry already.
@@ -149,14 +151,14 @@ impl Leader {
         !sources.is_empty() && sources.iter().all(is_second_choice)
     }
 
-    /// Whether nodes may have the image that have not reported to this leader yet.
+    /// Returns whether a node that is not down has yet to report its images to this leader.
     pub fn expects_image_reports(&self, image: &ImageRef) -> bool {
         let mut up = self.state().nodes().filter(|it| !it.status.state.is_down());
         up.any(|it| self.reported().has_image(it.id, image).is_none())
     }
 }
 
-/// Removes the other sources, unless none is better.
+/// Keeps only the better sources, if there are any.
 fn prefer(sources: &mut Vec<(&Node, &NodeImage)>, is_better: impl Fn(&NodeImage) -> bool) {
     if sources.iter().any(|(_, it)| is_better(it)) {
         sources.retain(|(_, it)| is_better(it));

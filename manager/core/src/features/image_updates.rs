@@ -11,8 +11,8 @@ use std::sync::Arc;
 /// Registries are asked for so many of the next patch numbers, because releases can be withdrawn.
 const PATCHES_AHEAD: u32 = 2;
 
-/// The services that must look for a newer image now, or have no time for that yet. The change
-/// sets the next time.
+/// Returns the services that must look for a newer image now, or have no time planned for that yet.
+/// Each comes with the change that sets its next time.
 pub fn due(state: &State, now: WallTime) -> Vec<(Arc<Service>, ImageUpdateChange)> {
     let mut due = Vec::new();
     for service in state.active_services() {
@@ -34,14 +34,15 @@ pub fn due(state: &State, now: WallTime) -> Vec<(Arc<Service>, ImageUpdateChange
     due
 }
 
-/// A service is left alone while it changes, or waits for a user's decision.
+/// Returns whether the planned time has come and the service may be updated. It is left alone while
+/// it changes, or waits for a user's decision.
 pub fn may_update(service: &Service, now: WallTime) -> bool {
-    let is_busy = service.update.as_ref().map(|it| it.state);
+    let update = service.update.as_ref().map(|it| it.state);
     service.image_updates.next_check.is_some_and(|it| it <= now)
-        && !is_busy.is_some_and(|it| it.is_under_way() || it.is_paused())
+        && !update.is_some_and(|it| it.is_under_way() || it.is_paused())
 }
 
-/// The tags with the next patch numbers, the highest first.
+/// Returns the tags with the next patch numbers, the highest first.
 pub fn next_patches(service: &Service, tag: &ImageRef) -> Vec<ImageRef> {
     let follows = service
         .spec
@@ -67,7 +68,7 @@ pub fn is_newer(service: &Service, found: &ImageRef) -> bool {
     found.digest().is_some() && found.digest() != service.spec.task.container.image.digest()
 }
 
-/// Whether the service had this version before, and a failure or a user has taken it back.
+/// Returns whether the service had this version before, and a failure or a user has taken it back.
 pub fn was_rejected(service: &Service, found: &ImageRef) -> bool {
     service
         .history

@@ -44,7 +44,7 @@ pub enum Output {
     Missing(MissingLogs),
 }
 
-/// Logs that the client does not get. It must be notified.
+/// Logs that the client does not get. The caller must notify the client of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MissingLogs {
     pub node: NodeId,
@@ -69,6 +69,7 @@ pub struct LineSource<'a> {
     pub node_name: &'a str,
 }
 
+/// The progress of one client's request for logs.
 #[derive(Debug)]
 pub struct LogReader {
     targets: Vec<Target>,
@@ -86,7 +87,7 @@ pub struct LogReader {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum TaskLogState {
     Subscribed,
-    /// The client has been notified.
+    /// The log is not available, and the client has been notified of that.
     Missing,
     Interrupted,
     Complete,
@@ -121,8 +122,8 @@ impl LogReader {
         }
     }
 
-    /// Subscribes to all logs that have no subscription yet. To be called at the start, and
-    /// whenever the state or the connected nodes have changed or a subscription has ended.
+    /// Subscribes to all logs that have no subscription yet. Call it at the start, and whenever the
+    /// state or the connected nodes have changed or a subscription has ended.
     pub fn update(&mut self, state: &State, is_connected: impl Fn(NodeId) -> bool) -> Vec<Output> {
         if self.is_started && !self.query.follow {
             return Vec::new();
@@ -217,8 +218,8 @@ impl LogReader {
             node_name: lookup::node_name(state, node),
             tasks: subscribed,
         };
-
         self.subscriptions.insert(subscription, entry);
+
         Output::Subscribe {
             subscription,
             node,
@@ -257,7 +258,8 @@ impl LogReader {
         })
     }
 
-    /// With `follow`, the next update subscribes again to logs that are not complete.
+    /// Ends a subscription, and returns the missing logs of which the client must be notified. With
+    /// `follow`, the next update subscribes again to logs that are not complete.
     pub fn ended(
         &mut self,
         subscription: SubscriptionId,
@@ -271,14 +273,16 @@ impl LogReader {
         };
 
         self.progress.extend(tasks.keys().map(|it| (*it, state)));
-        // A node that opens no stream gets a new subscription every few seconds.
+
+        // A node that opens no stream gets a new subscription every few seconds, but the client is
+        // notified only once.
         let new = tasks.into_iter().filter(|(_, it)| !it.is_reported);
         let tasks: Vec<TaskId> = new.map(|(task, _)| task).collect();
         let is_new = state == TaskLogState::Missing && !tasks.is_empty();
         is_new.then_some(MissingLogs { node, tasks })
     }
 
-    /// Whether the client has received everything.
+    /// Returns whether the client has received everything.
     pub fn is_complete(&self, state: &State) -> bool {
         let has_ended = |target: &Target| match target {
             // The remaining tasks of a removed service have subscriptions.

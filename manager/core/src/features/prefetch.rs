@@ -21,7 +21,8 @@ impl Prefetches {
         state.active_services().any(|it| self.is_due_for(state, it))
     }
 
-    /// An update stays due while no node has its image, because the first one still pulls it.
+    /// Returns the copies to request now, once for each update. An update stays due while no node
+    /// has its image, because the first one still pulls it.
     pub fn next(&mut self, state: &State, reported: &ReportedState) -> Vec<ImageCopy> {
         self.0.retain(|id, _| state.service(*id).is_some());
         let mut copies = Vec::new();
@@ -30,10 +31,8 @@ impl Prefetches {
             let mut sources = reported.image_sources(state.nodes().map(|it| &**it), image);
             if self.is_due_for(state, service) && sources.next().is_some() {
                 self.0.insert(service.id, service.template);
-                copies.extend(
-                    waiting_nodes(state, service)
-                        .filter_map(|it| copy(state, reported, service, it)),
-                );
+                let nodes = waiting_nodes(state, service);
+                copies.extend(nodes.filter_map(|it| copy(state, reported, service, it)));
             }
         }
 
@@ -51,7 +50,8 @@ impl Prefetches {
     }
 }
 
-/// The nodes that have only tasks with a previous spec, and will probably get their replacements.
+/// Returns the nodes that have only tasks with a previous spec, and will probably get their
+/// replacements.
 fn waiting_nodes(state: &State, service: &Service) -> impl Iterator<Item = NodeId> {
     let has_same_constraints = |task: &Task| {
         state
@@ -64,15 +64,16 @@ fn waiting_nodes(state: &State, service: &Service) -> impl Iterator<Item = NodeI
     (&suitable - &updated).into_iter()
 }
 
+/// Returns the nodes that are up and have a matching live task of the service.
 fn nodes_with(
     state: &State,
     service: &Service,
-    is_meant: impl Fn(&Task) -> bool,
+    matches: impl Fn(&Task) -> bool,
 ) -> BTreeSet<NodeId> {
     let tasks = state
         .tasks_of(service.id)
         .map(Arc::as_ref)
-        .filter(|it| it.is_live() && is_meant(it));
+        .filter(|it| it.is_live() && matches(it));
     tasks
         .filter_map(|it| it.placement.node())
         .filter(|it| state.is_up(*it))

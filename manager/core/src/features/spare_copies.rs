@@ -14,13 +14,13 @@ use common::{NodeId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The nodes that run a new service copy its image themselves.
+/// A spare copy waits at most so long for a deployment, whose nodes copy the image themselves.
 const DEPLOYMENT_TIME: Duration = Duration::from_secs(30);
 /// The node of a running task has reported its image after this time.
 const REPORT_TIME: Duration = Duration::from_secs(2);
-/// A node that is down may only be restarting. Until then, its images still count.
+/// A node that is down may only be restarting, so its images still count for this time.
 const RESTART_TIME: Duration = Duration::from_secs(300);
-/// First and longest time until a node is asked for the same copy again.
+/// The first and the longest pause before a node is asked for the same copy again.
 const BACKOFF_FIRST: Duration = Duration::from_secs(60);
 const BACKOFF_MAX: Duration = Duration::from_secs(3_600);
 
@@ -53,6 +53,7 @@ impl SpareCopies {
     ) -> Option<ImageCopy> {
         self.0
             .retain(|_, it| now.since(it.latest) < 2 * BACKOFF_MAX);
+
         let mut checked = BTreeSet::new();
         let copy = state.active_services().find_map(|service| {
             let container = &service.spec.task.container;
@@ -80,6 +81,7 @@ impl SpareCopies {
         Some(copy)
     }
 
+    /// Returns a copy if only one node has a version of the image, and it cannot be pulled again.
     fn copy_of(
         &self,
         image: &ImageRef,
@@ -128,6 +130,8 @@ impl SpareCopies {
     }
 }
 
+/// Returns whether all live tasks have the current spec, and their nodes have had the time to
+/// report the image.
 fn is_deployed(state: &State, service: &Service, now: Timestamp) -> bool {
     let mut tasks = state
         .tasks_of(service.id)
@@ -139,7 +143,7 @@ fn is_deployed(state: &State, service: &Service, now: Timestamp) -> bool {
         })
 }
 
-/// Whether a node gets an image for a task. Such copies are more important.
+/// Returns whether a task waits for its image. Its copy is more important than a spare one.
 fn is_task_waiting(state: &State, reported: &ReportedState) -> bool {
     state
         .tasks()

@@ -9,21 +9,13 @@ use common::{NodeId, ServiceId, TaskId};
 use std::sync::Arc;
 
 pub fn assigned_to(state: &State, node: NodeId) -> AssignedTasks {
-    AssignedTasks(
-        state
-            .tasks_on(node)
-            .map(|it| (it.id, desired(it)))
-            .collect(),
-    )
+    let tasks = state.tasks_on(node).map(|it| (it.id, desired(it)));
+    AssignedTasks(tasks.collect())
 }
 
 pub fn complete(state: &State, node: NodeId) -> AssignmentSet {
-    AssignmentSet::Complete(
-        state
-            .tasks_on(node)
-            .filter_map(|it| assignment(state, it))
-            .collect(),
-    )
+    let assignments = state.tasks_on(node).filter_map(|it| assignment(state, it));
+    AssignmentSet::Complete(assignments.collect())
 }
 
 /// A task that may have changed since the last message to its node.
@@ -31,8 +23,9 @@ pub fn complete(state: &State, node: NodeId) -> AssignmentSet {
 pub(super) struct DirtyTask {
     id: TaskId,
     service: ServiceId,
-    /// At the time of the change; `None` if it was removed. Most changes are reports of the agent,
-    /// which need no answer, and with this no further look at the state.
+    /// The desired state at the time of the change. `None` means that the task was removed. Most
+    /// changes are reports of the agent, which need no answer: this field shows that without
+    /// another look at the state.
     desired: Option<DesiredState>,
 }
 
@@ -92,7 +85,8 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
     })
 }
 
-/// An ended task must not run again, even if the node has lost the record that it ended.
+/// Returns the desired state that the agent gets. An ended task must not run again, even if the
+/// node has lost the record that it ended.
 pub(super) fn desired(task: &Task) -> DesiredState {
     if task.status.state.is_terminal() {
         task.desired.max(DesiredState::Shutdown)

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 /// The configs and secrets that a node has received and was not asked to remove.
 pub type SentConfigs = BTreeSet<ConfigId>;
 
-/// All configs and secrets of a node, for a new session.
+/// Returns all configs and secrets of a node, for a new session.
 pub fn complete(state: &State, node: NodeId) -> (ConfigSet, SentConfigs) {
     let needed = needed(state, node);
     let set = set(state, Extent::Complete, needed.iter().copied());

@@ -11,7 +11,8 @@ use common::task::{DesiredState, Observation, TaskState};
 use common::{NodeId, TaskId};
 use std::collections::BTreeMap;
 
-/// A cache: without an entry for a node, the leader reads the state.
+/// A cache of the tasks by node. The first change of a task removes the entry of its node, so no
+/// entry is outdated. Without an entry, the leader reads the state.
 #[derive(Debug)]
 pub(super) struct InheritedTasks(BTreeMap<NodeId, Vec<InheritedTask>>);
 
@@ -63,7 +64,7 @@ impl InheritedTasks {
         Some(AssignedTasks(desired.collect()))
     }
 
-    /// Whether the state has everything that this report says.
+    /// Returns whether the state already has everything that this report says.
     pub(super) fn has(&self, node: NodeId, task: TaskId, report: &Observation) -> bool {
         let tasks = self.0.get(&node).map_or(&[][..], Vec::as_slice);
         let index = tasks.binary_search_by_key(&task, |it| it.id);

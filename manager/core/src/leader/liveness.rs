@@ -20,7 +20,8 @@ const DOWN_AFTER_PERIODS: u32 = 4;
 /// the leader's own connection is not the cause.
 const DOWN_AFTER_AGREED: Duration = Duration::from_secs(1);
 const DOWN_AFTER_AGREED_PERIODS: u32 = 2;
-/// For a node whose heartbeats were never later than this part of a period, one is enough.
+/// One missing heartbeat is enough if other nodes confirm it, and the node's heartbeats were never
+/// later than this part of a period.
 const PUNCTUAL_PERIOD_DIVISOR: u32 = 3;
 /// A single witness may use the same bad link as the leader. In a cluster of two it always does.
 const WITNESSES_MIN: usize = 2;
@@ -34,7 +35,7 @@ const WINDOWS: usize = 10;
 const WINDOW: Duration = Duration::from_secs(60);
 /// How long an agent has to connect again. In a large cluster, it waits for its turn first.
 const RECONNECT_GRACE_PERIODS: u32 = 10;
-/// How long an agent has to return that announced its restart.
+/// How long an agent has to return after it has announced its restart.
 const RESTART_GRACE: Duration = Duration::from_secs(30);
 /// How long an engine may be unavailable while its agent sends heartbeats.
 const ENGINE_DOWN_AFTER: Duration = Duration::from_secs(3);
@@ -60,22 +61,25 @@ pub struct Liveness {
     /// The node of the leader itself.
     own: NodeId,
     last_check: Timestamp,
+    /// When the next check should run. A later check shows that the leader itself was delayed.
     expected_check: Timestamp,
 }
 
+/// What the leader has observed of one node.
 #[derive(Debug, Default)]
 struct Watched {
     /// The last heartbeat or new connection.
     last_seen: Timestamp,
-    /// False before the first contact with this leader and after the agent has disconnected. Then
-    /// the node gets more time.
+    /// This is false before the first contact with this leader and after the agent has
+    /// disconnected. Then the node gets more time.
     connected: bool,
-    /// The leader's own node: its long period says nothing about the size of the cluster.
+    /// This is the leader's own node, whose long period says nothing about the size of the cluster.
     is_own: bool,
-    /// Fixed by the user.
+    /// The timeout that the user has set. It replaces the adaptive one.
     down_after: Option<Duration>,
-    /// The worst lateness of each window.
+    /// The worst lateness of each window, as a ring buffer that is indexed by the window's number.
     lateness: [Duration; WINDOWS],
+    /// The number of the window in which lateness was last recorded.
     window: u64,
     /// Since when the engine is unavailable, and why.
     engine_failure: Option<(Timestamp, String)>,
@@ -86,8 +90,8 @@ struct Watched {
     silent_peers: BTreeSet<NodeId>,
     /// Most of the nodes that monitor this one get no response from it.
     is_confirmed_by_peers: bool,
-    /// Its last heartbeat has arrived in spite of that, as with a firewall that blocks only UDP. Or
-    /// it was the leader, so nothing is known about its link.
+    /// The node's last heartbeat has arrived although its peers get no response, as with a firewall
+    /// that blocks only UDP. Or the node was the leader, so there is no data about its link.
     may_be_late: bool,
     /// When its last silence ended.
     silent_until: Timestamp,
@@ -98,7 +102,8 @@ fn period_for(nodes: usize) -> Duration {
     HEARTBEAT_PERIOD * u32::try_from(steps).unwrap_or(u32::MAX)
 }
 
-/// Short for reliable nodes, longer for nodes that swap or have a bad Wi-Fi connection.
+/// Returns the timeout that applies without a confirmation by other nodes. It is short for reliable
+/// nodes, and longer for nodes that swap or have a bad Wi-Fi connection.
 fn down_after(period: Duration, allowance: Duration) -> Duration {
     let allowance = allowance.min(LATENESS_ALLOWANCE_MAX);
     DOWN_AFTER_MIN
@@ -106,8 +111,8 @@ fn down_after(period: Duration, allowance: Duration) -> Duration {
         .max(period + allowance)
 }
 
-/// The timeout if other nodes confirm that the node does not respond. An interrupted link affects
-/// all of them, so older lateness counts as much as recent lateness here.
+/// Returns the timeout that applies if other nodes confirm that the node does not respond. An
+/// interrupted link affects all of them, so older lateness counts as much as recent lateness here.
 fn down_after_agreed(period: Duration, lateness: Duration) -> Duration {
     let allowance = (lateness * RECENT_LATENESS_HALVES / 2).min(LATENESS_ALLOWANCE_MAX);
     DOWN_AFTER_AGREED
@@ -124,6 +129,7 @@ impl Watched {
     }
 
     fn record_lateness(&mut self, late: Duration, now: Timestamp) {
+        // Each window that has begun since the last record reuses the entry of an old one.
         let window = now.0 / common::time::millis(WINDOW);
         let passed = window.saturating_sub(self.window).min(WINDOWS as u64);
         for step in 0..passed {
@@ -135,6 +141,7 @@ impl Watched {
         *worst = late.max(*worst);
     }
 
+    /// Returns how late the next heartbeat may be, given the lateness of earlier ones.
     fn allowance(&self) -> Duration {
         let of = |window: u64| self.lateness[(window % WINDOWS as u64) as usize];
         let recent = of(self.window).max(of(self.window.wrapping_sub(1)));
@@ -145,14 +152,15 @@ impl Watched {
         self.lateness.iter().copied().max().unwrap_or_default()
     }
 
+    /// Returns how long after the last contact the node is overdue.
     fn timeout(&self, period: Duration) -> Duration {
         let common_period = if self.is_own {
             HEARTBEAT_PERIOD
         } else {
             period
         };
-
         let reconnect_grace = common_period * RECONNECT_GRACE_PERIODS;
+
         match (self.down_after, self.connected) {
             (_, _) if self.restarting => RESTART_GRACE,
             (Some(fixed), true) => fixed.max(period * 2),
@@ -174,7 +182,7 @@ impl Watched {
         }
     }
 
-    /// Whether heartbeats are missing, even if the node has more time until it is down.
+    /// Returns whether heartbeats are missing, even if the node has more time until it is down.
     fn is_silent(&self, period: Duration, now: Timestamp) -> bool {
         let periods = match self.connected {
             true => SILENT_AFTER_PERIODS,
@@ -189,6 +197,7 @@ impl Watched {
         }
     }
 
+    /// Returns when the node must be checked next.
     fn due(&self, period: Duration) -> Timestamp {
         let silent = match self.overdue_since {
             Some(at) => at + SECOND_CHECK_AFTER,
@@ -200,6 +209,8 @@ impl Watched {
         }
     }
 
+    /// Returns why the node has failed, if it has. A missing heartbeat counts only in the second
+    /// check, unless other nodes confirm it.
     fn failure(&mut self, period: Duration, now: Timestamp) -> Option<DownReason> {
         if self.last_seen + self.timeout(period) <= now {
             let overdue_since = *self.overdue_since.get_or_insert(now);
@@ -234,6 +245,8 @@ impl Liveness {
         self.periods()(node)
     }
 
+    /// Returns the heartbeat period as a function of the node. It does not borrow `self`, so the
+    /// caller can change the nodes meanwhile.
     fn periods(&self) -> impl Fn(NodeId) -> Duration + use<> {
         let own = self.own;
         let period = period_for(self.nodes.len());
@@ -253,9 +266,9 @@ impl Liveness {
         watched.is_own = node == self.own;
     }
 
-    /// For the previous leader: this manager has received its Raft heartbeats until `last_heard`.
-    /// However long the election took, its agent gets a moment to connect, unless other nodes
-    /// confirm that it does not respond.
+    /// Records that this manager has received Raft heartbeats from the previous leader until
+    /// `last_heard`. However long the election took, the agent of that node gets a moment to
+    /// connect, unless other nodes confirm that it does not respond.
     pub fn set_last_heartbeat(&mut self, node: NodeId, last_heard: Timestamp) {
         let earliest = self
             .last_check
@@ -269,15 +282,16 @@ impl Liveness {
         }
     }
 
-    /// The agent has announced its restart.
+    /// Gives an agent that has announced its restart more time to return.
     pub fn expect_restart(&mut self, node: NodeId) {
         if let Some(watched) = self.nodes.get_mut(&node) {
             watched.restarting = true;
         }
     }
 
-    /// The agent has closed its connection. Only the agent has stopped: a machine that crashes
-    /// closes no connection. The agent may restart soon, and its tasks are still running.
+    /// Records that the agent has closed its connection. Then only the agent has stopped, because a
+    /// machine that crashes closes no connection. The agent may restart soon, and its tasks are
+    /// still running.
     pub fn disconnected(&mut self, node: NodeId) {
         if let Some(watched) = self.nodes.get_mut(&node) {
             watched.connected = false;
@@ -300,20 +314,21 @@ impl Liveness {
         self.nodes.get(&node).map(|it| it.last_seen)
     }
 
-    /// Whether the node was silent together with another one, whose last heartbeat was at `since`.
+    /// Returns whether the node was silent together with another one, whose last heartbeat was at
+    /// `since`.
     pub fn was_silent(&self, node: NodeId, since: Timestamp, now: Timestamp) -> bool {
         let Some(watched) = self.nodes.get(&node) else {
             return false;
         };
 
         let period = self.heartbeat_period(node);
-
         watched.is_silent(period, now)
             || watched.is_confirmed_by_peers && !watched.may_be_late
             || watched.silent_until > since + period * SILENT_AFTER_PERIODS
     }
 
-    /// The agent has a new connection. The time without one does not count as lateness.
+    /// Records that the agent has a new connection. The time without one does not count as
+    /// lateness.
     pub fn connected(&mut self, node: NodeId, now: Timestamp) {
         let period = self.heartbeat_period(node);
         if let Some(watched) = self.nodes.get_mut(&node) {
@@ -340,6 +355,8 @@ impl Liveness {
         watched.connected = true;
         watched.restarting = false;
         watched.may_be_late = watched.is_confirmed_by_peers;
+
+        // An engine failure keeps the time of its first report, even if its text changes.
         let since = watched
             .engine_failure
             .take()
@@ -367,6 +384,7 @@ impl Liveness {
         let is_up = |id: NodeId, it: &Watched| {
             it.connected && it.last_seen + period(id) + DOWN_AFTER_AGREED > now
         };
+
         let mut up = 0;
         let mut witnesses = BTreeMap::<NodeId, usize>::new();
         for (_, witness) in self.nodes.iter().filter(|(id, it)| is_up(**id, it)) {
@@ -390,7 +408,7 @@ impl Liveness {
         Some(self.last_check + pause.min(CHECK_PAUSE_MAX)).filter(|it| now < *it)
     }
 
-    /// The nodes that have failed. May include nodes that are already marked as down.
+    /// Returns the nodes that have failed, including those that are already marked as down.
     ///
     /// The leader itself may have been delayed, by a full machine or a stopped process. Then it has
     /// not processed the heartbeats of that time, so every timeout is extended by the delay.
@@ -414,7 +432,8 @@ impl Liveness {
         self.nodes.iter_mut().filter_map(failure).collect()
     }
 
-    /// When to call [`Liveness::overdue`] next. The leader measures its own delay against this.
+    /// Returns when to call [`Liveness::overdue`] next. The leader measures its own delay against
+    /// this time.
     pub fn next_check_at(&mut self, is_up: impl Fn(NodeId) -> bool) -> Option<Timestamp> {
         let period = self.periods();
         let mut next: Option<Timestamp> = None;

@@ -1,4 +1,4 @@
-//! Raft membership changes: which voter or learner to add or remove next. One voter at a time, so
+//! Decides which Raft voter or learner to add or remove next. Only one voter changes at a time, so
 //! that every quorum of the old voters overlaps with every quorum of the new ones.
 
 use crate::state::State;
@@ -24,7 +24,7 @@ pub struct Voters {
 }
 
 impl Voters {
-    /// Whether the other voters have a quorum without this one.
+    /// Returns whether the other voters have a quorum without this one.
     pub fn has_majority_without(&self, voter: NodeId) -> bool {
         let others = self.voters.iter().filter(|it| **it != voter);
         let answering = others
@@ -46,7 +46,7 @@ pub enum MembershipChange {
     PromoteLearner(NodeId),
 }
 
-/// Whether a voter is no longer a manager and is not removed yet.
+/// Returns whether a voter is no longer a manager and is not removed yet.
 pub fn is_change_pending(state: &State, raft: &Voters) -> bool {
     raft.voters.len() > 1 && raft.voters.iter().any(|it| !is_manager(state, *it))
 }
@@ -57,7 +57,7 @@ fn is_manager(state: &State, id: NodeId) -> bool {
         .is_some_and(|it| it.spec.role == Role::Manager)
 }
 
-/// The next membership change. Adding a learner is not among them: managers request that when they
+/// Returns the next membership change. It never adds a learner: managers request that when they
 /// join.
 pub fn next_step(state: &State, raft: &Voters) -> Option<MembershipChange> {
     if raft.is_joint {
@@ -65,7 +65,8 @@ pub fn next_step(state: &State, raft: &Voters) -> Option<MembershipChange> {
     }
 
     let demoted = raft.voters.iter().filter(|it| !is_manager(state, **it));
-    // A cluster that has lost its quorum could not undo the change.
+    // A voter is removed only if the others have a quorum: a cluster without one could not undo the
+    // change.
     if let Some(demoted) = demoted.copied().find(|it| raft.has_majority_without(*it)) {
         if demoted == raft.leader {
             return Some(MembershipChange::TransferLeadership);

@@ -11,7 +11,8 @@ use common::{NodeId, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// So many nodes must stop responding together. In a large cluster, two are a coincidence.
+/// At least so many nodes, and this share of all nodes, must stop responding together. In a large
+/// cluster, two are a coincidence.
 const SEVERAL_NODES_MIN: usize = 2;
 const SEVERAL_NODES_PERCENT_MIN: usize = 20;
 /// An election that took longer had no quorum for some time.
@@ -41,15 +42,16 @@ pub(super) struct NetworkObservations {
     /// The last time at which the lack of a quorum has prevented a decision.
     no_quorum_at: Option<Timestamp>,
     uplink_requested_at: Option<Timestamp>,
-    /// The result of that request.
+    /// The result of the last request, once it has arrived.
     uplink: Option<Uplink>,
-    /// Some gateways drop all probes. Their silence means nothing.
+    /// Some gateways drop all probes, so a missing answer counts only after an earlier answer.
     has_gateway_answered: bool,
-    /// A node behind NAT never has its advertised address.
+    /// A node behind NAT never has its advertised address, so a missing address counts only if the
+    /// node had it before.
     has_had_address: bool,
 }
 
-/// The uplink is being checked.
+/// The decision must wait for the result of an uplink check.
 struct Undecided;
 
 impl NetworkObservations {
@@ -106,7 +108,8 @@ impl Leader {
             return overdue;
         }
 
-        // Raft would commit the decision when the quorum is back, and the nodes with it.
+        // Without a quorum, Raft would commit the decision only when the network works again. By
+        // then the nodes are back too.
         if now.since(self.network.quorum_at) > QUORUM_ACK_AGE_MAX {
             self.network.quorum_missing(now);
             return Vec::new();
@@ -151,7 +154,6 @@ impl Leader {
                 silent.contains(&node.id) || self.liveness.was_silent(node.id, since, now)
             }
         };
-
         let affected = self.state.nodes().filter(|it| is_affected(it)).count();
         let share = self.state.node_count() * SEVERAL_NODES_PERCENT_MIN / 100;
         if affected >= SEVERAL_NODES_MIN.max(share) {
@@ -173,7 +175,8 @@ impl Leader {
         self.uplink_fault(since, now)
     }
 
-    /// Only a check that began after the last heartbeat counts.
+    /// Looks for a fault in the leader's own connection. Only a check that began after the last
+    /// heartbeat counts, so this may request a new one.
     fn uplink_fault(
         &mut self,
         last_contact: Timestamp,

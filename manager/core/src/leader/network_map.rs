@@ -1,4 +1,7 @@
-//! Network map builder: derives the network map for all nodes from the cluster state.
+//! Derives the network map for all nodes from the cluster state.
+//!
+//! Events mark the entries that may have changed. An update builds only those again, and returns
+//! how they differ from the last map.
 
 use crate::state::State;
 use crate::state::change::Event;
@@ -20,6 +23,7 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub struct NetworkMapBuilder {
     map: NetworkMap,
+    /// A hash of the peers in `map`. An agent that reports it does not get the peers again.
     peers_digest: u64,
     peers: BTreeSet<NodeId>,
     segments: BTreeSet<NetworkId>,
@@ -60,6 +64,7 @@ impl NetworkMapBuilder {
         }
     }
 
+    /// Marks the entries that the event may have changed.
     pub fn on_event(&mut self, state: &State, event: Event) {
         match event {
             Event::ServiceChanged(service) => {
@@ -137,7 +142,6 @@ impl NetworkMapBuilder {
             services,
             ..MapUpdate::default()
         };
-
         if update == MapUpdate::default() {
             return None;
         }
@@ -153,8 +157,9 @@ impl NetworkMapBuilder {
         Some(update)
     }
 
-    /// Prefers tasks of the current spec, because an update may change the ports. Among them it
-    /// takes the one with the fewest ports, because some replicas may open additional ones.
+    /// Returns the ports on which the tasks of a service listen. It prefers tasks of the current
+    /// spec, because an update may change the ports. Among them it takes the one with the fewest
+    /// ports, because some replicas may open additional ones.
     fn listening_ports_of(&self, state: &State, service: &Service) -> Option<ListeningPorts> {
         let tasks = state.tasks_of(service.id);
         let reported = tasks.filter_map(|it| Some((it, self.listening_ports.get(&it.id)?)));
@@ -261,7 +266,6 @@ fn service(state: &State, service: &Service) -> Option<MappedService> {
     } else {
         ports(state, service, &tasks)
     };
-
     if endpoints.is_empty() && ports.is_empty() {
         return None;
     }
@@ -319,7 +323,6 @@ fn endpoints(service: &Service, tasks: &[MappedTask]) -> BTreeMap<NetworkId, Map
                 aliases,
                 links,
             };
-
             endpoints.insert(network, endpoint);
         }
     }
@@ -347,8 +350,8 @@ fn ports(state: &State, service: &Service, tasks: &[MappedTask]) -> Vec<Publishe
         .collect()
 }
 
-/// The network through which published ports reach the tasks. While an update moves tasks to
-/// another network, it is the one with the most running tasks.
+/// Returns the network through which published ports reach the tasks. While an update moves tasks
+/// to another network, it is the one with the most running tasks.
 fn port_network(state: &State, service: &Service, tasks: &[MappedTask]) -> Option<NetworkId> {
     let priorities: BTreeMap<NetworkId, i64> = networks::attachments(&service.spec.task)
         .map(|(id, attachment)| (id, attachment.priority))
@@ -358,12 +361,12 @@ fn port_network(state: &State, service: &Service, tasks: &[MappedTask]) -> Optio
     let external = all
         .into_iter()
         .filter(|it| state.network(*it).is_some_and(|it| !it.spec.internal));
+
     let serving = |network: &NetworkId| {
         tasks
             .iter()
             .filter(|it| it.serves && it.addresses.contains_key(network))
             .count()
     };
-
     external.max_by_key(|it| (serving(it), priorities.get(it).copied(), *it))
 }

@@ -1,4 +1,6 @@
-//! Reports that have to be persisted, until they are committed.
+//! Keeps the reports about nodes and tasks that must be stored, until they are committed.
+//!
+//! Each plan takes all of them into its proposal. If that fails, they are put back.
 
 use super::{Leader, SessionId};
 use crate::planner::draft::Draft;
@@ -39,8 +41,8 @@ impl PendingReports {
         self.nodes.is_empty() && self.descriptions.is_empty() && self.observed.is_empty()
     }
 
-    /// Returns whether this is a change. Of several reasons for being down, the first one stays: it
-    /// is the cause.
+    /// Queues the state of a node, and returns whether this is a change. Of several reasons for
+    /// being down, the first one stays: it is the cause.
     pub(super) fn node(&mut self, node: NodeId, reported: ReportedNodeState) -> bool {
         let known = self.nodes.get(&node).map(std::mem::discriminant);
         let is_change = known != Some(std::mem::discriminant(&reported));
@@ -96,6 +98,8 @@ impl PendingReports {
         self.is_retry = true;
     }
 
+    /// Adds the descriptions and states of nodes to the draft. Returns an event for each node whose
+    /// state has changed.
     pub(super) fn apply_to_nodes(&self, draft: &mut Draft<'_>) -> Vec<Event> {
         let mut events = Vec::new();
         for (id, (description, kind, address)) in &self.descriptions {
@@ -143,7 +147,7 @@ impl Leader {
             }
 
             self.reported.observe(task, observed.clone(), now);
-            // Agents report all tasks to a new leader.
+            // Agents report all tasks to a new leader, including those whose state is stored.
             if observed.state == known.status.state {
                 self.reported.forget_stored(known);
                 continue;
@@ -165,8 +169,8 @@ impl Leader {
     }
 }
 
-/// Whether the state has this already. An orderly shutdown replaces another reason for being down,
-/// because the node reports it itself.
+/// Returns whether the node has the reported state already. An orderly shutdown replaces another
+/// reason for being down, because the node reports it itself.
 fn is_known(node: &Node, reported: &ReportedNodeState) -> bool {
     match reported {
         ReportedNodeState::Down(reason) => node.status.state.is_down() && !reason.is_orderly(),

@@ -10,13 +10,13 @@ use common::{NodeId, Stamp, Version};
 pub(super) enum ProposalState {
     Idle,
     Proposed(PendingReports),
-    /// Committed, but the leader does not have the resulting state yet. It must not plan before:
-    /// a plan on an older state could start a task twice.
+    /// The proposal is committed, but the leader does not have the resulting state yet. It must not
+    /// plan until then: a plan on an older state could start a task twice.
     Committed(Version, PendingReports),
 }
 
 impl ProposalState {
-    /// Whether the current proposal marks this node as unresponsive. False once it is committed.
+    /// Returns whether a proposal that is not committed yet marks this node as unresponsive.
     pub(super) fn reports_silent(&self, node: NodeId) -> bool {
         match self {
             ProposalState::Proposed(pending_reports) => pending_reports.reports_silent(node),
@@ -24,8 +24,8 @@ impl ProposalState {
         }
     }
 
-    /// Whether a proposal marks this node as down and the leader's state does not show that yet.
-    /// Other managers may have applied the proposal already.
+    /// Returns whether a proposal marks this node as down and the leader's state does not show that
+    /// yet. Other managers may have applied the proposal already.
     pub(super) fn reports_down(&self, node: NodeId) -> bool {
         match self {
             ProposalState::Proposed(pending_reports)
@@ -36,7 +36,8 @@ impl ProposalState {
 }
 
 impl Leader {
-    /// The result of a proposal and the state that contains it arrive in either order.
+    /// Ends the proposal once the leader has both its result and the state that contains it. They
+    /// arrive in either order.
     pub(super) fn finish_proposal(&mut self) {
         if let ProposalState::Committed(version, _) = &self.proposal
             && self.state.version() >= *version

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// The pause after a round, for each 100 receivers. Smaller clusters never wait.
 const PAUSE: Duration = Duration::from_millis(20);
-/// The same while a large deployment is planned. Then throughput counts more.
+/// The pause while a large deployment is planned. Then throughput matters more than latency.
 const PAUSE_WITH_BACKLOG: Duration = Duration::from_millis(120);
 
 #[derive(Debug, Default)]

@@ -37,6 +37,7 @@ impl ScaledServices {
         }
     }
 
+    /// Returns all services if any of them has changed since the last call.
     pub(super) fn take_change(&mut self) -> Option<&BTreeMap<ServiceId, ScalingMetrics>> {
         std::mem::take(&mut self.has_changed).then_some(&self.services)
     }

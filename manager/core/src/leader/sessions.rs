@@ -1,4 +1,7 @@
-//! Sessions of connected agents, with what each agent has received.
+//! The sessions of connected agents, with what each agent has received.
+//!
+//! A new session gets everything that its node needs. After that, events only mark what may have
+//! changed, and the next round of messages sends the differences.
 
 use super::Output;
 use super::inherited_tasks::InheritedTasks;
@@ -23,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Assigned by the caller. A leader never sees the same number twice.
+/// The number of a session. The caller assigns it, and never gives a leader the same number twice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(pub u64);
 
@@ -72,7 +75,7 @@ pub enum Disconnect {
 /// them: everything after the welcome, then only changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AgentCommand {
-    /// The services whose tasks the agent samples every second. None, until this arrives.
+    /// The services whose tasks the agent samples every second. It samples none until this arrives.
     ScaledServices(BTreeMap<ServiceId, ScalingMetrics>),
     Welcome {
         node_name: String,
@@ -86,7 +89,8 @@ pub enum AgentCommand {
     Configs(ConfigSet),
     NetworkMap(MapUpdate),
     Assignments(AssignmentSet),
-    // All volumes that the node must remove. Sent whenever the list changes.
+    // These are all volumes that the node must remove. The leader sends the list whenever it
+    // changes.
     RemoveVolumes(BTreeSet<String>),
     /// The node reports what it has at these paths, at once and after each change.
     InspectPaths(BTreeSet<String>),
@@ -101,7 +105,7 @@ pub struct Membership {
     pub role: Role,
     /// The node must renew a certificate with a lower serial number.
     pub first_serial: u64,
-    /// Only for managers, if autolock is on.
+    /// Only managers get the key, and only if autolock is on.
     pub unlock_key: Option<Secret>,
 }
 
@@ -129,10 +133,11 @@ struct Session {
     sent_volume_removals: BTreeSet<String>,
     membership: Membership,
     heartbeat_period: Duration,
-    /// Numbers of task report messages: the last one received, the last one in the current
-    /// proposal, and the last one acknowledged to the agent.
+    /// The number of the last message with task reports that has arrived.
     received: u64,
+    /// The number of the last such message that a proposal includes.
     in_proposal: u64,
+    /// The number of the last such message whose reports are committed.
     acknowledged: u64,
     /// The next round sends the acknowledgement.
     is_ack_due: bool,
@@ -163,6 +168,7 @@ pub(super) struct Sessions {
     rounds: Rounds,
     /// Sessions with reports, or a disconnect, that wait for a commit.
     unacknowledged: BTreeSet<SessionId>,
+    /// The next round must compare the membership of every session.
     members_changed: bool,
     /// A cache, which is cleared whenever a node or the cluster changes.
     memberships: Option<Memberships>,
@@ -170,7 +176,7 @@ pub(super) struct Sessions {
     /// What all agents were asked to inspect.
     inspected_paths: BTreeSet<String>,
     pub(super) inherited: InheritedTasks,
-    /// Common to all sessions: every agent has received the same version.
+    /// All sessions share one map, because every agent has received the same version.
     pub(super) map: NetworkMapBuilder,
     /// What the leader returns from the current call.
     pub(super) out: Vec<Output>,
@@ -206,7 +212,8 @@ impl Sessions {
         self.out.push(Output::Send { session, message });
     }
 
-    /// A node has one session. A new session replaces an older one, whose connection is broken.
+    /// Opens a session and sends everything that the node needs. A node has only one session: a new
+    /// one replaces an older one, whose connection is broken.
     pub(super) fn open(
         &mut self,
         id: SessionId,
@@ -247,6 +254,7 @@ impl Sessions {
             membership,
         };
 
+        // The order matters: the assignments need the configs and the network map.
         self.send(id, welcome);
         self.send(id, AgentCommand::Configs(configs));
         if self.map.map().key.is_some() {
@@ -257,9 +265,11 @@ impl Sessions {
         }
 
         self.send(id, AgentCommand::Assignments(set));
+
         self.sessions.insert(id, session);
         self.by_node.insert(node.id, id);
         self.changed.entry(node.id).or_default();
+
         if !self.scaled.services.is_empty() {
             self.send(
                 id,
@@ -285,7 +295,8 @@ impl Sessions {
         self.inspected_paths = paths;
     }
 
-    /// All assignments, or no changes if the agent has reported their digest.
+    /// Returns the first assignments of a session, and the tasks that the agent has afterwards. The
+    /// message has no changes if the agent has reported the digest of these tasks.
     fn first_assignments(
         &self,
         state: &State,
@@ -308,7 +319,7 @@ impl Sessions {
         (no_changes, sent)
     }
 
-    /// The period grows with the cluster. Then the agent gets another welcome.
+    /// Sends another welcome if the period has changed. It grows with the size of the cluster.
     pub(super) fn set_heartbeat_period(&mut self, id: SessionId, state: &State, period: Duration) {
         if let Some(session) = self.sessions.get_mut(&id)
             && std::mem::replace(&mut session.heartbeat_period, period) != period
@@ -323,7 +334,8 @@ impl Sessions {
         }
     }
 
-    /// The agent has closed its side of the stream.
+    /// Closes a session whose agent has closed its side of the stream. If the agent has announced
+    /// its disconnect, the session stays open until that is committed.
     pub(super) fn ended(&mut self, session: SessionId) {
         if !self.is_disconnecting(session) {
             self.close(session);
@@ -425,6 +437,7 @@ impl Sessions {
         }
     }
 
+    /// Notes that the task reports with this number wait for an acknowledgement.
     pub(super) fn received(&mut self, id: SessionId, number: u64) {
         if let Some(session) = self.sessions.get_mut(&id) {
             self.unacknowledged.insert(id);
@@ -432,6 +445,7 @@ impl Sessions {
         }
     }
 
+    /// Notes that the proposal includes all reports and disconnects that have arrived so far.
     pub(super) fn proposal_started(&mut self) {
         for id in &self.unacknowledged {
             let Some(session) = self.sessions.get_mut(id) else {
@@ -444,17 +458,21 @@ impl Sessions {
         }
     }
 
+    /// Acknowledges the reports that the proposal included, and closes the sessions whose
+    /// disconnect it included. Later ones wait for the next proposal.
     pub(super) fn proposal_committed(&mut self) {
         let mut done = Vec::new();
         self.unacknowledged.retain(|id| {
             let Some(session) = self.sessions.get_mut(id) else {
                 return false;
             };
+
             if session.in_proposal > session.acknowledged {
                 session.acknowledged = session.in_proposal;
                 session.is_ack_due = true;
                 self.changed.entry(session.node).or_default();
             }
+
             if session.disconnect == DisconnectState::InProposal {
                 if let Some(message) = session.take_ack() {
                     self.out.push(Output::Send {
@@ -484,7 +502,7 @@ impl Sessions {
         has_changes && self.rounds.paused_until(has_backlog, now).is_none()
     }
 
-    /// Returns when to call it again, if the changes have to wait.
+    /// Sends a round of messages. If the changes have to wait, it returns when to call it again.
     pub(super) fn send_changes(
         &mut self,
         state: &State,

@@ -1,4 +1,7 @@
-//! `skep why`: the causes that keep a service from its desired state.
+//! Finds the causes that keep a service from its desired state, for `skep why`.
+//!
+//! There is at most one finding about the service as a whole, and one for each cause that affects
+//! its slots. `remedies` adds the commands that may help.
 
 mod remedies;
 
@@ -22,7 +25,7 @@ use std::time::Duration;
 
 const FAILURES_MAX: usize = 5;
 const FINDINGS_MAX: usize = 10;
-/// The failures of a slot are history once its task has run for so long.
+/// The failures of a slot are no longer shown once a later task has run for so long.
 const RECOVERED_AFTER: Duration = Duration::from_secs(60);
 
 /// Explains the state of a service. If `slot` is given, the other slots are left out.
@@ -49,6 +52,7 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
         if slot.is_some_and(|it| it != task.slot) {
             continue;
         }
+
         let mut failures = failures.remove(&task.slot).unwrap_or_default();
         failures.sort_by_key(|it| Reverse((it.status.since.at, it.id)));
         let recovered_at = recovered_at.get(&task.slot).copied();
@@ -68,6 +72,7 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
     }
 }
 
+/// Returns whether a task that satisfies the current spec has failed.
 fn has_failed(service: &Service, task: &Task) -> bool {
     let is_current = service
         .spec
@@ -102,7 +107,7 @@ fn task_name(view: ClusterView<'_>, task: &Task) -> String {
     }
 }
 
-/// Tasks with the same cause share one finding.
+/// Adds the finding about a task. Tasks with the same cause share one finding.
 fn add(findings: &mut Vec<Finding>, new: Finding, task: String) {
     let is_same = |it: &&mut Finding| it.cause == new.cause && it.nodes == new.nodes;
     if let Some(same) = findings.iter_mut().find(is_same) {
@@ -118,6 +123,8 @@ fn add(findings: &mut Vec<Finding>, new: Finding, task: String) {
     }
 }
 
+/// Returns a cause that no task shows: a paused update, zero replicas, or a global service without
+/// a suitable node.
 fn of_service(remedies: &Remedies<'_>) -> Option<Finding> {
     let Remedies {
         state,
@@ -158,11 +165,11 @@ fn of_service(remedies: &Remedies<'_>) -> Option<Finding> {
         let inactive = filter::check_availability(node).err();
         Some((node.id, unmet.or(inactive)?))
     };
-
     let refusals: Vec<_> = state.nodes().filter_map(|it| refusal(it)).collect();
     Some(without_node(remedies, &refusals))
 }
 
+/// Returns the finding about a slot. `failures` are its failed tasks, the newest first.
 fn of_task(
     view: ClusterView<'_>,
     remedies: &Remedies<'_>,
@@ -263,7 +270,7 @@ fn without_node(remedies: &Remedies<'_>, refusals: &[(NodeId, Refusal)]) -> Find
         let node = remedies.state.node(*node)?;
         Some((
             node.name.to_string(),
-            with_numbers(remedies.service, node, refusal),
+            describe_refusal(remedies.service, node, refusal),
         ))
     };
 
@@ -275,7 +282,8 @@ fn without_node(remedies: &Remedies<'_>, refusals: &[(NodeId, Refusal)]) -> Find
     }
 }
 
-fn with_numbers(service: &Service, node: &Node, refusal: &Refusal) -> String {
+/// Describes a refusal with its details: the amounts that are missing, or why the node is down.
+fn describe_refusal(service: &Service, node: &Node, refusal: &Refusal) -> String {
     if let Refusal::Resources { shortage, free } = refusal {
         let amount = |resources: Resources| {
             if shortage.memory_bytes > 0 {

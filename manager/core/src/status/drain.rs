@@ -7,7 +7,8 @@ use common::service::Service;
 use common::status::Progress;
 use std::sync::Arc;
 
-/// A drain is complete when the node runs no task, and the `moving` services have their replicas.
+/// Returns the progress of a drain. It is complete when the node runs no task, and the `moving`
+/// services have their replicas.
 pub fn drain(view: ClusterView<'_>, node: NodeId, moving: &[Arc<Service>]) -> Progress {
     // A node that is down cannot report the end of its tasks.
     let is_up = view.state.is_up(node);

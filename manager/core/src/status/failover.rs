@@ -9,7 +9,7 @@ use common::cluster::alert::{Problem, ProblemKind};
 use common::node::Node;
 use common::task::Task;
 
-/// Why a live task stays on its node, which is down.
+/// Returns why a live task stays on its node, which is down.
 pub(super) fn of_task(view: ClusterView<'_>, task: &Task, node: &Node) -> Option<String> {
     let service = view.state.service(task.service)?;
     if service.spec.is_update_hook() {
@@ -20,11 +20,11 @@ pub(super) fn of_task(view: ClusterView<'_>, task: &Task, node: &Node) -> Option
         let remark = match eviction::failover(draft, service, task, node) {
             Failover::Now | Failover::Never => return None,
             Failover::At(at) => {
-                let left = seconds(draft, at);
+                let left = seconds_until(draft, at);
                 format!("waits {left} s for its node, because the job may still run")
             }
             Failover::AfterOutage => {
-                let left = seconds(draft, outage::waits_until(draft, node)?);
+                let left = seconds_until(draft, outage::waits_until(draft, node)?);
                 if left == 0 {
                     "waits for its node, or for its turn on another node with room".to_owned()
                 } else {
@@ -37,7 +37,7 @@ pub(super) fn of_task(view: ClusterView<'_>, task: &Task, node: &Node) -> Option
     })
 }
 
-/// One problem for all nodes whose tasks wait for the end of a network outage.
+/// Returns one problem for all nodes whose tasks wait for the end of a network outage.
 pub(super) fn problem(view: ClusterView<'_>) -> Option<Problem> {
     let mut names = Vec::new();
     let mut tasks = 0;
@@ -52,7 +52,7 @@ pub(super) fn problem(view: ClusterView<'_>) -> Option<Problem> {
             if waiting > 0 {
                 names.push(node.name.as_str());
                 tasks += waiting;
-                seconds_left = seconds_left.min(seconds(draft, until));
+                seconds_left = seconds_left.min(seconds_until(draft, until));
             }
         }
     });
@@ -79,6 +79,7 @@ pub(super) fn problem(view: ClusterView<'_>) -> Option<Problem> {
     })
 }
 
-fn seconds(draft: &Draft<'_>, until: Timestamp) -> u64 {
+/// Returns the seconds that are left until this time, rounded up.
+fn seconds_until(draft: &Draft<'_>, until: Timestamp) -> u64 {
     common::time::millis(until.since(draft.now.at)).div_ceil(1_000)
 }

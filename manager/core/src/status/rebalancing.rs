@@ -19,7 +19,7 @@ pub struct MoveView {
     pub to: String,
 }
 
-/// The moves that a request for these services would cause.
+/// Returns the moves that a request to rebalance these services would cause.
 pub fn planned_moves(
     view: ClusterView<'_>,
     services: &[&Service],
@@ -60,7 +60,8 @@ pub fn current_move(state: &State, service: &Service) -> Option<MoveView> {
     })
 }
 
-/// A user who has turned rebalancing off is only warned if one node has all replicas.
+/// Returns a problem if a service stays uneven because a move has failed or rebalancing is off. A
+/// user who has turned it off is only warned if one node has all replicas.
 pub(super) fn problem(view: ClusterView<'_>, service: &Service) -> Option<Problem> {
     let name = &service.spec.name;
     let is_on_one_node = || {

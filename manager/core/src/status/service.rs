@@ -23,12 +23,13 @@ const SLOTS_MAX: usize = 20;
 /// What the service has to reach.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Goal {
-    /// Its current spec.
+    /// The service must reach its current spec.
     Spec,
-    /// Its number of replicas. A failed update does not count.
+    /// The service must reach its number of replicas. A failed update does not count.
     Replicas,
-    /// Its spec right after a user's command, which may have started an update. Earlier failures do
-    /// not count, and a later command makes it impossible to reach.
+    /// The service must reach the spec that it had right after a user's command, which may have
+    /// started an update. Earlier failures do not count, and a later command makes this goal
+    /// impossible to reach.
     Revision { number: u32, is_under_way: bool },
 }
 
@@ -49,6 +50,7 @@ struct Slots<'a> {
     current: Vec<(&'a Task, SlotState)>,
     /// Tasks that are prepared to replace another one.
     replacements: BTreeMap<Slot, &'a Task>,
+    /// The number of tasks that should stop and may still run.
     stopping: usize,
     /// Slots of a global service that have ended, and whose node is down now. `desired_tasks` does
     /// not count them.
@@ -98,7 +100,8 @@ pub(super) fn shown_tasks<'a>(view: ClusterView<'a>, service: &Service) -> Vec<(
     Slots::of(view, service).shown()
 }
 
-/// The progress of several services, such as those of a stack.
+/// Returns the progress of several services, such as those of a stack. The first failure decides,
+/// or else the first service that is still progressing.
 pub fn combined(services: &[(&str, &Progress)]) -> Progress {
     if let [(_, only)] = services {
         return (*only).clone();
@@ -182,8 +185,8 @@ impl<'a> Slots<'a> {
         self.current.iter().filter(|(_, it)| *it == state).count()
     }
 
-    /// The task to show for each slot, and whether the slot has converged. A replacement is more
-    /// interesting than the running task.
+    /// Returns the task to show for each slot, and whether the slot has converged. A replacement
+    /// explains more than the running task.
     fn shown(&self) -> Vec<(&'a Task, bool)> {
         let mut replacements = self.replacements.clone();
         let mut shown = Vec::new();

@@ -10,9 +10,10 @@ use common::task::{DesiredState, Slot, Task, TaskState};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Much shorter than the default progress deadline, and longer than most image pulls take.
+/// An update is stalled after so long without progress. This is much shorter than the default
+/// progress deadline, and longer than most image pulls take.
 const STALLED_AFTER: Duration = Duration::from_secs(60);
-/// `skep service ps` shows the rest.
+/// The status names at most so many reasons. `skep service ps` shows the rest.
 const REASONS_MAX: usize = 3;
 
 /// How far the update of one slot is.
@@ -31,6 +32,7 @@ pub fn stall_reason(view: ClusterView<'_>, service: &Service) -> Option<String> 
         .update
         .as_ref()
         .filter(|it| it.state.is_under_way())?;
+
     let mut tasks_by_slot: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
     for task in view
         .state
@@ -123,7 +125,6 @@ fn slot_progress(view: ClusterView<'_>, service: &Service, tasks: &[&Task]) -> S
             && !it.status.state.is_terminal()
             && view.is_on_up_node(it)
     };
-
     let stopping_on = tasks
         .iter()
         .find(is_stopping)
@@ -143,7 +144,7 @@ fn slot_progress(view: ClusterView<'_>, service: &Service, tasks: &[&Task]) -> S
     }
 }
 
-/// Why the replacement task is not running.
+/// Returns why the replacement task is not running, or `None` if it only waits for its turn.
 fn replacement_delay(view: ClusterView<'_>, task: &Task, state: TaskState) -> Option<String> {
     let waiting = view
         .waiting

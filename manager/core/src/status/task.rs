@@ -40,7 +40,7 @@ pub fn task(view: ClusterView<'_>, task: &Task) -> TaskView {
     }
 }
 
-/// The latest state, which may not be stored yet.
+/// Returns the latest state of a task, which may not be stored yet, and when it began.
 pub(super) fn observed(view: ClusterView<'_>, task: &Task) -> (Observation, Stamp) {
     let stored = &task.status;
     if let Some((latest, since)) = view.reported.newer_than(task.id, stored.state) {
@@ -66,8 +66,8 @@ pub(super) fn observed(view: ClusterView<'_>, task: &Task) -> (Observation, Stam
     (observed, stored.since)
 }
 
-/// No agent reports the end of a task that never had a node. It ended when its replacement was
-/// created.
+/// Returns when a task that never had a node was replaced. No agent reports the end of such a task,
+/// so it counts as ended when its replacement was created.
 fn replaced_before_placement(view: ClusterView<'_>, task: &Task) -> Option<Stamp> {
     let is_unplaced = task.placement.node().is_none() && !task.status.state.is_terminal();
     if !is_unplaced || task.desired <= DesiredState::Running {
@@ -134,7 +134,6 @@ fn remark(view: ClusterView<'_>, task: &Task, observed: &Observation) -> String 
     if let Some(reason) = view.waiting.get(&task.id) {
         return reason.describe(view.now.at);
     }
-
     if observed.state.is_terminal() {
         return String::new();
     }
@@ -162,7 +161,8 @@ fn remark(view: ClusterView<'_>, task: &Task, observed: &Observation) -> String 
     }
 }
 
-/// Why the task cannot move to another node, or which of its settings have no effect on its node.
+/// Returns why the task cannot move to another node, or which of its settings have no effect on its
+/// node.
 fn remark_of_live(view: ClusterView<'_>, task: &Task, spec: &TaskSpec, node: &Node) -> String {
     if let NodeState::Down(reason) = &node.status.state
         && let Some(volume) = homes::pinning_volume(view.state, task, node.id)

@@ -8,10 +8,10 @@ use common::service::Service;
 use common::status::VolumeLocation;
 use common::task::Task;
 
-/// A service with a volume per slot can have thousands.
+/// The list is cut here, because a service with a volume per slot can have thousands.
 const LOCATIONS_MAX: usize = 20;
 
-/// One entry for each mount that can hold data.
+/// Returns an entry for each mount that can hold data.
 pub fn volume_locations(view: ClusterView<'_>, service: &Service) -> Vec<VolumeLocation> {
     let volumes = homes::volumes_of_service(view.state, service);
     let located = volumes
@@ -24,7 +24,6 @@ pub fn volume_locations(view: ClusterView<'_>, service: &Service) -> Vec<VolumeL
     } else {
         "each task starts with an empty one"
     };
-
     for target in anonymous_volumes::all(view.reported, &service.spec.task) {
         locations.push(VolumeLocation {
             volume: format!("anonymous volume {target}"),
@@ -80,9 +79,9 @@ fn location(state: &State, service: &Service, volume: &TaskVolume<'_>) -> Option
     };
 
     let explanation = match volume.tie {
-        Tie::Home => place + &replicas(state, service, volume),
+        Tie::Home => place + &remark_on_replicas(state, service, volume),
         Tie::PreferHome => format!("{place}; on another node, a task starts without the data"),
-        // Files that a task only reads are nothing to worry about.
+        // A task cannot lose data in files that it only reads.
         Tie::PreferContent => return None,
         Tie::EachNode | Tie::Shared if !volume.source.is_writable => return None,
         Tie::EachNode | Tie::AvoidHome => "each node has its own data".to_owned(),
@@ -102,8 +101,8 @@ fn location(state: &State, service: &Service, volume: &TaskVolume<'_>) -> Option
     })
 }
 
-/// What the home means for a service with several tasks.
-fn replicas(state: &State, service: &Service, volume: &TaskVolume<'_>) -> String {
+/// Returns a remark on what the home means for a service with several tasks.
+fn remark_on_replicas(state: &State, service: &Service, volume: &TaskVolume<'_>) -> String {
     let is_single = service.spec.mode.slot_count() <= 1 && service.spec.autoscale.is_none();
     if is_single || volume.source.is_per_slot() {
         let has_overlap = service.spec.starts_first() && volume.source.is_writable;

@@ -237,8 +237,8 @@ impl Remedies<'_> {
             .collect()
     }
 
-    /// Remedies for the nodes that fulfill the constraints come first: the others are excluded on
-    /// purpose.
+    /// Returns the remedies for a task that all nodes refuse. Nodes that fulfill the constraints
+    /// come first, because the user has excluded the others on purpose.
     pub(super) fn of_refusals(&self, refusals: &[(NodeId, Refusal)]) -> Vec<Remedy> {
         if let Some(remedies) = refusals.iter().find_map(|(_, it)| self.of_removed_home(it)) {
             return remedies;
@@ -281,6 +281,7 @@ impl Remedies<'_> {
         remedies
     }
 
+    /// Returns the remedies for a volume whose home is a node that was removed from the cluster.
     fn of_removed_home(&self, refusal: &Refusal) -> Option<Vec<Remedy>> {
         let Refusal::VolumeOnOtherNode { volume, .. } = refusal else {
             return None;
@@ -367,7 +368,7 @@ impl Remedies<'_> {
     }
 
     fn of_constraint(&self, node: &Node, constraint: &Constraint) -> Vec<Remedy> {
-        // Another value of the label was set on purpose.
+        // If the node has the label with another value, a user has set that on purpose.
         let label = constraint
             .required_label()
             .filter(|it| !node.spec.labels.contains_key(it.0));
@@ -385,7 +386,7 @@ impl Remedies<'_> {
             .collect()
     }
 
-    /// A reservation with which all missing tasks fit on the node.
+    /// Suggests a reservation with which all missing tasks fit on the node.
     fn reserve_less(&self, shortage: Resources, free: Resources) -> Option<Remedy> {
         let tasks = u64::from(self.missing());
         let mut flags = Vec::new();
@@ -405,6 +406,7 @@ impl Remedies<'_> {
         Some(self.update("reserve only what is free", &flags.join(" ")))
     }
 
+    /// Returns the number of tasks that do not run. It is at least 1, so callers can divide by it.
     fn missing(&self) -> u32 {
         self.status
             .desired
