@@ -45,7 +45,8 @@ impl IgnoreRules {
         )
     }
 
-    /// The path must be relative to the context, with `/` between its names.
+    /// Returns whether the path is left out. It must be relative to the context, with `/` between
+    /// its names.
     pub fn is_ignored(&self, path: &str) -> bool {
         let matching = self.0.iter().rev().find(|rule| {
             let parents = path.match_indices('/').map(|(at, _)| &path[..at]);
@@ -54,7 +55,7 @@ impl IgnoreRules {
         matching.is_some_and(|it| !it.is_exception)
     }
 
-    /// Whether an exception can include files of an ignored directory.
+    /// Returns whether an exception can include files of an ignored directory.
     pub fn has_exception_in(&self, directory: &str) -> bool {
         let directory = format!("{directory}/");
         self.0

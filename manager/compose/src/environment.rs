@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 
-/// A name and its value. `None` if the line has no `=`: the value comes from the environment.
+/// A line of an env file: a name and its value. `None` means that the line has no `=`, so the value
+/// comes from the environment.
 pub(crate) type Assignment = (String, Option<String>);
 
 #[derive(Clone, Default)]
 pub(crate) struct Environment {
-    /// Takes precedence. Included files share the environment of the including file.
+    /// The environment that takes precedence over `variables`. It is shared, because included files
+    /// use the environment of the including file.
     overrides: Option<Rc<Environment>>,
     variables: BTreeMap<String, String>,
 }
@@ -34,7 +36,7 @@ impl Environment {
         overriding.or_else(|| self.variables.get(name).map(String::as_str))
     }
 
-    /// Sets one variable, which takes precedence over all others.
+    /// Returns a copy with one more variable, which takes precedence over all others.
     pub(crate) fn with(&self, name: &str, value: &str) -> Environment {
         let mut variables = self.flatten();
         variables.insert(name.to_owned(), value.to_owned());
@@ -55,6 +57,7 @@ impl Environment {
         }
     }
 
+    /// Returns all variables, each with the value that takes precedence.
     fn flatten(&self) -> BTreeMap<String, String> {
         let mut variables = self.variables.clone();
         if let Some(overrides) = &self.overrides {

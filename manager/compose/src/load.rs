@@ -23,18 +23,19 @@ pub struct Loaded {
 }
 
 impl Loaded {
-    /// The resolved project as one compose file that needs no other file.
+    /// Returns the resolved project as one compose file that needs no other file.
     pub fn render(&self) -> String {
         render::yaml(&self.resolved)
     }
 
-    /// Like [`Loaded::render`], as JSON.
+    /// Returns the same as [`Loaded::render`], but as JSON.
     pub fn render_json(&self) -> String {
         render::json(&self.resolved)
     }
 
-    /// The source location of a path such as `["services", "web", "ports", "0"]`, for errors found
-    /// after loading. If the files don't contain the whole path, this is its longest existing part.
+    /// Returns the source location of a path such as `["services", "web", "ports", "0"]`, for
+    /// errors found after loading. If the files don't contain the whole path, it is the location of
+    /// the longest part that they contain.
     pub fn location(&self, path: &[&str]) -> String {
         self.sources.location(self.position(path))
     }
@@ -100,7 +101,8 @@ impl Merged {
     }
 }
 
-/// `render` protects each `$` from interpolation.
+/// Undoes the escaping of `$` by `render`, because the variables of merged files are not expanded
+/// yet.
 fn unescape(text: &str) -> String {
     text.replace("$$", "$")
 }
@@ -166,6 +168,7 @@ fn file_context(loader: &mut Loader<'_>, request: &Request) -> Result<FileContex
         Some(directory) => tidy(&request.current_directory.join(directory)),
         None => tidy(&first_directory),
     };
+
     let shell = Rc::new(Environment::new(request.environment.clone()));
     let env_files = request
         .env_files
@@ -175,7 +178,8 @@ fn file_context(loader: &mut Loader<'_>, request: &Request) -> Result<FileContex
     loader.context(&shell, directory, env_files, None)
 }
 
-/// Finds the project name before interpolation, because it is also a variable.
+/// Finds the project name, and adds it to the context as `COMPOSE_PROJECT_NAME`. That must happen
+/// before interpolation, because the files can use this variable.
 fn name(
     loader: &mut Loader<'_>,
     request: &Request,
@@ -216,6 +220,7 @@ fn name_of_directory(directory: &Path) -> Option<String> {
     (!name.is_empty()).then(|| name.to_owned())
 }
 
+/// Returns the top-level `name` of the last file that has one, and its position.
 fn name_in_files(
     loader: &mut Loader<'_>,
     request: &Request,

@@ -27,10 +27,10 @@ pub type Pairs = BTreeMap<String, String>;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Project {
     pub name: String,
-    /// `x-context`: the only context in which the stack may be deployed.
+    /// The only context in which the stack may be deployed, from `x-context`.
     pub context: Option<String>,
     pub services: Named<Service>,
-    /// The networks used by services. Includes `default` if a service names no network.
+    /// The networks that services use. They include `default` if a service names no network.
     pub networks: Named<Network>,
     pub volumes: Named<Volume>,
     pub configs: Named<ConfigDefinition>,
@@ -40,9 +40,9 @@ pub struct Project {
 /// Whether the stack creates a resource, and the name of the resource in the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Owner {
-    /// Created and removed with the stack.
+    /// The resource is created and removed with the stack.
     Stack { name: String },
-    /// `external: true`: the resource already exists.
+    /// The resource already exists, as `external: true` declares.
     External { name: String },
 }
 
@@ -74,6 +74,7 @@ pub struct AddressPool {
     pub subnet: Option<Subnet>,
     pub range: Option<Subnet>,
     pub gateway: Option<IpAddr>,
+    /// The addresses that other hosts use, from `aux_addresses`.
     pub taken: BTreeMap<String, IpAddr>,
 }
 
@@ -91,7 +92,7 @@ pub struct Volume {
 pub struct ConfigDefinition {
     pub owner: Owner,
     pub labels: Pairs,
-    /// `None` for an external secret or config.
+    /// `None` means that the secret or config is external.
     pub content: Option<Content>,
 }
 
@@ -104,13 +105,14 @@ pub enum Content {
         value: Secret,
     },
     Inline(Secret),
-    /// `x-generate: password`: random, unless the secret exists.
+    /// A random password, from `x-generate: password`. An existing secret keeps its value.
     GeneratedPassword,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Service {
-    /// Without mounts, networks, configs, secrets and the stack's labels: `spec` adds them.
+    /// The options that do not refer to other parts of the project. `spec` adds the mounts,
+    /// networks, configs, secrets and the stack's labels.
     pub task: TaskSpec,
     pub mode: Mode,
     /// Labels of the service, from `deploy.labels`.
@@ -118,16 +120,16 @@ pub struct Service {
     pub endpoint: EndpointMode,
     pub update: UpdatePolicy,
     pub rollback: UpdatePolicy,
-    /// `x-at-most-one`. `None`: the default, which depends on the mounts.
+    /// The value of `x-at-most-one`. `None` means the default, which depends on the mounts.
     pub at_most_one: Option<bool>,
-    /// `x-sticky`: connections from one client go to the same task.
+    /// With `x-sticky`, connections from one client go to the same task.
     pub sticky: bool,
-    /// `x-no-rebalance`: tasks do not move to nodes that return or join.
+    /// With `x-no-rebalance`, tasks do not move to nodes that return or join.
     pub no_rebalance: bool,
     pub autoscale: Option<Autoscale>,
     pub schedule: Option<Schedule>,
     pub auto_update: Option<AutoUpdate>,
-    /// `x-before-update`: a command that must succeed before tasks are created or replaced.
+    /// A command that must succeed before tasks are created or replaced, from `x-before-update`.
     pub before_update: Option<Vec<String>>,
     /// An additional network alias of the service.
     pub container_name: Option<String>,
@@ -135,7 +137,8 @@ pub struct Service {
     pub network: ServiceNetwork,
     pub ports: Vec<Port>,
     pub expose: Vec<ExposedPort>,
-    /// A volume has its key in the compose file as its name.
+    /// Volumes are named by their keys in the compose file here. `spec` replaces those with their
+    /// names in the cluster.
     pub mounts: Vec<Mount>,
     pub configs: Vec<ConfigRef>,
     pub secrets: Vec<ConfigRef>,
@@ -154,14 +157,14 @@ pub struct Build {
     pub args: Pairs,
     pub target: Option<String>,
     pub labels: Pairs,
-    /// Empty: the platforms of all nodes.
+    /// An empty list means the platforms of all nodes.
     pub platforms: Vec<Platform>,
     /// Additional names of the image.
     pub tags: Vec<ImageRef>,
     pub network: Option<String>,
     pub no_cache: bool,
     pub pull: bool,
-    /// `pull_policy: build`: every deployment builds the image.
+    /// With `pull_policy: build`, every deployment builds the image.
     pub is_always_due: bool,
 }
 
@@ -177,7 +180,7 @@ pub enum ServiceNetwork {
     Host,
     None,
     Attached {
-        /// By their keys in the compose file.
+        /// The attachments, by the keys of their networks in the compose file.
         networks: Named<Attachment>,
         links: Vec<Link>,
     },

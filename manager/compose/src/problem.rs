@@ -15,7 +15,8 @@ const TEXT_CHARS_MAX: usize = 400;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// `FILE:LINE:COLUMN`. The path is relative to the current directory if the file is below it.
+    /// The location as `FILE:LINE:COLUMN`. The path is relative to the current directory if the
+    /// file is below it.
     pub at: Option<String>,
     pub text: String,
     pub hint: Option<String>,
@@ -71,7 +72,7 @@ impl Fault {
         Fault::named_at(Some(at), text)
     }
 
-    /// A problem with the request has no position in a file.
+    /// Creates a fault whose position is optional: a problem with the request has none.
     pub(crate) fn named_at(at: Option<Position>, text: impl Into<String>) -> Fault {
         Fault {
             at,
@@ -123,7 +124,7 @@ impl Report {
         push(&self.warnings, fault);
     }
 
-    /// Reports the error, if there is one.
+    /// Returns the value of a result, or reports its error.
     pub(crate) fn ok<T>(&self, result: Result<T, Fault>) -> Option<T> {
         match result {
             Ok(value) => Some(value),
@@ -141,7 +142,8 @@ impl Report {
             .extend(other.warnings.into_inner());
     }
 
-    /// Whether further errors would be dropped. Skips the search for hints, which is expensive.
+    /// Returns whether further errors would be dropped. Then callers skip the expensive search for
+    /// hints.
     pub(crate) fn is_full(&self) -> bool {
         self.errors.borrow().len() >= FAULTS_MAX
     }
@@ -207,7 +209,8 @@ const SUGGESTION_LENGTH_MAX: usize = 32;
 fn closest_match<'a>(given: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let normalized = |text: &str| text.to_ascii_lowercase().replace(['-', ' '], "_");
     let given = normalized(given);
-    // One edit per three characters. Short names get one, enough for two swapped letters.
+    // A typo is at most one edit per three characters. Short names get one edit, which is enough
+    // for two swapped letters.
     let distance_max = match given.chars().count() {
         0 | 1 => 0,
         length => (length / 3).clamp(1, 3),

@@ -21,7 +21,7 @@ use fields::Fields;
 /// Always returns a project. The report contains an error for each value that could not be read.
 pub(crate) fn project(tree: &YamlNode, name: &str, sources: &Sources, report: &Report) -> Project {
     let top = &Fields::top(tree, sources, report);
-    // Only if the file has no `services` at all: `select` reports an empty selection.
+    // This covers only a file without any `services`: `select` reports an empty selection.
     if top.node("services").is_none() && !report.has_errors() {
         let fault = Fault::new(top.at, "the compose file defines no services");
         report.error(fault.hint("add them under `services:`"));

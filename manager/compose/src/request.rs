@@ -16,25 +16,29 @@ pub trait FileReader {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FileError {
     Missing,
-    /// The reason, as part of an error message.
+    /// The file cannot be read for this reason, which becomes part of an error message.
     Unreadable(String),
 }
 
+/// What to load: the user's arguments, directory and variables.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
-    /// Later files override earlier ones. `-` is standard input.
+    /// The compose files. Later ones override earlier ones, and `-` is standard input.
     pub files: Vec<PathBuf>,
     /// The user's current directory, as an absolute path.
     pub current_directory: PathBuf,
-    /// The base directory of relative paths. Default: the directory of the first file.
+    /// The base directory of relative paths. `None` means the directory of the first file.
     pub project_directory: Option<PathBuf>,
+    /// The variables of the user's shell.
     pub environment: BTreeMap<String, String>,
-    /// Replaces the `.env` file in the project directory. Later files override earlier ones.
+    /// These files replace the `.env` file in the project directory. Later ones override earlier
+    /// ones.
     pub env_files: Vec<PathBuf>,
+    /// The active profiles. If the list is empty, `COMPOSE_PROFILES` provides them.
     pub profiles: Vec<String>,
-    /// Selects these services and their dependencies. Empty: all services.
+    /// Only these services and their dependencies are loaded. An empty list selects all services.
     pub services: Vec<String>,
-    /// Overrides the top-level `name` of the files.
+    /// The name of the stack. It overrides the top-level `name` of the files.
     pub stack: Option<String>,
     pub strictness: Strictness,
 }

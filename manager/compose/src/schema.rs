@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 /// A mapping with a fixed set of keys.
 #[derive(Debug)]
 pub struct Object {
-    /// Used in messages, with an article.
+    /// The name for messages, including its article.
     pub(crate) name: &'static str,
     /// Several keys of the same kind are separated by spaces.
     keys: &'static [(&'static str, Key)],
@@ -33,9 +33,10 @@ pub enum Key {
     /// A mapping of user-defined names to mappings.
     Named(&'static Object),
     List(&'static Object),
-    /// An error with this reason: the stack would not work correctly without the key.
+    /// The key causes an error with this reason, because the stack would not work correctly without
+    /// it.
     Refused(&'static str),
-    /// A warning with this reason: the stack works without the key.
+    /// The key causes a warning with this reason, because the stack works without it.
     Ignored(&'static str),
 }
 
@@ -109,7 +110,7 @@ pub(crate) fn prune(node: &mut YamlNode, object: &'static Object) {
     });
 }
 
-/// Leaves a value that is not a boolean unchanged.
+/// Writes a boolean as `true` or `false`, and leaves other values unchanged.
 pub(crate) fn normalize_flag(node: &mut YamlNode) {
     if let Some(flag) = node.as_text().and_then(parse_bool) {
         node.value = YamlNode::plain(node.at, flag.to_string()).value;
@@ -157,7 +158,7 @@ fn report_unknown(name: &str, entry: &Entry, object: &'static Object, report: &R
     report.error(fault);
 }
 
-/// All keys by their paths. `*` stands for any name, `[]` for the items of a list.
+/// Returns all keys by their paths. `*` stands for any name, `[]` for the items of a list.
 pub fn keys() -> BTreeMap<String, Key> {
     let mut found = BTreeMap::new();
     collect_keys(&TOP, "", &mut found);

@@ -1,9 +1,10 @@
 //! Splits a command string into words like a shell.
 
-/// Whitespace separates words. Only quotes and backslashes have a special meaning: as in Docker
-/// Compose, `#` does not start a comment. In the crate `shlex`, it does.
+/// Splits the text at whitespace. Only quotes and backslashes have a special meaning. As in Docker
+/// Compose, `#` does not start a comment, which rules out the crate `shlex`.
 pub fn split(text: &str) -> Result<Vec<String>, &'static str> {
     let mut words = Vec::new();
+    // This is `None` between words. That differs from an empty word, which `''` produces.
     let mut word: Option<String> = None;
     let mut rest = text.chars();
     while let Some(c) = rest.next() {
@@ -28,6 +29,8 @@ pub fn split(text: &str) -> Result<Vec<String>, &'static str> {
     Ok(words)
 }
 
+/// Appends the text up to the closing double quote to `word`. As in a shell, a backslash escapes
+/// only four characters here, and stays before all others.
 fn double_quoted(rest: &mut std::str::Chars<'_>, word: &mut String) -> Result<(), &'static str> {
     const UNCLOSED: &str = "missing closing double quote";
     loop {

@@ -13,7 +13,7 @@ pub(crate) struct SourceId(u32);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
     pub(crate) file: SourceId,
-    /// Starts at 1. Zero refers to the whole file.
+    /// Lines are counted from 1. Zero refers to the whole file.
     pub(crate) line: u32,
     pub(crate) column: u32,
 }
@@ -41,11 +41,12 @@ impl Sources {
         self.0.len()
     }
 
+    /// Returns the file that contains the position.
     pub(crate) fn of(&self, at: Position) -> &SourceFile {
         &self.0[at.file.0 as usize]
     }
 
-    /// `FILE:LINE:COLUMN`, as printed in messages.
+    /// Returns `FILE:LINE:COLUMN` for a message, or only `FILE` if the position is the whole file.
     pub(crate) fn location(&self, at: Position) -> String {
         let file = &self.of(at).shown;
         if at.line > 0 {
@@ -55,7 +56,8 @@ impl Sources {
         }
     }
 
-    /// Converts a path from a file to an absolute path without `.` and `..`.
+    /// Converts a path from a file to an absolute path without `.` and `..`. A leading `~` stands
+    /// for `$HOME`, if that is set.
     pub(crate) fn resolve(&self, at: Position, path: &str) -> PathBuf {
         let source = self.of(at);
         let home = path
@@ -69,6 +71,7 @@ impl Sources {
 }
 
 impl SourceId {
+    /// Returns the position that refers to the whole file.
     pub(crate) fn start(self) -> Position {
         Position {
             file: self,

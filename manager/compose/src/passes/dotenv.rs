@@ -7,7 +7,8 @@ use crate::source::{Position, SourceId};
 use std::collections::BTreeMap;
 
 pub(crate) const FILE_BYTES_MAX: usize = 1 << 20;
-/// Values can refer to earlier variables, so their size can double with every line.
+/// The values need a limit of their own: they can refer to earlier variables, so their size can
+/// double with every line.
 const VALUES_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,7 +19,8 @@ pub(crate) enum Format {
     Raw,
 }
 
-/// `environment` takes precedence over variables defined earlier in the file.
+/// Parses the assignments of a file. In their values, `environment` takes precedence over variables
+/// defined earlier in the file.
 pub(crate) fn parse(
     file: SourceId,
     bytes: &[u8],
@@ -141,7 +143,7 @@ impl Reader<'_> {
         Ok((self.interpolated(plain, at)?, end))
     }
 
-    /// `begin` is the index of the opening quote.
+    /// Reads a quoted value. `begin` is the index of the opening quote.
     fn quoted_value(
         &self,
         text: &str,

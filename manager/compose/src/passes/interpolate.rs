@@ -7,9 +7,9 @@ use crate::yaml::budget::{Budget, cost_of_text};
 use crate::yaml::node::{Value, YamlNode};
 use std::fmt;
 
-/// Nesting limit for defaults. Each level is a recursive call.
+/// Defaults can be nested only so deep, because each level is a recursive call.
 const DEPTH_MAX: usize = 16;
-/// Length limit for a value after interpolation.
+/// The limit for the length of a value after interpolation.
 const TEXT_BYTES_MAX: usize = 1 << 20;
 
 /// Expands the variables in all values below a node.
@@ -175,7 +175,8 @@ fn name_length(text: &str) -> usize {
     text.find(|c| !is_name(c)).unwrap_or(text.len())
 }
 
-/// Skips the braces of nested variables. `$$` is a literal dollar sign and starts no variable.
+/// Returns the index of the brace that closes a variable, skipping those of nested variables. `$$`
+/// is a literal dollar sign and starts no variable.
 fn closing_brace(text: &str) -> Option<usize> {
     let bytes = text.as_bytes();
     let mut open = 0;

@@ -1,4 +1,5 @@
-//! Reads and parses files. Holds the state shared by all passes: sources, report and budget.
+//! Reads and parses files. The [`Loader`] also holds what all passes share: the sources, the report
+//! and the budget.
 
 use crate::environment::{Assignment, Environment};
 use crate::passes::interpolate::{self, Lookup};
@@ -12,13 +13,13 @@ use crate::yaml::parse;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-/// Limit for files named by `include`, `extends` and `env_file`. Real projects have about ten.
+/// The limit for files named by `include`, `extends` and `env_file`. Real projects have about ten.
 const FILES_MAX: usize = 1024;
 
 pub(crate) struct Loader<'a> {
     files: &'a dyn FileReader,
     current_directory: PathBuf,
-    /// Kept because it can be read only once, and the file is needed twice: first for its `name`.
+    /// Standard input can be read only once, but the file is needed twice: first for its `name`.
     standard_input: Option<Vec<u8>>,
     pub(crate) sources: Sources,
     pub(crate) report: Report,
@@ -51,7 +52,8 @@ impl<'a> Loader<'a> {
         tidy(&self.current_directory.join(path))
     }
 
-    /// Merges one or more files into one. `include` is not resolved yet.
+    /// Loads one or more files, resolves `extends` in each, and merges them. The caller resolves
+    /// `include`.
     pub(crate) fn merged(
         &mut self,
         paths: &[PathBuf],
@@ -86,6 +88,7 @@ impl<'a> Loader<'a> {
         Ok(file)
     }
 
+    /// Reads and parses one compose file, without running any pass.
     pub(crate) fn parsed(
         &mut self,
         path: &Path,
@@ -97,6 +100,7 @@ impl<'a> Loader<'a> {
             .bytes(path, parse::FILE_BYTES_MAX + 1)
             .map_err(|error| self.unreadable(id, referenced_by, error))?;
         self.budget.spend(id.start(), cost_of_bytes(&bytes))?;
+
         let file = parse::parse(id, &bytes, &mut self.budget)?;
         match &file.value {
             Value::Map(_) => Ok(file),
@@ -108,6 +112,7 @@ impl<'a> Loader<'a> {
         }
     }
 
+    /// Registers a file, so that positions can refer to it.
     fn source(
         &mut self,
         path: &Path,
@@ -119,10 +124,10 @@ impl<'a> Loader<'a> {
             return Err(Fault::named_at(referenced_by, text));
         }
 
-        let near = path.strip_prefix(&self.current_directory).unwrap_or(path);
-        let shown = match near.to_str() {
+        let relative = path.strip_prefix(&self.current_directory).unwrap_or(path);
+        let shown = match relative.to_str() {
             Some(STANDARD_INPUT) => "(standard input)".to_owned(),
-            Some(_) | None => near
+            Some(_) | None => relative
                 .display()
                 .to_string()
                 .replace(|c: char| c.is_control(), "\u{fffd}"),
@@ -139,7 +144,8 @@ impl<'a> Loader<'a> {
         }))
     }
 
-    /// The error is reported where the file is named, because that is the place to correct.
+    /// Returns the error for a file that cannot be read. It points to where the file is named,
+    /// because that is the place to correct.
     fn unreadable(&self, id: SourceId, referenced_by: ReferencedBy, error: FileError) -> Fault {
         let reason = match error {
             FileError::Missing => "no such file or directory".to_owned(),
@@ -165,7 +171,8 @@ impl<'a> Loader<'a> {
         Ok(self.standard_input.clone().unwrap_or_default())
     }
 
-    /// Adds the variables of the env files to an environment. Default: `.env` in the directory.
+    /// Returns the context for the files of a project: `outer` with the variables of the env files.
+    /// Without `env_files`, it reads `.env` in the directory if that exists.
     pub(crate) fn context(
         &mut self,
         outer: &Rc<Environment>,
@@ -193,7 +200,7 @@ impl<'a> Loader<'a> {
         })
     }
 
-    /// Returns no assignments if an optional file does not exist.
+    /// Reads the assignments of an env file. An optional file that does not exist has none.
     pub(crate) fn read_env_file(
         &mut self,
         path: &Path,
@@ -207,6 +214,7 @@ impl<'a> Loader<'a> {
             environment: Rc::default(),
         };
         let id = self.source(path, &context, referenced_by)?;
+
         match (self.files.read(path, dotenv::FILE_BYTES_MAX + 1), need) {
             (Ok(bytes), _) => {
                 let found = dotenv::parse(id, &bytes, format, lookup, &self.report)?;
@@ -222,9 +230,10 @@ impl<'a> Loader<'a> {
     }
 }
 
-/// Where a file is named. `None`: on the command line, or implicitly as `.env`.
+/// Where a file is named. `None` means on the command line, or implicitly as `.env`.
 pub(crate) type ReferencedBy = Option<Position>;
 
+/// Whether it is an error if a file does not exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Need {
     Required,

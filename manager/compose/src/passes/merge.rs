@@ -18,7 +18,8 @@ use ListMergeRule::{Key, Replace};
 /// Appends without duplicates.
 const UNION: ListMergeRule = Key(|node| node.as_text().map(str::to_owned));
 
-/// Paths below a service, separated by spaces. All other lists are appended.
+/// The rules for the lists of a service. Each applies to several paths, which are separated by
+/// spaces. All other lists are appended.
 const SERVICE_LISTS: &[(&str, ListMergeRule)] = &[
     ("command entrypoint healthcheck.test", Replace),
     ("ports", Key(port_key)),
@@ -127,7 +128,7 @@ fn merge_maps(mut base: Map, over: Map, path: &mut Vec<String>) -> Map {
     base
 }
 
-/// Whether both mappings have a value for the key, and the values differ.
+/// Returns whether both mappings have a value for the key, and the values differ.
 fn changes(base: &Map, over: &Map, key: &str) -> bool {
     let before = base.get(key).and_then(|it| it.node.as_text());
     let after = over.get(key).and_then(|it| it.node.as_text());
@@ -170,7 +171,8 @@ fn merge_lists(
     base
 }
 
-/// A mount of another `type` replaces the earlier one completely.
+/// Merges two list items with the same key. A mount of another `type` replaces the earlier one
+/// completely.
 fn merge_item(base: YamlNode, over: YamlNode, path: &mut Vec<String>) -> YamlNode {
     match (base.as_map(), over.as_map()) {
         (Some(before), Some(after)) if changes(before, after, "type") => over,

@@ -45,8 +45,8 @@ pub(crate) fn resolve(
     Ok(())
 }
 
-/// Version 2 files have `external: {name: x}`. If a later file removes the name with `!reset`, this
-/// becomes `external: true`.
+/// Normalizes the `external: {name: x}` of version 2 files. If a later file removes the name with
+/// `!reset`, it becomes `external: true`.
 fn normalize_external(resource: &mut YamlNode) {
     let Some(entry) = resource.get_mut("external") else {
         return;
@@ -93,7 +93,8 @@ fn service(loader: &mut Loader<'_>, service: &mut YamlNode) -> Result<(), Fault>
     Ok(())
 }
 
-/// Variables without a value inherit it from the shell. Unset variables are removed.
+/// Takes the missing values of variables from the environment, and removes the variables that are
+/// not set there.
 fn inherit_variables(loader: &Loader<'_>, map: &mut Map, key: &str) {
     let Some(variables) = map.get_mut(key).and_then(|it| it.node.as_map_mut()) else {
         return;
@@ -131,7 +132,7 @@ fn resolve_build(loader: &Loader<'_>, at: Position, build: &mut YamlNode) {
     }
 }
 
-/// A service with `build` but without `image` uses the image name that Docker Compose would give
+/// Gives a service with `build` but without `image` the image name that Docker Compose would give
 /// it.
 fn set_default_image(service: &mut YamlNode, stack: &str, name: &str) {
     let Some(map) = service.as_map_mut() else {

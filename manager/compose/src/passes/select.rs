@@ -191,8 +191,8 @@ fn check_cycles(services: &Map, report: &Report) {
     }
 }
 
-/// The services that must start before this one, and where they are named. A link to the service
-/// itself is only an alias.
+/// Returns the services that must start before this one, and where they are named. A link to the
+/// service itself is only an alias.
 fn start_dependencies<'a>(services: &'a Map, name: &str) -> BTreeMap<&'a str, Position> {
     let service = &services[name].node;
     let linked = links(service).filter(|it| it.name != name);

@@ -91,7 +91,7 @@ fn each(node: &mut YamlNode, report: &Report, rules: &[(&str, Rule)]) {
     }
 }
 
-/// A mapping with one key.
+/// Returns a mapping with one key.
 fn under(key: &str, value: YamlNode) -> YamlNode {
     YamlNode::map_of(value.at, vec![(key, value)])
 }
@@ -232,7 +232,7 @@ fn extra_hosts(node: &mut YamlNode, report: &Report) {
     node.value = Value::Map(map);
 }
 
-/// A single number sets both limits.
+/// Expands a single number to the soft and the hard limit.
 fn ulimits(node: &mut YamlNode, report: &Report) {
     let Some(map) = node.as_map_mut() else { return };
     map.retain(|name, entry| {

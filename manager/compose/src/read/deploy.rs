@@ -140,7 +140,7 @@ fn either<'a, T: PartialEq>(
     new.or(old)
 }
 
-/// The label of a placement preference.
+/// Reads the label of a placement preference.
 fn spread(fields: &Fields<'_>) -> Option<String> {
     let label = fields.non_empty_text("spread")?;
     let at = fields.at("spread");
@@ -162,7 +162,7 @@ fn spread(fields: &Fields<'_>) -> Option<String> {
     None
 }
 
-/// Zero and -1 mean no limit.
+/// Reads a limit of processes. Zero and -1 mean that there is no limit.
 fn pids(fields: &Fields<'_>, key: &'static str) -> Option<i64> {
     let pids: i64 = fields.number(key)?;
     let expected = "a number of processes, or -1 for no limit";
@@ -180,7 +180,7 @@ fn generic_resource(fields: &Fields<'_>) -> Option<(String, u64)> {
     }
 }
 
-/// Adds the `implied` capabilities.
+/// Reads a request for devices, and adds the `implied` capabilities.
 fn device_request(fields: &Fields<'_>, implied: &[&str]) -> Option<DeviceRequest> {
     let mut capabilities = fields.texts("capabilities");
     for capability in implied {
@@ -220,8 +220,8 @@ fn device_request(fields: &Fields<'_>, implied: &[&str]) -> Option<DeviceRequest
     })
 }
 
-/// `deploy.restart_policy` overrides `restart`. Files that are also used with Docker Compose have
-/// both.
+/// Reads `deploy.restart_policy`, which overrides `restart`. Files that are also used with Docker
+/// Compose have both.
 fn restart_policy(service: &Fields<'_>, deploy: &Fields<'_>, mode: Mode) -> RestartPolicy {
     let mut default = RestartPolicy::default();
     if service.node("x-schedule").is_some() {

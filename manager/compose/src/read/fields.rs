@@ -38,7 +38,8 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Reports an error if the node is not a mapping. An empty node counts as an empty mapping.
+    /// Returns the fields of a node below this one, or reports that it is not a mapping. An empty
+    /// node counts as an empty mapping.
     fn below(&self, node: &'a YamlNode, object: &'static Object) -> Option<Fields<'a>> {
         let map = match &node.value {
             Value::Map(map) => map,
@@ -70,7 +71,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// The value of a key. `None` if the key is missing or has no value.
+    /// Returns the value of a key, or `None` if the key is missing or has no value.
     pub(super) fn node(&self, key: &str) -> Option<&'a YamlNode> {
         let name = self.object.name;
         debug_assert!(
@@ -83,7 +84,7 @@ impl<'a> Fields<'a> {
             .filter(|it| !it.is_null())
     }
 
-    /// The position of a value, or of the whole mapping.
+    /// Returns the position of a key's value, or that of the whole mapping if there is no value.
     pub(super) fn at(&self, key: &str) -> Position {
         self.node(key).map_or(self.at, |it| it.at)
     }
@@ -118,7 +119,7 @@ impl<'a> Fields<'a> {
         ));
     }
 
-    /// Reports a value for which `parse` returns `None`.
+    /// Parses the value of a key, and reports it if `parse` returns `None`.
     pub(super) fn value<T>(
         &self,
         key: &'static str,
@@ -137,7 +138,7 @@ impl<'a> Fields<'a> {
         self.value(key, "a single value", |text| Some(text.to_owned()))
     }
 
-    /// An empty text counts as a missing key, as in `user: ${USER:-}`.
+    /// Reads a text. An empty one counts as a missing key, as in `user: ${USER:-}`.
     pub(super) fn non_empty_text(&self, key: &'static str) -> Option<String> {
         self.text(key).filter(|text| !text.is_empty())
     }
@@ -152,7 +153,8 @@ impl<'a> Fields<'a> {
         self.value(key, "true or false", parse_bool)
     }
 
-    /// Whether the key has a value. Unlike `node`, it accepts a key that this kind of object lacks.
+    /// Returns whether the key has a value. Unlike `node`, it accepts a key that this kind of
+    /// object lacks.
     pub(super) fn is_given(&self, key: &'static str) -> bool {
         self.object.key(key).is_some() && self.node(key).is_some()
     }
@@ -220,8 +222,8 @@ impl<'a> Fields<'a> {
         })
     }
 
-    /// A file mode. It is octal if it is quoted or starts with `0` or `0o`, otherwise decimal, as
-    /// in Docker and YAML.
+    /// Reads a file mode. It is octal if it is quoted or starts with `0` or `0o`, otherwise
+    /// decimal, as in Docker and YAML.
     pub(super) fn mode(&self, key: &'static str) -> Option<u32> {
         let is_quoted =
             matches!(&self.node(key)?.value, Value::Text(it) if it.style == Style::Quoted);
@@ -290,7 +292,7 @@ impl<'a> Fields<'a> {
         values
     }
 
-    /// A mapping of names to values. A missing value becomes an empty string.
+    /// Reads a mapping of names to values. A missing value becomes an empty string.
     pub(super) fn pairs(&self, key: &'static str) -> Pairs {
         let read = |(name, entry): (&String, &Entry)| match &entry.node.value {
             Value::Text(text) => Some((name.clone(), text.text.clone())),
@@ -308,17 +310,17 @@ impl<'a> Fields<'a> {
             .collect()
     }
 
-    /// The mapping under a key.
+    /// Returns the mapping under a key, if there is one.
     pub(super) fn object(&self, key: &'static str) -> Option<Fields<'a>> {
         self.below(self.node(key)?, self.object_of(key))
     }
 
-    /// The mapping under a key. Empty if the key is missing.
+    /// Returns the mapping under a key, or an empty one if the key is missing.
     pub(super) fn section(&self, key: &'static str) -> Fields<'a> {
         self.object(key).unwrap_or_else(|| self.empty(key))
     }
 
-    /// A mapping without entries, as if the key had no value.
+    /// Returns a mapping without entries, as if the key had no value.
     pub(super) fn empty(&self, key: &'static str) -> Fields<'a> {
         Fields {
             map: &EMPTY,
@@ -327,7 +329,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// The mappings in the list under a key.
+    /// Returns the mappings in the list under a key.
     pub(super) fn items(&self, key: &'static str) -> impl Iterator<Item = Fields<'a>> {
         let object = self.object_of(key);
         self.list(key)
@@ -363,7 +365,8 @@ pub(super) fn parse_address(text: &str) -> Result<IpAddr, InvalidValue> {
         .map_err(|_| InvalidValue::Address(text.to_owned()))
 }
 
-/// Whether the mode is plausible. `440` in decimal is 0670, which is probably a mistake for 0440.
+/// Returns whether the mode is plausible. `440` in decimal is 0670, which is probably a mistake for
+/// 0440.
 fn is_usual(mode: u32) -> bool {
     let owner = mode >> 6;
     let group = mode >> 3 & 7;

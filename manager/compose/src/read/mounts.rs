@@ -17,7 +17,7 @@ pub(super) fn mounts(fields: &Fields<'_>) -> Vec<Mount> {
         .collect()
 }
 
-/// The `x-volume-policy` of bind mounts and devices, by their paths on the node.
+/// Returns the `x-volume-policy` of bind mounts and devices, by their paths on the node.
 pub(super) fn policies_of_paths(service: &Fields<'_>) -> BTreeMap<String, VolumePolicy> {
     let entry = |mount: &Fields<'_>, options: &Fields<'_>| {
         let policy = options.choice("x-volume-policy", VolumePolicy::VALUES)?;

@@ -89,7 +89,7 @@ impl Fields<'_> {
         self.choice(key, known).unwrap_or_default()
     }
 
-    /// A string is split into words like in a shell. A list is used unchanged.
+    /// Reads a command. A string is split into words as in a shell, and a list is used unchanged.
     pub(super) fn command(&self, key: &'static str) -> Option<Vec<String>> {
         let node = self.node(key)?;
         match &node.value {
@@ -139,7 +139,7 @@ impl Fields<'_> {
         None
     }
 
-    /// A namespace mode. An empty value gives the container its own namespace.
+    /// Reads a namespace mode. An empty value gives the container its own namespace.
     fn namespace<T: Clone>(&self, key: &'static str, known: &[(&str, T)]) -> Option<T> {
         let node = self.node(key).filter(|it| it.as_text() != Some(""))?;
         let text = node.as_text().unwrap_or_default();
@@ -166,13 +166,13 @@ impl Fields<'_> {
         })
     }
 
-    /// A number of microseconds, or a duration such as `50ms`.
+    /// Reads a number of microseconds, or a duration such as `50ms`.
     fn micros(&self, key: &'static str) -> Option<u64> {
         let micros: Option<u64> = self.text(key)?.parse().ok();
         micros.or_else(|| self.duration(key)?.as_micros().try_into().ok())
     }
 
-    /// Microseconds, or -1 for no limit.
+    /// Reads a quota in microseconds. -1 means that there is no limit.
     fn quota(&self, key: &'static str) -> Option<i64> {
         match self.node(key)?.as_text() {
             Some("-1") => Some(-1),

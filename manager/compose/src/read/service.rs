@@ -29,10 +29,10 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
         fields.error(format!("service {} has no `image`", quote(name)));
     }
 
-    // Only validated here: `select` has already applied the profiles.
+    // The profiles are only validated here: `select` has already applied them.
     fields.texts("profiles");
 
-    // Reads all keys even if the image is missing, to report all errors at once.
+    // All keys are read even if the image is missing, to report all errors at once.
     let has_image = image.is_some();
     let placeholder = || "none".parse().expect("`none` is an image reference");
     let container = container(image.unwrap_or_else(placeholder), fields);
@@ -192,7 +192,7 @@ fn device(fields: &Fields<'_>) -> Option<Device> {
     })
 }
 
-/// A Container Device Interface name: `vendor.com/class=name`.
+/// Returns whether the source is a Container Device Interface name, like `vendor.com/class=name`.
 fn is_cdi_name(source: &str) -> bool {
     source
         .split_once('/')

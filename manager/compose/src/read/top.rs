@@ -68,6 +68,7 @@ pub(super) fn config(stack: &str, key: &str, fields: &Fields<'_>) -> Option<Conf
     })
 }
 
+/// Reads the content of a config or secret, which must have exactly one source.
 fn content(key: &str, fields: &Fields<'_>) -> Option<Content> {
     let is_generated = fields.is_given("x-generate");
     let sources = ["file", "environment", "content"];
@@ -94,16 +95,14 @@ fn content(key: &str, fields: &Fields<'_>) -> Option<Content> {
 
     let variable = fields.non_empty_text("environment")?;
     let at = fields.at("environment");
-    let value = fields
-        .sources
-        .of(at)
-        .environment
-        .get(&variable)
-        .ok_or_else(|| {
-            Fault::new(at, format!("variable {} is not set", quote(&variable)))
-                .hint(format!("it must hold the content of {}", quote(key)))
-        });
-    let value = Secret::new(fields.report.ok(value)?.as_bytes().to_vec());
+    let Some(value) = fields.sources.of(at).environment.get(&variable) else {
+        let text = format!("variable {} is not set", quote(&variable));
+        let hint = format!("it must hold the content of {}", quote(key));
+        fields.report.error(Fault::new(at, text).hint(hint));
+        return None;
+    };
+
+    let value = Secret::new(value.as_bytes().to_vec());
     Some(Content::Environment { variable, value })
 }
 
@@ -137,7 +136,8 @@ fn owner(stack: &str, key: &str, fields: &Fields<'_>) -> Owner {
     }
 }
 
-/// An external resource already exists, so the stack cannot configure it.
+/// Reports the keys that configure an external resource. It already exists, so the stack cannot
+/// configure it.
 fn check_external_keys(fields: &Fields<'_>) {
     for (key, at) in fields.keys() {
         if !matches!(key, "external" | "name") && !key.starts_with("x-") {

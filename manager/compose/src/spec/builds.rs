@@ -8,18 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BuildMode {
-    /// Images that no node has and that no registry can have.
+    /// Builds the images that no node has and no registry can have, and those with `pull_policy:
+    /// build`.
     Missing,
-    /// `--build`
+    /// Builds all images, for `--build`.
     Always,
-    /// `--no-build`
+    /// Builds no image, for `--no-build`.
     Never,
 }
 
 #[derive(Debug, PartialEq, Eq, Default)]
 pub struct Builds<'a> {
     pub due: Vec<DueBuild<'a>>,
-    /// Images that no node has, but maybe a registry.
+    /// The images that no node has and that are not built. A registry may have them.
     pub pulled: Vec<&'a ImageRef>,
 }
 
@@ -37,6 +38,7 @@ pub fn builds<'a>(loaded: &'a Loaded, mode: BuildMode, existing: &BTreeSet<Strin
     let images = services.filter_map(|it| Some((&it.task.container, it.build.as_ref()?)));
     // Several services can use the same image.
     let images: BTreeMap<&str, _> = images.map(|it| (it.0.image.full(), it)).collect();
+
     let mut builds = Builds::default();
     for (name, (container, build)) in images {
         let image = &container.image;
@@ -47,6 +49,7 @@ pub fn builds<'a>(loaded: &'a Loaded, mode: BuildMode, existing: &BTreeSet<Strin
             BuildMode::Never => false,
             BuildMode::Missing => build.is_always_due || is_missing && image.has_official_name(),
         };
+
         if is_due {
             builds.due.push(DueBuild {
                 image,

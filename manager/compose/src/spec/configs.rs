@@ -10,7 +10,7 @@ use common::config::ConfigKind;
 #[derive(Debug, Clone, PartialEq)]
 pub struct DeclaredConfig {
     pub kind: ConfigKind,
-    /// Its name in the cluster.
+    /// The name in the cluster.
     pub name: Name,
     pub labels: Pairs,
     pub content: Content,
@@ -20,6 +20,7 @@ pub struct DeclaredConfig {
 pub fn configs(loaded: &Loaded) -> Result<Vec<DeclaredConfig>, Problems> {
     let report = Report::default();
     let mut found = Vec::new();
+
     let kinds: [(ConfigKind, &str, &Named<ConfigDefinition>); 2] = [
         (ConfigKind::Config, "configs", &loaded.project.configs),
         (ConfigKind::Secret, "secrets", &loaded.project.secrets),
@@ -31,6 +32,7 @@ pub fn configs(loaded: &Loaded) -> Result<Vec<DeclaredConfig>, Problems> {
             let (Some(name), Some(content)) = (name, config.content.clone()) else {
                 continue;
             };
+
             let labels = stack_labels(loaded, &config.labels);
             found.push(DeclaredConfig {
                 kind,

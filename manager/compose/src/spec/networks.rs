@@ -6,7 +6,7 @@ use crate::model::{self, Owner};
 use crate::problem::{Fault, Report, quote};
 use common::network::{AddressPool, NetworkDriver, NetworkSpec};
 
-/// Converts the networks that services of the project use. Leaves out external networks.
+/// Converts the networks that services of the project use, except for external ones.
 pub(super) fn networks(loaded: &Loaded, report: &Report) -> Vec<NetworkSpec> {
     let spec = |(key, network): (&String, &model::Network)| {
         NetworkConverter {
@@ -17,7 +17,6 @@ pub(super) fn networks(loaded: &Loaded, report: &Report) -> Vec<NetworkSpec> {
         }
         .spec()
     };
-
     loaded.project.networks.iter().filter_map(spec).collect()
 }
 
@@ -38,9 +37,9 @@ impl NetworkConverter<'_> {
             return None;
         }
 
+        // The stack does not create an external network, but its name must be valid too.
         let path = ["networks", self.key, "name"];
-        let name = parse_name(self.loaded, self.report, &path, "network", name);
-        let name = name?;
+        let name = parse_name(self.loaded, self.report, &path, "network", name)?;
         if is_external {
             return None;
         }

@@ -6,7 +6,7 @@ mod task;
 
 use super::stack::{fault, parse_name, stack, stack_labels};
 use crate::load::Loaded;
-use crate::model::{Link, Service};
+use crate::model::{self, Service};
 use crate::problem::{Fault, Report};
 use common::name::BadName;
 use common::service::{Dependency, DependencyCondition, STACK_IMAGE_LABEL, ServiceSpec};
@@ -33,59 +33,72 @@ impl ServiceConverter<'_> {
             "service",
             &name,
         );
+
+        // An invalid name ends the conversion only below, so that the other errors are reported
+        // too.
         let task = self.task();
-        let read = self.service;
-        let mut labels = stack_labels(self.loaded, &read.labels);
+        let given = self.service;
+
+        let mut labels = stack_labels(self.loaded, &given.labels);
         labels.insert(
             STACK_IMAGE_LABEL.to_owned(),
             task.container.image.to_string(),
         );
+
         let mut spec = ServiceSpec {
             labels,
             stack: Some(stack(self.loaded)),
-            update: read.update.clone(),
-            rollback: read.rollback.clone(),
+            update: given.update.clone(),
+            rollback: given.rollback.clone(),
             depends_on: self.depends_on(),
             ports: self.ports(),
-            endpoint: read.endpoint,
-            sticky: read.sticky,
-            no_rebalance: read.no_rebalance,
-            autoscale: read.autoscale.clone(),
-            schedule: read.schedule.clone(),
-            auto_update: read.auto_update.clone(),
-            ..ServiceSpec::new(name?, read.mode, task)
+            endpoint: given.endpoint,
+            sticky: given.sticky,
+            no_rebalance: given.no_rebalance,
+            autoscale: given.autoscale.clone(),
+            schedule: given.schedule.clone(),
+            auto_update: given.auto_update.clone(),
+            ..ServiceSpec::new(name?, given.mode, task)
         };
 
-        if read.at_most_one.is_none() && spec.is_at_most_one_by_default() {
+        if given.at_most_one.is_none() && spec.is_at_most_one_by_default() {
             Arc::make_mut(&mut spec.task).at_most_one = true;
         }
 
         Some(spec)
     }
 
+    /// Returns the name in the cluster of the service with this key.
     fn full_name(&self, key: &str) -> Result<Name, BadName> {
         format!("{}_{key}", self.loaded.project.name).parse()
     }
 
-    /// Links are dependencies too: Docker Compose starts linked services first.
+    /// Returns the dependencies of the service. Links count too, because Docker Compose starts
+    /// linked services first. An entry in `depends_on` overrides a link.
     fn depends_on(&self) -> Vec<Dependency> {
-        let linked = |link: &Link| {
-            let started = (DependencyCondition::Started, true);
-            (link.service != self.key).then(|| (link.service.clone(), started))
-        };
-        let mut all: BTreeMap<String, _> = self.links().iter().filter_map(linked).collect();
-        let explicit = self.service.depends_on.iter();
-        all.extend(explicit.map(|(key, it)| (key.clone(), (it.condition, it.required))));
-        // An invalid name is reported by the service that has it.
-        let dependency = |(key, (condition, required)): (String, _)| {
-            Some(Dependency {
-                service: self.full_name(&key).ok()?,
-                condition,
-                required,
-            })
-        };
+        let mut by_key = BTreeMap::new();
+        for link in self.links() {
+            if link.service != self.key {
+                let started = model::Dependency {
+                    condition: DependencyCondition::Started,
+                    required: true,
+                };
+                by_key.insert(&link.service, started);
+            }
+        }
+        for (key, given) in &self.service.depends_on {
+            by_key.insert(key, *given);
+        }
 
-        all.into_iter().filter_map(dependency).collect()
+        // An invalid name is reported by the service that has it.
+        let dependencies = by_key.into_iter().filter_map(|(key, given)| {
+            Some(Dependency {
+                service: self.full_name(key).ok()?,
+                condition: given.condition,
+                required: given.required,
+            })
+        });
+        dependencies.collect()
     }
 
     /// Reports an error at a path below the service.

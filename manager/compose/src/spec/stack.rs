@@ -6,16 +6,17 @@ use crate::problem::{Fault, Report, quote};
 use common::Name;
 use common::name::BadName;
 
-/// Docker's label, so that existing tools recognize the stack.
+/// This is Docker's label, so that existing tools recognize the stack.
 const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// Networks that exist on every node. Swarm files use them as external networks.
 pub(super) const NODE_NETWORKS: [&str; 2] = ["host", "none"];
 
+/// Returns a problem at a path in the project, such as `["networks", "front", "name"]`.
 pub(super) fn fault(loaded: &Loaded, path: &[&str], text: impl Into<String>) -> Fault {
     Fault::new(loaded.position(path), text)
 }
 
-/// Reports an invalid name of a resource at this path.
+/// Parses the name of a resource. An invalid name is reported at this path.
 pub(super) fn parse_name(
     loaded: &Loaded,
     report: &Report,
@@ -23,13 +24,11 @@ pub(super) fn parse_name(
     kind: &str,
     name: &str,
 ) -> Option<Name> {
-    report.ok(name.parse::<Name>().map_err(|BadName { given, reason }| {
-        fault(
-            loaded,
-            path,
-            format!("{} is not a valid {kind} name: {reason}", quote(&given)),
-        )
-    }))
+    let parsed = name.parse::<Name>().map_err(|BadName { given, reason }| {
+        let text = format!("{} is not a valid {kind} name: {reason}", quote(&given));
+        fault(loaded, path, text)
+    });
+    report.ok(parsed)
 }
 
 pub(super) fn stack(loaded: &Loaded) -> Name {

@@ -1,6 +1,7 @@
-//! Size limit for a project while it is loaded.
+//! Limits the size of a project while it is loaded.
 //!
-//! Aliases, `extends` and variables can make a small file expand to gigabytes.
+//! Aliases, `extends` and variables can make a small file expand to gigabytes. So files and copies
+//! have a cost, which all passes take from one budget. A node costs 1, plus its text.
 
 use crate::problem::Fault;
 use crate::source::Position;
@@ -17,7 +18,8 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    /// `at` is the position of the node or file that costs this much.
+    /// Adds a cost, and fails if the total exceeds the limit. `at` is the position of the node or
+    /// file that causes the cost.
     pub(crate) fn spend(&mut self, at: Position, cost: usize) -> Result<(), Fault> {
         self.spent = self.spent.saturating_add(cost);
         if self.spent > COST_MAX {
@@ -32,12 +34,13 @@ pub(crate) fn cost_of_text(text: &str) -> usize {
     text.len() / BYTES_PER_UNIT
 }
 
-/// The cost of parsing a file. Comments take time to read but add nothing to the tree.
+/// Returns the cost of parsing a file. Its bytes cost less than text in the tree, because comments
+/// take time to read but no memory.
 pub(crate) fn cost_of_bytes(bytes: &[u8]) -> usize {
     bytes.len() / (8 * BYTES_PER_UNIT)
 }
 
-/// The cost of a copy of the node.
+/// Returns the cost of a copy of the node.
 pub(crate) fn cost_of(node: &YamlNode) -> usize {
     let inner = match &node.value {
         Value::Null => 0,

@@ -14,9 +14,9 @@ pub(crate) struct YamlNode {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MergeMode {
     Merge,
-    /// `!override`
+    /// The node has the tag `!override`, and replaces the earlier one.
     Replace,
-    /// `!reset`
+    /// The node has the tag `!reset`, and removes the earlier one.
     Remove,
 }
 
@@ -42,7 +42,7 @@ pub(crate) enum Style {
     Quoted,
 }
 
-/// Sorted by key: the order of keys has no meaning in a compose file.
+/// A mapping is sorted by key, because the order of keys has no meaning in a compose file.
 pub(crate) type Map = BTreeMap<String, Entry>;
 
 #[derive(Debug, Clone)]
@@ -139,14 +139,14 @@ impl YamlNode {
         self.get(key)?.as_text()
     }
 
-    /// The items of the list under a key. Empty if there is no list.
+    /// Returns the items of the list under a key, or nothing if there is no list.
     pub(crate) fn list_at(&self, key: &str) -> &[YamlNode] {
         self.get(key)
             .and_then(YamlNode::as_list)
             .unwrap_or_default()
     }
 
-    /// The entries of the mapping under a key. Empty if there is no mapping.
+    /// Returns the entries of the mapping under a key, or nothing if there is no mapping.
     pub(crate) fn map_at(&self, key: &str) -> impl Iterator<Item = (&String, &Entry)> {
         self.get(key)
             .and_then(YamlNode::as_map)
@@ -154,7 +154,7 @@ impl YamlNode {
             .flatten()
     }
 
-    /// The values of the mapping under a key. Empty if there is no mapping.
+    /// Returns the values of the mapping under a key, or nothing if there is no mapping.
     pub(crate) fn values_at_mut(&mut self, key: &str) -> impl Iterator<Item = &mut YamlNode> {
         let map = self.get_mut(key).and_then(|it| it.node.as_map_mut());
         map.into_iter()
@@ -162,7 +162,7 @@ impl YamlNode {
             .map(|it| &mut it.node)
     }
 
-    /// The type of the value, for error messages.
+    /// Returns the type of the value, for error messages.
     pub(crate) fn kind(&self) -> &'static str {
         match self.value {
             Value::Null => "an empty value",
@@ -195,7 +195,7 @@ pub(crate) fn parse_bool(text: &str) -> Option<bool> {
     }
 }
 
-/// Whether the value has no effect, so that an unsupported key needs no message.
+/// Returns whether the value has no effect, so that an unsupported key needs no message.
 pub(crate) fn is_empty_or_false(node: &YamlNode) -> bool {
     match &node.value {
         Value::Null => true,

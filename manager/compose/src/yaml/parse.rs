@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 pub(crate) const FILE_BYTES_MAX: usize = 4 << 20;
-/// Nesting limit, because the tree is processed by recursive functions.
+/// The nesting is limited, because recursive functions process the tree.
 const DEPTH_MAX: usize = 64;
 
 /// Clearer texts for the most common parser errors. Other errors keep the parser's text.

@@ -16,7 +16,7 @@ const TOP: [&str; 7] = [
 /// YAML limits simple keys to 1024 characters. Longer keys need the `? ` prefix.
 const SIMPLE_KEY_BYTES_MAX: usize = 1000;
 
-/// The top-level keys that are not empty.
+/// Returns the top-level keys that are not empty.
 fn top(tree: &YamlNode) -> impl Iterator<Item = (&str, &YamlNode)> {
     let entries = TOP
         .iter()
@@ -30,7 +30,7 @@ pub(crate) fn yaml(tree: &YamlNode) -> String {
         .collect()
 }
 
-/// Plain booleans and numbers stay booleans and numbers.
+/// Prints the tree as JSON. Unquoted booleans and numbers stay booleans and numbers.
 pub(crate) fn json(tree: &YamlNode) -> String {
     json_object(top(tree), 0) + "\n"
 }
@@ -86,7 +86,7 @@ fn is_json_number(text: &str) -> bool {
     is_whole && fraction.is_none_or(is_digits)
 }
 
-/// The value after a colon or a dash, up to and including the line end.
+/// Prints the value after a colon or a dash, up to and including the line end.
 fn value(node: &YamlNode, depth: usize) -> String {
     match &node.value {
         Value::Null => "\n".to_owned(),
@@ -140,7 +140,7 @@ fn indent(depth: usize) -> String {
     "  ".repeat(depth)
 }
 
-/// Plain text stays unquoted: in `mode: 440`, quotes would change the meaning.
+/// Prints a scalar. Plain text stays unquoted: in `mode: 440`, quotes would change the meaning.
 fn scalar(text: &Text) -> String {
     let escaped = text.text.replace('$', "$$");
     match text.style {
@@ -160,7 +160,8 @@ fn is_plain(text: &str) -> bool {
         && !matches!(text, "---" | "...")
 }
 
-/// Whether the text needs no quotes: no YAML parser reads it as a number, boolean or syntax.
+/// Returns whether the text needs no quotes: no YAML parser reads it as a number, boolean or
+/// syntax.
 fn needs_no_quotes(text: &str) -> bool {
     const KEYWORDS: [&str; 9] = ["true", "false", "yes", "no", "on", "off", "y", "n", "null"];
     let inner = |c: char| c.is_ascii_alphanumeric() || "_./-+:=,@ ".contains(c);

@@ -32,7 +32,7 @@ fn read_volume(at: Position, given: &str) -> Result<YamlNode, InvalidVolume> {
     let parts: Vec<&str> = given.split(':').collect();
     let (source, target, modes) = match parts[..] {
         [target] => (None, target, ""),
-        // `TARGET:ro`: no source.
+        // `TARGET:ro` has no source.
         [target, modes] if target.starts_with('/') && is_modes(modes) => (None, target, modes),
         [source, target] => (Some(source), target, ""),
         [source, target, modes] => (Some(source), target, modes),
@@ -58,7 +58,7 @@ fn read_volume(at: Position, given: &str) -> Result<YamlNode, InvalidVolume> {
 
     let mut bind = Vec::new();
     let mut volume = Vec::new();
-    // Always set, so that `rw` in a later file overrides `ro` in an earlier one.
+    // `read_only` is always set, so that `rw` in a later file overrides `ro` in an earlier one.
     let mut read_only = "false";
     for mode in modes.split(',').filter(|mode| !mode.is_empty()) {
         let key = key_of(mode).ok_or_else(|| InvalidVolume::UnknownMode(mode.to_owned()))?;
@@ -76,7 +76,7 @@ fn read_volume(at: Position, given: &str) -> Result<YamlNode, InvalidVolume> {
         bind.push(("create_host_path", YamlNode::plain(at, "true")));
     }
 
-    // Also set for named volumes, so that an ignored option such as `z` causes a warning.
+    // Named volumes get `bind` too, so that an ignored option such as `z` causes a warning.
     if !bind.is_empty() {
         entries.push(("bind", YamlNode::map_of(at, bind)));
     }
@@ -88,7 +88,7 @@ fn read_volume(at: Position, given: &str) -> Result<YamlNode, InvalidVolume> {
     Ok(YamlNode::map_of(at, entries))
 }
 
-/// The key of the long syntax that a mode sets.
+/// Returns the key of the long syntax that a mode sets.
 fn key_of(mode: &str) -> Option<&'static str> {
     match mode {
         "rw" | "ro" => Some("read_only"),

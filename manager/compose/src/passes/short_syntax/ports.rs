@@ -6,7 +6,7 @@ use crate::yaml::node::{Entry, Value, YamlNode};
 
 const EXPECTED: &str = "write [IP:][PUBLISHED:]TARGET[/tcp|udp|sctp] with ports from 1 to 65535 or \
                         ranges such as 8000-8010";
-/// Limit per service, because ranges expand to single ports.
+/// A service can have at most so many ports, because ranges expand to single ports.
 const PORTS_MAX: usize = 1024;
 
 pub(super) fn expand(node: &mut YamlNode, report: &Report) {
@@ -83,7 +83,7 @@ fn short(at: Position, text: &str) -> Result<Vec<YamlNode>, Fault> {
     map_ports(YamlNode::map_of(at, base), target, published)
 }
 
-/// The long syntax also accepts port ranges.
+/// Expands a port in the long syntax, which also accepts ranges.
 fn long(item: YamlNode) -> Result<Vec<YamlNode>, Fault> {
     let (Some(published), Some(target)) = (item.text_at("published"), item.text_at("target"))
     else {

@@ -45,7 +45,7 @@ impl ServiceConverter<'_> {
         }) = &source
             && self.node.is_none()
         {
-            // No node is certain to have the path.
+            // A relative path refers to the user's machine, so no node is certain to have it.
             let path = quote(path);
             let text = format!("cannot mount {path}: this machine is not a node of the cluster");
             let hint = "deploy the file on a manager; or use a config for settings, and a named \
@@ -60,8 +60,8 @@ impl ServiceConverter<'_> {
         }
     }
 
-    /// Adds the `x-volume-policy` of each mounted volume that has one, by the volume's name in the
-    /// cluster.
+    /// Returns the policies of the service's paths, and the `x-volume-policy` of each mounted
+    /// volume that has one. A volume is listed under its name in the cluster.
     pub(super) fn volume_policies(&self) -> BTreeMap<String, VolumePolicy> {
         let mounted = self
             .service
@@ -79,6 +79,8 @@ impl ServiceConverter<'_> {
         policies
     }
 
+    /// Returns a mount of the top-level volume with this key. It has a driver, options and labels
+    /// only if the stack creates the volume.
     fn volume(&self, key: &str) -> VolumeMount {
         let volume = &self.loaded.project.volumes[key];
         let name = volume.owner.name();

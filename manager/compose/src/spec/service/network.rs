@@ -20,6 +20,7 @@ impl ServiceConverter<'_> {
                     let text = "the networks `host` and `none` cannot be combined with others";
                     self.error(&["networks"], text);
                 }
+
                 match node_network {
                     Some(&"host") => ContainerNetwork::Host,
                     Some(_) => ContainerNetwork::None,
@@ -29,7 +30,8 @@ impl ServiceConverter<'_> {
         }
     }
 
-    /// The engine publishes no ports on the networks `host` and `none`.
+    /// Returns the published ports. There are none on the networks `host` and `none`, where the
+    /// engine cannot publish any.
     pub(super) fn ports(&self) -> Vec<Port> {
         let reason = match self.container_network() {
             ContainerNetwork::Engine => return self.service.ports.clone(),
@@ -69,8 +71,10 @@ impl ServiceConverter<'_> {
             .collect()
     }
 
+    /// Adds the links to an attachment, and the service's key and `container_name` as aliases.
     fn attachment(&self, network: &str, given: &Attachment) -> Attachment {
         self.reject_shared_address(network, given);
+
         let names = [Some(self.key), self.service.container_name.as_deref()];
         let mut aliases = given.aliases.clone();
         for alias in names.into_iter().flatten() {
@@ -91,7 +95,7 @@ impl ServiceConverter<'_> {
         }
     }
 
-    /// Two tasks cannot have the same IP address.
+    /// Reports a fixed address in a service with several tasks, because they cannot share it.
     fn reject_shared_address(&self, network: &str, given: &Attachment) {
         let tasks = match self.service.mode {
             Mode::Replicated { replicas: tasks }
@@ -112,7 +116,8 @@ impl ServiceConverter<'_> {
         }
     }
 
-    /// A link works only on networks that both services use.
+    /// Returns the alias of a link and the name of its service. A link works only on networks that
+    /// both services use.
     fn linked(&self, network: &str, link: &Link) -> Option<(String, Name)> {
         let target = self.loaded.project.services.get(&link.service)?;
         let is_shared = attachments(target).is_some_and(|it| it.contains_key(network));

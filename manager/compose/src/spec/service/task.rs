@@ -22,7 +22,8 @@ impl ServiceConverter<'_> {
         }
     }
 
-    /// `start-first` runs the old and the new task at the same time.
+    /// Reports `start-first` in a service with `x-at-most-one`: it runs the old and the new task at
+    /// the same time.
     fn reject_start_first(&self) {
         if self.service.at_most_one != Some(true) {
             return;
@@ -42,13 +43,13 @@ impl ServiceConverter<'_> {
     }
 
     fn container(&self) -> ContainerSpec {
-        let read = &self.service.task.container;
+        let given = &self.service.task.container;
         ContainerSpec {
-            labels: stack_labels(self.loaded, &read.labels),
+            labels: stack_labels(self.loaded, &given.labels),
             mounts: self.mounts(),
             network: self.container_network(),
             config_refs: self.config_refs(),
-            ..read.clone()
+            ..given.clone()
         }
     }
 
@@ -84,7 +85,8 @@ impl ServiceConverter<'_> {
         };
         // `spec::configs` reports invalid names.
         let name = configs.get(&given.source)?.owner.name().parse().ok()?;
-        let owner = |key: &'static str, id: &Option<String>| {
+
+        let numeric_id = |key: &'static str, id: &Option<String>| {
             let Some(text) = id else { return Some(0) };
             self.report.ok(text.parse::<u32>().map_err(|_| {
                 let text = format!("`{key}` must be a number, not {}", quote(text));
@@ -92,8 +94,8 @@ impl ServiceConverter<'_> {
             }))
         };
 
-        let uid = owner("uid", &given.uid);
-        let gid = owner("gid", &given.gid);
+        let uid = numeric_id("uid", &given.uid);
+        let gid = numeric_id("gid", &given.gid);
         Some(config::ConfigRef {
             file: ConfigId::default(),
             kind,
