@@ -10,6 +10,8 @@ pub(crate) fn parse_manager(text: &str) -> Result<String, Invalid> {
     if let Ok(address) = text.parse::<Ipv6Addr>() {
         return Ok(format!("[{address}]:{PORT_DEFAULT}"));
     }
+
+    // A port that is not a number becomes 0, which is rejected below.
     let (host, port) = match text.rsplit_once(':') {
         Some((host, port)) if !text.ends_with(']') => (host, port.parse().unwrap_or(0)),
         Some(_) | None => (text, PORT_DEFAULT),
@@ -23,6 +25,7 @@ pub(crate) fn parse_manager(text: &str) -> Result<String, Invalid> {
             "`{text}` is not the address of a manager: expected HOST or HOST:PORT"
         ));
     }
+
     Ok(format!("{host}:{port}"))
 }
 

@@ -44,10 +44,12 @@ impl NetworkUpdateFlags {
             if builtin_network(name).is_some_and(|it| it == task.container.network) {
                 task.container.network = ContainerNetwork::Engine;
             }
-            let is_id = |it: &Attachment| it.network.is_some_and(|it| it.to_string() == *name);
+
+            let has_id = |it: &Attachment| it.network.is_some_and(|id| id.to_string() == *name);
             task.networks
-                .retain(|known, it| known != name && !is_id(it));
+                .retain(|known, it| known != name && !has_id(it));
         }
+
         attach(task, &self.networks_added)
     }
 }
@@ -69,6 +71,7 @@ fn attach(task: &mut TaskSpec, networks: &[NetworkArg]) -> Result<(), Invalid> {
             }
         }
     }
+
     if task.container.network != ContainerNetwork::Engine && !task.networks.is_empty() {
         return invalid(format!(
             "the network `{0}` cannot be combined with other networks (--network-rm {0} removes it)",
@@ -81,21 +84,22 @@ fn attach(task: &mut TaskSpec, networks: &[NetworkArg]) -> Result<(), Invalid> {
 fn parse_network(text: &str) -> Result<NetworkArg, Invalid> {
     let mut options = Options::parse_or_word(text, "name")?;
     let name = options.take("name", any)?.filter(|it| !it.is_empty());
-    let attachment = Attachment {
-        aliases: options.take_all("alias", any)?,
-        driver_options: options
-            .take_all("driver-opt", parse_label)?
-            .into_iter()
-            .collect(),
-        ..Attachment::default()
-    };
+    let aliases = options.take_all("alias", any)?;
+    let driver_options = options.take_all("driver-opt", parse_label)?;
     options.finish(": expected name, alias or driver-opt")?;
+
     let Some(name) = name else {
         return invalid("the name is missing: expected NETWORK or name=NETWORK,alias=…");
+    };
+    let attachment = Attachment {
+        aliases,
+        driver_options: driver_options.into_iter().collect(),
+        ..Attachment::default()
     };
     if builtin_network(&name).is_some() && attachment != Attachment::default() {
         return invalid(format!("the network `{name}` takes no options"));
     }
+
     Ok(NetworkArg { name, attachment })
 }
 

@@ -32,30 +32,33 @@ pub(crate) enum ModeKind {
 
 impl ModeKind {
     pub(crate) fn as_str(self) -> &'static str {
-        let word = MODES.iter().find(|(_, mode)| *mode == self);
-        word.expect("the list contains all modes").0
+        let entry = MODES.iter().find(|(_, mode)| *mode == self);
+        let (word, _) = entry.expect("the list contains all modes");
+        word
     }
 }
 
-/// The parser of a flag that accepts only these words.
+/// Returns the parser of a flag that accepts only these words.
 pub(crate) fn choice<T: Copy + Send + Sync + 'static>(
     words: Words<T>,
 ) -> impl Fn(&str) -> Result<T, Invalid> + Clone + Send + Sync + 'static {
-    move |text: &str| {
-        let found = words.iter().find(|(word, _)| *word == text);
-        found.map(|(_, value)| *value).ok_or_else(|| {
-            let words: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
-            Invalid(match &words[..] {
-                [others @ .., last] if !others.is_empty() => {
-                    format!("expected {} or {last}", others.join(", "))
-                }
-                only => format!("expected {}, the only supported value", only.concat()),
-            })
-        })
+    move |text: &str| match words.iter().find(|(word, _)| *word == text) {
+        Some((_, value)) => Ok(*value),
+        None => invalid(expected_one_of(words)),
     }
 }
 
-/// The values that Docker accepts for boolean flags, as in `--detach=false`.
+fn expected_one_of<T>(words: Words<T>) -> String {
+    let words: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
+    match &words[..] {
+        [others @ .., last] if !others.is_empty() => {
+            format!("expected {} or {last}", others.join(", "))
+        }
+        only => format!("expected {}, the only supported value", only.concat()),
+    }
+}
+
+/// Parses the values that Docker accepts for boolean flags, as in `--detach=false`.
 pub(crate) fn parse_switch(text: &str) -> Result<bool, Invalid> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
@@ -64,17 +67,17 @@ pub(crate) fn parse_switch(text: &str) -> Result<bool, Invalid> {
     }
 }
 
-/// `data=strict`, `/mnt/nas=shared`
+/// Parses a volume or a path with its policy, such as `data=strict` or `/mnt/nas=shared`.
 pub(super) fn parse_volume_policy(text: &str) -> Result<(String, VolumePolicy), Invalid> {
     let is_source = |it: &str| is_volume_name(it) || it.starts_with('/') || has_placeholders(it);
-    let pair = text
-        .rsplit_once('=')
-        .filter(|(source, _)| is_source(source));
-    let policy = pair.and_then(|(_, word)| choice(VolumePolicy::VALUES)(word).ok());
-    match (pair, policy) {
-        (Some((name, _)), Some(policy)) => Ok((name.to_owned(), policy)),
-        (_, _) => invalid("expected a volume or a path, and =strict, =preferred, =none or =shared"),
+
+    if let Some((source, word)) = text.rsplit_once('=')
+        && is_source(source)
+        && let Ok(policy) = choice(VolumePolicy::VALUES)(word)
+    {
+        return Ok((source.to_owned(), policy));
     }
+    invalid("expected a volume or a path, and =strict, =preferred, =none or =shared")
 }
 
 #[cfg(test)]

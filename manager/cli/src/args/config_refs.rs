@@ -49,17 +49,20 @@ impl ConfigRefFlags {
 impl ConfigRefUpdateFlags {
     /// Removes references first, so that one command can replace a reference.
     pub(super) fn apply(&self, config_refs: &mut Vec<ConfigRef>) {
-        config_refs.retain(|it| {
-            let removed = match it.kind {
-                ConfigKind::Secret => &self.secrets_removed,
-                ConfigKind::Config => &self.configs_removed,
-            };
-            !removed
-                .iter()
-                .any(|given| *given == it.name.as_str() || *given == it.file.to_string())
-        });
+        config_refs.retain(|it| !self.removes(it));
         config_refs.extend_from_slice(&self.secrets_added);
         config_refs.extend_from_slice(&self.configs_added);
+    }
+
+    fn removes(&self, reference: &ConfigRef) -> bool {
+        let removed = match reference.kind {
+            ConfigKind::Secret => &self.secrets_removed,
+            ConfigKind::Config => &self.configs_removed,
+        };
+        let id = reference.file.to_string();
+        removed
+            .iter()
+            .any(|given| *given == reference.name.as_str() || *given == id)
     }
 }
 
@@ -73,6 +76,7 @@ fn parse_config_ref(kind: ConfigKind, text: &str) -> Result<ConfigRef, Invalid> 
     let mode = options.take("mode", |it| parse_file_mode(it, 0o777))?;
     let mode = mode.unwrap_or(CONFIG_MODE_DEFAULT);
     options.finish(": expected source, target, uid, gid or mode")?;
+
     let Some(name) = name else {
         return invalid("the source is missing: expected NAME or source=NAME,target=…");
     };
@@ -87,7 +91,7 @@ fn parse_config_ref(kind: ConfigKind, text: &str) -> Result<ConfigRef, Invalid> 
     })
 }
 
-/// Only numbers: user names are defined by the image, which skep does not read.
+/// Accepts only numbers, because user names are defined by the image, which skep does not read.
 fn parse_owner(value: &str) -> Result<u32, Invalid> {
     value
         .parse()

@@ -1,9 +1,11 @@
 //! `--filter KEY=VALUE`.
 
 use super::choices::{MODES, ModeKind, ROLES, Words, choice, parse_switch};
-use super::{Invalid, invalid, options::any};
+use super::{Invalid, invalid, options::any, pairs::split_name};
 use common::cluster::event::ObjectKind;
 use common::{node::Role, status::DockerDesiredState};
+use std::collections::BTreeMap;
+use std::mem::discriminant;
 use std::str::FromStr;
 
 /// `label=zone` matches every value of the label, `label=zone=west` only that value.
@@ -14,7 +16,7 @@ pub(crate) struct LabelFilter {
 }
 
 impl LabelFilter {
-    pub(crate) fn matches(&self, labels: &std::collections::BTreeMap<String, String>) -> bool {
+    pub(crate) fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
         match (labels.get(&self.name), &self.value) {
             (Some(found), Some(expected)) => found == expected,
             (Some(_), None) => true,
@@ -29,12 +31,13 @@ pub(crate) trait Filter: FromStr<Err = Invalid> + Clone + Send + Sync + 'static 
     const HELP: &'static str;
 }
 
-/// `id, name, label`
+/// Joins literals with commas at compile time: `id, name, label`.
 macro_rules! join {
     ($first:literal $($other:literal)*) => { concat!($first $(, ", ", $other)*) };
 }
 
-/// Defines an enum with a variant for each key.
+/// Defines an enum with a variant for each key, and its parser and help text. Each line has the
+/// form `"key" Variant(Value) = parser`.
 macro_rules! filters {
     ($(
         $(#[$about:meta])*
@@ -94,7 +97,7 @@ filters! {
         "role" Role(Role) = choice(ROLES),
     }
 
-    /// For configs and secrets.
+    /// Filters both configs and secrets.
     ConfigFilter, "entries, for example name=db" {
         "id" Id(String) = any,
         "name" Name(String) = any,
@@ -148,9 +151,7 @@ fn desired_state(text: &str) -> Result<DockerDesiredState, Invalid> {
 }
 
 fn label(text: &str) -> Result<LabelFilter, Invalid> {
-    let (name, value) = text
-        .split_once('=')
-        .map_or((text, None), |(it, value)| (it, Some(value)));
+    let (name, value) = split_name(text);
     Ok(LabelFilter {
         name: name.to_owned(),
         value: value.map(str::to_owned),
@@ -159,10 +160,12 @@ fn label(text: &str) -> Result<LabelFilter, Invalid> {
 
 /// As in Docker, filters with the same key are alternatives, and every key must match.
 pub(crate) fn passes<F>(filters: &[F], matches: impl Fn(&F) -> bool) -> bool {
-    let same_key = |a: &F, b: &F| std::mem::discriminant(a) == std::mem::discriminant(b);
-    filters
-        .iter()
-        .all(|filter| filters.iter().any(|it| same_key(it, filter) && matches(it)))
+    filters.iter().all(|filter| {
+        let mut alternatives = filters
+            .iter()
+            .filter(|other| discriminant(*other) == discriminant(filter));
+        alternatives.any(&matches)
+    })
 }
 
 #[cfg(test)]

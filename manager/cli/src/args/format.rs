@@ -1,4 +1,4 @@
-//! `--format`.
+//! The values of `--format`. Lists and `inspect` also accept Go templates, as in Docker.
 
 use super::{Invalid, invalid};
 use crate::args::template::Template;
@@ -27,7 +27,7 @@ impl FromStr for Format {
 pub(crate) enum ListFormat {
     Plain(Format),
     Lines(Template),
-    /// With headings, and aligned at the tabs.
+    /// A template that starts with `table`. Its lines get headings and are aligned at the tabs.
     Table(Template),
 }
 
@@ -40,21 +40,26 @@ impl FromStr for ListFormat {
     type Err = Invalid;
     fn from_str(text: &str) -> Result<ListFormat, Invalid> {
         if !text.contains("{{") {
-            let unknown = |_| invalid("expected table, json or a template such as {{.Name}}");
-            return text.parse().map(ListFormat::Plain).or_else(unknown);
+            return match text.parse() {
+                Ok(format) => Ok(ListFormat::Plain(format)),
+                Err(_) => invalid("expected table, json or a template such as {{.Name}}"),
+            };
         }
-        let parse = |text: &str| {
-            let text = text
-                .trim_matches(' ')
-                .replace("\\t", "\t")
-                .replace("\\n", "\n");
-            Template::parse(&text).map_err(Invalid)
-        };
+
         match text.strip_prefix("table") {
-            Some(rest) => parse(rest).map(ListFormat::Table),
-            None => parse(text).map(ListFormat::Lines),
+            Some(rest) => parse_row_template(rest).map(ListFormat::Table),
+            None => parse_row_template(text).map(ListFormat::Lines),
         }
     }
+}
+
+/// Replaces `\t` and `\n` first, because a shell passes them on as two characters.
+fn parse_row_template(text: &str) -> Result<Template, Invalid> {
+    let text = text
+        .trim_matches(' ')
+        .replace("\\t", "\t")
+        .replace("\\n", "\n");
+    Template::parse(&text).map_err(Invalid::because)
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -70,7 +75,7 @@ impl FromStr for InspectFormat {
             "json" => Ok(InspectFormat::Json),
             _ if text.contains("{{") => Template::parse(text)
                 .map(InspectFormat::Lines)
-                .map_err(Invalid),
+                .map_err(Invalid::because),
             _ => invalid("expected json or a template such as {{.Spec.Name}}"),
         }
     }

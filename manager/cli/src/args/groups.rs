@@ -31,11 +31,8 @@ const NOT_GLOBAL: &str = "requires --mode replicated: a global service has one t
 
 /// Completes the flags of `service create` and `service update` by the kind of their values.
 pub(super) fn complete(flag: Arg) -> Arg {
-    let value = flag
-        .get_value_names()
-        .and_then(|it| it.first())
-        .map(|it| it.as_str());
-    match value {
+    let value_names = flag.get_value_names().unwrap_or_default();
+    match value_names.first().map(|it| it.as_str()) {
         // `--init`, `--init=true` or `--init=false`
         Some("BOOL") => flag
             .num_args(0..=1)
@@ -73,6 +70,7 @@ impl ReplicaFlags {
         if self.max_concurrent.is_some() && !is_replicated_job {
             return invalid("--max-concurrent requires --mode replicated-job");
         }
+
         match &mut spec.mode {
             Mode::Replicated { replicas } => set(replicas, &self.replicas),
             Mode::ReplicatedJob {
@@ -88,6 +86,7 @@ impl ReplicaFlags {
             Mode::Global | Mode::GlobalJob => {}
         }
         set(&mut spec.no_rebalance, &self.no_rebalance);
+
         let task = Arc::make_mut(&mut spec.task);
         set_option(&mut task.replicas_max_per_node, per_node_max);
         if spec.mode.is_per_node() && task.replicas_max_per_node.is_some() {
@@ -163,13 +162,13 @@ impl RunFlags {
         if let Some(line) = &self.entrypoint {
             container.entrypoint = words("entrypoint", line)?;
         }
-        if let Some(path) = self
-            .workdir
-            .as_ref()
-            .filter(|it| !it.is_empty() && !it.starts_with('/'))
+        if let Some(path) = &self.workdir
+            && !path.is_empty()
+            && !path.starts_with('/')
         {
             return invalid(format!("--workdir: `{path}` is not an absolute path"));
         }
+
         set_option(&mut container.workdir, &self.workdir);
         set_option(&mut container.user, &self.user);
         set_option(&mut container.hostname, &self.hostname);
@@ -190,7 +189,10 @@ impl RunFlags {
 pub(super) fn words(flag: &str, line: &str) -> Result<Option<Vec<String>>, Invalid> {
     let words = compose::shell_words::split(line)
         .map_err(|problem| Invalid(format!("--{flag}: {problem} in `{line}`")))?;
-    Ok(Some(words).filter(|it| !it.is_empty()))
+    if words.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(words))
 }
 
 #[derive(Debug, Args)]
@@ -304,6 +306,7 @@ impl HealthFlags {
         let configures_probe = self.health_cmd.is_some()
             || self.health_retries.is_some()
             || durations.iter().any(Option::is_some);
+
         if self.no_healthcheck && configures_probe {
             return invalid("--no-healthcheck cannot be used with --health-… flags");
         }
@@ -313,6 +316,7 @@ impl HealthFlags {
         if !configures_probe {
             return Ok(());
         }
+
         let mut probe = match health.take() {
             Some(HealthCheck::Enabled(probe)) => probe,
             Some(HealthCheck::Disabled) | None => Probe::default(),
@@ -320,12 +324,15 @@ impl HealthFlags {
         if let Some(line) = &self.health_cmd {
             probe.test = (!line.is_empty()).then(|| ProbeCommand::Shell(line.clone()));
         }
+
         // As in Docker, zero restores the image's value.
         set_option(&mut probe.interval, &self.health_interval);
         set_option(&mut probe.retries, &self.health_retries);
         set_option(&mut probe.start_period, &self.health_start_period);
         set_option(&mut probe.start_interval, &self.health_start_interval);
         set_option(&mut probe.timeout, &self.health_timeout);
+
+        // A probe without any setting is the image's own health check.
         *health = (probe != Probe::default()).then_some(HealthCheck::Enabled(probe));
         Ok(())
     }
@@ -347,12 +354,16 @@ impl LogFlags {
     /// alone adds to them.
     fn apply(&self, logging: &mut Option<Logging>) {
         if let Some(driver) = &self.log_driver {
-            let driver = Some(driver.clone()).filter(|it| !it.is_empty());
-            *logging = driver.map(|it| Logging {
-                driver: Some(it),
-                ..Logging::default()
-            });
+            *logging = if driver.is_empty() {
+                None
+            } else {
+                Some(Logging {
+                    driver: Some(driver.clone()),
+                    ..Logging::default()
+                })
+            };
         }
+
         if !self.log_options.is_empty() {
             let logging = logging.get_or_insert_default();
             logging.options.extend(self.log_options.iter().cloned());
@@ -387,13 +398,14 @@ impl PolicyFlags {
         self.rollback.apply(&mut spec.rollback);
         self.autoscale.apply(spec)?;
         self.times.apply(spec)?;
+
         let task = Arc::make_mut(&mut spec.task);
         self.restart.apply(task);
         self.log.apply(&mut task.container.logging);
         self.health.apply(&mut task.container.health)
     }
 
-    /// Call this when the spec has all its mounts. `previous`: the spec before an update, whose
+    /// Call this when the spec has all its mounts. `previous` is the spec before an update. Its
     /// setting stays unless the default has changed.
     pub(super) fn apply_default_of_at_most_one(
         &self,
@@ -417,7 +429,9 @@ fn set<T: Clone>(field: &mut T, given: &Option<T>) {
 
 /// Sets a field if its flag is given. An empty value or zero unsets it.
 fn set_option<T: Clone + Default + PartialEq>(field: &mut Option<T>, given: &Option<T>) {
-    if given.is_some() {
-        *field = given.clone().filter(|it| *it != T::default());
+    match given {
+        None => {}
+        Some(value) if *value == T::default() => *field = None,
+        Some(value) => *field = Some(value.clone()),
     }
 }

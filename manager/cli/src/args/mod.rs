@@ -35,6 +35,13 @@ use crate::error::CliError;
 #[error("{0}")]
 pub(super) struct Invalid(String);
 
+impl Invalid {
+    /// Uses the message of another error as the reason.
+    fn because(error: impl std::error::Error) -> Invalid {
+        Invalid(error.to_string())
+    }
+}
+
 impl From<Invalid> for CliError {
     fn from(error: Invalid) -> CliError {
         CliError::Usage(error.to_string())

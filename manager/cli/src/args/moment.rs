@@ -1,6 +1,6 @@
 //! `--since` and `--until`.
 
-use super::Invalid;
+use super::{Invalid, invalid};
 use common::WallTime;
 use common::formats::units::parse_duration;
 use common::time::calendar;
@@ -16,6 +16,7 @@ pub(crate) enum Moment {
 impl FromStr for Moment {
     type Err = Invalid;
     fn from_str(text: &str) -> Result<Moment, Invalid> {
+        // A Unix timestamp may have a fraction of a second, which is ignored.
         let whole = match text.split_once('.') {
             Some((whole, fraction)) if fraction.bytes().all(|it| it.is_ascii_digit()) => whole,
             Some(_) | None => text,
@@ -26,15 +27,19 @@ impl FromStr for Moment {
         if let Some(seconds) = calendar::parse_rfc3339(text) {
             return Ok(Moment::At(seconds));
         }
-        parse_duration(text).map(Moment::Ago).map_err(|_| Invalid(format!(
+        if let Ok(age) = parse_duration(text) {
+            return Ok(Moment::Ago(age));
+        }
+
+        invalid(format!(
             "`{text}` is not a time: expected 10m (10 minutes ago), 2026-03-01T12:00:00Z or a Unix \
              timestamp"
-        )))
+        ))
     }
 }
 
 impl Moment {
-    /// Unix timestamp in seconds.
+    /// Returns the moment as a Unix timestamp in seconds.
     pub(crate) fn seconds(self, now: WallTime) -> i64 {
         match self {
             Moment::At(seconds) => seconds,

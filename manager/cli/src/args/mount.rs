@@ -12,22 +12,18 @@ const NO_IMAGES: &str = "image mounts are not supported: copy the files into a v
 
 pub(super) fn parse_mount(text: &str) -> Result<Mount, Invalid> {
     let mut options = Options::parse(text)?;
-    let kind = options
-        .take("type", any)?
-        .map_or("volume".to_owned(), |it| it.to_ascii_lowercase());
+    let kind = options.take("type", any)?;
+    let kind = kind.as_deref().unwrap_or("volume").to_ascii_lowercase();
     let source = options.take("source|src", any)?;
     let target = options.take("target|dst|destination", any)?;
     let is_read_only = options.take_flag("readonly|ro")?;
     // Docker ignores this option on Linux too.
     options.take("consistency", any)?;
+
     let source = match (kind.as_str(), source) {
         ("bind", source) => MountSource::Bind(bind(&mut options, source)?),
         ("volume", name) => MountSource::Volume(volume(&mut options, name)?),
-        ("tmpfs", None) => MountSource::Tmpfs(TmpfsMount {
-            size_bytes: options.take("tmpfs-size", parse_bytes)?,
-            mode: options.take("tmpfs-mode", |it| parse_file_mode(it, 0o7777))?,
-            options: options.take_all("tmpfs-opt", any)?,
-        }),
+        ("tmpfs", None) => MountSource::Tmpfs(tmpfs(&mut options)?),
         ("tmpfs", Some(_)) => return invalid("type=tmpfs takes no source"),
         ("image", _) => return invalid(NO_IMAGES),
         (_, _) => {
@@ -36,26 +32,39 @@ pub(super) fn parse_mount(text: &str) -> Result<Mount, Invalid> {
             ));
         }
     };
+
     for other in ["bind", "volume", "tmpfs"] {
         if other != kind && options.has_prefix(&format!("{other}-")) {
             return invalid(format!("{other}-… options require type={other}"));
         }
     }
     options.finish("")?;
+
+    let Some(target) = target else {
+        return invalid("the target is missing");
+    };
+    if !target.starts_with('/') {
+        return invalid(format!("the target `{target}` is not an absolute path"));
+    }
+
     let access = if is_read_only {
         Access::ReadOnly
     } else {
         Access::ReadWrite
     };
-    match target {
-        Some(target) if target.starts_with('/') => Ok(Mount {
-            target,
-            access,
-            source,
-        }),
-        Some(target) => invalid(format!("the target `{target}` is not an absolute path")),
-        None => invalid("the target is missing"),
-    }
+    Ok(Mount {
+        target,
+        access,
+        source,
+    })
+}
+
+fn tmpfs(options: &mut Options) -> Result<TmpfsMount, Invalid> {
+    Ok(TmpfsMount {
+        size_bytes: options.take("tmpfs-size", parse_bytes)?,
+        mode: options.take("tmpfs-mode", |it| parse_file_mode(it, 0o7777))?,
+        options: options.take_all("tmpfs-opt", any)?,
+    })
 }
 
 fn bind(options: &mut Options, source: Option<String>) -> Result<BindMount, Invalid> {
@@ -69,43 +78,48 @@ fn bind(options: &mut Options, source: Option<String>) -> Result<BindMount, Inva
         }
         None => return invalid("type=bind requires a source"),
     };
+
     let is_created = options.take_flag("bind-create-src")?;
     let is_flat = options.take_flag("bind-nonrecursive")?;
     let recursion = options.take("bind-recursive", choice(Recursion::VALUES))?;
+    let propagation = options.take("bind-propagation", choice(Propagation::VALUES))?;
+
+    let missing = if is_created {
+        MissingPath::Create
+    } else {
+        MissingPath::Reject
+    };
+    let recursion = if is_flat {
+        Recursion::Disabled
+    } else {
+        recursion.unwrap_or_default()
+    };
     Ok(BindMount {
         path,
-        missing: if is_created {
-            MissingPath::Create
-        } else {
-            MissingPath::Reject
-        },
-        propagation: options.take("bind-propagation", choice(Propagation::VALUES))?,
-        recursion: if is_flat {
-            Recursion::Disabled
-        } else {
-            recursion.unwrap_or_default()
-        },
+        missing,
+        propagation,
+        recursion,
         is_relative: false,
     })
 }
 
 fn volume(options: &mut Options, name: Option<String>) -> Result<VolumeMount, Invalid> {
-    if let Some(path) = name.as_ref().filter(|it| it.contains('/')) {
+    if let Some(path) = &name
+        && path.contains('/')
+    {
         return invalid(format!(
             "`{path}` is not a volume name (use type=bind for a path)"
         ));
     }
+
+    let driver = options.take("volume-driver", any)?;
+    let driver_options = options.take_all("volume-opt", parse_label)?;
+    let labels = options.take_all("volume-label", parse_label)?;
     Ok(VolumeMount {
         name: name.filter(|it| !it.is_empty()),
-        driver: options.take("volume-driver", any)?,
-        options: options
-            .take_all("volume-opt", parse_label)?
-            .into_iter()
-            .collect(),
-        labels: options
-            .take_all("volume-label", parse_label)?
-            .into_iter()
-            .collect(),
+        driver,
+        options: driver_options.into_iter().collect(),
+        labels: labels.into_iter().collect(),
         nocopy: options.take_flag("volume-nocopy")?,
         subpath: options.take("volume-subpath", any)?,
     })

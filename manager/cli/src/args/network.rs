@@ -64,9 +64,9 @@ impl CreateNetwork {
             pools,
             ..NetworkSpec::new(self.name)
         };
+
         let options = self.options.into_iter().collect();
-        spec.set_options(options)
-            .map_err(|it| Invalid(it.to_string()))?;
+        spec.set_options(options).map_err(Invalid::because)?;
         Ok(spec)
     }
 
@@ -79,6 +79,7 @@ impl CreateNetwork {
             taken: BTreeMap::new(),
         };
         let mut pools: Vec<AddressPool> = self.subnets.iter().map(plain).collect();
+
         for range in &self.ranges {
             let pool = pool_of(&mut pools, "ip-range", range.first(), range)?;
             set_once("ip-range", pool.subnet, &mut pool.range, *range)?;
@@ -91,24 +92,24 @@ impl CreateNetwork {
             let pool = pool_of(&mut pools, "aux-address", *address, address)?;
             pool.taken.insert(name.clone(), *address);
         }
+
         Ok(pools)
     }
 }
 
+/// Returns the pool whose subnet contains `address`. `flag` and `value` are for the error message.
 fn pool_of<'a>(
     pools: &'a mut [AddressPool],
     flag: &str,
     address: IpAddr,
     value: &dyn Display,
 ) -> Result<&'a mut AddressPool, Invalid> {
-    pools
-        .iter_mut()
-        .find(|it| it.subnet.contains(address))
-        .ok_or_else(|| {
-            Invalid(format!(
-                "--{flag} {value} is outside all subnets: add a --subnet that contains it"
-            ))
-        })
+    match pools.iter_mut().find(|it| it.subnet.contains(address)) {
+        Some(pool) => Ok(pool),
+        None => invalid(format!(
+            "--{flag} {value} is outside all subnets: add a --subnet that contains it"
+        )),
+    }
 }
 
 fn set_once<T>(flag: &str, subnet: Subnet, field: &mut Option<T>, value: T) -> Result<(), Invalid> {

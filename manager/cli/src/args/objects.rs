@@ -50,11 +50,11 @@ pub(crate) struct Names {
 
 /// Names the kind of the objects in the help of a command, such as `<NODE>`.
 pub(crate) fn describe_names(command: Command, value: &'static str, help: &'static str) -> Command {
-    command.mut_args(|it| {
-        if it.get_id() == "names" {
-            it.value_name(value).help(help)
+    command.mut_args(|arg| {
+        if arg.get_id() == "names" {
+            arg.value_name(value).help(help)
         } else {
-            it
+            arg
         }
     })
 }

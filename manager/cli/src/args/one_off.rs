@@ -2,11 +2,12 @@
 
 use super::groups::words;
 use super::process::ProcessFlags;
+use super::random_name::random_name;
 use super::{Invalid, attachments::NetworkFlags, config_refs::ConfigRefFlags, mount::parse_mount};
 use clap::Args;
 use common::Name;
 use common::container::{ContainerSpec, Mount};
-use common::image::BadImage;
+use common::image::ImageRef;
 use common::service::constraint::Constraint;
 use common::service::{Mode, ONE_OFF_LABEL, ServiceSpec, TaskSpec};
 
@@ -43,7 +44,8 @@ pub(crate) struct OneOffFlags {
 }
 
 impl OneOffFlags {
-    /// `like`: the tasks of the service from `--like`.
+    /// Returns the job. `like` is the task spec of the service from `--like`, and `random` is the
+    /// seed of a random name.
     pub(crate) fn spec(
         &self,
         like: Option<&TaskSpec>,
@@ -52,47 +54,59 @@ impl OneOffFlags {
         let (mut task, command) = match (like, &self.words[..]) {
             (Some(like), command) => (like.for_one_off(), command),
             (None, [image, command @ ..]) => {
-                let image = image
-                    .parse()
-                    .map_err(|it: BadImage| Invalid(it.to_string()))?;
-                (
-                    TaskSpec::of_container(ContainerSpec::of_image(image)).for_one_off(),
-                    command,
-                )
+                let image: ImageRef = image.parse().map_err(Invalid::because)?;
+                let task = TaskSpec::of_container(ContainerSpec::of_image(image));
+                (task.for_one_off(), command)
             }
             (None, []) => unreachable!("clap requires an image"),
         };
+        self.add_networks(&mut task)?;
+        task.constraints.extend(self.constraints.iter().cloned());
+        self.apply_to_container(&mut task.container, command)?;
+
+        let name = self.name.clone().unwrap_or_else(|| random_name(random));
+        let mode = Mode::ReplicatedJob {
+            completions: 1,
+            concurrent_max: 0,
+        };
+        let mut spec = ServiceSpec::new(name, mode, task);
+        spec.labels
+            .insert(ONE_OFF_LABEL.to_owned(), "true".to_owned());
+        Ok(spec)
+    }
+
+    /// Checks the flags without the networks that `--like` has copied, and then adds them.
+    fn add_networks(&self, task: &mut TaskSpec) -> Result<(), Invalid> {
         let mut added = TaskSpec::of_container(task.container.clone());
         self.networks.apply(&mut added)?;
+
         task.networks.extend(added.networks);
-        task.constraints.extend(self.constraints.iter().cloned());
-        let container = &mut task.container;
-        container.network = added.container.network;
+        task.container.network = added.container.network;
+        Ok(())
+    }
+
+    fn apply_to_container(
+        &self,
+        container: &mut ContainerSpec,
+        command: &[String],
+    ) -> Result<(), Invalid> {
         if !command.is_empty() {
             container.args = Some(command.to_vec());
         }
         if let Some(line) = &self.entrypoint {
-            container.entrypoint = Some(words("entrypoint", line)?.unwrap_or_default());
+            let entrypoint = words("entrypoint", line)?;
+            container.entrypoint = Some(entrypoint.unwrap_or_default());
         }
+        if let Some(user) = &self.process.user {
+            container.user = Some(user.clone());
+        }
+        if let Some(workdir) = &self.process.workdir {
+            container.workdir = Some(workdir.clone());
+        }
+
         container.env.extend(self.process.environment());
-        container.user = self.process.user.clone().or(container.user.take());
-        container.workdir = self.process.workdir.clone().or(container.workdir.take());
         container.mounts.extend(self.mounts.iter().cloned());
         container.config_refs.extend(self.config_refs.requested());
-        let name = self
-            .name
-            .clone()
-            .unwrap_or_else(|| super::random_name::random_name(random));
-        let mut spec = ServiceSpec::new(
-            name,
-            Mode::ReplicatedJob {
-                completions: 1,
-                concurrent_max: 0,
-            },
-            task,
-        );
-        spec.labels
-            .insert(ONE_OFF_LABEL.to_owned(), "true".to_owned());
-        Ok(spec)
+        Ok(())
     }
 }

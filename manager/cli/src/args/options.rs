@@ -1,12 +1,12 @@
 //! Flags with several options, such as `--mount source=data,target=/data,readonly`.
 
-use super::{Invalid, invalid};
+use super::{Invalid, invalid, pairs::split_name};
 use std::fmt::Display;
 
 /// Options that have not been read yet, as key and value.
 pub(super) struct Options(Vec<(String, Option<String>)>);
 
-/// `names` of an option are separated by `|`.
+/// Returns whether `key` is one of the `names` of an option, which are separated by `|`.
 fn is_named(names: &str, key: &str) -> bool {
     names.split('|').any(|it| it == key)
 }
@@ -34,14 +34,15 @@ impl Options {
         if is_quoted {
             return invalid("missing closing quotation mark");
         }
-        let pair = |it: &String| match it.split_once('=') {
-            Some((key, value)) => (key.to_ascii_lowercase(), Some(value.to_owned())),
-            None => (it.to_ascii_lowercase(), None),
+
+        let pair = |option: &String| {
+            let (key, value) = split_name(option);
+            (key.to_ascii_lowercase(), value.map(str::to_owned))
         };
         Ok(Options(options.iter().map(pair).collect()))
     }
 
-    /// A single word is the value of `key`.
+    /// Like [`Options::parse`], but a single word is the value of `key`.
     pub(super) fn parse_or_word(text: &str, key: &str) -> Result<Options, Invalid> {
         if text.contains(['=', ',']) {
             return Options::parse(text);
@@ -79,19 +80,17 @@ impl Options {
 
     /// Reads an option such as `readonly`, `readonly=true` or `readonly=false`.
     pub(super) fn take_flag(&mut self, names: &str) -> Result<bool, Invalid> {
-        match self
-            .0
-            .extract_if(.., |(key, _)| is_named(names, key))
-            .last()
-        {
-            None => Ok(false),
-            Some((key, value)) => match value.as_deref() {
-                None | Some("true" | "1") => Ok(true),
-                Some("false" | "0") => Ok(false),
-                Some(other) => invalid(format!(
-                    "invalid value `{other}` for {key}: expected true or false"
-                )),
-            },
+        let found = self.0.extract_if(.., |(key, _)| is_named(names, key));
+        let Some((key, value)) = found.last() else {
+            return Ok(false);
+        };
+
+        match value.as_deref() {
+            None | Some("true" | "1") => Ok(true),
+            Some("false" | "0") => Ok(false),
+            Some(other) => invalid(format!(
+                "invalid value `{other}` for {key}: expected true or false"
+            )),
         }
     }
 
@@ -99,7 +98,7 @@ impl Options {
         self.0.iter().any(|(key, _)| key.starts_with(prefix))
     }
 
-    /// Rejects options that have not been read.
+    /// Rejects options that have not been read. `expected` is appended to the error message.
     pub(super) fn finish(self, expected: &str) -> Result<(), Invalid> {
         match self.0.first() {
             None => Ok(()),
@@ -118,11 +117,11 @@ pub(super) fn any(text: &str) -> Result<String, Invalid> {
     Ok(text.to_owned())
 }
 
-/// Always octal, while Docker parses `444` as a decimal number, which is never intended.
+/// Parses an octal mode. Docker parses `444` as a decimal number, which is never intended.
 pub(super) fn parse_file_mode(text: &str, mode_max: u32) -> Result<u32, Invalid> {
     let digits = text.strip_prefix("0o").unwrap_or(text);
-    let mode = u32::from_str_radix(digits, 8)
-        .ok()
-        .filter(|it| *it <= mode_max);
-    mode.ok_or_else(|| Invalid(format!("`{text}` is not a file mode such as 0440")))
+    match u32::from_str_radix(digits, 8) {
+        Ok(mode) if mode <= mode_max => Ok(mode),
+        Ok(_) | Err(_) => invalid(format!("`{text}` is not a file mode such as 0440")),
+    }
 }

@@ -15,11 +15,17 @@ pub(crate) enum EnvVar {
     },
 }
 
-/// Splits at `=`. The value is optional.
+/// Splits `NAME` or `NAME=VALUE` at the first `=`.
+pub(super) fn split_name(text: &str) -> (&str, Option<&str>) {
+    match text.split_once('=') {
+        Some((name, value)) => (name, Some(value)),
+        None => (text, None),
+    }
+}
+
+/// Like [`split_name`], but also checks the name.
 fn split(text: &str) -> Result<(String, Option<String>), Invalid> {
-    let (name, value) = text
-        .split_once('=')
-        .map_or((text, None), |(name, it)| (name, Some(it)));
+    let (name, value) = split_name(text);
     if name.is_empty() {
         return invalid("expected NAME=VALUE");
     }
@@ -40,16 +46,22 @@ pub(crate) fn parse_env(text: &str) -> Result<EnvVar, Invalid> {
     })
 }
 
-/// One variable per line. Empty lines and lines that start with `#` are ignored.
+/// Parses one variable per line. Empty lines and lines that start with `#` are ignored.
 pub(crate) fn parse_env_file(text: &str) -> Result<Vec<EnvVar>, Invalid> {
+    // Some editors begin a file with a byte order mark.
     let text = text.trim_start_matches('\u{feff}');
-    let lines = text.lines().map(str::trim_start).enumerate();
-    let variables = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-    variables
-        .map(|(index, line)| {
-            parse_env(line).map_err(|it| Invalid(format!("line {}: {it}", index + 1)))
-        })
-        .collect()
+
+    let mut variables = Vec::new();
+    for (index, line) in text.lines().map(str::trim_start).enumerate() {
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        match parse_env(line) {
+            Ok(variable) => variables.push(variable),
+            Err(error) => return invalid(format!("line {}: {error}", index + 1)),
+        }
+    }
+    Ok(variables)
 }
 
 /// Builds the container's environment. The last value of a name wins, at the position of the first.
@@ -71,6 +83,7 @@ pub(crate) fn environment<'a>(
             None => pairs.push((name, value)),
         }
     }
+
     pairs
         .into_iter()
         .map(|(name, value)| format!("{name}={value}"))

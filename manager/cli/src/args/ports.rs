@@ -5,6 +5,7 @@ use super::{Invalid, choices::choice, headings, invalid};
 use clap::Args;
 use common::network::{EndpointMode, Port, PortMode, Protocol, Subnet};
 use common::service::ServiceSpec;
+use std::fmt;
 
 /// Maximum number of ports in the range of one flag.
 const RANGE_MAX: u16 = 1024;
@@ -65,38 +66,48 @@ impl PublishFlags {
 
 impl PublishUpdateFlags {
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
-        let is_selected = |port: &Port, selection: &Port| {
-            (selection.target, selection.protocol) == (port.target, port.protocol)
-                && (selection.published.is_none() || selection.published == port.published)
-        };
         spec.ports
             .retain(|port| !self.ports_removed.iter().any(|it| is_selected(port, it)));
         for port in self.ports_added.iter().flat_map(|it| &it.0) {
-            // New allowed sources replace the old ones. To remove the limit, remove the port first.
-            let is_replaced = |old: &Port| {
-                *old == Port {
-                    allowed_sources: old.allowed_sources.clone(),
-                    ..port.clone()
-                }
-            };
-            let old = spec.ports.iter_mut().find(|it| is_replaced(it));
-            if let Some(old) = old.filter(|_| !port.allowed_sources.is_empty()) {
-                old.clone_from(port);
-            } else if !spec.ports.contains(port) {
-                spec.ports.push(port.clone());
-            }
+            add_port(&mut spec.ports, port);
         }
         self.endpoint.apply(spec);
     }
 }
 
-fn parse_publish(text: &str) -> Result<Published, Invalid> {
-    if text.contains('=') {
-        long(text)
-    } else {
-        short(text)
+/// A selection without a published port selects every port with its target and protocol.
+fn is_selected(port: &Port, selection: &Port) -> bool {
+    selection.target == port.target
+        && selection.protocol == port.protocol
+        && (selection.published.is_none() || selection.published == port.published)
+}
+
+/// New allowed sources replace the old ones. To remove the limit, the user removes the port first.
+fn add_port(ports: &mut Vec<Port>, port: &Port) {
+    let is_same_except_sources = |old: &Port| {
+        let with_old_sources = Port {
+            allowed_sources: old.allowed_sources.clone(),
+            ..port.clone()
+        };
+        *old == with_old_sources
+    };
+
+    if !port.allowed_sources.is_empty()
+        && let Some(old) = ports.iter_mut().find(|it| is_same_except_sources(it))
+    {
+        old.clone_from(port);
+    } else if !ports.contains(port) {
+        ports.push(port.clone());
     }
-    .map(Published)
+}
+
+fn parse_publish(text: &str) -> Result<Published, Invalid> {
+    let ports = if text.contains('=') {
+        parse_long_form(text)?
+    } else {
+        parse_short_form(text)?
+    };
+    Ok(Published(ports))
 }
 
 fn parse_single(text: &str) -> Result<Port, Invalid> {
@@ -106,10 +117,11 @@ fn parse_single(text: &str) -> Result<Port, Invalid> {
     }
 }
 
-fn short(text: &str) -> Result<Vec<Port>, Invalid> {
+fn parse_short_form(text: &str) -> Result<Vec<Port>, Invalid> {
     let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     let protocol =
         parse_protocol(protocol).map_err(|problem| Invalid(format!("protocol: {problem}")))?;
+
     let (published, target) = match ports.split(':').collect::<Vec<_>>()[..] {
         [target] | ["", target] => (None, target),
         [published, target] => (Some(published), target),
@@ -123,7 +135,7 @@ fn short(text: &str) -> Result<Vec<Port>, Invalid> {
     pair_up(published, target, protocol)
 }
 
-fn long(text: &str) -> Result<Vec<Port>, Invalid> {
+fn parse_long_form(text: &str) -> Result<Vec<Port>, Invalid> {
     let mut options = Options::parse(text)?;
     let published = options.take("published", any)?.filter(|it| !it.is_empty());
     let target = options.take("target", any)?;
@@ -151,44 +163,66 @@ fn parse_protocol(text: &str) -> Result<Protocol, Invalid> {
     choice(Protocol::VALUES)(&text.to_ascii_lowercase())
 }
 
+/// Pairs each port of the target range with the port at the same position of the published range.
 fn pair_up(
     published: Option<&str>,
     target: &str,
     protocol: Protocol,
 ) -> Result<Vec<Port>, Invalid> {
-    let (first, last) = range(target)?;
-    let published = published.map(range).transpose()?;
-    if let Some((from, to)) = published
-        && to - from != last - first
+    let target = PortRange::parse(target)?;
+    let published = published.map(PortRange::parse).transpose()?;
+
+    if let Some(published) = published
+        && published.count() != target.count()
     {
         return invalid(format!(
-            "port ranges {from}-{to} and {first}-{last} differ in length"
+            "port ranges {published} and {target} differ in length"
         ));
     }
-    if last - first >= RANGE_MAX {
+    if target.count() > RANGE_MAX {
         return invalid(format!(
-            "port range {first}-{last} exceeds the maximum of {RANGE_MAX} ports"
+            "port range {target} exceeds the maximum of {RANGE_MAX} ports"
         ));
     }
+
     let port = |offset: u16| Port {
-        target: first + offset,
-        published: published.map(|(from, _)| from + offset),
+        target: target.first + offset,
+        published: published.map(|it| it.first + offset),
         protocol,
         mode: PortMode::Ingress,
         host_ip: None,
         allowed_sources: Vec::new(),
     };
-    Ok((0..=last - first).map(port).collect())
+    Ok((0..target.count()).map(port).collect())
 }
 
-fn range(text: &str) -> Result<(u16, u16), Invalid> {
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
-    let number = |it: &str| it.parse::<u16>().ok().filter(|it| *it > 0);
-    match (number(first), number(last)) {
-        (Some(first), Some(last)) if first <= last => Ok((first, last)),
-        (_, _) => invalid(format!(
-            "`{text}` is not a port from 1 to 65535: {EXPECTED}"
-        )),
+/// Consecutive ports, including both ends. `first` is at least 1, so their number fits a `u16`.
+#[derive(Clone, Copy)]
+struct PortRange {
+    first: u16,
+    last: u16,
+}
+
+impl PortRange {
+    /// Parses `80-89`, or a single port.
+    fn parse(text: &str) -> Result<PortRange, Invalid> {
+        let (first, last) = text.split_once('-').unwrap_or((text, text));
+        match (first.parse::<u16>(), last.parse::<u16>()) {
+            (Ok(first), Ok(last)) if 0 < first && first <= last => Ok(PortRange { first, last }),
+            (_, _) => invalid(format!(
+                "`{text}` is not a port from 1 to 65535: {EXPECTED}"
+            )),
+        }
+    }
+
+    fn count(self) -> u16 {
+        self.last - self.first + 1
+    }
+}
+
+impl fmt::Display for PortRange {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}-{}", self.first, self.last)
     }
 }
 

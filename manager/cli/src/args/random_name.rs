@@ -23,8 +23,11 @@ const NOUNS: [&str; 64] = [
 ];
 
 pub(crate) fn random_name(random: u64) -> Name {
-    let pick = |words: &[&'static str; 64], shift: u32| words[(random >> shift & 63) as usize];
-    let text = format!("{}_{}", pick(&ADJECTIVES, 0), pick(&NOUNS, 6));
+    // Each list has 64 words, so six bits select one.
+    let adjective = ADJECTIVES[(random & 63) as usize];
+    let noun = NOUNS[((random >> 6) & 63) as usize];
+
+    let text = format!("{adjective}_{noun}");
     text.parse()
         .expect("letters and an underscore are a valid name")
 }

@@ -6,23 +6,26 @@ use std::str::FromStr;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Scale {
     pub(crate) service: String,
-    /// `None`: `auto`, which resumes autoscaling.
+    /// `None` stands for `auto`, which resumes autoscaling.
     pub(crate) replicas: Option<u32>,
 }
 
 impl FromStr for Scale {
     type Err = Invalid;
     fn from_str(text: &str) -> Result<Scale, Invalid> {
-        match text.split_once('=') {
-            Some((service, replicas)) if !service.is_empty() => {
-                let replicas = (replicas != "auto").then(|| parse_replicas(replicas));
-                Ok(Scale {
-                    service: service.to_owned(),
-                    replicas: replicas.transpose()?,
-                })
-            }
-            Some(_) | None => invalid("expected SERVICE=REPLICAS, such as web=3"),
-        }
+        let pair = text.split_once('=').filter(|(name, _)| !name.is_empty());
+        let Some((service, replicas)) = pair else {
+            return invalid("expected SERVICE=REPLICAS, such as web=3");
+        };
+
+        let replicas = match replicas {
+            "auto" => None,
+            number => Some(parse_replicas(number)?),
+        };
+        Ok(Scale {
+            service: service.to_owned(),
+            replicas,
+        })
     }
 }
 

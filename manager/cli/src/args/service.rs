@@ -9,12 +9,12 @@ use super::values::{
 };
 use super::{
     Invalid, attachments::NetworkFlags, config_refs::ConfigRefFlags, headings, mount::parse_mount,
-    ports::PublishFlags,
+    ports::PublishFlags, random_name::random_name,
 };
 use clap::Args;
 use common::Name;
 use common::container::{ContainerSpec, Device, Mount};
-use common::image::{BadImage, ImageRef, ResolveImage};
+use common::image::{ImageRef, ResolveImage};
 use common::service::RestartCondition;
 use common::service::constraint::Constraint;
 use common::service::{Mode, ServiceSpec, TaskSpec};
@@ -136,10 +136,9 @@ impl CreateFlags {
             .image_and_command
             .split_first()
             .expect("clap requires at least one value");
-        let image: ImageRef = image
-            .parse()
-            .map_err(|it: BadImage| Invalid(it.to_string()))?;
+        let image: ImageRef = image.parse().map_err(Invalid::because)?;
         let task = TaskSpec::of_container(ContainerSpec::of_image(image));
+
         let mode = match self.mode {
             ModeKind::Replicated => Mode::Replicated { replicas: 1 },
             ModeKind::Global => Mode::Global,
@@ -149,8 +148,11 @@ impl CreateFlags {
             },
             ModeKind::GlobalJob => Mode::GlobalJob,
         };
-        let random_name = || super::random_name::random_name(context.random);
-        let name = self.name.clone().unwrap_or_else(random_name);
+        let name = self
+            .name
+            .clone()
+            .unwrap_or_else(|| random_name(context.random));
+
         let mut spec = ServiceSpec::new(name, mode, task);
         if self.policies.times.schedule.is_some() {
             spec.mode = mode.as_job();
@@ -162,17 +164,20 @@ impl CreateFlags {
         self.publish.apply(&mut spec);
         self.policies.apply(&mut spec)?;
         spec.labels = self.labels.iter().cloned().collect();
+
         let task = Arc::make_mut(&mut spec.task);
         self.resources.apply(task);
         self.networks.apply(task)?;
         task.constraints.clone_from(&self.constraints);
         task.spread.clone_from(&self.spread);
         task.generic = self.generic.iter().cloned().collect();
+
         let container = &mut task.container;
         container.args = (!args.is_empty()).then(|| args.to_vec());
         self.run.apply(container)?;
         self.kernel.apply(&mut container.kernel);
         self.set_lists(container, context);
+
         self.policies.apply_default_of_at_most_one(&mut spec, None);
         Ok(spec)
     }
@@ -182,24 +187,21 @@ impl CreateFlags {
         container.labels = self.container_labels.iter().cloned().collect();
         container.mounts.clone_from(&self.mounts);
         container.config_refs = self.config_refs.requested();
+        container.groups.clone_from(&self.groups);
         for (host, address) in &self.hosts {
-            container
-                .extra_hosts
-                .entry(host.clone())
-                .or_default()
-                .push(*address);
+            let addresses = container.extra_hosts.entry(host.clone()).or_default();
+            addresses.push(*address);
         }
+
         container.dns.servers.clone_from(&self.dns_servers);
         container.dns.options.clone_from(&self.dns_options);
         container.dns.search.clone_from(&self.dns_search);
-        container.groups.clone_from(&self.groups);
-        container.kernel.sysctls = self.sysctls.iter().cloned().collect();
-        container.kernel.ulimits = self.ulimits.iter().cloned().collect();
-        container.kernel.devices.clone_from(&self.devices);
-        container
-            .kernel
-            .security_options
-            .clone_from(&self.security_options);
+
+        let kernel = &mut container.kernel;
+        kernel.sysctls = self.sysctls.iter().cloned().collect();
+        kernel.ulimits = self.ulimits.iter().cloned().collect();
+        kernel.devices.clone_from(&self.devices);
+        kernel.security_options.clone_from(&self.security_options);
     }
 }
 

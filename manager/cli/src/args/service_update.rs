@@ -71,7 +71,7 @@ impl UpdateFlags {
         }
     }
 
-    /// The new spec. `variable` looks up a variable of the current environment.
+    /// Returns the new spec. `variable` looks up a variable of the current environment.
     pub(crate) fn spec(
         &self,
         current: &ServiceSpec,
@@ -83,18 +83,18 @@ impl UpdateFlags {
         lists::set_pairs(&mut spec.labels, &self.labels_removed, &self.labels_added);
         self.publish.apply(&mut spec);
         self.policies.apply(&mut spec)?;
+
         let task = Arc::make_mut(&mut spec.task);
         task.force += u64::from(self.force);
         self.resources.apply(task);
-        self.lists.placement(task);
+        self.lists.apply_to_task(task);
         self.networks.apply(task)?;
+
         let container = &mut task.container;
         if let Some(image) = &self.image {
             container.image = image.clone();
-        } else if let Some(tag) = container
-            .image
-            .without_digest()
-            .filter(|_| self.run.pulls_always())
+        } else if self.run.pulls_always()
+            && let Some(tag) = container.image.without_digest()
         {
             container.image = tag;
         }
@@ -103,8 +103,9 @@ impl UpdateFlags {
         }
         self.run.apply(container)?;
         self.kernel.apply(&mut container.kernel);
-        self.lists.container(container, variable)?;
+        self.lists.apply_to_container(container, variable)?;
         self.config_refs.apply(&mut container.config_refs);
+
         self.policies
             .apply_default_of_at_most_one(&mut spec, Some(current));
         Ok(spec)
@@ -119,6 +120,7 @@ fn for_update(flag: Arg) -> Arg {
         Some((text, _)) => complete(flag).help(text.to_owned()),
         None => complete(flag),
     };
+
     let is_change = !flag.is_positional() && flag.get_id() != "rollback";
     if is_change {
         flag.conflicts_with("rollback")

@@ -1,15 +1,19 @@
 //! The part of Go's templates that people use with Docker's `--format`.
+//!
+//! The parser converts the text to a tree once. A `Renderer` walks that tree for each value. As in
+//! Go, `dot` is the value that `{{.}}` stands for at the current position.
 
+mod error;
 mod functions;
 mod parser;
 mod value;
 
 pub(crate) use value::Value;
 
-use parser::{Command, Element, Operand, Pipeline};
+use error::TemplateError;
+use parser::{Block, Command, Element, Operand, Pipeline};
 
-/// Errors are messages for the user.
-type Outcome<T> = Result<T, String>;
+type Outcome<T> = Result<T, TemplateError>;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Template(Vec<Element>);
@@ -24,11 +28,13 @@ impl Template {
             variables: vec![("$", value.clone())],
             text: String::new(),
         };
-        renderer.elements(&self.0, value).map(|()| renderer.text)
+        renderer.elements(&self.0, value)?;
+        Ok(renderer.text)
     }
 }
 
 struct Renderer<'a> {
+    /// The variables in scope. A later one hides an earlier one of the same name.
     variables: Vec<(&'a str, Value)>,
     text: String,
 }
@@ -36,71 +42,80 @@ struct Renderer<'a> {
 impl<'a> Renderer<'a> {
     fn elements(&mut self, elements: &'a [Element], dot: &Value) -> Outcome<()> {
         let outer_variables = self.variables.len();
+
         for element in elements {
             match element {
                 Element::Text(text) => self.text += text,
-                Element::Print(pipeline) => {
-                    let value = self.declare(pipeline, dot)?;
-                    if pipeline.variables.is_empty() {
-                        self.check_parent(pipeline, dot)?;
-                        self.text += &value.to_string();
-                    }
-                }
-                Element::If(block) | Element::With(block) => {
-                    let value = self.declare(&block.pipeline, dot)?;
-                    let inner = if matches!(element, Element::With(_)) {
-                        &value
+                Element::Print(pipeline) => self.print(pipeline, dot)?,
+                Element::If(block) => {
+                    let condition = self.declare(&block.pipeline, dot)?;
+                    if condition.is_true() {
+                        self.elements(&block.body, dot)?;
                     } else {
-                        dot
-                    };
-                    match value.is_true() {
-                        true => self.elements(&block.body, inner)?,
-                        false => self.elements(&block.otherwise, dot)?,
-                    }
-                }
-                Element::Range(block) => {
-                    let entries = self.evaluate(&block.pipeline, dot)?.into_entries()?;
-                    if entries.is_empty() {
                         self.elements(&block.otherwise, dot)?;
                     }
-                    for (key, value) in entries {
-                        let names = block.pipeline.variables.iter().rev().map(String::as_str);
-                        let before = self.variables.len();
-                        self.variables.extend(names.zip([value.clone(), key]));
+                }
+                Element::With(block) => {
+                    let value = self.declare(&block.pipeline, dot)?;
+                    if value.is_true() {
                         self.elements(&block.body, &value)?;
-                        self.variables.truncate(before);
+                    } else {
+                        self.elements(&block.otherwise, dot)?;
                     }
                 }
+                Element::Range(block) => self.range(block, dot)?,
             }
         }
+
         self.variables.truncate(outer_variables);
+        Ok(())
+    }
+
+    /// Prints the value of the pipeline, unless the pipeline assigns it to a variable.
+    fn print(&mut self, pipeline: &'a Pipeline, dot: &Value) -> Outcome<()> {
+        let value = self.declare(pipeline, dot)?;
+        if pipeline.variables.is_empty() {
+            self.check_parent(pipeline, dot)?;
+            self.text += &value.to_string();
+        }
+        Ok(())
+    }
+
+    fn range(&mut self, block: &'a Block, dot: &Value) -> Outcome<()> {
+        let entries = self.evaluate(&block.pipeline, dot)?.into_entries()?;
+        if entries.is_empty() {
+            return self.elements(&block.otherwise, dot);
+        }
+
+        let outer_variables = self.variables.len();
+        for (key, value) in entries {
+            // The last variable gets the value, and the one before it gets the key.
+            let names = block.pipeline.variables.iter().rev().map(String::as_str);
+            self.variables.extend(names.zip([value.clone(), key]));
+            self.elements(&block.body, &value)?;
+            self.variables.truncate(outer_variables);
+        }
         Ok(())
     }
 
     /// Conditions and loops may read from an empty object, which is left out. To print from one is
     /// an error, which catches misspelled names.
     fn check_parent(&self, pipeline: &Pipeline, dot: &Value) -> Outcome<()> {
-        if let [
-            Command {
-                head: Operand::Field(of, name),
-                ..
-            },
-        ] = &pipeline.commands[..]
-            && self.operand(of, dot)? == Value::Missing
+        if let [command] = &pipeline.commands[..]
+            && let Operand::Field(parent, name) = &command.head
+            && self.operand(parent, dot)? == Value::Missing
         {
-            return Err(format!("cannot read .{name} of a value that is not set"));
+            return Err(TemplateError::FieldOfMissingValue(name.clone()));
         }
         Ok(())
     }
 
+    /// Evaluates the pipeline, and assigns the result to its variables.
     fn declare(&mut self, pipeline: &'a Pipeline, dot: &Value) -> Outcome<Value> {
         let value = self.evaluate(pipeline, dot)?;
-        self.variables.extend(
-            pipeline
-                .variables
-                .iter()
-                .map(|it| (it.as_str(), value.clone())),
-        );
+        for name in &pipeline.variables {
+            self.variables.push((name.as_str(), value.clone()));
+        }
         Ok(value)
     }
 
@@ -115,7 +130,8 @@ impl<'a> Renderer<'a> {
 
     fn command(&self, command: &Command, piped: Option<Value>, dot: &Value) -> Outcome<Value> {
         let operands = command.arguments.iter().map(|it| self.operand(it, dot));
-        let mut operands = operands.chain(piped.map(Ok));
+        let operands = operands.chain(piped.map(Ok));
+
         // These evaluate no more arguments than they need.
         if let Operand::Function(name @ ("and" | "or")) = command.head {
             let mut last = Value::Missing;
@@ -127,14 +143,13 @@ impl<'a> Renderer<'a> {
             }
             return Ok(last);
         }
-        match (
-            &command.head,
-            operands.by_ref().collect::<Outcome<Vec<_>>>()?.as_slice(),
-        ) {
+
+        let arguments: Vec<Value> = operands.collect::<Outcome<_>>()?;
+        match (&command.head, arguments.as_slice()) {
             (Operand::Function(name), arguments) => functions::call(name, arguments),
             (head, []) => self.operand(head, dot),
             (Operand::Field(_, method), [Value::Text(key)]) if method == "Label" => dot.label(key),
-            (_, _) => Err("only functions have arguments".to_owned()),
+            (_, _) => Err(TemplateError::NotAFunction),
         }
     }
 
@@ -142,12 +157,10 @@ impl<'a> Renderer<'a> {
         match operand {
             Operand::Dot => Ok(dot.clone()),
             Operand::Literal(value) => Ok(value.clone()),
-            Operand::Variable(name) => {
-                let found = self.variables.iter().rfind(|(it, _)| it == name);
-                found
-                    .map(|(_, it)| it.clone())
-                    .ok_or_else(|| format!("{name} is not defined"))
-            }
+            Operand::Variable(name) => match self.variables.iter().rfind(|(it, _)| it == name) {
+                Some((_, value)) => Ok(value.clone()),
+                None => Err(TemplateError::UndefinedVariable(name.clone())),
+            },
             Operand::Function(name) => functions::call(name, &[]),
             Operand::Nested(pipeline) => self.evaluate(pipeline, dot),
             Operand::Field(of, name) => self.operand(of, dot)?.field(name),
@@ -233,7 +246,7 @@ mod tests {
             assert!(render(&template).is_ok(), "{template}");
         }
         for template in templates(100_000) {
-            assert!(render(&template).is_err_and(|it| it.contains("nested")));
+            assert!(render(&template).is_err_and(|it| it.to_string().contains("nested")));
         }
     }
 
@@ -252,7 +265,7 @@ mod tests {
             ("{{$x}}", "$x is not defined"),
             ("{{\"a}}", "quote is missing"),
         ] {
-            let error = render(template).expect_err(template);
+            let error = render(template).expect_err(template).to_string();
             assert!(error.contains(expected), "{template}: {error}");
         }
     }

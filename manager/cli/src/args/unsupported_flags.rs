@@ -10,6 +10,8 @@ pub(crate) const REJECTED: &str = "Unsupported";
 #[derive(Debug, Clone)]
 pub(crate) enum Never {}
 
+/// Defines structs of hidden flags whose parsers always fail. Each line has the form
+/// `"reason": flag flag;`.
 macro_rules! rejected_flags {
     ($($name:ident { $($reason:literal: $($flag:ident)*;)* })*) => {$(
         #[derive(Debug, Args)]

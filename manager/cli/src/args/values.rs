@@ -20,15 +20,17 @@ pub(super) fn parse_pair<T>(
 /// One address of a host name.
 pub(super) type Host = (String, HostAddress);
 
-/// `NAME:ADDRESS`; an IPv6 address contains colons too.
+/// Parses `NAME:ADDRESS`. It splits at the first colon, because an IPv6 address contains more.
 pub(super) fn parse_host(text: &str) -> Result<Host, Invalid> {
     let is_name = |it: &str| !it.is_empty() && !it.contains(char::is_whitespace);
-    let parts = text
-        .split_once([':', '='])
-        .filter(|(name, _)| is_name(name));
-    parts
-        .and_then(|(name, address)| Some((name.to_owned(), parse_host_address(address)?)))
-        .ok_or_else(|| bad(text, "NAME:ADDRESS or NAME:host-gateway"))
+
+    if let Some((name, address)) = text.split_once([':', '='])
+        && is_name(name)
+        && let Some(address) = parse_host_address(address)
+    {
+        return Ok((name.to_owned(), address));
+    }
+    Err(bad(text, "NAME:ADDRESS or NAME:host-gateway"))
 }
 
 fn parse_host_address(text: &str) -> Option<HostAddress> {
@@ -42,7 +44,7 @@ fn parse_host_address(text: &str) -> Option<HostAddress> {
     bare.parse().ok().map(HostAddress::Ip)
 }
 
-/// Addresses of a host name to remove. `None`: all of them.
+/// The address of a host name to remove. `None` means all of its addresses.
 pub(super) type HostPattern = (String, Option<HostAddress>);
 
 pub(super) fn parse_host_pattern(text: &str) -> Result<HostPattern, Invalid> {
@@ -54,7 +56,7 @@ pub(super) fn parse_host_pattern(text: &str) -> Result<HostPattern, Invalid> {
 
 pub(super) type NamedUlimit = (String, Ulimit);
 
-/// `nofile=1024:2048`; a single number is both the soft and the hard limit.
+/// Parses `nofile=1024:2048`. A single number is both the soft and the hard limit.
 pub(super) fn parse_ulimit(text: &str) -> Result<NamedUlimit, Invalid> {
     let limits = |it: &str| {
         let (soft, hard) = it.split_once(':').unwrap_or((it, it));
@@ -75,38 +77,46 @@ pub(super) fn parse_generic(text: &str) -> Result<(String, u64), Invalid> {
     parse_pair(text, |it| it.parse().ok()).ok_or_else(|| bad(text, "KIND=NUMBER such as gpu=2"))
 }
 
-/// `/dev/a`, `/dev/a:/dev/b`, `/dev/a:rw` or `/dev/a:/dev/b:rw`.
+/// Parses `/dev/a`, `/dev/a:/dev/b`, `/dev/a:rw` or `/dev/a:/dev/b:rw`.
 pub(super) fn parse_device(text: &str) -> Result<Device, Invalid> {
-    let is_permissions = |it: &str| !it.is_empty() && it.chars().all(|it| "rwm".contains(it));
-    let (source, target, permissions) = match text.split(':').collect::<Vec<_>>()[..] {
-        [source] => (source, source, "rwm"),
-        [source, permissions] if is_permissions(permissions) => (source, source, permissions),
-        [source, target] => (source, target, "rwm"),
-        [source, target, permissions] => (source, target, permissions),
-        _ => ("", "", ""),
+    let malformed = || bad(text, "/dev/ON_NODE[:/dev/IN_CONTAINER][:rwm]");
+    let is_permissions = |part: &str| !part.is_empty() && part.chars().all(|it| "rwm".contains(it));
+    let device = |source: &str, target: &str, permissions: &str| Device {
+        source: source.to_owned(),
+        target: target.to_owned(),
+        permissions: permissions.to_owned(),
     };
-    if !source.starts_with('/') || !target.starts_with('/') || !is_permissions(permissions) {
-        return Err(bad(text, "/dev/ON_NODE[:/dev/IN_CONTAINER][:rwm]"));
+
+    let parts: Vec<&str> = text.split(':').collect();
+    let device = match parts[..] {
+        [source] => device(source, source, "rwm"),
+        [source, permissions] if is_permissions(permissions) => device(source, source, permissions),
+        [source, target] => device(source, target, "rwm"),
+        [source, target, permissions] if is_permissions(permissions) => {
+            device(source, target, permissions)
+        }
+        _ => return Err(malformed()),
+    };
+
+    if !device.source.starts_with('/') || !device.target.starts_with('/') {
+        return Err(malformed());
     }
-    let [source, target, permissions] = [source, target, permissions].map(str::to_owned);
-    Ok(Device {
-        source,
-        target,
-        permissions,
-    })
+    Ok(device)
 }
 
-/// `spread=node.labels.zone`; returns the label.
+/// Parses `spread=node.labels.zone`, and returns the label.
 pub(super) fn parse_preference(text: &str) -> Result<String, Invalid> {
-    let label = text.strip_prefix("spread=").filter(|label| {
-        let name = label
-            .strip_prefix("node.labels.")
-            .or(label.strip_prefix("engine.labels."));
-        name.is_some_and(|it| !it.is_empty())
-    });
-    label
-        .map(str::to_owned)
-        .ok_or_else(|| bad(text, "spread=node.labels.NAME or spread=engine.labels.NAME"))
+    let label = text.strip_prefix("spread=").unwrap_or_default();
+    let name = label
+        .strip_prefix("node.labels.")
+        .or(label.strip_prefix("engine.labels."));
+    if name.is_none_or(str::is_empty) {
+        return Err(bad(
+            text,
+            "spread=node.labels.NAME or spread=engine.labels.NAME",
+        ));
+    }
+    Ok(label.to_owned())
 }
 
 pub(super) fn parse_ratio(text: &str) -> Result<Ratio, Invalid> {

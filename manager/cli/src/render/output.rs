@@ -143,12 +143,18 @@ impl Inspected {
     }
 }
 
+/// Renders a line for each value.
 fn lines(
     template: &Template,
     values: impl Iterator<Item = template::Value>,
 ) -> Result<String, CliError> {
-    let lines = values.map(|it| Ok(template.render(&it)? + "\n"));
-    lines
-        .collect::<Result<_, String>>()
-        .map_err(|it| CliError::Usage(format!("--format: {it}")))
+    let mut text = String::new();
+    for value in values {
+        let line = template
+            .render(&value)
+            .map_err(|error| CliError::Usage(format!("--format: {error}")))?;
+        text += &line;
+        text.push('\n');
+    }
+    Ok(text)
 }

@@ -34,20 +34,24 @@ pub(crate) struct AutoscaleFlags {
 
 impl AutoscaleFlags {
     pub(super) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), Invalid> {
-        match (self.scale_max, &spec.autoscale) {
-            _ if *self == AutoscaleFlags::default() => {}
-            (Some(0), _) => spec.autoscale = None,
-            (None, None) => return invalid("autoscaling requires --scale-max"),
-            (Some(_), _) | (None, Some(_)) => {
-                let policy: &mut Autoscale = spec.autoscale.get_or_insert_default();
-                set(&mut policy.min, &self.scale_min);
-                set(&mut policy.max, &self.scale_max);
-                set(&mut policy.down_delay, &self.scale_down_delay);
-                set_option(&mut policy.cpu_percent, &self.scale_cpu);
-                set_option(&mut policy.memory_percent, &self.scale_memory);
-                set_option(&mut policy.requests, &self.scale_requests);
-            }
+        if *self == AutoscaleFlags::default() {
+            return Ok(());
         }
+        if self.scale_max == Some(0) {
+            spec.autoscale = None;
+            return Ok(());
+        }
+        if self.scale_max.is_none() && spec.autoscale.is_none() {
+            return invalid("autoscaling requires --scale-max");
+        }
+
+        let policy: &mut Autoscale = spec.autoscale.get_or_insert_default();
+        set(&mut policy.min, &self.scale_min);
+        set(&mut policy.max, &self.scale_max);
+        set(&mut policy.down_delay, &self.scale_down_delay);
+        set_option(&mut policy.cpu_percent, &self.scale_cpu);
+        set_option(&mut policy.memory_percent, &self.scale_memory);
+        set_option(&mut policy.requests, &self.scale_requests);
         Ok(())
     }
 }

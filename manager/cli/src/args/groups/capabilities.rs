@@ -36,15 +36,18 @@ impl CapabilityFlags {
     /// capability that is both added and dropped is added.
     pub(in crate::args) fn apply(&self, kernel: &mut Kernel) {
         let set = |list: &[String]| list.iter().cloned().collect::<BTreeSet<String>>();
-        let (mut to_add, mut to_drop) = (set(&self.added), set(&self.dropped));
+        let mut to_add = set(&self.added);
+        let mut to_drop = set(&self.dropped);
         let mut added = set(&kernel.capabilities_added);
         let mut dropped = set(&kernel.capabilities_dropped);
+
         if to_add.remove(RESET) {
             added.clear();
         }
         if to_drop.remove(RESET) {
             dropped.clear();
         }
+
         for name in to_drop.difference(&to_add) {
             if !added.remove(name) {
                 dropped.insert(name.clone());
@@ -55,11 +58,13 @@ impl CapabilityFlags {
                 added.insert(name);
             }
         }
+
         kernel.capabilities_added = to_list(added);
         kernel.capabilities_dropped = to_list(dropped);
     }
 }
 
+/// `ALL` includes every other name, so it stands alone.
 fn to_list(names: BTreeSet<String>) -> Vec<String> {
     if names.contains(ALL) {
         vec![ALL.to_owned()]

@@ -42,41 +42,44 @@ impl ScheduleFlags {
     pub(super) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), Invalid> {
         self.apply_schedule(&mut spec.schedule)?;
         self.apply_auto_update(&mut spec.auto_update)?;
+        self.apply_time_zone(spec)
+    }
+
+    fn apply_time_zone(&self, spec: &mut ServiceSpec) -> Result<(), Invalid> {
         let Some(name) = &self.timezone else {
             return Ok(());
         };
-        let changed = spec
-            .time_zones_mut()
-            .map(|it| *it = TimeZone::named(name))
-            .count();
-        if changed == 0 {
-            invalid("--timezone requires --schedule or --auto-update")
-        } else {
-            Ok(())
+
+        let mut zones = spec.time_zones_mut().peekable();
+        if zones.peek().is_none() {
+            return invalid("--timezone requires --schedule or --auto-update");
         }
+        for zone in zones {
+            *zone = TimeZone::named(name);
+        }
+        Ok(())
     }
 
     fn apply_schedule(&self, schedule: &mut Option<Schedule>) -> Result<(), Invalid> {
         if let Some(cron) = &self.schedule {
-            schedule
-                .get_or_insert_with(|| Schedule::new(cron.clone()))
-                .cron = cron.clone();
+            let schedule = schedule.get_or_insert_with(|| Schedule::new(cron.clone()));
+            schedule.cron = cron.clone();
         }
-        match (
-            schedule,
-            self.schedule_overlap,
-            self.schedule_missed,
-            self.schedule_keep,
-        ) {
-            (Some(schedule), overlap, missed, keep) => {
-                set(&mut schedule.overlap, &overlap);
-                set(&mut schedule.missed, &missed);
-                set(&mut schedule.keep, &keep);
-                Ok(())
-            }
-            (None, None, None, None) => Ok(()),
-            (None, ..) => invalid("the flags of a schedule require --schedule"),
+
+        let has_options = self.schedule_overlap.is_some()
+            || self.schedule_missed.is_some()
+            || self.schedule_keep.is_some();
+        if !has_options {
+            return Ok(());
         }
+        let Some(schedule) = schedule else {
+            return invalid("the flags of a schedule require --schedule");
+        };
+
+        set(&mut schedule.overlap, &self.schedule_overlap);
+        set(&mut schedule.missed, &self.schedule_missed);
+        set(&mut schedule.keep, &self.schedule_keep);
+        Ok(())
     }
 
     fn apply_auto_update(&self, policy: &mut Option<AutoUpdate>) -> Result<(), Invalid> {
@@ -87,11 +90,19 @@ impl ScheduleFlags {
                 let at = text
                     .parse()
                     .or_else(|it| invalid(format!("--auto-update: {it}")))?;
-                let kept = policy.take().map(|it| (it.zone, it.follow));
-                let (zone, follow) = kept.unwrap_or((TimeZone::default(), Follow::Tag));
-                *policy = Some(AutoUpdate { at, zone, follow });
+                match policy {
+                    Some(policy) => policy.at = at,
+                    None => {
+                        *policy = Some(AutoUpdate {
+                            at,
+                            zone: TimeZone::default(),
+                            follow: Follow::Tag,
+                        })
+                    }
+                }
             }
         }
+
         match (policy, self.auto_update_follow) {
             (Some(policy), follow) => set(&mut policy.follow, &follow),
             (None, Some(_)) => return invalid("--auto-update-follow requires --auto-update"),

@@ -3,7 +3,7 @@
 //! does: labels, hosts, sysctls and ulimits are kept with the new value, everything else is
 //! removed.
 
-use crate::args::pairs::{EnvVar, environment, parse_env, parse_label};
+use crate::args::pairs::{EnvVar, environment, parse_env, parse_label, split_name};
 use crate::args::values::{
     Host, HostPattern, NamedUlimit, parse_device, parse_generic, parse_host, parse_host_pattern,
     parse_preference, parse_sysctl, parse_ulimit,
@@ -18,6 +18,8 @@ use std::net::IpAddr;
 
 type Pair = (String, String);
 
+/// Defines `ListFlags`. Under each heading of the help text, a line has the form
+/// `field: Element, "flag" "VALUE NAME" "help", parser;`, where the parser is optional.
 macro_rules! list_flags {
     ($($heading:ident {$(
         $field:ident: $type:ty, $flag:literal $value:literal $help:literal
@@ -96,7 +98,7 @@ list_flags! {
 }
 
 impl ListFlags {
-    pub(super) fn placement(&self, task: &mut TaskSpec) {
+    pub(super) fn apply_to_task(&self, task: &mut TaskSpec) {
         add_and_remove(
             &mut task.constraints,
             &self.constraints_added,
@@ -110,19 +112,20 @@ impl ListFlags {
         add_and_remove(&mut task.spread, &self.spread_added, &self.spread_removed);
     }
 
-    pub(super) fn container(
+    pub(super) fn apply_to_container(
         &self,
         container: &mut ContainerSpec,
         variable: &dyn Fn(&str) -> Option<String>,
     ) -> Result<(), Invalid> {
-        self.environment(&mut container.env, variable);
+        self.apply_to_environment(&mut container.env, variable);
         set_pairs(
             &mut container.labels,
             &self.container_labels_removed,
             &self.container_labels_added,
         );
-        self.mounts(&mut container.mounts)?;
-        self.hosts(&mut container.extra_hosts);
+        self.apply_to_mounts(&mut container.mounts)?;
+        self.apply_to_hosts(&mut container.extra_hosts);
+
         let dns = &mut container.dns;
         add_and_remove(
             &mut dns.servers,
@@ -144,11 +147,11 @@ impl ListFlags {
             &self.groups_added,
             &self.groups_removed,
         );
-        self.kernel(&mut container.kernel);
+        self.apply_to_kernel(&mut container.kernel);
         Ok(())
     }
 
-    fn kernel(&self, kernel: &mut Kernel) {
+    fn apply_to_kernel(&self, kernel: &mut Kernel) {
         set_pairs(
             &mut kernel.sysctls,
             &self.sysctls_removed,
@@ -159,6 +162,7 @@ impl ListFlags {
             &self.ulimits_removed,
             &self.ulimits_added,
         );
+
         let replaced = |it: &Device| self.devices_added.iter().any(|new| new.target == it.target);
         kernel.devices.retain(|it| !replaced(it));
         kernel.devices.extend_from_slice(&self.devices_added);
@@ -172,21 +176,28 @@ impl ListFlags {
         );
     }
 
-    fn environment(&self, env: &mut Vec<String>, variable: &dyn Fn(&str) -> Option<String>) {
-        let split = |it: &String| {
-            let (name, value) = it.split_once('=').unwrap_or((it.as_str(), ""));
+    fn apply_to_environment(
+        &self,
+        env: &mut Vec<String>,
+        variable: &dyn Fn(&str) -> Option<String>,
+    ) {
+        let parse = |pair: &String| {
+            let (name, value) = split_name(pair);
             EnvVar::Value {
                 name: name.to_owned(),
-                value: value.to_owned(),
+                value: value.unwrap_or_default().to_owned(),
             }
         };
-        let before: Vec<EnvVar> = env.iter().map(split).collect();
+        let before: Vec<EnvVar> = env.iter().map(parse).collect();
         *env = environment(before.iter().chain(&self.env_added), variable);
-        let name = |pair: &String| pair.split('=').next().unwrap_or_default().to_owned();
-        env.retain(|it| !self.env_removed.contains(&name(it)));
+
+        env.retain(|pair| {
+            let (name, _) = split_name(pair);
+            !self.env_removed.iter().any(|it| it == name)
+        });
     }
 
-    fn mounts(&self, mounts: &mut Vec<Mount>) -> Result<(), Invalid> {
+    fn apply_to_mounts(&self, mounts: &mut Vec<Mount>) -> Result<(), Invalid> {
         let mut targets = BTreeSet::new();
         for target in self.mounts_added.iter().map(|it| it.target.as_str()) {
             if !targets.insert(target) {
@@ -195,13 +206,14 @@ impl ListFlags {
                 ));
             }
         }
+
         mounts.retain(|it| !targets.contains(it.target.as_str()));
         mounts.extend_from_slice(&self.mounts_added);
         mounts.retain(|it| !self.mounts_removed.contains(&it.target));
         Ok(())
     }
 
-    fn hosts(&self, hosts: &mut BTreeMap<String, Vec<HostAddress>>) {
+    fn apply_to_hosts(&self, hosts: &mut BTreeMap<String, Vec<HostAddress>>) {
         for (name, address) in &self.hosts_removed {
             match (address, hosts.get_mut(name)) {
                 (Some(address), Some(addresses)) => addresses.retain(|it| it != address),
@@ -209,12 +221,14 @@ impl ListFlags {
                 (_, None) => {}
             }
         }
+
         for (name, address) in &self.hosts_added {
             let addresses = hosts.entry(name.clone()).or_default();
             if !addresses.contains(address) {
                 addresses.push(*address);
             }
         }
+
         hosts.retain(|_, addresses| !addresses.is_empty());
     }
 }
@@ -229,6 +243,7 @@ fn add_and_remove<T: Clone + PartialEq>(values: &mut Vec<T>, added: &[T], remove
     values.retain(|it| !removed.contains(it));
 }
 
+/// Removes names first, so that a name that is also added stays, with its new value.
 pub(super) fn set_pairs<T: Clone>(
     pairs: &mut BTreeMap<String, T>,
     removed: &[String],

@@ -1,9 +1,9 @@
 //! Converts the text of a template to a tree.
 
-use super::{Outcome, Value, functions};
+use super::{Outcome, TemplateError, Value, functions};
 
 /// Parsing and rendering are recursive, so a deeper tree could overflow the stack.
-const DEPTH_MAX: usize = 100;
+pub(super) const DEPTH_MAX: usize = 100;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Element {
@@ -59,7 +59,7 @@ pub(super) fn parse(text: &str) -> Outcome<Vec<Element>> {
     };
     match parser.elements()? {
         (elements, Stop::EndOfText) => Ok(elements),
-        (_, Stop::End | Stop::Else) => Err("{{end}} or {{else}} without a beginning".to_owned()),
+        (_, Stop::End | Stop::Else) => Err(TemplateError::EndWithoutBeginning),
     }
 }
 
@@ -74,30 +74,37 @@ struct Parser<'a> {
 impl<'a> Parser<'a> {
     fn elements(&mut self) -> Outcome<(Vec<Element>, Stop)> {
         let mut elements = Vec::new();
-        while let Some((text, action)) = self.rest.split_once("{{") {
-            let trimmed = action.strip_prefix("- ");
-            elements.push(Element::Text(
-                if trimmed.is_some() {
-                    text.trim_end()
-                } else {
-                    text
-                }
-                .into(),
-            ));
-            self.rest = trimmed.unwrap_or(action);
+        while let Some((mut text, mut action)) = self.rest.split_once("{{") {
+            // `{{- ` removes the white space before it.
+            if let Some(rest) = action.strip_prefix("- ") {
+                text = text.trim_end();
+                action = rest;
+            }
+            elements.push(Element::Text(text.to_owned()));
+            self.rest = action;
+
             if self.take("/*") {
-                self.rest = self.rest.split_once("*/").ok_or("*/ is missing")?.1;
-                self.close()?;
+                self.skip_comment()?;
             } else if self.take_keyword("end") {
-                return self.close().map(|()| (elements, Stop::End));
+                self.close()?;
+                return Ok((elements, Stop::End));
             } else if self.take_keyword("else") {
                 return Ok((elements, Stop::Else));
             } else {
                 elements.push(self.action()?);
             }
         }
+
         elements.push(Element::Text(self.rest.to_owned()));
         Ok((elements, Stop::EndOfText))
+    }
+
+    fn skip_comment(&mut self) -> Outcome<()> {
+        let Some((_, rest)) = self.rest.split_once("*/") else {
+            return Err(TemplateError::Unclosed("*/"));
+        };
+        self.rest = rest;
+        self.close()
     }
 
     fn action(&mut self) -> Outcome<Element> {
@@ -109,7 +116,8 @@ impl<'a> Parser<'a> {
             self.block().map(Element::Range)
         } else {
             let pipeline = self.pipeline()?;
-            self.close().map(|()| Element::Print(pipeline))
+            self.close()?;
+            Ok(Element::Print(pipeline))
         }
     }
 
@@ -117,66 +125,52 @@ impl<'a> Parser<'a> {
         self.descend()?;
         let pipeline = self.pipeline()?;
         self.close()?;
+
         let (body, stop) = self.elements()?;
         let (otherwise, stop) = match stop {
             Stop::Else if self.take_keyword("if") => (vec![Element::If(self.block()?)], Stop::End),
-            Stop::Else => self.close().and_then(|()| self.elements())?,
+            Stop::Else => {
+                self.close()?;
+                self.elements()?
+            }
             Stop::End | Stop::EndOfText => (Vec::new(), stop),
         };
         self.depth -= 1;
 
-        let block = Block {
+        if stop != Stop::End {
+            return Err(TemplateError::Unclosed("{{end}}"));
+        }
+        Ok(Block {
             pipeline,
             body,
             otherwise,
-        };
-        if stop == Stop::End {
-            Ok(block)
-        } else {
-            Err("{{end}} is missing".to_owned())
-        }
+        })
     }
 
     fn descend(&mut self) -> Outcome<()> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err(format!(
-                "the template is nested more than {DEPTH_MAX} levels deep"
-            ));
+            return Err(TemplateError::TooDeep);
         }
         Ok(())
     }
 
+    /// Skips the end of an action. `-}}` also removes the white space after it.
     fn close(&mut self) -> Outcome<()> {
         if self.take("-}}") {
             self.rest = self.rest.trim_start();
         } else if !self.take("}}") {
-            return Err("}} is missing".to_owned());
+            return Err(TemplateError::Unclosed("}}"));
         }
         Ok(())
     }
 
     fn pipeline(&mut self) -> Outcome<Pipeline> {
-        let (mut ahead, mut variables) = (*self, Vec::new());
-        while ahead.take("$") {
-            variables.push(format!("${}", ahead.word()));
-            ahead.take(",");
-        }
-        if ahead.take(":=") {
-            *self = ahead;
-        } else {
-            variables.clear();
-        }
-        let mut commands = Vec::new();
-        while commands.is_empty() || self.take("|") {
-            let head = self
-                .operand()?
-                .ok_or("a value is missing between {{ and }}")?;
-            let arguments = std::iter::from_fn(|| self.operand().transpose());
-            commands.push(Command {
-                head,
-                arguments: arguments.collect::<Outcome<_>>()?,
-            });
+        let variables = self.declared_variables();
+
+        let mut commands = vec![self.command()?];
+        while self.take("|") {
+            commands.push(self.command()?);
         }
         Ok(Pipeline {
             variables,
@@ -184,10 +178,37 @@ impl<'a> Parser<'a> {
         })
     }
 
-    /// `None` at the end of a command.
+    /// Parses `$a, $b :=`. Without the `:=`, the variables are operands, and nothing is consumed.
+    fn declared_variables(&mut self) -> Vec<String> {
+        let mut ahead = *self;
+        let mut variables = Vec::new();
+        while ahead.take("$") {
+            variables.push(format!("${}", ahead.word()));
+            ahead.take(",");
+        }
+
+        if !ahead.take(":=") {
+            return Vec::new();
+        }
+        *self = ahead;
+        variables
+    }
+
+    fn command(&mut self) -> Outcome<Command> {
+        let head = self.operand()?.ok_or(TemplateError::EmptyCommand)?;
+
+        let mut arguments = Vec::new();
+        while let Some(argument) = self.operand()? {
+            arguments.push(argument);
+        }
+        Ok(Command { head, arguments })
+    }
+
+    /// Returns `None` at the end of a command.
     fn operand(&mut self) -> Outcome<Option<Operand>> {
         let outer_depth = self.depth;
         self.rest = self.rest.trim_start();
+
         let mut operand = match self.rest.chars().next() {
             None | Some('|' | ')' | '}') => return Ok(None),
             Some('-') if self.rest.starts_with("-}}") => return Ok(None),
@@ -197,10 +218,14 @@ impl<'a> Parser<'a> {
             _ if self.take("(") => {
                 self.descend()?;
                 let nested = Operand::Nested(self.pipeline()?);
-                self.take(")").then_some(nested).ok_or(") is missing")?
+                if !self.take(")") {
+                    return Err(TemplateError::Unclosed(")"));
+                }
+                nested
             }
             _ => self.literal_or_function()?,
         };
+
         while let Some(rest) = self.rest.strip_prefix('.') {
             self.rest = rest;
             self.descend()?;
@@ -209,6 +234,7 @@ impl<'a> Parser<'a> {
                 name => operand = Operand::Field(Box::new(operand), name.to_owned()),
             }
         }
+
         self.depth = outer_depth;
         Ok(Some(operand))
     }
@@ -217,31 +243,36 @@ impl<'a> Parser<'a> {
         let sign = if self.take("-") { "-" } else { "" };
         let word = format!("{sign}{}", self.word());
         if word.is_empty() {
-            return Err(format!("unexpected text: {}", self.rest));
+            return Err(TemplateError::UnexpectedText(self.rest.to_owned()));
         }
-        serde_json::from_str(&word)
-            .map(Operand::Literal)
-            .or_else(|_| {
-                let function = functions::NAMES.iter().find(|it| **it == word);
-                let unknown =
-                    || format!("unknown function {word}: names of fields begin with a dot");
-                function.map(|it| Operand::Function(it)).ok_or_else(unknown)
-            })
+
+        if let Ok(literal) = serde_json::from_str(&word) {
+            return Ok(Operand::Literal(literal));
+        }
+        match functions::NAMES.iter().find(|it| **it == word) {
+            Some(name) => Ok(Operand::Function(name)),
+            None => Err(TemplateError::UnknownFunction(word)),
+        }
     }
 
+    /// Parses a string. As in Go, escapes work between double quotes, but not between backticks.
     fn quoted(&mut self, quote: char) -> Outcome<String> {
-        let (mut characters, mut text) = (self.rest[1..].chars(), String::new());
+        let mut characters = self.rest[1..].chars();
+        let mut next = || characters.next().ok_or(TemplateError::UnclosedQuote);
+
+        let mut text = String::new();
         loop {
-            match characters.next().ok_or("a closing quote is missing")? {
-                '\\' if quote == '"' => text.extend(characters.next().map(|it| match it {
-                    'n' => '\n',
-                    't' => '\t',
-                    other => other,
-                })),
+            match next()? {
+                '\\' if quote == '"' => match next()? {
+                    'n' => text.push('\n'),
+                    't' => text.push('\t'),
+                    other => text.push(other),
+                },
                 other if other != quote => text.push(other),
                 _ => break,
             }
         }
+
         self.rest = characters.as_str();
         Ok(text)
     }
@@ -250,25 +281,30 @@ impl<'a> Parser<'a> {
         let end = self
             .rest
             .find(|it: char| !it.is_alphanumeric() && it != '_');
-        let word;
-        (word, self.rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
+        let (word, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
+        self.rest = rest;
         word
     }
 
     /// Skips spaces and the symbol, if it is next.
     fn take(&mut self, symbol: &str) -> bool {
-        self.rest
-            .trim_start()
-            .strip_prefix(symbol)
-            .inspect(|rest| self.rest = rest)
-            .is_some()
+        let Some(rest) = self.rest.trim_start().strip_prefix(symbol) else {
+            return false;
+        };
+        self.rest = rest;
+        true
     }
 
+    /// Like [`Parser::take`], but only for a whole word.
     fn take_keyword(&mut self, keyword: &str) -> bool {
         let mut ahead = Parser {
             rest: self.rest.trim_start(),
             ..*self
         };
-        (ahead.word() == keyword).then(|| *self = ahead).is_some()
+        if ahead.word() != keyword {
+            return false;
+        }
+        *self = ahead;
+        true
     }
 }

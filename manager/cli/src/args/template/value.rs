@@ -1,6 +1,7 @@
 //! JSON values as a template sees them.
 
-use super::Outcome;
+use super::functions::join;
+use super::{Outcome, TemplateError};
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde::{Deserialize, Serialize, Serializer};
 use std::fmt;
@@ -9,7 +10,7 @@ use std::fmt;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum Value {
-    /// Objects leave out empty values.
+    /// A field that its object has left out, because it is empty.
     Missing,
     Bool(bool),
     Number(serde_json::Number),
@@ -52,21 +53,28 @@ impl Value {
                 ("ID", None) => entries.get("Id").cloned().unwrap_or(Value::Missing),
                 (_, found) => found.cloned().unwrap_or(Value::Missing),
             }),
-            Value::Row(fields) => fields.get(name).cloned().ok_or_else(|| {
-                let known: Vec<&str> = fields.0.iter().map(|(it, _)| it.as_str()).collect();
-                format!("unknown field .{name}: expected .{}", known.join(", ."))
-            }),
+            Value::Row(fields) => match fields.get(name) {
+                Some(value) => Ok(value.clone()),
+                None => Err(TemplateError::UnknownField {
+                    name: name.to_owned(),
+                    known: fields.0.iter().map(|(key, _)| key.clone()).collect(),
+                }),
+            },
             Value::Missing => Ok(Value::Missing),
-            other => Err(format!("cannot read .{name} of {other}")),
+            other => Err(TemplateError::NotAnObject {
+                field: name.to_owned(),
+                value: other.to_string(),
+            }),
         }
     }
 
-    /// `.Label "key"` of a row.
+    /// Evaluates `.Label "key"` for a row. In the row of headings, it derives one from the key.
     pub(super) fn label(&self, key: &str) -> Outcome<Value> {
         let Value::Text(labels) = self.field("Labels")? else {
             let last_part = key.rsplit('.').next().unwrap_or(key);
             return Ok(Value::Heading(last_part.replace(['-', '_'], " ")));
         };
+
         let found = labels
             .split(',')
             .find_map(|it| it.strip_prefix(key)?.strip_prefix('='));
@@ -78,24 +86,23 @@ impl Value {
         match (found, key) {
             (Some((_, value)), _) => Ok(value),
             (None, Value::Text(_)) => Ok(Value::Text(String::new())),
-            (None, _) => Err(format!("the list has no index {key}")),
+            (None, _) => Err(TemplateError::NoSuchIndex(key.to_string())),
         }
     }
 
-    /// With their keys, or their positions in a list.
+    /// Returns the values of an object with their keys, or those of a list with their positions.
     pub(super) fn into_entries(self) -> Outcome<Vec<(Value, Value)>> {
         match self {
             Value::Missing => Ok(Vec::new()),
-            Value::List(list) => Ok((0_usize..)
-                .map(|it| Value::Number(it.into()))
-                .zip(list)
-                .collect()),
-            Value::Object(entries) | Value::Row(entries) => Ok(entries
-                .0
-                .into_iter()
-                .map(|(key, it)| (Value::Text(key), it))
-                .collect()),
-            other => Err(format!("{other} is not a list")),
+            Value::List(list) => {
+                let positions = (0_usize..).map(|it| Value::Number(it.into()));
+                Ok(positions.zip(list).collect())
+            }
+            Value::Object(Entries(entries)) | Value::Row(Entries(entries)) => {
+                let entries = entries.into_iter().map(|(key, it)| (Value::Text(key), it));
+                Ok(entries.collect())
+            }
+            other => Err(TemplateError::NotAList(other.to_string())),
         }
     }
 
@@ -119,16 +126,7 @@ impl fmt::Display for Value {
             Value::Bool(value) => write!(out, "{value}"),
             Value::Number(number) => write!(out, "{number}"),
             Value::Text(text) | Value::Heading(text) => write!(out, "{text}"),
-            Value::List(list) => {
-                write!(
-                    out,
-                    "[{}]",
-                    list.iter()
-                        .map(Value::to_string)
-                        .collect::<Vec<_>>()
-                        .join(" ")
-                )
-            }
+            Value::List(list) => write!(out, "[{}]", join(list, " ")),
             Value::Object(entries) | Value::Row(entries) => {
                 let entries = entries.0.iter().map(|(key, it)| format!("{key}:{it}"));
                 write!(out, "map[{}]", entries.collect::<Vec<_>>().join(" "))
