@@ -111,7 +111,7 @@ async fn list(client: &Client, kind: ConfigKind, given: &Ls<ConfigFilter>) -> Re
     if given.quiet {
         return out::lines(found.iter().map(|it| it.id));
     }
-    out::write(configs::list(kind, (&found, &old), answer.now).render(&given.format)?)
+    out::write(configs::list(kind, &found, &old, answer.now).render(&given.format)?)
 }
 
 async fn inspect(client: &Client, kind: ConfigKind, given: &Inspect) -> Result<(), CliError> {

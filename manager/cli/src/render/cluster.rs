@@ -5,11 +5,11 @@ use common::node::Role;
 use serde_json::json;
 
 pub(crate) fn initialized(node: &str, worker_token: &str, address: &str) -> String {
+    let instructions = join_instructions(Role::Worker, worker_token, address);
     format!(
-        "Cluster initialized: current node ({node}) is now a manager.\n\n{}\
+        "Cluster initialized: current node ({node}) is now a manager.\n\n{instructions}\
          To add a manager to this cluster, run 'skep join-token manager' and follow the \
-         instructions.\n",
-        join_instructions(Role::Worker, worker_token, address)
+         instructions.\n"
     )
 }
 
@@ -31,12 +31,10 @@ pub(crate) fn joined(role: Role, name: &str) -> String {
 /// `daemon` is `None` if the daemon does not respond.
 pub(crate) fn versions(client: &str, daemon: Option<&str>, format: Format) -> String {
     match format {
-        Format::Table => {
-            let daemon = daemon
-                .map(|it| format!("Daemon:  {it}\n"))
-                .unwrap_or_default();
-            format!("Client:  {client}\n{daemon}")
-        }
+        Format::Table => match daemon {
+            Some(daemon) => format!("Client:  {client}\nDaemon:  {daemon}\n"),
+            None => format!("Client:  {client}\n"),
+        },
         Format::Json => {
             let version = |it: &str| json!({ "Version": it });
             let object = json!({ "Client": version(client), "Server": daemon.map(version) });

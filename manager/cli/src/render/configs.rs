@@ -1,12 +1,11 @@
 //! Output of `config` and `secret`, in Docker's format.
 
-use super::display_labels;
 use super::json::page;
 use super::output::{Column, Inspected, List};
+use super::{ago, display_labels, label_lines};
 use crate::args::filter::{ConfigFilter, passes};
 use client::docker_json;
 use common::config::ConfigKind;
-use common::formats::units::display_age;
 use common::time::calendar::rfc3339;
 use common::{ConfigId, Stamp, Version};
 use proto::convert::ConfigView;
@@ -20,14 +19,15 @@ pub(crate) fn matches(config: &ConfigView, filters: &[ConfigFilter]) -> bool {
     })
 }
 
-/// Old versions: a newer config or secret has the same name. Services use them until the next
-/// deployment, and after a rollback.
+/// Returns the old versions: those whose name a newer config or secret has. Services use them until
+/// the next deployment, and after a rollback.
 pub(crate) fn superseded(configs: &[ConfigView]) -> BTreeSet<ConfigId> {
     let mut newest: BTreeMap<&str, (Version, ConfigId)> = BTreeMap::new();
     for config in configs {
         let entry = newest.entry(config.name.as_str()).or_default();
         *entry = (*entry).max((config.version, config.id));
     }
+
     let current: BTreeSet<ConfigId> = newest.into_values().map(|(_, id)| id).collect();
     configs
         .iter()
@@ -39,29 +39,34 @@ pub(crate) fn superseded(configs: &[ConfigView]) -> BTreeSet<ConfigId> {
 /// `old` are the superseded versions.
 pub(crate) fn list(
     kind: ConfigKind,
-    (configs, old): (&[ConfigView], &BTreeSet<ConfigId>),
+    configs: &[ConfigView],
+    old: &BTreeSet<ConfigId>,
     now: Stamp,
 ) -> List {
-    let ago = |since: Stamp| format!("{} ago", display_age(since.age(now)));
-    let (driver, key) = if kind == ConfigKind::Secret {
-        ("DRIVER", "Driver")
-    } else {
-        ("", "")
+    // Only secrets have this column, and it is always empty.
+    let driver: Column<'_, ConfigView> = match kind {
+        ConfigKind::Secret => ("DRIVER", "Driver", &|_| "".into()),
+        ConfigKind::Config => ("", "", &|_| "".into()),
     };
+
     let columns: &[Column<'_, ConfigView>] = &[
         ("ID", "ID", &|it| it.id.to_string().into()),
-        ("NAME", "", &|it| {
-            format!(
-                "{}{}",
-                it.name,
-                if old.contains(&it.id) { " (old)" } else { "" }
-            )
-            .into()
+        ("NAME", "", &|config| {
+            let mark = if old.contains(&config.id) {
+                " (old)"
+            } else {
+                ""
+            };
+            format!("{}{mark}", config.name).into()
         }),
         ("", "Name", &|it| it.name.as_str().into()),
-        (driver, key, &|_| "".into()),
-        ("CREATED", "CreatedAt", &|it| ago(it.created).into()),
-        ("UPDATED", "UpdatedAt", &|it| ago(it.updated).into()),
+        driver,
+        ("CREATED", "CreatedAt", &|it| {
+            ago(it.created.age(now)).into()
+        }),
+        ("UPDATED", "UpdatedAt", &|it| {
+            ago(it.updated.age(now)).into()
+        }),
         ("", "Labels", &|it| display_labels(&it.labels).into()),
         ("", "Current", &|it| (!old.contains(&it.id)).into()),
     ];
@@ -74,24 +79,20 @@ pub(crate) fn inspect(configs: &[ConfigView]) -> Inspected {
 }
 
 pub(crate) fn pretty(config: &ConfigView) -> String {
-    let labels = config
-        .labels
-        .iter()
-        .map(|(name, value)| format!(" - {name}={value}\n"));
-    let (created, updated) = (rfc3339(config.created.wall), rfc3339(config.updated.wall));
-    let content = config.content.as_ref();
-    let content = content.map(|it| format!("{}\n", String::from_utf8_lossy(it.bytes())));
+    let identity = format!("ID:\t\t\t{}\nName:\t\t\t{}\n", config.id, config.name);
+    let created = rfc3339(config.created.wall);
+    let updated = rfc3339(config.updated.wall);
+    let times = format!("Created at:\t\t{created}\nUpdated at:\t\t{updated}\n");
+    let data = match &config.content {
+        Some(content) => format!("{}\n", String::from_utf8_lossy(content.bytes())),
+        None => String::new(),
+    };
+
     page(&[
-        (
-            "",
-            format!("ID:\t\t\t{}\nName:\t\t\t{}\n", config.id, config.name),
-        ),
-        ("Labels", labels.collect()),
-        (
-            "",
-            format!("Created at:\t\t{created}\nUpdated at:\t\t{updated}\n"),
-        ),
-        ("Data", content.unwrap_or_default()),
+        ("", identity),
+        ("Labels", label_lines(&config.labels)),
+        ("", times),
+        ("Data", data),
     ])
 }
 
@@ -132,7 +133,7 @@ mod tests {
             ID              NAME       CREATED         UPDATED
             0000000000001   app.conf   5 minutes ago   10 seconds ago
         "#]]
-        .assert_eq(&list(ConfigKind::Config, (&config, &none), at(300)).table());
+        .assert_eq(&list(ConfigKind::Config, &config, &none, at(300)).table());
         let mut newer = view(ConfigKind::Config, "app.conf", None);
         (newer.id, newer.version) = (ConfigId(2), Version(9));
         let [older] = config;
@@ -142,22 +143,22 @@ mod tests {
             0000000000001   app.conf (old)   5 minutes ago   10 seconds ago
             0000000000002   app.conf         5 minutes ago   10 seconds ago
         "#]]
-        .assert_eq(&list(ConfigKind::Config, (&both, &superseded(&both)), at(300)).table());
+        .assert_eq(&list(ConfigKind::Config, &both, &superseded(&both), at(300)).table());
         expect![[r#"
             {"CreatedAt":"5 minutes ago","Current":false,"ID":"0000000000001","Labels":"env=dev","Name":"app.conf","UpdatedAt":"10 seconds ago"}
             {"CreatedAt":"5 minutes ago","Current":true,"ID":"0000000000002","Labels":"env=dev","Name":"app.conf","UpdatedAt":"10 seconds ago"}
         "#]]
-        .assert_eq(&list(ConfigKind::Config, (&both, &superseded(&both)), at(300)).json());
+        .assert_eq(&list(ConfigKind::Config, &both, &superseded(&both), at(300)).json());
         let secret = [view(ConfigKind::Secret, "password", None)];
         expect![[r#"
             ID              NAME       DRIVER    CREATED         UPDATED
             0000000000001   password             5 minutes ago   10 seconds ago
         "#]]
-        .assert_eq(&list(ConfigKind::Secret, (&secret, &none), at(300)).table());
+        .assert_eq(&list(ConfigKind::Secret, &secret, &none, at(300)).table());
         expect![[r#"
             {"CreatedAt":"5 minutes ago","Current":true,"Driver":"","ID":"0000000000001","Labels":"env=dev","Name":"password","UpdatedAt":"10 seconds ago"}
         "#]]
-        .assert_eq(&list(ConfigKind::Secret, (&secret, &none), at(300)).json());
+        .assert_eq(&list(ConfigKind::Secret, &secret, &none, at(300)).json());
     }
 
     #[test]

@@ -10,8 +10,9 @@ pub(crate) struct ContextView {
 
 pub(crate) fn list(contexts: &[ContextView]) -> List {
     let columns: &[Column<'_, ContextView>] = &[
-        ("NAME", "", &|it| {
-            format!("{}{}", it.name, if it.is_current { " *" } else { "" }).into()
+        ("NAME", "", &|context| {
+            let mark = if context.is_current { " *" } else { "" };
+            format!("{}{mark}", context.name).into()
         }),
         ("", "Name", &|it| it.name.as_str().into()),
         ("", "Current", &|it| it.is_current.into()),

@@ -7,7 +7,7 @@ use crate::error::CliError;
 use common::cluster::event::{ClusterEvent, ObjectKind};
 use common::time::calendar::rfc3339;
 
-/// So many printed events determine the widths of the columns.
+/// The widths of the columns depend on this many of the last printed events.
 const PRINTED_MAX: usize = 1_000;
 
 pub(crate) fn matches(event: &ClusterEvent, filters: &[EventFilter]) -> bool {
@@ -46,7 +46,7 @@ pub(crate) fn list(events: &[ClusterEvent]) -> List {
     List::new(events, columns)
 }
 
-/// More rows for the list of the `printed` events, in the same columns.
+/// Returns more rows for the list of the `printed` events, in the same columns.
 pub(crate) fn continuation(
     printed: &mut Vec<ClusterEvent>,
     new: Vec<ClusterEvent>,
@@ -55,12 +55,12 @@ pub(crate) fn continuation(
     if let ListFormat::Plain(Format::Json) | ListFormat::Lines(_) = format {
         return list(&new).render(format);
     }
-    printed.drain(..printed.len().saturating_sub(PRINTED_MAX));
+
+    let excess = printed.len().saturating_sub(PRINTED_MAX);
+    printed.drain(..excess);
     let lines_before = list(printed).render(format)?.lines().count();
+
     printed.extend(new);
-    Ok(list(printed)
-        .render(format)?
-        .split_inclusive('\n')
-        .skip(lines_before)
-        .collect())
+    let table = list(printed).render(format)?;
+    Ok(table.split_inclusive('\n').skip(lines_before).collect())
 }

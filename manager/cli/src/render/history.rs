@@ -1,58 +1,62 @@
 //! Output of `service history` and `stack history`.
 
-use super::display_version;
 use super::output::{Column, List};
+use super::{ago, display_version};
 use common::Stamp;
-use common::formats::units::display_age;
 use common::service::update::UpdateState;
 use common::service::{Service, ServiceSpec};
 use common::time::calendar::rfc3339;
 use proto::v1;
 
-/// The number of a version, its start, its spec, its author and a note.
-type Row<'a> = (u32, Stamp, &'a ServiceSpec, &'a str, String);
+/// One version of a service.
+struct ServiceRow<'a> {
+    number: u32,
+    since: Stamp,
+    spec: &'a ServiceSpec,
+    author: &'a str,
+    note: String,
+}
 
-/// The current version first.
+impl ServiceRow<'_> {
+    fn image(&self) -> &str {
+        self.spec.task.container.image.as_given()
+    }
+}
+
+/// One version of a stack.
+struct StackRow<'a> {
+    version: &'a v1::StackVersion,
+    previous: Option<&'a v1::StackVersion>,
+}
+
+/// Lists the versions of a service, beginning with the current one.
 pub(crate) fn list(service: &Service, now: Stamp) -> List {
-    let current = (
-        service.number,
-        service.renewed,
-        &service.spec,
-        &*service.author,
-        note(service),
-    );
-    let previous = service.history.iter().rev();
-    let failed = |has_failed| {
-        if has_failed {
-            "failed".to_owned()
-        } else {
-            String::new()
-        }
-    };
-    let previous = previous.map(|it| {
-        (
-            it.number,
-            it.since,
-            &*it.spec,
-            &*it.author,
-            failed(it.has_failed),
-        )
-    });
-    let rows: Vec<Row<'_>> = std::iter::once(current).chain(previous).collect();
-    let columns: &[Column<'_, Row<'_>>] = &[
-        ("VERSION", "Version", &|(number, ..)| (*number).into()),
-        ("SINCE", "", &|(_, since, ..)| {
-            format!("{} ago", display_age(since.age(now))).into()
-        }),
-        ("", "Since", &|(_, since, ..)| rfc3339(since.wall).into()),
-        ("IMAGE", "", &|(.., spec, _, _)| {
-            display_version(spec.task.container.image.as_given()).into()
-        }),
-        ("", "Image", &|(.., spec, _, _)| {
-            spec.task.container.image.as_given().into()
-        }),
-        ("USER", "User", &|(.., author, _)| (*author).into()),
-        ("NOTE", "Note", &|(.., note)| note.as_str().into()),
+    let mut rows = vec![ServiceRow {
+        number: service.number,
+        since: service.renewed,
+        spec: &service.spec,
+        author: &service.author,
+        note: note(service),
+    }];
+    for version in service.history.iter().rev() {
+        let note = if version.has_failed { "failed" } else { "" };
+        rows.push(ServiceRow {
+            number: version.number,
+            since: version.since,
+            spec: &version.spec,
+            author: &version.author,
+            note: note.to_owned(),
+        });
+    }
+
+    let columns: &[Column<'_, ServiceRow<'_>>] = &[
+        ("VERSION", "Version", &|it| it.number.into()),
+        ("SINCE", "", &|it| ago(it.since.age(now)).into()),
+        ("", "Since", &|it| rfc3339(it.since.wall).into()),
+        ("IMAGE", "", &|it| display_version(it.image()).into()),
+        ("", "Image", &|it| it.image().into()),
+        ("USER", "User", &|it| it.author.into()),
+        ("NOTE", "Note", &|it| it.note.as_str().into()),
     ];
     List::new(&rows, columns)
 }
@@ -69,34 +73,40 @@ fn note(service: &Service) -> String {
         UpdateState::RollbackPaused => "rollback paused",
         UpdateState::RolledBack => "rolled back to",
     };
-    update
-        .trouble
-        .as_ref()
-        .map_or(state.to_owned(), |it| format!("{state}: {it}"))
+    match &update.trouble {
+        Some(trouble) => format!("{state}: {trouble}"),
+        None => state.to_owned(),
+    }
 }
 
-/// The current version first.
+/// Lists the versions of a stack, beginning with the current one.
 pub(crate) fn of_stack(history: &v1::ListStackVersionsResponse) -> List {
-    type Row<'a> = (&'a v1::StackVersion, Option<&'a v1::StackVersion>);
-    let previous = std::iter::once(None).chain(history.versions.iter().map(Some));
-    let mut rows: Vec<Row<'_>> = history.versions.iter().zip(previous).collect();
+    let mut rows = Vec::new();
+    let mut previous = None;
+    for version in &history.versions {
+        rows.push(StackRow { version, previous });
+        previous = Some(version);
+    }
     rows.reverse();
-    let stamp = |it: Option<v1::Stamp>| it.map(Stamp::from).unwrap_or_default();
-    let age = |it: &v1::StackVersion| display_age(stamp(it.since).age(stamp(history.now)));
-    let columns: &[Column<'_, Row<'_>>] = &[
-        ("VERSION", "Version", &|(it, _)| it.number.into()),
-        ("SINCE", "", &|(it, _)| format!("{} ago", age(it)).into()),
-        ("", "Since", &|(it, _)| rfc3339(stamp(it.since).wall).into()),
-        ("USER", "User", &|(it, _)| it.author.as_str().into()),
-        ("SERVICES", "Services", &|(it, _)| it.services.len().into()),
-        ("CHANGES", "Changes", &|(it, previous)| {
-            changes(it, *previous).into()
+
+    let now = history.now.map(Stamp::from).unwrap_or_default();
+    let since = |it: &StackRow<'_>| it.version.since.map(Stamp::from).unwrap_or_default();
+    let columns: &[Column<'_, StackRow<'_>>] = &[
+        ("VERSION", "Version", &|it| it.version.number.into()),
+        ("SINCE", "", &|it| ago(since(it).age(now)).into()),
+        ("", "Since", &|it| rfc3339(since(it).wall).into()),
+        ("USER", "User", &|it| it.version.author.as_str().into()),
+        ("SERVICES", "Services", &|it| {
+            it.version.services.len().into()
+        }),
+        ("CHANGES", "Changes", &|it| {
+            changes(it.version, it.previous).into()
         }),
     ];
     List::new(&rows, columns)
 }
 
-/// `+shop_cache ~shop_web -shop_mail`, with the signs of `stack plan`.
+/// Describes the changes with the signs of `stack plan`: `+shop_cache ~shop_web -shop_mail`.
 fn changes(version: &v1::StackVersion, previous: Option<&v1::StackVersion>) -> String {
     if let Some(number) = version.restored {
         return format!("rollback to version {number}");
@@ -107,14 +117,16 @@ fn changes(version: &v1::StackVersion, previous: Option<&v1::StackVersion>) -> S
         None => return String::new(),
     };
     let is_in = |all: &[v1::ServiceSpec], name: &str| all.iter().any(|it| it.name == name);
-    let changed = version.services.iter().filter(|it| !old.contains(it));
-    let changed = changed.map(|it| (if is_in(old, &it.name) { '~' } else { '+' }, it));
-    let removed = old
-        .iter()
-        .filter(|it| !is_in(&version.services, &it.name))
-        .map(|it| ('-', it));
-    let all = changed
-        .chain(removed)
-        .map(|(sign, it)| format!("{sign}{}", it.name));
-    all.collect::<Vec<_>>().join(" ")
+
+    let mut changes = Vec::new();
+    for service in version.services.iter().filter(|it| !old.contains(it)) {
+        let sign = if is_in(old, &service.name) { '~' } else { '+' };
+        changes.push(format!("{sign}{}", service.name));
+    }
+    for service in old {
+        if !is_in(&version.services, &service.name) {
+            changes.push(format!("-{}", service.name));
+        }
+    }
+    changes.join(" ")
 }

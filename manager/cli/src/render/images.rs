@@ -1,11 +1,11 @@
 //! Output of `skep image …`: one line for each version of an image.
 
 use super::output::{Column, Inspected, List};
-use super::{display_image, table};
+use super::{ago, display_image, table};
 use crate::args::filter::{ImageFilter, passes};
 use client::docker_json;
 use client::views::ImageView;
-use common::formats::units::{display_age, display_bytes};
+use common::formats::units::display_bytes;
 use common::{Stamp, Timestamp};
 use proto::v1::RemovedImages;
 use std::collections::BTreeSet;
@@ -29,7 +29,7 @@ pub(crate) fn matches(view: &ImageView, filters: &[ImageFilter]) -> bool {
     })
 }
 
-/// `5e0b9e41d6a3`
+/// Returns the version, which is truncated to its first digits by default: `5e0b9e41d6a3`.
 pub(crate) fn version(view: &ImageView, width: Width) -> String {
     let version = &view.image.version;
     match width {
@@ -48,14 +48,13 @@ pub(crate) fn list(images: &[ImageView], now: Stamp, width: Width) -> List {
             at: Timestamp(u64::MAX),
             wall: it.image.created,
         };
-        format!("{} ago", display_age(created.age(now)))
+        ago(created.age(now))
     };
+
     let columns: &[Column<'_, ImageView>] = &[
         ("IMAGE", "Image", &|it| names(it).into()),
-        ("", "Repository", &|it| {
-            repository_and_tag(it)[0].as_str().into()
-        }),
-        ("", "Tag", &|it| repository_and_tag(it)[1].as_str().into()),
+        ("", "Repository", &|it| first_name(it).repository.into()),
+        ("", "Tag", &|it| first_name(it).tag.into()),
         ("IMAGE ID", "ID", &|it| version(it, width).into()),
         ("PLATFORM", "Platform", &|it| {
             it.image.platform.to_string().into()
@@ -74,25 +73,34 @@ pub(crate) fn list(images: &[ImageView], now: Stamp, width: Width) -> List {
     List::new(images, columns)
 }
 
-/// Of the first name.
-fn repository_and_tag(view: &ImageView) -> [String; 2] {
+/// The parts of a name such as `nginx:1.27`.
+struct ImageName {
+    repository: String,
+    tag: String,
+}
+
+fn first_name(view: &ImageView) -> ImageName {
     let names = names(view);
     let first = names.split(", ").next().unwrap_or_default();
-    <[&str; 2]>::from(first.rsplit_once(':').unwrap_or((first, "<none>"))).map(str::to_owned)
+    let (repository, tag) = first.rsplit_once(':').unwrap_or((first, "<none>"));
+    ImageName {
+        repository: repository.to_owned(),
+        tag: tag.to_owned(),
+    }
 }
 
 fn names(view: &ImageView) -> String {
     let mut names: BTreeSet<String> = view.image.tags().map(|it| display_image(it)).collect();
     if names.is_empty() {
         // A newer version has the tag now.
-        let repositories = view
-            .image
-            .references
-            .iter()
-            .filter_map(|it| it.split_once('@'));
-        let name = |it: &str| display_image(it).trim_end_matches(":latest").to_owned();
-        names.extend(repositories.map(|(it, _)| format!("{}:<none>", name(it))));
+        for reference in &view.image.references {
+            if let Some((repository, _digest)) = reference.split_once('@') {
+                let name = display_image(repository);
+                names.insert(format!("{}:<none>", name.trim_end_matches(":latest")));
+            }
+        }
     }
+
     if names.is_empty() {
         "<none>".to_owned()
     } else {
@@ -100,47 +108,45 @@ fn names(view: &ImageView) -> String {
     }
 }
 
-/// `web, db (rollback)`
+/// Lists the services that use the image: `web, db (rollback)`.
 fn users(view: &ImageView) -> String {
-    let rollbacks = view.rollbacks.iter().map(|it| format!("{it} (rollback)"));
-    view.services
-        .iter()
-        .cloned()
-        .chain(rollbacks)
-        .collect::<Vec<_>>()
-        .join(", ")
+    let mut users: Vec<String> = view.services.iter().map(ToString::to_string).collect();
+    users.extend(view.rollbacks.iter().map(|it| format!("{it} (rollback)")));
+    users.join(", ")
 }
 
 pub(crate) fn inspect(images: &[ImageView]) -> Inspected {
     Inspected::new(&images.iter().map(docker_json::image).collect::<Vec<_>>())
 }
 
-/// One line for each image and node, after `image rm`.
+/// Returns one line for each image and node, after `image rm`.
 pub(crate) fn removed(nodes: &[RemovedImages]) -> Vec<String> {
-    let removed = nodes.iter().flat_map(|node| {
-        node.removed
-            .iter()
-            .map(|it| format!("{}: removed {}", node.node_name, display_image(it)))
-    });
-    removed.collect()
+    let mut lines = Vec::new();
+    for node in nodes {
+        for image in &node.removed {
+            lines.push(format!(
+                "{}: removed {}",
+                node.node_name,
+                display_image(image)
+            ));
+        }
+    }
+    lines
 }
 
-/// The space that `image prune` has freed on each node.
+/// Shows the space that `image prune` has freed on each node.
 pub(crate) fn pruned(nodes: &[RemovedImages]) -> String {
-    let header: Vec<String> = ["NODE", "FREED", "IMAGES"].map(str::to_owned).into();
-    let rows = nodes
-        .iter()
-        .filter(|it| !it.removed.is_empty())
-        .map(|node| {
-            let images: Vec<String> = node.removed.iter().map(|it| display_image(it)).collect();
-            let freed = display_bytes(node.freed_bytes).to_string();
-            vec![node.node_name.clone(), freed, images.join(", ")]
-        });
+    let header = ["NODE", "FREED", "IMAGES"].map(str::to_owned).to_vec();
+    let mut rows = vec![header];
+    for node in nodes.iter().filter(|it| !it.removed.is_empty()) {
+        let images: Vec<String> = node.removed.iter().map(|it| display_image(it)).collect();
+        let freed = display_bytes(node.freed_bytes).to_string();
+        rows.push(vec![node.node_name.clone(), freed, images.join(", ")]);
+    }
+
+    let table = table(rows.into_iter());
     let total = display_bytes(nodes.iter().map(|it| it.freed_bytes).sum());
-    format!(
-        "{}Total reclaimed space: {total}\n",
-        table(std::iter::once(header).chain(rows))
-    )
+    format!("{table}Total reclaimed space: {total}\n")
 }
 
 #[cfg(test)]

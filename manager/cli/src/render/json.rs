@@ -12,9 +12,12 @@ pub(super) fn lines(table: &[(&str, &dyn ToJson)], line: fn(&str, &str) -> Strin
 
 /// Joins sections of lines. A heading is left out if it is empty, or if no line follows.
 pub(super) fn page(sections: &[(&str, String)]) -> String {
-    let section = |(heading, lines): &(&str, String)| match heading.is_empty() || lines.is_empty() {
-        true => lines.clone(),
-        false => format!("{heading}:\n{lines}"),
-    };
-    sections.iter().map(section).collect()
+    let mut text = String::new();
+    for (heading, lines) in sections {
+        if !heading.is_empty() && !lines.is_empty() {
+            text += &format!("{heading}:\n");
+        }
+        text += lines;
+    }
+    text
 }

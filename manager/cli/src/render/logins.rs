@@ -1,8 +1,8 @@
 //! Output of `login --ls`.
 
+use super::ago;
 use super::output::{Column, List};
 use common::Stamp;
-use common::formats::units::display_age;
 use proto::v1::LoginView;
 
 pub(crate) fn list(logins: &[LoginView], now: Stamp) -> List {
@@ -10,9 +10,7 @@ pub(crate) fn list(logins: &[LoginView], now: Stamp) -> List {
     let columns: &[Column<'_, LoginView>] = &[
         ("REGISTRY", "Registry", &|it| it.registry.as_str().into()),
         ("USER", "User", &|it| it.user.as_str().into()),
-        ("SINCE", "Since", &|it| {
-            format!("{} ago", display_age(age(it))).into()
-        }),
+        ("SINCE", "Since", &|it| ago(age(it)).into()),
     ];
     List::new(logins, columns)
 }

@@ -7,7 +7,7 @@ use serde_json::json;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LineStyle {
-    /// Only the line, without task and node names.
+    /// Leaves out the names of the task and the node.
     pub(crate) is_raw: bool,
     pub(crate) has_timestamps: bool,
     pub(crate) has_task_ids: bool,
@@ -15,7 +15,7 @@ pub(crate) struct LineStyle {
     pub(crate) has_names: bool,
 }
 
-/// One JSON object per line. Invalid UTF-8 becomes U+FFFD.
+/// Renders a line as a JSON object. Invalid UTF-8 becomes U+FFFD.
 pub(crate) fn object(chunk: &LogChunk) -> String {
     let stream = match chunk.stream() {
         Stream::Stderr => "stderr",
@@ -40,35 +40,45 @@ pub(crate) fn line(chunk: &LogChunk, style: LineStyle) -> Vec<u8> {
         bytes.extend_from_slice(chunk.timestamp.as_bytes());
         bytes.push(b' ');
     }
-    let (service, task, node) = (
-        ServiceId(chunk.service),
-        TaskId(chunk.task),
-        NodeId(chunk.node),
-    );
     if !style.is_raw {
-        let id = if style.has_task_ids {
-            format!(".{task}")
-        } else {
-            String::new()
-        };
-        let slot = chunk.task_name.rsplit('.').next().unwrap_or_default();
-        let source = match style.has_names {
-            true => format!("{}{id}@{}    | ", chunk.task_name, chunk.node_name),
-            false => format!("{service}.{slot}{id}@{node}    | "),
-        };
-        bytes.extend_from_slice(source.as_bytes());
+        bytes.extend_from_slice(source(chunk, style).as_bytes());
     }
     if style.has_details {
-        let at = "com.docker.swarm";
-        let details = format!("{at}.node.id={node},{at}.service.id={service},{at}.task.id={task} ");
-        bytes.extend_from_slice(details.as_bytes());
+        bytes.extend_from_slice(details(chunk).as_bytes());
     }
+
     bytes.extend_from_slice(&chunk.line);
     bytes.push(b'\n');
     bytes
 }
 
-/// A message of the managers, such as the reason why a task's log is missing.
+/// Returns the prefix that names the task and its node.
+fn source(chunk: &LogChunk, style: LineStyle) -> String {
+    let id = if style.has_task_ids {
+        format!(".{}", TaskId(chunk.task))
+    } else {
+        String::new()
+    };
+    if style.has_names {
+        return format!("{}{id}@{}    | ", chunk.task_name, chunk.node_name);
+    }
+
+    let service = ServiceId(chunk.service);
+    let slot = chunk.task_name.rsplit('.').next().unwrap_or_default();
+    let node = NodeId(chunk.node);
+    format!("{service}.{slot}{id}@{node}    | ")
+}
+
+/// Returns the prefix for `--details`, with Docker's keys.
+fn details(chunk: &LogChunk) -> String {
+    let node = NodeId(chunk.node);
+    let service = ServiceId(chunk.service);
+    let task = TaskId(chunk.task);
+    let prefix = "com.docker.swarm";
+    format!("{prefix}.node.id={node},{prefix}.service.id={service},{prefix}.task.id={task} ")
+}
+
+/// Renders a message of the managers, such as the reason why a task's log is missing.
 pub(crate) fn notice(chunk: &LogChunk) -> String {
     let text = super::one_line(&String::from_utf8_lossy(&chunk.line));
     if chunk.task_name.is_empty() {

@@ -36,22 +36,26 @@ pub(super) mod why;
 #[cfg(test)]
 pub(super) mod samples;
 
+use common::formats::units::display_age;
 use common::image::ImageRef;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::time::Duration;
 use tabwriter::TabWriter;
 
+/// Aligns the cells of the rows in columns.
 fn table(rows: impl Iterator<Item = Vec<String>>) -> String {
-    let line = |row: Vec<String>| {
-        row.iter()
-            .map(|it| one_line(it))
-            .collect::<Vec<_>>()
-            .join("\t")
-    };
-    let text = align(&rows.map(|row| line(row) + "\n").collect::<String>());
+    let mut with_tabs = String::new();
+    for row in rows {
+        let cells: Vec<String> = row.iter().map(|it| one_line(it)).collect();
+        with_tabs += &cells.join("\t");
+        with_tabs.push('\n');
+    }
+
     // An empty last column leaves trailing spaces.
-    text.lines()
+    align(&with_tabs)
+        .lines()
         .map(|line| format!("{}\n", line.trim_end()))
         .collect()
 }
@@ -81,7 +85,9 @@ pub(super) fn one_line(text: &str) -> String {
 fn wrapped(prefix: &str, text: &str, columns: Option<usize>) -> String {
     let indent = prefix.chars().count();
     let room = columns.map_or(usize::MAX, |it| it.saturating_sub(indent));
-    let (mut result, mut used) = (prefix.to_owned(), 0);
+
+    let mut result = prefix.to_owned();
+    let mut used = 0;
     for word in one_line(text).split(' ') {
         let length = word.chars().count();
         if used > 0 && used + 1 + length > room {
@@ -94,15 +100,16 @@ fn wrapped(prefix: &str, text: &str, columns: Option<usize>) -> String {
         result += word;
         used += length;
     }
+
     result + "\n"
 }
 
-/// One object per line.
+/// Writes one object per line.
 fn json_lines(objects: impl Iterator<Item = Value>) -> String {
     objects.map(|it| format!("{it}\n")).collect()
 }
 
-/// `a=b,c=d`, as in Docker's lists.
+/// Formats labels as in Docker's lists: `a=b,c=d`.
 fn display_labels(labels: &BTreeMap<String, String>) -> String {
     let pairs: Vec<String> = labels
         .iter()
@@ -111,12 +118,26 @@ fn display_labels(labels: &BTreeMap<String, String>) -> String {
     pairs.join(",")
 }
 
+/// Formats labels as in Docker's `inspect --pretty`: a line ` - a=b` for each.
+fn label_lines(labels: &BTreeMap<String, String>) -> String {
+    labels
+        .iter()
+        .map(|(name, value)| format!(" - {name}={value}\n"))
+        .collect()
+}
+
+/// Formats an age, such as `5 minutes ago`.
+fn ago(age: Duration) -> String {
+    format!("{} ago", display_age(age))
+}
+
 /// Shortens an image reference like Docker: without default parts, and without a digest after a
 /// tag.
 fn display_image(given: &str) -> String {
     let Ok(image) = given.parse::<ImageRef>() else {
         return given.to_owned();
     };
+
     if let Some((tagged, _)) = given.split_once('@') {
         let last = tagged.rsplit('/').next().unwrap_or(tagged);
         return if last.contains(':') {
@@ -125,6 +146,7 @@ fn display_image(given: &str) -> String {
             given.to_owned()
         };
     }
+
     let full = image.full();
     let familiar = full.strip_prefix("docker.io/library/");
     familiar
@@ -136,7 +158,11 @@ fn display_image(given: &str) -> String {
 /// Like [`display_image`], with a short digest: `app:1@5e0b9e41d6a3`.
 fn display_version(given: &str) -> String {
     let name = display_image(given);
-    match given.split_once("@sha256:").filter(|_| !name.contains('@')) {
+    if name.contains('@') {
+        return name;
+    }
+
+    match given.split_once("@sha256:") {
         // Digests of builds for several platforms begin with zeros.
         Some((_, digits)) => format!("{name}@{:.12}", digits.trim_start_matches("000000000000")),
         None => name,

@@ -18,31 +18,37 @@ pub(crate) fn connectivity(
 ) -> String {
     match format {
         Format::Json => json_lines(answer.reports.iter().map(object)),
-        Format::Table => {
-            let rows = answer
-                .reports
-                .iter()
-                .flat_map(|from| from.peers.iter().map(|to| row(answer, from, to)));
-            let header = [
-                "FROM",
-                "TO",
-                "HEARTBEATS",
-                "TUNNEL",
-                "FULL-SIZE PACKETS",
-                "ENCRYPTED TUNNEL",
-            ];
-            let header = header.map(str::to_owned).to_vec();
-            let mut text = table(std::iter::once(header).chain(rows));
-            for report in answer.reports.iter().filter(|_| with_added) {
-                text.push_str(&format!("\nAdded by skep on {}:\n", report.node_name));
-                report
-                    .added
-                    .iter()
-                    .for_each(|it| text.push_str(&format!("  {it}\n")));
-            }
-            text
+        Format::Table if with_added => pairs_table(answer) + &added_by_skep(answer),
+        Format::Table => pairs_table(answer),
+    }
+}
+
+fn pairs_table(answer: &v1::CheckNetworksResponse) -> String {
+    let header = [
+        "FROM",
+        "TO",
+        "HEARTBEATS",
+        "TUNNEL",
+        "FULL-SIZE PACKETS",
+        "ENCRYPTED TUNNEL",
+    ];
+
+    let mut rows = vec![header.map(str::to_owned).to_vec()];
+    for from in &answer.reports {
+        rows.extend(from.peers.iter().map(|to| row(answer, from, to)));
+    }
+    table(rows.into_iter())
+}
+
+fn added_by_skep(answer: &v1::CheckNetworksResponse) -> String {
+    let mut text = String::new();
+    for report in &answer.reports {
+        text += &format!("\nAdded by skep on {}:\n", report.node_name);
+        for added in &report.added {
+            text += &format!("  {added}\n");
         }
     }
+    text
 }
 
 fn row(answer: &v1::CheckNetworksResponse, from: &NetworkReport, to: &PeerCheck) -> Vec<String> {
@@ -61,16 +67,17 @@ fn row(answer: &v1::CheckNetworksResponse, from: &NetworkReport, to: &PeerCheck)
         (Some(_), false) => "LOST",
         (None, _) => "",
     };
+
     // A node only has a tunnel if one of its networks needs it.
     let peer = answer.reports.iter().find(|it| it.node == to.node);
     let has_tunnel = from.has_tunnel && peer.is_some_and(|it| it.has_tunnel);
     let has_encrypted = from.has_encrypted_tunnel && peer.is_some_and(|it| it.has_encrypted_tunnel);
     let tunnel = round_trip(to.tunnel_micros, has_tunnel);
     let encrypted = round_trip(to.encrypted_micros, has_encrypted);
-    let (from, to) = (from.node_name.clone(), to.node_name.clone());
+
     vec![
-        from,
-        to,
+        from.node_name.clone(),
+        to.node_name.clone(),
         heartbeats.to_owned(),
         tunnel,
         full_size.to_owned(),
@@ -79,33 +86,43 @@ fn row(answer: &v1::CheckNetworksResponse, from: &NetworkReport, to: &PeerCheck)
 }
 
 fn object(report: &NetworkReport) -> serde_json::Value {
-    let peers = report.peers.iter().map(|it| {
-        let watch = match it.watch() {
-            Watch::Heard => "heard",
-            Watch::Silent => "silent",
-            Watch::OfOthers | Watch::Unspecified => "others",
-        };
-        json!({
-            "Node": it.node_name, "Watch": watch, "TunnelMicros": it.tunnel_micros,
-            "FullPackets": it.has_full_size, "SealedMicros": it.encrypted_micros,
-        })
-    });
-    let managers = report.managers.iter();
+    let peers: Vec<_> = report.peers.iter().map(peer_object).collect();
+    let managers: Vec<_> = report
+        .managers
+        .iter()
+        .map(|it| json!({ "Address": it.address, "Trouble": it.trouble }))
+        .collect();
+
     json!({
         "Node": report.node_name,
         "Address": report.address,
         "Trouble": report.trouble,
-        "Others": peers.collect::<Vec<_>>(),
-        "Managers": managers.map(|it| json!({ "Address": it.address, "Trouble": it.trouble }))
-            .collect::<Vec<_>>(),
+        "Others": peers,
+        "Managers": managers,
         "Added": report.added,
     })
 }
 
-/// A note about the published ports that all clients can reach. `None`: there are none.
+fn peer_object(peer: &PeerCheck) -> serde_json::Value {
+    let watch = match peer.watch() {
+        Watch::Heard => "heard",
+        Watch::Silent => "silent",
+        Watch::OfOthers | Watch::Unspecified => "others",
+    };
+    json!({
+        "Node": peer.node_name,
+        "Watch": watch,
+        "TunnelMicros": peer.tunnel_micros,
+        "FullPackets": peer.has_full_size,
+        "SealedMicros": peer.encrypted_micros,
+    })
+}
+
+/// Returns a note about the published ports that all clients can reach, if there are any.
 pub(crate) fn open_ports<'a>(services: impl Iterator<Item = &'a Service>) -> Option<String> {
-    let is_open =
-        |it: &Port| it.allowed_sources.is_empty() && !it.host_ip.is_some_and(|it| it.is_loopback());
+    let is_open = |port: &Port| {
+        port.allowed_sources.is_empty() && !port.host_ip.is_some_and(|it| it.is_loopback())
+    };
 
     let mut rows = Vec::new();
     for service in services {
@@ -136,29 +153,26 @@ pub(crate) fn open_ports<'a>(services: impl Iterator<Item = &'a Service>) -> Opt
     ))
 }
 
-/// All problems with their remedies.
+/// Returns all problems with their remedies.
 pub(crate) fn problems(answer: &v1::CheckNetworksResponse) -> Vec<String> {
-    let mut problems: Vec<String> = answer
-        .silent
-        .iter()
-        .map(|it| format!("{it} does not respond: see `skep node ls`"))
-        .collect();
+    let mut problems = Vec::new();
+    for node in &answer.silent {
+        problems.push(format!("{node} does not respond: see `skep node ls`"));
+    }
+
     for from in &answer.reports {
         if !from.trouble.is_empty() {
             problems.push(format!("{}: {}", from.node_name, from.trouble));
         }
-        let unreachable = from.managers.iter().filter(|it| !it.trouble.is_empty());
-        problems.extend(unreachable.map(|it| {
-            format!(
+        for manager in from.managers.iter().filter(|it| !it.trouble.is_empty()) {
+            problems.push(format!(
                 "{} cannot connect to the manager {} ({}): open that port in the manager's firewall",
-                from.node_name, it.address, it.trouble
-            )
-        }));
-        problems.extend(
-            from.peers
-                .iter()
-                .flat_map(|to| peer_problems(answer, from, to)),
-        );
+                from.node_name, manager.address, manager.trouble
+            ));
+        }
+        for to in &from.peers {
+            problems.extend(peer_problems(answer, from, to));
+        }
     }
     problems
 }
@@ -171,7 +185,9 @@ fn peer_problems(
     // A peer without a report is already in the list of nodes that do not respond.
     let peer = answer.reports.iter().find(|it| it.node == to.node);
     let Some(peer) = peer else { return Vec::new() };
-    let (name, peer_name) = (&from.node_name, &to.node_name);
+
+    let name = &from.node_name;
+    let peer_name = &to.node_name;
     let remedy = |port: u16| {
         format!(
             "open the port, for example with `ufw allow from {} to any port {port} proto udp` on \
@@ -186,9 +202,11 @@ fn peer_problems(
             remedy(port)
         )
     };
+
     let mut problems = Vec::new();
     if to.watch() == Watch::Silent {
-        let (port, remedy) = (ports::PEER_HEARTBEAT, remedy(ports::PEER_HEARTBEAT));
+        let port = ports::PEER_HEARTBEAT;
+        let remedy = remedy(port);
         problems.push(format!(
             "{name} receives no heartbeats from {peer_name} on port {port}/udp: {remedy}"
         ));
@@ -201,6 +219,7 @@ fn peer_problems(
              the MTU of their network devices to the MTU of the path between them"
         ));
     }
+
     let has_encrypted = from.has_encrypted_tunnel && peer.has_encrypted_tunnel;
     if to.encrypted_micros.is_none() && has_encrypted {
         problems.push(blocked(

@@ -44,12 +44,8 @@ pub(crate) fn list(networks: &[NetworkView]) -> List {
 }
 
 pub(crate) fn inspect(networks: &[NetworkView]) -> Inspected {
-    Inspected::new(
-        &networks
-            .iter()
-            .map(docker_json::network)
-            .collect::<Vec<_>>(),
-    )
+    let objects: Vec<_> = networks.iter().map(docker_json::network).collect();
+    Inspected::new(&objects)
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Output of `node ls` and `node inspect --pretty`.
 
 use super::json::{self, page};
+use super::label_lines;
 use super::output::{Column, List};
 use crate::args::filter::{NodeFilter, passes};
 use client::docker_json::ToJson;
@@ -12,7 +13,6 @@ use common::node::{NodeDescription, Role};
 use common::time::calendar::rfc3339;
 use proto::v1::node_status::State;
 use proto::v1::node_view::ManagerStatus;
-use std::collections::BTreeMap;
 
 pub(crate) fn matches(node: &NodeView, filters: &[NodeFilter]) -> bool {
     passes(filters, |filter| match filter {
@@ -26,8 +26,9 @@ pub(crate) fn matches(node: &NodeView, filters: &[NodeFilter]) -> bool {
 
 pub(crate) fn list(nodes: &[NodeView]) -> List {
     let columns: &[Column<'_, NodeView>] = &[
-        ("ID", "", &|it| {
-            format!("{}{}", it.id, if it.is_self { " *" } else { "" }).into()
+        ("ID", "", &|node| {
+            let mark = if node.is_self { " *" } else { "" };
+            format!("{}{mark}", node.id).into()
         }),
         ("", "ID", &|it| it.id.to_string().into()),
         ("", "Self", &|it| it.is_self.into()),
@@ -51,7 +52,7 @@ fn manager_status(node: &NodeView) -> Option<String> {
     (node.manager != ManagerStatus::None).then(|| format!("{:?}", node.manager))
 }
 
-/// `NAME:` and its value in aligned columns, like Docker. Names below a heading start with a space.
+/// Aligns `NAME:` and its value in columns, like Docker. Names below a heading start with a space.
 fn lines(table: &[(&str, &dyn ToJson)]) -> String {
     json::lines(table, |name, value| {
         format!("{:<24}{value}\n", format!("{name}:"))
@@ -59,94 +60,87 @@ fn lines(table: &[(&str, &dyn ToJson)]) -> String {
 }
 
 pub(crate) fn pretty(node: &NodeView, now: Stamp) -> String {
-    let NodeDescription {
-        hostname,
-        platform,
-        resources,
-        generic,
-        engine,
-        program_version,
-        ..
-    } = &node.description;
-    let labels = |labels: &BTreeMap<String, String>| {
-        labels
-            .iter()
-            .map(|(name, value)| format!(" - {name}={value}\n"))
-            .collect::<String>()
+    let description = &node.description;
+    let engine = &description.engine;
+    let identity = lines(&[
+        ("ID", &node.id.to_string()),
+        ("Name", &node.name),
+        ("Hostname", &description.hostname),
+    ]);
+    let manager = match manager_status(node) {
+        Some(status) => lines(&[(" Address", &node.address), (" Raft Status", &status)]),
+        None => String::new(),
     };
-    let manager = manager_status(node)
-        .map(|status| lines(&[(" Address", &node.address), (" Raft Status", &status)]));
+    let images = node.images.iter().map(|it| format!(" - {it}\n"));
+
+    page(&[
+        ("", identity),
+        ("Labels", label_lines(&node.spec.labels)),
+        ("", lines(&[("Joined at", &rfc3339(node.created.wall))])),
+        ("Status", status(node, now)),
+        ("Manager Status", manager),
+        ("Platform", platform(description)),
+        ("Resources", resources(description)),
+        ("", lines(&[("Engine Version", &engine.version)])),
+        ("Engine Labels", label_lines(&engine.labels)),
+        ("", warnings(node)),
+        ("", lines(&[("skep Version", &description.program_version)])),
+        ("Images", images.collect()),
+    ])
+}
+
+fn platform(description: &NodeDescription) -> String {
+    let platform = &description.platform;
     let architecture = match &platform.variant {
         Some(variant) => format!("{}/{variant}", platform.arch),
         None => platform.arch.clone(),
     };
-    let cpus = display_cpus(resources.cpu_nanos).to_string();
-    let memory = display_bytes(resources.memory_bytes).to_string();
-    let generic = generic
-        .iter()
-        .map(|(kind, amount)| lines(&[(&format!(" {kind}"), amount)]));
+    lines(&[
+        (" Operating System", &platform.os),
+        (" Architecture", &architecture),
+    ])
+}
+
+fn resources(description: &NodeDescription) -> String {
+    let cpus = display_cpus(description.resources.cpu_nanos).to_string();
+    let memory = display_bytes(description.resources.memory_bytes).to_string();
+
+    let mut text = lines(&[(" CPUs", &cpus), (" Memory", &memory)]);
+    for (kind, amount) in &description.generic {
+        text += &lines(&[(&format!(" {kind}"), amount)]);
+    }
+    text
+}
+
+fn warnings(node: &NodeView) -> String {
+    let engine = &node.description.engine;
     let limits = engine.unsupported_limits.iter().map(ToString::to_string);
     let warnings = limits.chain(node.obstacles.iter().cloned());
-    page(&[
-        (
-            "",
-            lines(&[
-                ("ID", &node.id.to_string()),
-                ("Name", &node.name),
-                ("Hostname", hostname),
-            ]),
-        ),
-        ("Labels", labels(&node.spec.labels)),
-        ("", lines(&[("Joined at", &rfc3339(node.created.wall))])),
-        ("Status", status(node, now)),
-        ("Manager Status", manager.unwrap_or_default()),
-        (
-            "Platform",
-            lines(&[
-                (" Operating System", &platform.os),
-                (" Architecture", &architecture),
-            ]),
-        ),
-        (
-            "Resources",
-            lines(&[(" CPUs", &cpus), (" Memory", &memory)]) + &generic.collect::<String>(),
-        ),
-        ("", lines(&[("Engine Version", &engine.version)])),
-        ("Engine Labels", labels(&engine.labels)),
-        ("", warnings.map(|it| lines(&[("Warning", &it)])).collect()),
-        ("", lines(&[("skep Version", program_version)])),
-        (
-            "Images",
-            node.images.iter().map(|it| format!(" - {it}\n")).collect(),
-        ),
-    ])
+    warnings.map(|it| lines(&[("Warning", &it)])).collect()
 }
 
 fn status(node: &NodeView, now: Stamp) -> String {
     let age = display_age(node.since.age(now)).to_lowercase();
+    let message = (node.state == State::Down).then_some(node.reason.as_str());
+    let down_after = node
+        .spec
+        .down_after
+        .map(|it| display_duration(it).to_string());
     let clock = node
         .clock_offset_millis
         .map(|it| format!("{it:+} ms against the leader's"));
+
     lines(&[
         (" State", &format!("{:?} for {age}", node.state)),
-        (
-            " Message",
-            &(node.state == State::Down).then_some(node.reason.as_str()),
-        ),
+        (" Message", &message),
         (" Availability", &format!("{:?}", node.spec.availability)),
         (" Address", &node.address),
-        (
-            " Down After",
-            &node
-                .spec
-                .down_after
-                .map(|it| display_duration(it).to_string()),
-        ),
+        (" Down After", &down_after),
         (" Clock", &clock),
     ])
 }
 
-/// Docker's message.
+/// Returns Docker's message for a new role.
 pub(crate) fn role_changed(node: &str, role: Role) -> String {
     match role {
         Role::Manager => format!("Node {node} promoted to a manager in the cluster."),
@@ -154,7 +148,7 @@ pub(crate) fn role_changed(node: &str, role: Role) -> String {
     }
 }
 
-/// Docker's message if the node already has the role.
+/// Returns Docker's message for a node that already has the role.
 pub(crate) fn role_unchanged(node: &str, role: Role) -> String {
     match role {
         Role::Manager => format!("Node {node} is already a manager."),

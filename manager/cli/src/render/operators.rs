@@ -10,7 +10,8 @@ pub(crate) fn list(operators: &[OperatorView]) -> List {
     let columns: &[Column<'_, OperatorView>] = &[
         ("NAME", "Name", &|it| it.name.as_str().into()),
         ("ACCESS", "Access", &|it| {
-            if it.is_read_only { "read-only" } else { "full" }.into()
+            let access = if it.is_read_only { "read-only" } else { "full" };
+            access.into()
         }),
         ("CREATED", "CreatedAt", &|it| rfc3339(created(it)).into()),
     ];

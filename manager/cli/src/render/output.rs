@@ -12,60 +12,63 @@ use serde_json::Value;
 pub(super) type Column<'a, T> = (&'static str, &'static str, &'a dyn Fn(&T) -> Value);
 
 pub(crate) struct List {
-    /// Heading and key.
-    columns: Vec<(&'static str, &'static str)>,
+    columns: Vec<ColumnName>,
+    /// Each row has a value for every column.
     rows: Vec<Vec<Value>>,
+}
+
+struct ColumnName {
+    /// It is empty if tables leave out the column.
+    heading: &'static str,
+    /// It is empty if JSON and templates leave out the column.
+    key: &'static str,
+}
+
+impl ColumnName {
+    /// A template can select any key for its table, so a key without a heading gets one.
+    fn heading_in_templates(&self) -> String {
+        match (self.heading, self.key) {
+            ("", "CreatedAt") => "CREATED AT".to_owned(),
+            ("", key) => key.to_uppercase(),
+            (heading, _) => heading.to_owned(),
+        }
+    }
 }
 
 impl List {
     pub(super) fn new<T>(items: &[T], columns: &[Column<'_, T>]) -> List {
+        let names = columns
+            .iter()
+            .map(|&(heading, key, _)| ColumnName { heading, key });
         let row = |item| columns.iter().map(|(.., value)| value(item)).collect();
         List {
-            columns: columns
-                .iter()
-                .map(|(heading, key, _)| (*heading, *key))
-                .collect(),
+            columns: names.collect(),
             rows: items.iter().map(row).collect(),
         }
     }
 
     pub(crate) fn render(&self, format: &ListFormat) -> Result<String, CliError> {
-        let convert = |it| template::Value::deserialize(it).expect("it can hold any JSON");
-        let rows = self
-            .rows
-            .iter()
-            .map(|row| self.fields(row).map(|(key, it)| (key, convert(it))));
-        let rows = rows.map(template::Value::row);
+        let rows = self.rows.iter().map(|row| self.template_row(row));
         match format {
             ListFormat::Plain(Format::Table) => Ok(self.table()),
             ListFormat::Plain(Format::Json) => Ok(self.json()),
             ListFormat::Lines(template) => lines(template, rows),
-            ListFormat::Table(template) => Ok(align(&lines(
-                template,
-                std::iter::once(self.headings()).chain(rows),
-            )?)),
+            ListFormat::Table(template) => {
+                let with_headings = std::iter::once(self.template_headings()).chain(rows);
+                let text = lines(template, with_headings)?;
+                Ok(align(&text))
+            }
         }
     }
 
     pub(super) fn table(&self) -> String {
-        let cell = |value: &Value| {
-            value
-                .as_str()
-                .map_or_else(|| value.to_string(), str::to_owned)
-        };
-        let header = self
-            .columns
-            .iter()
-            .map(|(heading, _)| (*heading).to_owned())
+        let headings = self.columns.iter().map(|it| it.heading);
+        let header: Vec<String> = headings
+            .filter(|it| !it.is_empty())
+            .map(str::to_owned)
             .collect();
-        let rows = self.rows.iter().map(|row| row.iter().map(cell).collect());
-        table(std::iter::once(header).chain(rows).map(|row: Vec<String>| {
-            let cells = self.columns.iter().zip(row);
-            cells
-                .filter(|((heading, _), _)| !heading.is_empty())
-                .map(|(_, it)| it)
-                .collect()
-        }))
+        let rows = self.rows.iter().map(|row| self.cells(row));
+        table(std::iter::once(header).chain(rows))
     }
 
     /// Leaves out columns, in the order of `optional`, until the table fits the terminal.
@@ -79,40 +82,56 @@ impl List {
         self
     }
 
+    /// Removes a column from the table. JSON and templates still have it.
     pub(super) fn hide(&mut self, heading: &str) {
-        self.columns
-            .iter_mut()
-            .filter(|it| it.0 == heading)
-            .for_each(|it| it.0 = "");
+        for column in &mut self.columns {
+            if column.heading == heading {
+                column.heading = "";
+            }
+        }
     }
 
     pub(super) fn json(&self) -> String {
-        let object = |row| {
-            self.fields(row)
-                .map(|(key, it)| (key, it.clone()))
-                .collect()
-        };
-        json_lines(self.rows.iter().map(Vec::as_slice).map(object))
+        json_lines(self.rows.iter().map(|row| self.json_row(row)))
     }
 
-    fn fields<'a>(&'a self, row: &'a [Value]) -> impl Iterator<Item = (&'a str, &'a Value)> {
+    /// Returns the texts of a row in a table.
+    fn cells(&self, row: &[Value]) -> Vec<String> {
+        let text = |value: &Value| match value.as_str() {
+            Some(text) => text.to_owned(),
+            None => value.to_string(),
+        };
         self.columns
             .iter()
-            .map(|(_, key)| *key)
             .zip(row)
-            .filter(|(key, _)| !key.is_empty())
+            .filter(|(column, _)| !column.heading.is_empty())
+            .map(|(_, value)| text(value))
+            .collect()
     }
 
-    fn headings(&self) -> template::Value {
-        let columns = self.columns.iter().filter(|(_, key)| !key.is_empty());
-        template::Value::row(columns.map(|&(heading, key)| {
-            let heading = match (heading, key) {
-                ("", "CreatedAt") => "CREATED AT".to_owned(),
-                ("", _) => key.to_uppercase(),
-                _ => heading.to_owned(),
-            };
-            (key, template::Value::Heading(heading))
-        }))
+    /// Returns the keys and values of a row in JSON and templates.
+    fn fields<'a>(&'a self, row: &'a [Value]) -> impl Iterator<Item = (&'a str, &'a Value)> {
+        let keys = self.columns.iter().map(|it| it.key);
+        keys.zip(row).filter(|(key, _)| !key.is_empty())
+    }
+
+    fn json_row(&self, row: &[Value]) -> Value {
+        self.fields(row)
+            .map(|(key, value)| (key, value.clone()))
+            .collect()
+    }
+
+    fn template_row(&self, row: &[Value]) -> template::Value {
+        let convert = |it| template::Value::deserialize(it).expect("it can hold any JSON");
+        let fields = self.fields(row).map(|(key, value)| (key, convert(value)));
+        template::Value::row(fields)
+    }
+
+    fn template_headings(&self) -> template::Value {
+        let columns = self.columns.iter().filter(|it| !it.key.is_empty());
+        let fields =
+            columns.map(|it| (it.key, template::Value::Heading(it.heading_in_templates())));
+        template::Value::row(fields)
     }
 }
 

@@ -2,7 +2,8 @@
 
 use common::network::{Port, PortMode};
 
-/// `*:8000-8001->80-81/tcp, *:53->53/udp from 10.0.0.0/8`: consecutive ports are shown as a range.
+/// Formats the ports of one mode, and shows consecutive ports as a range:
+/// `*:8000-8001->80-81/tcp, *:53->53/udp from 10.0.0.0/8`.
 pub(super) fn format_ports(ports: &[Port], mode: PortMode) -> String {
     let mut ports: Vec<&Port> = ports.iter().filter(|it| it.mode == mode).collect();
     ports.sort_by_key(|it| (it.protocol, it.host_ip, it.published, it.target));
@@ -26,11 +27,16 @@ fn range(ports: &[&Port]) -> String {
         return String::new();
     };
     let last = ports.last().unwrap_or(first);
-    let numbers = |first: u16, last: u16| match first == last {
-        true => first.to_string(),
-        false => format!("{first}-{last}"),
+
+    let numbers = |first: u16, last: u16| {
+        if first == last {
+            first.to_string()
+        } else {
+            format!("{first}-{last}")
+        }
     };
-    let (target, protocol) = (numbers(first.target, last.target), first.protocol.as_str());
+    let target = numbers(first.target, last.target);
+    let protocol = first.protocol.as_str();
     let address = match first.host_ip {
         None => "*".to_owned(),
         Some(std::net::IpAddr::V4(ip)) => ip.to_string(),

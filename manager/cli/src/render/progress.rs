@@ -17,6 +17,15 @@ pub(crate) struct Line {
     detail: String,
 }
 
+impl Line {
+    fn without_detail(text: String) -> Line {
+        Line {
+            text,
+            detail: String::new(),
+        }
+    }
+}
+
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let colon = if self.detail.is_empty() { "" } else { ": " };
@@ -24,35 +33,28 @@ impl fmt::Display for Line {
     }
 }
 
-/// A summary, and a line for each slot or service.
+/// Returns a summary, and a line for each slot of a single service, or else for each service.
 pub(crate) fn lines(services: &[WatchedService]) -> Vec<Line> {
-    let (summary, lines): (String, Vec<Line>) = match services {
-        [service] => {
-            let summary = format!("overall progress: {}", count(&service.status));
-            (summary, service.tasks.iter().map(task_line).collect())
-        }
-        _ => {
-            let is_converged = |it: &&WatchedService| it.status.progress == Progress::Converged;
-            let converged = services.iter().filter(is_converged).count();
-            let summary = format!("{converged} of {} services converged", services.len());
-            (summary, services.iter().map(service_line).collect())
-        }
-    };
-    std::iter::once(Line {
-        text: summary,
-        detail: String::new(),
-    })
-    .chain(lines)
-    .collect()
+    if let [service] = services {
+        let summary = format!("overall progress: {}", count(&service.status));
+        let mut lines = vec![Line::without_detail(summary)];
+        lines.extend(service.tasks.iter().map(task_line));
+        return lines;
+    }
+
+    let is_converged = |it: &&WatchedService| it.status.progress == Progress::Converged;
+    let converged = services.iter().filter(is_converged).count();
+    let summary = format!("{converged} of {} services converged", services.len());
+
+    let mut lines = vec![Line::without_detail(summary)];
+    lines.extend(services.iter().map(service_line));
+    lines
 }
 
-/// What the drain waits for, and a line for each service whose tasks move.
+/// Returns what the drain waits for, and a line for each service whose tasks move.
 pub(crate) fn drain_lines(services: &[WatchedService], progress: &Progress) -> Vec<Line> {
     let summary = match progress {
-        Progress::Converged => Line {
-            text: "drained".to_owned(),
-            detail: String::new(),
-        },
+        Progress::Converged => Line::without_detail("drained".to_owned()),
         Progress::Progressing { reason } | Progress::Failed { reason, .. } => Line {
             text: "draining".to_owned(),
             detail: reason.clone(),
@@ -107,13 +109,12 @@ pub(crate) struct PrintedLines {
 
 impl PrintedLines {
     pub(crate) fn new_messages(&mut self, lines: &[Line], now: Instant) -> String {
-        self.earlier.extend(
-            std::mem::take(&mut self.current)
-                .into_iter()
-                .map(|it| (it, now)),
-        );
+        for message in std::mem::take(&mut self.current) {
+            self.earlier.insert(message, now);
+        }
         self.earlier
             .retain(|_, replaced| now.duration_since(*replaced) < REPEAT_AFTER);
+
         let mut new = String::new();
         for line in lines {
             // Numbers in the detail change all the time, as in `pulling redis (1 of 30 MiB)`.

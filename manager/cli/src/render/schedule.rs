@@ -8,66 +8,81 @@ use common::service::schedule::{Run, Schedule, ScheduleState};
 use common::time::calendar::rfc3339;
 use std::time::Duration;
 
+/// Returns the duration of the run in whole seconds, or nothing if it has no duration.
 fn took(run: &Run, now: Stamp) -> String {
-    let seconds = run
-        .duration(now)
-        .map(|it| Duration::from_secs(it.as_secs_f64().round() as u64));
-    seconds
-        .map(|it| display_duration(it).to_string())
-        .unwrap_or_default()
+    let Some(duration) = run.duration(now) else {
+        return String::new();
+    };
+    let rounded = Duration::from_secs(duration.as_secs_f64().round() as u64);
+    display_duration(rounded).to_string()
 }
 
-/// Leaves out services without a schedule.
+/// A service with a schedule.
+struct Job<'a> {
+    name: &'a str,
+    schedule: &'a Schedule,
+    state: &'a ScheduleState,
+}
+
+impl<'a> Job<'a> {
+    fn of(service: &'a Service) -> Option<Job<'a>> {
+        Some(Job {
+            name: service.spec.name.as_str(),
+            schedule: service.spec.schedule.as_ref()?,
+            state: &service.schedule,
+        })
+    }
+
+    fn display_next(&self, now: Stamp) -> String {
+        if self.state.is_paused {
+            return "paused".to_owned();
+        }
+        match self.state.next_run {
+            Some(due) => self.schedule.zone.display(due, now.wall),
+            None => String::new(),
+        }
+    }
+
+    fn display_last(&self, now: Stamp) -> String {
+        match self.state.current_run() {
+            Some(run) => self.schedule.zone.display(run.due, now.wall),
+            None => String::new(),
+        }
+    }
+}
+
+/// Lists the services that have a schedule.
 pub(crate) fn jobs<'a>(services: impl Iterator<Item = &'a Service>, now: Stamp) -> List {
-    type Row<'a> = (&'a str, &'a Schedule, &'a ScheduleState);
-    let row = |it: &'a Service| {
-        Some((
-            it.spec.name.as_str(),
-            it.spec.schedule.as_ref()?,
-            &it.schedule,
-        ))
-    };
-    let rows: Vec<Row<'_>> = services.filter_map(row).collect();
-    let columns: &[Column<'_, Row<'_>>] = &[
-        ("NAME", "Name", &|(name, ..)| (*name).into()),
-        ("SCHEDULE", "Schedule", &|(_, it, _)| {
-            it.cron.to_string().into()
+    let jobs: Vec<Job<'_>> = services.filter_map(Job::of).collect();
+
+    let columns: &[Column<'_, Job<'_>>] = &[
+        ("NAME", "Name", &|it| it.name.into()),
+        ("SCHEDULE", "Schedule", &|it| {
+            it.schedule.cron.to_string().into()
         }),
-        ("TIME ZONE", "TimeZone", &|(_, it, _)| {
-            it.zone.name.as_str().into()
+        ("TIME ZONE", "TimeZone", &|it| {
+            it.schedule.zone.name.as_str().into()
         }),
-        ("NEXT", "", &|(_, schedule, it)| {
-            let next = it.next_run.map(|it| schedule.zone.display(it, now.wall));
-            if it.is_paused {
-                "paused".into()
-            } else {
-                next.unwrap_or_default().into()
-            }
+        ("NEXT", "", &|it| it.display_next(now).into()),
+        ("", "Next", &|it| it.state.next_run.map(rfc3339).into()),
+        ("", "Paused", &|it| it.state.is_paused.into()),
+        ("LAST", "", &|it| it.display_last(now).into()),
+        ("", "Last", &|job| {
+            job.state.current_run().map(|run| rfc3339(run.due)).into()
         }),
-        ("", "Next", &|(.., it)| it.next_run.map(rfc3339).into()),
-        ("", "Paused", &|(.., it)| it.is_paused.into()),
-        ("LAST", "", &|(_, schedule, it)| {
-            let last = it
-                .current_run()
-                .map(|it| schedule.zone.display(it.due, now.wall));
-            last.unwrap_or_default().into()
+        ("TOOK", "Took", &|job| match job.state.current_run() {
+            Some(run) => took(run, now).into(),
+            None => "".into(),
         }),
-        ("", "Last", &|(.., it)| {
-            it.current_run().map(|it| rfc3339(it.due)).into()
-        }),
-        ("TOOK", "Took", &|(.., it)| {
-            it.current_run()
-                .map_or(String::new(), |it| took(it, now))
-                .into()
-        }),
-        ("RESULT", "Result", &|(.., it)| {
-            it.current_run().map_or("", |it| it.state.as_str()).into()
+        ("RESULT", "Result", &|job| match job.state.current_run() {
+            Some(run) => run.state.as_str().into(),
+            None => "".into(),
         }),
     ];
-    List::new(&rows, columns)
+    List::new(&jobs, columns)
 }
 
-/// The newest first.
+/// Lists the runs of a job, beginning with the newest one.
 pub(crate) fn runs(schedule: &Schedule, state: &ScheduleState, now: Stamp) -> List {
     let columns: &[Column<'_, &Run>] = &[
         ("RUN", "Run", &|it| it.number.into()),

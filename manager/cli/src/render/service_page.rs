@@ -14,7 +14,7 @@ use common::service::{Mode, Service, TaskSpec};
 use common::time::calendar::rfc3339;
 use std::time::Duration;
 
-/// Lines `NAME:\tVALUE`, like Docker.
+/// Renders lines of the form `NAME:\tVALUE`, like Docker.
 fn lines(table: &[(&str, &dyn ToJson)]) -> String {
     json::lines(table, |name, value| format!("{name}:\t{value}\n"))
 }
@@ -27,117 +27,71 @@ fn duration(duration: Duration) -> String {
     display_duration(duration).to_string()
 }
 
+/// Renders the section of an optional setting. It is empty if the setting is absent.
+fn optional<T>(setting: Option<&T>, render: impl FnOnce(&T) -> String) -> String {
+    setting.map(render).unwrap_or_default()
+}
+
 pub(crate) fn pretty(view: &ServiceView) -> String {
-    let (service, spec) = (&view.service, &view.service.spec);
-    let (task, container) = (&spec.task, &spec.task.container);
+    let service = &view.service;
+    let spec = &service.spec;
+    let task = &spec.task;
+    let container = &task.container;
+
+    let identity = lines(&[
+        ("ID", &service.id.to_string()),
+        ("Name", &spec.name.as_str()),
+    ]);
     let labels = spec
         .labels
         .iter()
         .map(|(name, value)| format!(" {name}={value}\n"));
     let running = format!("{} of {}", view.status.running, view.status.desired);
-    let (update, rollback) = match spec.mode.is_job() {
-        true => (String::new(), String::new()),
-        false => (
-            policy("Update", &spec.update),
-            policy("Rollback", &spec.rollback),
-        ),
+    let autoscale = optional(spec.autoscale.as_ref(), |it| autoscale(it, indented));
+    let schedule = optional(spec.schedule.as_ref(), |it| schedule(it, indented));
+    let auto_update = optional(spec.auto_update.as_ref(), |it| auto_update(it, indented));
+    let policy_unless_job = |name: &str, settings: &UpdatePolicy| {
+        if spec.mode.is_job() {
+            String::new()
+        } else {
+            policy(name, settings)
+        }
     };
-    let Dns {
-        servers,
-        search,
-        options: dns_options,
-    } = &container.dns;
-    let hosts = docker_json::hosts(container);
-    let hosts = hosts.iter().filter_map(|it| it.split_once(' '));
-    let Kernel {
-        sysctls,
-        ulimits,
-        capabilities_added,
-        capabilities_dropped,
-        ..
-    } = &container.kernel;
-    let log_driver = container.logging.as_ref();
-    let log_driver =
-        log_driver.map(|it| lines(&[(" Name", &it.driver), (" LogOpts", &it.options)]));
-    let ulimits = ulimits
-        .iter()
-        .map(|(name, it)| format!(" {name}:\t{}:{}\n", it.soft, it.hard));
     let generic = task
         .generic
         .iter()
         .map(|(kind, amount)| format!(" {kind}:\t{amount}\n"));
+
     page(&[
-        (
-            "",
-            lines(&[
-                ("ID", &service.id.to_string()),
-                ("Name", &spec.name.as_str()),
-            ]),
-        ),
+        ("", identity),
         ("Labels", labels.collect()),
         ("", mode(spec.mode)),
         ("", lines(&[("Running", &running)])),
-        (
-            "Autoscale",
-            spec.autoscale
-                .iter()
-                .map(|it| autoscale(it, indented))
-                .collect(),
-        ),
-        (
-            "Schedule",
-            spec.schedule
-                .iter()
-                .map(|it| schedule(it, indented))
-                .collect(),
-        ),
-        (
-            "AutoUpdate",
-            spec.auto_update
-                .iter()
-                .map(|it| auto_update(it, indented))
-                .collect(),
-        ),
+        ("Autoscale", autoscale),
+        ("Schedule", schedule),
+        ("AutoUpdate", auto_update),
         ("UpdateStatus", update_status(view)),
         ("", lines(&[("At Most One", &task.at_most_one)])),
         ("Placement", placement(task)),
-        ("UpdateConfig", update),
-        ("RollbackConfig", rollback),
+        ("UpdateConfig", policy_unless_job("Update", &spec.update)),
+        (
+            "RollbackConfig",
+            policy_unless_job("Rollback", &spec.rollback),
+        ),
         ("ContainerSpec", options(container)),
         ("", networks(service)),
         ("Ports", service.ports().iter().map(port).collect()),
-        (
-            "DNSConfig",
-            lines(&[
-                (" Nameservers", servers),
-                (" Search", search),
-                (" Options", dns_options),
-            ]),
-        ),
-        (
-            "Hosts",
-            hosts
-                .map(|(address, host)| format!(" {host}:\t{address}\n"))
-                .collect(),
-        ),
+        ("DNSConfig", dns(&container.dns)),
+        ("Hosts", hosts(container)),
         ("Mounts", container.mounts.iter().map(mount).collect()),
         ("Secrets", config_refs(container, ConfigKind::Secret)),
         ("Configs", config_refs(container, ConfigKind::Config)),
-        (
-            "Capabilities",
-            lines(&[
-                (" Add", capabilities_added),
-                (" Drop", capabilities_dropped),
-            ]),
-        ),
-        ("", lines(&[("Sysctls", sysctls)])),
-        ("Ulimits", ulimits.collect()),
+        ("Capabilities", capabilities(&container.kernel)),
+        ("", lines(&[("Sysctls", &container.kernel.sysctls)])),
+        ("Ulimits", ulimits(&container.kernel)),
         ("", kernel(&container.kernel)),
-        ("Log Driver", log_driver.unwrap_or_default()),
-        (
-            "Healthcheck",
-            container.health.as_ref().map(health).unwrap_or_default(),
-        ),
+        ("Log Driver", optional(container.logging.as_ref(), logging)),
+        ("Healthcheck", optional(container.health.as_ref(), health)),
         ("Resources", resources(task)),
         ("Generic Resources", generic.collect()),
     ])
@@ -152,14 +106,14 @@ fn mode(mode: Mode) -> String {
         Mode::ReplicatedJob {
             completions,
             concurrent_max,
-        } => lines(&[
-            ("Service Mode", &"Replicated Job"),
-            (" Completions", &completions),
-            (
-                " Max Concurrent",
-                &Some(concurrent_max).filter(|it| *it > 0),
-            ),
-        ]),
+        } => {
+            let limit = (concurrent_max > 0).then_some(concurrent_max);
+            lines(&[
+                ("Service Mode", &"Replicated Job"),
+                (" Completions", &completions),
+                (" Max Concurrent", &limit),
+            ])
+        }
         Mode::GlobalJob => lines(&[("Service Mode", &"Global Job")]),
     }
 }
@@ -189,48 +143,57 @@ fn placement(task: &TaskSpec) -> String {
 }
 
 fn policy(name: &str, policy: &UpdatePolicy) -> String {
+    let delay = (!policy.delay.is_zero()).then(|| duration(policy.delay));
+    let failure_ratio_max = policy.failure_ratio_max.share().to_string();
     lines(&[
         (" Parallelism", &policy.parallelism),
-        (
-            " Delay",
-            &Some(policy.delay).filter(|it| !it.is_zero()).map(duration),
-        ),
+        (" Delay", &delay),
         (" On failure", &policy.on_failure.as_str()),
         (" Monitoring Period", &duration(policy.monitor)),
-        (
-            " Max failure ratio",
-            &policy.failure_ratio_max.share().to_string(),
-        ),
+        (" Max failure ratio", &failure_ratio_max),
         (&format!(" {name} order"), &policy.order.as_str()),
     ])
 }
 
-/// Docker's order. Other options follow in the order of the JSON format.
-const FIRST: &str = "Platform PullPolicy ImageShare Command Args Env Dir User Groups Hostname \
-                     Domainname StopSignal";
+/// These options come first, in Docker's order. Others follow in the order of the JSON format.
+const FIRST: &[&str] = &[
+    "Platform",
+    "PullPolicy",
+    "ImageShare",
+    "Command",
+    "Args",
+    "Env",
+    "Dir",
+    "User",
+    "Groups",
+    "Hostname",
+    "Domainname",
+    "StopSignal",
+];
 /// Options with a section of their own, or that Docker does not print.
-const ELSEWHERE: &str =
-    "Image Labels StopGracePeriod Hosts Sysctls CapabilityAdd CapabilityDrop OomScoreAdj";
+const ELSEWHERE: &[&str] = &[
+    "Image",
+    "Labels",
+    "StopGracePeriod",
+    "Hosts",
+    "Sysctls",
+    "CapabilityAdd",
+    "CapabilityDrop",
+    "OomScoreAdj",
+];
 
+/// Shows the image, and every option of the JSON format that fits in one line.
 fn options(container: &ContainerSpec) -> String {
-    let options = docker_json::container(container);
-    let is_elsewhere = |key: &str| ELSEWHERE.split(' ').any(|it| it == key);
-    let shown = options.0.iter().filter(|(key, _)| !is_elsewhere(key));
-    let mut shown: Vec<_> = shown
-        .filter_map(|(key, it)| Some((*key, it.text()?)))
-        .collect();
-    shown.sort_by_key(|(key, _)| {
-        FIRST
-            .split(' ')
-            .position(|it| it == *key)
-            .unwrap_or(usize::MAX)
-    });
+    let mut options = docker_json::container(container).0;
+    options.retain(|(key, _)| !ELSEWHERE.contains(key));
+    options.sort_by_key(|(key, _)| FIRST.iter().position(|it| it == key).unwrap_or(usize::MAX));
+
     let mut text = lines(&[(" Image", &display_version(container.image.as_given()))]);
-    text.extend(
-        shown
-            .iter()
-            .map(|(key, it)| format!(" {}:\t{it}\n", separate_words(key))),
-    );
+    for (key, value) in &options {
+        if let Some(value) = value.text() {
+            text += &format!(" {}:\t{value}\n", separate_words(key));
+        }
+    }
     text
 }
 
@@ -250,7 +213,9 @@ fn networks(service: &Service) -> String {
     let spec = &service.spec;
     let networks: Vec<String> = match spec.task.container.network {
         ContainerNetwork::Engine => spec.task.networks.keys().cloned().collect(),
-        it @ (ContainerNetwork::Host | ContainerNetwork::None) => vec![it.as_str().to_owned()],
+        builtin @ (ContainerNetwork::Host | ContainerNetwork::None) => {
+            vec![builtin.as_str().to_owned()]
+        }
     };
     let has_endpoint = spec.endpoint != EndpointMode::default() || !spec.ports.is_empty();
     let endpoint = has_endpoint.then(|| spec.endpoint.as_str());
@@ -266,6 +231,22 @@ fn port(port: &Port) -> String {
         ("  Protocol", &port.protocol.as_str()),
         ("  Publish Mode", &port.mode.as_str()),
     ])
+}
+
+fn dns(dns: &Dns) -> String {
+    lines(&[
+        (" Nameservers", &dns.servers),
+        (" Search", &dns.search),
+        (" Options", &dns.options),
+    ])
+}
+
+fn hosts(container: &ContainerSpec) -> String {
+    docker_json::hosts(container)
+        .iter()
+        .filter_map(|it| it.split_once(' '))
+        .map(|(address, host)| format!(" {host}:\t{address}\n"))
+        .collect()
 }
 
 fn mount(mount: &Mount) -> String {
@@ -289,19 +270,36 @@ fn config_refs(container: &ContainerSpec, kind: ConfigKind) -> String {
         .collect()
 }
 
+fn capabilities(kernel: &Kernel) -> String {
+    lines(&[
+        (" Add", &kernel.capabilities_added),
+        (" Drop", &kernel.capabilities_dropped),
+    ])
+}
+
+fn ulimits(kernel: &Kernel) -> String {
+    kernel
+        .ulimits
+        .iter()
+        .map(|(name, limit)| format!(" {name}:\t{}:{}\n", limit.soft, limit.hard))
+        .collect()
+}
+
+fn logging(logging: &Logging) -> String {
+    lines(&[(" Name", &logging.driver), (" LogOpts", &logging.options)])
+}
+
 fn kernel(kernel: &Kernel) -> String {
     let devices = kernel.devices.iter();
     let devices = devices.map(|it| format!("{}:{}:{}", it.source, it.target, it.permissions));
+    let shared_memory = kernel.shm_bytes.map(|it| display_bytes(it).to_string());
     lines(&[
         ("Privileged", &kernel.privileged),
         ("Security Options", &kernel.security_options),
         ("Devices", &devices.collect::<Vec<_>>()),
         ("PID Namespace", &kernel.pid.map(PidNamespace::as_str)),
         ("IPC Namespace", &kernel.ipc.map(IpcNamespace::as_str)),
-        (
-            "Shared Memory",
-            &kernel.shm_bytes.map(|it| display_bytes(it).to_string()),
-        ),
+        ("Shared Memory", &shared_memory),
         ("OOM Score Adjustment", &kernel.oom_score_adjustment),
     ])
 }

@@ -7,7 +7,7 @@ use crate::args::choices::ModeKind;
 use crate::args::filter::{ServiceFilter, passes};
 use client::views::ServiceView;
 use common::network::PortMode;
-use common::service::{Mode, ServiceSpec};
+use common::service::Mode;
 use common::status::ServiceStatus;
 
 pub(crate) fn mode_of(service: &ServiceView) -> ModeKind {
@@ -48,25 +48,28 @@ pub(crate) fn list(services: &[ServiceView]) -> List {
     List::new(services, columns)
 }
 
-fn replicas(ServiceView { service, status }: &ServiceView) -> String {
+/// Returns the running and the desired tasks, with a remark about what determines their number.
+fn replicas(view: &ServiceView) -> String {
+    let spec = &view.service.spec;
     let ServiceStatus {
         running,
         desired,
         completed,
         ..
-    } = status;
-    let ServiceSpec { mode, task, .. } = &service.spec;
-    if let Some(schedule) = &service.spec.schedule {
-        return format!("{running}/{desired} ({})", schedule.cron);
-    }
-    if let Some(limits) = service.describe_autoscaling() {
-        return format!("{running}/{desired} ({limits})");
-    }
-    match task.replicas_max_per_node {
-        _ if mode.is_job() => format!("{running}/{desired} ({completed}/{desired} completed)"),
-        Some(max) => format!("{running}/{desired} (max {max} per node)"),
-        None => format!("{running}/{desired}"),
-    }
+    } = &view.status;
+
+    let remark = if let Some(schedule) = &spec.schedule {
+        schedule.cron.to_string()
+    } else if let Some(limits) = view.service.describe_autoscaling() {
+        limits
+    } else if spec.mode.is_job() {
+        format!("{completed}/{desired} completed")
+    } else if let Some(max) = spec.task.replicas_max_per_node {
+        format!("max {max} per node")
+    } else {
+        return format!("{running}/{desired}");
+    };
+    format!("{running}/{desired} ({remark})")
 }
 
 #[cfg(test)]

@@ -1,4 +1,6 @@
 //! The differences between two versions of a spec, for `stack plan`.
+//!
+//! Both specs are serialized and flattened to maps from paths to values, which are then compared.
 
 use super::one_line;
 use common::formats::units::{display_bytes, display_duration};
@@ -9,8 +11,8 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// (path of a service's field, key in Compose files). Longer paths come first, since the first
-/// match is used.
+/// Maps the path of a service's field to its key in Compose files. Longer paths come first, since
+/// the first match is used.
 const COMPOSE_KEYS: &[(&str, &str)] = &[
     ("auto_update.zone.name", "x-update.timezone"),
     ("auto_update", "x-update"),
@@ -102,33 +104,35 @@ pub(super) struct Difference {
 }
 
 impl Difference {
-    /// The field's path without the structs around it, such as `image`.
+    /// Returns the field's path without the structs around it, such as `image`.
     pub(super) fn field(&self) -> &str {
         let path = self.path.strip_prefix("task.").unwrap_or(&self.path);
         path.strip_prefix("container.").unwrap_or(path)
     }
 
-    /// The key of a service's field in Compose files.
+    /// Returns the key of a service's field in Compose files.
     pub(super) fn compose_key(&self) -> String {
         if self.path.starts_with("ports[") {
             return self.path.replace("allowed_sources", "x-allow-from");
         }
 
-        let key = COMPOSE_KEYS.iter().find_map(|(field, key)| {
-            let rest = self.path.strip_prefix(field)?;
-            (rest.is_empty() || rest.starts_with(['.', '['])).then(|| format!("{key}{rest}"))
-        });
+        for (field, key) in COMPOSE_KEYS {
+            if let Some(rest) = self.path.strip_prefix(field)
+                && (rest.is_empty() || rest.starts_with(['.', '[']))
+            {
+                return format!("{key}{rest}");
+            }
+        }
+
         let field = self.field();
-        key.unwrap_or_else(|| field.strip_prefix("kernel.").unwrap_or(field).to_owned())
+        field.strip_prefix("kernel.").unwrap_or(field).to_owned()
     }
 
-    /// `OLD -> NEW`
+    /// Formats the values as `OLD -> NEW`.
     pub(super) fn change(&self) -> String {
-        format!(
-            "{} -> {}",
-            self.display(self.old.as_ref()),
-            self.display(self.new.as_ref())
-        )
+        let old = self.display(self.old.as_ref());
+        let new = self.display(self.new.as_ref());
+        format!("{old} -> {new}")
     }
 
     fn display(&self, value: Option<&Value>) -> String {
@@ -138,9 +142,8 @@ impl Difference {
             (Some(_), Some(nanos)) if has_unit("cpu_nanos") => display_cpus(nanos).to_string(),
             (Some(_), Some(bytes)) if has_unit("_bytes") => display_bytes(bytes).to_string(),
             (Some(_), Some(millionths)) if has_unit("failure_ratio_max") => {
-                Ratio(u32::try_from(millionths).unwrap_or(u32::MAX))
-                    .share()
-                    .to_string()
+                let millionths = u32::try_from(millionths).unwrap_or(u32::MAX);
+                Ratio(millionths).share().to_string()
             }
             (Some(Value::String(text)), _) => text.clone(),
             (Some(other), _) => other.to_string(),
@@ -149,21 +152,29 @@ impl Difference {
     }
 }
 
-/// The differences in the order of their fields' names.
+/// Returns the differences in the order of their fields' names.
 pub(super) fn differences<T: Serialize>(old: &T, new: &T) -> Vec<Difference> {
-    let (mut before, mut after) = (fields(old), fields(new));
-    let paths: Vec<String> = before
-        .keys()
-        .chain(after.keys().filter(|it| !before.contains_key(*it)))
-        .cloned()
-        .collect();
-    let mut found: Vec<Difference> = paths
-        .into_iter()
-        .map(|path| Difference {
-            old: before.remove(&path),
-            new: after.remove(&path),
+    let mut new_fields = fields(new);
+
+    let mut compared = Vec::new();
+    for (path, old) in fields(old) {
+        let new = new_fields.remove(&path);
+        compared.push(Difference {
             path,
-        })
+            old: Some(old),
+            new,
+        });
+    }
+    for (path, new) in new_fields {
+        compared.push(Difference {
+            path,
+            old: None,
+            new: Some(new),
+        });
+    }
+
+    let mut found: Vec<Difference> = compared
+        .into_iter()
         .filter(|it| it.old != it.new)
         .map(describe_reference)
         .collect();
@@ -176,34 +187,34 @@ pub(super) fn differences<T: Serialize>(old: &T, new: &T) -> Vec<Difference> {
 }
 
 /// A replaced config, secret or network has a new ID, which means nothing to users.
-fn describe_reference(it: Difference) -> Difference {
-    let is_replaced = it.old.is_some() && it.new.is_some();
+fn describe_reference(difference: Difference) -> Difference {
+    let is_replaced = difference.old.is_some() && difference.new.is_some();
+    let reworded = |path: &str, old: &str, new: &str| Difference {
+        path: path.to_owned(),
+        old: difference.old.is_some().then(|| old.into()),
+        new: difference.new.is_some().then(|| new.into()),
+    };
+
     let lists = ["task.container.configs[", "task.container.secrets["];
-    let (path, old, new) = if let Some(path) = it.path.strip_suffix(".file")
+    if let Some(path) = difference.path.strip_suffix(".file")
         && lists.iter().any(|list| path.starts_with(list))
         && is_replaced
     {
-        (path, "content", "new content")
-    } else if let Some(path) = it.path.strip_suffix(".network")
+        return reworded(path, "content", "new content");
+    }
+
+    if let Some(path) = difference.path.strip_suffix(".network")
         && path.starts_with("task.networks.")
     {
-        (
-            path,
-            "network",
-            if is_replaced {
-                "another network"
-            } else {
-                "network"
-            },
-        )
-    } else {
-        return it;
-    };
-    Difference {
-        path: path.to_owned(),
-        old: it.old.as_ref().map(|_| old.into()),
-        new: it.new.as_ref().map(|_| new.into()),
+        let new = if is_replaced {
+            "another network"
+        } else {
+            "network"
+        };
+        return reworded(path, "network", new);
     }
+
+    difference
 }
 
 fn fields<T: Serialize>(spec: &T) -> BTreeMap<String, Value> {
@@ -215,12 +226,11 @@ fn fields<T: Serialize>(spec: &T) -> BTreeMap<String, Value> {
 
 fn flatten(path: &str, value: Value, fields: &mut BTreeMap<String, Value>) {
     if let Some(duration) = as_duration(&value) {
-        fields.insert(
-            path.to_owned(),
-            Value::String(display_duration(duration).to_string()),
-        );
+        let text = display_duration(duration).to_string();
+        fields.insert(path.to_owned(), Value::String(text));
         return;
     }
+
     match value {
         Value::Object(map) => {
             for (key, value) in map {
@@ -242,21 +252,7 @@ fn flatten(path: &str, value: Value, fields: &mut BTreeMap<String, Value>) {
 /// Identifies elements by name instead of by position, if they have one.
 fn flatten_list(path: &str, items: Vec<Value>, fields: &mut BTreeMap<String, Value>) {
     for (index, item) in items.into_iter().enumerate() {
-        let named = match &item {
-            Value::String(text) if path.ends_with(".env") => {
-                let (name, value) = text.split_once('=').unwrap_or((text, ""));
-                Some((name.to_owned(), Value::String(value.to_owned())))
-            }
-            Value::Object(map) => {
-                let key = ["target", "name", "service"]
-                    .iter()
-                    .find_map(|it| map.get(*it));
-                key.and_then(Value::as_str)
-                    .map(|it| (it.to_owned(), item.clone()))
-            }
-            _ => None,
-        };
-        let (key, item) = named.unwrap_or((index.to_string(), item));
+        let (key, item) = with_name(path, &item).unwrap_or((index.to_string(), item));
         let path = match (path, item.get("kind").and_then(Value::as_str)) {
             ("task.container.config_refs", Some("Secret")) => "task.container.secrets",
             ("task.container.config_refs", _) => "task.container.configs",
@@ -266,6 +262,23 @@ fn flatten_list(path: &str, items: Vec<Value>, fields: &mut BTreeMap<String, Val
     }
 }
 
+/// Returns the name and the value of an element of the list at `path`, if it has a name.
+fn with_name(path: &str, item: &Value) -> Option<(String, Value)> {
+    match item {
+        Value::String(text) if path.ends_with(".env") => {
+            let (name, value) = text.split_once('=').unwrap_or((text, ""));
+            Some((name.to_owned(), Value::String(value.to_owned())))
+        }
+        Value::Object(map) => {
+            let keys = ["target", "name", "service"];
+            let name = keys.iter().find_map(|key| map.get(*key))?.as_str()?;
+            Some((name.to_owned(), item.clone()))
+        }
+        _ => None,
+    }
+}
+
+/// Recognizes a `Duration` by the two fields that serde writes for it.
 fn as_duration(value: &Value) -> Option<Duration> {
     let map = value.as_object().filter(|it| it.len() == 2)?;
     let nanos = u32::try_from(map.get("nanos")?.as_u64()?).ok()?;

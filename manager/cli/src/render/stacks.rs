@@ -41,25 +41,32 @@ fn as_text(services: &[ServicePlan], context: &PlanContext<'_>) -> String {
     let mut lines: Vec<String> = new_configs
         .map(|it| format!("  + {it}: new content"))
         .collect();
-    for NetworkPlan { name, action } in context.networks {
-        lines.push(match action {
-            PlannedNetwork::Create { .. } => format!("  + {name}: network"),
-            PlannedNetwork::Keep => continue,
-            PlannedNetwork::Update { .. } => format!("  ~ {name}: network"),
-            PlannedNetwork::Replace { .. } => {
-                format!("  ~ {name}: network is replaced, and all tasks on it")
-            }
-        });
-        let changes = network_differences(action);
-        lines.extend(
-            changes
-                .iter()
-                .map(|it| format!("      {}: {}", it.field(), it.change())),
-        );
-    }
+    lines.extend(context.networks.iter().flat_map(network_lines));
     lines.extend(services.iter().flat_map(service_lines));
     lines.push(summary(services));
     lines.join("\n") + "\n"
+}
+
+fn network_lines(plan: &NetworkPlan) -> Vec<String> {
+    let name = &plan.name;
+    let first = match &plan.action {
+        PlannedNetwork::Create { .. } => format!("  + {name}: network"),
+        PlannedNetwork::Keep => return Vec::new(),
+        PlannedNetwork::Update { .. } => format!("  ~ {name}: network"),
+        PlannedNetwork::Replace { .. } => {
+            format!("  ~ {name}: network is replaced, and all tasks on it")
+        }
+    };
+
+    let mut lines = vec![first];
+    for difference in network_differences(&plan.action) {
+        lines.push(format!(
+            "      {}: {}",
+            difference.field(),
+            difference.change()
+        ));
+    }
+    lines
 }
 
 fn network_differences(action: &PlannedNetwork) -> Vec<Difference> {
@@ -71,50 +78,80 @@ fn network_differences(action: &PlannedNetwork) -> Vec<Difference> {
     }
 }
 
-/// The action's symbol, its name in JSON, and its name in the summary.
-fn names(action: &PlannedAction) -> (char, &'static str, &'static str) {
-    match action {
-        PlannedAction::Create { .. } => ('+', "create", "to create"),
-        PlannedAction::Update { .. } => ('~', "update", "to update"),
-        PlannedAction::Keep => ('=', "keep", "unchanged"),
-        PlannedAction::Remove { .. } => ('-', "remove", "to remove"),
-        PlannedAction::Orphan => ('?', "leave", "orphaned"),
+/// A [`PlannedAction`] without its data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ActionKind {
+    Create,
+    Update,
+    Remove,
+    Keep,
+    Orphan,
+}
+
+impl ActionKind {
+    /// The kinds in the order of the summary, with their words there.
+    const SUMMARY: [(ActionKind, &str); 5] = [
+        (ActionKind::Create, "to create"),
+        (ActionKind::Update, "to update"),
+        (ActionKind::Remove, "to remove"),
+        (ActionKind::Keep, "unchanged"),
+        (ActionKind::Orphan, "orphaned"),
+    ];
+
+    fn of(plan: &ServicePlan) -> ActionKind {
+        match &plan.action {
+            PlannedAction::Create { .. } => ActionKind::Create,
+            PlannedAction::Update { .. } => ActionKind::Update,
+            PlannedAction::Remove { .. } => ActionKind::Remove,
+            PlannedAction::Keep => ActionKind::Keep,
+            PlannedAction::Orphan => ActionKind::Orphan,
+        }
+    }
+
+    fn symbol(self) -> char {
+        match self {
+            ActionKind::Create => '+',
+            ActionKind::Update => '~',
+            ActionKind::Remove => '-',
+            ActionKind::Keep => '=',
+            ActionKind::Orphan => '?',
+        }
+    }
+
+    fn name_in_json(self) -> &'static str {
+        match self {
+            ActionKind::Create => "create",
+            ActionKind::Update => "update",
+            ActionKind::Remove => "remove",
+            ActionKind::Keep => "keep",
+            ActionKind::Orphan => "leave",
+        }
     }
 }
 
 fn service_lines(plan: &ServicePlan) -> Vec<String> {
-    let mut first = format!("  {} {}", names(&plan.action).0, plan.name);
+    let mut first = format!("  {} {}", ActionKind::of(plan).symbol(), plan.name);
     let mut details: Vec<String> = Vec::new();
     match &plan.action {
         PlannedAction::Create { spec } => {
             first += &format!(": {}", spec.task.container.image.as_given());
-            details.extend(
-                spec.task
-                    .constraints
-                    .iter()
-                    .map(|it| format!("constraint: {it}")),
-            );
+            for constraint in &spec.task.constraints {
+                details.push(format!("constraint: {constraint}"));
+            }
 
             if spec.ports.iter().any(|it| !it.allowed_sources.is_empty()) {
-                details.push(format!(
-                    "ports: {}",
-                    format_ports(&spec.ports, PortMode::Ingress)
-                ));
+                let ports = format_ports(&spec.ports, PortMode::Ingress);
+                details.push(format!("ports: {ports}"));
             }
         }
         PlannedAction::Update { old, new, replaced } => {
-            let changes = differences(old, new);
-            details.extend(
-                changes
-                    .iter()
-                    .map(|it| format!("{}: {}", it.compose_key(), it.change())),
-            );
+            for change in differences(old, new) {
+                details.push(format!("{}: {}", change.compose_key(), change.change()));
+            }
             details.sort();
-            details.extend(
-                replaced
-                    .iter()
-                    .map(|it| format!("replaces {}", describe(it))),
-            );
+            for task in replaced {
+                details.push(format!("replaces {}", describe(task)));
+            }
         }
         PlannedAction::Keep => {}
         PlannedAction::Remove { tasks } => {
@@ -125,60 +162,47 @@ fn service_lines(plan: &ServicePlan) -> Vec<String> {
         }
     }
     details.extend(plan.volumes.iter().map(ToString::to_string));
+
     std::iter::once(first)
         .chain(details.iter().map(|it| format!("      {it}")))
         .collect()
 }
 
 fn describe(task: &ReplacedTask) -> String {
-    let on = if task.node_name.is_empty() {
-        ""
+    if task.node_name.is_empty() {
+        task.name.clone()
     } else {
-        " on "
-    };
-    format!("{}{on}{}", task.name, task.node_name)
+        format!("{} on {}", task.name, task.node_name)
+    }
 }
 
 fn summary(services: &[ServicePlan]) -> String {
-    let count = |word: &str| {
-        services
-            .iter()
-            .filter(|it| names(&it.action).2 == word)
-            .count()
-    };
-    let words = [
-        "to create",
-        "to update",
-        "to remove",
-        "unchanged",
-        "orphaned",
-    ];
-    let replaced = services.iter().map(|it| {
-        if let PlannedAction::Update { replaced, .. } = &it.action {
-            replaced.len()
-        } else {
-            0
-        }
-    });
-    let replaced: usize = replaced.sum();
-    let tasks = if replaced == 1 {
-        "task to replace"
-    } else {
-        "tasks to replace"
-    };
-    let counts = words
-        .map(|word| (count(word), word))
-        .into_iter()
-        .chain([(replaced, tasks)]);
-    let counts = counts.filter(|(count, _)| *count > 0);
-    let parts: Vec<String> = counts
-        .map(|(count, word)| format!("{count} {word}"))
-        .collect();
-    if parts.is_empty() {
-        "no services".to_owned()
-    } else {
-        parts.join(", ")
+    if services.is_empty() {
+        return "no services".to_owned();
     }
+
+    let mut parts = Vec::new();
+    for (kind, words) in ActionKind::SUMMARY {
+        let of_kind = services.iter().filter(|it| ActionKind::of(it) == kind);
+        let count = of_kind.count();
+        if count > 0 {
+            parts.push(format!("{count} {words}"));
+        }
+    }
+
+    let mut tasks = 0;
+    for plan in services {
+        if let PlannedAction::Update { replaced, .. } = &plan.action {
+            tasks += replaced.len();
+        }
+    }
+    match tasks {
+        0 => {}
+        1 => parts.push("1 task to replace".to_owned()),
+        _ => parts.push(format!("{tasks} tasks to replace")),
+    }
+
+    parts.join(", ")
 }
 
 fn as_json(plan: &ServicePlan) -> Value {
@@ -189,10 +213,12 @@ fn as_json(plan: &ServicePlan) -> Value {
             (Vec::new(), &[])
         }
     };
-    let task = |it: &ReplacedTask| json!({ "ID": it.id.to_string(), "Name": it.name, "Node": it.node_name });
+
     let mut object = json!({
-        "Service": plan.name.as_str(), "Action": names(&plan.action).1,
-        "Changes": changes_as_json(changes), "Tasks": tasks.iter().map(task).collect::<Vec<_>>(),
+        "Service": plan.name.as_str(),
+        "Action": ActionKind::of(plan).name_in_json(),
+        "Changes": changes_as_json(changes),
+        "Tasks": tasks.iter().map(task_as_json).collect::<Vec<_>>(),
     });
     if let PlannedAction::Create { spec } = &plan.action {
         let constraints = spec.task.constraints.iter().map(ToString::to_string);
@@ -202,6 +228,10 @@ fn as_json(plan: &ServicePlan) -> Value {
         object["Volumes"] = super::volumes::locations_as_json(&plan.volumes);
     }
     object
+}
+
+fn task_as_json(task: &ReplacedTask) -> Value {
+    json!({ "ID": task.id.to_string(), "Name": task.name, "Node": task.node_name })
 }
 
 fn changes_as_json(changes: Vec<Difference>) -> Vec<Value> {

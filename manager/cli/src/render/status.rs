@@ -10,33 +10,56 @@ pub(crate) fn page(
     format: Format,
     columns: Option<usize>,
 ) -> String {
-    let problems = &status.problems;
-    let [managers, nodes, services] =
-        [status.managers, status.nodes, status.services].map(Option::unwrap_or_default);
-    if format == Format::Json {
-        let problem = |it: &Problem| json!({"Kind": it.kind, "Subject": it.subject, "Text": it.text, "Command": it.command});
-        let count = |it: Count| json!({"Healthy": it.healthy, "Total": it.total});
-        let json = json!({
-            "Problems": problems.iter().map(problem).collect::<Vec<_>>(),
-            "Managers": count(managers), "Nodes": count(nodes), "Services": count(services),
-        });
-        return format!("{json}\n");
+    match format {
+        Format::Table => as_text(status, columns),
+        Format::Json => as_json(status),
     }
-    let problem =
-        |it: &Problem| format!("{}    {}\n", wrapped("- ", &it.text, columns), it.command);
-    let line =
-        |name: &str, it: Count, state| format!("{name:10}{} of {} {state}\n", it.healthy, it.total);
-    [
-        if problems.is_empty() {
-            "Nothing needs attention.\n"
-        } else {
-            "Needs attention:\n"
-        }
-        .to_owned(),
-        problems.iter().map(problem).collect::<String>() + "\n",
-        line("Managers:", managers, "reachable"),
-        line("Nodes:", nodes, "ready"),
-        line("Services:", services, "in their desired state"),
-    ]
-    .concat()
+}
+
+fn as_text(status: &ListProblemsResponse, columns: Option<usize>) -> String {
+    let heading = if status.problems.is_empty() {
+        "Nothing needs attention.\n"
+    } else {
+        "Needs attention:\n"
+    };
+
+    let mut text = heading.to_owned();
+    for problem in &status.problems {
+        text += &wrapped("- ", &problem.text, columns);
+        text += &format!("    {}\n", problem.command);
+    }
+
+    text.push('\n');
+    text += &count_line("Managers:", status.managers, "reachable");
+    text += &count_line("Nodes:", status.nodes, "ready");
+    text += &count_line("Services:", status.services, "in their desired state");
+    text
+}
+
+fn count_line(name: &str, count: Option<Count>, state: &str) -> String {
+    let count = count.unwrap_or_default();
+    format!("{name:10}{} of {} {state}\n", count.healthy, count.total)
+}
+
+fn as_json(status: &ListProblemsResponse) -> String {
+    let problem = |problem: &Problem| {
+        json!({
+            "Kind": problem.kind,
+            "Subject": problem.subject,
+            "Text": problem.text,
+            "Command": problem.command,
+        })
+    };
+    let count = |count: Option<Count>| {
+        let count = count.unwrap_or_default();
+        json!({ "Healthy": count.healthy, "Total": count.total })
+    };
+
+    let json = json!({
+        "Problems": status.problems.iter().map(problem).collect::<Vec<_>>(),
+        "Managers": count(status.managers),
+        "Nodes": count(status.nodes),
+        "Services": count(status.services),
+    });
+    format!("{json}\n")
 }

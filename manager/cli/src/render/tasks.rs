@@ -12,7 +12,7 @@ use common::task::TaskState;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-/// Of an error in templates, as in Docker. Tables never truncate it.
+/// Templates truncate an error to this width, as in Docker. Tables never truncate it.
 const ERROR_WIDTH: usize = 30;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +45,12 @@ pub(crate) fn sort_tasks(mut tasks: Vec<TaskView>) -> Vec<TaskView> {
     tasks
 }
 
+struct Row<'a> {
+    task: &'a TaskView,
+    /// The row above has a task of the same name, so this one is indented.
+    is_repeated: bool,
+}
+
 pub(crate) fn list(tasks: &[TaskView], now: Stamp, width: Width) -> List {
     let images: BTreeSet<&str> = tasks.iter().map(|it| it.image.as_str()).collect();
     let names: BTreeSet<String> = images.iter().map(|it| display_image(it)).collect();
@@ -54,44 +60,41 @@ pub(crate) fn list(tasks: &[TaskView], now: Stamp, width: Width) -> List {
     } else {
         display_image
     };
-    let previous = std::iter::once(None).chain(tasks.iter().map(Some));
-    let tasks: Vec<(&TaskView, Option<&TaskView>)> = tasks.iter().zip(previous).collect();
-    let columns: &[Column<'_, (&TaskView, Option<&TaskView>)>] = &[
-        ("ID", "ID", &|(it, _)| it.id.to_string().into()),
-        ("NAME", "", &|(it, previous)| {
-            let is_repeated = previous.is_some_and(|previous| previous.name() == it.name());
-            format!("{}{}", if is_repeated { " \\_ " } else { "" }, it.name()).into()
+
+    let mut rows: Vec<Row<'_>> = Vec::new();
+    for task in tasks {
+        let is_repeated = rows.last().is_some_and(|it| it.task.name() == task.name());
+        rows.push(Row { task, is_repeated });
+    }
+
+    let columns: &[Column<'_, Row<'_>>] = &[
+        ("ID", "ID", &|it| it.task.id.to_string().into()),
+        ("NAME", "", &|row| {
+            let indent = if row.is_repeated { " \\_ " } else { "" };
+            format!("{indent}{}", row.task.name()).into()
         }),
-        ("", "Name", &|(it, _)| it.name().into()),
-        ("IMAGE", "Image", &|(it, _)| match width {
-            Width::Truncated => short_image(&it.image).into(),
-            Width::Full => it.image.as_str().into(),
+        ("", "Name", &|it| it.task.name().into()),
+        ("IMAGE", "Image", &|row| match width {
+            Width::Truncated => short_image(&row.task.image).into(),
+            Width::Full => row.task.image.as_str().into(),
         }),
-        ("NODE", "Node", &|(it, _)| it.node_name.as_str().into()),
-        ("DESIRED STATE", "DesiredState", &|(it, _)| {
-            it.docker_desired_state().as_str().into()
+        ("NODE", "Node", &|it| it.task.node_name.as_str().into()),
+        ("DESIRED STATE", "DesiredState", &|it| {
+            it.task.docker_desired_state().as_str().into()
         }),
-        ("CURRENT STATE", "CurrentState", &|(it, _)| {
-            current_state(it, now).into()
+        ("CURRENT STATE", "CurrentState", &|it| {
+            current_state(it.task, now).into()
         }),
-        ("ERROR", "", &|(it, _)| {
-            quoted(&it.remark, Width::Full).into()
+        ("ERROR", "", &|it| {
+            quoted(&it.task.remark, Width::Full).into()
         }),
-        ("", "Error", &|(it, _)| quoted(&it.remark, width).into()),
-        // A task that does not run publishes no ports.
-        (
-            "PORTS",
-            "Ports",
-            &|(it, _)| match it.state == TaskState::Running {
-                true => format_ports(&it.host_ports, PortMode::Host).into(),
-                false => "".into(),
-            },
-        ),
-        ("HOME", "Home", &|(it, _)| it.home.as_str().into()),
+        ("", "Error", &|it| quoted(&it.task.remark, width).into()),
+        ("PORTS", "Ports", &|it| host_ports(it.task).into()),
+        ("HOME", "Home", &|it| it.task.home.as_str().into()),
     ];
 
-    let mut list = List::new(&tasks, columns);
-    if tasks.iter().all(|(it, _)| it.home.is_empty()) {
+    let mut list = List::new(&rows, columns);
+    if tasks.iter().all(|it| it.home.is_empty()) {
         list.hide("HOME");
     }
     list
@@ -103,25 +106,39 @@ pub(crate) fn for_terminal(mut list: List, tasks: &[TaskView], columns: usize) -
     if table.lines().all(|it| it.chars().count() <= columns) {
         return table;
     }
+
     list.hide("ERROR");
     let table = list
         .narrowed(&["PORTS", "DESIRED STATE", "IMAGE", "ID", "HOME"], columns)
         .table();
+
+    // The first line is the header, which has no remark.
     let remarks = std::iter::once("").chain(tasks.iter().map(|it| it.remark.as_str()));
-    let row = |(line, remark): (&str, &str)| match remark {
-        "" => format!("{line}\n"),
-        _ => format!("{line}\n{}", wrapped("    ", remark, Some(columns))),
-    };
-    table.lines().zip(remarks).map(row).collect()
+    let mut text = String::new();
+    for (line, remark) in table.lines().zip(remarks) {
+        text += &format!("{line}\n");
+        if !remark.is_empty() {
+            text += &wrapped("    ", remark, Some(columns));
+        }
+    }
+    text
 }
 
-/// For `--no-resolve`.
+/// Shows IDs in place of the names of the service and the node, for `--no-resolve`.
 pub(crate) fn replace_names_by_ids(task: &mut TaskView) {
     task.service_name = task.service.to_string();
     task.node_name = task.node.map(|it| it.to_string()).unwrap_or_default();
 }
 
-/// `Running 3 seconds ago`
+/// A task that does not run publishes no ports.
+fn host_ports(task: &TaskView) -> String {
+    if task.state != TaskState::Running {
+        return String::new();
+    }
+    format_ports(&task.host_ports, PortMode::Host)
+}
+
+/// Returns the state with its age: `Running 3 seconds ago`.
 fn current_state(task: &TaskView, now: Stamp) -> String {
     let age = display_age(task.since.age(now)).to_lowercase();
     format!("{} {age} ago", task.state)
@@ -131,6 +148,7 @@ fn quoted(text: &str, width: Width) -> String {
     if text.is_empty() {
         return String::new();
     }
+
     let text = one_line(text);
     if width == Width::Full || text.chars().count() <= ERROR_WIDTH {
         return format!("\"{text}\"");

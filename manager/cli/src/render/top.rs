@@ -7,8 +7,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const KEYS: &str = "q quit  Tab view  c m n d a sort  / filter  l logs  s shell  w why";
+/// A narrow terminal loses these columns, in this order.
 const OPTIONAL: &[&str] = &["PIDS", "MEM %", "BLOCK I/O", "NET I/O"];
-const REVERSED: (&str, &str) = ("\x1b[7m", "\x1b[0m");
+const REVERSE_VIDEO: &str = "\x1b[7m";
+const NORMAL_VIDEO: &str = "\x1b[0m";
+const CTRL_C: char = '\x03';
+const ESCAPE: char = '\x1b';
+const BACKSPACE: char = '\x08';
+const DELETE: char = '\x7f';
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Key {
@@ -35,7 +41,7 @@ enum Order {
 }
 
 pub(crate) struct Screen {
-    /// With bytes per second in place of the totals of network and disk.
+    /// The latest figures. They have bytes per second in place of the totals of network and disk.
     nodes: Vec<NodeUsage>,
     /// The last totals, by task.
     totals: BTreeMap<u64, Usage>,
@@ -63,7 +69,7 @@ impl Screen {
         }
     }
 
-    /// `elapsed`: since the last update.
+    /// Replaces the figures. `elapsed` is the time since the last update.
     pub(crate) fn update(&mut self, mut nodes: Vec<NodeUsage>, elapsed: Duration) {
         let previous = std::mem::take(&mut self.totals);
         for task in nodes.iter_mut().flat_map(|it| &mut it.tasks) {
@@ -71,32 +77,37 @@ impl Screen {
                 continue;
             };
             self.totals.insert(task.task, *usage);
+
             let before = previous.get(&task.task).copied().unwrap_or(*usage);
-            for (bytes, before) in [
-                (&mut usage.received_bytes, before.received_bytes),
-                (&mut usage.sent_bytes, before.sent_bytes),
-                (&mut usage.read_bytes, before.read_bytes),
-                (&mut usage.written_bytes, before.written_bytes),
-            ] {
-                *bytes = (bytes.saturating_sub(before) as f64 / elapsed.as_secs_f64()) as u64;
-            }
+            let per_second = |now: u64, before: u64| {
+                let bytes = now.saturating_sub(before);
+                (bytes as f64 / elapsed.as_secs_f64()) as u64
+            };
+            usage.received_bytes = per_second(usage.received_bytes, before.received_bytes);
+            usage.sent_bytes = per_second(usage.sent_bytes, before.sent_bytes);
+            usage.read_bytes = per_second(usage.read_bytes, before.read_bytes);
+            usage.written_bytes = per_second(usage.written_bytes, before.written_bytes);
         }
+
         self.nodes = nodes;
     }
 
-    /// Also returns the position of the selected row.
+    /// Returns the filtered and sorted rows, and the position of the selected one.
     fn rows(&self) -> (Vec<Row>, usize) {
         let mut rows = usage::rows(&self.nodes, self.level);
         let is_on_node = |it: &Row| self.level == Level::Task && it.node.contains(&self.filter);
         rows.retain(|it| it.name.contains(&self.filter) || is_on_node(it));
+
         let amount = |it: &Usage| match self.order {
             Order::Cpu => it.cpu_percent,
             Order::Memory => it.memory_bytes as f64,
             Order::Network => it.received_bytes as f64 + it.sent_bytes as f64,
             Order::Disk => it.read_bytes as f64 + it.written_bytes as f64,
+            // The rows are already sorted by name, and the sort is stable.
             Order::Name => 0.0,
         };
         rows.sort_by(|a, b| amount(&b.usage).total_cmp(&amount(&a.usage)));
+
         let selected = rows
             .iter()
             .position(|it| it.target == self.selected)
@@ -105,40 +116,24 @@ impl Screen {
     }
 
     pub(crate) fn press(&mut self, key: Key) -> Action {
-        let (rows, selected) = self.rows();
-        let run = |words: &[&str]| {
-            let Some(row) = rows.get(selected).filter(|_| self.level != Level::Node) else {
-                return Action::Redraw;
-            };
-            Action::Run(
-                words
-                    .iter()
-                    .chain([&&*row.target])
-                    .map(|it| (*it).to_owned())
-                    .collect(),
-            )
-        };
-        let target = |position: usize| rows.get(position).map(|it| it.target.clone());
         match key {
-            Key::Char('\x03') => return Action::Quit,
+            Key::Char(CTRL_C) => return Action::Quit,
             Key::Char(typed) if self.is_typing => self.edit_filter(typed),
             Key::Char('q') => return Action::Quit,
-            Key::Char('l') => return run(&["logs", "--follow", "--tail", "50"]),
-            Key::Char('s') => return run(&["exec"]),
-            Key::Char('w') => return run(&["why"]),
-            Key::Up | Key::Char('k') => {
-                self.selected = target(selected.saturating_sub(1)).unwrap_or_default();
+            Key::Char('l') => return self.run_for_selected(&["logs", "--follow", "--tail", "50"]),
+            Key::Char('s') => return self.run_for_selected(&["exec"]),
+            Key::Char('w') => return self.run_for_selected(&["why"]),
+            Key::Up | Key::Char('k') => self.move_selection(-1),
+            Key::Down | Key::Char('j') => self.move_selection(1),
+            Key::Char('\t') => {
+                self.level = match self.level {
+                    Level::Task => Level::Service,
+                    Level::Service => Level::Node,
+                    Level::Node => Level::Task,
+                };
             }
-            Key::Down | Key::Char('j') => {
-                self.selected = target(selected + 1)
-                    .or(target(selected))
-                    .unwrap_or_default();
-            }
-            Key::Char('\t') if self.level == Level::Task => self.level = Level::Service,
-            Key::Char('\t') if self.level == Level::Service => self.level = Level::Node,
-            Key::Char('\t') => self.level = Level::Task,
             Key::Char('/') => self.is_typing = true,
-            Key::Char('\x1b') => self.filter.clear(),
+            Key::Char(ESCAPE) => self.filter.clear(),
             Key::Char('c') => self.order = Order::Cpu,
             Key::Char('m') => self.order = Order::Memory,
             Key::Char('n') => self.order = Order::Network,
@@ -149,55 +144,96 @@ impl Screen {
         Action::Redraw
     }
 
+    /// Appends the selected task or service to the command. The commands do not accept nodes.
+    fn run_for_selected(&self, command: &[&str]) -> Action {
+        if self.level == Level::Node {
+            return Action::Redraw;
+        }
+        let (rows, selected) = self.rows();
+        let Some(row) = rows.get(selected) else {
+            return Action::Redraw;
+        };
+
+        let mut words: Vec<String> = command.iter().map(|it| (*it).to_owned()).collect();
+        words.push(row.target.clone());
+        Action::Run(words)
+    }
+
+    /// The selection stops at the first and at the last row.
+    fn move_selection(&mut self, step: isize) {
+        let (rows, selected) = self.rows();
+        let position = selected.saturating_add_signed(step);
+        self.selected = match rows.get(position).or(rows.last()) {
+            Some(row) => row.target.clone(),
+            None => String::new(),
+        };
+    }
+
     fn edit_filter(&mut self, typed: char) {
         match typed {
             '\r' | '\n' => self.is_typing = false,
-            '\x1b' => (self.filter, self.is_typing) = (String::new(), false),
-            '\x7f' | '\x08' => drop(self.filter.pop()),
+            ESCAPE => {
+                self.filter.clear();
+                self.is_typing = false;
+            }
+            DELETE | BACKSPACE => {
+                self.filter.pop();
+            }
             _ if typed.is_ascii_graphic() => self.filter.push(typed),
             _ => {}
         }
     }
 
-    /// Exactly `height` lines. The nodes get a third of them at most.
+    /// Returns exactly `height` lines. The nodes get a third of them at most.
     pub(crate) fn lines(&self, height: usize, width: usize) -> Vec<String> {
-        let table =
-            |rows: &[Row], level| usage::list(rows, level).narrowed(OPTIONAL, width).table();
-        let nodes = table(&usage::rows(&self.nodes, Level::Node), Level::Node);
-        let silent = self.nodes.iter().filter(|it| !it.failure.is_empty());
-        let silent = silent.map(|it| format!("{}: {}", it.name, it.failure));
         let mut lines = vec![self.summary(), String::new()];
-        lines.extend(
-            silent
-                .chain(
-                    nodes
-                        .lines()
-                        .filter(|_| self.level != Level::Node)
-                        .map(str::to_owned),
-                )
-                .take(height / 3),
-        );
+        lines.extend(self.node_lines(width).into_iter().take(height / 3));
         lines.push(String::new());
+
+        // The header and the footer take a line each. The rows scroll to show the selected one.
         let (rows, selected) = self.rows();
         let room = height.saturating_sub(lines.len() + 2).max(1);
         let first = (selected + 1).saturating_sub(room);
-        let tasks = table(&rows, self.level);
-        lines.extend(tasks.lines().take(1).map(str::to_owned));
+        let table = fitted_table(&rows, self.level, width);
+        lines.extend(table.lines().take(1).map(str::to_owned));
         let marked = (!rows.is_empty()).then_some(lines.len() + selected - first);
-        lines.extend(tasks.lines().skip(1 + first).take(room).map(str::to_owned));
+        lines.extend(table.lines().skip(1 + first).take(room).map(str::to_owned));
+
         lines.resize(height.saturating_sub(1), String::new());
-        lines.push(if self.is_typing {
+        lines.push(self.footer());
+
+        for (position, line) in lines.iter_mut().enumerate() {
+            let text = one_line(line);
+            *line = if Some(position) == marked {
+                format!("{REVERSE_VIDEO}{text:width$.width$}{NORMAL_VIDEO}")
+            } else {
+                format!("{text:.width$}")
+            };
+        }
+        lines
+    }
+
+    /// Returns the nodes that have failed, and the table of nodes unless that is the main table.
+    fn node_lines(&self, width: usize) -> Vec<String> {
+        let failed = self.nodes.iter().filter(|it| !it.failure.is_empty());
+        let mut lines: Vec<String> = failed
+            .map(|it| format!("{}: {}", it.name, it.failure))
+            .collect();
+
+        if self.level != Level::Node {
+            let rows = usage::rows(&self.nodes, Level::Node);
+            let table = fitted_table(&rows, Level::Node, width);
+            lines.extend(table.lines().map(str::to_owned));
+        }
+        lines
+    }
+
+    fn footer(&self) -> String {
+        if self.is_typing {
             format!("filter: {}_", self.filter)
         } else {
             KEYS.to_owned()
-        });
-        let fit = |(position, line): (usize, String)| match one_line(&line) {
-            line if Some(position) == marked => {
-                format!("{}{line:width$.width$}{}", REVERSED.0, REVERSED.1)
-            }
-            line => format!("{line:.width$}"),
-        };
-        lines.into_iter().enumerate().map(fit).collect()
+        }
     }
 
     fn summary(&self) -> String {
@@ -209,12 +245,17 @@ impl Screen {
         } else {
             &format!(", filter: {}", self.filter)
         };
+
         let summary = format!(
             "{up} of {} nodes, {tasks} tasks, by {order}{filter}; I/O per second",
             self.nodes.len()
         );
         format!("skep top: {}", self.notice.as_ref().unwrap_or(&summary))
     }
+}
+
+fn fitted_table(rows: &[Row], level: Level, width: usize) -> String {
+    usage::list(rows, level).narrowed(OPTIONAL, width).table()
 }
 
 #[cfg(test)]
@@ -261,7 +302,7 @@ mod tests {
             keys.chars()
                 .for_each(|it| drop(screen.press(Key::Char(it))));
             let lines = screen.lines(24, 80);
-            let marked = lines.iter().find_map(|it| it.strip_prefix(REVERSED.0));
+            let marked = lines.iter().find_map(|it| it.strip_prefix(REVERSE_VIDEO));
             assert!(
                 marked.is_some_and(|it| it.starts_with(selected)),
                 "{keys:?}: {lines:#?}"
@@ -289,7 +330,7 @@ mod tests {
         for (height, width) in [(1, 1), (5, 20), (24, 80), (50, 200)] {
             let lines = screen().lines(height, width);
             assert_eq!(lines.len(), height);
-            let visible = |it: &String| it.replace(REVERSED.0, "").replace(REVERSED.1, "");
+            let visible = |it: &String| it.replace(REVERSE_VIDEO, "").replace(NORMAL_VIDEO, "");
             assert!(lines.iter().all(|it| visible(it).chars().count() <= width));
         }
     }

@@ -2,6 +2,7 @@
 
 use super::output::{Column, List};
 use clap::ValueEnum;
+use common::TaskId;
 use common::task::Slot;
 use proto::v1::{NodeUsage, TaskUsage, Usage};
 use std::collections::BTreeMap;
@@ -21,115 +22,147 @@ pub(crate) struct Row {
     pub(crate) node: String,
     pub(crate) usage: Usage,
     tasks: usize,
-    /// The free and total bytes of a node.
-    disk: (u64, u64),
+    /// Only nodes have this figure and the next one.
+    disk_free_bytes: u64,
+    disk_bytes: u64,
 }
 
 impl Row {
     fn add(&mut self, task: &TaskUsage) {
-        let (sum, it) = (&mut self.usage, task.usage.unwrap_or_default());
-        sum.cpu_percent += it.cpu_percent;
-        sum.is_memory_unknown |= it.is_memory_unknown;
-        for (sum, number) in [
-            (&mut sum.memory_bytes, it.memory_bytes),
-            (&mut sum.memory_limit_bytes, it.memory_limit_bytes),
-            (&mut sum.received_bytes, it.received_bytes),
-            (&mut sum.sent_bytes, it.sent_bytes),
-            (&mut sum.read_bytes, it.read_bytes),
-            (&mut sum.written_bytes, it.written_bytes),
-            (&mut sum.processes, it.processes),
+        let added = task.usage.unwrap_or_default();
+        let sum = &mut self.usage;
+
+        sum.cpu_percent += added.cpu_percent;
+        sum.is_memory_unknown |= added.is_memory_unknown;
+        for (total, number) in [
+            (&mut sum.memory_bytes, added.memory_bytes),
+            (&mut sum.memory_limit_bytes, added.memory_limit_bytes),
+            (&mut sum.received_bytes, added.received_bytes),
+            (&mut sum.sent_bytes, added.sent_bytes),
+            (&mut sum.read_bytes, added.read_bytes),
+            (&mut sum.written_bytes, added.written_bytes),
+            (&mut sum.processes, added.processes),
         ] {
-            *sum = sum.saturating_add(number);
+            *total = total.saturating_add(number);
         }
         self.tasks += 1;
     }
 }
 
-/// Sorted by name. Nodes without figures have no row.
+/// Returns the rows, sorted by name. Nodes without figures have no row.
 pub(crate) fn rows(nodes: &[NodeUsage], level: Level) -> Vec<Row> {
-    let mut rows: BTreeMap<(&str, Option<Slot>, u64), Row> = BTreeMap::new();
-    for node in nodes.iter().filter(|it| it.failure.is_empty()) {
-        if level == Level::Node {
-            rows.insert((&node.name, None, 0), of_node(node));
-            continue;
-        }
+    match level {
+        Level::Task => task_rows(nodes),
+        Level::Service => service_rows(nodes),
+        Level::Node => node_rows(nodes),
+    }
+}
+
+fn with_figures(nodes: &[NodeUsage]) -> impl Iterator<Item = &NodeUsage> {
+    nodes.iter().filter(|it| it.failure.is_empty())
+}
+
+fn task_rows(nodes: &[NodeUsage]) -> Vec<Row> {
+    let mut rows = BTreeMap::new();
+    for node in with_figures(nodes) {
         for task in &node.tasks {
-            let (service, slot) = (
-                &task.service_name,
-                task.slot.and_then(|it| it.try_into().ok()),
-            );
-            let (key, name, target) = match (level, slot) {
-                (Level::Service, _) => ((None, 0), service.clone(), service.clone()),
-                (_, slot) => {
-                    let part: &dyn std::fmt::Display = if let Some(Slot::Replica(number)) = &slot {
-                        number
-                    } else {
-                        &node.name
-                    };
-                    let id = common::TaskId(task.task).to_string();
-                    ((slot, task.task), format!("{service}.{part}"), id)
-                }
+            let service = &task.service_name;
+            let slot: Option<Slot> = task.slot.and_then(|it| it.try_into().ok());
+            let name = if let Some(Slot::Replica(number)) = slot {
+                format!("{service}.{number}")
+            } else {
+                format!("{service}.{}", node.name)
             };
-            let new = Row {
+            let empty = Row {
                 name,
-                target,
+                target: TaskId(task.task).to_string(),
                 node: node.name.clone(),
                 ..Row::default()
             };
-            rows.entry((service, key.0, key.1)).or_insert(new).add(task);
+
+            // The key sorts slots by their numbers, so that `web.10` comes after `web.9`.
+            let key = (service, slot, task.task);
+            rows.entry(key).or_insert(empty).add(task);
         }
     }
-    let mut rows: Vec<Row> = rows.into_values().collect();
-    for row in rows.iter_mut().filter(|_| level == Level::Service) {
-        // Each task without a limit reports all the memory of its node.
-        let used = nodes
-            .iter()
-            .filter(|it| it.tasks.iter().any(|it| it.service_name == row.name));
-        let memory = used
-            .filter_map(|it| it.usage)
-            .map(|it| it.memory_limit_bytes);
-        row.usage.memory_limit_bytes = row
-            .usage
-            .memory_limit_bytes
-            .min(memory.fold(0, u64::saturating_add));
+    rows.into_values().collect()
+}
+
+fn service_rows(nodes: &[NodeUsage]) -> Vec<Row> {
+    let mut rows = BTreeMap::new();
+    for node in with_figures(nodes) {
+        for task in &node.tasks {
+            let service = &task.service_name;
+            let row = rows.entry(service).or_insert_with(|| Row {
+                name: service.clone(),
+                target: service.clone(),
+                node: node.name.clone(),
+                ..Row::default()
+            });
+            row.add(task);
+        }
     }
-    rows
+
+    // Each task without a limit reports all the memory of its node, so the sum can be too high.
+    for (service, row) in &mut rows {
+        let available = memory_of_nodes(nodes, service);
+        row.usage.memory_limit_bytes = row.usage.memory_limit_bytes.min(available);
+    }
+    rows.into_values().collect()
+}
+
+/// Returns the total memory of the nodes that run a task of the service.
+fn memory_of_nodes(nodes: &[NodeUsage], service: &str) -> u64 {
+    nodes
+        .iter()
+        .filter(|node| node.tasks.iter().any(|task| task.service_name == service))
+        .filter_map(|node| node.usage)
+        .map(|usage| usage.memory_limit_bytes)
+        .fold(0, u64::saturating_add)
+}
+
+fn node_rows(nodes: &[NodeUsage]) -> Vec<Row> {
+    let mut rows = BTreeMap::new();
+    for node in with_figures(nodes) {
+        rows.insert(&node.name, of_node(node));
+    }
+    rows.into_values().collect()
 }
 
 /// CPU and memory are those of the whole machine, network and disk traffic those of its tasks.
 fn of_node(node: &NodeUsage) -> Row {
-    let disk = (node.disk_free_bytes, node.disk_bytes);
     let mut row = Row {
         name: node.name.clone(),
-        disk,
+        disk_free_bytes: node.disk_free_bytes,
+        disk_bytes: node.disk_bytes,
         ..Row::default()
     };
-    node.tasks.iter().for_each(|it| row.add(it));
-    let Usage {
-        cpu_percent,
-        memory_bytes,
-        memory_limit_bytes,
-        ..
-    } = node.usage.unwrap_or_default();
-    let is_memory_unknown = false;
-    row.usage = Usage {
-        cpu_percent,
-        memory_bytes,
-        memory_limit_bytes,
-        is_memory_unknown,
-        ..row.usage
-    };
+    for task in &node.tasks {
+        row.add(task);
+    }
+
+    let machine = node.usage.unwrap_or_default();
+    row.usage.cpu_percent = machine.cpu_percent;
+    row.usage.memory_bytes = machine.memory_bytes;
+    row.usage.memory_limit_bytes = machine.memory_limit_bytes;
+    row.usage.is_memory_unknown = false;
     row
 }
 
-/// Three digits at most, so that live columns keep their width.
+/// Formats a size with three digits at most, so that live columns keep their width.
 fn size(bytes: u64) -> String {
-    let (mut number, mut units) = (bytes as f64, ["B", "KiB", "MiB", "GiB", "TiB"].as_slice());
-    while number >= 999.5 && units.len() > 1 {
-        (number, units) = (number / 1024.0, &units[1..]);
+    let mut number = bytes as f64;
+    let mut unit = "B";
+    for larger in ["KiB", "MiB", "GiB", "TiB"] {
+        if number < 999.5 {
+            break;
+        }
+        number /= 1024.0;
+        unit = larger;
     }
+
     let decimals = usize::from(number < 99.95 && bytes > 999);
-    format!("{number:.decimals$}{}", units[0])
+    format!("{number:.decimals$}{unit}")
 }
 
 pub(crate) fn list(rows: &[Row], level: Level) -> List {
@@ -142,18 +175,20 @@ pub(crate) fn list(rows: &[Row], level: Level) -> List {
             value
         }
     };
+
     let place: Column<'_, Row> = match level {
         Level::Task => ("NODE", "Node", &|it| it.node.as_str().into()),
         Level::Service | Level::Node => ("TASKS", "Tasks", &|it| it.tasks.into()),
     };
     let last: Column<'_, Row> = match level {
         Level::Node => ("DISK FREE / SIZE", "DiskFree", &|it| {
-            pair(it.disk.0, it.disk.1)
+            pair(it.disk_free_bytes, it.disk_bytes)
         }),
         Level::Task | Level::Service => {
             ("PIDS", "PIDs", &|it| it.usage.processes.to_string().into())
         }
     };
+
     let columns: &[Column<'_, Row>] = &[
         ("NAME", "Name", &|it| it.name.as_str().into()),
         place,

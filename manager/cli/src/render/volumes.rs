@@ -48,7 +48,7 @@ fn nodes(volume: &VolumeView, is_shown: impl Fn(&VolumeHolder) -> bool) -> Strin
     shown.map(node).collect::<Vec<_>>().join(", ")
 }
 
-/// `rasp11`, `rasp12 (removing)`
+/// Returns the name of the node, with a remark if its state is unusual: `rasp12 (removing)`.
 fn node(holder: &VolumeHolder) -> String {
     let remark = match holder.state() {
         _ if holder.node_removed => "on a removed node",
@@ -61,18 +61,26 @@ fn node(holder: &VolumeHolder) -> String {
 }
 
 pub(super) fn locations_as_json(locations: &[VolumeLocation]) -> Value {
-    let location = |it: &VolumeLocation| json!({ "Volume": it.volume, "Home": it.home, "Explanation": it.explanation });
+    let location = |location: &VolumeLocation| {
+        json!({
+            "Volume": location.volume,
+            "Home": location.home,
+            "Explanation": location.explanation,
+        })
+    };
     locations.iter().map(location).collect()
 }
 
 pub(crate) fn pending_removal(volume: &VolumeView, holder: &VolumeHolder) -> String {
-    let (name, node) = (&volume.name, &holder.node_name);
-    match holder.node_down {
-        true => format!("{node} is down: it will delete {name} when it is up again"),
-        false => format!(
+    let name = &volume.name;
+    let node = &holder.node_name;
+    if holder.node_down {
+        format!("{node} is down: it will delete {name} when it is up again")
+    } else {
+        format!(
             "{node} has not deleted {name} yet, and keeps trying: run `docker ps -a --filter \
              volume={name}` on {node} to find containers that use it"
-        ),
+        )
     }
 }
 

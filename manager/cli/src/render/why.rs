@@ -6,11 +6,13 @@ use common::status::{Diagnosis, Finding, Progress, Remedy, TaskView};
 use common::task::Failure;
 use common::time::calendar::rfc3339;
 use common::{Stamp, TaskId};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
+/// A finding about more tasks names only the first one.
 const TASK_NAMES_MAX: usize = 4;
 
+/// The last lines of the logs of failed tasks.
 pub(crate) type LastLines = BTreeMap<TaskId, Vec<String>>;
 
 pub(crate) fn text(
@@ -22,37 +24,41 @@ pub(crate) fn text(
     if services.is_empty() {
         return "All services are in their desired state.\n".to_owned();
     }
-    let page = |Diagnosis {
-                    service,
-                    status,
-                    findings,
-                    volumes,
-                }: &Diagnosis| {
-        let state = match &status.progress {
-            _ if !findings.is_empty() => "",
-            Progress::Converged => ", as desired",
-            Progress::Progressing { reason } | Progress::Failed { reason, .. } => {
-                &format!(": {reason}")
-            }
-        };
-        let tasks = match status.completed {
-            0 => format!("runs {} of {} tasks", status.running, status.desired),
-            completed => format!("has completed {completed} of {} tasks", status.desired),
-        };
-        let findings = findings
-            .iter()
-            .map(|it| format!("\n{}", finding(it, logs, now, columns)));
-        let volumes = volumes
-            .iter()
-            .map(|it| wrapped("  ", &it.to_string(), columns));
 
-        let summary = wrapped("", &format!("{service} {tasks}{state}."), columns);
-        std::iter::once(summary)
-            .chain(volumes)
-            .chain(findings)
-            .collect::<String>()
+    let pages: Vec<String> = services
+        .iter()
+        .map(|it| page(it, logs, now, columns))
+        .collect();
+    pages.join("\n")
+}
+
+fn page(diagnosis: &Diagnosis, logs: &LastLines, now: Stamp, columns: Option<usize>) -> String {
+    let mut text = wrapped("", &summary(diagnosis), columns);
+    for volume in &diagnosis.volumes {
+        text += &wrapped("  ", &volume.to_string(), columns);
+    }
+    for found in &diagnosis.findings {
+        text.push('\n');
+        text += &finding(found, logs, now, columns);
+    }
+    text
+}
+
+fn summary(diagnosis: &Diagnosis) -> String {
+    let status = &diagnosis.status;
+    let tasks = match status.completed {
+        0 => format!("runs {} of {} tasks", status.running, status.desired),
+        completed => format!("has completed {completed} of {} tasks", status.desired),
     };
-    services.iter().map(page).collect::<Vec<_>>().join("\n")
+    let state = match &status.progress {
+        // The findings follow, and give the reasons in more detail.
+        _ if !diagnosis.findings.is_empty() => "",
+        Progress::Converged => ", as desired",
+        Progress::Progressing { reason } | Progress::Failed { reason, .. } => {
+            &format!(": {reason}")
+        }
+    };
+    format!("{} {tasks}{state}.", diagnosis.service)
 }
 
 fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usize>) -> String {
@@ -69,10 +75,12 @@ fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usiz
         count => format!("{} and {} more: ", tasks[0], count - 1),
     };
     let mut text = wrapped("", &format!("{tasks}{cause}"), columns);
+
     let width = nodes.keys().map(String::len).max().unwrap_or_default();
     for (node, reason) in nodes {
         text += &wrapped(&format!("  {node:width$}   "), reason, columns);
     }
+
     for task in failures {
         let age = display_age(task.since.age(now)).to_lowercase();
         let failure = format!(
@@ -85,37 +93,56 @@ fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usiz
         let lines = logs.get(&task.id).into_iter().flatten();
         text.extend(lines.map(|it| format!("    | {}\n", one_line(it))));
     }
+
     // A command stays on one line, so that it can be copied.
     let remedy = |it: &Remedy| format!("  To {}:\n    {}\n", it.purpose, one_line(&it.command));
     text + &remedies.iter().map(remedy).collect::<String>()
 }
 
 pub(crate) fn json(services: &[Diagnosis], logs: &LastLines) -> String {
-    let failure = |it: &TaskView| {
-        let code = if let Some(Failure::Exited { code, .. }) = it.failure {
-            Some(code)
-        } else {
-            None
-        };
-        json!({
-            "ID": it.id.to_string(), "Name": it.name(), "Node": it.node_name,
-            "Time": rfc3339(it.since.wall), "Error": it.remark, "ExitCode": code,
-            "Log": logs.get(&it.id).cloned().unwrap_or_default(),
-        })
+    json_lines(services.iter().map(|it| diagnosis_as_json(it, logs)))
+}
+
+fn diagnosis_as_json(diagnosis: &Diagnosis, logs: &LastLines) -> Value {
+    let findings: Vec<Value> = diagnosis
+        .findings
+        .iter()
+        .map(|it| finding_as_json(it, logs))
+        .collect();
+    json!({
+        "Service": diagnosis.service,
+        "Running": diagnosis.status.running,
+        "Desired": diagnosis.status.desired,
+        "Findings": findings,
+        "Volumes": super::volumes::locations_as_json(&diagnosis.volumes),
+    })
+}
+
+fn finding_as_json(finding: &Finding, logs: &LastLines) -> Value {
+    let failures = finding.failures.iter().map(|it| failure_as_json(it, logs));
+    let remedy = |it: &Remedy| json!({ "Purpose": it.purpose, "Command": it.command });
+    json!({
+        "Tasks": finding.tasks,
+        "Cause": finding.cause,
+        "Nodes": finding.nodes,
+        "Failures": failures.collect::<Vec<_>>(),
+        "Remedies": finding.remedies.iter().map(remedy).collect::<Vec<_>>(),
+    })
+}
+
+fn failure_as_json(task: &TaskView, logs: &LastLines) -> Value {
+    let code = if let Some(Failure::Exited { code, .. }) = task.failure {
+        Some(code)
+    } else {
+        None
     };
-    let remedy = |it: &Remedy| json!({"Purpose": it.purpose, "Command": it.command});
-    let finding = |it: &Finding| {
-        json!({
-            "Tasks": it.tasks, "Cause": it.cause, "Nodes": it.nodes,
-            "Failures": it.failures.iter().map(failure).collect::<Vec<_>>(),
-            "Remedies": it.remedies.iter().map(remedy).collect::<Vec<_>>(),
-        })
-    };
-    json_lines(services.iter().map(|it| {
-        json!({
-            "Service": it.service, "Running": it.status.running, "Desired": it.status.desired,
-            "Findings": it.findings.iter().map(finding).collect::<Vec<_>>(),
-            "Volumes": super::volumes::locations_as_json(&it.volumes),
-        })
-    }))
+    json!({
+        "ID": task.id.to_string(),
+        "Name": task.name(),
+        "Node": task.node_name,
+        "Time": rfc3339(task.since.wall),
+        "Error": task.remark,
+        "ExitCode": code,
+        "Log": logs.get(&task.id).cloned().unwrap_or_default(),
+    })
 }
