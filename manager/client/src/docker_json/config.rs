@@ -7,17 +7,16 @@ use common::time::calendar::rfc3339;
 use proto::convert::ConfigView;
 
 pub fn config(config: &ConfigView) -> Object {
+    let data = config
+        .content
+        .as_ref()
+        .map(|it| BASE64_STANDARD.encode(it.bytes()));
     let spec = object(&[
         ("Name", &config.name.as_str()),
         ("Labels", &Some(config.labels.clone())),
-        (
-            "Data",
-            &config
-                .content
-                .as_ref()
-                .map(|it| BASE64_STANDARD.encode(it.bytes())),
-        ),
+        ("Data", &data),
     ]);
+
     object(&[
         ("ID", &config.id.to_string()),
         ("Version", &version(config.version.0)),

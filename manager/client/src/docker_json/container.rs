@@ -8,17 +8,18 @@ use common::container::*;
 pub fn container(it: &ContainerSpec) -> Object {
     let pull_policy = Some(it.pull_policy).filter(|it| *it != PullPolicy::default());
     let image_share = Some(it.image_share).filter(|it| *it != ImageShare::default());
-    let Dns {
-        servers,
-        search,
-        options,
-    } = &it.dns;
     let dns = object(&[
-        ("Nameservers", servers),
-        ("Search", search),
-        ("Options", options),
+        ("Nameservers", &it.dns.servers),
+        ("Search", &it.dns.search),
+        ("Options", &it.dns.options),
     ]);
     let kernel = &it.kernel;
+    let ulimits: Vec<Object> = kernel
+        .ulimits
+        .iter()
+        .map(|(name, limit)| ulimit(name, limit))
+        .collect();
+
     object(&[
         ("Image", &it.image.as_given()),
         ("Platform", &it.platform.as_ref().map(ToString::to_string)),
@@ -49,25 +50,25 @@ pub fn container(it: &ContainerSpec) -> Object {
         ("Sysctls", &kernel.sysctls),
         ("CapabilityAdd", &kernel.capabilities_added),
         ("CapabilityDrop", &kernel.capabilities_dropped),
-        (
-            "Ulimits",
-            &kernel.ulimits.iter().map(ulimit).collect::<Vec<_>>(),
-        ),
+        ("Ulimits", &ulimits),
         ("OomScoreAdj", &kernel.oom_score_adjustment),
         // Options that Docker services do not have, with the keys of `docker inspect CONTAINER`.
         ("HostConfig", &host_config(it)),
     ])
 }
 
-/// `ADDRESS NAME`, as in `/etc/hosts`.
+/// Returns the extra hosts as `ADDRESS NAME`, like the lines of `/etc/hosts`.
 pub fn hosts(container: &ContainerSpec) -> Vec<String> {
-    let lines = container.extra_hosts.iter().flat_map(|(host, addresses)| {
-        addresses.iter().map(move |address| match address {
-            HostAddress::Ip(ip) => format!("{ip} {host}"),
-            HostAddress::HostGateway => format!("host-gateway {host}"),
-        })
-    });
-    lines.collect()
+    let mut lines = Vec::new();
+    for (host, addresses) in &container.extra_hosts {
+        for address in addresses {
+            match address {
+                HostAddress::Ip(ip) => lines.push(format!("{ip} {host}")),
+                HostAddress::HostGateway => lines.push(format!("host-gateway {host}")),
+            }
+        }
+    }
+    lines
 }
 
 fn health(health: &HealthCheck) -> Object {
@@ -76,6 +77,7 @@ fn health(health: &HealthCheck) -> Object {
         HealthCheck::Disabled => (vec!["NONE"], &disabled),
         HealthCheck::Enabled(probe) => (test(probe), probe),
     };
+
     object(&[
         ("Test", &test),
         ("Interval", &probe.interval),
@@ -97,19 +99,34 @@ fn test(probe: &Probe) -> Vec<&str> {
 }
 
 fn mount(mount: &Mount) -> Object {
-    let (kind, source, key, options) = match &mount.source {
-        MountSource::Bind(it) => ("bind", Some(&it.path), "BindOptions", bind(it)),
-        MountSource::Volume(it) => ("volume", it.name.as_ref(), "VolumeOptions", volume(it)),
-        MountSource::Tmpfs(it) => ("tmpfs", None, "TmpfsOptions", tmpfs(it)),
-    };
+    let mut bind_options = object(&[]);
+    let mut volume_options = object(&[]);
     // Docker prints the options of a tmpfs even if there are none.
-    let options = Some(options).filter(|it| kind == "tmpfs" || !it.0.is_empty());
+    let mut tmpfs_options = None;
+
+    let (kind, source) = match &mount.source {
+        MountSource::Bind(source) => {
+            bind_options = bind(source);
+            ("bind", Some(source.path.clone()))
+        }
+        MountSource::Volume(source) => {
+            volume_options = volume(source);
+            ("volume", source.name.clone())
+        }
+        MountSource::Tmpfs(source) => {
+            tmpfs_options = Some(tmpfs(source));
+            ("tmpfs", None)
+        }
+    };
+
     object(&[
         ("Type", &kind),
-        ("Source", &source.cloned()),
+        ("Source", &source),
         ("Target", &mount.target),
         ("ReadOnly", &(mount.access == Access::ReadOnly)),
-        (key, &options),
+        ("BindOptions", &bind_options),
+        ("VolumeOptions", &volume_options),
+        ("TmpfsOptions", &tmpfs_options),
     ])
 }
 
@@ -130,13 +147,12 @@ fn bind(bind: &BindMount) -> Object {
 }
 
 fn volume(volume: &VolumeMount) -> Object {
+    let driver = object(&[("Name", &volume.driver), ("Options", &volume.options)]);
+
     object(&[
         ("NoCopy", &volume.nocopy),
         ("Labels", &volume.labels),
-        (
-            "DriverConfig",
-            &object(&[("Name", &volume.driver), ("Options", &volume.options)]),
-        ),
+        ("DriverConfig", &driver),
         ("Subpath", &volume.subpath),
     ])
 }
@@ -154,32 +170,29 @@ fn tmpfs(tmpfs: &TmpfsMount) -> Object {
     ])
 }
 
-fn ulimit((name, limit): (&String, &Ulimit)) -> Object {
-    object(&[("Name", name), ("Hard", &limit.hard), ("Soft", &limit.soft)])
+fn ulimit(name: &str, limit: &Ulimit) -> Object {
+    object(&[
+        ("Name", &name),
+        ("Hard", &limit.hard),
+        ("Soft", &limit.soft),
+    ])
 }
 
 fn host_config(container: &ContainerSpec) -> Object {
     let kernel = &container.kernel;
-    // The limit of memory and swap together; -1: unlimited.
+    // This limits memory and swap together, and -1 means no limit.
     let memory_swap = kernel.memory_swap.map(|it| match it {
         Swap::Unlimited => -1,
         Swap::Bytes(bytes) => i64::try_from(bytes).unwrap_or(i64::MAX),
     });
+    let devices: Vec<Object> = kernel.devices.iter().map(device).collect();
+    let device_requests: Vec<Object> = kernel.device_requests.iter().map(device_request).collect();
+
     object(&[
         ("Privileged", &kernel.privileged),
         ("SecurityOpt", &kernel.security_options),
-        (
-            "Devices",
-            &kernel.devices.iter().map(device).collect::<Vec<_>>(),
-        ),
-        (
-            "DeviceRequests",
-            &kernel
-                .device_requests
-                .iter()
-                .map(device_request)
-                .collect::<Vec<_>>(),
-        ),
+        ("Devices", &devices),
+        ("DeviceRequests", &device_requests),
         ("DeviceCgroupRules", &kernel.device_cgroup_rules),
         ("PidMode", &kernel.pid.map(PidNamespace::as_str)),
         ("IpcMode", &kernel.ipc.map(IpcNamespace::as_str)),
@@ -216,11 +229,12 @@ fn device(device: &Device) -> Object {
 
 fn device_request(request: &DeviceRequest) -> Object {
     let (count, ids) = match &request.choice {
-        // -1: all devices.
+        // For Docker, -1 means all devices.
         DeviceChoice::All => (Some(-1), None),
         DeviceChoice::Count(count) => (Some(i64::try_from(*count).unwrap_or(i64::MAX)), None),
         DeviceChoice::Ids(ids) => (None, Some(ids.clone())),
     };
+
     object(&[
         ("Driver", &request.driver),
         ("Count", &count),
@@ -230,7 +244,7 @@ fn device_request(request: &DeviceRequest) -> Object {
     ])
 }
 
-/// The references to either configs or secrets.
+/// Converts the references to either configs or secrets.
 fn of_kind(config_refs: &[ConfigRef], kind: ConfigKind) -> Vec<Object> {
     config_refs
         .iter()
@@ -250,6 +264,7 @@ fn config_ref(it: &ConfigRef) -> Object {
         ("GID", &it.gid.to_string()),
         ("Mode", &it.mode),
     ]);
+
     object(&[
         ("File", &file),
         (id, &it.file.to_string()),

@@ -16,6 +16,7 @@ pub fn image(view: &ImageView) -> Object {
         .iter()
         .cloned()
         .partition(|it| !it.contains('@'));
+
     object(&[
         ("ID", &image.version),
         ("RepoTags", &Some(tags)),

@@ -19,6 +19,7 @@ pub fn network(view: &NetworkView) -> Object {
     let services = view.services.iter().map(|it| (it.clone(), object(&[])));
     let containers = view.attached_tasks.iter().map(|it| container(view, it));
     let ipam = object(&[("Driver", &"default"), ("Config", &Some(pools(view)))]);
+
     object(&[
         ("Name", &spec.name.as_str()),
         ("Id", &id.to_string()),
@@ -38,25 +39,24 @@ pub fn network(view: &NetworkView) -> Object {
     ])
 }
 
-/// The requested subnets, and the allocated one.
+/// Lists the requested subnets, and the allocated one.
 fn pools(view: &NetworkView) -> Vec<Object> {
     let mut pools = view.network.spec.pools.clone();
     if let Some((subnet, gateway)) = view.allocated {
         if pools.iter().all(|it| it.subnet != subnet) {
-            let (range, taken) = (None, BTreeMap::new());
-            pools.insert(
-                0,
-                AddressPool {
-                    subnet,
-                    range,
-                    gateway: None,
-                    taken,
-                },
-            );
+            let pool = AddressPool {
+                subnet,
+                range: None,
+                gateway: None,
+                taken: BTreeMap::new(),
+            };
+            pools.insert(0, pool);
         }
-        let allocated = pools.iter_mut().filter(|it| it.subnet == subnet);
-        allocated.for_each(|it| it.gateway = Some(gateway));
+        for pool in pools.iter_mut().filter(|it| it.subnet == subnet) {
+            pool.gateway = Some(gateway);
+        }
     }
+
     let pool = |it: &AddressPool| {
         object(&[
             ("Subnet", &it.subnet.to_string()),

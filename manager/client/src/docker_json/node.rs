@@ -16,22 +16,19 @@ pub fn node(node: &NodeView) -> Object {
         ("Availability", &node.spec.availability.as_str()),
         ("DownAfter", &node.spec.down_after),
     ]);
+
     let state = match node.state {
         State::Joining | State::Unspecified => "unknown",
         State::Ready => "ready",
         State::Down => "down",
     };
-    let status = object(&[
-        ("State", &state),
-        (
-            "Message",
-            &Some(node.reason.as_str()).filter(|it| !it.is_empty()),
-        ),
-        (
-            "Addr",
-            &node.address.rsplit_once(':').map_or("", |(host, _)| host),
-        ),
-    ]);
+    let message = Some(node.reason.as_str()).filter(|it| !it.is_empty());
+    let host = node
+        .address
+        .rsplit_once(':')
+        .map_or("", |(host, _port)| host);
+    let status = object(&[("State", &state), ("Message", &message), ("Addr", &host)]);
+
     object(&[
         ("ID", &node.id.to_string()),
         ("Version", &version(node.version)),
@@ -53,15 +50,15 @@ fn description(it: &NodeDescription) -> Object {
         ("Variant", &it.platform.variant),
         ("OS", &it.platform.os),
     ]);
-    let limits = it.engine.unsupported_limits.iter();
+
+    let limits = &it.engine.unsupported_limits;
+    let without_effect: Vec<String> = limits.iter().map(ToString::to_string).collect();
     let engine = object(&[
         ("EngineVersion", &it.engine.version),
         ("Labels", &Some(it.engine.labels.clone())),
-        (
-            "WithoutEffect",
-            &limits.map(ToString::to_string).collect::<Vec<_>>(),
-        ),
+        ("WithoutEffect", &without_effect),
     ]);
+
     object(&[
         ("Hostname", &it.hostname),
         ("Platform", &platform),
@@ -78,6 +75,7 @@ fn manager_status(node: &NodeView) -> Option<Object> {
         ManagerStatus::Unreachable => "unreachable",
         ManagerStatus::Joining => "unknown",
     };
+
     Some(object(&[
         ("Leader", &Some(node.manager == ManagerStatus::Leader)),
         ("Reachability", &reachability),

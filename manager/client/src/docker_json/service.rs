@@ -28,16 +28,15 @@ pub fn service(view: &ServiceView) -> Object {
         .update
         .as_ref()
         .map(|it| update_status(it, view.update_problem()));
+    let previous = service.history.last().map(|it| spec(&it.spec));
+
     object(&[
         ("ID", &service.id.to_string()),
         ("Version", &version(service.version.0)),
         ("CreatedAt", &rfc3339(service.created.wall)),
         ("UpdatedAt", &rfc3339(service.updated.wall)),
         ("Spec", &spec(&service.spec)),
-        (
-            "PreviousSpec",
-            &service.history.last().map(|it| spec(&it.spec)),
-        ),
+        ("PreviousSpec", &previous),
         ("Endpoint", &endpoint(service)),
         ("UpdateStatus", &update),
         ("ServiceStatus", &status),
@@ -46,21 +45,18 @@ pub fn service(view: &ServiceView) -> Object {
 
 fn update_status(update: &Update, problem: Option<String>) -> Object {
     let has_ended = !update.state.is_under_way();
+    let completed_at = has_ended.then(|| rfc3339(update.since.wall));
+    let message = problem.unwrap_or_else(|| message(update.state).to_owned());
+
     object(&[
         ("State", &update.state.as_str()),
         ("StartedAt", &rfc3339(update.started.wall)),
-        (
-            "CompletedAt",
-            &has_ended.then(|| rfc3339(update.since.wall)),
-        ),
-        (
-            "Message",
-            &problem.unwrap_or_else(|| message(update.state).to_owned()),
-        ),
+        ("CompletedAt", &completed_at),
+        ("Message", &message),
     ])
 }
 
-/// Docker's message for an update without problems.
+/// Returns Docker's message for an update without problems.
 fn message(state: UpdateState) -> &'static str {
     match state {
         UpdateState::Updating => "update in progress",
@@ -73,6 +69,10 @@ fn message(state: UpdateState) -> &'static str {
 }
 
 fn spec(spec: &ServiceSpec) -> Object {
+    let autoscale = spec.autoscale.as_ref().map(|it| autoscale(it, object));
+    let schedule = spec.schedule.as_ref().map(|it| schedule(it, object));
+    let auto_update = spec.auto_update.as_ref().map(|it| auto_update(it, object));
+
     object(&[
         ("Name", &spec.name.as_str()),
         ("Labels", &Some(spec.labels.clone())),
@@ -81,18 +81,9 @@ fn spec(spec: &ServiceSpec) -> Object {
         ("UpdateConfig", &update_policy(&spec.update)),
         ("RollbackConfig", &update_policy(&spec.rollback)),
         ("EndpointSpec", &endpoint_spec(spec)),
-        (
-            "Autoscale",
-            &spec.autoscale.as_ref().map(|it| autoscale(it, object)),
-        ),
-        (
-            "Schedule",
-            &spec.schedule.as_ref().map(|it| schedule(it, object)),
-        ),
-        (
-            "AutoUpdate",
-            &spec.auto_update.as_ref().map(|it| auto_update(it, object)),
-        ),
+        ("Autoscale", &autoscale),
+        ("Schedule", &schedule),
+        ("AutoUpdate", &auto_update),
     ])
 }
 
@@ -125,17 +116,13 @@ fn mode(mode: Mode) -> Object {
 fn task(task: &TaskSpec) -> Object {
     let limits = resources(task.limits, &GenericResources::new(), task.pids_max);
     let reservations = resources(task.reservations, &task.generic, None);
+    let resources = object(&[("Limits", &limits), ("Reservations", &reservations)]);
     let log_driver = task.container.logging.as_ref();
     let log_driver = log_driver.map(|it| object(&[("Name", &it.driver), ("Options", &it.options)]));
+
     object(&[
         ("ContainerSpec", &container(&task.container)),
-        (
-            "Resources",
-            &Some(object(&[
-                ("Limits", &limits),
-                ("Reservations", &reservations),
-            ])),
-        ),
+        ("Resources", &Some(resources)),
         ("RestartPolicy", &restart_policy(&task.restart)),
         ("Placement", &Some(placement(task))),
         ("Networks", &networks(task)),
@@ -148,16 +135,16 @@ fn task(task: &TaskSpec) -> Object {
 fn placement(task: &TaskSpec) -> Object {
     let constraints: Vec<String> = task.constraints.iter().map(ToString::to_string).collect();
     let preference = |it: &String| object(&[("Spread", &object(&[("SpreadDescriptor", it)]))]);
-    let policies = task.volume_policies.iter();
-    let policies: BTreeMap<String, String> = policies
+    let preferences: Vec<Object> = task.spread.iter().map(preference).collect();
+    let policies: BTreeMap<String, String> = task
+        .volume_policies
+        .iter()
         .map(|(name, it)| (name.clone(), it.as_str().to_owned()))
         .collect();
+
     object(&[
         ("Constraints", &constraints),
-        (
-            "Preferences",
-            &task.spread.iter().map(preference).collect::<Vec<_>>(),
-        ),
+        ("Preferences", &preferences),
         ("MaxReplicas", &task.replicas_max_per_node),
         ("VolumePolicies", &policies),
     ])
@@ -183,18 +170,20 @@ fn restart_policy(policy: &RestartPolicy) -> Object {
     ])
 }
 
-/// The ports and addresses that the cluster has allocated.
+/// Converts the ports and addresses that the cluster has allocated.
 fn endpoint(service: &Service) -> Object {
-    let virtual_ips = service.endpoint.virtual_ips.iter();
-    let virtual_ips =
-        virtual_ips.map(|(id, it)| object(&[("NetworkID", &id.to_string()), ("Addr", it)]));
+    let ports: Vec<Object> = service.ports().iter().map(port).collect();
+    let virtual_ips: Vec<Object> = service
+        .endpoint
+        .virtual_ips
+        .iter()
+        .map(|(network, address)| object(&[("NetworkID", &network.to_string()), ("Addr", address)]))
+        .collect();
+
     object(&[
         ("Spec", &endpoint_spec(&service.spec)),
-        (
-            "Ports",
-            &service.ports().iter().map(port).collect::<Vec<_>>(),
-        ),
-        ("VirtualIPs", &virtual_ips.collect::<Vec<_>>()),
+        ("Ports", &ports),
+        ("VirtualIPs", &virtual_ips),
     ])
 }
 
@@ -211,21 +200,26 @@ fn port(port: &Port) -> Object {
 
 fn networks(task: &TaskSpec) -> Vec<Object> {
     match task.container.network {
-        ContainerNetwork::Engine => task.networks.iter().map(attachment).collect(),
-        it @ (ContainerNetwork::Host | ContainerNetwork::None) => {
-            vec![object(&[("Target", &it.as_str())])]
+        ContainerNetwork::Engine => task
+            .networks
+            .iter()
+            .map(|(network, it)| attachment(network, it))
+            .collect(),
+        network @ (ContainerNetwork::Host | ContainerNetwork::None) => {
+            vec![object(&[("Target", &network.as_str())])]
         }
     }
 }
 
 /// The keys for addresses and links are skep's own.
-fn attachment((network, it): (&String, &Attachment)) -> Object {
+fn attachment(network: &str, it: &Attachment) -> Object {
     let links = it
         .links
         .iter()
         .map(|(alias, service)| format!("{service}:{alias}"));
+
     object(&[
-        ("Target", network),
+        ("Target", &network),
         ("Aliases", &it.aliases),
         ("Links", &links.collect::<Vec<_>>()),
         ("IPv4Address", &it.ipv4_address),
@@ -235,18 +229,24 @@ fn attachment((network, it): (&String, &Attachment)) -> Object {
     ])
 }
 
-/// Resources of a node or a task.
-pub(super) fn resources(it: Resources, generic: &GenericResources, pids: Option<u64>) -> Object {
-    let generic = generic.iter().map(|(kind, value)| {
-        object(&[(
-            "DiscreteResourceSpec",
-            &object(&[("Kind", kind), ("Value", value)]),
-        )])
-    });
+/// Converts the resources of a node or a task.
+pub(super) fn resources(
+    resources: Resources,
+    generic: &GenericResources,
+    pids: Option<u64>,
+) -> Object {
+    let if_set = |amount: u64| (amount > 0).then_some(amount);
+
+    let mut discrete = Vec::new();
+    for (kind, value) in generic {
+        let spec = object(&[("Kind", kind), ("Value", value)]);
+        discrete.push(object(&[("DiscreteResourceSpec", &spec)]));
+    }
+
     object(&[
-        ("NanoCPUs", &Some(it.cpu_nanos).filter(|it| *it > 0)),
-        ("MemoryBytes", &Some(it.memory_bytes).filter(|it| *it > 0)),
+        ("NanoCPUs", &if_set(resources.cpu_nanos)),
+        ("MemoryBytes", &if_set(resources.memory_bytes)),
         ("Pids", &pids),
-        ("GenericResources", &generic.collect::<Vec<_>>()),
+        ("GenericResources", &discrete),
     ])
 }

@@ -11,6 +11,8 @@ use proto::v1::{self, VolumeHolder, VolumeView};
 pub const VOLUME_SCOPE: &str = "local";
 
 pub fn volume(volume: &VolumeView) -> Object {
+    let holders: Vec<Object> = volume.holders.iter().map(holder).collect();
+
     object(&[
         ("CreatedAt", &time(volume.created)),
         ("Driver", &volume_driver(volume)),
@@ -19,10 +21,7 @@ pub fn volume(volume: &VolumeView) -> Object {
         ("Options", &Some(volume.options.clone())),
         ("Scope", &VOLUME_SCOPE),
         ("HomeReason", &volume.home_reason),
-        (
-            "Holders",
-            &Some(volume.holders.iter().map(holder).collect::<Vec<_>>()),
-        ),
+        ("Holders", &Some(holders)),
         ("Services", &Some(volume.services.clone())),
     ])
 }
