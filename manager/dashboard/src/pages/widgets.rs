@@ -110,7 +110,9 @@ pub(super) fn replicas(service: &Service, status: &ServiceStatus) -> Markup {
 
     html! {
         @match &service.spec.schedule {
-            Some(schedule) if status.desired == 0 => (badge(Tone::Idle, &schedule.cron.to_string())),
+            Some(schedule) if status.desired == 0 => {
+                (badge(Tone::Idle, &schedule.cron.to_string()))
+            }
             _ => (badge(tone, &format!("{count}/{}", status.desired))),
         }
         @if let Some(limits) = service.describe_autoscaling() { " " span.muted { (limits) } }
