@@ -304,7 +304,9 @@ impl<C: ContainerEngine> Executor<C> {
             task_io
                 .wait_for_client(id)
                 .await
-                .map_err(|detail| OperationFailure::Refused { detail })?;
+                .map_err(|error| OperationFailure::Refused {
+                    detail: error.to_string(),
+                })?;
         }
         let started = match &job.guard {
             Some(guard) => guard.start(&**containers, id).await,

@@ -6,7 +6,7 @@ mod copy;
 mod port;
 mod process;
 
-use crate::engine::docker::{Docker, Process};
+use crate::engine::docker::{AccessError, Docker, Process};
 use agent_core::container::ContainerId;
 use cleanup::{Cleanup, Resource};
 use proto::limits::{TASK_DATA_BYTES_MAX, TASK_FRAMES_AHEAD_MAX};
@@ -14,18 +14,47 @@ use proto::v1::task_frame::{Of, Started};
 use proto::v1::task_request::{Operation, Target};
 use proto::v1::{self, frame};
 use runtime::supervisor::Scope;
+use std::io;
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::Streaming;
 
-/// Shorter than the time after which a start counts as a hanging engine.
+/// How long a one-off container waits for its client. This is shorter than the time after which a
+/// start counts as a hanging engine.
 const ATTACH_LIMIT: Duration = Duration::from_secs(20);
-const DISCONNECTED: &str = "the client has disconnected";
 
-/// Errors are messages for the user.
-type Outcome<T = ()> = Result<T, String>;
+/// Why an operation has failed. The user sees the message.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TaskIoError {
+    #[error("the client has disconnected")]
+    Disconnected,
+    #[error("`skep run` is no longer connected")]
+    NotAttached,
+    #[error("this node needs a newer version of skep")]
+    UnknownOperation,
+    #[error("unknown signal")]
+    UnknownSignal,
+    #[error("the task has no container on its node")]
+    NoContainer,
+    #[error("the task is not running")]
+    NotRunning,
+    #[error("a volume has only files")]
+    NotAFileOperation,
+    #[error("{0} is not a port")]
+    InvalidPort(u32),
+    #[error("cannot connect to port {port} of the task: {source}")]
+    Connect { port: u16, source: io::Error },
+    #[error("the task has closed the connection: {0}")]
+    ConnectionClosed(#[source] io::Error),
+    #[error("cannot write {}: {source}", path.display())]
+    CleanupFile { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Engine(#[from] AccessError),
+}
+
+type Outcome<T = ()> = Result<T, TaskIoError>;
 
 #[derive(Clone)]
 pub(crate) struct TaskIo {
@@ -52,32 +81,31 @@ struct Input<'a> {
 
 impl Input<'_> {
     async fn next(&mut self) -> Outcome<Of> {
-        let frame = self.frames.recv().await.ok_or(DISCONNECTED)?;
+        let frame = self.frames.recv().await.ok_or(TaskIoError::Disconnected)?;
         if matches!(frame, Of::Data(_)) {
             self.output.send(Of::Consumed(v1::Empty {})).await?;
         }
         Ok(frame)
     }
 
-    /// `None` at the end of the data.
+    /// Returns the next piece of data, or `None` at the end of the data.
     async fn data(&mut self) -> Outcome<Option<Vec<u8>>> {
-        Ok(if let Of::Data(data) = self.next().await? {
-            Some(data)
-        } else {
-            None
-        })
+        let Of::Data(data) = self.next().await? else {
+            return Ok(None);
+        };
+        Ok(Some(data))
     }
 }
 
+/// The frames to the client.
 #[derive(Clone, Copy)]
 struct Output<'a>(&'a mpsc::Sender<v1::Frame>);
 
 impl Output<'_> {
     async fn send(self, frame: Of) -> Outcome {
-        self.0
-            .send(v1::TaskFrame::from(frame).into())
-            .await
-            .map_err(|_| DISCONNECTED.to_owned())
+        let frame = v1::TaskFrame::from(frame);
+        let sent = self.0.send(frame.into()).await;
+        sent.map_err(|_| TaskIoError::Disconnected)
     }
 
     async fn started(self) -> Outcome {
@@ -101,19 +129,20 @@ impl TaskIo {
         }
     }
 
-    /// A one-off container must not start before, or its first output would be lost. So it also
-    /// runs at most once: the replacement after a node failure has no client.
+    /// Waits until `skep run` has attached to a one-off container. The container must not start
+    /// earlier, or its first output would be lost. So it also runs at most once: the replacement
+    /// after a node failure has no client.
     pub(crate) async fn wait_for_client(&self, id: &ContainerId) -> Outcome {
-        let attached = self
-            .cleanup
-            .wait_for(Resource::Process(Process::Main(id.clone())));
-        let late = |_| "`skep run` is no longer connected".to_owned();
+        let main_process = Resource::Process(Process::Main(id.clone()));
+        let attached = self.cleanup.wait_for(main_process);
+
         tokio::time::timeout(ATTACH_LIMIT, attached)
             .await
-            .map_err(late)
+            .map_err(|_| TaskIoError::NotAttached)
     }
 
-    /// Returns the last frame.
+    /// Carries out a request until it ends or the client disconnects. Returns the last frame, which
+    /// contains the exit code or the failure.
     pub(crate) async fn answer(
         &self,
         request: TaskIoRequest,
@@ -138,12 +167,13 @@ impl TaskIo {
         };
         let result = tokio::select! {
             biased;
-            () = until_disconnected => Err(DISCONNECTED.to_owned()),
+            () = until_disconnected => Err(TaskIoError::Disconnected),
             result = self.run(request, container, Input { frames, output }, output) => result,
         };
+
         match result {
             Ok(code) => frame::Of::Task(Of::ExitCode(code).into()),
-            Err(reason) => frame::Of::Failure(reason),
+            Err(error) => frame::Of::Failure(error.to_string()),
         }
     }
 
@@ -154,35 +184,24 @@ impl TaskIo {
         input: Input<'_>,
         output: Output<'_>,
     ) -> Outcome<i32> {
-        let operation = request
-            .operation
-            .ok_or("this node needs a newer version of skep")?;
+        let operation = request.operation.ok_or(TaskIoError::UnknownOperation)?;
         if let Some(Target::Volume(volume)) = request.target {
-            return self
-                .copy_volume(&volume.name, operation, input, output)
-                .await
-                .map(|()| 0);
+            self.copy_volume(&volume.name, operation, input, output)
+                .await?;
+            return Ok(0);
         }
 
-        let TaskContainer { id, addresses } =
-            container.ok_or("the task has no container on its node")?;
+        let TaskContainer { id, addresses } = container.ok_or(TaskIoError::NoContainer)?;
         match operation {
             Operation::Exec(exec) => return self.exec(&id, exec, input, output).await,
             Operation::Attach(v1::Empty {}) => return self.attach(id, input, output).await,
             Operation::Download(path) => self.download(&id, &path, output).await?,
             Operation::Upload(path) => self.upload(&id, &path, input, output).await?,
             Operation::Connect(port) => {
-                let process = self
-                    .docker
-                    .process(&id)
-                    .await
-                    .ok_or("the task is not running")?;
-                port::relay(
-                    port::connect(process, addresses, port).await?,
-                    input,
-                    output,
-                )
-                .await?;
+                let process = self.docker.process(&id).await;
+                let process = process.ok_or(TaskIoError::NotRunning)?;
+                let stream = port::connect(process, addresses, port).await?;
+                port::relay(stream, input, output).await?;
             }
         }
         Ok(0)

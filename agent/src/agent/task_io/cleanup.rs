@@ -1,6 +1,7 @@
 //! Ends what a client has left behind when it disconnects. Each resource has a file on a tmpfs, so
 //! the next agent finishes the work of a killed one.
 
+use super::{Outcome, TaskIoError};
 use crate::engine::docker::{AccessError, Docker, Process};
 use agent_core::container::ContainerId;
 use nix::sys::signal::Signal;
@@ -10,7 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Between SIGHUP and SIGKILL. A shell saves its history in this time.
+/// The time between SIGHUP and SIGKILL. A shell saves its history in this time.
 const HANG_UP_GRACE: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
@@ -31,9 +32,9 @@ impl Resource {
     }
 
     fn parse(file_name: &str) -> Option<Resource> {
-        let (kind, id) = file_name
-            .split_once('.')
-            .map(|(kind, id)| (kind, id.to_owned()))?;
+        let (kind, id) = file_name.split_once('.')?;
+        let id = id.to_owned();
+
         match kind {
             "exec" => Some(Resource::Process(Process::Exec(id))),
             "main" => Some(Resource::Process(Process::Main(ContainerId(id)))),
@@ -66,19 +67,25 @@ pub(super) struct Cleanup {
     in_use: watch::Sender<BTreeSet<Resource>>,
 }
 
-/// The resource is ended when this is dropped.
-pub(super) struct InUse<'a>(&'a Cleanup, Resource);
+/// Marks a resource as in use. The resource is ended when this is dropped.
+pub(super) struct InUse<'a> {
+    cleanup: &'a Cleanup,
+    resource: Resource,
+}
 
 impl InUse<'_> {
+    /// Releases the resource without ending it.
     pub(super) fn keep(self) {
+        let file = self.cleanup.folder.join(self.resource.file_name());
         // If this fails, the resource is ended.
-        drop(std::fs::remove_file(self.0.folder.join(self.1.file_name())));
+        drop(std::fs::remove_file(file));
     }
 }
 
 impl Drop for InUse<'_> {
     fn drop(&mut self) {
-        self.0.in_use.send_if_modified(|it| it.remove(&self.1));
+        let in_use = &self.cleanup.in_use;
+        in_use.send_if_modified(|it| it.remove(&self.resource));
     }
 }
 
@@ -92,44 +99,48 @@ impl Cleanup {
         cleanup
     }
 
-    pub(super) fn register(&self, resource: Resource) -> Result<InUse<'_>, String> {
-        let file = self.folder.join(resource.file_name());
+    pub(super) fn register(&self, resource: Resource) -> Outcome<InUse<'_>> {
+        let path = self.folder.join(resource.file_name());
+
+        // The resource is in use before its file exists, or `run` could end it at once.
         self.in_use
             .send_if_modified(|it| it.insert(resource.clone()));
-        let in_use = InUse(self, resource);
-        let written =
-            std::fs::create_dir_all(&self.folder).and_then(|()| std::fs::write(&file, ""));
-        written
-            .map(|()| in_use)
-            .map_err(|error| format!("cannot write {}: {error}", file.display()))
+        let in_use = InUse {
+            cleanup: self,
+            resource,
+        };
+
+        std::fs::create_dir_all(&self.folder)
+            .and_then(|()| std::fs::write(&path, ""))
+            .map_err(|source| TaskIoError::CleanupFile { path, source })?;
+        Ok(in_use)
     }
 
+    /// Waits until the resource is registered.
     pub(super) async fn wait_for(&self, resource: Resource) {
+        let mut in_use = self.in_use.subscribe();
         // `self` has a sender, so this cannot fail.
-        drop(
-            self.in_use
-                .subscribe()
-                .wait_for(|it| it.contains(&resource))
-                .await,
-        );
+        drop(in_use.wait_for(|it| it.contains(&resource)).await);
     }
 
+    /// Ends each resource that has a file but is not in use, whenever the set in use changes.
     async fn run(self, docker: Docker) {
         let mut changes = self.in_use.subscribe();
         loop {
             let mut has_failed = false;
-            for file in std::fs::read_dir(&self.folder)
-                .into_iter()
-                .flatten()
-                .flatten()
-            {
-                let resource = file.file_name().to_str().and_then(Resource::parse);
-                let Some(unused) = resource.filter(|it| !self.in_use.borrow().contains(it)) else {
+            let files = std::fs::read_dir(&self.folder).into_iter().flatten();
+            for file in files.flatten() {
+                let Some(resource) = file.file_name().to_str().and_then(Resource::parse) else {
                     continue;
                 };
-                let ended = Box::pin(unused.end(&docker)).await;
+                if self.in_use.borrow().contains(&resource) {
+                    continue;
+                }
+
+                let ended = Box::pin(resource.end(&docker)).await;
                 has_failed |= ended.is_err() || std::fs::remove_file(file.path()).is_err();
             }
+
             tokio::select! {
                 _ = changes.changed() => {}
                 () = tokio::time::sleep(RETRY_AFTER), if has_failed => {}

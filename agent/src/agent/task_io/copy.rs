@@ -1,7 +1,7 @@
 //! `skep cp`: tar archives from and to a task or a volume.
 
 use super::cleanup::Resource;
-use super::{Input, Outcome, Output, TaskIo};
+use super::{Input, Outcome, Output, TaskIo, TaskIoError};
 use crate::engine::docker::VOLUME_PATH;
 use agent_core::container::ContainerId;
 use futures_util::StreamExt as _;
@@ -14,6 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 const PIECES_MAX: usize = 2;
 
 impl TaskIo {
+    /// Copies from or to a volume, through a helper container that mounts it.
     pub(super) async fn copy_volume(
         &self,
         volume: &str,
@@ -23,12 +24,10 @@ impl TaskIo {
     ) -> Outcome {
         let helper = ContainerId(format!("skep-cp-{:016x}", runtime::clock::seed()));
         let _in_use = self.cleanup.register(Resource::Helper(helper.clone()))?;
-        self.docker
-            .create_helper(&helper, volume)
-            .await
-            .map_err(|error| error.to_string())?;
+        self.docker.create_helper(&helper, volume).await?;
+
         let inside = |path: &str| match path.trim_start_matches('/') {
-            // The contents, because the directory's name is not the user's.
+            // Copy only the contents, because the user has not chosen the directory's name.
             "" => format!("{VOLUME_PATH}/."),
             path => format!("{VOLUME_PATH}/{path}"),
         };
@@ -36,7 +35,7 @@ impl TaskIo {
             Operation::Download(path) => self.download(&helper, &inside(&path), output).await,
             Operation::Upload(path) => self.upload(&helper, &inside(&path), input, output).await,
             Operation::Exec(_) | Operation::Attach(_) | Operation::Connect(_) => {
-                Err("a volume has only files".to_owned())
+                Err(TaskIoError::NotAFileOperation)
             }
         }
     }
@@ -47,17 +46,12 @@ impl TaskIo {
         path: &str,
         output: Output<'_>,
     ) -> Outcome {
-        let mut archive = Box::pin(
-            self.docker
-                .download(id, path)
-                .await
-                .map_err(|error| error.to_string())?,
-        );
+        let archive = self.docker.download(id, path).await?;
+        let mut archive = Box::pin(archive);
+
         output.started().await?;
         while let Some(piece) = archive.next().await {
-            output
-                .data(&piece.map_err(|error| error.to_string())?)
-                .await?;
+            output.data(&piece?).await?;
         }
         Ok(())
     }
@@ -69,11 +63,7 @@ impl TaskIo {
         mut input: Input<'_>,
         output: Output<'_>,
     ) -> Outcome {
-        let is_directory = self
-            .docker
-            .is_directory(id, path)
-            .await
-            .map_err(|error| error.to_string())?;
+        let is_directory = self.docker.is_directory(id, path).await?;
         let parent = Path::new(path)
             .parent()
             .and_then(Path::to_str)
@@ -84,6 +74,7 @@ impl TaskIo {
             parent.unwrap_or("/")
         };
         output.send(Of::Started(Started { is_directory })).await?;
+
         let (pieces, archive) = mpsc::channel(PIECES_MAX);
         let receive = async move {
             while let Some(piece) = input.data().await? {
@@ -95,7 +86,7 @@ impl TaskIo {
         let upload = self
             .docker
             .upload(id, directory, ReceiverStream::new(archive));
-        let upload = async { upload.await.map_err(|error| error.to_string()) };
+        let upload = async { upload.await.map_err(TaskIoError::Engine) };
         tokio::try_join!(receive, upload).map(drop)
     }
 }

@@ -1,7 +1,7 @@
 //! `skep exec` and `skep run`: connects the client to the standard streams of a process.
 
 use super::cleanup::Resource;
-use super::{Input, Outcome, Output, TaskIo};
+use super::{Input, Outcome, Output, TaskIo, TaskIoError};
 use crate::engine::docker::{Attached, Process};
 use agent_core::container::ContainerId;
 use futures_util::StreamExt as _;
@@ -25,21 +25,15 @@ impl TaskIo {
         input: Input<'_>,
         output: Output<'_>,
     ) -> Outcome<i32> {
-        let process = self
-            .docker
-            .create_exec(id, exec)
-            .await
-            .map_err(|error| error.to_string())?;
+        let process = self.docker.create_exec(id, exec).await?;
         let in_use = self.cleanup.register(Resource::Process(process.clone()))?;
-        let attached = self
-            .docker
-            .attach(&process)
-            .await
-            .map_err(|error| error.to_string())?;
+        let attached = self.docker.attach(&process).await?;
+
+        let exit_code = self.relay(&process, attached, input, output).await?;
+
         // As with Docker, a command that exits by itself may leave processes in the background.
-        self.relay(&process, attached, input, output)
-            .await
-            .inspect(|_| in_use.keep())
+        in_use.keep();
+        Ok(exit_code)
     }
 
     pub(super) async fn attach(
@@ -49,16 +43,14 @@ impl TaskIo {
         output: Output<'_>,
     ) -> Outcome<i32> {
         let process = Process::Main(id);
-        let attached = self
-            .docker
-            .attach(&process)
-            .await
-            .map_err(|error| error.to_string())?;
+        let attached = self.docker.attach(&process).await?;
+
         // This lets the container start.
         let _in_use = self.cleanup.register(Resource::Process(process.clone()))?;
         self.relay(&process, attached, input, output).await
     }
 
+    /// Relays input and output until the process exits, and returns its exit code.
     async fn relay(
         &self,
         process: &Process,
@@ -67,19 +59,14 @@ impl TaskIo {
         output: Output<'_>,
     ) -> Outcome<i32> {
         output.started().await?;
+
         let until_exit = async {
             while let Some(frame) = attached.output.next().await {
-                output
-                    .send(frame.map_err(|error| error.to_string())?)
-                    .await?;
+                output.send(frame?).await?;
             }
-            Ok(i32::try_from(
-                self.docker
-                    .exit_code(process)
-                    .await
-                    .map_err(|error| error.to_string())?,
-            )
-            .unwrap_or(i32::MAX))
+
+            let exit_code = self.docker.exit_code(process).await?;
+            Ok(i32::try_from(exit_code).unwrap_or(i32::MAX))
         };
         tokio::select! {
             code = until_exit => code,
@@ -100,11 +87,9 @@ impl TaskIo {
                 Of::EndOfData(_) => drop(stdin.shutdown().await),
                 Of::Resize(size) => self.resize(process, size).await,
                 Of::Signal(number) => {
-                    let signal = Signal::try_from(number).map_err(|_| "unknown signal")?;
-                    self.docker
-                        .signal(process, signal)
-                        .await
-                        .map_err(|error| error.to_string())?;
+                    let signal =
+                        Signal::try_from(number).map_err(|_| TaskIoError::UnknownSignal)?;
+                    self.docker.signal(process, signal).await?;
                 }
                 Of::Request(_)
                 | Of::Started(_)
@@ -115,9 +100,10 @@ impl TaskIo {
         }
     }
 
-    async fn resize(&self, process: &Process, TerminalSize { rows, columns }: TerminalSize) {
-        let rows = u16::try_from(rows).unwrap_or(u16::MAX);
-        let columns = u16::try_from(columns).unwrap_or(u16::MAX);
+    async fn resize(&self, process: &Process, size: TerminalSize) {
+        let rows = u16::try_from(size.rows).unwrap_or(u16::MAX);
+        let columns = u16::try_from(size.columns).unwrap_or(u16::MAX);
+
         for _ in 0..RESIZE_ATTEMPTS {
             if self.docker.resize(process, rows, columns).await.is_ok() {
                 return;
