@@ -8,7 +8,7 @@ pub(crate) mod sampler;
 
 use crate::engine::host;
 use agent_core::container::ContainerId;
-use agent_core::usage::History;
+use agent_core::usage::{History, Sample};
 use cgroup::Cgroup;
 use common::node::load::{NodeLoad, ScalingMetrics};
 use common::task::assignment::Assignment;
@@ -39,6 +39,37 @@ struct RunningTask {
     cgroup: Cgroup,
 }
 
+impl RunningTask {
+    fn usage_since(&self, before: &Sample, node: &NodeLoad) -> v1::TaskUsage {
+        let load = self.cgroup.sample(ScalingMetrics::ALL).load_since(before);
+        let network = self.cgroup.network_bytes();
+        let disk = self.cgroup.disk_bytes();
+
+        // A task without a limit can use all memory of the node.
+        let memory_limit_bytes = match self.assignment.spec.limits.memory_bytes {
+            0 => node.memory_total_bytes,
+            limit => limit,
+        };
+
+        let usage = v1::Usage {
+            cpu_percent: f64::from(load.millicores) / 10.0,
+            memory_bytes: load.memory_bytes.unwrap_or(0),
+            is_memory_unknown: load.memory_bytes.is_none(),
+            memory_limit_bytes,
+            received_bytes: network.received,
+            sent_bytes: network.sent,
+            read_bytes: disk.read,
+            written_bytes: disk.written,
+            processes: self.cgroup.processes().unwrap_or(0),
+        };
+        v1::TaskUsage {
+            task: self.assignment.task.0,
+            usage: Some(usage),
+            ..Default::default()
+        }
+    }
+}
+
 impl Usage {
     fn tasks(&self) -> Vec<Arc<RunningTask>> {
         self.0.borrow().tasks.values().cloned().collect()
@@ -51,51 +82,35 @@ impl Usage {
         }
     }
 
-    /// For `skep stats` and `top`, which want the figures of this moment.
+    /// Measures the usage of this moment, for `skep stats` and `top`.
     pub(crate) async fn measure(&self, request: v1::UsageRequest) -> v1::NodeUsage {
         let mut tasks = self.tasks();
         tasks.retain(|it| request.tasks.contains(&it.assignment.task.0));
+
         let cpu = ScalingMetrics {
             cpu: true,
             ..ScalingMetrics::default()
         };
         let before: Vec<_> = tasks.iter().map(|it| it.cgroup.sample(cpu)).collect();
         let ticks = host::cpu_ticks();
-        tokio::time::sleep(if request.with_cpu {
+        let interval = if request.with_cpu {
             CPU_SAMPLE_MIN
         } else {
             Duration::ZERO
-        })
-        .await;
+        };
+        tokio::time::sleep(interval).await;
+
         let node = self.0.borrow().node;
-        let tasks = tasks.iter().zip(before).map(|(task, before)| {
-            let load = task.cgroup.sample(ScalingMetrics::ALL).load_since(&before);
-            let network = task.cgroup.network_bytes();
-            let disk = task.cgroup.disk_bytes();
-            let limit = Some(task.assignment.spec.limits.memory_bytes).filter(|it| *it > 0);
-            let usage = v1::Usage {
-                cpu_percent: f64::from(load.millicores) / 10.0,
-                memory_bytes: load.memory_bytes.unwrap_or(0),
-                is_memory_unknown: load.memory_bytes.is_none(),
-                memory_limit_bytes: limit.unwrap_or(node.memory_total_bytes),
-                received_bytes: network.received,
-                sent_bytes: network.sent,
-                read_bytes: disk.read,
-                written_bytes: disk.written,
-                processes: task.cgroup.processes().unwrap_or(0),
-            };
-            v1::TaskUsage {
-                task: task.assignment.task.0,
-                usage: Some(usage),
-                ..Default::default()
-            }
-        });
-        let (memory_bytes, memory_limit_bytes) = machine::memory_bytes();
-        let cpu_percent = machine::cpu_percent(ticks, host::cpu_ticks());
+        let tasks = tasks
+            .iter()
+            .zip(before)
+            .map(|(task, before)| task.usage_since(&before, &node));
+
+        let memory = machine::memory();
         let usage = v1::Usage {
-            cpu_percent,
-            memory_bytes,
-            memory_limit_bytes,
+            cpu_percent: machine::cpu_percent(ticks, host::cpu_ticks()),
+            memory_bytes: memory.used_bytes,
+            memory_limit_bytes: memory.total_bytes,
             ..Default::default()
         };
         v1::NodeUsage {

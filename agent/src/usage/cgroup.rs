@@ -7,8 +7,42 @@ use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
 pub(super) const ROOT: &str = "/sys/fs/cgroup";
-/// Enough for all files that are read here.
+/// This is enough for all files that are read here.
 const FILE_BYTES_MAX: usize = 4096;
+
+/// A file of a cgroup controller, with its names in both versions of cgroups.
+#[derive(Debug, Clone, Copy)]
+struct ControlFile {
+    controller: &'static str,
+    name_v1: &'static str,
+    name_v2: &'static str,
+}
+
+const CPU_TIME: ControlFile = ControlFile {
+    controller: "cpuacct",
+    name_v1: "cpuacct.usage",
+    name_v2: "cpu.stat",
+};
+const MEMORY_USAGE: ControlFile = ControlFile {
+    controller: "memory",
+    name_v1: "memory.usage_in_bytes",
+    name_v2: "memory.current",
+};
+const MEMORY_STAT: ControlFile = ControlFile {
+    controller: "memory",
+    name_v1: "memory.stat",
+    name_v2: "memory.stat",
+};
+const PROCESSES: ControlFile = ControlFile {
+    controller: "pids",
+    name_v1: "pids.current",
+    name_v2: "pids.current",
+};
+const DISK_BYTES: ControlFile = ControlFile {
+    controller: "blkio",
+    name_v1: "blkio.throttle.io_service_bytes",
+    name_v2: "io.stat",
+};
 
 #[derive(Debug)]
 pub(super) struct Cgroup {
@@ -16,22 +50,20 @@ pub(super) struct Cgroup {
     pid: i32,
     /// The content of `/proc/PID/cgroup`.
     groups: String,
-    /// Stays open, because opening it would take longer than reading it every second.
+    /// The CPU counter stays open, because opening it would take longer than reading it.
     cpu: Option<File>,
 }
 
 impl Cgroup {
     pub(super) fn new(root: &str, pid: i32, groups: String) -> Cgroup {
-        let cgroup = Cgroup {
+        let mut cgroup = Cgroup {
             root: root.to_owned(),
             pid,
             groups,
             cpu: None,
         };
-        Cgroup {
-            cpu: cgroup.open("cpuacct", ["cpuacct.usage", "cpu.stat"]),
-            ..cgroup
-        }
+        cgroup.cpu = cgroup.open(CPU_TIME);
+        cgroup
     }
 
     pub(super) fn sample(&self, which: ScalingMetrics) -> Sample {
@@ -49,30 +81,27 @@ impl Cgroup {
         of_v1.or_else(|| usage::field(&text, "usage_usec").map(Duration::from_micros))
     }
 
-    /// `None` on a Raspberry Pi without `cgroup_enable=memory`.
+    /// Returns `None` on a Raspberry Pi without `cgroup_enable=memory`.
     pub(super) fn memory_bytes(&self) -> Option<u64> {
-        self.read("memory", ["memory.usage_in_bytes", "memory.current"])?
-            .trim()
-            .parse()
-            .ok()
+        self.read(MEMORY_USAGE)?.trim().parse().ok()
     }
 
-    /// Without the page cache that the kernel can free, as in `docker stats`.
+    /// Returns the memory without the page cache that the kernel can free, as in `docker stats`.
     pub(super) fn working_set_bytes(&self) -> Option<u64> {
-        let stat = self.read("memory", ["memory.stat"; 2])?;
-        let cache = ["total_inactive_file", "inactive_file"].map(|it| usage::field(&stat, it));
-        Some(
-            self.memory_bytes()?
-                .saturating_sub(cache[0].or(cache[1]).unwrap_or(0)),
-        )
+        let stat = self.read(MEMORY_STAT)?;
+        let cache_bytes = usage::field(&stat, "total_inactive_file")
+            .or_else(|| usage::field(&stat, "inactive_file"))
+            .unwrap_or(0);
+
+        Some(self.memory_bytes()?.saturating_sub(cache_bytes))
     }
 
     pub(super) fn processes(&self) -> Option<u64> {
-        self.read("pids", ["pids.current"; 2])?.trim().parse().ok()
+        self.read(PROCESSES)?.trim().parse().ok()
     }
 
     pub(super) fn disk_bytes(&self) -> DiskBytes {
-        let text = self.read("blkio", ["blkio.throttle.io_service_bytes", "io.stat"]);
+        let text = self.read(DISK_BYTES);
         usage::disk_bytes(&text.unwrap_or_default())
     }
 
@@ -95,14 +124,14 @@ impl Cgroup {
         read(&File::open(format!("/proc/{}/net/{name}", self.pid)).ok()?)
     }
 
-    fn read(&self, controller: &str, names: [&str; 2]) -> Option<String> {
-        read(&self.open(controller, names)?)
+    fn read(&self, file: ControlFile) -> Option<String> {
+        read(&self.open(file)?)
     }
 
-    fn open(&self, controller: &str, [of_v1, of_v2]: [&str; 2]) -> Option<File> {
-        let path = match CgroupPath::of(&self.groups, controller)? {
-            CgroupPath::V1(folder) => format!("{}{folder}/{of_v1}", self.root),
-            CgroupPath::V2(folder) => format!("{}{folder}/{of_v2}", self.root),
+    fn open(&self, file: ControlFile) -> Option<File> {
+        let path = match CgroupPath::of(&self.groups, file.controller)? {
+            CgroupPath::V1(folder) => format!("{}{folder}/{}", self.root, file.name_v1),
+            CgroupPath::V2(folder) => format!("{}{folder}/{}", self.root, file.name_v2),
         };
         File::open(path).ok()
     }

@@ -5,24 +5,37 @@ use std::path::{Path, PathBuf};
 
 pub(super) const DEVICE_CLASSES: &str = "/sys/class";
 
-/// 100: all cores were busy between the two results of [`host::cpu_ticks`].
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Memory {
+    pub(super) used_bytes: u64,
+    pub(super) total_bytes: u64,
+}
+
+/// Returns the CPU load between two results of [`host::cpu_ticks`]. 100 means that all cores were
+/// busy.
 pub(super) fn cpu_percent(before: Option<(u64, u64)>, after: Option<(u64, u64)>) -> f64 {
-    before.zip(after).map_or(0.0, |(before, after)| {
-        100.0 * after.0.saturating_sub(before.0) as f64
-            / after.1.saturating_sub(before.1).max(1) as f64
-    })
+    let Some((busy_before, total_before)) = before else {
+        return 0.0;
+    };
+    let Some((busy_after, total_after)) = after else {
+        return 0.0;
+    };
+
+    let busy = busy_after.saturating_sub(busy_before);
+    let total = total_after.saturating_sub(total_before).max(1);
+    100.0 * busy as f64 / total as f64
 }
 
-/// Used and total.
-pub(super) fn memory_bytes() -> (u64, u64) {
-    let total = host::total_memory_bytes().unwrap_or(0);
-    (
-        total.saturating_sub(host::available_memory_bytes().unwrap_or(0)),
-        total,
-    )
+pub(super) fn memory() -> Memory {
+    let total_bytes = host::total_memory_bytes().unwrap_or(0);
+    let available_bytes = host::available_memory_bytes().unwrap_or(0);
+    Memory {
+        used_bytes: total_bytes.saturating_sub(available_bytes),
+        total_bytes,
+    }
 }
 
-/// Of the hottest thermal zone.
+/// Returns the temperature of the hottest thermal zone.
 pub(super) fn temperature_celsius(classes: &Path) -> Option<u32> {
     let zones = std::fs::read_dir(classes.join("thermal")).ok()?.flatten();
     zones
@@ -31,18 +44,14 @@ pub(super) fn temperature_celsius(classes: &Path) -> Option<u32> {
         .max()
 }
 
-/// The file in which a Raspberry Pi reports under-voltage. It is 1 for only two seconds.
+/// Finds the file in which a Raspberry Pi reports under-voltage. It is 1 for only two seconds.
 pub(super) fn voltage_alarm(classes: &Path) -> Option<PathBuf> {
-    let mut monitors = std::fs::read_dir(classes.join("hwmon"))
-        .ok()?
-        .flatten()
-        .map(|it| it.path());
+    let monitors = std::fs::read_dir(classes.join("hwmon")).ok()?;
+    let mut monitors = monitors.flatten().map(|it| it.path());
+
     let name = |it: &Path| std::fs::read_to_string(it.join("name")).unwrap_or_default();
-    Some(
-        monitors
-            .find(|it| name(it).trim() == "rpi_volt")?
-            .join("in0_lcrit_alarm"),
-    )
+    let monitor = monitors.find(|it| name(it).trim() == "rpi_volt")?;
+    Some(monitor.join("in0_lcrit_alarm"))
 }
 
 pub(super) fn number(file: &Path) -> Option<u32> {

@@ -14,66 +14,79 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
-/// For all clients together: they need no login, and share a thread with Raft and heartbeats.
+/// Limits the scrapes of all clients together: they need no login, and share a thread with Raft
+/// and heartbeats.
 const SCRAPE_COST: Duration = Duration::from_millis(500);
-/// Of `/proc/stat`, on all architectures that skep supports.
+/// The unit of `/proc/stat`, on all architectures that skep supports.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-type Reader = fn(&RunningTask) -> Option<f64>;
+/// A metric that has one sample for each running task.
+struct TaskMetric {
+    name: &'static str,
+    help: &'static str,
+    read: fn(&RunningTask) -> Option<f64>,
+}
 
-const OF_TASKS: [(&str, &str, Reader); 11] = [
-    ("container_cpu_usage_seconds_total", "CPU time.", |it| {
-        Some(it.cgroup.cpu_time()?.as_secs_f64())
-    }),
-    (
-        "container_memory_usage_bytes",
-        "Memory, with the page cache.",
-        |it| Some(it.cgroup.memory_bytes()? as f64),
-    ),
-    (
-        "container_memory_working_set_bytes",
-        "Memory in use.",
-        |it| Some(it.cgroup.working_set_bytes()? as f64),
-    ),
-    (
-        "container_spec_memory_limit_bytes",
-        "The limit, or 0.",
-        |it| Some(it.assignment.spec.limits.memory_bytes as f64),
-    ),
-    (
-        "container_network_receive_bytes_total",
-        "Received data.",
-        |it| Some(it.cgroup.network_bytes().received as f64),
-    ),
-    (
-        "container_network_transmit_bytes_total",
-        "Sent data.",
-        |it| Some(it.cgroup.network_bytes().sent as f64),
-    ),
-    (
-        "container_network_accepted_connections_total",
-        "Incoming TCP connections.",
-        |it| Some(it.cgroup.connections()? as f64),
-    ),
-    (
-        "container_fs_reads_bytes_total",
-        "Data read from disks.",
-        |it| Some(it.cgroup.disk_bytes().read as f64),
-    ),
-    (
-        "container_fs_writes_bytes_total",
-        "Data written to disks.",
-        |it| Some(it.cgroup.disk_bytes().written as f64),
-    ),
-    ("container_threads", "Processes and threads.", |it| {
-        Some(it.cgroup.processes()? as f64)
-    }),
-    ("container_last_seen", "The time of this scrape.", |_| {
-        Some((runtime::clock::wall().0 / 1000) as f64)
-    }),
+const OF_TASKS: [TaskMetric; 11] = [
+    TaskMetric {
+        name: "container_cpu_usage_seconds_total",
+        help: "CPU time.",
+        read: |it| Some(it.cgroup.cpu_time()?.as_secs_f64()),
+    },
+    TaskMetric {
+        name: "container_memory_usage_bytes",
+        help: "Memory, with the page cache.",
+        read: |it| Some(it.cgroup.memory_bytes()? as f64),
+    },
+    TaskMetric {
+        name: "container_memory_working_set_bytes",
+        help: "Memory in use.",
+        read: |it| Some(it.cgroup.working_set_bytes()? as f64),
+    },
+    TaskMetric {
+        name: "container_spec_memory_limit_bytes",
+        help: "The limit, or 0.",
+        read: |it| Some(it.assignment.spec.limits.memory_bytes as f64),
+    },
+    TaskMetric {
+        name: "container_network_receive_bytes_total",
+        help: "Received data.",
+        read: |it| Some(it.cgroup.network_bytes().received as f64),
+    },
+    TaskMetric {
+        name: "container_network_transmit_bytes_total",
+        help: "Sent data.",
+        read: |it| Some(it.cgroup.network_bytes().sent as f64),
+    },
+    TaskMetric {
+        name: "container_network_accepted_connections_total",
+        help: "Incoming TCP connections.",
+        read: |it| Some(it.cgroup.connections()? as f64),
+    },
+    TaskMetric {
+        name: "container_fs_reads_bytes_total",
+        help: "Data read from disks.",
+        read: |it| Some(it.cgroup.disk_bytes().read as f64),
+    },
+    TaskMetric {
+        name: "container_fs_writes_bytes_total",
+        help: "Data written to disks.",
+        read: |it| Some(it.cgroup.disk_bytes().written as f64),
+    },
+    TaskMetric {
+        name: "container_threads",
+        help: "Processes and threads.",
+        read: |it| Some(it.cgroup.processes()? as f64),
+    },
+    TaskMetric {
+        name: "container_last_seen",
+        help: "The time of this scrape.",
+        read: |_| Some((runtime::clock::wall().0 / 1000) as f64),
+    },
 ];
 
-/// `of_manager` adds the metrics of this node's manager, if it has one.
+/// Serves the metrics if there is an address. `of_manager` adds those of this node's manager, if it
+/// has one.
 pub fn serve(
     scope: &Scope,
     address: Option<SocketAddr>,
@@ -83,6 +96,7 @@ pub fn serve(
     let Some(address) = address else {
         return Ok(());
     };
+
     let scrapes = Quota::new(1).acquire(()).expect("the quota is new");
     let shared = Arc::new((scrapes, usage, of_manager));
     let handler: Handler = Arc::new(move |request| {
@@ -108,6 +122,7 @@ pub fn serve(
             response(StatusCode::OK, CONTENT_TYPE, metrics.0)
         })
     });
+
     let served = runtime::net::http::serve(scope, address, None, handler);
     served
         .map(drop)
@@ -116,12 +131,14 @@ pub fn serve(
 
 fn of_machine(metrics: &mut Metrics, usage: &Usage) {
     let node = usage.0.borrow().node;
-    let (used, total) = machine::memory_bytes();
+    let memory = machine::memory();
+
     let build = labels(&[
         ("version", env!("CARGO_PKG_VERSION")),
         ("hostname", &host::hostname()),
     ]);
     metrics.add("skep_build_info", "The version of skep.", [(build, 1.0)]);
+
     let busy = host::cpu_ticks().map(|(busy, _)| busy as f64 / TICKS_PER_SECOND);
     metrics.add_one(
         "skep_node_cpu_busy_seconds_total",
@@ -132,22 +149,30 @@ fn of_machine(metrics: &mut Metrics, usage: &Usage) {
         .ok()
         .map(|it| it.get() as f64);
     metrics.add_one("machine_cpu_cores", "The number of cores.", cores);
-    metrics.add_one("machine_memory_bytes", "All memory.", total as f64);
+
+    metrics.add_one(
+        "machine_memory_bytes",
+        "All memory.",
+        memory.total_bytes as f64,
+    );
     metrics.add_one(
         "skep_node_memory_used_bytes",
         "Memory that is not available.",
-        used as f64,
+        memory.used_bytes as f64,
     );
+
     let pressure = ["cpu", "memory", "io"].into_iter().filter_map(|it| {
         let waited = usage::pressure(&read(&format!("/proc/pressure/{it}")))?;
         Some((labels(&[("resource", it)]), waited.as_secs_f64()))
     });
     let help = "Time in which some processes have waited for a resource.";
     metrics.add("skep_node_pressure_waiting_seconds_total", help, pressure);
+
     // These are only sampled while the node is a member of a cluster.
     if node.memory_total_bytes == 0 {
         return;
     }
+
     metrics.add_one(
         "skep_node_disk_size_bytes",
         "Docker's disk.",
@@ -158,6 +183,7 @@ fn of_machine(metrics: &mut Metrics, usage: &Usage) {
         "Free space there.",
         node.disk_free_bytes as f64,
     );
+
     let temperature = node.temperature_celsius.map(f64::from);
     metrics.add_one(
         "skep_node_temperature_celsius",
@@ -170,6 +196,7 @@ fn of_machine(metrics: &mut Metrics, usage: &Usage) {
         "1 if the power supply is too weak.",
         is_low,
     );
+
     let left = node.certificate_seconds_left as f64;
     metrics.add_one(
         "skep_node_certificate_expiry_seconds",
@@ -190,8 +217,8 @@ fn of_network(metrics: &mut Metrics) {
     add("transmit", |it| it.sent);
 
     let number = |name| machine::number(&Path::new("/proc/sys/net/netfilter").join(name));
-    let [count, max] =
-        ["nf_conntrack_count", "nf_conntrack_max"].map(|it| number(it).map(f64::from));
+    let count = number("nf_conntrack_count").map(f64::from);
+    let max = number("nf_conntrack_max").map(f64::from);
     metrics.add_one(
         "skep_node_conntrack_entries",
         "Connections that the kernel tracks.",
@@ -210,25 +237,21 @@ fn of_tasks(metrics: &mut Metrics, usage: &Usage) {
         .into_iter()
         .map(|it| (labels_of(&it), it))
         .collect();
-    for (name, help, read) in OF_TASKS {
-        metrics.add(
-            name,
-            help,
-            tasks
-                .iter()
-                .filter_map(|(labels, it)| Some((labels, read(it)?))),
-        );
+
+    for metric in OF_TASKS {
+        let samples = tasks.iter().filter_map(|(labels, task)| {
+            let value = (metric.read)(task)?;
+            Some((labels, value))
+        });
+        metrics.add(metric.name, metric.help, samples);
     }
 }
 
-fn labels_of(
-    RunningTask {
-        assignment: task,
-        container,
-        ..
-    }: &RunningTask,
-) -> String {
+fn labels_of(running: &RunningTask) -> String {
+    let task = &running.assignment;
+    let container = &running.container;
     let stack = task.service_labels.get("com.docker.stack.namespace");
+
     labels(&[
         ("id", &format!("/docker/{container}")),
         ("name", &task.container_name()),

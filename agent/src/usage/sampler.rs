@@ -28,16 +28,26 @@ pub(crate) struct Targets {
     pub(crate) scaled: BTreeMap<ServiceId, ScalingMetrics>,
 }
 
+impl Targets {
+    fn has_scaled_task(&self) -> bool {
+        self.running
+            .iter()
+            .any(|(assignment, _)| self.scaled.contains_key(&assignment.service))
+    }
+}
+
 pub(crate) struct Sampler {
     docker: Docker,
     credentials: Credentials,
     usage: Usage,
-    /// For the leader.
+    /// The loads that are reported to the leader.
     loads: watch::Sender<v1::Loads>,
+    /// Each task's previous sample for the history.
     for_history: BTreeMap<TaskId, Sample>,
+    /// Each task's previous sample for autoscaling.
     for_scaling: BTreeMap<TaskId, Sample>,
     cpu_ticks: Option<(u64, u64)>,
-    /// Since the last sample.
+    /// Whether the voltage was too low at any time since the last sample.
     was_under_voltage: bool,
 }
 
@@ -48,15 +58,13 @@ impl Sampler {
         usage: Usage,
         loads: watch::Sender<v1::Loads>,
     ) -> Sampler {
-        let for_history = BTreeMap::new();
-        let for_scaling = BTreeMap::new();
         Sampler {
             docker,
             credentials,
             usage,
             loads,
-            for_history,
-            for_scaling,
+            for_history: BTreeMap::new(),
+            for_scaling: BTreeMap::new(),
             cpu_ticks: None,
             was_under_voltage: false,
         }
@@ -67,13 +75,9 @@ impl Sampler {
         let mut scaling_at = Instant::now();
         let alarm = machine::voltage_alarm(Path::new(machine::DEVICE_CLASSES));
         let mut voltage_at = Instant::now();
+
         loop {
-            let has_scaled = {
-                let Targets { running, scaled } = &*targets.borrow();
-                running
-                    .iter()
-                    .any(|(it, _)| scaled.contains_key(&it.service))
-            };
+            let has_scaled = targets.borrow().has_scaled_task();
             tokio::select! {
                 changed = targets.changed() => {
                     if changed.is_err() {
@@ -95,6 +99,7 @@ impl Sampler {
                     continue;
                 }
             }
+
             let running = targets.borrow_and_update().running.clone();
             Box::pin(self.find_cgroups(running)).await;
         }
@@ -110,16 +115,15 @@ impl Sampler {
             } else if let Some(cgroup) = find_cgroup(&self.docker, &container).await {
                 self.for_history
                     .insert(id, cgroup.sample(ScalingMetrics::ALL));
-                tasks.insert(
-                    id,
-                    Arc::new(RunningTask {
-                        assignment,
-                        container,
-                        cgroup,
-                    }),
-                );
+                let task = RunningTask {
+                    assignment,
+                    container,
+                    cgroup,
+                };
+                tasks.insert(id, Arc::new(task));
             }
         }
+
         self.for_history.retain(|id, _| tasks.contains_key(id));
         self.for_scaling.retain(|id, _| tasks.contains_key(id));
         self.usage.0.send_modify(|it| it.tasks = tasks);
@@ -128,8 +132,10 @@ impl Sampler {
     fn sample_scaled(&mut self, scaled: &BTreeMap<ServiceId, ScalingMetrics>) {
         let sampled = self.usage.0.borrow();
         let loads = sampled.tasks.iter().filter_map(|(id, task)| {
-            let sample = task.cgroup.sample(*scaled.get(&task.assignment.service)?);
-            let load = sample.load_since(&self.for_scaling.insert(*id, sample)?);
+            let metrics = scaled.get(&task.assignment.service)?;
+            let sample = task.cgroup.sample(*metrics);
+            let earlier = self.for_scaling.insert(*id, sample)?;
+            let load = sample.load_since(&earlier);
             Some((id.0, v1::Load::from(&load)))
         });
         let tasks = loads.collect();
@@ -145,6 +151,7 @@ impl Sampler {
             memory_bytes: Some(node.memory_bytes),
             requests: 0,
         };
+
         let mut loads = BTreeMap::from([(MACHINE, machine)]);
         for task in self.usage.tasks() {
             let sample = task.cgroup.sample(ScalingMetrics::ALL);
@@ -155,6 +162,7 @@ impl Sampler {
             let sum = loads.entry(task.assignment.service).or_default();
             *sum = *sum + sample.load_since(&earlier);
         }
+
         self.usage.0.send_modify(|it| {
             it.history.push(&loads);
             it.node = node;
@@ -167,18 +175,22 @@ impl Sampler {
 
     async fn sample_machine(&mut self) -> NodeLoad {
         let ticks = host::cpu_ticks();
-        let cpu = machine::cpu_percent(std::mem::replace(&mut self.cpu_ticks, ticks), ticks);
-        let (memory_bytes, memory_total_bytes) = machine::memory_bytes();
+        let cpu = machine::cpu_percent(self.cpu_ticks, ticks);
+        self.cpu_ticks = ticks;
+
+        let memory = machine::memory();
         let disk = self.docker.free_space_in_known_folder().await;
         let (disk_bytes, disk_free_bytes) = disk.map_or((0, 0), |it| (it.total_bytes, it.bytes));
+
         let validity = runtime::identity::validity(&self.credentials.current().certificate_pem);
         let end = validity.map_or(0, |(_, end)| end.0);
         let now = runtime::clock::wall().0;
+
         let classes = Path::new(machine::DEVICE_CLASSES);
         NodeLoad {
             cpu_percent: cpu.round() as u32,
-            memory_bytes,
-            memory_total_bytes,
+            memory_bytes: memory.used_bytes,
+            memory_total_bytes: memory.total_bytes,
             disk_bytes,
             disk_free_bytes,
             temperature_celsius: machine::temperature_celsius(classes),
@@ -191,6 +203,7 @@ impl Sampler {
 async fn find_cgroup(docker: &Docker, container: &ContainerId) -> Option<Cgroup> {
     let pid = docker.process(container).await?;
     let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
+
     // A process such as systemd moves into a cgroup below that of its container.
     let trim = |line: &str| {
         let start = line.find(&container.0)?;
@@ -198,6 +211,7 @@ async fn find_cgroup(docker: &Docker, container: &ContainerId) -> Option<Cgroup>
         Some(format!("{}\n", &line[..end]))
     };
     let groups: String = groups.lines().filter_map(trim).collect();
+
     // The engine may be in another PID namespace.
     (!groups.is_empty()).then(|| Cgroup::new(cgroup::ROOT, pid, groups))
 }
