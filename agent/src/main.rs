@@ -1,9 +1,9 @@
 //! `skep-agent`: a worker without a manager and without Raft, for the smallest boards.
 
-use agent::node::NodeOptions;
 use agent::node::manager_lifecycle::{
     InitParameters, InitResult, ManagerLifecycle, NonManagerRole, RaftLog, Recovery,
 };
+use agent::node::{NodeOptions, UnresponsivePeers};
 use clap::{Parser, Subcommand};
 use common::{node::NodeKind, secret::Secret};
 use proto::v1;
@@ -71,10 +71,12 @@ fn main() -> ExitCode {
     if let Some(code) = agent::watchdog::run_if_requested() {
         return code;
     }
+
     let arguments: Arguments = match runtime::command_line::parse() {
         Ok(arguments) => arguments,
         Err(code) => return code,
     };
+
     let result = match runtime::threads::runtime() {
         Ok(runtime) => runtime.block_on(run(arguments)),
         Err(error) => Err(anyhow::Error::new(error).context("cannot start the runtime's threads")),
@@ -99,42 +101,13 @@ fn check_token(token: &str) -> Result<String, common::cluster::token::BadToken> 
 async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let socket = PathBuf::from(arguments.host.trim_start_matches("unix://"));
     match arguments.command {
-        Command::Run(options) => {
-            let DaemonOptions {
-                data_dir,
-                run_dir,
-                docker,
-                images,
-                metrics_addr,
-                ..
-            } = options;
-            runtime::telemetry::init(&options.log);
-            let socket = options.socket.unwrap_or(socket);
-            let environment = agent::node::daemon::environment(docker, run_dir.clone());
-            let keys = runtime::autolock::KeyFiles::open(&data_dir);
-            let usage = agent::usage::Usage::default();
-            let unresponsive_peers = <_>::default();
-            let options = NodeOptions {
-                data_dir,
-                run_dir,
-                images,
-                keys,
-                usage: usage.clone(),
-                unresponsive_peers,
-            };
-            let serve = |scope: &_, socket: &_, routes| {
-                agent::node::daemon::worker_socket(scope, socket, routes)?;
-                agent::usage::metrics::serve(scope, metrics_addr, usage, |_| {})
-            };
-            agent::node::daemon::run(options, environment, &socket, NoManager, serve).await
-        }
+        Command::Run(options) => run_daemon(options, socket).await,
         Command::Join {
             token,
             advertise_addr,
             name,
             manager,
         } => {
-            let mut client = connect(&socket).await?;
             let request = v1::LocalJoinRequest {
                 token,
                 manager,
@@ -142,14 +115,13 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
                 name,
                 ..v1::LocalJoinRequest::default()
             };
-            let joined = client
-                .join(request)
-                .await
-                .map_err(request_error)?
-                .into_inner();
+
+            let mut client = connect(&socket).await?;
+            let joined = client.join(request).await.map_err(request_error)?;
+
+            let name = joined.into_inner().name;
             print_line(&format!(
-                "This node joined the cluster as a worker named {}.",
-                joined.name
+                "This node joined the cluster as a worker named {name}."
             ))
         }
         Command::Rejoin(RejoinOptions {
@@ -167,25 +139,45 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
                 replace_state,
                 ..Default::default()
             };
-            let joined = connect(&socket)
-                .await?
-                .rejoin(request)
-                .await
-                .map_err(request_error)?;
-            print_line(&format!(
-                "This node is reconnecting as {}.",
-                joined.get_ref().name
-            ))
+
+            let mut client = connect(&socket).await?;
+            let joined = client.rejoin(request).await.map_err(request_error)?;
+
+            let name = joined.into_inner().name;
+            print_line(&format!("This node is reconnecting as {name}."))
         }
         Command::Leave { force } => {
-            connect(&socket)
-                .await?
-                .leave(v1::LeaveRequest { force })
-                .await
-                .map_err(request_error)?;
+            let request = v1::LeaveRequest { force };
+
+            let mut client = connect(&socket).await?;
+            client.leave(request).await.map_err(request_error)?;
+
             print_line("This node left the cluster.")
         }
     }
+}
+
+async fn run_daemon(options: DaemonOptions, default_socket: PathBuf) -> anyhow::Result<()> {
+    runtime::telemetry::init(&options.log);
+
+    let socket = options.socket.unwrap_or(default_socket);
+    let environment = agent::node::daemon::environment(options.docker, options.run_dir.clone());
+    let keys = runtime::autolock::KeyFiles::open(&options.data_dir);
+    let usage = agent::usage::Usage::default();
+    let node = NodeOptions {
+        data_dir: options.data_dir,
+        run_dir: options.run_dir,
+        images: options.images,
+        keys,
+        usage: usage.clone(),
+        unresponsive_peers: UnresponsivePeers::default(),
+    };
+
+    let serve = |scope: &_, socket: &_, routes| {
+        agent::node::daemon::worker_socket(scope, socket, routes)?;
+        agent::usage::metrics::serve(scope, options.metrics_addr, usage, |_| {})
+    };
+    agent::node::daemon::run(node, environment, &socket, NoManager, serve).await
 }
 
 type Local = v1::local_client::LocalClient<tonic::transport::Channel>;
@@ -206,30 +198,37 @@ fn print_line(text: &str) -> anyhow::Result<()> {
 #[derive(Debug)]
 struct NoManager;
 
-const WORKER_ONLY: &str = "skep-agent can only be a worker: install `skep` to run a manager";
+#[derive(Debug, thiserror::Error)]
+#[error("skep-agent can only be a worker: install `skep` to run a manager")]
+struct WorkerOnly;
 
 impl ManagerLifecycle for NoManager {
+    type Error = WorkerOnly;
+
     fn kind(&self) -> NodeKind {
         NodeKind::AgentOnly
     }
 
-    async fn init_cluster(&mut self, _parameters: InitParameters) -> Result<InitResult, String> {
-        Err(WORKER_ONLY.to_owned())
+    async fn init_cluster(
+        &mut self,
+        _parameters: InitParameters,
+    ) -> Result<InitResult, WorkerOnly> {
+        Err(WorkerOnly)
     }
 
-    async fn plan_recovery(&mut self, _recovery: &Recovery) -> Result<Vec<String>, String> {
-        Err(WORKER_ONLY.to_owned())
+    async fn plan_recovery(&mut self, _recovery: &Recovery) -> Result<Vec<String>, WorkerOnly> {
+        Err(WorkerOnly)
     }
 
-    async fn recover(&mut self, _recovery: Recovery) -> Result<InitResult, String> {
-        Err(WORKER_ONLY.to_owned())
+    async fn recover(&mut self, _recovery: Recovery) -> Result<InitResult, WorkerOnly> {
+        Err(WorkerOnly)
     }
 
     async fn failed(&self) -> String {
         std::future::pending().await
     }
 
-    async fn check(&self, _listen: SocketAddr) -> Result<(), String> {
+    async fn check(&self, _listen: SocketAddr) -> Result<(), WorkerOnly> {
         Ok(())
     }
 
@@ -237,8 +236,8 @@ impl ManagerLifecycle for NoManager {
         &mut self,
         _member: &agent::node::member::MemberRecord,
         _credentials: &runtime::tls::Credentials,
-    ) -> Result<(), String> {
-        Err(WORKER_ONLY.to_owned())
+    ) -> Result<(), WorkerOnly> {
+        Err(WorkerOnly)
     }
 
     async fn stop(&mut self, _log: RaftLog) {}
@@ -253,7 +252,7 @@ impl ManagerLifecycle for NoManager {
 
     fn set_role(&self, _role: NonManagerRole) {}
 
-    async fn resign(&self) -> Result<(), String> {
+    async fn resign(&self) -> Result<(), WorkerOnly> {
         Ok(())
     }
 

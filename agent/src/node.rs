@@ -130,7 +130,7 @@ pub(crate) struct LocalNode<M, E> {
     identities: IdentityFolder,
     record: MemberFile,
     member: Option<Member>,
-    /// Since the manager last started.
+    /// How often the manager has failed since it last started.
     manager_failures: u32,
 }
 
@@ -223,13 +223,15 @@ where
         };
         member.start_manager_at = None;
         let before = member.credentials.current();
-        if let Err(reason) = self
+
+        let started = self
             .managers
             .start(&member.record, &member.credentials)
-            .await
-        {
-            return self.on_manager_failed(reason).await;
+            .await;
+        if let Err(error) = started {
+            return self.on_manager_failed(error.to_string()).await;
         }
+
         self.manager_failures = 0;
         let now = member.credentials.current();
         if now != before
@@ -239,12 +241,14 @@ where
         }
     }
 
-    /// The agent continues. The cause may be temporary, such as a full disk.
+    /// Stops the manager and schedules its next start, because the cause may be temporary, such as
+    /// a full disk. The agent continues.
     async fn on_manager_failed(&mut self, reason: String) {
         tracing::error!("the manager on this node has stopped; trying again: {reason}");
         self.managers
             .set_role(NonManagerRole::FailedManager { reason });
         self.managers.stop(RaftLog::Keep).await;
+
         let delay = backoff::doubled(
             MANAGER_RETRY_FIRST,
             MANAGER_RETRY_MAX,
@@ -263,6 +267,7 @@ where
                 managers: record.managers.clone(),
             });
         }
+
         let scope = self.scope.child("member");
         let config = AgentConfig {
             node: identity.node,
@@ -277,6 +282,7 @@ where
             unresponsive_peers: self.options.unresponsive_peers.clone(),
         };
         let agent = crate::agent::start(&scope, config, (self.engine)(), credentials.clone());
+
         let renew_at = next_renewal_check(&identity);
         self.member = Some(Member {
             record,
@@ -293,12 +299,14 @@ where
         let Some(member) = &mut self.member else {
             return;
         };
+
         let role = member.credentials.current().role;
         let before = member.record.clone();
         member.record.managers = membership.managers;
         if !membership.node_name.is_empty() {
             member.record.name = membership.node_name;
         }
+
         if member.record != before {
             if let Err(error) = self.record.save(&member.record) {
                 tracing::warn!(%error, "cannot save the managers' addresses");
@@ -308,8 +316,9 @@ where
                 self.managers.set_role(NonManagerRole::Worker { managers });
             }
         }
+
         if member.has_outdated_certificate() {
-            // Before a promoted node writes the keys of a manager.
+            // This must happen before a promoted node writes the keys of a manager.
             self.reconcile_autolock().await;
             self.renew().await;
         }
@@ -319,6 +328,7 @@ where
         let Some(member) = &mut self.member else {
             return;
         };
+
         let identity = member.credentials.current();
         let due = runtime::identity::renewal_due(&identity.certificate_pem, identity.node.0);
         let is_due = due.is_ok_and(|due| due <= runtime::clock::wall());
@@ -340,9 +350,13 @@ where
             role: desired,
             ..
         } = *member.agent.membership.borrow();
+
         let renewed = join::renew(&member.credentials, &member.record.managers, first_serial).await;
         // Its first use revokes the old certificate, so it must be on the disk before.
-        let saved = renewed.and_then(|it| Ok(self.identities.save(&it).map(|()| it)?));
+        let saved = renewed.and_then(|identity| {
+            self.identities.save(&identity)?;
+            Ok(identity)
+        });
         let identity = match saved {
             Ok(identity) => identity,
             Err(error) => {
@@ -367,6 +381,7 @@ where
             tracing::error!(%error, "cannot use the new certificate");
             return;
         }
+
         match (before.role, role) {
             (Role::Worker, Role::Manager) => {
                 tracing::info!("this node becomes a manager");
@@ -376,7 +391,7 @@ where
             (Role::Manager, Role::Worker) => {
                 tracing::info!("this node is no longer a manager");
                 member.start_manager_at = None;
-                // First of all, so that clients are redirected before the manager stops.
+                // This comes first, so that clients are redirected before the manager stops.
                 let managers = member.record.managers.clone();
                 self.managers.set_role(NonManagerRole::Worker { managers });
                 self.managers.stop(RaftLog::Erase).await;

@@ -25,16 +25,19 @@ where
         request: v1::UnlockRequest,
     ) -> Result<v1::Empty, NodeError> {
         self.options.keys.unlock(Secret::new(request.unlock_key))?;
-        self.resume().await.map(|()| v1::Empty {})
+        self.resume().await?;
+        Ok(v1::Empty {})
     }
 
-    /// If it fails, the next event repeats it, at the latest the hourly check of the certificate.
+    /// Applies the cluster's autolock setting. If that fails, the next event repeats it, at the
+    /// latest the hourly check of the certificate.
     pub(super) async fn reconcile_autolock(&mut self) {
         let Some(member) = &self.member else { return };
         let desired = member.agent.membership.borrow().clone();
         if !desired.is_from_manager() {
             return;
         }
+
         match (desired.role, member.credentials.current().role) {
             (Role::Manager, _) => {}
             // A demoted manager gets no key, but has its database until its certificate is renewed.
@@ -43,6 +46,7 @@ where
             // What remains from its time as a manager must not be decrypted.
             (Role::Worker, Role::Worker) => self.managers.stop(RaftLog::Erase).await,
         }
+
         if let Err(error) = self.set_unlock_key(desired.unlock_key.as_ref()) {
             tracing::error!(%error, "cannot apply the autolock setting");
         }
@@ -50,13 +54,15 @@ where
 
     pub(super) fn set_unlock_key(&self, new: Option<&Secret>) -> std::io::Result<()> {
         let keys = &self.options.keys;
-        let old = self.options.keys.unlock_key();
+        let old = keys.unlock_key();
+
         // Backups take seconds. A new key must be on the disk first, and an old one until the end.
         if new.is_some() {
             keys.set_unlock_key(new)?;
         }
         self.managers.change_backup_passphrase(old.as_ref(), new)?;
         keys.set_unlock_key(new)?;
+
         if old.as_ref() != new {
             tracing::info!(is_on = new.is_some(), "applied the autolock setting");
         }

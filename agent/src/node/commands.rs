@@ -50,17 +50,19 @@ where
 
     fn check_login(&self, request: v1::CheckLoginRequest, reply: Reply<v1::Empty>) {
         let docker = (self.engine)().docker().cloned();
+        let check = async move {
+            let checked = match docker {
+                Some(docker) => docker.check_login(request).await,
+                None => Ok(()),
+            };
+            let response = match checked {
+                Ok(()) => Ok(v1::Empty {}),
+                Err(error) => Err(NodeError::Refused(error.to_string())),
+            };
+            drop(reply.send(response));
+        };
         self.scope
-            .spawn_until_cancelled("login check", OnFailure::Log, async move {
-                let checked = match docker {
-                    Some(docker) => docker
-                        .check_login(request)
-                        .await
-                        .map_err(|error| error.to_string()),
-                    None => Ok(()),
-                };
-                drop(reply.send(checked.map(|()| v1::Empty {}).map_err(NodeError::Refused)));
-            });
+            .spawn_until_cancelled("login check", OnFailure::Log, check);
     }
 
     async fn init(&mut self, request: v1::InitRequest) -> Result<v1::InitResponse, NodeError> {
@@ -68,6 +70,7 @@ where
         if self.member.is_some() {
             return Err(NodeError::AlreadyMember);
         }
+
         let parameters = init_parameters(&request)?;
         self.identities.check_writable()?;
         let started = self.managers.init_cluster(parameters).await;
@@ -76,16 +79,20 @@ where
 
     pub(super) async fn become_first_manager(
         &mut self,
-        started: Result<InitResult, String>,
+        started: Result<InitResult, M::Error>,
     ) -> Result<v1::InitResponse, NodeError> {
-        let save = |it: InitResult| {
-            self.save_membership(&it.credentials.current(), &it.record)
-                .map(|()| it)
+        let saved = match started {
+            Ok(result) => {
+                let identity = result.credentials.current();
+                self.save_membership(&identity, &result.record)
+                    .map(|()| result)
+            }
+            Err(error) => Err(NodeError::Failed(error.to_string())),
         };
-        let saved = started.map_err(NodeError::Failed).and_then(save);
         if saved.is_err() {
             self.managers.stop(RaftLog::Keep).await;
         }
+
         let InitResult {
             credentials,
             record,
@@ -112,11 +119,13 @@ where
         if self.member.is_some() {
             return Err(NodeError::AlreadyMember);
         }
+
         let token: JoinToken = request.token.parse().map_err(JoinError::from)?;
         let manager = address::with_port(&request.manager);
         let advertise = address::advertised_towards(&request.advertise_addr, &manager);
         let advertise = advertise.await?;
         let listen = listen_address(&request.listen_addr, advertise)?;
+
         let details = v1::JoinRequest {
             name: request.name.clone(),
             hostname: hostname(),
@@ -127,13 +136,15 @@ where
             is_rejoin: join_as == JoinAs::ExistingNode,
             ..v1::JoinRequest::default()
         };
+
         if self.managers.kind() == NodeKind::Full {
             self.managers
                 .check(listen)
                 .await
-                .map_err(NodeError::Refused)?;
+                .map_err(|error| NodeError::Refused(error.to_string()))?;
         }
         self.identities.check_writable()?;
+
         let joined = join::join(&token, manager, details).await?;
         let record = MemberRecord {
             address: advertise,
@@ -143,6 +154,7 @@ where
         };
         let node = joined.identity.node.0;
         let role = joined.identity.role;
+
         self.managers.stop(RaftLog::Replace).await;
         self.forget_network_keys();
         // The keys of a manager must not reach the disk unencrypted.
@@ -174,19 +186,23 @@ where
         let saved = saved.and_then(|()| Ok(self.identities.save(identity)?));
         if saved.is_err() {
             // Erasing may fail too, if the disk is broken. A record without an identity is ignored.
-            drop((self.identities.erase(), self.record.erase()));
+            drop(self.identities.erase());
+            drop(self.record.erase());
         }
         saved
     }
 
     async fn leave(&mut self, request: v1::LeaveRequest) -> Result<v1::Empty, NodeError> {
         if request.force && self.options.keys.is_locked() {
-            return self.erase_membership().await.map(|()| v1::Empty {});
+            self.erase_membership().await?;
+            return Ok(v1::Empty {});
         }
+
         self.check_unlocked()?;
         let Some(member) = &self.member else {
             return Err(NodeError::NotAMember);
         };
+
         let stopped = member.start_manager_at.map(|_| STOPPED_MANAGER.to_owned());
         if let Some(why) = self.managers.is_needed().or(stopped)
             && !request.force
@@ -233,6 +249,7 @@ where
                 ..v1::StatusResponse::default()
             };
         };
+
         let identity = member.credentials.current();
         v1::StatusResponse {
             member: true,

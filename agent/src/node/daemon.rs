@@ -45,12 +45,15 @@ where
         std::fs::create_dir_all(directory)
             .map_err(|error| anyhow::anyhow!("cannot create {}: {error}", directory.display()))?;
     }
+
     let (commands, received) = mpsc::channel(COMMANDS_MAX);
-    // First of all: a second daemon on the same socket must fail before it changes anything.
+    // This comes first: a second daemon on the same socket must fail before it changes anything.
     socket_server(&root, socket, local::routes(commands))?;
+
     let NodeEnvironment { engine, shutdown } = environment;
     let node = LocalNode::open(&root, options, engine, managers).await?;
     tracing::info!(socket = %socket.display(), "ready");
+
     let node_scope = root.child("node");
     let ended = CancellationToken::new();
     let has_ended = ended.clone();
@@ -59,6 +62,7 @@ where
         ended.cancel();
         Ok::<(), Infallible>(())
     });
+
     let failed = tokio::select! {
         () = has_ended.cancelled() => None,
         failed = root.failed() => Some(failed),
@@ -73,10 +77,7 @@ where
 
 /// Serves the socket of a worker, without the API for users: only managers have that.
 pub fn worker_socket(scope: &Scope, socket: &Path, routes: Routes) -> anyhow::Result<()> {
-    Ok(local::serve(
-        scope,
-        socket,
-        routes,
-        tower::layer::util::Identity::new(),
-    )?)
+    let no_middleware = tower::layer::util::Identity::new();
+    local::serve(scope, socket, routes, no_middleware)?;
+    Ok(())
 }

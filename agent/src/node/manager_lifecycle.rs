@@ -6,30 +6,34 @@ use runtime::tls::Credentials;
 use std::net::SocketAddr;
 
 pub trait ManagerLifecycle: Send + 'static {
+    /// Why an operation has failed. The node shows the message to the user, or logs it.
+    type Error: std::fmt::Display + Send;
+
     fn kind(&self) -> NodeKind;
 
     /// Creates a new cluster with this node as its first manager.
     fn init_cluster(
         &mut self,
         request: InitParameters,
-    ) -> impl Future<Output = Result<InitResult, String>> + Send;
+    ) -> impl Future<Output = Result<InitResult, Self::Error>> + Send;
 
     /// Describes what `recover` would do.
     fn plan_recovery(
         &mut self,
         recovery: &Recovery,
-    ) -> impl Future<Output = Result<Vec<String>, String>> + Send;
+    ) -> impl Future<Output = Result<Vec<String>, Self::Error>> + Send;
 
     /// Continues a cluster with this node as its only manager, which must be stopped.
     fn recover(
         &mut self,
         recovery: Recovery,
-    ) -> impl Future<Output = Result<InitResult, String>> + Send;
+    ) -> impl Future<Output = Result<InitResult, Self::Error>> + Send;
 
     /// Returns the reason when a running manager has failed.
     fn failed(&self) -> impl Future<Output = String> + Send;
 
-    fn check(&self, listen: SocketAddr) -> impl Future<Output = Result<(), String>> + Send;
+    /// Checks that a manager could listen on this address.
+    fn check(&self, listen: SocketAddr) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
     /// Starts the manager. If its certificate has expired, it replaces the one in `credentials`,
     /// and the caller saves that.
@@ -37,11 +41,11 @@ pub trait ManagerLifecycle: Send + 'static {
         &mut self,
         member: &MemberRecord,
         credentials: &Credentials,
-    ) -> impl Future<Output = Result<(), String>> + Send;
+    ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
     fn stop(&mut self, log: RaftLog) -> impl Future<Output = ()> + Send;
 
-    /// The passphrase of the daily backups is the unlock key.
+    /// Changes the passphrase of the daily backups, which is the unlock key.
     fn change_backup_passphrase(
         &self,
         old: Option<&Secret>,
@@ -52,12 +56,12 @@ pub trait ManagerLifecycle: Send + 'static {
     fn set_role(&self, role: NonManagerRole);
 
     /// Removes this manager from the Raft group. Called before the node leaves the cluster.
-    fn resign(&self) -> impl Future<Output = Result<(), String>> + Send;
+    fn resign(&self) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
     /// Transfers Raft leadership to another manager. Called before this one stops.
     fn hand_over(&self) -> impl Future<Output = ()> + Send;
 
-    /// The reason why this manager must not leave without `--force`, if there is one.
+    /// Returns why this manager must not leave without `--force`, if there is one.
     fn is_needed(&self) -> Option<String>;
 }
 
@@ -65,7 +69,7 @@ pub trait ManagerLifecycle: Send + 'static {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RaftLog {
     Keep,
-    /// Erases it, but keeps the daily backups.
+    /// Erases the log, but keeps the daily backups.
     Replace,
     Erase,
 }
@@ -96,10 +100,10 @@ pub struct InitResult {
 #[derive(Debug)]
 pub struct Recovery {
     pub parameters: InitParameters,
-    /// `None`: the cluster continues with the state on this machine.
+    /// `None` means that the cluster continues with the state on this machine.
     pub backup: Option<Secret>,
     /// The first entry of the Raft log that is discarded, because it cannot be applied.
     pub before_entry: Option<Version>,
-    /// `None`: this machine is not a member.
+    /// `None` means that this machine is not a member.
     pub node: Option<NodeId>,
 }

@@ -46,17 +46,20 @@ impl MemberFile {
 
     pub fn load(&self) -> Result<Option<MemberRecord>, MemberError> {
         let path = || self.path.clone();
-        let bytes = files::if_exists(std::fs::read(&self.path)).map_err(|source| {
-            MemberError::Unreadable {
-                path: path(),
-                source,
-            }
-        })?;
-        let record = bytes.map(|it| serde_json::from_slice(&it)).transpose();
-        record.map_err(|source| MemberError::Damaged {
+        let read = files::if_exists(std::fs::read(&self.path));
+        let bytes = read.map_err(|source| MemberError::Unreadable {
             path: path(),
             source,
-        })
+        })?;
+        let Some(bytes) = bytes else {
+            return Ok(None);
+        };
+
+        let record = serde_json::from_slice(&bytes).map_err(|source| MemberError::Damaged {
+            path: path(),
+            source,
+        })?;
+        Ok(Some(record))
     }
 
     pub fn save(&self, record: &MemberRecord) -> Result<(), MemberError> {

@@ -26,6 +26,7 @@ where
         request: v1::RecoverRequest,
     ) -> Result<v1::RecoverResponse, NodeError> {
         self.check_unlocked()?;
+
         let mut init = request.init.unwrap_or_default();
         self.keep_addresses(&mut init.advertise_addr, &mut init.listen_addr);
         let recovery = Recovery {
@@ -34,11 +35,12 @@ where
             before_entry: request.before_entry.map(Version),
             node: self.member.as_ref().map(|it| it.credentials.current().node),
         };
+
         let mut summary = self
             .managers
             .plan_recovery(&recovery)
             .await
-            .map_err(NodeError::Refused)?;
+            .map_err(|error| NodeError::Refused(error.to_string()))?;
         if recovery.backup.is_some() && recovery.node.is_some() {
             summary.push(
                 "This machine is in a cluster now: all that is not in the backup is lost."
@@ -50,12 +52,14 @@ where
                 "The changes in log entry {entry} and all later ones are lost."
             ));
         }
+
         if !request.dry_run {
             self.identities.check_writable()?;
             self.shut_down(ShutdownReason::Restart).await;
             let started = self.managers.recover(recovery).await;
             if let Err(error) = self.become_first_manager(started).await {
-                return self.resume().await.and(Err(error));
+                self.resume().await?;
+                return Err(error);
             }
         }
         Ok(v1::RecoverResponse { summary })
@@ -63,14 +67,17 @@ where
 
     /// Without options, a member keeps its addresses if the machine still has them.
     fn keep_addresses(&self, advertise: &mut String, listen: &mut String) {
-        let record = self.member.as_ref().map(|it| &it.record);
-        if let Some(record) =
-            record.filter(|it| advertise.is_empty() && !address::is_gone(it.address))
-        {
-            *advertise = record.address.to_string();
-            if listen.is_empty() {
-                *listen = record.listen.to_string();
-            }
+        let Some(member) = &self.member else {
+            return;
+        };
+        let record = &member.record;
+        if !advertise.is_empty() || address::is_gone(record.address) {
+            return;
+        }
+
+        *advertise = record.address.to_string();
+        if listen.is_empty() {
+            *listen = record.listen.to_string();
         }
     }
 
@@ -89,6 +96,7 @@ where
         {
             request.name.clone_from(&member.record.name);
         }
+
         self.shut_down(ShutdownReason::Restart).await;
         let joined = self.join(request, JoinAs::ExistingNode).await;
         if self.member.is_none() {
@@ -107,6 +115,7 @@ where
             .ok_or_else(|| NodeError::Refused(TOKEN_NEEDED.into()))?;
         let mut record = member.record.clone();
         let credentials = member.credentials.clone();
+
         if !request.advertise_addr.is_empty() {
             record.address = address::advertised(&request.advertise_addr)?;
             // A manager that listens on one address must not begin to listen on all.
@@ -123,6 +132,7 @@ where
             record.managers.insert(0, manager.to_string());
         }
         self.record.save(&record)?;
+
         if request.replace_state {
             if member.start_manager_at.is_none() {
                 return Err(NodeError::Refused(NOT_DAMAGED.to_owned()));
@@ -131,8 +141,10 @@ where
             join::leave_raft(&credentials, &record.managers).await?;
             self.managers.stop(RaftLog::Replace).await;
         }
+
         self.shut_down(ShutdownReason::Restart).await;
         self.resume().await?;
+
         let identity = credentials.current();
         let role = v1::Role::from(identity.role).into();
         Ok(v1::LocalJoinResponse {

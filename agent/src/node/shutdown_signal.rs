@@ -8,25 +8,28 @@ use tokio::signal::unix::{SignalKind, signal};
 const SHUTDOWN_FILE: &str = "machine-stops";
 
 pub async fn wait(run_dir: std::path::PathBuf) -> ShutdownReason {
-    let (mut term, mut interrupt) = match (
-        signal(SignalKind::terminate()),
-        signal(SignalKind::interrupt()),
-    ) {
-        (Ok(term), Ok(interrupt)) => (term, interrupt),
-        (Err(error), _) | (_, Err(error)) => {
-            tracing::error!(%error, "cannot receive signals");
-            return std::future::pending().await;
-        }
-    };
-    tokio::select! {
-        _ = term.recv() => {}
-        _ = interrupt.recv() => {}
+    if let Err(error) = termination_signal().await {
+        tracing::error!(%error, "cannot receive signals");
+        return std::future::pending().await;
     }
+
     if is_machine_shutting_down(&run_dir).await {
         ShutdownReason::MachineShutdown
     } else {
         ShutdownReason::Restart
     }
+}
+
+/// Waits for SIGTERM or SIGINT.
+async fn termination_signal() -> std::io::Result<()> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+
+    tokio::select! {
+        _ = terminate.recv() => {}
+        _ = interrupt.recv() => {}
+    }
+    Ok(())
 }
 
 async fn is_machine_shutting_down(run_dir: &Path) -> bool {
@@ -36,7 +39,8 @@ async fn is_machine_shutting_down(run_dir: &Path) -> bool {
     if !Path::new("/run/systemd/system").exists() {
         return false;
     }
-    // It prints `stopping` as soon as a shutdown or reboot has begun.
+
+    // systemctl prints `stopping` as soon as a shutdown or reboot has begun.
     let state = tokio::process::Command::new("systemctl")
         .arg("is-system-running")
         .output()

@@ -220,6 +220,8 @@ impl FullNode {
 }
 
 impl ManagerLifecycle for FullNode {
+    type Error = String;
+
     fn kind(&self) -> NodeKind {
         NodeKind::Full
     }
