@@ -22,10 +22,11 @@ const LISTEN_BACKLOG: u32 = 1_024;
 
 pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() {
-        TcpSocket::new_v4()
+        TcpSocket::new_v4()?
     } else {
-        TcpSocket::new_v6()
-    }?;
+        TcpSocket::new_v6()?
+    };
+
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(LISTEN_BACKLOG)
@@ -39,52 +40,58 @@ pub(crate) struct ClusterPort {
     pub(crate) local_role: watch::Receiver<LocalRole>,
 }
 
-/// Its tasks are dropped with it. Async code must not wait for that.
+/// The runtime of the second thread. Dropping it ends its tasks in the background, because async
+/// code must not wait for that.
 struct SecondRuntime(Option<Runtime>);
 
 impl Drop for SecondRuntime {
     fn drop(&mut self) {
-        self.0
-            .take()
-            .into_iter()
-            .for_each(Runtime::shutdown_background);
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
     }
 }
 
 impl ClusterPort {
+    /// Accepts connections on this thread until the cluster is large, and then on a second one.
     pub(crate) fn start(self, listener: TcpListener) -> io::Result<()> {
         let listener = listener.into_std()?;
-        self.serve(
-            TcpListener::from_std(listener.try_clone()?)?,
-            self.clone().becomes_large(),
-        );
-        let (scope, token) = (self.scope.clone(), self.scope.token());
-        scope.spawn("second thread", OnFailure::StopScope, async move {
-            if token
-                .run_until_cancelled(self.clone().becomes_large())
-                .await
-                .is_some()
-            {
-                let runtime = SecondRuntime(Some(runtime::threads::runtime()?));
-                {
-                    let _entered = runtime.0.as_ref().map(Runtime::enter);
-                    self.serve(TcpListener::from_std(listener)?, std::future::pending());
-                }
-                token.cancelled().await;
-            }
-            Ok::<(), io::Error>(())
-        });
+        let first_listener = TcpListener::from_std(listener.try_clone()?)?;
+        self.serve(first_listener, self.clone().becomes_large());
+
+        let scope = self.scope.clone();
+        let second_thread = self.serve_on_second_thread(listener);
+        scope.spawn("second thread", OnFailure::StopScope, second_thread);
+        Ok(())
+    }
+
+    /// Waits until the cluster becomes large, and keeps the second thread until the manager stops.
+    async fn serve_on_second_thread(self, listener: std::net::TcpListener) -> io::Result<()> {
+        let token = self.scope.token();
+        let became_large = token
+            .run_until_cancelled(self.clone().becomes_large())
+            .await;
+        if became_large.is_none() {
+            return Ok(());
+        }
+
+        let runtime = SecondRuntime(Some(runtime::threads::runtime()?));
+        {
+            // The listener and the tasks belong to the runtime that is entered when they are made.
+            let _entered = runtime.0.as_ref().map(Runtime::enter);
+            let listener = TcpListener::from_std(listener)?;
+            self.serve(listener, std::future::pending());
+        }
+
+        token.cancelled().await;
         Ok(())
     }
 
     async fn becomes_large(self) {
         let mut states = self.feed.states();
+        let is_large = states.wait_for(|it| it.node_count() > NODES_FOR_ONE_THREAD_MAX);
         // An error means that the manager has stopped.
-        drop(
-            states
-                .wait_for(|it| it.node_count() > NODES_FOR_ONE_THREAD_MAX)
-                .await,
-        );
+        drop(is_large.await);
     }
 
     /// Accepts connections until `end`, and serves them until the manager stops.
@@ -93,6 +100,7 @@ impl ClusterPort {
         let is_node = move |address| feed.state().nodes().any(|it| it.address.ip() == address);
         let incoming = tls_incoming(&self.scope, listener, self.credentials.clone(), is_node);
         let incoming = incoming.take_until(end).chain(stream::pending());
+
         let server = runtime::net::server()
             .layer(grpc::middleware(self.local_role.clone()))
             .add_routes(grpc::cluster_routes(self.local_role.clone()));

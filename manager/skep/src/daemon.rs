@@ -3,7 +3,7 @@
 use crate::data_dir::DataDir;
 use crate::full_node::FullNode;
 use agent::engine::ContainerEngine;
-use agent::node::{NodeEnvironment, NodeOptions, ShutdownReason};
+use agent::node::{NodeEnvironment, NodeOptions, ShutdownReason, UnresponsivePeers};
 use manager::grpc;
 use manager::grpc::local_role::LocalRole;
 use runtime::command_line::DaemonOptions;
@@ -32,8 +32,10 @@ where
 {
     let roles = local_role.subscribe();
     let data = DataDir::lock(&options.data_dir)?;
-    let (keys, unresponsive_peers) = (data.keys.clone(), agent::node::UnresponsivePeers::default());
+    let keys = data.keys.clone();
+    let unresponsive_peers = UnresponsivePeers::default();
     let full_node = FullNode::new(data, local_role, unresponsive_peers.clone());
+
     let socket = options.socket();
     let DaemonOptions {
         data_dir,
@@ -51,6 +53,7 @@ where
         usage: usage.clone(),
         unresponsive_peers,
     };
+
     let serve_socket = move |scope: &Scope, socket: &Path, routes| {
         let routes = grpc::user_routes(routes, roles.clone());
         agent::node::local::serve(scope, socket, routes, grpc::middleware(roles.clone()))?;
@@ -58,12 +61,7 @@ where
             manager::features::metrics::add(metrics, &roles.borrow());
         })
     };
-    Box::pin(agent::node::daemon::run(
-        node,
-        environment,
-        &socket,
-        full_node,
-        serve_socket,
-    ))
-    .await
+
+    let daemon = agent::node::daemon::run(node, environment, &socket, full_node, serve_socket);
+    Box::pin(daemon).await
 }

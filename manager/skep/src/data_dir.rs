@@ -8,7 +8,8 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Disk space for the database after other programs have filled the disk.
+/// The size of a file that reserves disk space. The database gets that space after other programs
+/// have filled the disk.
 const RESERVE_BYTES: i32 = 16 << 20;
 
 #[derive(Debug)]
@@ -19,9 +20,12 @@ pub(crate) struct DataDir {
 }
 
 impl DataDir {
+    /// Creates the directory, and locks it against a second daemon until the result is dropped.
     pub(crate) fn lock(path: &Path) -> anyhow::Result<DataDir> {
         fs::create_dir_all(path)?;
-        let (lock, path) = (File::open(path)?, path.to_owned());
+        let lock = File::open(path)?;
+        let path = path.to_owned();
+
         match lock.try_lock() {
             Ok(()) => Ok(DataDir {
                 keys: KeyFiles::open(&path),
@@ -44,29 +48,37 @@ impl DataDir {
 
     /// Gives the reserve up if the disk is full, and takes it again if there is enough space.
     fn adjust_reserve(&self) -> io::Result<()> {
-        let (disk, file) = (statvfs(&self.path)?, self.path.join("reserve"));
+        let disk = statvfs(&self.path)?;
         let free_bytes = i128::from(disk.blocks_free()) * i128::from(disk.fragment_size());
-        match free_bytes / i128::from(RESERVE_BYTES) {
-            ..2 => if_exists(fs::remove_file(file)).map(drop),
-            4.. if !file.exists() => Ok(nix::fcntl::posix_fallocate(
-                File::create(file)?,
-                0,
-                RESERVE_BYTES.into(),
-            )?),
-            _ => Ok(()),
+        let reserve_bytes = i128::from(RESERVE_BYTES);
+        let path = self.reserve_file();
+
+        // The gap between the limits is larger than the reserve, so that taking it does not make
+        // the disk count as full.
+        if free_bytes < 2 * reserve_bytes {
+            if_exists(fs::remove_file(path))?;
+        } else if free_bytes >= 4 * reserve_bytes && !path.exists() {
+            let file = File::create(path)?;
+            nix::fcntl::posix_fallocate(file, 0, RESERVE_BYTES.into())?;
         }
+        Ok(())
     }
 
-    /// Without its key, what remains of the database on the disk is unreadable.
+    /// Erases the database and its key. Without the key, what remains on the disk is unreadable.
     pub(crate) fn erase_store(&self) -> io::Result<()> {
         if_exists(fs::remove_dir_all(self.store_folder()))?;
         runtime::files::erase(&self.path.join("store.key"))
     }
 
+    /// Erases the database, the reserve and the daily backups.
     pub(crate) fn erase(&self) -> io::Result<()> {
         self.erase_store()?;
-        if_exists(fs::remove_file(self.path.join("reserve")))?;
+        if_exists(fs::remove_file(self.reserve_file()))?;
         if_exists(fs::remove_dir_all(self.backups())).map(drop)
+    }
+
+    fn reserve_file(&self) -> PathBuf {
+        self.path.join("reserve")
     }
 
     pub(crate) fn store_folder(&self) -> PathBuf {

@@ -1,15 +1,17 @@
 //! `skep`: the command line and the daemon of a full node.
 
+use std::io::Write as _;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
     if let Some(code) = agent::watchdog::run_if_requested() {
         return code;
     }
+
     match runtime::threads::runtime() {
         Ok(runtime) => runtime.block_on(cli::run(skep::daemon::run)),
         Err(error) => {
-            use std::io::Write;
+            // If standard error is closed, there is nowhere to report the error.
             drop(writeln!(
                 std::io::stderr(),
                 "error: cannot start the async runtime: {error}"
