@@ -24,7 +24,7 @@ pub(crate) struct WatchdogHandle {
     register: Register,
     registered: BTreeSet<ContainerId>,
     lease: watch::Sender<Lease>,
-    /// The engine's socket. `None`: a fake engine, which needs no watchdog.
+    /// The engine's socket. It is `None` for a fake engine, which needs no watchdog.
     engine: Option<PathBuf>,
     watchdog: Option<Child>,
     /// Watchdogs that are no longer needed and may not have exited yet.
@@ -37,12 +37,13 @@ impl WatchdogHandle {
     pub(crate) fn open(run_dir: &Path, node: NodeId, engine: Option<PathBuf>) -> WatchdogHandle {
         let register = Register::at(run_dir.join("fence").join(node.to_string()));
         let registered: BTreeSet<ContainerId> = register.entries().into_keys().collect();
-        let lease = if registered.is_empty() {
+        let lease_end = if registered.is_empty() {
             BootTime::default()
         } else {
             register.deadline()
         };
-        let lease = watch::Sender::new(Lease::ending(lease));
+        let lease = watch::Sender::new(Lease::ending(lease_end));
+
         let mut handle = WatchdogHandle {
             register,
             registered,
@@ -62,7 +63,7 @@ impl WatchdogHandle {
     pub(crate) fn renew_lease(&mut self, heartbeat_sent: BootTime) {
         self.lease.send_modify(|it| it.renew(heartbeat_sent));
         if !self.registered.is_empty()
-            && let Err(error) = self.extend().and_then(|()| self.ensure_watchdog())
+            && let Err(error) = self.write_deadline().and_then(|()| self.ensure_watchdog())
         {
             tracing::warn!(%error, "cannot pass the renewed lease to the watchdog");
         }
@@ -76,14 +77,15 @@ impl WatchdogHandle {
         self.lease.borrow().next_status_change_in(host::boot_time())
     }
 
-    fn extend(&self) -> io::Result<()> {
+    fn write_deadline(&self) -> io::Result<()> {
         self.register.set_deadline(self.lease.borrow().ends())
     }
 
-    /// Called before the engine starts a container, or stops it because the lease expires soon.
+    /// Makes sure that a watchdog runs. The agent calls this before the engine starts a container,
+    /// or stops it because the lease expires soon.
     pub(crate) fn guard(&mut self, container: &ContainerId) -> LeaseGuard {
         self.registered.insert(container.clone());
-        let watched = self.extend().and_then(|()| self.ensure_watchdog());
+        let watched = self.write_deadline().and_then(|()| self.ensure_watchdog());
         LeaseGuard {
             register: self.register.clone(),
             lease: self.lease.subscribe(),
@@ -95,6 +97,7 @@ impl WatchdogHandle {
     fn ensure_watchdog(&mut self) -> io::Result<()> {
         self.previous
             .retain_mut(|it| matches!(it.try_wait(), Ok(None)));
+
         let Some(engine) = &self.engine else {
             return Ok(());
         };
@@ -106,7 +109,8 @@ impl WatchdogHandle {
                 }
             }
         }
-        // Works even if an upgrade has replaced the executable file.
+
+        // This path works even if an upgrade has replaced the executable file.
         let mut program = Command::new("/proc/self/exe");
         program
             .arg(process::SUBCOMMAND)
@@ -123,6 +127,7 @@ impl WatchdogHandle {
         if self.registered.is_empty() {
             return;
         }
+
         let register = &self.register;
         self.registered.retain(|id| {
             let stays = may_run(id);
@@ -131,6 +136,7 @@ impl WatchdogHandle {
             }
             stays
         });
+
         if self.registered.is_empty()
             && let Some(mut watchdog) = self.watchdog.take()
         {
@@ -139,12 +145,12 @@ impl WatchdogHandle {
         }
     }
 
-    /// `None`: the container was started without a lease.
+    /// Returns `None` if the container was started without a lease.
     pub(crate) fn state_of(&self, container: &ContainerId) -> Option<LeasedState> {
-        self.registered
-            .contains(container)
-            .then(|| self.register.state_of(container))
-            .flatten()
+        if !self.registered.contains(container) {
+            return None;
+        }
+        self.register.state_of(container)
     }
 }
 
@@ -152,13 +158,15 @@ impl WatchdogHandle {
 pub(crate) struct LeaseGuard {
     register: Register,
     lease: watch::Receiver<Lease>,
+    /// An error means that no watchdog supervises the container, so it must not start.
     watched: io::Result<()>,
 }
 
 impl LeaseGuard {
-    /// The grace period of a stop: never longer than the rest of the lease.
+    /// Returns the grace period of a stop, which is never longer than the rest of the lease.
     pub(crate) fn grace(&self) -> Duration {
-        GRACE.min(host::boot_time().until(self.lease.borrow().ends()))
+        let lease_left = host::boot_time().until(self.lease.borrow().ends());
+        GRACE.min(lease_left)
     }
 
     /// Registers the container before it checks the lease: if the agent freezes in between, the
@@ -174,12 +182,14 @@ impl LeaseGuard {
         if let Err(error) = &self.watched {
             return Err(refused(error));
         }
+
         self.register.insert(id).map_err(|error| refused(&error))?;
         if self.lease.borrow().lease_status(host::boot_time()) != LeaseStatus::MayStart {
             return Err(OperationFailure::NoLease);
         }
+
         let health = containers.start(id).await?;
-        // Has no effect if the watchdog has killed the container in the meantime.
+        // This has no effect if the watchdog has killed the container in the meantime.
         self.register
             .transition(id, LeasedState::Starting, LeasedState::Running);
         Ok(health)

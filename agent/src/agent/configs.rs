@@ -46,17 +46,23 @@ impl ConfigStore {
             }
             Extent::Changes { remove } => self.held.retain(|file, _| !remove.contains(file)),
         }
-        self.key = key.or(self.key.take());
+
+        if key.is_some() {
+            self.key = key;
+        }
         self.held.extend(put.into_iter().map(|it| (it.file, it)));
-        if self
+
+        // The key is only kept while there is a secret to decrypt.
+        let has_only_configs = self
             .held
             .values()
-            .all(|it| it.content.kind() == ConfigKind::Config)
-        {
+            .all(|it| it.content.kind() == ConfigKind::Config);
+        if has_only_configs {
             self.key = None;
         }
     }
 
+    /// Returns the files to write if the operation creates a container with configs or secrets.
     pub(crate) fn mounts_for(&mut self, operation: &Operation) -> Option<ConfigMounts> {
         let Operation::Create(assignment) = operation else {
             return None;
@@ -65,9 +71,11 @@ impl ConfigStore {
         if config_refs.is_empty() {
             return None;
         }
-        // Here and not in `write_files`, which runs for several tasks at once.
+
+        // This happens here and not in `write_files`, which runs for several tasks at once.
         let storage = folder::ensure_in_memory(&self.root).map_err(Arc::new);
         self.tasks.insert(assignment.task);
+
         let delivery = |it: &ConfigRef| (it.clone(), self.held.get(&it.file).cloned());
         Some(ConfigMounts {
             root: self.root.clone(),
@@ -83,6 +91,7 @@ impl ConfigStore {
         if self.tasks.is_empty() {
             return;
         }
+
         self.tasks.retain(|task| {
             let stays = may_read(*task);
             if !stays && let Err(error) = folder::remove(&self.root, *task) {
@@ -90,6 +99,7 @@ impl ConfigStore {
             }
             stays
         });
+
         if self.tasks.is_empty()
             && let Err(error) = folder::unmount(&self.root)
         {
@@ -106,7 +116,7 @@ pub(crate) struct ConfigMounts {
     task: TaskId,
     configs: Vec<(ConfigRef, Option<DeliveredConfig>)>,
     key: Option<Secret>,
-    /// An error if `root` is on a disk: configs may be stored there, secrets may not.
+    /// This is an error if `root` is on a disk: configs may be stored there, secrets may not.
     storage: Result<(), Arc<io::Error>>,
 }
 
@@ -131,9 +141,11 @@ enum ConfigWriteError {
 }
 
 impl ConfigMounts {
+    /// Writes the files, and returns the assignment with a read-only bind mount for each.
     pub(crate) fn write_files(&self, assignment: &Assignment) -> OperationResult<Assignment> {
         let mut assignment = assignment.clone();
         let mounts = &mut Arc::make_mut(&mut assignment.spec).container.mounts;
+
         let written = runtime::threads::run_blocking(|| self.write_all(mounts));
         written.map_err(|(ConfigRef { kind, name, .. }, error)| {
             // The container is not created, so remove what was already written.
@@ -170,11 +182,13 @@ impl ConfigMounts {
             let path = path.to_owned();
             move |source| ConfigWriteError::Io { path, source }
         };
+
         if number == 0 {
             // A previous attempt may have left files.
             folder::remove(&self.root, self.task).map_err(fails(&self.root))?;
         }
         let folder = folder::make(&self.root, self.task).map_err(fails(&self.root))?;
+
         let content = match &delivery.content {
             ConfigContent::Config(blob) => Zeroizing::new(blob.bytes().to_vec()),
             ConfigContent::Secret(sealed) => {
@@ -182,10 +196,11 @@ impl ConfigMounts {
                     let path = self.root.clone();
                     ConfigWriteError::OnDisk { path, source }
                 })?;
-                let key = SecretsKey::new(self.key.as_ref().ok_or(ConfigWriteError::NoKey)?)?;
-                key.unseal(&delivery.name, sealed)?
+                let key = self.key.as_ref().ok_or(ConfigWriteError::NoKey)?;
+                SecretsKey::new(key)?.unseal(&delivery.name, sealed)?
             }
         };
+
         let path = folder.join(number.to_string());
         folder::write(&path, &content, config_ref).map_err(fails(&path))?;
         Ok(path)

@@ -6,10 +6,11 @@ pub use proto::v1::disconnect::Reason as DisconnectReason;
 use std::{convert::Infallible, time::Duration};
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// Dropped when no container is left.
+/// The agent drops this sender when no container is left.
 pub(super) type Done = oneshot::Sender<Infallible>;
 
-/// Longer than the limit for a hanging engine, because the kernel's rules are removed after that.
+/// How long to wait until the networks are cleared. This is longer than the limit for a hanging
+/// engine, because the kernel's rules are removed after that.
 const CLEAR_LIMIT: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
@@ -43,11 +44,13 @@ impl AgentHandle {
             stopped = tokio::time::timeout(limit, stop) => stopped.is_err(),
             Ok(_) = engine.wait_for(|it| !it.is_empty()) => true,
         };
+
         if given_up {
             tracing::warn!(
                 "some containers of the cluster may be left on this machine; \
                  list them with: docker ps -a --filter label=skep.task.id"
             );
+
             // Published ports must not forward to the old cluster, even if the engine hangs.
             let (done, is_done) = oneshot::channel();
             self.networks.clear(vec![done]);

@@ -24,7 +24,7 @@ pub(crate) struct Logs<C> {
 pub(crate) struct EngineLost;
 
 impl<C: ContainerEngine> Logs<C> {
-    /// Tasks without a container have no log.
+    /// Selects the containers of the requested tasks. Tasks without a container have no log.
     pub(crate) fn new(
         engine: Arc<C>,
         request: &v1::LogRequest,
@@ -48,10 +48,12 @@ impl<C: ContainerEngine> Logs<C> {
     }
 
     pub(crate) async fn send(self, frames: &mpsc::Sender<v1::Frame>) -> Result<(), EngineLost> {
-        let each = self.containers.iter();
-        try_join_all(each.map(|(task, container)| self.send_one(*task, container, frames)))
-            .await
-            .map(drop)
+        let senders = self
+            .containers
+            .iter()
+            .map(|(task, container)| self.send_one(*task, container, frames));
+        try_join_all(senders).await?;
+        Ok(())
     }
 
     async fn send_one(
@@ -60,29 +62,15 @@ impl<C: ContainerEngine> Logs<C> {
         container: &ContainerId,
         frames: &mpsc::Sender<v1::Frame>,
     ) -> Result<(), EngineLost> {
-        let (lines, mut queue) = mpsc::channel(LINES_MAX);
-        let forward = async {
-            let mut lines = Vec::with_capacity(LINES_MAX);
-            while !lines.is_empty() || queue.recv_many(&mut lines, LINES_MAX).await > 0 {
-                let bytes: usize = lines.iter().map(|it: &LogLine| it.line.len()).sum();
-                let count = if bytes < AGENT_MESSAGE_BYTES_MAX / 2 {
-                    lines.len()
-                } else {
-                    1
-                };
-                let chunks = lines.drain(..count).map(|it| chunk(task, it)).collect();
-                if frames.send(frame(chunks)).await.is_err() {
-                    break;
-                }
-            }
-            // Without a receiver, the engine's log reader stops.
-            drop(queue);
-        };
-        let (read, ()) = tokio::join!(self.engine.logs(container, self.query, lines), forward);
+        let (lines, queue) = mpsc::channel(LINES_MAX);
+        let reader = self.engine.logs(container, self.query, lines);
+        let (read, ()) = tokio::join!(reader, forward(task, queue, frames));
+
         let Err(error) = read else { return Ok(()) };
         if self.query.follow && error.is_transient() {
             return Err(EngineLost);
         }
+
         let notice = v1::LogChunk {
             task: task.0,
             stream: WireStream::Notice.into(),
@@ -92,6 +80,30 @@ impl<C: ContainerEngine> Logs<C> {
         // This fails only if the stream is closed.
         drop(frames.send(frame(vec![notice])).await);
         Ok(())
+    }
+}
+
+/// Sends the queued lines in frames. If the stream is closed, this drops the queue, which stops the
+/// engine's log reader.
+async fn forward(
+    task: TaskId,
+    mut queue: mpsc::Receiver<LogLine>,
+    frames: &mpsc::Sender<v1::Frame>,
+) {
+    let mut lines: Vec<LogLine> = Vec::with_capacity(LINES_MAX);
+    while !lines.is_empty() || queue.recv_many(&mut lines, LINES_MAX).await > 0 {
+        // Long lines are sent one by one, so that a frame stays below the size limit.
+        let bytes: usize = lines.iter().map(|it| it.line.len()).sum();
+        let count = if bytes < AGENT_MESSAGE_BYTES_MAX / 2 {
+            lines.len()
+        } else {
+            1
+        };
+
+        let chunks = lines.drain(..count).map(|it| chunk(task, it)).collect();
+        if frames.send(frame(chunks)).await.is_err() {
+            break;
+        }
     }
 }
 

@@ -53,7 +53,7 @@ struct Inspections {
 }
 
 impl Inspections {
-    /// Leaves out the paths that do not answer.
+    /// Inspects all paths at the same time, and leaves out those that do not answer.
     async fn run(
         &mut self,
         paths: BTreeSet<String>,

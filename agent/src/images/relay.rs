@@ -9,9 +9,9 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-/// A node can join until this much was sent: so many bytes are kept in memory.
+/// The start of an archive is kept in memory, so a node can join until this much was sent.
 const KEPT_BYTES_MAX: usize = 4 << 20;
-/// Pieces queued for one node, in addition to the kept ones.
+/// How many pieces are queued for one node, in addition to the kept ones.
 const QUEUED_MAX: usize = 4;
 /// A node that accepts nothing for so long is disconnected. Its engine may have to wait for a slow
 /// disk.
@@ -36,7 +36,7 @@ pub(super) struct Transfer(Mutex<State>);
 struct State {
     kept: Vec<Bytes>,
     kept_bytes: usize,
-    /// More was sent than is kept.
+    /// Whether more was sent than is kept, so that no further node can join.
     is_too_late: bool,
     receivers: Vec<Receiver>,
 }
@@ -62,6 +62,7 @@ impl Transfers {
     /// Registers a transfer, so that other nodes can join it.
     pub(super) fn begin(&self, key: TransferKey) -> Arc<Transfer> {
         let transfer = Arc::new(Transfer::default());
+
         let mut running = lock(&self.0);
         running.retain(|_, it| it.strong_count() > 0);
         running.insert(key, Arc::downgrade(&transfer));
@@ -80,11 +81,16 @@ impl Transfer {
         if state.is_too_late {
             return Joined::TooLate;
         }
+
         state.receivers.retain(|it| !it.pieces.is_closed());
         let next = state.receivers.iter().find_map(|it| it.peer.clone());
-        if let Some(next) = next.filter(|it| !direct && Some(it) != peer.as_ref()) {
+        if !direct
+            && let Some(next) = next
+            && Some(&next) != peer.as_ref()
+        {
             return Joined::Referral(next);
         }
+
         let (pieces, receiver) = mpsc::channel(state.kept.len() + QUEUED_MAX);
         for piece in &state.kept {
             // The queue is long enough.
@@ -117,7 +123,7 @@ impl Transfer {
             .any(|it| !it.pieces.is_closed())
     }
 
-    /// Returns how many receivers have accepted the piece.
+    /// Returns how many receivers have accepted the piece, and disconnects the others.
     async fn send_to(&self, receivers: Vec<mpsc::Sender<Piece>>, piece: &Piece) -> usize {
         let mut accepted = 0;
         for receiver in receivers {
@@ -142,9 +148,11 @@ impl State {
     fn keep(&mut self, piece: &Bytes) {
         self.kept_bytes += piece.len();
         self.is_too_late |= self.kept_bytes > KEPT_BYTES_MAX;
-        match self.is_too_late {
-            true => self.kept = Vec::new(),
-            false => self.kept.push(piece.clone()),
+
+        if self.is_too_late {
+            self.kept = Vec::new();
+        } else {
+            self.kept.push(piece.clone());
         }
     }
 }

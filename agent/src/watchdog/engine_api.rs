@@ -5,7 +5,7 @@ use agent_core::container::ContainerId;
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::{os::unix::net::UnixStream, path::Path, time::Duration};
 
-/// Short, because other containers wait to be killed in the meantime.
+/// The limit is short, because other containers wait to be killed in the meantime.
 const LIMIT: Duration = Duration::from_millis(1_000);
 
 /// Removes the container, so that a pending request to start it fails.
@@ -25,13 +25,16 @@ pub(super) fn kill(socket: &Path, container: &ContainerId) -> io::Result<()> {
     }
 }
 
+/// Sends a request without a body, and returns the status code of the response.
 fn send(socket: &Path, request: &str) -> io::Result<u16> {
     let mut stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(LIMIT))?;
     stream.set_write_timeout(Some(LIMIT))?;
-    // In one write: the server may respond after its first read.
+
+    // The request is sent in one write, because the server may respond after its first read.
     let headers = "Host: docker\r\nConnection: close\r\nContent-Length: 0";
     stream.write_all(format!("{request} HTTP/1.1\r\n{headers}\r\n\r\n").as_bytes())?;
+
     let mut line = String::new();
     BufReader::new(stream).read_line(&mut line)?;
     let status = line.split(' ').nth(1).and_then(|it| it.parse().ok());

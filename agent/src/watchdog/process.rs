@@ -17,10 +17,10 @@ use std::{
 
 /// An internal subcommand: `PROGRAM fence DIRECTORY SOCKET`.
 pub(super) const SUBCOMMAND: &str = "fence";
-/// While containers are still running that must not.
+/// The pause while containers are still running that must not.
 const KILL_RETRY: Duration = Duration::from_millis(150);
-/// While the lease is expired and nothing is running. It is also how soon a watchdog without an
-/// agent notices that a newer one has taken over.
+/// The pause while the lease is expired and nothing is running. It is also how soon a watchdog
+/// without an agent notices that a newer one has taken over.
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
 
 /// Runs the watchdog if the program was started as one. Called before anything else is
@@ -32,14 +32,15 @@ pub fn run_if_requested() -> Option<ExitCode> {
     }
     let folder = PathBuf::from(arguments.next()?);
     let socket = PathBuf::from(arguments.next()?);
+
     let watched = Watchdog::begin(Register::at(folder), socket).and_then(Watchdog::run);
-    Some(match watched {
-        Ok(()) => ExitCode::SUCCESS,
+    match watched {
+        Ok(()) => Some(ExitCode::SUCCESS),
         Err(error) => {
             log(&format!("the watchdog has failed: {error}"));
-            ExitCode::FAILURE
+            Some(ExitCode::FAILURE)
         }
-    })
+    }
 }
 
 struct Watchdog {
@@ -60,12 +61,14 @@ impl Watchdog {
         // A session of its own, so that the watchdog survives its agent. This fails only if the
         // process is already a session leader.
         nix::unistd::setsid().ok();
+
         let mut mask = SigSet::empty();
         for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP] {
             mask.add(signal);
         }
         mask.thread_block()?;
         let signals = SignalFd::new(&mask)?;
+
         let timer = TimerFd::new(ClockId::CLOCK_BOOTTIME, TimerFlags::TFD_CLOEXEC)?;
         register.claim(std::process::id())?;
         Ok(Watchdog {
@@ -101,7 +104,8 @@ impl Watchdog {
                 if !is_left && (!self.has_agent || self.is_terminating) {
                     return Ok(());
                 }
-                now + if is_left { KILL_RETRY } else { CHECK_PERIOD }
+                let pause = if is_left { KILL_RETRY } else { CHECK_PERIOD };
+                now + pause
             };
             self.sleep_until(wake_at)?;
         }
@@ -114,6 +118,7 @@ impl Watchdog {
             Expiration::OneShot(at),
             TimerSetTimeFlags::TFD_TIMER_ABSTIME,
         )?;
+
         let stdin = io::stdin();
         let mut files = [
             PollFd::new(self.timer.as_fd(), PollFlags::POLLIN),
@@ -130,6 +135,7 @@ impl Watchdog {
             Ok(_) | Err(nix::errno::Errno::EINTR) => {}
             Err(error) => return Err(error.into()),
         }
+
         let [_, is_signalled, is_agent_gone] = files.map(|it| it.any() == Some(true));
         if is_signalled {
             self.signals.read_signal()?;
@@ -155,8 +161,10 @@ impl Watchdog {
                 *state = killed_state;
             }
         }
+
         let ids: Vec<ContainerId> = entries.iter().map(|(id, _)| id.clone()).collect();
         let killed = container_processes::kill_all(&ids);
+
         let mut is_left = false;
         for ((id, state), killed) in entries.into_iter().zip(killed) {
             is_left |= self.kill(&id, state, killed);
@@ -164,6 +172,7 @@ impl Watchdog {
         is_left
     }
 
+    /// Asks the engine where signals are not enough. Returns whether the container may still run.
     fn kill(&mut self, id: &ContainerId, state: LeasedState, killed: Killed) -> bool {
         let requested = match (state, killed) {
             (LeasedState::Starting | LeasedState::StartPrevented, _)
@@ -187,6 +196,7 @@ impl Watchdog {
                 return false;
             }
         };
+
         if let Err(error) = &requested {
             self.log_first_failure(&format!("cannot kill {id}: {error}"));
         }
@@ -195,7 +205,8 @@ impl Watchdog {
 
     /// Logs the first failure only: the watchdog retries all the time and would fill the journal.
     fn log_first_failure(&mut self, message: &str) {
-        if !std::mem::replace(&mut self.has_logged_failure, true) {
+        if !self.has_logged_failure {
+            self.has_logged_failure = true;
             log(message);
         }
     }

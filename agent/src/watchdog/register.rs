@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 const DEADLINE_FILE: &str = "lease";
 const WATCHDOG_FILE: &str = "watchdog";
 
-/// In the order of their transitions.
+/// All states, in the order of their transitions.
 const STATES: [LeasedState; 4] = [
     LeasedState::Starting,
     LeasedState::Running,
@@ -20,7 +20,8 @@ const STATES: [LeasedState; 4] = [
     LeasedState::StartPrevented,
 ];
 
-/// Part of the file format: during an upgrade, the agent and its watchdog have different versions.
+/// Returns the suffix of a container's file. It is part of the file format: during an upgrade, the
+/// agent and its watchdog have different versions.
 fn suffix(state: LeasedState) -> &'static str {
     match state {
         LeasedState::Starting => "starting",
@@ -55,7 +56,7 @@ impl Register {
             .create(&self.folder)
     }
 
-    /// Zero if no deadline was ever written.
+    /// Returns zero if no deadline was ever written.
     pub(super) fn deadline(&self) -> BootTime {
         BootTime(self.read(DEADLINE_FILE).map_or(0, u64::from_le_bytes))
     }
@@ -74,15 +75,13 @@ impl Register {
     }
 
     fn read<const BYTES: usize>(&self, name: &str) -> Option<[u8; BYTES]> {
+        let mut file = File::open(self.folder.join(name)).ok()?;
         let mut number = [0; BYTES];
-        File::open(self.folder.join(name))
-            .ok()?
-            .read_exact(&mut number)
-            .ok()?;
+        file.read_exact(&mut number).ok()?;
         Some(number)
     }
 
-    /// Atomic, because the value has at most eight bytes and lies within a page.
+    /// The write is atomic, because the value has at most eight bytes and lies within a page.
     fn write(&self, name: &str, number: &[u8]) -> io::Result<()> {
         self.make_folder()?;
         let path = self.folder.join(name);
@@ -98,6 +97,7 @@ impl Register {
         let Ok(entries) = std::fs::read_dir(&self.folder) else {
             return BTreeMap::new();
         };
+
         let names = entries.filter_map(|it| it.ok()?.file_name().into_string().ok());
         let read = |name: String| {
             let (id, suffix_found) = name.rsplit_once('.')?;

@@ -7,7 +7,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statfs::{FsType, TMPFS_MAGIC, statfs};
 use runtime::{files, threads::run_blocking};
 use std::collections::BTreeSet;
-use std::fs::{DirBuilder, File, OpenOptions, Permissions};
+use std::fs::{DirBuilder, OpenOptions, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
@@ -16,6 +16,7 @@ const FOLDER_MODE: u32 = 0o700;
 /// nix has no constant for it. The type of the kernel's constants depends on the architecture.
 const RAMFS_MAGIC: u32 = 0x8584_58f6;
 
+/// Returns the tasks that have a folder.
 pub(super) fn tasks(root: &Path) -> BTreeSet<TaskId> {
     let Ok(entries) = std::fs::read_dir(root) else {
         return BTreeSet::new();
@@ -30,12 +31,13 @@ pub(super) fn make(root: &Path, task: TaskId) -> io::Result<PathBuf> {
         .recursive(true)
         .mode(FOLDER_MODE)
         .create(&folder)?;
+
     // The umask may have set other permissions.
     std::fs::set_permissions(root, Permissions::from_mode(FOLDER_MODE))?;
     Ok(folder)
 }
 
-/// Succeeds if there is none.
+/// Removes a task's folder. Succeeds if there is none.
 pub(super) fn remove(root: &Path, task: TaskId) -> io::Result<()> {
     let remove = || std::fs::remove_dir_all(root.join(task.to_string()));
     files::if_exists(run_blocking(remove)).map(drop)
@@ -50,20 +52,17 @@ pub(super) fn ensure_in_memory(root: &Path) -> io::Result<()> {
     if is_in_memory(root)? {
         return Ok(());
     }
+
     // Docker Engine mounts the files into the containers. It would not see a tmpfs in a mount
     // namespace of our own, as a sandboxed systemd unit has one.
     if root_mount("self")? != root_mount("1")? {
         return Err(io::Error::other("skep has a mount namespace of its own"));
     }
-    // Executable, because a config may be a script.
+
+    // The files stay executable, because a config may be a script.
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    Ok(mount(
-        Some("skep"),
-        root,
-        Some("tmpfs"),
-        flags,
-        Some("mode=700"),
-    )?)
+    mount(Some("skep"), root, Some("tmpfs"), flags, Some("mode=700"))?;
+    Ok(())
 }
 
 /// The id of a process's first mount, which differs between mount namespaces. `/proc/PID/ns/mnt`
@@ -88,7 +87,7 @@ pub(super) fn is_in_memory(folder: &Path) -> io::Result<bool> {
     Ok(found == TMPFS_MAGIC || found == FsType(RAMFS_MAGIC as _))
 }
 
-/// No other user can read the file before its owner and mode are set.
+/// Writes a new file. No other user can read it before its owner and mode are set.
 pub(super) fn write(path: &Path, content: &[u8], config_ref: &ConfigRef) -> io::Result<()> {
     let mut file = OpenOptions::new()
         .write(true)
@@ -96,13 +95,14 @@ pub(super) fn write(path: &Path, content: &[u8], config_ref: &ConfigRef) -> io::
         .mode(0o600)
         .open(path)?;
     file.write_all(content)?;
-    let fails =
-        |what: String| move |it: io::Error| io::Error::new(it.kind(), format!("{what}: {it}"));
-    let ConfigRef { uid, gid, mode, .. } = config_ref;
-    fchown(&file, Some(*uid), Some(*gid)).map_err(fails(format!("owner {uid}:{gid}")))?;
-    set_mode(&file, *mode).map_err(fails(format!("mode {mode:o}")))
+
+    let ConfigRef { uid, gid, mode, .. } = *config_ref;
+    fchown(&file, Some(uid), Some(gid))
+        .map_err(|error| with_context(&format!("owner {uid}:{gid}"), &error))?;
+    file.set_permissions(Permissions::from_mode(mode))
+        .map_err(|error| with_context(&format!("mode {mode:o}"), &error))
 }
 
-fn set_mode(file: &File, mode: u32) -> io::Result<()> {
-    file.set_permissions(Permissions::from_mode(mode))
+fn with_context(context: &str, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{context}: {error}"))
 }

@@ -21,35 +21,33 @@ pub(super) struct Ping {
     pub(super) bytes: usize,
 }
 
-/// The round-trip time of each ping, in the same order. `None`: no reply.
+/// Returns the round-trip time of each ping, in the same order. `None` means that no reply came.
 pub(super) async fn all(probes: &[Ping]) -> io::Result<Vec<Option<Duration>>> {
-    let socket = rustix::net::socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::ICMP))?;
-    let socket = std::net::UdpSocket::from(socket);
-    socket.set_nonblocking(true)?;
-    let socket = UdpSocket::from_std(socket)?;
-    let [id @ .., _, _, _, _, _, _] = runtime::clock::seed().to_be_bytes();
+    let socket = icmp_socket()?;
+    // A raw socket also receives the replies to other programs. A random ID identifies ours.
+    let [id_high, id_low, ..] = runtime::clock::seed().to_be_bytes();
+    let id = [id_high, id_low];
+
     let mut times = vec![None; probes.len()];
     let mut bytes = vec![0; PACKET_BYTES_MAX];
     for _ in 0..ROUNDS {
         let sent = Instant::now();
-        for (number, probe) in probes
-            .iter()
-            .enumerate()
-            .filter(|(it, _)| times[*it].is_none())
-        {
+        for (number, probe) in probes.iter().enumerate() {
+            if times[number].is_some() {
+                continue;
+            }
             let packet = echo_request(id, number, probe.bytes);
+            let target = SocketAddr::from((probe.to, 0));
             // A packet that is too large or has no route counts as one without a reply.
-            drop(
-                socket
-                    .send_to(&packet, SocketAddr::from((probe.to, 0)))
-                    .await,
-            );
+            drop(socket.send_to(&packet, target).await);
         }
+
         while times.iter().any(Option::is_none) {
             let received = socket.recv_from(&mut bytes);
             let Ok(received) = tokio::time::timeout_at(sent + ROUND_LIMIT, received).await else {
                 break;
             };
+
             let (length, from) = received?;
             if let Some(number) = reply_number(&bytes[..length], id)
                 && probes
@@ -63,23 +61,39 @@ pub(super) async fn all(probes: &[Ping]) -> io::Result<Vec<Option<Duration>>> {
     Ok(times)
 }
 
+fn icmp_socket() -> io::Result<UdpSocket> {
+    let raw = rustix::net::socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::ICMP))?;
+    let socket = std::net::UdpSocket::from(raw);
+    socket.set_nonblocking(true)?;
+    UdpSocket::from_std(socket)
+}
+
 fn echo_request(id: [u8; 2], number: usize, bytes: usize) -> Vec<u8> {
     let mut packet = vec![0; bytes.saturating_sub(IP_HEADER_BYTES).max(ICMP_HEADER_BYTES)];
     packet[0] = ECHO_REQUEST;
     packet[4..6].copy_from_slice(&id);
     packet[6..8].copy_from_slice(&(number as u16).to_be_bytes());
+
     let sum = checksum(&packet);
     packet[2..4].copy_from_slice(&sum.to_be_bytes());
     packet
 }
 
-/// The number of the ping, if this is a reply to one of ours.
+/// Returns the number of the ping, if this is a reply to one of ours.
 fn reply_number(packet: &[u8], id: [u8; 2]) -> Option<usize> {
-    let head = usize::from(packet.first()? & 0xf) * 4;
-    let [kind, _, _, _, id_high, id_low, number @ ..] = *packet.get(head..)?.first_chunk::<8>()?;
-    ((kind, [id_high, id_low]) == (ECHO_REPLY, id)).then(|| u16::from_be_bytes(number).into())
+    let ip_header_bytes = usize::from(packet.first()? & 0xf) * 4;
+    let header = packet
+        .get(ip_header_bytes..)?
+        .first_chunk::<ICMP_HEADER_BYTES>()?;
+    if header[0] != ECHO_REPLY || header[4..6] != id {
+        return None;
+    }
+
+    let number = u16::from_be_bytes([header[6], header[7]]);
+    Some(number.into())
 }
 
+/// Computes the Internet checksum of RFC 1071.
 fn checksum(packet: &[u8]) -> u16 {
     let words = packet
         .chunks(2)
