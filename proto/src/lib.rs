@@ -3,8 +3,11 @@
 // Only in crates that match on our own enums: foreign enums often need a wildcard arm.
 #![deny(clippy::wildcard_enum_match_arm)]
 
+mod call_failure;
 pub mod convert;
 pub mod limits;
+
+pub use call_failure::CallFailure;
 
 pub mod metadata {
     /// The leader's address, in the response of a follower to an agent.

@@ -1,6 +1,6 @@
 //! The leader as a state machine without IO: [`Input`] goes in, [`Output`] comes out.
 //!
-//! The leader loop in `manager/src/cluster/leader.rs` passes one input at a time. It calls
+//! The leader loop in `manager/src/cluster/leader_loop.rs` passes one input at a time. It calls
 //! [`Leader::plan_and_send`] when its queue is empty, so that inputs that arrive together are
 //! planned and committed together.
 //!

@@ -58,7 +58,9 @@ where
         let routes = grpc::user_routes(routes, roles.clone());
         agent::node::local::serve(scope, socket, routes, grpc::middleware(roles.clone()))?;
         agent::usage::metrics::serve(scope, metrics_addr, usage, move |metrics| {
-            manager::features::metrics::add(metrics, &roles.borrow());
+            if let LocalRole::Manager(backend) = &*roles.borrow() {
+                manager::features::metrics::add(metrics, &backend.cluster);
+            }
         })
     };
 

@@ -8,7 +8,7 @@ use common::node::{Node, NodeKind, NodeSpec, Role};
 use common::{IdGen, NodeId, Stamp, Version};
 use manager::features::ca::{self, Subject};
 use manager::features::certificates::next_serial;
-use manager::manager::{new_join_secret, new_peer_key};
+use manager::features::keys::{new_join_secret, new_peer_key};
 use manager_core::planner::TASK_HISTORY_DEFAULT;
 use manager_core::requests::joining::free_name;
 use manager_core::requests::recovery::{self, Recovered};

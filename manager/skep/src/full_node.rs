@@ -12,7 +12,7 @@ use common::IdGen;
 use common::cluster::CertificateAuthority;
 use common::node::{NodeKind, Role};
 use common::secret::Secret;
-use manager::features::{backups, certificates};
+use manager::features::{backups, certificates, demotion, joining};
 use manager::grpc::local_role::LocalRole;
 use manager::manager::Manager;
 use manager::raft;
@@ -95,7 +95,7 @@ impl FullNode {
         let port = ClusterPort {
             scope: scope.clone(),
             credentials: credentials.clone(),
-            feed: manager.feed().clone(),
+            feed: manager.cluster().feed().clone(),
             local_role: self.local_role.subscribe(),
         };
         if let Err(error) = port.start(listener) {
@@ -113,13 +113,12 @@ impl FullNode {
             });
         }
         let backups = backups::write_daily(
-            manager.feed().clone(),
+            manager.cluster().feed().clone(),
             self.data_dir.backups(),
             self.data_dir.keys.clone(),
         );
         scope.spawn_until_cancelled("daily backups", OnFailure::Log, backups);
-        self.local_role
-            .send_replace(LocalRole::Manager(Box::new(manager.clone())));
+        self.local_role.send_replace(manager.local_role());
         self.running = Some((scope, manager.clone()));
         Ok(manager)
     }
@@ -166,11 +165,9 @@ impl FullNode {
         };
         let manager = self.run_manager(&record, &credentials, start).await?;
         commit_initial_state(&manager, changes).await?;
-        record.name = lookup::node_name(&manager.state(), identity.node);
-        let token = manager.join_token(Role::Worker);
-        let worker_token = token
-            .map_err(|status| status.message().to_owned())?
-            .to_string();
+        record.name = lookup::node_name(&manager.cluster().state(), identity.node);
+        let token = joining::token(manager.cluster(), Role::Worker);
+        let worker_token = token.map_err(text)?.to_string();
         Ok(InitResult {
             credentials,
             record,
@@ -202,7 +199,7 @@ impl FullNode {
             (Some(backup), _) => {
                 backups::decode(backup.reveal()).map_err(|it| format!("the backup is {it}"))?
             }
-            (None, Some((_, manager))) => State::clone(&manager.state()),
+            (None, Some((_, manager))) => State::clone(&manager.cluster().state()),
             (None, None) => {
                 let read = raft::recovery::read_state(self.store()?, recovery.before_entry);
                 read.await.map_err(text)?
@@ -329,20 +326,20 @@ impl ManagerLifecycle for FullNode {
 
     async fn resign(&self) -> Result<(), String> {
         match &self.running {
-            Some((_, manager)) => manager.demote_self().await,
+            Some((_, manager)) => demotion::demote_self(manager.cluster()).await.map_err(text),
             None => Ok(()),
         }
     }
 
     async fn hand_over(&self) {
         if let Some((_, manager)) = &self.running {
-            manager.transfer_leadership().await;
+            manager.cluster().transfer_leadership().await;
         }
     }
 
     fn is_needed(&self) -> Option<String> {
         let (_, manager) = self.running.as_ref()?;
-        let voters = manager.raft_node().voters().voters.len();
+        let voters = manager.cluster().raft_node().voters().voters.len();
         Some(if voters > 1 {
             "this node is a manager: demote it first (skep node demote self), or use --force"
                 .to_owned()
@@ -379,7 +376,7 @@ async fn stop(scope: &Scope) {
 /// certificates expired, no other manager can renew it. The private key of the certificate
 /// authority is in every manager's copy of the state.
 async fn renew_own(manager: &Manager, credentials: &Credentials) -> Result<(), String> {
-    let mut states = manager.feed().states();
+    let mut states = manager.cluster().feed().states();
     let before = credentials.current();
     // An earlier state may have an authority that was replaced since.
     let is_trusted = |it: &CertificateAuthority| before.authority_pem.contains(&it.certificate_pem);
@@ -394,7 +391,7 @@ async fn renew_own(manager: &Manager, credentials: &Credentials) -> Result<(), S
     let request = request_certificate().map_err(text)?;
     let subject = runtime::identity::member_of(&before.certificate_pem).map_err(text)?;
     let certificate_pem =
-        certificates::issue(&manager.state(), &request.csr_der, subject).map_err(text)?;
+        certificates::issue(&manager.cluster().state(), &request.csr_der, subject).map_err(text)?;
     let renewed = Identity {
         certificate_pem,
         key_pem: request.key_pem,
@@ -408,14 +405,11 @@ async fn renew_own(manager: &Manager, credentials: &Credentials) -> Result<(), S
 async fn commit_initial_state(manager: &Manager, changes: Vec<Change>) -> Result<(), String> {
     let elected = tokio::time::timeout(
         FIRST_ELECTION_LIMIT,
-        manager.raft_node().wait_for_leadership(),
+        manager.cluster().raft_node().wait_for_leadership(),
     )
     .await;
     if !matches!(elected, Ok(Some(_))) {
         return Err("the first manager did not become the leader; see its log".to_owned());
     }
-    manager
-        .commit(changes)
-        .await
-        .map_err(|status| status.message().to_owned())
+    manager.cluster().commit(changes).await.map_err(text)
 }

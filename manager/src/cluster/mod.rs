@@ -1,4 +1,14 @@
-//! The leader loop, and the streams to the nodes.
+//! This manager's access to the cluster: the replicated state, commits, the leader loop, the
+//! streams to the nodes, and cluster time. Features get all of it through a [`ClusterHandle`].
 
+mod error;
+mod handle;
 pub mod leader;
-pub mod node_streams;
+mod leader_loop;
+mod leadership;
+pub(crate) mod node_streams;
+mod start;
+pub(crate) mod voters;
+
+pub use error::ClusterError;
+pub use handle::ClusterHandle;

@@ -4,16 +4,18 @@
 //! connection. So HTTP/2 flow control makes the agent wait for a slow client.
 
 use common::NodeId;
+use futures_util::StreamExt as _;
+use futures_util::stream::BoxStream;
 use manager_core::leader::SessionId;
 use manager_core::state::State;
 use proto::v1;
 use proto::v1::open_stream::Request;
 use proto::v1::{frame, manager_message};
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
-use tonic::{Status, Streaming};
 
 /// Open streams of one node.
 const STREAMS_MAX: usize = 64;
@@ -43,16 +45,16 @@ pub enum NodeStreamError {
     Interrupted,
     #[error("the node has sent an unexpected answer: run the same version of skep on all nodes")]
     Unexpected,
-    /// The agent's reason.
+    /// The agent could not carry out the request, and has sent this reason.
     #[error("{0}")]
     Failed(String),
 }
 
-pub type StreamResult<T> = Result<T, NodeStreamError>;
+pub(crate) type StreamResult<T> = Result<T, NodeStreamError>;
 
 /// Opens streams to the agents that have a session with this manager.
 #[derive(Debug, Clone)]
-pub struct NodeStreams {
+pub(crate) struct NodeStreams {
     states: watch::Receiver<Arc<State>>,
     agents: watch::Sender<BTreeMap<NodeId, Agent>>,
     /// Streams that the agents have not opened yet. Never locked across an await.
@@ -61,33 +63,33 @@ pub struct NodeStreams {
 
 /// The session of an agent.
 #[derive(Debug)]
-pub struct Agent {
+pub(crate) struct Agent {
     session: SessionId,
     requests: mpsc::Sender<v1::ManagerMessage>,
     free_streams: Arc<Semaphore>,
 }
 
 /// The queue of frames for a node.
-pub type ToNode = mpsc::Sender<Result<v1::Frame, Status>>;
-type Exchange = (ToNode, Streaming<v1::Frame>);
+pub(crate) type ToNode = mpsc::Sender<v1::Frame>;
+/// The frames from a node. They end when the agent closes the stream or the connection fails.
+pub(crate) type FromNode = BoxStream<'static, v1::Frame>;
 /// The callers that wait for a stream, by its node and ID.
 type Requested = BTreeMap<(NodeId, u64), oneshot::Sender<Exchange>>;
 
+/// Both directions of a stream that an agent has opened.
+struct Exchange {
+    to_node: ToNode,
+    from_node: FromNode,
+}
+
+impl fmt::Debug for Exchange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Exchange").finish_non_exhaustive()
+    }
+}
+
 impl NodeStreams {
-    pub(crate) fn is_connected(&self, node: NodeId) -> bool {
-        self.agents.borrow().contains_key(&node)
-    }
-
-    /// Agents reconnect after an election, and after their own role has changed.
-    pub(crate) async fn wait_for_reconnect(&self, node: NodeId) {
-        if check_node(&self.states.borrow(), node).is_ok() {
-            let mut agents = self.agents();
-            let connected = agents.wait_for(|it| it.contains_key(&node));
-            drop(tokio::time::timeout(RECONNECT_LIMIT, connected).await);
-        }
-    }
-
-    pub fn new(states: watch::Receiver<Arc<State>>) -> NodeStreams {
+    pub(super) fn new(states: watch::Receiver<Arc<State>>) -> NodeStreams {
         NodeStreams {
             states,
             agents: watch::Sender::default(),
@@ -95,92 +97,139 @@ impl NodeStreams {
         }
     }
 
-    /// The connected agents.
-    pub fn agents(&self) -> watch::Receiver<BTreeMap<NodeId, Agent>> {
+    /// Returns a receiver that always has the connected agents.
+    pub(crate) fn agents(&self) -> watch::Receiver<BTreeMap<NodeId, Agent>> {
         self.agents.subscribe()
     }
 
-    /// Sends a request to a node, and waits until its agent has opened the stream.
-    pub async fn open(&self, node: NodeId, request: Request) -> StreamResult<NodeStream> {
-        check_node(&self.states.borrow(), node)?;
-        let (requests, permit) = {
-            let agents = self.agents.borrow();
-            let agent = agents.get(&node).ok_or(NodeStreamError::Unavailable)?;
-            let permit = Arc::clone(&agent.free_streams).try_acquire_owned();
-            let permit = permit.map_err(|_| NodeStreamError::TooManyStreams)?;
-            (agent.requests.clone(), permit)
-        };
-        let (id, (opened, exchange)) = (runtime::clock::seed(), oneshot::channel());
-        {
-            let mut requested = self.requested();
-            // Remove requests that have timed out or were cancelled.
-            requested.retain(|_, it| !it.is_closed());
-            requested.insert((node, id), opened);
+    pub(crate) fn is_connected(&self, node: NodeId) -> bool {
+        self.agents.borrow().contains_key(&node)
+    }
+
+    /// Waits a moment for the agent of a node that is up. Agents reconnect after an election, and
+    /// after their own role has changed.
+    pub(crate) async fn wait_for_reconnect(&self, node: NodeId) {
+        if check_node(&self.states.borrow(), node).is_err() {
+            return;
         }
+
+        let mut agents = self.agents();
+        let connected = agents.wait_for(|it| it.contains_key(&node));
+        drop(tokio::time::timeout(RECONNECT_LIMIT, connected).await);
+    }
+
+    /// Sends a request to a node, and waits until its agent has opened the stream.
+    pub(crate) async fn open(&self, node: NodeId, request: Request) -> StreamResult<NodeStream> {
+        check_node(&self.states.borrow(), node)?;
+        let (requests, permit) = self.reserve_stream(node)?;
+
+        let id = runtime::clock::seed();
+        let opened = self.expect_stream(node, id);
         let open = manager_message::Of::OpenStream(v1::OpenStream {
             id,
             request: Some(request),
         });
+
         // This fails if the agent has just disconnected, or hangs and its queue is full.
         let sent = requests.try_send(v1::ManagerMessage { of: Some(open) });
         sent.map_err(|_| NodeStreamError::Unavailable)?;
-        match tokio::time::timeout(OPEN_LIMIT, exchange).await {
-            Ok(Ok((to_node, from_node))) => {
-                let states = self.states.clone();
-                Ok(NodeStream {
-                    to_node,
-                    from_node,
-                    node,
-                    states,
-                    _permit: permit,
-                })
-            }
-            Ok(Err(_)) | Err(_) => Err(NodeStreamError::NoResponse),
-        }
+
+        let Ok(Ok(exchange)) = tokio::time::timeout(OPEN_LIMIT, opened).await else {
+            return Err(NodeStreamError::NoResponse);
+        };
+        Ok(NodeStream {
+            to_node: exchange.to_node,
+            from_node: exchange.from_node,
+            node,
+            states: self.states.clone(),
+            _permit: permit,
+        })
+    }
+
+    /// Sends a request to a node, and returns the first frame of its answer. `None` means that the
+    /// answer is complete without one.
+    pub(crate) async fn ask(
+        &self,
+        node: NodeId,
+        request: Request,
+    ) -> StreamResult<Option<frame::Of>> {
+        let mut stream = self.open(node, request).await?;
+        stream.next().await
+    }
+
+    /// Returns the queue of requests for the node's agent, and one of its free streams.
+    fn reserve_stream(
+        &self,
+        node: NodeId,
+    ) -> StreamResult<(mpsc::Sender<v1::ManagerMessage>, OwnedSemaphorePermit)> {
+        let agents = self.agents.borrow();
+        let agent = agents.get(&node).ok_or(NodeStreamError::Unavailable)?;
+
+        let permit = Arc::clone(&agent.free_streams).try_acquire_owned();
+        let permit = permit.map_err(|_| NodeStreamError::TooManyStreams)?;
+        Ok((agent.requests.clone(), permit))
+    }
+
+    fn expect_stream(&self, node: NodeId, id: u64) -> oneshot::Receiver<Exchange> {
+        let (sender, opened) = oneshot::channel();
+        let mut requested = self.requested();
+
+        // Remove requests that have timed out or were cancelled.
+        requested.retain(|_, it| !it.is_closed());
+        requested.insert((node, id), sender);
+        opened
     }
 
     /// Passes a stream that an agent has opened to the caller of [`NodeStreams::open`]. Returns the
     /// frames for the agent, or `None` if the caller no longer waits.
-    pub fn attach(
+    pub(crate) fn attach(
         &self,
-        (node, id): (NodeId, u64),
-        from_node: Streaming<v1::Frame>,
-    ) -> Option<mpsc::Receiver<Result<v1::Frame, Status>>> {
-        let opened = self.requested().remove(&(node, id))?;
+        node: NodeId,
+        id: u64,
+        from_node: FromNode,
+    ) -> Option<mpsc::Receiver<v1::Frame>> {
+        let caller = self.requested().remove(&(node, id))?;
+
         let (to_node, frames) = mpsc::channel(FRAMES_MAX);
-        opened.send((to_node, from_node)).is_ok().then_some(frames)
+        caller.send(Exchange { to_node, from_node }).ok()?;
+        Some(frames)
     }
 
-    /// Returns the receiver of the requests for this session's agent.
-    pub fn connect(&self, node: NodeId, session: SessionId) -> mpsc::Receiver<v1::ManagerMessage> {
+    /// Returns the receiver of the requests for this session's agent. A session never replaces a
+    /// newer one.
+    pub(crate) fn connect(
+        &self,
+        node: NodeId,
+        session: SessionId,
+    ) -> mpsc::Receiver<v1::ManagerMessage> {
         let (requests, receiver) = mpsc::channel(REQUESTS_MAX);
+
         self.agents.send_if_modified(|agents| {
-            let previous = agents.get(&node);
-            if previous.is_some_and(|it| it.session > session) {
-                return false;
-            }
-            let free_streams = match previous {
+            let free_streams = match agents.get(&node) {
+                Some(previous) if previous.session > session => return false,
                 // Streams outlive the session.
                 Some(previous) => Arc::clone(&previous.free_streams),
                 None => Arc::new(Semaphore::new(STREAMS_MAX)),
             };
-            agents.insert(
-                node,
-                Agent {
-                    session,
-                    requests,
-                    free_streams,
-                },
-            );
+
+            let agent = Agent {
+                session,
+                requests,
+                free_streams,
+            };
+            agents.insert(node, agent);
             true
         });
         receiver
     }
 
-    pub fn disconnect(&self, node: NodeId, session: SessionId) {
+    pub(crate) fn disconnect(&self, node: NodeId, session: SessionId) {
         self.agents.send_if_modified(|agents| {
             let is_current = agents.get(&node).is_some_and(|it| it.session == session);
-            is_current && agents.remove(&node).is_some()
+            if is_current {
+                agents.remove(&node);
+            }
+            is_current
         });
     }
 
@@ -193,39 +242,40 @@ impl NodeStreams {
 }
 
 /// A stream of frames from and to a node. Dropping it cancels the request.
-#[derive(Debug)]
-pub struct NodeStream {
-    /// Input for the request. Dropping it ends the stream.
-    pub to_node: ToNode,
-    from_node: Streaming<v1::Frame>,
+pub(crate) struct NodeStream {
+    /// Takes the input for the request. Dropping it ends the stream.
+    pub(crate) to_node: ToNode,
+    from_node: FromNode,
     node: NodeId,
     states: watch::Receiver<Arc<State>>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl NodeStream {
-    /// Waits for the next frame. `None`: the answer is complete.
-    pub async fn next(&mut self) -> Result<Option<frame::Of>, NodeStreamError> {
+    /// Waits for the next frame. `None` means that the answer is complete.
+    pub(crate) async fn next(&mut self) -> StreamResult<Option<frame::Of>> {
         let node = self.node;
         let frame = tokio::select! {
-            frame = self.from_node.message() => frame.map_err(|_| NodeStreamError::Interrupted)?,
+            frame = self.from_node.next() => frame,
             // The managers detect a failed node long before its connections time out.
             _ = self.states.wait_for(|it| check_node(it, node).is_err()) => {
                 return Err(NodeStreamError::Unavailable);
             }
         };
-        match frame.map(|it| it.of) {
-            Some(Some(frame::Of::Failure(reason))) => Err(NodeStreamError::Failed(reason)),
-            Some(Some(frame::Of::Complete(v1::Empty {}))) => Ok(None),
-            Some(Some(frame)) => Ok(Some(frame)),
-            Some(None) => Err(NodeStreamError::Unexpected),
-            // The agent was stopped: its cancelled streams look like streams that have ended.
-            None => Err(NodeStreamError::Interrupted),
+
+        // A complete answer has a last frame, because the cancelled streams of a stopped agent look
+        // like streams that have ended.
+        let frame = frame.ok_or(NodeStreamError::Interrupted)?;
+        match frame.of {
+            Some(frame::Of::Failure(reason)) => Err(NodeStreamError::Failed(reason)),
+            Some(frame::Of::Complete(v1::Empty {})) => Ok(None),
+            Some(content) => Ok(Some(content)),
+            None => Err(NodeStreamError::Unexpected),
         }
     }
 }
 
-fn check_node(state: &State, node: NodeId) -> Result<(), NodeStreamError> {
+fn check_node(state: &State, node: NodeId) -> StreamResult<()> {
     match state.node(node) {
         Some(node) if node.status.state.is_down() => Err(NodeStreamError::Unavailable),
         Some(_) => Ok(()),

@@ -24,9 +24,11 @@ pub fn decode(bytes: &[u8]) -> Result<State, CodecError> {
     run_blocking(|| codec::decode::<Tables>(bytes).map(State::from))
 }
 
-/// Their passphrase is the unlock key. Without autolock they have none, like the database.
+/// Writes a backup every day. Its passphrase is the unlock key. Without autolock it has none, like
+/// the database.
 pub async fn write_daily(feed: Feed, folder: PathBuf, keys: KeyFiles) {
     tokio::time::sleep(FIRST_AFTER).await;
+
     loop {
         let state = feed.state();
         if state.cluster().is_some()
@@ -34,43 +36,51 @@ pub async fn write_daily(feed: Feed, folder: PathBuf, keys: KeyFiles) {
         {
             tracing::warn!(%error, folder = %folder.display(), "cannot write the daily backup");
         }
+
+        // An old state must not stay in memory for a day.
         drop(state);
         tokio::time::sleep(DAY).await;
     }
 }
 
-/// The name is the time of the last change, so an idle cluster writes nothing.
+/// Names the file after the time of the last change, so that an idle cluster writes nothing.
 fn write(state: &State, folder: &Path, passphrase: Option<&Secret>) -> io::Result<()> {
-    let name = format!(
-        "daily-{:.19}.backup",
-        rfc3339(state.clock().wall).replace(':', "-")
-    );
-    let path = folder.join(name);
+    let time = rfc3339(state.clock().wall).replace(':', "-");
+    let path = folder.join(format!("daily-{time:.19}.backup"));
     if path.exists() {
         return Ok(());
     }
-    let file = encode(state).and_then(|it| run_blocking(|| backup_file::pack(&it, passphrase)));
+
+    let file = pack(&encode(state).map_err(io::Error::other)?, passphrase)?;
     fs::create_dir_all(folder)?;
-    files::write_atomic(&path, &file.map_err(io::Error::other)?)?;
-    let mut others: Vec<PathBuf> = daily_files(folder)?.filter(|it| *it != path).collect();
+    files::write_atomic(&path, &file)?;
+
+    let mut others = daily_files(folder)?
+        .filter(|it| *it != path)
+        .collect::<Vec<_>>();
     others.sort();
-    others
-        .iter()
-        .rev()
-        .skip(KEPT - 1)
-        .try_for_each(fs::remove_file)
+    for outdated in others.iter().rev().skip(KEPT - 1) {
+        fs::remove_file(outdated)?;
+    }
+    Ok(())
 }
 
-/// Also encrypts files that an interrupted call has left out. Skips those that `old` does not open.
+/// Encrypts the daily backups with a new passphrase, and skips those that `old` does not open.
+///
+/// If both passphrases are equal, it encrypts the files that an interrupted call has left out.
 pub fn change_passphrase(
     folder: &Path,
     old: Option<&Secret>,
     new: Option<&Secret>,
 ) -> io::Result<()> {
-    if old.or(new).is_none() {
+    if old.is_none() && new.is_none() {
         return Ok(());
     }
-    for path in files::if_exists(daily_files(folder))?.into_iter().flatten() {
+    let Some(paths) = files::if_exists(daily_files(folder))? else {
+        return Ok(());
+    };
+
+    for path in paths {
         let file = fs::read(&path)?;
         if old == new && backup_file::is_encrypted(&file) {
             continue;
@@ -78,20 +88,26 @@ pub fn change_passphrase(
         let Ok(state) = run_blocking(|| backup_file::unpack(&file, old)) else {
             continue;
         };
-        let file = run_blocking(|| backup_file::pack(&state, new)).map_err(io::Error::other)?;
-        files::write_and_shred(&path, &file)?;
+        files::write_and_shred(&path, &pack(&state, new)?)?;
     }
     Ok(())
 }
 
+fn pack(state: &[u8], passphrase: Option<&Secret>) -> io::Result<Vec<u8>> {
+    run_blocking(|| backup_file::pack(state, passphrase)).map_err(io::Error::other)
+}
+
+/// Reads the whole folder first, so that the caller can replace files.
 fn daily_files(folder: &Path) -> io::Result<impl Iterator<Item = PathBuf>> {
-    let entries: Vec<_> = fs::read_dir(folder)?.flatten().collect();
-    let daily = entries
-        .into_iter()
-        .filter(|it| it.file_name().to_string_lossy().starts_with("daily-"));
-    Ok(daily
-        .map(|it| it.path())
-        .filter(|it| it.extension().is_some_and(|it| it == "backup")))
+    let mut paths = Vec::new();
+    for entry in fs::read_dir(folder)?.flatten() {
+        let path = entry.path();
+        let is_daily = entry.file_name().to_string_lossy().starts_with("daily-");
+        if is_daily && path.extension().is_some_and(|it| it == "backup") {
+            paths.push(path);
+        }
+    }
+    Ok(paths.into_iter())
 }
 
 #[cfg(test)]
@@ -102,7 +118,8 @@ mod tests {
 
     #[test]
     fn the_newest_backups_are_kept() {
-        let (folder, mut state) = (tempfile::tempdir().unwrap(), State::default());
+        let folder = tempfile::tempdir().unwrap();
+        let mut state = State::default();
         for day in 1..=9 {
             let stamp = Stamp {
                 wall: WallTime(day * 86_400_000),

@@ -16,7 +16,7 @@ use time::{Duration, OffsetDateTime};
 
 const DAY: Duration = Duration::days(1);
 const NODE_VALIDITY: Duration = Duration::days(90);
-/// Nothing renews it, but `skep operator rm` ends it at once.
+/// Nothing renews an operator's certificate, but `skep operator rm` ends its access at once.
 const OPERATOR_VALIDITY: Duration = Duration::days(5 * 365);
 const AUTHORITY_VALIDITY: Duration = Duration::days(20 * 365);
 
@@ -39,12 +39,13 @@ pub enum CaError {
 /// The node that a certificate identifies. The subject in the certificate request is ignored.
 pub type Subject = runtime::tls::Member;
 
-/// The certificate is valid from one day before `now`: the clocks of other nodes may be behind.
+/// Creates an authority. Its certificate is valid from one day before `now`, because the clocks of
+/// other nodes may be behind.
 pub fn make_authority(cluster: ClusterId, now: WallTime) -> Result<CertificateAuthority, CaError> {
     if now < WallTime::PLAUSIBLE {
         return Err(CaError::ClockNotSet);
     }
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("the algorithm is supported");
+
     let mut params = CertificateParams::default();
     params.distinguished_name = name(&[
         (DnType::CommonName, "skep-ca".to_owned()),
@@ -57,6 +58,8 @@ pub fn make_authority(cluster: ClusterId, now: WallTime) -> Result<CertificateAu
     ];
     params.not_before = date(now) - DAY;
     params.not_after = date(now) + AUTHORITY_VALIDITY;
+
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("the algorithm is supported");
     let certificate = params.self_signed(&key).expect("the parameters are valid");
     Ok(CertificateAuthority {
         certificate_pem: certificate.pem(),
@@ -72,87 +75,91 @@ pub fn sign(
     subject: Subject,
     now: WallTime,
 ) -> Result<String, CaError> {
-    let mut params = CertificateParams::new(vec![node_name(subject.node), role_name(subject.role)])
-        .map_err(|error| CaError::Request(error.to_string()))?;
+    let host_names = vec![node_name(subject.node), role_name(subject.role)];
+    let unit = format!("skep-{}", subject.role);
+
+    let mut params = CertificateParams::new(host_names).map_err(invalid_request)?;
     params.distinguished_name = name(&[
         (DnType::CommonName, subject.node.to_string()),
         (DnType::OrganizationName, subject.cluster.to_string()),
-        (
-            DnType::OrganizationalUnitName,
-            format!("skep-{}", subject.role),
-        ),
+        (DnType::OrganizationalUnitName, unit),
     ]);
     params.extended_key_usages = vec![
         ExtendedKeyUsagePurpose::ServerAuth,
         ExtendedKeyUsagePurpose::ClientAuth,
     ];
-    params.serial_number = (subject.serial > 0).then(|| subject.serial.into());
-    sign_request(authority, csr_der, params, (now, NODE_VALIDITY))
+    if subject.serial > 0 {
+        params.serial_number = Some(subject.serial.into());
+    }
+
+    sign_request(authority, csr_der, params, now, NODE_VALIDITY)
 }
 
-/// The certificate is only valid for clients.
+/// Signs a certificate that is only valid for clients.
 pub fn sign_for_operator(
     cluster: &Cluster,
     csr_der: &[u8],
     operator: OperatorId,
     now: WallTime,
 ) -> Result<String, CaError> {
+    let unit = runtime::identity::OPERATOR_UNIT.to_owned();
+
     let mut params = CertificateParams::default();
     params.distinguished_name = name(&[
         (DnType::CommonName, operator.to_string()),
         (DnType::OrganizationName, cluster.id.to_string()),
-        (
-            DnType::OrganizationalUnitName,
-            runtime::identity::OPERATOR_UNIT.to_owned(),
-        ),
+        (DnType::OrganizationalUnitName, unit),
     ]);
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    sign_request(
-        &cluster.authority,
-        csr_der,
-        params,
-        (now, OPERATOR_VALIDITY),
-    )
+
+    sign_request(&cluster.authority, csr_der, params, now, OPERATOR_VALIDITY)
 }
 
 fn sign_request(
     authority: &CertificateAuthority,
     csr_der: &[u8],
     mut params: CertificateParams,
-    (now, validity): (WallTime, Duration),
+    now: WallTime,
+    validity: Duration,
 ) -> Result<String, CaError> {
-    let unusable = |error: &dyn std::fmt::Display| CaError::Authority(error.to_string());
-    let key_pem = std::str::from_utf8(authority.key_pem.reveal()).map_err(|it| unusable(&it))?;
-    let key = KeyPair::from_pem(key_pem).map_err(|it| unusable(&it))?;
-    let issuer =
-        Issuer::from_ca_cert_pem(&authority.certificate_pem, key).map_err(|it| unusable(&it))?;
-    let request = CertificateSigningRequestDer::from(csr_der.to_vec());
-    let mut request = CertificateSigningRequestParams::from_der(&request)
-        .map_err(|error| CaError::Request(error.to_string()))?;
+    let key_pem = std::str::from_utf8(authority.key_pem.reveal()).map_err(unusable)?;
+    let key = KeyPair::from_pem(key_pem).map_err(unusable)?;
+    let issuer = Issuer::from_ca_cert_pem(&authority.certificate_pem, key).map_err(unusable)?;
+
+    let der = CertificateSigningRequestDer::from(csr_der.to_vec());
+    let mut request = CertificateSigningRequestParams::from_der(&der).map_err(invalid_request)?;
     if request.public_key.algorithm() != &PKCS_ECDSA_P256_SHA256 {
-        return Err(CaError::Request("its key is not a P-256 key".to_owned()));
+        return Err(invalid_request("its key is not a P-256 key"));
     }
+
     let issued = date(now).max(creation_time(authority)?);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.not_before = issued - DAY;
     params.not_after = params.not_before + validity;
+
+    // This replaces all that the request has asked for, and leaves only its public key.
     request.params = params;
-    let certificate = request
-        .signed_by(&issuer)
-        .map_err(|error| CaError::Request(error.to_string()))?;
+    let certificate = request.signed_by(&issuer).map_err(invalid_request)?;
     Ok(certificate.pem())
 }
 
-/// The digest of the authority's certificate. Join tokens contain it.
+fn invalid_request(reason: impl ToString) -> CaError {
+    CaError::Request(reason.to_string())
+}
+
+fn unusable(reason: impl ToString) -> CaError {
+    CaError::Authority(reason.to_string())
+}
+
+/// Returns the digest of the authority's certificate. Join tokens contain it.
 pub fn digest(authority: &CertificateAuthority) -> [u8; 32] {
     let der = CertificateDer::from_pem_slice(authority.certificate_pem.as_bytes());
     digest_of(&der.expect("skep created this certificate"))
 }
 
-/// When the authority was created. A clock that is earlier than this is wrong.
+/// Returns when the authority was created. A clock that is earlier than this is wrong.
 fn creation_time(authority: &CertificateAuthority) -> Result<OffsetDateTime, CaError> {
-    let (from, _) = runtime::identity::validity(&authority.certificate_pem)
-        .map_err(|error| CaError::Authority(error.to_string()))?;
+    let (from, _) = runtime::identity::validity(&authority.certificate_pem).map_err(unusable)?;
     Ok(date(from) + DAY)
 }
 

@@ -1,30 +1,154 @@
-//! Issues node certificates with the authority and the serial numbers in the cluster state.
+//! Issues, renews and revokes node certificates, and starts the rotation of the authority. The
+//! authority and the serial numbers are in the cluster state.
 
-use crate::features::ca::{CaError, Subject, sign};
+use super::ca::{self, CaError, Subject};
+use super::keys::{new_join_secret, new_peer_key};
+use crate::cluster::{ClusterError, ClusterHandle};
 use common::NodeId;
+use common::node::Role;
 use manager_core::state::State;
+use manager_core::state::change::Change;
+use runtime::supervisor::OnFailure;
+use std::time::Duration;
 
-/// The serial number for a renewal. It is a time, so that it also grows after a restore.
-pub fn next_serial(state: &State, node: NodeId) -> u64 {
-    let by_time = state
-        .ca_rotation()
-        .first_serial
-        .saturating_add(runtime::clock::wall().0);
-    by_time.max(state.certificate_serial_min(node).saturating_add(1))
+/// The attempts last longer than a leader keeps its sessions without a quorum.
+const REVOCATION_ATTEMPTS: usize = 5;
+const REVOCATION_RETRY: Duration = Duration::from_secs(1);
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CertificateError {
+    #[error("this node is not a member of this cluster")]
+    NotAMember,
+    #[error("this node is still a Raft voter; try again soon")]
+    StillAVoter,
+    #[error(transparent)]
+    NotSigned(CaError),
+    #[error(transparent)]
+    NoNewAuthority(CaError),
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
 }
 
-/// Signs with the cluster's authority. Boards without a clock battery start in 1970, and their
-/// certificates would be expired at once. So the time of the last change counts if it is later.
+#[derive(Debug)]
+pub(crate) struct Renewed {
+    pub(crate) certificate_pem: String,
+    pub(crate) role: Role,
+}
+
+/// Returns the serial number for a renewal. It is a time, so that it also grows after a restore.
+pub fn next_serial(state: &State, node: NodeId) -> u64 {
+    let first_serial = state.ca_rotation().first_serial;
+    let by_time = first_serial.saturating_add(runtime::clock::wall().0);
+    let above_revoked = state.certificate_serial_min(node).saturating_add(1);
+    by_time.max(above_revoked)
+}
+
+/// Signs a certificate with the cluster's authority.
 pub fn issue(state: &State, csr_der: &[u8], subject: Subject) -> Result<String, CaError> {
-    let cluster = state
-        .cluster()
-        .ok_or_else(|| CaError::Authority("it is missing".to_owned()))?;
-    sign(
-        &cluster.authority,
-        csr_der,
-        subject,
-        runtime::clock::wall().max(state.clock().wall),
-    )
+    let Some(cluster) = state.cluster() else {
+        return Err(CaError::Authority("it is missing".to_owned()));
+    };
+
+    // Boards without a clock battery start in 1970, and their certificates would be expired at
+    // once. So the time of the last change counts if it is later.
+    let now = runtime::clock::wall().max(state.clock().wall);
+    ca::sign(&cluster.authority, csr_der, subject, now)
+}
+
+/// Issues a certificate with the node's current role. `state` must be the one in which the caller
+/// has checked that the node's old certificate is not revoked.
+pub(crate) fn renew(
+    cluster: &ClusterHandle,
+    state: &State,
+    node: NodeId,
+    csr_der: &[u8],
+) -> Result<Renewed, CertificateError> {
+    let role = state
+        .node(node)
+        .ok_or(CertificateError::NotAMember)?
+        .spec
+        .role;
+
+    // A demoted manager keeps its manager certificate until it is no longer a voter. Otherwise
+    // two managers could not become one: that change of the voters needs both of them.
+    if role == Role::Worker && cluster.raft_node().is_voter(node) {
+        return Err(CertificateError::StillAVoter);
+    }
+
+    let subject = Subject {
+        node,
+        cluster: cluster.record()?.id,
+        role,
+        serial: next_serial(state, node),
+    };
+    let certificate_pem = issue(state, csr_der, subject).map_err(CertificateError::NotSigned)?;
+    Ok(Renewed {
+        certificate_pem,
+        role,
+    })
+}
+
+/// Revokes the certificates before the one that a node uses, in the background.
+///
+/// A node that uses a renewed certificate has stored it. So copies of earlier ones, as in an old
+/// image of its SD card, can be refused.
+pub(crate) fn revoke_earlier(cluster: &ClusterHandle, used: Subject) {
+    if used.serial <= cluster.state().certificate_serial_min(used.node) {
+        return;
+    }
+
+    let scope = cluster.scope();
+    let cluster = cluster.clone();
+    scope.spawn_until_cancelled("revocation", OnFailure::Log, async move {
+        // A rotation of the CA waits for this. Without a leader, the next session repeats it.
+        for _ in 0..REVOCATION_ATTEMPTS {
+            if cluster.commit(vec![revocation_before(used)]).await.is_ok() {
+                return;
+            }
+            tokio::time::sleep(REVOCATION_RETRY).await;
+        }
+    });
+}
+
+/// Returns the change that revokes all of a node's certificates before this one.
+pub(super) fn revocation_before(subject: Subject) -> Change {
+    Change::RevokeCertificates {
+        node: subject.node,
+        below: subject.serial,
+    }
+}
+
+/// Checks that a rotation of the authority could start, and changes nothing.
+pub(crate) fn check_rotation(cluster: &ClusterHandle) -> Result<(), CertificateError> {
+    let changes = rotation(cluster)?;
+    Ok(cluster.check_versions(&changes)?)
+}
+
+pub(crate) async fn start_rotation(cluster: &ClusterHandle) -> Result<(), CertificateError> {
+    let changes = rotation(cluster)?;
+    Ok(cluster.commit(changes).await?)
+}
+
+/// The other keys are replaced too: a copy of the old authority's key comes from a manager's disk,
+/// which has all of them.
+fn rotation(cluster: &ClusterHandle) -> Result<Vec<Change>, CertificateError> {
+    let new = ca::make_authority(cluster.record()?.id, runtime::clock::wall());
+    let new = new.map_err(CertificateError::NoNewAuthority)?;
+
+    Ok(vec![
+        Change::RotateCa { new },
+        Change::SetJoinSecret {
+            role: Role::Worker,
+            secret: new_join_secret(),
+        },
+        Change::SetJoinSecret {
+            role: Role::Manager,
+            secret: new_join_secret(),
+        },
+        Change::SetPeerKey {
+            key: new_peer_key(),
+        },
+    ])
 }
 
 #[cfg(test)]

@@ -1,132 +1,149 @@
 //! The Prometheus metrics of a manager. Only the leader has those of services and nodes, so that
 //! sums over all managers are right.
 
-use crate::grpc::local_role::LocalRole;
-use crate::manager::Manager;
+use crate::cluster::ClusterHandle;
 use common::formats::metrics::{Metrics, labels};
 use common::service::Service;
 use common::service::schedule::RunState;
 use common::status::ServiceStatus;
+use common::{Stamp, WallTime};
 use manager_core::planner::reported_state::ReportedState;
+use manager_core::state::State;
 use manager_core::status::{self, ClusterView, Goal};
 use std::collections::BTreeMap;
 
-type Reader = fn(&Service, &ServiceStatus) -> Option<f64>;
+struct ServiceMetric {
+    name: &'static str,
+    help: &'static str,
+    /// Returns `None` if the service has no such value.
+    read: fn(&Service, &ServiceStatus) -> Option<f64>,
+}
 
-const OF_SERVICES: [(&str, &str, Reader); 6] = [
-    ("skep_service_tasks_running", "Running tasks.", |_, it| {
-        Some(it.running.into())
-    }),
-    ("skep_service_tasks_desired", "Desired tasks.", |_, it| {
-        Some(it.desired.into())
-    }),
-    (
-        "skep_service_version",
-        "The number of its spec.",
-        |it, _| Some(it.number.into()),
-    ),
-    (
-        "skep_service_replicas_max",
-        "The limit of autoscaling.",
-        |it, _| Some(it.spec.autoscale.as_ref()?.max.into()),
-    ),
-    (
-        "skep_job_next_run_timestamp_seconds",
-        "The next run.",
-        |it, _| Some((it.schedule.next_run?.0 / 1000) as f64),
-    ),
-    (
-        "skep_job_last_success_timestamp_seconds",
-        "The last good run.",
-        last_success,
-    ),
+const SERVICE_METRICS: &[ServiceMetric] = &[
+    ServiceMetric {
+        name: "skep_service_tasks_running",
+        help: "Running tasks.",
+        read: |_, status| Some(status.running.into()),
+    },
+    ServiceMetric {
+        name: "skep_service_tasks_desired",
+        help: "Desired tasks.",
+        read: |_, status| Some(status.desired.into()),
+    },
+    ServiceMetric {
+        name: "skep_service_version",
+        help: "The number of its spec.",
+        read: |service, _| Some(service.number.into()),
+    },
+    ServiceMetric {
+        name: "skep_service_replicas_max",
+        help: "The limit of autoscaling.",
+        read: |service, _| Some(service.spec.autoscale.as_ref()?.max.into()),
+    },
+    ServiceMetric {
+        name: "skep_job_next_run_timestamp_seconds",
+        help: "The next run.",
+        read: |service, _| service.schedule.next_run.map(seconds),
+    },
+    ServiceMetric {
+        name: "skep_job_last_success_timestamp_seconds",
+        help: "The last good run.",
+        read: |service, _| last_success(service).map(seconds),
+    },
 ];
 
-pub fn add(metrics: &mut Metrics, role: &LocalRole) {
-    let LocalRole::Manager(manager) = role else {
-        return;
-    };
-    let (raft, is_leader) = (manager.raft_node(), manager.leader().is_some());
+pub fn add(metrics: &mut Metrics, cluster: &ClusterHandle) {
+    let state = cluster.state();
+    let is_leader = cluster.leader().is_some();
+    let term = cluster.raft_node().term() as f64;
+    let applied = state.version().0 as f64;
+    let voters = cluster.raft_node().voters().voters.len() as f64;
+
     metrics.add_one("skep_raft_leader", "1 on the leader.", f64::from(is_leader));
-    metrics.add_one(
-        "skep_raft_term",
-        "Each election raises it.",
-        raft.term() as f64,
-    );
-    let applied = manager.state().version().0 as f64;
+    metrics.add_one("skep_raft_term", "Each election raises it.", term);
     metrics.add_one(
         "skep_raft_applied_index",
         "The last applied log entry.",
         applied,
     );
+    metrics.add_one("skep_raft_voters", "Voting managers.", voters);
+    if !is_leader {
+        return;
+    }
+
+    let reachable = cluster.quorum().reachable as f64;
     metrics.add_one(
-        "skep_raft_voters",
-        "Voting managers.",
-        raft.voters().voters.len() as f64,
+        "skep_raft_voters_reachable",
+        "Voters that respond.",
+        reachable,
     );
-    if is_leader {
-        let reachable = manager.quorum().reachable as f64;
-        metrics.add_one(
-            "skep_raft_voters_reachable",
-            "Voters that respond.",
-            reachable,
-        );
-        of_cluster(metrics, manager);
+    add_nodes(metrics, &state);
+    add_services(metrics, &state, cluster.now());
+    add_alerts(metrics, &state);
+}
+
+fn add_nodes(metrics: &mut Metrics, state: &State) {
+    let samples = state.nodes().map(|node| {
+        let labels = labels(&[
+            ("node", node.name.as_str()),
+            ("role", node.spec.role.as_str()),
+            ("availability", node.spec.availability.as_str()),
+        ]);
+        (labels, f64::from(state.is_up(node.id)))
+    });
+    metrics.add("skep_node_up", "0 if the node is down.", samples);
+}
+
+fn add_services(metrics: &mut Metrics, state: &State, now: Stamp) {
+    struct Described<'a> {
+        service: &'a Service,
+        labels: String,
+        status: ServiceStatus,
+    }
+
+    let view = ClusterView {
+        state,
+        reported: &ReportedState::default(),
+        waiting: &BTreeMap::new(),
+        now,
+    };
+    let mut services = Vec::new();
+    for service in state.active_services() {
+        let stack = service.spec.stack.as_ref().map_or("", |it| it.as_str());
+        services.push(Described {
+            service,
+            labels: labels(&[("service", service.spec.name.as_str()), ("stack", stack)]),
+            status: status::service(view, service, Goal::Spec),
+        });
+    }
+
+    for metric in SERVICE_METRICS {
+        let samples = services.iter().filter_map(|described| {
+            let value = (metric.read)(described.service, &described.status)?;
+            Some((&described.labels, value))
+        });
+        metrics.add(metric.name, metric.help, samples);
     }
 }
 
-fn of_cluster(metrics: &mut Metrics, manager: &Manager) {
-    let (state, reported, waiting) = (
-        &manager.state(),
-        &ReportedState::default(),
-        &BTreeMap::new(),
-    );
-    let view = ClusterView {
-        state,
-        reported,
-        waiting,
-        now: manager.now(),
-    };
-    let nodes = state.nodes().map(|it| {
-        let (role, availability) = (it.spec.role.as_str(), it.spec.availability.as_str());
-        let pairs = [
-            ("node", it.name.as_str()),
-            ("role", role),
-            ("availability", availability),
-        ];
-        (labels(&pairs), f64::from(state.is_up(it.id)))
-    });
-    metrics.add("skep_node_up", "0 if the node is down.", nodes);
-    let services = state.active_services().map(|it| {
-        let stack = it.spec.stack.as_ref().map_or("", |it| it.as_str());
-        let labels = labels(&[("service", it.spec.name.as_str()), ("stack", stack)]);
-        (labels, it, status::service(view, it, Goal::Spec))
-    });
-    let services: Vec<_> = services.collect();
-    for (name, help, read) in OF_SERVICES {
-        let samples = services
-            .iter()
-            .filter_map(|(labels, it, status)| Some((labels, read(it, status)?)));
-        metrics.add(name, help, samples);
-    }
-    metrics.add_one(
-        "skep_alerts_firing",
-        "Open alerts.",
-        state.alerts().firing.len() as f64,
-    );
-    let pending = state.alerts().outbox.len() as f64;
+fn add_alerts(metrics: &mut Metrics, state: &State) {
+    let firing = state.alerts().firing.len() as f64;
+    let undelivered = state.alerts().outbox.len() as f64;
+
+    metrics.add_one("skep_alerts_firing", "Open alerts.", firing);
     metrics.add_one(
         "skep_alerts_undelivered",
         "Notifications that wait for a receiver.",
-        pending,
+        undelivered,
     );
 }
 
-fn last_success(service: &Service, _: &ServiceStatus) -> Option<f64> {
-    let run = service
-        .schedule
-        .runs
-        .iter()
-        .rfind(|it| it.state == RunState::Succeeded)?;
-    Some((run.ended?.wall.0 / 1000) as f64)
+fn last_success(service: &Service) -> Option<WallTime> {
+    let mut runs = service.schedule.runs.iter();
+    let run = runs.rfind(|it| it.state == RunState::Succeeded)?;
+    Some(run.ended?.wall)
+}
+
+fn seconds(time: WallTime) -> f64 {
+    (time.0 / 1000) as f64
 }

@@ -1,15 +1,37 @@
-//! The features of a manager.
+//! The features of a manager, each with its operations, its background loop and its state.
+//!
+//! An operation takes a [`ClusterHandle`](crate::cluster::ClusterHandle) and domain types. It lets
+//! `manager_core` decide, and commits the changes. Only features that relay the messages of agents
+//! use protobuf types.
 
 pub(crate) mod alerts;
+pub(crate) mod autolock;
+pub(crate) mod autoscaling;
 pub mod backups;
 pub mod ca;
 pub mod certificates;
+pub(crate) mod configs;
+pub mod demotion;
 pub(crate) mod dry_run;
+pub mod error;
+pub(crate) mod events;
 pub(crate) mod images;
+pub mod joining;
+pub mod keys;
 pub(crate) mod logs;
 pub mod metrics;
 pub(crate) mod network_checks;
+pub(crate) mod networks;
+pub(crate) mod nodes;
+pub(crate) mod operators;
+pub(crate) mod rebalancing;
+pub(crate) mod registries;
+mod retry;
 pub(crate) mod risks;
+pub(crate) mod schedule;
+pub(crate) mod services;
+pub(crate) mod stacks;
 pub(crate) mod task_access;
-pub(crate) mod time_zones;
+mod time_zones;
 pub(crate) mod usage;
+pub(crate) mod volumes;

@@ -1,64 +1,69 @@
 //! Network checks: all nodes test their connections to each other and report the results.
 
-use crate::cluster::node_streams::{NodeStreamError, NodeStreams, StreamResult};
-use crate::grpc::Reply;
-use crate::manager::Manager;
+use crate::cluster::ClusterHandle;
+use crate::cluster::node_streams::{NodeStreamError, StreamResult};
 use common::NodeId;
 use futures_util::future::join_all;
-use manager_core::state::lookup;
-use proto::v1;
-use proto::v1::frame;
-use proto::v1::open_stream::Request;
+use manager_core::state::{State, lookup};
+use proto::v1::{self, frame, open_stream::Request};
 use std::time::Duration;
 
 /// A node's check takes about four seconds.
 const LIMIT: Duration = Duration::from_secs(8);
 
+#[derive(Debug, Default)]
+pub(crate) struct Checked {
+    /// The agents' reports, sorted by the names of their nodes.
+    pub(crate) reports: Vec<v1::NetworkReport>,
+    /// The names of the nodes that have sent no report.
+    pub(crate) silent: Vec<String>,
+}
+
 /// Starts a check on all connected nodes and waits for their reports.
-pub(crate) async fn check(manager: &Manager, _: v1::Empty) -> Reply<v1::CheckNetworksResponse> {
-    let state = manager.state();
-    let name = |id: u64| lookup::node_name(&state, NodeId(id));
+pub(crate) async fn check(cluster: &ClusterHandle) -> Checked {
+    let state = cluster.state();
     let nodes: Vec<NodeId> = state.nodes().map(|it| it.id).collect();
-    let checks = nodes
-        .iter()
-        .map(|node| check_node(manager.streams.clone(), *node));
-    let mut response = v1::CheckNetworksResponse::default();
-    for (node, checked) in nodes.iter().zip(join_all(checks).await) {
-        let node_name = name(node.0);
-        match checked {
-            Ok(mut report) => {
-                report
-                    .peers
-                    .iter_mut()
-                    .for_each(|it| it.node_name = name(it.node));
-                report.peers.sort_by(|a, b| a.node_name.cmp(&b.node_name));
-                response.reports.push(v1::NetworkReport {
-                    node: node.0,
-                    node_name,
-                    ..report
-                });
-            }
+    let results = join_all(nodes.iter().map(|node| check_node(cluster, *node))).await;
+
+    let mut checked = Checked::default();
+    for (node, result) in nodes.into_iter().zip(results) {
+        match result {
+            Ok(report) => checked.reports.push(with_names(&state, node, report)),
             Err(error) => {
+                let node_name = lookup::node_name(&state, node);
                 tracing::debug!(%node_name, %error, "no network report");
-                response.silent.push(node_name);
+                checked.silent.push(node_name);
             }
         }
     }
-    response
+
+    checked
         .reports
         .sort_by(|a, b| a.node_name.cmp(&b.node_name));
-    Ok(response)
+    checked
 }
 
-async fn check_node(streams: NodeStreams, node: NodeId) -> StreamResult<v1::NetworkReport> {
-    let report = async {
-        let request = Request::NetworkCheck(v1::Empty {});
-        let mut stream = streams.open(node, request).await?;
-        let Some(frame::Of::NetworkReport(report)) = stream.next().await? else {
-            return Err(NodeStreamError::Unexpected);
-        };
-        Ok(report)
+async fn check_node(cluster: &ClusterHandle, node: NodeId) -> StreamResult<v1::NetworkReport> {
+    let asked = cluster
+        .streams()
+        .ask(node, Request::NetworkCheck(v1::Empty {}));
+    let Ok(answer) = tokio::time::timeout(LIMIT, asked).await else {
+        return Err(NodeStreamError::NoResponse);
     };
-    let report = tokio::time::timeout(LIMIT, report).await;
-    report.unwrap_or(Err(NodeStreamError::NoResponse))
+
+    let Some(frame::Of::NetworkReport(report)) = answer? else {
+        return Err(NodeStreamError::Unexpected);
+    };
+    Ok(report)
+}
+
+fn with_names(state: &State, node: NodeId, mut report: v1::NetworkReport) -> v1::NetworkReport {
+    report.node = node.0;
+    report.node_name = lookup::node_name(state, node);
+
+    for peer in &mut report.peers {
+        peer.node_name = lookup::node_name(state, NodeId(peer.node));
+    }
+    report.peers.sort_by(|a, b| a.node_name.cmp(&b.node_name));
+    report
 }

@@ -1,26 +1,34 @@
 //! Refuses requests that put data at risk, until the user has confirmed them.
 
-use crate::grpc::Reply;
+use super::error::{OperationError, OperationResult};
 use manager_core::requests::risks;
 use manager_core::state::State;
 use manager_core::state::change::Change;
-use tonic::Status;
 
-pub(crate) fn describe(state: &State, changes: &[Change]) -> Vec<String> {
-    risks::of_changes(state, changes)
-        .iter()
-        .map(ToString::to_string)
-        .collect()
+/// Whether the user has accepted the risks of a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Confirmation {
+    Given,
+    Missing,
 }
 
-/// The error has one line for each risk. The command line shows them and asks the user.
-pub(crate) fn check(state: &State, changes: &[Change], is_confirmed: bool) -> Reply<()> {
-    if is_confirmed {
+pub(super) fn describe(state: &State, changes: &[Change]) -> Vec<String> {
+    let risks = risks::of_changes(state, changes);
+    risks.iter().map(ToString::to_string).collect()
+}
+
+pub(super) fn check(
+    state: &State,
+    changes: &[Change],
+    confirmation: Confirmation,
+) -> OperationResult {
+    if confirmation == Confirmation::Given {
         return Ok(());
     }
+
     let risks = describe(state, changes);
     if risks.is_empty() {
         return Ok(());
     }
-    Err(Status::new(proto::NEEDS_CONFIRMATION, risks.join("\n")))
+    Err(OperationError::NeedsConfirmation { risks })
 }

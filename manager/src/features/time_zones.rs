@@ -1,44 +1,48 @@
 //! Reads the rule of a time zone from the system, for the specs of schedules.
 
-use crate::grpc::Reply;
+use super::error::{OperationError, OperationResult};
 use common::time::cron::TimeZone;
-use tonic::Status;
 
 const ZONES: &str = "/usr/share/zoneinfo/";
 
-pub(crate) fn resolve(zone: &mut TimeZone) -> Reply<()> {
+/// Fills in the rule. A zone without a name becomes the zone of this machine.
+pub(super) fn resolve(zone: &mut TimeZone) -> OperationResult {
     if zone.name.is_empty() {
-        let own = std::fs::read_link("/etc/localtime").unwrap_or_default();
-        let name = own.to_str().and_then(|it| it.split_once("zoneinfo/"));
-        name.map_or("UTC", |(_, name)| name)
-            .clone_into(&mut zone.name);
+        zone.name = own_zone().unwrap_or_else(|| "UTC".to_owned());
     }
+
     // A service that is updated keeps its rule if this manager lacks the file.
     if let Some(rule) = read_rule(&zone.name) {
         zone.rule = rule;
     }
-    let name = &zone.name;
-    zone.is_valid().then_some(()).ok_or_else(|| {
-        Status::invalid_argument(format!(
-            "the leader has no time zone `{name}`: use a name such as Europe/Berlin (`timedatectl \
-             list-timezones`), or install tzdata on the managers"
-        ))
-    })
+
+    if !zone.is_valid() {
+        let name = zone.name.clone();
+        return Err(OperationError::UnknownTimeZone { name });
+    }
+    Ok(())
 }
 
-/// The last line of a zone's file is the rule for the future.
+fn own_zone() -> Option<String> {
+    let path = std::fs::read_link("/etc/localtime").ok()?;
+    let (_, name) = path.to_str()?.split_once("zoneinfo/")?;
+    Some(name.to_owned())
+}
+
 fn read_rule(name: &str) -> Option<String> {
     if name == "UTC" {
         return Some("UTC0".to_owned());
     }
-    let is_name = name
-        .chars()
-        .all(|it| it.is_ascii_alphanumeric() || "/_+-".contains(it));
-    let bytes = is_name.then(|| std::fs::read(format!("{ZONES}{name}")).ok())??;
-    let line = bytes
-        .strip_prefix(b"TZif")?
-        .trim_ascii_end()
-        .rsplit(|it| *it == b'\n')
-        .next()?;
-    String::from_utf8(line.to_vec()).ok()
+
+    // Without dots, the path cannot leave the folder of the zones.
+    let is_allowed = |it: char| it.is_ascii_alphanumeric() || "/_+-".contains(it);
+    if !name.chars().all(is_allowed) {
+        return None;
+    }
+
+    // The last line of a zone's file is the rule for the future.
+    let file = std::fs::read(format!("{ZONES}{name}")).ok()?;
+    let content = file.strip_prefix(b"TZif")?.trim_ascii_end();
+    let last_line = content.rsplit(|it| *it == b'\n').next()?;
+    String::from_utf8(last_line.to_vec()).ok()
 }

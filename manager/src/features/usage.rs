@@ -1,125 +1,136 @@
 //! Resource usage: the leader asks all nodes at once.
 
+use crate::cluster::ClusterHandle;
 use crate::cluster::node_streams::{NodeStreamError, StreamResult};
-use crate::grpc::Reply;
-use crate::grpc::handlers::control::not_found;
-use crate::manager::Manager;
 use common::node::load::{HISTORY_POINTS, Load};
 use common::task::TaskState;
-use common::{NodeId, TaskId};
+use common::{NodeId, ServiceId, TaskId};
 use futures_util::future::join_all;
 use manager_core::state::{State, lookup};
-use proto::v1::read_load_history_request::Of;
+use proto::convert::Malformed;
 use proto::v1::{self, frame, open_stream::Request};
 use std::time::Duration;
-use tonic::Status;
+use tokio::time::timeout;
 
 const LIMIT: Duration = Duration::from_secs(1);
 /// The agents take two samples, half a second apart.
 const LIMIT_WITH_TASKS: Duration = Duration::from_secs(3);
 
-pub(crate) async fn read(
-    manager: &Manager,
-    request: v1::ReadUsageRequest,
-) -> Reply<v1::ReadUsageResponse> {
-    let state = &manager.state();
-    let limit = if request.with_tasks {
-        LIMIT_WITH_TASKS
-    } else {
-        LIMIT
-    };
-    let nodes = state
-        .nodes()
-        .map(|it| it.id)
-        .collect::<Vec<_>>()
-        .into_iter();
-    let nodes = nodes.map(|node| async move {
-        let usage = tokio::time::timeout(limit, of_node(manager, state, node, request)).await;
-        let usage = usage.map_err(|_| "the node did not respond in time".to_owned());
-        let usage = usage.and_then(|it| it.map_err(|error| error.to_string()));
-        let usage = usage.unwrap_or_else(|failure| v1::NodeUsage {
-            failure,
-            ..Default::default()
-        });
-        v1::NodeUsage {
-            name: lookup::node_name(state, node),
-            ..usage
-        }
-    });
-    let mut nodes = join_all(nodes).await;
-    nodes.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(v1::ReadUsageResponse { nodes })
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Detail {
+    Nodes,
+    NodesAndTasks,
 }
 
-async fn of_node(
-    manager: &Manager,
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum HistoryOf {
+    Node(NodeId),
+    Service(ServiceId),
+}
+
+/// Returns the usage of all nodes, sorted by name. A node that has not reported it has a failure.
+pub(crate) async fn read(cluster: &ClusterHandle, detail: Detail) -> Vec<v1::NodeUsage> {
+    let state = cluster.state();
+    let nodes: Vec<NodeId> = state.nodes().map(|it| it.id).collect();
+
+    let requests = nodes
+        .iter()
+        .map(|node| read_node(cluster, &state, *node, detail));
+    let mut usages = join_all(requests).await;
+    usages.sort_by(|a, b| a.name.cmp(&b.name));
+    usages
+}
+
+async fn read_node(
+    cluster: &ClusterHandle,
     state: &State,
     node: NodeId,
-    v1::ReadUsageRequest { with_tasks }: v1::ReadUsageRequest,
-) -> StreamResult<v1::NodeUsage> {
-    let tasks = state
-        .tasks_on(node)
-        .filter(|it| with_tasks && it.status.state == TaskState::Running);
-    let request = v1::UsageRequest {
-        tasks: tasks.map(|it| it.id.0).collect(),
-        with_cpu: with_tasks,
+    detail: Detail,
+) -> v1::NodeUsage {
+    let limit = match detail {
+        Detail::Nodes => LIMIT,
+        Detail::NodesAndTasks => LIMIT_WITH_TASKS,
     };
-    let mut stream = manager.streams.open(node, Request::Usage(request)).await?;
-    let Some(frame::Of::Usage(mut usage)) = stream.next().await? else {
+    let failed = |failure| v1::NodeUsage {
+        failure,
+        ..v1::NodeUsage::default()
+    };
+
+    let mut usage = match timeout(limit, ask_node(cluster, state, node, detail)).await {
+        Ok(Ok(usage)) => usage,
+        Ok(Err(error)) => failed(error.to_string()),
+        Err(_) => failed("the node did not respond in time".to_owned()),
+    };
+    usage.name = lookup::node_name(state, node);
+    usage
+}
+
+async fn ask_node(
+    cluster: &ClusterHandle,
+    state: &State,
+    node: NodeId,
+    detail: Detail,
+) -> StreamResult<v1::NodeUsage> {
+    let mut request = v1::UsageRequest::default();
+    if detail == Detail::NodesAndTasks {
+        let tasks = state.tasks_on(node);
+        let running = tasks.filter(|it| it.status.state == TaskState::Running);
+        request.tasks = running.map(|it| it.id.0).collect();
+        request.with_cpu = true;
+    }
+
+    let answer = cluster.streams().ask(node, Request::Usage(request)).await?;
+    let Some(frame::Of::Usage(mut usage)) = answer else {
         return Err(NodeStreamError::Unexpected);
     };
-    usage.tasks.retain_mut(|it| {
-        let task = state
-            .task(TaskId(it.task))
-            .filter(|it| it.placement.node() == Some(node));
-        let Some(task) = task else { return false };
-        it.service_name = lookup::service_name(state, task.service);
-        it.slot = Some((&task.slot).into());
-        true
+
+    // A node may report only on its own tasks.
+    usage.tasks.retain_mut(|reported| {
+        let Some(task) = state.task(TaskId(reported.task)) else {
+            return false;
+        };
+        reported.service_name = lookup::service_name(state, task.service);
+        reported.slot = Some((&task.slot).into());
+        task.placement.node() == Some(node)
     });
     Ok(usage)
 }
 
+/// Returns the load over time. For a service, it is the sum over all nodes that respond.
 pub(crate) async fn history(
-    manager: &Manager,
-    request: v1::ReadLoadHistoryRequest,
-) -> Reply<v1::LoadHistory> {
-    let state = manager.state();
-    let (service, nodes): (u64, Vec<NodeId>) = match &request.of {
-        Some(Of::Node(given)) => (0, vec![lookup::node(&state, given).map_err(not_found)?.id]),
-        Some(Of::Service(given)) => {
-            let service = lookup::service(&state, given).map_err(not_found)?;
-            (service.id.0, state.nodes().map(|it| it.id).collect())
-        }
-        None => return Err(Status::invalid_argument("no service and no node")),
+    cluster: &ClusterHandle,
+    of: HistoryOf,
+) -> Result<Vec<Load>, Malformed> {
+    let nodes = match of {
+        HistoryOf::Node(node) => vec![node],
+        HistoryOf::Service(_) => cluster.state().nodes().map(|it| it.id).collect(),
     };
-    let read = async |node| {
-        let mut stream = manager
-            .streams
-            .open(node, Request::LoadHistory(service))
-            .await
-            .ok()?;
-        let frame::Of::LoadHistory(history) = stream.next().await.ok()?? else {
-            return None;
-        };
-        Some(history.loads)
-    };
-    let histories = join_all(
-        nodes
-            .into_iter()
-            .map(|it| tokio::time::timeout(LIMIT, read(it))),
-    );
+    let histories = join_all(nodes.iter().map(|node| history_on(cluster, *node, of))).await;
+
     let mut sums: Vec<Load> = Vec::new();
-    for loads in histories.await.into_iter().flatten().flatten() {
-        sums.resize(
-            sums.len().max(loads.len().min(HISTORY_POINTS)),
-            Load::default(),
-        );
+    for loads in histories.into_iter().flatten() {
+        let points = loads.len().min(HISTORY_POINTS);
+        if sums.len() < points {
+            sums.resize(points, Load::default());
+        }
+
         for (sum, load) in sums.iter_mut().zip(loads) {
             *sum = *sum + Load::try_from(load)?;
         }
     }
-    Ok(v1::LoadHistory {
-        loads: sums.iter().map(v1::Load::from).collect(),
-    })
+    Ok(sums)
+}
+
+async fn history_on(cluster: &ClusterHandle, node: NodeId, of: HistoryOf) -> Option<Vec<v1::Load>> {
+    // In the request, the service 0 stands for the whole node.
+    let service = match of {
+        HistoryOf::Node(_) => 0,
+        HistoryOf::Service(service) => service.0,
+    };
+
+    let asked = cluster.streams().ask(node, Request::LoadHistory(service));
+    let Ok(Ok(Some(frame::Of::LoadHistory(history)))) = timeout(LIMIT, asked).await else {
+        return None;
+    };
+    Some(history.loads)
 }

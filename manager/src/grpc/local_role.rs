@@ -1,22 +1,36 @@
-//! The current role of this node: manager, worker, or not a member of a cluster.
+//! The current role of this node: manager, worker, or not a member of a cluster. The services
+//! outlive a manager, so they read the role for each call.
 
-use crate::manager::Manager;
+use crate::cluster::ClusterHandle;
+use crate::features::alerts::DeliveryFailures;
+use crate::features::images::search::SharedPulls;
+use dashboard::Dashboard;
 
 #[derive(Debug, Clone, Default)]
 pub enum LocalRole {
     /// The daemon has not loaded its member record yet.
     #[default]
     Starting,
-    /// Not a member of a cluster.
+    /// This node is not a member of a cluster.
     None,
-    /// A manager that waits for the unlock key.
+    /// This node is a manager that waits for the unlock key.
     Locked,
     Worker {
         managers: Vec<String>,
     },
-    Manager(Box<Manager>),
-    /// The daemon tries to start it again.
+    Manager(Box<Backend>),
+    /// The manager has stopped, and the daemon tries to start it again.
     FailedManager {
         reason: String,
     },
+}
+
+/// What the handlers pass to the features: the cluster, and the state that a feature keeps between
+/// calls.
+#[derive(Debug, Clone)]
+pub struct Backend {
+    pub cluster: ClusterHandle,
+    pub(crate) dashboard: Dashboard,
+    pub(crate) delivery_failures: DeliveryFailures,
+    pub(crate) image_pulls: SharedPulls,
 }

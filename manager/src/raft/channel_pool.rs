@@ -3,6 +3,7 @@
 use super::Feed;
 use super::addresses::Addresses;
 use common::NodeId;
+use proto::CallFailure;
 use proto::v1::raft_client::RaftClient;
 use runtime::identity::Identity;
 use runtime::net::ConnectError;
@@ -17,14 +18,27 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 /// Snapshots are sent in chunks of 1 MiB. The limit is higher because some log entries are large.
 pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
 
+/// Why a call to another manager has no result.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
     #[error(transparent)]
     Connect(#[from] ConnectError),
-    #[error("{0}")]
-    Refused(String),
+    #[error(transparent)]
+    Failed(CallFailure),
     #[error("no response in time")]
     NoAnswer,
+}
+
+impl CallError {
+    /// Converts the error of a generated client.
+    pub(crate) fn of(failure: impl Into<CallFailure>) -> CallError {
+        CallError::Failed(failure.into())
+    }
+
+    /// Whether the other manager does not allow this node to make the call.
+    pub(crate) fn is_denied(&self) -> bool {
+        matches!(self, CallError::Failed(CallFailure::Denied { .. }))
+    }
 }
 
 type Connected<T = Channel> = Result<T, CallError>;

@@ -70,7 +70,7 @@ impl Connection {
                 Call::Vote => client.vote(message).await,
                 Call::InstallSnapshot => client.install_snapshot(message).await,
             };
-            answer.map_err(|status| CallError::Refused(status.message().to_owned()))
+            answer.map_err(CallError::of)
         };
         let answer = tokio::time::timeout(limit, exchange).await;
         let answer = answer

@@ -28,39 +28,8 @@ pub struct Committed {
 pub enum ProposeError {
     #[error("this manager is no longer the leader; try again")]
     NotLeader,
-    #[error(
-        "no quorum: too few managers respond, so no change is possible. Start the missing \
-         managers; `skep node ls` lists them"
-    )]
-    NoQuorum,
-    #[error(
-        "no quorum: too few managers respond; the change may still be made once they do. Start the \
-         missing managers; `skep node ls` lists them"
-    )]
-    QuorumLost,
-    #[error(
-        "the change was not confirmed in time; it may still be made. Check before you repeat it"
-    )]
-    Unconfirmed,
     #[error("this manager's storage failed: {0}")]
     Storage(String),
-    #[error(
-        "the leader panicked: {0}. This is a bug of skep: please report it with the leader's log"
-    )]
-    Panic(String),
-}
-
-impl From<ProposeError> for tonic::Status {
-    fn from(error: ProposeError) -> tonic::Status {
-        let text = error.to_string();
-        match error {
-            ProposeError::NotLeader | ProposeError::NoQuorum | ProposeError::QuorumLost => {
-                tonic::Status::unavailable(text)
-            }
-            ProposeError::Unconfirmed => tonic::Status::deadline_exceeded(text),
-            ProposeError::Storage(_) | ProposeError::Panic(_) => tonic::Status::internal(text),
-        }
-    }
 }
 
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 //! This manager's Raft node: openraft with the log, the network, elections and heartbeats.
 
-use super::channel_pool::ChannelPool;
+use super::channel_pool::{CallError, ChannelPool};
 use super::heartbeats::{HeartbeatTracker, QUORUM_LOST_AFTER};
 use super::log_store::LogStore;
 use super::pre_vote::PreVote;
@@ -135,6 +135,11 @@ impl RaftNode {
         Ok(node)
     }
 
+    pub async fn shut_down(&self) {
+        // This fails only if Raft has stopped already.
+        drop(self.raft.shutdown().await);
+    }
+
     pub fn leadership(&self) -> Leadership {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
@@ -157,6 +162,11 @@ impl RaftNode {
             },
             None => Leadership::Unknown,
         }
+    }
+
+    /// Whether this manager is the leader, and has applied all committed entries.
+    pub fn leads(&self) -> bool {
+        leads_with_full_state(&self.raft.metrics().borrow())
     }
 
     pub fn has_quorum(&self) -> bool {
@@ -212,11 +222,17 @@ impl RaftNode {
         })
     }
 
-    /// Whether the Raft membership contains this manager, as a voter or a learner.
     pub fn term(&self) -> u64 {
         self.raft.metrics().borrow().current_term
     }
 
+    pub fn is_voter(&self, node: NodeId) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow();
+        metrics.membership_config.voter_ids().any(|it| it == node)
+    }
+
+    /// Whether the Raft membership contains the node, as a voter or a learner.
     pub fn is_member(&self, node: NodeId) -> bool {
         self.raft
             .metrics()
@@ -331,7 +347,7 @@ impl RaftNode {
         let accepted = client
             .transfer_leadership(v1::TransferLeadershipRequest {})
             .await;
-        accepted.map_err(|status| not_changed(status.message()))?;
+        accepted.map_err(|status| not_changed(CallError::of(status)))?;
         let lost = self.wait_for_leadership_loss(metrics.current_term);
         let lost = tokio::time::timeout(TRANSFER_LIMIT, lost).await;
         lost.map_err(|_| not_changed("the selected manager did not become the leader"))

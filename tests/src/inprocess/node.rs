@@ -10,8 +10,8 @@ use std::time::Duration;
 use agent::engine::fake::FakeEngine;
 use agent::node::{NodeEnvironment, ShutdownReason};
 use common::NodeId;
+use manager::cluster::ClusterHandle;
 use manager::grpc::local_role::LocalRole;
-use manager::manager::Manager;
 use runtime::autolock::KeyFiles;
 use runtime::command_line::DaemonOptions;
 use runtime::identity::IdentityFolder;
@@ -114,9 +114,9 @@ impl Node {
 
     /// Reads internal state of the manager. `None` if the node is not a manager. Takes a closure,
     /// because the database stays open as long as a reference to the manager exists.
-    pub fn manager<T>(&self, read: impl FnOnce(&Manager) -> T) -> Option<T> {
+    pub fn manager<T>(&self, read: impl FnOnce(&ClusterHandle) -> T) -> Option<T> {
         match &*self.daemon.as_ref()?.roles.borrow() {
-            LocalRole::Manager(manager) => Some(read(manager)),
+            LocalRole::Manager(backend) => Some(read(&backend.cluster)),
             LocalRole::Starting
             | LocalRole::None
             | LocalRole::Locked

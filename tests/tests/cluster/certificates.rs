@@ -41,7 +41,7 @@ fn digest(manager: &Node) -> [u8; 32] {
 }
 
 fn authority(manager: &Node) -> CertificateAuthority {
-    let authority = |it: &manager::manager::Manager| {
+    let authority = |it: &manager::cluster::ClusterHandle| {
         it.state()
             .cluster()
             .expect("the manager has the cluster's state")
@@ -322,7 +322,7 @@ async fn a_certificate_is_renewed_before_it_expires() {
         let renewed = identity(&cluster.nodes()[position]);
         assert_eq!((renewed.node, renewed.role), (old.node, old.role));
         let is_revoked =
-            |it: &manager::manager::Manager| it.state().certificate_serial_min(old.node) > 0;
+            |it: &manager::cluster::ClusterHandle| it.state().certificate_serial_min(old.node) > 0;
         cluster
             .wait_for("the old certificate is revoked", async |it| {
                 it.nodes()[0].manager(is_revoked) == Some(true)

@@ -1,7 +1,7 @@
 //! A bug in one part of a manager must not leave the cluster without a working leader.
 
+use manager::cluster::ClusterHandle;
 use manager::cluster::leader::LeaderHandle;
-use manager::manager::Manager;
 use manager::raft::log_store::LogStore;
 use manager::raft::types::Command;
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
@@ -12,7 +12,8 @@ use runtime::store::Store;
 use tests::inprocess::{Cluster, Node, init_request};
 
 async fn leader_loop(cluster: &mut Cluster) -> LeaderHandle {
-    let find = |cluster: &Cluster| cluster.nodes()[cluster.leader()?].manager(Manager::leader)?;
+    let find =
+        |cluster: &Cluster| cluster.nodes()[cluster.leader()?].manager(ClusterHandle::leader)?;
     cluster
         .wait_for("a leader loop runs", async |it| find(it).is_some())
         .await;

@@ -1,139 +1,152 @@
 //! Image builds: passes the context on to the nodes, and their output to the client.
 //! `manager_core::features::builders` chooses the nodes.
 
+use super::{reports, versions};
 use crate::cluster::leader::LeaderHandle;
 use crate::cluster::node_streams::{NodeStream, NodeStreamError, StreamResult, ToNode};
-use crate::features::images::reports as image_reports;
-use crate::features::images::versions::{ask_registry, record_builds};
-use crate::grpc::Reply;
-use crate::grpc::handlers::control::resolve;
-use crate::grpc::handlers::registries;
-use crate::manager::Manager;
-use crate::raft::ProposeError;
-use common::NodeId;
+use crate::cluster::{ClusterError, ClusterHandle};
+use crate::features::registries;
 use common::image::platform::Platform;
 use common::image::{ImageRef, build_digest};
+use futures_util::StreamExt as _;
 use futures_util::future::join_all;
+use futures_util::stream::BoxStream;
 use manager_core::features::builders::{self, BuildTarget, Builder, Builders};
 use manager_core::requests::image_versions;
-use proto::v1;
-use proto::v1::build_image_request::Of as Input;
 use proto::v1::build_image_response::Of as Output;
-use proto::v1::frame;
-use proto::v1::open_stream::Request;
+use proto::v1::{self, frame, open_stream::Request};
 use runtime::supervisor::OnFailure;
 use std::convert::Infallible;
 use std::future::pending;
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
 
 /// Messages queued for the client. If the queue is full, the nodes wait.
 const OUTPUT_MAX: usize = 64;
 
-pub(crate) type BuildStream = ReceiverStream<Result<v1::BuildImageResponse, Status>>;
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BuildError {
+    #[error(transparent)]
+    NoBuilder(#[from] builders::BuildError),
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+}
 
-/// Builds until the client disconnects. Then the nodes cancel their builds.
-pub(crate) async fn build(
-    manager: &Manager,
-    mut input: Streaming<v1::BuildImageRequest>,
-    contacted: Option<NodeId>,
-) -> Reply<BuildStream> {
-    let Some(Input::Start(start)) = input.message().await?.and_then(|it| it.of) else {
-        return Err(Status::invalid_argument(
-            "a build must begin with its options",
-        ));
-    };
-    let mut options = start.options.unwrap_or_default();
-    let images: Result<Vec<ImageRef>, _> = options.tags.iter().map(|it| it.parse()).collect();
-    let images = images.map_err(|error| Status::invalid_argument(error.to_string()))?;
-    let platforms = start.platforms.into_iter().map(Platform::try_from);
+#[derive(Debug)]
+pub(crate) struct BuildRequest {
+    /// The parsed tags of the options.
+    pub(crate) images: Vec<ImageRef>,
+    pub(crate) platforms: Vec<Platform>,
+    /// The node that the user has chosen.
+    pub(crate) node: Option<String>,
+    /// The agents get these options.
+    pub(crate) options: v1::BuildOptions,
+}
+
+#[derive(Debug)]
+pub(crate) enum ContextPart {
+    Piece(Vec<u8>),
+    /// A context that ends without this is incomplete, and cancels the build.
+    Complete,
+}
+
+type Context = BoxStream<'static, ContextPart>;
+type Message = Result<v1::BuildImageResponse, ClusterError>;
+
+/// Starts a build, and returns its output. If that is dropped, the nodes cancel their builds.
+pub(crate) async fn start(
+    cluster: &ClusterHandle,
+    request: BuildRequest,
+    context: Context,
+) -> Result<mpsc::Receiver<Message>, BuildError> {
+    let leader = cluster.leader().ok_or(ClusterError::NotLeader)?;
+    reports::refresh(cluster).await;
+
     let target = BuildTarget {
-        image: images.first().cloned(),
-        platforms: platforms.collect::<Result<_, _>>()?,
-        node: Some(resolve(&start.node, contacted)).filter(|it| !it.is_empty()),
+        image: request.images.first().cloned(),
+        platforms: request.platforms,
+        node: request.node,
     };
-    let leader = manager.leader().ok_or(ProposeError::NotLeader)?;
-    image_reports::refresh(manager).await;
-    let chosen = leader
-        .query(move |leader| builders::choose(leader.state(), leader.reported(), &target))
-        .await?;
-    let Builders { builders, warnings } =
-        chosen.map_err(|error| Status::failed_precondition(error.to_string()))?;
+    let chosen = leader.query(move |it| builders::choose(it.state(), it.reported(), &target));
+    let Builders { builders, warnings } = chosen.await??;
+
+    let mut options = request.options;
     if builders.len() > 1 {
-        // With a common digest, a service can use the images for all platforms.
-        let digest = build_digest(runtime::clock::seed());
-        let tags = images
-            .iter()
-            .filter_map(|it| it.with_digest(&digest)?.digest_tag());
-        options.tags.extend(tags.map(|it| it.full().to_owned()));
+        options.tags.extend(common_digest_tags(&request.images));
     }
+
     let (output, receiver) = mpsc::channel(OUTPUT_MAX);
     let build = Build {
-        manager: manager.clone(),
+        cluster: cluster.clone(),
         leader,
+        builders,
         options,
         output,
     };
-    manager
-        .scope
-        .spawn("image build", OnFailure::Log, async move {
-            let run = Box::pin(build.run(input, &builders, warnings));
-            tokio::select! {
-                () = run => {}
-                () = build.output.closed() => {}
-                () = build.manager.without_leadership() => {
-                    // The queue is full only if the client does not read.
-                    drop(build.output.try_send(Err(ProposeError::NotLeader.into())));
-                }
+    let task = async move {
+        tokio::select! {
+            () = Box::pin(build.run(context, warnings)) => {}
+            () = build.output.closed() => {}
+            () = build.cluster.without_leadership() => {
+                // The queue is full only if the client does not read.
+                drop(build.output.try_send(Err(ClusterError::NotLeader)));
             }
-            Ok::<(), Infallible>(())
-        });
-    Ok(ReceiverStream::new(receiver))
+        }
+        Ok::<(), Infallible>(())
+    };
+    cluster.scope().spawn("image build", OnFailure::Log, task);
+    Ok(receiver)
+}
+
+/// With a common digest, a service can use the images for all platforms.
+fn common_digest_tags(images: &[ImageRef]) -> Vec<String> {
+    let digest = build_digest(runtime::clock::seed());
+    let tags = images
+        .iter()
+        .filter_map(|it| it.with_digest(&digest)?.digest_tag());
+    tags.map(|it| it.full().to_owned()).collect()
 }
 
 struct Build {
-    manager: Manager,
+    cluster: ClusterHandle,
     leader: LeaderHandle,
+    builders: Vec<Builder>,
     options: v1::BuildOptions,
-    output: mpsc::Sender<Result<v1::BuildImageResponse, Status>>,
+    output: mpsc::Sender<Message>,
 }
 
 impl Build {
-    async fn run(
-        &self,
-        input: Streaming<v1::BuildImageRequest>,
-        builders: &[Builder],
-        warnings: Vec<String>,
-    ) {
+    async fn run(&self, context: Context, warnings: Vec<String>) {
         for warning in warnings {
-            self.send("", Output::Warning(warning)).await;
+            self.warn(warning).await;
         }
-        for builder in builders {
+        for builder in &self.builders {
             let platform = v1::Platform::from(&builder.platform);
             self.send(&builder.node_name, Output::Begun(platform)).await;
         }
-        let streams = join_all(builders.iter().map(|it| self.open(it, builders.len()))).await;
-        let nodes = streams
-            .iter()
-            .flatten()
-            .map(|it| it.to_node.clone())
-            .collect();
-        let builds = builders.iter().zip(streams);
-        let builds = join_all(builds.map(|(builder, stream)| self.follow(builder, stream)));
+
+        let streams = join_all(self.builders.iter().map(|it| self.open(it))).await;
+        let opened = streams.iter().flatten();
+        let to_nodes = opened.map(|it| it.to_node.clone()).collect();
+
+        let builds = self.builders.iter().zip(streams);
+        let builds = builds.map(|(builder, stream)| self.follow(builder, stream));
         let successes = tokio::select! {
-            successes = builds => successes,
-            () = send_context(input, nodes) => return,
+            successes = join_all(builds) => successes,
+            () = send_context(context, to_nodes) => return,
         };
         if successes.contains(&false) {
             return;
         }
 
-        let nodes = builders.iter().map(|it| it.node).collect();
-        if let Err(status) = record_builds(&self.manager, &self.options.tags, nodes).await {
-            self.send("", Output::Warning(status.message().to_owned()))
-                .await;
+        let nodes = self.builders.iter().map(|it| it.node).collect();
+        if let Err(error) = versions::record_builds(&self.cluster, &self.options.tags, nodes).await
+        {
+            self.warn(error.to_string()).await;
         }
+    }
+
+    async fn warn(&self, warning: String) {
+        self.send("", Output::Warning(warning)).await;
     }
 
     async fn send(&self, node_name: &str, of: Output) {
@@ -145,61 +158,65 @@ impl Build {
         drop(self.output.send(Ok(response)).await);
     }
 
-    async fn open(&self, builder: &Builder, builders: usize) -> StreamResult<NodeStream> {
-        let is_named = builder.is_emulated || builders > 1;
-        let platform = is_named.then(|| v1::Platform::from(&builder.platform.normalized()));
-        let given = self
-            .options
-            .base_images
-            .iter()
-            .filter_map(|it| it.reference.parse().ok());
+    /// Starts the build on one node.
+    async fn open(&self, builder: &Builder) -> StreamResult<NodeStream> {
+        let names_platform = builder.is_emulated || self.builders.len() > 1;
+        let platform = names_platform.then(|| v1::Platform::from(&builder.platform.normalized()));
+
+        let given = self.options.base_images.iter();
+        let given = given.filter_map(|it| it.reference.parse().ok());
         let base_images = join_all(given.map(|it| self.base_image(it, builder))).await;
-        let options = v1::BuildOptions {
+
+        let request = Request::BuildImage(v1::BuildOptions {
             platform,
             base_images,
             ..self.options.clone()
-        };
-        self.manager
-            .streams
-            .open(builder.node, Request::BuildImage(options))
-            .await
+        });
+        self.cluster.streams().open(builder.node, request).await
     }
 
+    /// Chooses the version of a base image: one that the cluster has, or else the registry's.
     async fn base_image(&self, given: ImageRef, builder: &Builder) -> v1::BaseImage {
-        let image = given.clone();
-        let chosen = builder.clone();
+        if self.options.pull || given.digest().is_some() {
+            return self.with_login(&given);
+        }
+
+        if let Some(image) = self.base_image_in_cluster(given.clone(), builder).await {
+            return v1::BaseImage {
+                reference: image.to_string(),
+                login: None,
+            };
+        }
+
+        // With the registry's digest, copies of the image do not look like local builds.
+        let digest = versions::ask_registry(&self.cluster, &given).await;
+        let pinned = given.with_digest(&digest.unwrap_or_default());
+        self.with_login(&pinned.unwrap_or(given))
+    }
+
+    async fn base_image_in_cluster(&self, image: ImageRef, builder: &Builder) -> Option<ImageRef> {
+        let node = builder.node;
+        let platform = builder.platform.clone();
         let tags = self.options.tags.iter().filter_map(|it| it.parse().ok());
         let tags: Vec<ImageRef> = tags.collect();
-        let newest = self.leader.query(move |leader| {
+
+        let query = self.leader.query(move |leader| {
             image_versions::base_image(
                 leader.state(),
                 leader.reported(),
                 &image,
-                chosen.node,
-                &chosen.platform,
+                node,
+                &platform,
                 &tags,
             )
         });
-        let image = match newest.await {
-            _ if self.options.pull || given.digest().is_some() => given,
-            Ok(Some(image)) => {
-                return v1::BaseImage {
-                    reference: image.to_string(),
-                    login: None,
-                };
-            }
-            // With the registry's digest, copies of the image do not look like local builds.
-            Ok(None) | Err(_) => {
-                let digest = ask_registry(&self.manager, &given)
-                    .await
-                    .unwrap_or_default();
-                given.with_digest(&digest).unwrap_or(given)
-            }
-        };
-        let login = registries::for_image(&self.manager, &image);
+        query.await.ok()?
+    }
+
+    fn with_login(&self, image: &ImageRef) -> v1::BaseImage {
         v1::BaseImage {
             reference: image.to_string(),
-            login,
+            login: registries::for_image(&self.cluster.state(), image),
         }
     }
 
@@ -211,41 +228,39 @@ impl Build {
         };
         let is_built = result.is_ok();
 
-        let result = match result {
+        let last_output = match result {
             Ok(image) => Output::Image(image),
             Err(error) => Output::Failure(error.to_string()),
         };
-        self.send(&builder.node_name, result).await;
+        self.send(&builder.node_name, last_output).await;
         is_built
     }
 
-    /// Returns the ID of the image.
+    /// Forwards the output of a node. Returns the ID of the image.
     async fn forward(&self, builder: &Builder, mut stream: NodeStream) -> StreamResult<String> {
-        while let Some(frame) = stream.next().await? {
-            if let frame::Of::BuiltImage(image) = frame {
-                return Ok(image);
+        loop {
+            match stream.next().await? {
+                Some(frame::Of::BuildOutput(text)) => {
+                    self.send(&builder.node_name, Output::Output(text)).await;
+                }
+                Some(frame::Of::BuiltImage(image)) => return Ok(image),
+                Some(_) | None => return Err(NodeStreamError::Unexpected),
             }
-            let frame::Of::BuildOutput(text) = frame else {
-                break;
-            };
-            self.send(&builder.node_name, Output::Output(text)).await;
         }
-        Err(NodeStreamError::Unexpected)
     }
 }
 
 /// Sends the context to all nodes. The slowest one determines the speed. Returns only if the
 /// context is incomplete.
-async fn send_context(mut input: Streaming<v1::BuildImageRequest>, nodes: Vec<ToNode>) {
+async fn send_context(mut context: Context, nodes: Vec<ToNode>) {
     loop {
-        match input.message().await.map(|it| it.map(|it| it.of)) {
-            Ok(Some(Some(Input::Context(piece)))) => {
-                send_to_all(&nodes, frame::Of::Content(piece)).await;
-            }
-            Ok(Some(Some(Input::Complete(v1::Empty {})))) => break,
-            Ok(Some(Some(Input::Start(_)) | None) | None) | Err(_) => return,
+        match context.next().await {
+            Some(ContextPart::Piece(piece)) => send_to_all(&nodes, frame::Of::Content(piece)).await,
+            Some(ContextPart::Complete) => break,
+            None => return,
         }
     }
+
     send_to_all(&nodes, frame::Of::Complete(v1::Empty {})).await;
     pending::<()>().await;
 }
@@ -253,5 +268,5 @@ async fn send_context(mut input: Streaming<v1::BuildImageRequest>, nodes: Vec<To
 async fn send_to_all(nodes: &[ToNode], of: frame::Of) {
     let frame = v1::Frame { of: Some(of) };
     // This fails only if the node has ended its build.
-    join_all(nodes.iter().map(|it| it.send(Ok(frame.clone())))).await;
+    join_all(nodes.iter().map(|it| it.send(frame.clone()))).await;
 }

@@ -1,168 +1,166 @@
 //! Replaces the tags of images by versions when services are deployed.
 //! `manager_core::requests::image_versions` decides.
 
+use super::reports;
 use crate::cluster::node_streams::{NodeStreamError, StreamResult};
-use crate::features::images::reports as image_reports;
-use crate::features::time_zones;
-use crate::grpc::Reply;
-use crate::grpc::handlers::registries;
-use crate::grpc::handlers::status;
-use crate::manager::Manager;
+use crate::cluster::{ClusterError, ClusterHandle};
+use crate::features::registries;
 use common::NodeId;
 use common::image::{ImageRef, ResolveImage};
 use common::service::{Service, ServiceSpec};
 use futures_util::future::join_all;
 use manager_core::requests::image_versions::{self, ImageVersion, RegistryAnswers};
-use manager_core::status::ClusterView;
-use proto::v1;
-use proto::v1::frame;
-use proto::v1::open_stream::Request;
+use proto::v1::{self, frame, open_stream::Request};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tonic::Status;
 
-/// Asks the registries, but for each image only once.
-pub(crate) struct Registries<'a> {
-    manager: &'a Manager,
+#[derive(Debug, thiserror::Error)]
+#[error("the image exists, but automatic updates will not take it: {cause}")]
+pub(crate) struct BuildsNotRecorded {
+    #[from]
+    pub(crate) cause: ClusterError,
+}
+
+/// The version that was chosen for a tag.
+#[derive(Debug)]
+pub(super) struct Resolved {
+    pub(super) image: ImageRef,
+    pub(super) warning: Option<String>,
+}
+
+/// Finds the versions of tags. It asks the nodes for their images only once, and a registry only
+/// once for each image.
+pub(crate) struct Resolver<'a> {
+    cluster: &'a ClusterHandle,
     answers: RegistryAnswers,
     has_refreshed: bool,
 }
 
-impl<'a> Registries<'a> {
-    pub(crate) fn new(manager: &'a Manager) -> Registries<'a> {
-        Registries {
-            manager,
+impl<'a> Resolver<'a> {
+    pub(crate) fn new(cluster: &'a ClusterHandle) -> Resolver<'a> {
+        Resolver {
+            cluster,
             answers: RegistryAnswers::new(),
             has_refreshed: false,
         }
     }
 
-    pub(crate) async fn ask(&mut self, mut images: BTreeSet<&ImageRef>) -> &RegistryAnswers {
-        images.retain(|it| !self.answers.contains_key(it));
-        let manager = self.manager;
-        let answers = images.into_iter().map(|image| async move {
-            (
-                image.clone(),
-                ask_registry(manager, image)
-                    .await
-                    .map_err(|error| error.to_string()),
-            )
+    /// Replaces the images in the specs by their versions. Returns warnings.
+    pub(crate) async fn resolve(
+        &mut self,
+        specs: &mut [ServiceSpec],
+        resolve: ResolveImage,
+    ) -> Result<Vec<String>, ClusterError> {
+        let has_tag = |it: &ServiceSpec| it.task.container.image.repository_and_tag().is_some();
+        if resolve != ResolveImage::Never && specs.iter().any(has_tag) && !self.has_refreshed {
+            self.has_refreshed = true;
+            reports::refresh(self.cluster).await;
+        }
+
+        let given = specs.to_vec();
+        let found = self.cluster.read(move |view| {
+            let find = |spec| image_versions::find(view.state, view.reported, spec, resolve);
+            given.iter().map(find).collect::<Vec<_>>()
         });
-        self.answers.extend(join_all(answers).await);
-        &self.answers
+        let versions = found.await?;
+
+        let lookups = versions.iter().flat_map(ImageVersion::lookups).collect();
+        let answers = self.ask_registries(lookups).await;
+
+        let mut warnings = BTreeSet::new();
+        for (spec, version) in specs.iter_mut().zip(versions) {
+            let (image, warning) = version.choose(answers);
+            Arc::make_mut(&mut spec.task).container.image = image;
+            warnings.extend(warning);
+        }
+        Ok(warnings.into_iter().collect())
     }
 
-    /// The version of the tag that an automatic update may take, and a warning.
-    pub(crate) async fn resolve_for_automatic_update(
+    /// Returns the version that a deployment of the service with this tag would get.
+    pub(super) async fn resolve_for_deployment(
+        &mut self,
+        service: &Service,
+        tag: ImageRef,
+    ) -> Result<Resolved, ClusterError> {
+        let mut spec = service.spec.clone();
+        Arc::make_mut(&mut spec.task).container.image = tag;
+
+        let specs = std::slice::from_mut(&mut spec);
+        let mut warnings = self.resolve(specs, ResolveImage::Always).await?;
+        Ok(Resolved {
+            image: spec.task.container.image.clone(),
+            warning: warnings.pop(),
+        })
+    }
+
+    /// Returns the version of the tag that an automatic update of the service may take.
+    pub(super) async fn resolve_for_automatic_update(
         &mut self,
         service: Arc<Service>,
         tag: ImageRef,
-    ) -> Reply<(ImageRef, Option<String>)> {
-        let found = status::read(self.manager, move |cluster| {
-            let ClusterView {
-                state, reported, ..
-            } = cluster;
-            Ok(image_versions::find_for_automatic_update(
-                state, reported, &service, &tag,
-            ))
+    ) -> Result<Resolved, ClusterError> {
+        let found = self.cluster.read(move |view| {
+            image_versions::find_for_automatic_update(view.state, view.reported, &service, &tag)
         });
         let version = found.await?;
 
-        let answers = self.ask(version.lookups().into_iter().collect()).await;
-        Ok(version.choose(answers))
-    }
-}
-
-/// Adds what depends on the place and time of a deployment: time zones, and versions of images.
-/// Returns warnings.
-pub(crate) async fn resolve(
-    manager: &Manager,
-    specs: &mut [ServiceSpec],
-    resolve: ResolveImage,
-) -> Reply<Vec<String>> {
-    specs
-        .iter_mut()
-        .flat_map(ServiceSpec::time_zones_mut)
-        .try_for_each(time_zones::resolve)?;
-    resolve_with(&mut Registries::new(manager), specs, resolve).await
-}
-
-pub(crate) async fn resolve_with(
-    registries: &mut Registries<'_>,
-    specs: &mut [ServiceSpec],
-    resolve: ResolveImage,
-) -> Reply<Vec<String>> {
-    let manager = registries.manager;
-    let has_tag = |it: &ServiceSpec| it.task.container.image.repository_and_tag().is_some();
-    if resolve != ResolveImage::Never && specs.iter().any(has_tag) && !registries.has_refreshed {
-        registries.has_refreshed = true;
-        image_reports::refresh(manager).await;
-    }
-    let given = specs.to_vec();
-    let found = status::read(manager, move |cluster| {
-        let find = |it| image_versions::find(cluster.state, cluster.reported, it, resolve);
-        Ok(given.iter().map(find).collect::<Vec<_>>())
-    });
-    let found = found.await?;
-    let answers = registries
-        .ask(found.iter().flat_map(ImageVersion::lookups).collect())
-        .await;
-    let mut warnings = BTreeSet::new();
-    for (spec, version) in specs.iter_mut().zip(found) {
+        let lookups = version.lookups().into_iter().collect();
+        let answers = self.ask_registries(lookups).await;
         let (image, warning) = version.choose(answers);
-        Arc::make_mut(&mut spec.task).container.image = image;
-        warnings.extend(warning);
+        Ok(Resolved { image, warning })
     }
-    Ok(warnings.into_iter().collect())
+
+    /// Returns all answers so far, which include those for these images.
+    pub(super) async fn ask_registries(
+        &mut self,
+        mut images: BTreeSet<&ImageRef>,
+    ) -> &RegistryAnswers {
+        images.retain(|it| !self.answers.contains_key(it));
+
+        let cluster = self.cluster;
+        let requests = images.into_iter().map(|image| async move {
+            let digest = ask_registry(cluster, image).await;
+            (image.clone(), digest.map_err(|error| error.to_string()))
+        });
+
+        self.answers.extend(join_all(requests).await);
+        &self.answers
+    }
 }
 
 /// Lets automatic updates take the images that a user has just built or pushed on these nodes.
-pub(crate) async fn record_builds(
-    manager: &Manager,
+pub(super) async fn record_builds(
+    cluster: &ClusterHandle,
     names: &[String],
     nodes: Vec<NodeId>,
-) -> Reply<()> {
-    if manager
-        .state()
-        .active_services()
-        .all(|it| it.spec.auto_update.is_none())
-    {
+) -> Result<(), BuildsNotRecorded> {
+    let is_updated = |it: &Arc<Service>| it.spec.auto_update.is_some();
+    if !cluster.state().active_services().any(is_updated) {
         return Ok(());
     }
 
-    image_reports::refresh(manager).await;
+    reports::refresh(cluster).await;
     let tags: Vec<ImageRef> = names.iter().filter_map(|it| it.parse().ok()).collect();
-    let changes = status::read(manager, move |cluster| {
-        Ok(image_versions::record_builds(
-            cluster.state,
-            cluster.reported,
-            &tags,
-            &nodes,
-        ))
-    });
+    let decided = cluster
+        .read(move |view| image_versions::record_builds(view.state, view.reported, &tags, &nodes));
 
-    let recorded = async { manager.commit(changes.await?).await };
-    recorded.await.map_err(|status| {
-        let reason = status.message();
-        let text = format!("the image exists, but automatic updates will not take it: {reason}");
-        Status::new(status.code(), text)
-    })
+    let changes = decided.await?;
+    Ok(cluster.commit(changes).await?)
 }
 
-/// Returns the digest.
-pub(crate) async fn ask_registry(manager: &Manager, image: &ImageRef) -> StreamResult<String> {
-    let node = image_versions::registry_client(&manager.state());
+/// Lets an agent ask the registry of an image. Returns the digest.
+pub(super) async fn ask_registry(
+    cluster: &ClusterHandle,
+    image: &ImageRef,
+) -> StreamResult<String> {
+    let node = image_versions::registry_client(&cluster.state());
     let node = node.ok_or(NodeStreamError::Unavailable)?;
-    let login = registries::for_image(manager, image);
-    let request = v1::DigestRequest {
+
+    let request = Request::ImageDigest(v1::DigestRequest {
         image: image.full().to_owned(),
-        login,
-    };
-    let mut stream = manager
-        .streams
-        .open(node, Request::ImageDigest(request))
-        .await?;
-    let Some(frame::Of::ImageDigest(digest)) = stream.next().await? else {
+        login: registries::for_image(&cluster.state(), image),
+    });
+    let Some(frame::Of::ImageDigest(digest)) = cluster.streams().ask(node, request).await? else {
         return Err(NodeStreamError::Unexpected);
     };
     Ok(digest)

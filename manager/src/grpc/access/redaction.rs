@@ -11,27 +11,22 @@ const HIDDEN: &str = "(hidden)";
 pub(crate) fn services(response: &mut v1::ListServicesResponse) {
     for service in response.services.iter_mut().flat_map(|it| &mut it.service) {
         let previous = service.history.iter_mut().flat_map(|it| &mut it.spec);
-        service
-            .spec
-            .iter_mut()
-            .chain(previous)
-            .for_each(redact_spec);
+        for spec in service.spec.iter_mut().chain(previous) {
+            redact_spec(spec);
+        }
     }
 }
 
 pub(crate) fn stack_versions(response: &mut v1::ListStackVersionsResponse) {
-    response
-        .versions
-        .iter_mut()
-        .flat_map(|it| &mut it.services)
-        .for_each(redact_spec);
+    for spec in response.versions.iter_mut().flat_map(|it| &mut it.services) {
+        redact_spec(spec);
+    }
 }
 
 pub(crate) fn volumes(response: &mut v1::ListVolumesResponse) {
-    response
-        .volumes
-        .iter_mut()
-        .for_each(|it| redact_options(&mut it.options));
+    for volume in &mut response.volumes {
+        redact_options(&mut volume.options);
+    }
 }
 
 fn redact_spec(spec: &mut v1::ServiceSpec) {

@@ -1,40 +1,24 @@
-//! Lists the event log. A client follows it by long polling, so any manager can continue.
+//! The call of `skep events`.
 
-use crate::grpc::Reply;
-use crate::manager::Manager;
+use crate::features::events;
+use crate::grpc::context::Context;
+use crate::grpc::errors::Reply;
 use common::Version;
 use proto::v1;
-use std::time::Duration;
-
-const WAIT_LIMIT: Duration = Duration::from_secs(20);
 
 pub(crate) async fn list(
-    manager: &Manager,
+    call: &Context,
     request: v1::ListEventsRequest,
 ) -> Reply<v1::ListEventsResponse> {
-    let (after, mut states) = (Version(request.after), manager.feed().states());
+    let after = Version(request.after);
     if request.wait {
-        let event = async {
-            drop(
-                states
-                    .wait_for(|it| !it.events_after(after).is_empty())
-                    .await,
-            )
-        };
-        tokio::select! {
-            () = event => {}
-            () = manager.without_leadership() => {}
-            () = tokio::time::sleep(WAIT_LIMIT) => {}
-        }
+        events::wait_for_event(call.cluster(), after).await;
     }
-    let state = manager.state();
-    let events = state
-        .events_after(after)
-        .into_iter()
-        .map(v1::ClusterEvent::from)
-        .collect();
+
+    let state = call.cluster().state();
+    let events = state.events_after(after).into_iter();
     Ok(v1::ListEventsResponse {
-        events,
+        events: events.map(v1::ClusterEvent::from).collect(),
         version: state.version().max(after).0,
     })
 }

@@ -1,238 +1,197 @@
-//! Image requests: list, remove, prune and push. `manager_core::requests::images` decides which
-//! nodes act.
+//! The calls of `skep image` and `skep build`, and of nodes that look for or clean up images.
 
-use crate::cluster::node_streams::{
-    NodeStream, NodeStreamError, NodeStreams, StreamResult, ToNode,
-};
-use crate::features::images::reports as image_reports;
-use crate::features::images::versions as image_versions;
-use crate::grpc::Reply;
-use crate::grpc::handlers::control::{not_found, refused};
-use crate::grpc::handlers::status;
-use crate::manager::Manager;
+use super::convert::replies;
+use crate::features::images::builds::{self, BuildRequest, ContextPart};
+use crate::features::images::push::{self, Archive};
+use crate::features::images::removal::{self, Prune};
+use crate::features::images::reports;
+use crate::features::images::search::{self, Wanted};
+use crate::grpc::context::Context;
+use crate::grpc::errors::{Replies, Reply, invalid, not_found};
+use common::Name;
+use common::image::ImageRef;
 use common::image::platform::Platform;
-use common::{Name, NodeId};
-use futures_util::future::join_all;
-use manager_core::requests::images::{self, ClusterImage, Needed, Removal};
-use manager_core::state::{State, lookup};
+use futures_util::{StreamExt as _, stream};
+use manager_core::requests::images::{self, ClusterImage};
+use manager_core::state::State;
+use manager_core::state::lookup::{self, NotFound};
+use manager_core::status::ClusterView;
 use proto::v1;
-use proto::v1::frame;
-use proto::v1::open_stream::Request;
+use proto::v1::build_image_request::Of as BuildInput;
 use std::collections::BTreeSet;
-use tonic::{Status, Streaming};
+use tonic::Streaming;
+
+/// A search has a size limit, because the leader keeps each pull for a while.
+const SEARCH_BYTES_MAX: usize = 2 << 10;
 
 pub(crate) async fn list(
-    manager: &Manager,
+    call: &Context,
     request: v1::ListImagesRequest,
 ) -> Reply<v1::ListImagesResponse> {
-    image_reports::refresh(manager).await;
-    let found = status::read(manager, move |cluster| {
-        let mut all = images::all(cluster.state, cluster.reported);
-        all.retain(|it| {
-            !request.only_available || it.nodes.iter().any(|it| cluster.state.is_up(*it))
-        });
-        if request.images.is_empty() {
-            return Ok(all.iter().map(|it| view(cluster.state, it)).collect());
-        }
-        let mut found = Vec::new();
-        for given in &request.images {
-            let versions = images::find(&all, given).map_err(not_found)?;
-            found.extend(versions.into_iter().map(|it| view(cluster.state, it)));
-        }
-        Ok(found)
-    });
+    let cluster = call.cluster();
+    reports::refresh(cluster).await;
+
+    let found = cluster.read(move |view| select(view, &request));
     Ok(v1::ListImagesResponse {
-        images: found.await?,
-        now: Some(v1::Stamp::from(&manager.now())),
+        images: found.await?.map_err(not_found)?,
+        now: Some(v1::Stamp::from(&cluster.now())),
     })
 }
 
-fn view(
-    state: &State,
-    ClusterImage {
-        image,
-        nodes,
-        users,
-    }: &ClusterImage,
-) -> v1::ImageView {
+fn select(
+    view: ClusterView<'_>,
+    request: &v1::ListImagesRequest,
+) -> Result<Vec<v1::ImageView>, NotFound> {
+    let state = view.state;
+    let mut all = images::all(state, view.reported);
+    if request.only_available {
+        all.retain(|image| image.nodes.iter().any(|node| state.is_up(*node)));
+    }
+
+    let mut selected = Vec::new();
+    if request.images.is_empty() {
+        selected.extend(&all);
+    }
+    for given in &request.images {
+        selected.extend(images::find(&all, given)?);
+    }
+    Ok(selected.into_iter().map(|it| write(state, it)).collect())
+}
+
+fn write(state: &State, image: &ClusterImage) -> v1::ImageView {
     let names = |names: &BTreeSet<Name>| names.iter().map(ToString::to_string).collect();
-    let mut nodes: Vec<String> = nodes
-        .iter()
-        .map(|it| lookup::node_name(state, *it))
-        .collect();
+    let nodes = image.nodes.iter().map(|it| lookup::node_name(state, *it));
+    let mut nodes: Vec<String> = nodes.collect();
     nodes.sort();
+
     v1::ImageView {
-        image: Some(image.into()),
+        image: Some((&image.image).into()),
         nodes,
-        services: names(&users.services),
-        rollbacks: names(&users.rollbacks),
+        services: names(&image.users.services),
+        rollbacks: names(&image.users.rollbacks),
     }
 }
 
 pub(crate) async fn remove(
-    manager: &Manager,
+    call: &Context,
     request: v1::RemoveImagesRequest,
 ) -> Reply<v1::RemoveImagesResponse> {
-    let v1::RemoveImagesRequest {
-        images: given,
-        force,
-    } = request;
-    let needed = if force {
-        Needed::Remove
-    } else {
-        Needed::Refuse
-    };
-    let removal = status::read(manager, move |cluster| {
-        images::remove(cluster.state, cluster.reported, &given, needed).map_err(refused)
-    });
-    let options = v1::ImageRemoval {
-        force,
-        ..v1::ImageRemoval::default()
-    };
-    Ok(remove_from_nodes(manager, removal.await?, &options).await)
+    let nodes = removal::remove(call.cluster(), request.images, request.force).await?;
+    Ok(v1::RemoveImagesResponse { nodes })
 }
 
 pub(crate) async fn prune(
-    manager: &Manager,
+    call: &Context,
     request: v1::PruneImagesRequest,
 ) -> Reply<v1::RemoveImagesResponse> {
-    let removal = status::read(manager, |cluster| {
-        Ok(images::prune(cluster.state, cluster.reported))
-    });
-    let only_own = !request.all;
-    let options = v1::ImageRemoval {
-        only_own,
-        only_unused: true,
-        ..v1::ImageRemoval::default()
+    let which = if request.all {
+        Prune::All
+    } else {
+        Prune::OnlyOwn
     };
-    Ok(remove_from_nodes(manager, removal.await?, &options).await)
+    let nodes = removal::prune(call.cluster(), which).await?;
+    Ok(v1::RemoveImagesResponse { nodes })
 }
 
-pub(crate) async fn unused(manager: &Manager, node: NodeId) -> Reply<v1::UnusedImages> {
-    let versions = status::read(manager, move |cluster| {
-        Ok(images::unused(cluster.state, cluster.reported, node))
-    });
-    Ok(v1::UnusedImages {
-        versions: versions.await?,
+pub(crate) async fn push(
+    call: &Context,
+    mut messages: Streaming<v1::PushImageRequest>,
+) -> Reply<v1::PushImageResponse> {
+    let Some(first) = messages.message().await? else {
+        return Err(invalid("the archive is empty"));
+    };
+    let platform = match first.platform {
+        Some(platform) => Platform::try_from(platform)?,
+        None => contacted_platform(call).unwrap_or_default(),
+    };
+
+    let rest = messages.map(|message| message.map(|it| it.content));
+    let archive = Archive {
+        platform,
+        bytes: first.bytes,
+        pieces: stream::iter([Ok(first.content)]).chain(rest).boxed(),
+    };
+
+    let pushed = push::push(call.cluster(), archive).await?;
+    Ok(v1::PushImageResponse {
+        node_name: pushed.node_name,
+        images: pushed.images,
     })
 }
 
-async fn remove_from_nodes(
-    manager: &Manager,
-    removal: Removal,
-    options: &v1::ImageRemoval,
-) -> v1::RemoveImagesResponse {
-    let state = manager.state();
-    let removals = removal.into_iter().map(|(node, images)| {
-        let removal = v1::ImageRemoval {
-            images,
-            ..options.clone()
-        };
-        let (node_name, streams) = (lookup::node_name(&state, node), manager.streams.clone());
-        async move {
-            let removed = remove_from_node(&streams, node, removal).await;
-            let removed = removed.unwrap_or_else(|error| v1::RemovedImages {
-                failures: vec![error.to_string()],
-                ..v1::RemovedImages::default()
-            });
-            v1::RemovedImages {
-                node_name,
-                ..removed
-            }
-        }
-    });
-    let mut nodes = join_all(removals).await;
-    nodes.retain(|it| !it.removed.is_empty() || !it.failures.is_empty());
-    nodes.sort_by(|a, b| a.node_name.cmp(&b.node_name));
-    v1::RemoveImagesResponse { nodes }
+/// Returns the platform of the node on which the user ran the command.
+fn contacted_platform(call: &Context) -> Option<Platform> {
+    let state = call.cluster().state();
+    let node = state.node(call.contacted_node()?)?;
+    Some(node.description.platform.clone())
 }
 
-async fn remove_from_node(
-    streams: &NodeStreams,
-    node: NodeId,
-    removal: v1::ImageRemoval,
-) -> StreamResult<v1::RemovedImages> {
-    let mut stream = streams.open(node, Request::RemoveImages(removal)).await?;
-    let Some(frame::Of::RemovedImages(removed)) = stream.next().await? else {
-        return Err(NodeStreamError::Unexpected);
+pub(crate) async fn build(
+    call: &Context,
+    mut messages: Streaming<v1::BuildImageRequest>,
+) -> Reply<Replies<v1::BuildImageResponse>> {
+    let Some(BuildInput::Start(start)) = messages.message().await?.and_then(|it| it.of) else {
+        return Err(invalid("a build must begin with its options"));
     };
-    Ok(removed)
+
+    let options = start.options.unwrap_or_default();
+    let images: Result<Vec<ImageRef>, _> = options.tags.iter().map(|it| it.parse()).collect();
+    let platforms = start.platforms.into_iter().map(Platform::try_from);
+    let request = BuildRequest {
+        images: images.map_err(invalid)?,
+        platforms: platforms.collect::<Result<_, _>>()?,
+        node: Some(call.resolve_node(&start.node)).filter(|it| !it.is_empty()),
+        options,
+    };
+
+    let context = tokio_stream::StreamExt::map_while(messages, read_context_part);
+    let output = builds::start(call.cluster(), request, context.boxed()).await?;
+    Ok(replies(output))
 }
 
-/// Passes an archive to a node while it arrives. `contacted`: the node on which the user ran the
-/// command.
-pub(crate) async fn push(
-    manager: &Manager,
-    mut archive: Streaming<v1::PushImageRequest>,
-    contacted: Option<NodeId>,
-) -> Reply<v1::PushImageResponse> {
-    let first = archive.message().await?;
-    let first = first.ok_or_else(|| Status::invalid_argument("the archive is empty"))?;
-    let state = manager.state();
-    let platform = match first.platform {
-        Some(platform) => Platform::try_from(platform)?,
-        None => {
-            let contacted = contacted.and_then(|it| state.node(it));
-            contacted
-                .map(|it| it.description.platform.clone())
-                .unwrap_or_default()
-        }
-    };
-    let node = images::push_target(&state, &platform).map_err(refused)?;
-    let node_name = lookup::node_name(&state, node);
-    let failed =
-        |error: NodeStreamError| Status::failed_precondition(format!("{node_name}: {error}"));
-    let stream = manager
-        .streams
-        .open(node, Request::LoadImages(first.bytes))
-        .await;
-    let images = load(stream.map_err(failed)?, first.content, archive)
-        .await?
-        .map_err(failed)?;
-
-    image_versions::record_builds(manager, &images, vec![node]).await?;
-    Ok(v1::PushImageResponse { node_name, images })
-}
-
-/// Returns the names of the loaded images. The outer error is the client's.
-async fn load(
-    mut stream: NodeStream,
-    first: Vec<u8>,
-    mut archive: Streaming<v1::PushImageRequest>,
-) -> Reply<StreamResult<Vec<String>>> {
-    let to_node = stream.to_node.clone();
-    let forward = async {
-        let mut next = Some(first);
-        while let Some(piece) = next {
-            if !send(&to_node, frame::Of::Content(piece)).await {
-                return Ok(());
-            }
-            next = archive.message().await?.map(|it| it.content);
-        }
-        send(&to_node, frame::Of::Complete(v1::Empty {})).await;
-        Ok::<(), Status>(())
-    };
-    tokio::pin!(forward);
-    let mut is_forwarded = false;
-    loop {
-        tokio::select! {
-            answer = stream.next() => return Ok(match answer {
-                Ok(Some(frame::Of::LoadedImages(loaded))) => Ok(loaded.images),
-                Ok(_) => Err(NodeStreamError::Unexpected),
-                Err(error) => Err(error),
-            }),
-            forwarded = &mut forward, if !is_forwarded => {
-                forwarded?;
-                is_forwarded = true;
-            }
-        }
+/// Returns `None` if the connection has failed, or the message does not belong to a context.
+fn read_context_part(message: Reply<v1::BuildImageRequest>) -> Option<ContextPart> {
+    match message.ok()?.of? {
+        BuildInput::Context(piece) => Some(ContextPart::Piece(piece)),
+        BuildInput::Complete(v1::Empty {}) => Some(ContextPart::Complete),
+        BuildInput::Start(_) => None,
     }
 }
 
-/// Returns false if the node no longer accepts frames. Then it has sent the reason.
-async fn send(to_node: &ToNode, frame: frame::Of) -> bool {
-    to_node
-        .send(Ok(v1::Frame { of: Some(frame) }))
-        .await
-        .is_ok()
+pub(crate) async fn find(
+    call: &Context,
+    request: v1::FindImageRequest,
+) -> Reply<Replies<v1::ImageLocation>> {
+    let node = call.calling_node()?;
+    if proto::limits::size(&request) > SEARCH_BYTES_MAX {
+        return Err(invalid("the request is too large"));
+    }
+    let wanted = Wanted {
+        node,
+        image: request.reference.parse().map_err(invalid)?,
+        platform: request.platform.map(Platform::try_from).transpose()?,
+        never_pull: request.never_pull,
+    };
+
+    let cluster = call.cluster();
+    let pulls = &call.backend.image_pulls;
+    if request.login_only {
+        let location = search::login(cluster, &wanted);
+        return Ok(stream::iter([Ok(location)]).boxed());
+    }
+    if !request.refusal.is_empty() {
+        search::report_refusal(cluster, pulls, wanted, request.refusal)?;
+        return Ok(stream::empty().boxed());
+    }
+    Ok(replies(search::find(cluster, pulls, wanted)?))
+}
+
+pub(crate) async fn list_unused(call: &Context, _: v1::Empty) -> Reply<v1::UnusedImages> {
+    let node = call.calling_node()?;
+    let cluster = call.cluster();
+
+    let unused = cluster.read(move |view| images::unused(view.state, view.reported, node));
+    Ok(v1::UnusedImages {
+        versions: unused.await?,
+    })
 }

@@ -1,24 +1,30 @@
-//! The handlers of the calls.
+//! The handlers of the calls. Each takes the context and the request, converts the request, calls a
+//! feature or reads the state, and converts the result.
 
-pub(crate) mod alerts;
-pub(crate) mod autolock;
-pub(crate) mod autoscaling;
-pub(crate) mod ca;
-pub(crate) mod ca_rotation;
-pub(crate) mod configs;
-pub(crate) mod control;
-pub(crate) mod dashboard;
-pub(crate) mod dispatcher;
-pub(crate) mod events;
-pub(crate) mod image_updates;
-pub(crate) mod images;
-pub(crate) mod networks;
-pub(crate) mod operators;
-pub(crate) mod raft;
-pub(crate) mod rebalancing;
-pub(crate) mod registries;
-pub(crate) mod schedule;
-pub(crate) mod stacks;
-pub(crate) mod status;
-pub(crate) mod status_stream;
-pub(crate) mod volumes;
+pub(super) mod alerts;
+pub(super) mod autolock;
+pub(super) mod autoscaling;
+pub(super) mod backups;
+pub(super) mod ca;
+pub(super) mod configs;
+mod convert;
+pub(super) mod dashboard;
+pub(super) mod dispatcher;
+pub(super) mod events;
+pub(super) mod image_updates;
+pub(super) mod images;
+pub(super) mod joining;
+pub(super) mod logs;
+pub(super) mod networks;
+pub(super) mod nodes;
+pub(super) mod operators;
+pub(super) mod raft;
+pub(super) mod rebalancing;
+pub(super) mod registries;
+pub(super) mod schedule;
+pub(super) mod services;
+pub(super) mod stacks;
+pub(super) mod status_stream;
+pub(super) mod task_access;
+pub(super) mod usage;
+pub(super) mod volumes;

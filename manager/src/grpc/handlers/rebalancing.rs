@@ -1,43 +1,40 @@
 //! The calls of `skep rebalance`: they request the moves, and list them with their progress.
 
-use crate::grpc::Reply;
-use crate::grpc::handlers::control::refused;
-use crate::grpc::handlers::status::{read, select_services};
-use crate::manager::Manager;
+use crate::features::{rebalancing, services};
+use crate::grpc::context::Context;
+use crate::grpc::errors::{Reply, not_found};
 use common::service::{Mode, Service};
-use manager_core::requests;
 use manager_core::status::{self, ClusterView, MoveView};
 use proto::v1;
 
-pub(crate) async fn request(manager: &Manager, request: v1::ServiceName) -> Reply<v1::Empty> {
-    let change =
-        requests::rebalancing::request(&manager.state(), &request.service).map_err(refused)?;
-    manager.commit(vec![change]).await?;
+pub(crate) async fn request(call: &Context, request: v1::ServiceName) -> Reply<v1::Empty> {
+    rebalancing::request(call.cluster(), &request.service).await?;
     Ok(v1::Empty {})
 }
 
 pub(crate) async fn list(
-    manager: &Manager,
+    call: &Context,
     request: v1::ListRebalancingRequest,
 ) -> Reply<v1::ListRebalancingResponse> {
-    let found = read(manager, move |view| {
-        let selected = select_services(view.state, &request.services)?;
+    let found = call.cluster().read(move |view| {
+        let selected = services::select(view.state, &request.services)?;
 
-        // In the order of the moves. Requests in another order could lead to other nodes.
+        // The planner moves in this order. Requests in another order could lead to other nodes.
         let mut services: Vec<&Service> = selected.iter().map(|it| &**it).collect();
         services.sort_by_key(|it| it.id);
 
-        match request.services.is_empty() {
-            true => Ok(of_all_services(view, services)),
-            false => Ok(of_services(view, &services)),
+        if request.services.is_empty() {
+            Ok(of_all_services(view, services))
+        } else {
+            Ok(of_services(view, &services))
         }
     });
-    Ok(v1::ListRebalancingResponse {
-        services: found.await?,
-    })
+
+    let services = found.await?.map_err(not_found)?;
+    Ok(v1::ListRebalancingResponse { services })
 }
 
-/// Says why a service stays only if it has replicas to spread.
+/// Lists why a service stays only if it has replicas to spread.
 fn of_all_services(view: ClusterView<'_>, services: Vec<&Service>) -> Vec<v1::Rebalancing> {
     let has_replicas = |it: &Service| matches!(it.spec.mode, Mode::Replicated { replicas: 2.. });
     let (turned_off, others): (Vec<&Service>, Vec<&Service>) =
@@ -49,6 +46,7 @@ fn of_all_services(view: ClusterView<'_>, services: Vec<&Service>) -> Vec<v1::Re
             listed.push(rebalancing);
         }
     }
+
     for service in turned_off.into_iter().filter(|it| has_replicas(it)) {
         let name = service.spec.name.to_string();
         let obstacle = format!("it has turned that off (`skep rebalance {name}` does it anyway)");
@@ -74,11 +72,11 @@ fn of_services(view: ClusterView<'_>, services: &[&Service]) -> Vec<v1::Rebalanc
             failure: failure.unwrap_or_default(),
             ..v1::Rebalancing::default()
         };
+        if rebalancing.task_move.is_some() {
+            return listed;
+        }
 
-        match planned
-            .get(&service.id)
-            .filter(|_| rebalancing.task_move.is_none())
-        {
+        match planned.get(&service.id) {
             Some(Ok(moves)) => listed.moves = moves.iter().cloned().map(planned_move).collect(),
             Some(Err(obstacle)) => listed.obstacle = obstacle.to_string(),
             None => {}
@@ -88,6 +86,10 @@ fn of_services(view: ClusterView<'_>, services: &[&Service]) -> Vec<v1::Rebalanc
     services.iter().map(of_service).collect()
 }
 
-fn planned_move(MoveView { task, from, to }: MoveView) -> v1::PlannedMove {
-    v1::PlannedMove { task, from, to }
+fn planned_move(view: MoveView) -> v1::PlannedMove {
+    v1::PlannedMove {
+        task: view.task,
+        from: view.from,
+        to: view.to,
+    }
 }

@@ -1,160 +1,107 @@
-//! Stack requests: deploy, list and roll back.
+//! The calls of `skep stack`.
 
-use crate::features::dry_run;
-use crate::features::images::versions as image_versions;
-use crate::features::risks;
-use crate::grpc::Reply;
-use crate::grpc::handlers::control::{new_ids, read_name, read_spec, refused, retry_on_conflict};
-use crate::grpc::handlers::status;
-use crate::manager::Manager;
-use common::Name;
+use super::convert::{confirmation, read_name, read_spec, service_ids};
+use crate::features::stacks::{self, Deployed, Plan};
+use crate::grpc::access::redaction;
+use crate::grpc::context::Context;
+use crate::grpc::errors::{Reply, refused};
 use common::image::ResolveImage;
-use common::stack::{PlannedAction, ServicePlan, StackSpec};
-use manager_core::requests::stacks::{self, Deployment};
-use manager_core::state::State;
-use manager_core::status::{ClusterView, volume_locations};
+use manager_core::requests;
 use proto::v1;
 
 pub(crate) async fn deploy(
-    manager: &Manager,
+    call: &Context,
     request: v1::DeployStackRequest,
 ) -> Reply<v1::DeployStackResponse> {
     let resolve = ResolveImage::try_from(request.resolve_image())?;
-    let mut spec: StackSpec = read_spec(request.spec)?;
-    let warnings = image_versions::resolve(manager, &mut spec.services, resolve).await?;
-    // The planner may just have removed a config or network that the stack needs again.
-    retry_on_conflict(|| async {
-        let state = manager.state();
-        let mut deployment =
-            stacks::deploy(&state, spec.clone(), &mut new_ids()).map_err(refused)?;
-        deployment.warnings.splice(..0, warnings.clone());
-        if !request.plan_only {
-            return commit(manager, &state, deployment, request.is_confirmed).await;
-        }
+    let spec = read_spec(request.spec)?;
 
-        let risks = risks::describe(&state, &deployment.changes);
-        let after = dry_run::apply_changes(&state, &deployment.changes);
-        Ok(v1::DeployStackResponse {
-            risks,
-            ..plan(manager, after, &deployment).await?
-        })
-    })
-    .await
+    if request.plan_only {
+        let planned = stacks::plan(call.cluster(), spec, resolve).await?;
+        return Ok(v1::DeployStackResponse {
+            risks: planned.risks,
+            ..write_plan(planned.plan)
+        });
+    }
+
+    let confirmation = confirmation(request.is_confirmed);
+    let deployed = stacks::deploy(call.cluster(), spec, resolve, confirmation).await?;
+    Ok(write_deployed(deployed))
 }
 
 pub(crate) async fn roll_back(
-    manager: &Manager,
+    call: &Context,
     request: v1::RollBackStackRequest,
 ) -> Reply<v1::DeployStackResponse> {
-    let state = manager.state();
-    let deployment = stacks::roll_back(
-        &state,
-        &read_name(&request.stack)?,
-        request.to,
-        &mut new_ids(),
-    );
-    commit(
-        manager,
-        &state,
-        deployment.map_err(refused)?,
-        request.is_confirmed,
-    )
-    .await
+    let stack = read_name(&request.stack)?;
+    let confirmation = confirmation(request.is_confirmed);
+
+    let deployed = stacks::roll_back(call.cluster(), &stack, request.to, confirmation).await?;
+    Ok(write_deployed(deployed))
 }
 
-async fn commit(
-    manager: &Manager,
-    state: &State,
-    deployment: Deployment,
-    is_confirmed: bool,
-) -> Reply<v1::DeployStackResponse> {
-    risks::check(state, &deployment.changes, is_confirmed)?;
-
-    let after = dry_run::apply_changes(state, &deployment.changes);
-    let kept = deployment.services.iter().filter(|it| is_kept(it));
-    let services = kept.filter_map(|it| after.service_named(it.name.as_str()));
-    let reached = services.map(|it| dry_run::target_revision(it)).collect();
-    let response = v1::DeployStackResponse {
-        reached,
-        ..plan(manager, after, &deployment).await?
-    };
-    manager.commit(deployment.changes).await?;
-    Ok(response)
-}
-
-/// `after`: the state after the deployment.
-async fn plan(
-    manager: &Manager,
-    after: State,
-    deployment: &Deployment,
-) -> Reply<v1::DeployStackResponse> {
-    let mut services = deployment.services.clone();
-    let services = status::read(manager, move |view| {
-        let view = ClusterView {
-            state: &after,
-            ..view
-        };
-        for plan in services.iter_mut().filter(|it| is_kept(it)) {
-            if let Some(service) = after.service_named(plan.name.as_str()) {
-                plan.volumes = volume_locations(view, service);
-            }
-        }
-        Ok(services)
-    });
-
-    Ok(v1::DeployStackResponse {
-        services: services.await?.iter().map(v1::ServicePlan::from).collect(),
-        new_configs: deployment
-            .new_configs
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
-        warnings: deployment.warnings.clone(),
-        networks: deployment
-            .networks
-            .iter()
-            .map(v1::NetworkPlan::from)
-            .collect(),
-        ..Default::default()
+pub(crate) async fn remove(
+    call: &Context,
+    request: v1::RemoveStacksRequest,
+) -> Reply<v1::RemoveServicesResponse> {
+    let removed = stacks::remove(call.cluster(), &request.stacks).await?;
+    Ok(v1::RemoveServicesResponse {
+        ids: service_ids(removed),
     })
+}
+
+pub(crate) async fn list(call: &Context, _: v1::Empty) -> Reply<v1::ListStacksResponse> {
+    let state = call.cluster().state();
+
+    let mut stacks = Vec::new();
+    for (name, services) in requests::stacks::list(&state) {
+        stacks.push(v1::StackView {
+            name: name.to_string(),
+            services,
+        });
+    }
+    Ok(v1::ListStacksResponse { stacks })
 }
 
 pub(crate) async fn history(
-    manager: &Manager,
+    call: &Context,
     request: v1::ListStackVersionsRequest,
 ) -> Reply<v1::ListStackVersionsResponse> {
-    let state = manager.state();
-    let history = stacks::history(&state, &read_name(&request.stack)?).map_err(refused)?;
-    let versions = history.iter().map(|it| v1::StackVersion {
-        number: it.number,
-        since: Some((&it.since).into()),
-        author: it.author.clone(),
-        restored: it.restored,
-        services: it.services.iter().map(v1::ServiceSpec::from).collect(),
+    let stack = read_name(&request.stack)?;
+    let state = call.cluster().state();
+    let history = requests::stacks::history(&state, &stack).map_err(refused)?;
+
+    let versions = history.iter().map(|version| v1::StackVersion {
+        number: version.number,
+        since: Some((&version.since).into()),
+        author: version.author.clone(),
+        restored: version.restored,
+        services: version.services.iter().map(v1::ServiceSpec::from).collect(),
     });
-    let now = Some((&manager.now()).into());
-    Ok(v1::ListStackVersionsResponse {
+    let mut response = v1::ListStackVersionsResponse {
         versions: versions.collect(),
-        now,
-    })
+        now: Some(v1::Stamp::from(&call.cluster().now())),
+    };
+
+    if call.is_read_only() {
+        redaction::stack_versions(&mut response);
+    }
+    Ok(response)
 }
 
-fn is_kept(plan: &ServicePlan) -> bool {
-    match plan.action {
-        PlannedAction::Create { .. } | PlannedAction::Update { .. } | PlannedAction::Keep => true,
-        PlannedAction::Remove { .. } | PlannedAction::Orphan => false,
+fn write_deployed(deployed: Deployed) -> v1::DeployStackResponse {
+    v1::DeployStackResponse {
+        reached: deployed.reached.into_iter().map(Into::into).collect(),
+        ..write_plan(deployed.plan)
     }
 }
 
-pub(crate) async fn list(manager: &Manager, _: v1::Empty) -> Reply<v1::ListStacksResponse> {
-    let view = |(name, services): (&Name, u32)| v1::StackView {
-        name: name.to_string(),
-        services,
-    };
-    Ok(v1::ListStacksResponse {
-        stacks: stacks::list(&manager.state())
-            .into_iter()
-            .map(view)
-            .collect(),
-    })
+fn write_plan(plan: Plan) -> v1::DeployStackResponse {
+    v1::DeployStackResponse {
+        services: plan.services.iter().map(v1::ServicePlan::from).collect(),
+        new_configs: plan.new_configs.iter().map(ToString::to_string).collect(),
+        networks: plan.networks.iter().map(v1::NetworkPlan::from).collect(),
+        warnings: plan.warnings,
+        ..v1::DeployStackResponse::default()
+    }
 }

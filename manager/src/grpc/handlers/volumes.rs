@@ -1,49 +1,79 @@
-//! Volume requests: create, list, update and remove.
+//! The calls of `skep volume`.
 
-use crate::features::risks;
-use crate::grpc::Reply;
-use crate::grpc::handlers::control::{refused, resolve};
-use crate::grpc::handlers::status;
-use crate::manager::Manager;
+use super::convert::confirmation;
+use crate::features::volumes;
+use crate::grpc::access::redaction;
+use crate::grpc::context::Context;
+use crate::grpc::errors::{Reply, refused};
 use common::NodeId;
-use common::container::VolumeMount;
 use common::volume::{PathState, Volume, VolumeHolderPhase};
-use manager_core::requests::volumes::{self, VolumeRemoval};
-use manager_core::state::lookup;
+use manager_core::requests::volumes::VolumeRemoval;
+use manager_core::requests::{self, RequestError};
 use manager_core::status::ClusterView;
-use proto::v1;
-use proto::v1::open_stream::Request;
-use proto::v1::volume_holder::State as HolderState;
+use proto::v1::{self, volume_holder::State as HolderState};
+
+pub(crate) async fn create(call: &Context, request: v1::CreateVolumeRequest) -> Reply<v1::Empty> {
+    let node = call.resolve_node(&request.node);
+    volumes::create(call.cluster(), &node, request).await?;
+    Ok(v1::Empty {})
+}
+
+pub(crate) async fn update(call: &Context, request: v1::UpdateVolumeRequest) -> Reply<v1::Empty> {
+    let home = call.resolve_node(&request.home);
+    let confirmation = confirmation(request.is_confirmed);
+
+    volumes::set_home(call.cluster(), &request.volume, &home, confirmation).await?;
+    Ok(v1::Empty {})
+}
+
+pub(crate) async fn remove(call: &Context, request: v1::RemoveVolumesRequest) -> Reply<v1::Empty> {
+    let removal = VolumeRemoval {
+        volumes: request.volumes,
+        nodes: request.nodes,
+        forget: request.forget,
+    };
+    volumes::remove(call.cluster(), &removal).await?;
+    Ok(v1::Empty {})
+}
 
 pub(crate) async fn list(
-    manager: &Manager,
+    call: &Context,
     request: v1::ListVolumesRequest,
 ) -> Reply<v1::ListVolumesResponse> {
-    let found = status::read(manager, move |cluster| {
-        let mut volumes = Vec::new();
-        if request.volumes.is_empty() {
-            volumes.extend(cluster.state.volumes().map(|it| view(cluster, it)));
-        }
-        for given in &request.volumes {
-            let found = volumes::find(cluster.state, given).map_err(refused)?;
-            volumes.push(view(cluster, found));
-        }
-        Ok(volumes)
-    });
-    let volumes = found.await?;
-    Ok(v1::ListVolumesResponse {
-        volumes,
-        now: Some(v1::Stamp::from(&manager.now())),
-    })
+    let cluster = call.cluster();
+    let found = cluster.read(move |view| select(view, &request.volumes));
+    let mut response = v1::ListVolumesResponse {
+        volumes: found.await?.map_err(refused)?,
+        now: Some(v1::Stamp::from(&cluster.now())),
+    };
+
+    if call.is_read_only() {
+        redaction::volumes(&mut response);
+    }
+    Ok(response)
+}
+
+/// Returns the given volumes, or all if none is given.
+fn select(cluster: ClusterView<'_>, given: &[String]) -> Result<Vec<v1::VolumeView>, RequestError> {
+    if given.is_empty() {
+        let all = cluster.state.volumes();
+        return Ok(all.map(|it| view(cluster, it)).collect());
+    }
+
+    let mut views = Vec::new();
+    for name in given {
+        let volume = requests::volumes::find(cluster.state, name)?;
+        views.push(view(cluster, volume));
+    }
+    Ok(views)
 }
 
 fn view(cluster: ClusterView<'_>, volume: &Volume) -> v1::VolumeView {
     let services = cluster.state.services_with_volume(&volume.name);
-    let mut holders: Vec<v1::VolumeHolder> = volume
-        .holders
-        .keys()
-        .map(|node| holder(cluster, volume, *node))
-        .collect();
+    let home_reason = volume.home.map(|it| it.reason.to_string());
+
+    let nodes = volume.holders.keys();
+    let mut holders: Vec<_> = nodes.map(|it| holder(cluster, volume, *it)).collect();
     holders.sort_by_key(|it| (!it.is_home, it.node_name.clone()));
 
     v1::VolumeView {
@@ -54,10 +84,7 @@ fn view(cluster: ClusterView<'_>, volume: &Volume) -> v1::VolumeView {
         created: Some(v1::Stamp::from(&volume.created)),
         holders,
         services: services.map(|it| it.spec.name.to_string()).collect(),
-        home_reason: volume
-            .home
-            .map(|it| it.reason.to_string())
-            .unwrap_or_default(),
+        home_reason: home_reason.unwrap_or_default(),
     }
 }
 
@@ -80,77 +107,4 @@ fn holder(cluster: ClusterView<'_>, volume: &Volume, node: NodeId) -> v1::Volume
         node_down: !cluster.state.is_up(node),
         node_removed: holder.removed_node.is_some(),
     }
-}
-
-pub(crate) async fn update(
-    manager: &Manager,
-    request: v1::UpdateVolumeRequest,
-    contacted: Option<NodeId>,
-) -> Reply<v1::Empty> {
-    let state = manager.state();
-    let changes = volumes::set_home(&state, &request.volume, &resolve(&request.home, contacted));
-    let changes = changes.map_err(refused)?;
-    risks::check(&state, &changes, request.is_confirmed)?;
-
-    manager.commit(changes).await?;
-    Ok(v1::Empty {})
-}
-
-pub(crate) async fn create(
-    manager: &Manager,
-    request: v1::CreateVolumeRequest,
-    contacted: Option<NodeId>,
-) -> Reply<v1::Empty> {
-    let v1::CreateVolumeRequest {
-        name,
-        node,
-        driver,
-        options,
-        labels,
-    } = request.clone();
-    let mount = VolumeMount {
-        name: Some(name),
-        driver: Some(driver),
-        options,
-        labels,
-        ..Default::default()
-    };
-    let created = volumes::create(&manager.state(), &resolve(&node, contacted), mount);
-    let (node, changes) = created.map_err(refused)?;
-    manager.check_versions(&changes)?;
-    let on_node = async {
-        manager
-            .streams
-            .open(node, Request::CreateVolume(request))
-            .await?
-            .next()
-            .await
-    };
-    let name = lookup::node_name(&manager.state(), node);
-    on_node
-        .await
-        .map_err(|error| tonic::Status::failed_precondition(format!("{name}: {error}")))?;
-    manager.commit(changes).await?;
-    Ok(v1::Empty {})
-}
-
-pub(crate) async fn remove(
-    manager: &Manager,
-    request: v1::RemoveVolumesRequest,
-) -> Reply<v1::Empty> {
-    let v1::RemoveVolumesRequest {
-        volumes,
-        nodes,
-        forget,
-    } = request;
-    let changes = volumes::remove(
-        &manager.state(),
-        &VolumeRemoval {
-            volumes,
-            nodes,
-            forget,
-        },
-    );
-    manager.commit(changes.map_err(refused)?).await?;
-    Ok(v1::Empty {})
 }

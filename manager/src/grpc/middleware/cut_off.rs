@@ -1,5 +1,6 @@
 //! Ends calls that are in progress: when their leader is lost, or their operator is removed.
 
+use crate::grpc::access::OPERATOR_REMOVED;
 use crate::grpc::local_role::LocalRole;
 use common::OperatorId;
 use futures_util::stream::poll_fn;
@@ -14,14 +15,15 @@ use tokio::sync::watch;
 use tonic::{Status, body::Body};
 
 /// Ends the body with `status` when `end` resolves.
-pub(crate) fn cut_off(
+pub(super) fn cut_off(
     mut body: Body,
     end: impl Future<Output = ()> + Send + 'static,
     status: Status,
 ) -> Body {
-    // `None` after the error was sent.
+    // This becomes `None` when the status is sent.
     let mut end = Some(Box::pin(end));
-    Body::new(StreamBody::new(poll_fn(move |context| {
+
+    let frames = poll_fn(move |context| {
         let Some(waiting) = &mut end else {
             return Poll::Ready(None);
         };
@@ -29,35 +31,49 @@ pub(crate) fn cut_off(
             return Pin::new(&mut body).poll_frame(context);
         }
         end = None;
-        let mut trailers = http::HeaderMap::new();
+
         // Without this status, the client would only see a broken stream.
+        let mut trailers = http::HeaderMap::new();
         drop(status.add_header(&mut trailers));
         Poll::Ready(Some(Ok(Frame::trailers(trailers))))
-    })))
+    });
+    Body::new(StreamBody::new(frames))
 }
 
-/// Also for requests: an operator could begin a call, and send the rest after its removal.
+/// Cuts off the bodies of an operator's call when the operator is removed. That includes the
+/// request: an operator could begin a call, and send the rest after its removal.
 #[derive(Clone)]
-pub(crate) struct Revocation(Option<(OperatorId, watch::Receiver<Arc<State>>)>);
+pub(super) enum Revocation {
+    Never,
+    OnRemoval {
+        operator: OperatorId,
+        states: watch::Receiver<Arc<State>>,
+    },
+}
 
 impl Revocation {
-    pub(crate) fn of(caller: &Caller, local_role: &LocalRole) -> Revocation {
-        let (Caller::Operator(operator), LocalRole::Manager(manager)) = (caller, local_role) else {
-            return Revocation(None);
-        };
-        Revocation(Some((*operator, manager.feed().states())))
+    pub(super) fn of(caller: &Caller, local_role: &LocalRole) -> Revocation {
+        match (caller, local_role) {
+            (Caller::Operator(operator), LocalRole::Manager(backend)) => Revocation::OnRemoval {
+                operator: *operator,
+                states: backend.cluster.states(),
+            },
+            _ => Revocation::Never,
+        }
     }
 
-    pub(crate) fn attach_to(&self, body: Body) -> Body {
-        let Some((operator, mut states)) = self.0.clone() else {
+    pub(super) fn attach_to(&self, body: Body) -> Body {
+        let Revocation::OnRemoval {
+            operator,
+            mut states,
+        } = self.clone()
+        else {
             return body;
         };
-        let removed =
-            async move { drop(states.wait_for(|it| it.operator(operator).is_none()).await) };
-        cut_off(
-            body,
-            removed,
-            Status::permission_denied(crate::grpc::access::OPERATOR_REMOVED),
-        )
+
+        let removed = async move {
+            drop(states.wait_for(|it| it.operator(operator).is_none()).await);
+        };
+        cut_off(body, removed, Status::permission_denied(OPERATOR_REMOVED))
     }
 }

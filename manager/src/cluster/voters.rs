@@ -1,0 +1,183 @@
+//! Keeps Raft's membership in line with the managers in the state.
+//!
+//! A new manager asks the leader to add it as a learner. The leader then promotes and removes
+//! members one step at a time; `manager_core::leader::membership` chooses the steps.
+
+use super::error::ClusterError;
+use super::handle::ClusterHandle;
+use crate::raft::channel_pool::CallError;
+use crate::raft::{Leadership, RaftNodeError};
+use common::NodeId;
+use common::cluster::FEATURE_LEVEL;
+use futures_util::future::join_all;
+use manager_core::leader::membership::{self, MembershipChange};
+use proto::v1::{self, raft_client::RaftClient};
+use runtime::tls::Member;
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// How long to wait before a blocked or failed change of the voters is tried again.
+const VOTERS_RETRY: Duration = Duration::from_millis(500);
+const ADD_LEARNER_RETRY: Duration = Duration::from_millis(300);
+const MEMBERSHIP_CHECK_PERIOD: Duration = Duration::from_secs(3);
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum VoterError {
+    #[error("the agent of this manager has not connected yet")]
+    AgentNotConnected,
+    #[error("the other managers are newer: upgrade skep")]
+    LearnerTooOld,
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+    #[error(transparent)]
+    Raft(#[from] RaftNodeError),
+}
+
+/// A manager that asks to be added to Raft.
+#[derive(Debug)]
+pub(crate) struct Learner {
+    pub(crate) node: NodeId,
+    pub(crate) address: SocketAddr,
+    pub(crate) feature_level: u32,
+}
+
+/// While this manager leads, changes Raft's voters to match the managers in the state.
+pub(super) async fn reconcile(cluster: ClusterHandle) {
+    let raft_node = cluster.raft_node();
+    // The metrics change with the leader, the voters and the log.
+    let mut metrics = raft_node.raft.metrics();
+    let mut states = cluster.states();
+    let mut leader_watch = cluster.leader.clone();
+
+    loop {
+        let mut is_pending = false;
+
+        // The leader loop starts a moment later than the leadership in Raft.
+        if raft_node.leads() && cluster.leader().is_some() {
+            let state = cluster.state();
+            let voters = raft_node.voters();
+            is_pending = membership::is_change_pending(&state, &voters);
+
+            if let Some(step) = membership::next_step(&state, &voters) {
+                tracing::info!(?step, "changing the Raft voters");
+                if let Err(error) = raft_node.change_membership(step).await {
+                    tracing::warn!(%error, ?step, "the change failed; trying again");
+                    tokio::time::sleep(VOTERS_RETRY).await;
+                }
+                continue;
+            }
+        }
+
+        let changed = tokio::select! {
+            changed = metrics.changed() => changed,
+            changed = states.changed() => changed,
+            changed = leader_watch.changed() => changed,
+            // An unreachable voter may respond again.
+            () = tokio::time::sleep(VOTERS_RETRY), if is_pending => Ok(()),
+        };
+        if changed.is_err() {
+            return;
+        }
+    }
+}
+
+/// Asks to be added as a learner while no leader sends heartbeats. The own log is not enough to
+/// decide that: Raft may have removed this manager without sending it the entry.
+pub(super) async fn register_as_learner(cluster: ClusterHandle, bootstrap_managers: Vec<String>) {
+    let raft_node = cluster.raft_node();
+
+    loop {
+        if raft_node.is_member(cluster.node()) {
+            cluster.without_leadership().await;
+            tokio::time::sleep(MEMBERSHIP_CHECK_PERIOD).await;
+            if raft_node.leadership() != Leadership::Unknown {
+                continue;
+            }
+        }
+
+        let mut addresses = BTreeSet::from_iter(cluster.manager_addresses());
+        addresses.extend(bootstrap_managers.iter().cloned());
+
+        // Only the leader can add a learner. The others refuse.
+        join_all(addresses.iter().map(|it| request_add_learner(&cluster, it))).await;
+        tokio::time::sleep(ADD_LEARNER_RETRY).await;
+    }
+}
+
+async fn request_add_learner(cluster: &ClusterHandle, manager: &str) -> Result<(), CallError> {
+    let channels = &cluster.raft_node().channels;
+    let mut client = RaftClient::new(channels.connect_to_manager(manager).await?);
+
+    let request = v1::AddLearnerRequest {
+        address: cluster.start_address.to_string(),
+        feature_level: FEATURE_LEVEL,
+    };
+    client.add_learner(request).await.map_err(CallError::of)?;
+    Ok(())
+}
+
+pub(crate) async fn add_learner(
+    cluster: &ClusterHandle,
+    learner: Learner,
+) -> Result<(), VoterError> {
+    let state = cluster.state();
+    let raft_node = cluster.raft_node();
+
+    // New features wait only for managers that have reported their version.
+    let node = state.node(learner.node);
+    if node.is_some_and(|it| !it.has_connected()) {
+        return Err(VoterError::AgentNotConnected);
+    }
+
+    let voters = raft_node.voters().voters;
+    let voting_nodes = voters.iter().filter_map(|it| state.node(*it));
+    let level_min = voting_nodes.map(|it| it.description.feature_level).min();
+    if level_min.is_some_and(|it| it > learner.feature_level) {
+        return Err(VoterError::LearnerTooOld);
+    }
+
+    raft_node.add_learner(learner.node, learner.address).await?;
+    Ok(())
+}
+
+/// Removes a voter that has lost its log, so that it starts again as a learner. As a voter, it
+/// could elect a leader that lacks committed entries.
+pub(crate) async fn remove(cluster: &ClusterHandle, node: NodeId) -> Result<(), VoterError> {
+    let raft_node = cluster.raft_node();
+    if !raft_node.is_voter(node) {
+        return Ok(());
+    }
+    if !raft_node.has_quorum() {
+        return Err(ClusterError::NoQuorum.into());
+    }
+
+    let removal = MembershipChange::RemoveVoter(node);
+    raft_node.change_membership(removal).await?;
+    Ok(())
+}
+
+/// Whether a node with a manager's certificate may call Raft, whatever its role in the state.
+///
+/// A demoted voter may, because its removal can need its vote. So may a leader that was promoted
+/// after the last entry that this manager has: its certificate is newer than the state. Otherwise
+/// this manager could never get that entry. For the same reason, the leader that sends the log may
+/// continue, even if an old entry in it demotes that leader.
+pub(crate) fn is_raft_peer(cluster: &ClusterHandle, member: &Member) -> bool {
+    let raft_node = cluster.raft_node();
+    let state = cluster.state();
+    if raft_node.is_voter(member.node) || raft_node.follows(member.node) {
+        return true;
+    }
+
+    let is_newer_than_state = member.serial > state.certificate_serial_min(member.node);
+    if !is_newer_than_state || state.was_removed(member.node) {
+        return false;
+    }
+
+    match raft_node.leadership() {
+        Leadership::Mine { .. } => !raft_node.is_confirmed_leader(),
+        Leadership::Other { node, .. } => node == member.node,
+        Leadership::Unknown => true,
+    }
+}

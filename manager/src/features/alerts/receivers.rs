@@ -1,0 +1,161 @@
+//! Adds, removes, lists and tests the receivers of alerts.
+
+use super::delivery::{self, DeliveryFailures};
+use super::smtp::Envelope;
+use crate::cluster::{ClusterError, ClusterHandle};
+use common::Name;
+use common::cluster::alert::{AlertStatus, Notification, Receiver, ReceiverKind};
+use common::secret::Secret;
+use futures_util::future::join_all;
+use manager_core::state::State;
+use manager_core::state::alerts::AlertChange;
+use manager_core::state::change::Change;
+use url::{Position, Url};
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReceiverError {
+    #[error("expected a URL such as {example}")]
+    InvalidUrl { example: &'static str },
+    #[error("no such receiver: {name} (see `skep alert ls`)")]
+    NotFound { name: String },
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+}
+
+/// A receiver as users may see it, which is without its URL.
+#[derive(Debug)]
+pub(crate) struct ReceiverStatus {
+    pub(crate) name: Name,
+    pub(crate) kind: ReceiverKind,
+    pub(crate) host: String,
+    /// The number of notifications that wait for this receiver.
+    pub(crate) pending: usize,
+    pub(crate) failure: Option<String>,
+}
+
+impl ReceiverStatus {
+    fn of(name: &Name, receiver: &Receiver) -> ReceiverStatus {
+        ReceiverStatus {
+            name: name.clone(),
+            kind: receiver.kind,
+            host: receiver.host.clone(),
+            pending: 0,
+            failure: None,
+        }
+    }
+}
+
+pub(crate) async fn add(
+    cluster: &ClusterHandle,
+    name: Name,
+    kind: ReceiverKind,
+    url: &str,
+) -> Result<(), ReceiverError> {
+    let receiver = Some(parse(kind, url)?);
+    let change = AlertChange::SetReceiver { name, receiver };
+    Ok(cluster.commit(vec![Change::Alert(change)]).await?)
+}
+
+pub(crate) async fn remove(cluster: &ClusterHandle, names: Vec<Name>) -> Result<(), ClusterError> {
+    let removal = |name| {
+        Change::Alert(AlertChange::SetReceiver {
+            name,
+            receiver: None,
+        })
+    };
+    cluster
+        .commit(names.into_iter().map(removal).collect())
+        .await
+}
+
+pub(crate) fn list(state: &State, failures: &DeliveryFailures) -> Vec<ReceiverStatus> {
+    let mut listed = Vec::new();
+    for (name, receiver) in &state.alerts().receivers {
+        let mut status = ReceiverStatus::of(name, receiver);
+        status.pending = state.alerts().pending(name).count();
+
+        // If nothing is pending, a later delivery has succeeded.
+        if status.pending > 0 {
+            status.failure = failures.last(name);
+        }
+        listed.push(status);
+    }
+    listed
+}
+
+/// Sends a test notification to the named receivers, or to all if none is named.
+pub(crate) async fn test(
+    cluster: &ClusterHandle,
+    names: &[String],
+) -> Result<Vec<ReceiverStatus>, ReceiverError> {
+    let state = cluster.state();
+    let receivers = &state.alerts().receivers;
+    for name in names {
+        if !receivers.keys().any(|it| it.as_str() == name) {
+            return Err(ReceiverError::NotFound { name: name.clone() });
+        }
+    }
+
+    let cluster_id = cluster.record()?.id;
+    let now = cluster.now();
+    let notification = &Notification {
+        // It must differ from all others, or the receiver may drop it.
+        number: now.wall.0,
+        stamp: now,
+        status: AlertStatus::Info,
+        cause: "test".to_owned(),
+        subject: String::new(),
+        text: "this receiver gets the alerts of the cluster".to_owned(),
+        command: String::new(),
+        pending: Default::default(),
+    };
+
+    let is_named = |name: &Name| names.is_empty() || names.iter().any(|it| it == name.as_str());
+    let named = receivers.iter().filter(|(name, _)| is_named(name));
+    let tests = named.map(|(name, receiver)| async move {
+        let mut status = ReceiverStatus::of(name, receiver);
+        if let Err(error) = delivery::send(receiver, cluster_id, notification).await {
+            status.failure = Some(error.to_string());
+        }
+        status
+    });
+    Ok(join_all(tests).await)
+}
+
+fn parse(kind: ReceiverKind, text: &str) -> Result<Receiver, ReceiverError> {
+    match Url::parse(text) {
+        Ok(url) if is_complete(kind, &url) => Ok(Receiver {
+            kind,
+            url: Secret::new(text.into()),
+            host: url[Position::BeforeHost..Position::AfterPort].to_owned(),
+        }),
+        Ok(_) | Err(_) => Err(ReceiverError::InvalidUrl {
+            example: example_url(kind),
+        }),
+    }
+}
+
+/// Whether the URL has all that is needed to send to this kind of receiver.
+fn is_complete(kind: ReceiverKind, url: &Url) -> bool {
+    if !url.has_host() {
+        return false;
+    }
+
+    let is_http = matches!(url.scheme(), "http" | "https");
+    let is_smtp = matches!(url.scheme(), "smtp" | "smtps");
+    match kind {
+        ReceiverKind::Ntfy => is_http && url.path().len() > 1,
+        ReceiverKind::Webhook => is_http,
+        ReceiverKind::Gotify => is_http && url.path().ends_with("/message"),
+        ReceiverKind::Email => is_smtp && Envelope::of(url).is_some(),
+    }
+}
+
+fn example_url(kind: ReceiverKind) -> &'static str {
+    match kind {
+        ReceiverKind::Ntfy => "https://ntfy.sh/TOPIC",
+        ReceiverKind::Webhook => "https://example.com/hook",
+        ReceiverKind::Gotify => "https://HOST/message?token=TOKEN",
+        ReceiverKind::Email => "smtp://USER:PASSWORD@HOST?to=me@example.com",
+    }
+}

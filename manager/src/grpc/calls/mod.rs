@@ -1,0 +1,232 @@
+//! The table of all calls. A new call needs its line in a `.proto` file, an entry here, and its
+//! handler.
+//!
+//! An entry is `call(Request) -> Response = handler, access, target, effect;`. A streamed response
+//! also names the type that tonic has declared for it.
+
+mod table;
+
+use super::access::Access::{
+    ExpiredMembers, Managers, Members, RemovedMembers, Socket, Unauthenticated, Users,
+};
+use super::access::CallTarget::{Leader, LeaderOrStale, LeaderStream, Local};
+use super::access::Effect::{OnlyReads, Privileged};
+use super::access::Rule;
+use super::context::Services;
+use super::errors::{Replies, Reply};
+use super::handlers;
+use proto::v1::ca_server::Ca;
+use proto::v1::control_server::Control;
+use proto::v1::dispatcher_server::Dispatcher;
+use proto::v1::raft_server::Raft;
+use proto::v1::*;
+use tonic::{Request, Response, Streaming};
+
+table::calls! {
+    Control {
+        create_service(CreateServiceRequest) -> CreateServiceResponse
+            = services::create, Users, Leader, Privileged;
+        update_service(UpdateServiceRequest) -> UpdateServiceResponse
+            = services::update, Users, Leader, Privileged;
+        roll_back_service(RollBackServiceRequest) -> RollBackServiceResponse
+            = services::roll_back, Users, Leader, Privileged;
+        scale_services(ScaleServicesRequest) -> ScaleServicesResponse
+            = services::scale, Users, Leader, Privileged;
+        remove_services(RemoveServicesRequest) -> RemoveServicesResponse
+            = services::remove, Users, Leader, Privileged;
+        list_services(ListServicesRequest) -> ListServicesResponse
+            = services::list, Users, LeaderOrStale, OnlyReads;
+        list_tasks(ListTasksRequest) -> ListTasksResponse
+            = services::list_tasks, Users, LeaderOrStale, OnlyReads;
+        diagnose(DiagnoseRequest) -> DiagnoseResponse
+            = services::diagnose, Users, LeaderOrStale, OnlyReads;
+        watch(WatchRequest) -> Replies<WatchResponse> as WatchStream
+            = status_stream::watch, Users, LeaderStream, OnlyReads;
+        service_logs(ServiceLogsRequest) -> Replies<LogChunk> as ServiceLogsStream
+            = logs::read, Users, LeaderStream, OnlyReads;
+        access_task(Streaming<TaskFrame>) -> Replies<TaskFrame> as AccessTaskStream
+            = task_access::open, Users, LeaderStream, Privileged;
+
+        resume_autoscaling(ServiceName) -> Empty
+            = autoscaling::resume, Users, Leader, Privileged;
+        run_job(ServiceName) -> RunJobResponse
+            = schedule::run_job, Users, Leader, Privileged;
+        pause_schedule(ServiceName) -> Empty
+            = schedule::pause, Users, Leader, Privileged;
+        resume_schedule(ServiceName) -> Empty
+            = schedule::resume, Users, Leader, Privileged;
+        rebalance_service(ServiceName) -> Empty
+            = rebalancing::request, Users, Leader, Privileged;
+        list_rebalancing(ListRebalancingRequest) -> ListRebalancingResponse
+            = rebalancing::list, Users, Leader, OnlyReads;
+        list_newer_images(Empty) -> ListNewerImagesResponse
+            = image_updates::list_newer, Users, Leader, OnlyReads;
+
+        deploy_stack(DeployStackRequest) -> DeployStackResponse
+            = stacks::deploy, Users, Leader, Privileged;
+        roll_back_stack(RollBackStackRequest) -> DeployStackResponse
+            = stacks::roll_back, Users, Leader, Privileged;
+        remove_stacks(RemoveStacksRequest) -> RemoveServicesResponse
+            = stacks::remove, Users, Leader, Privileged;
+        list_stacks(Empty) -> ListStacksResponse
+            = stacks::list, Users, LeaderOrStale, OnlyReads;
+        list_stack_versions(ListStackVersionsRequest) -> ListStackVersionsResponse
+            = stacks::history, Users, LeaderOrStale, OnlyReads;
+
+        create_config(CreateConfigRequest) -> CreateConfigResponse
+            = configs::create, Users, Leader, Privileged;
+        set_config_labels(SetConfigLabelsRequest) -> Empty
+            = configs::set_labels, Users, Leader, Privileged;
+        remove_configs(RemoveConfigsRequest) -> RemoveConfigsResponse
+            = configs::remove, Users, Leader, Privileged;
+        list_configs(ListConfigsRequest) -> ListConfigsResponse
+            = configs::list, Users, LeaderOrStale, OnlyReads;
+        get_sealing_key(Empty) -> GetSealingKeyResponse
+            = configs::sealing_key, Users, Leader, Privileged;
+
+        create_volume(CreateVolumeRequest) -> Empty
+            = volumes::create, Users, Leader, Privileged;
+        update_volume(UpdateVolumeRequest) -> Empty
+            = volumes::update, Users, Leader, Privileged;
+        remove_volumes(RemoveVolumesRequest) -> Empty
+            = volumes::remove, Users, Leader, Privileged;
+        list_volumes(ListVolumesRequest) -> ListVolumesResponse
+            = volumes::list, Users, LeaderOrStale, OnlyReads;
+
+        create_network(CreateNetworkRequest) -> CreateNetworkResponse
+            = networks::create, Users, Leader, Privileged;
+        remove_networks(RemoveNetworksRequest) -> Empty
+            = networks::remove, Users, Leader, Privileged;
+        prune_networks(PruneNetworksRequest) -> PruneNetworksResponse
+            = networks::prune, Users, Leader, Privileged;
+        list_networks(ListNetworksRequest) -> ListNetworksResponse
+            = networks::list, Users, LeaderOrStale, OnlyReads;
+        check_networks(Empty) -> CheckNetworksResponse
+            = networks::check, Users, Leader, OnlyReads;
+
+        build_image(Streaming<BuildImageRequest>) -> Replies<BuildImageResponse> as BuildImageStream
+            = images::build, Users, LeaderStream, Privileged;
+        push_image(Streaming<PushImageRequest>) -> PushImageResponse
+            = images::push, Users, LeaderStream, Privileged;
+        remove_images(RemoveImagesRequest) -> RemoveImagesResponse
+            = images::remove, Users, Leader, Privileged;
+        prune_images(PruneImagesRequest) -> RemoveImagesResponse
+            = images::prune, Users, Leader, Privileged;
+        list_images(ListImagesRequest) -> ListImagesResponse
+            = images::list, Users, LeaderOrStale, OnlyReads;
+        login(LoginRequest) -> Empty
+            = registries::login, Users, Leader, Privileged;
+        logout(LogoutRequest) -> Empty
+            = registries::logout, Users, Leader, Privileged;
+        list_logins(Empty) -> ListLoginsResponse
+            = registries::list, Users, LeaderOrStale, OnlyReads;
+
+        update_node(UpdateNodeRequest) -> UpdateNodeResponse
+            = nodes::update, Users, Leader, Privileged;
+        remove_node(RemoveNodeRequest) -> Empty
+            = nodes::remove, Users, Leader, Privileged;
+        list_nodes(ListNodesRequest) -> ListNodesResponse
+            = nodes::list, Users, LeaderOrStale, OnlyReads;
+        get_join_token(GetJoinTokenRequest) -> GetJoinTokenResponse
+            = joining::token, Users, Leader, Privileged;
+
+        read_usage(ReadUsageRequest) -> ReadUsageResponse
+            = usage::read, Users, Leader, OnlyReads;
+        read_load_history(ReadLoadHistoryRequest) -> LoadHistory
+            = usage::history, Users, Leader, OnlyReads;
+        list_events(ListEventsRequest) -> ListEventsResponse
+            = events::list, Users, LeaderOrStale, OnlyReads;
+        list_problems(Empty) -> ListProblemsResponse
+            = alerts::list_problems, Users, LeaderOrStale, OnlyReads;
+        add_receiver(AddReceiverRequest) -> Empty
+            = alerts::add, Users, Leader, Privileged;
+        remove_receivers(ReceiverNames) -> Empty
+            = alerts::remove, Users, Leader, Privileged;
+        list_receivers(Empty) -> ListReceiversResponse
+            = alerts::list, Users, LeaderOrStale, OnlyReads;
+        test_receivers(ReceiverNames) -> ListReceiversResponse
+            = alerts::test, Users, Leader, Privileged;
+        open_dashboard(OpenDashboardRequest) -> OpenDashboardResponse
+            = dashboard::open, Users, Local, Privileged;
+        stop_dashboard(Empty) -> Empty
+            = dashboard::stop, Users, Local, Privileged;
+
+        add_operator(AddOperatorRequest) -> AddOperatorResponse
+            = operators::add, Users, Leader, Privileged;
+        remove_operators(RemoveOperatorsRequest) -> Empty
+            = operators::remove, Users, Leader, Privileged;
+        list_operators(Empty) -> ListOperatorsResponse
+            = operators::list, Users, LeaderOrStale, OnlyReads;
+        get_ca(Empty) -> CaStatus
+            = ca::status, Users, Leader, OnlyReads;
+        rotate_ca(RotateCaRequest) -> Empty
+            = ca::rotate, Users, Leader, Privileged;
+        autolock(AutolockRequest) -> AutolockResponse
+            = autolock::change, Users, Leader, Privileged;
+        get_backup(Empty) -> Backup
+            = backups::get, Users, LeaderOrStale, Privileged;
+    }
+
+    Ca {
+        join(JoinRequest) -> JoinResponse
+            = joining::join, Unauthenticated, Leader, Privileged;
+        renew(RenewRequest) -> RenewResponse
+            = ca::renew, ExpiredMembers, Leader, Privileged;
+    }
+
+    Dispatcher {
+        session(Streaming<AgentMessage>) -> Replies<ManagerMessage> as SessionStream
+            = dispatcher::session, RemovedMembers, Local, Privileged;
+        attach(Streaming<Frame>) -> Replies<Frame> as AttachStream
+            = dispatcher::attach, Members, Local, Privileged;
+        find_image(FindImageRequest) -> Replies<ImageLocation> as FindImageStream
+            = images::find, Members, LeaderStream, Privileged;
+        // This call makes the leader look at the images of all nodes.
+        list_unused_images(Empty) -> UnusedImages
+            = images::list_unused, Members, Leader, OnlyReads, expensive;
+    }
+
+    Raft {
+        append(RaftMessage) -> RaftMessage
+            = raft::append, Managers, Local, Privileged;
+        vote(RaftMessage) -> RaftMessage
+            = raft::vote, Managers, Local, Privileged;
+        install_snapshot(RaftMessage) -> RaftMessage
+            = raft::install_snapshot, Managers, Local, Privileged;
+        heartbeats(Streaming<RaftHeartbeatRequest>) -> Replies<RaftHeartbeatResponse> as HeartbeatsStream
+            = raft::heartbeats, Managers, Local, Privileged;
+        pre_vote(PreVoteRequest) -> PreVoteResponse
+            = raft::pre_vote, Managers, Local, Privileged;
+        add_learner(AddLearnerRequest) -> AddLearnerResponse
+            = raft::add_learner, Managers, Local, Privileged;
+        remove_member(RemoveMemberRequest) -> RemoveMemberResponse
+            = raft::remove_member, Managers, Leader, Privileged;
+        get_quorum(QuorumRequest) -> QuorumResponse
+            = raft::get_quorum, Unauthenticated, Local, OnlyReads;
+        transfer_leadership(TransferLeadershipRequest) -> TransferLeadershipResponse
+            = raft::transfer_leadership, Managers, Local, Privileged;
+    }
+
+    // `agent::node::local` handles these, but they pass the same middleware.
+    @of_the_agent Local {
+        init = Socket, Local, Privileged;
+        join = Socket, Local, Privileged;
+        recover = Socket, Local, Privileged;
+        rejoin = Socket, Local, Privileged;
+        leave = Socket, Local, Privileged;
+        unlock = Socket, Local, Privileged;
+        check_login = Socket, Local, Privileged;
+        status = Socket, Local, OnlyReads;
+    }
+}
+
+/// Returns the rule for the path of a call, such as `/skep.v1.Control/ListNodes`.
+pub(super) fn rule(path: &str) -> Option<&'static Rule> {
+    let (service, call) = path.strip_prefix("/skep.v1.")?.split_once('/')?;
+    RULES
+        .iter()
+        .find(|rule| rule.service == service && rule.call_name().eq(call.chars()))
+}
+
+#[cfg(test)]
+mod tests;

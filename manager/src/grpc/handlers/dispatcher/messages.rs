@@ -1,0 +1,188 @@
+//! Converts the messages of a session. All lists and texts of an agent are cut to `proto::limits`
+//! here, before the leader keeps them.
+
+use crate::grpc::errors::{Reply, invalid};
+use common::image::NodeImage;
+use common::network::ListeningPorts;
+use common::node::{DownReason, NodeDescription, NodeKind};
+use common::task::{Failure, Observation};
+use common::{NodeId, TaskId, Timestamp, WallTime};
+use manager_core::leader::{
+    AgentCommand, Digests, Disconnect, Heartbeat, Hello, Input, Membership, SessionId,
+};
+use proto::limits;
+use proto::v1::{self, agent_message, disconnect, manager_message};
+use tonic::Status;
+
+pub(super) fn no_hello() -> Status {
+    invalid("a session must begin with a hello")
+}
+
+pub(super) fn read_hello(message: v1::AgentMessage) -> Reply<Hello> {
+    let Some(agent_message::Of::Hello(hello)) = message.of else {
+        return Err(no_hello());
+    };
+    let kind = NodeKind::try_from(hello.kind())?;
+    let description = hello.description.ok_or_else(|| invalid("no description"))?;
+    let images = hello.images.map(read_images).transpose()?;
+    let address = hello.address.parse();
+
+    Ok(Hello {
+        description: read_description(description)?,
+        // The list is empty if the agent has just started and its engine has not responded yet.
+        images: images.filter(|it| !it.is_empty()),
+        volumes: hello.volumes.map(read_volumes),
+        kind,
+        digests: Digests {
+            peers: hello.peers_digest,
+            assignments: hello.assignments_digest,
+        },
+        address: address.map_err(|_| invalid("no address in the hello"))?,
+    })
+}
+
+/// Returns `None` for a message of a newer agent that this manager does not support.
+pub(super) fn read(
+    session: SessionId,
+    message: v1::AgentMessage,
+    quorum_at: impl FnOnce() -> Timestamp,
+) -> Reply<Option<Input>> {
+    use agent_message::Of;
+    let Some(of) = message.of else {
+        return Ok(None);
+    };
+
+    let input = match of {
+        Of::Heartbeat(heartbeat) => {
+            let silent_peers = limits::list(heartbeat.silent_peers);
+            let heartbeat = Heartbeat {
+                number: heartbeat.number,
+                wall: WallTime(heartbeat.wall_millis),
+                engine_failure: limits::text(heartbeat.engine_failure),
+                silent_peers: silent_peers.into_iter().map(NodeId).collect(),
+                quorum_at: quorum_at(),
+            };
+            Input::Heartbeat { session, heartbeat }
+        }
+        Of::TaskReports(v1::TaskReports { number, reports }) => Input::TaskReports {
+            session,
+            number,
+            reports: reports.into_iter().map(read_report).collect::<Reply<_>>()?,
+        },
+        Of::Images(images) => Input::Images {
+            session,
+            images: read_images(images)?,
+        },
+        Of::Volumes(volumes) => Input::Volumes {
+            session,
+            names: read_volumes(volumes),
+        },
+        Of::Paths(paths) => Input::Paths {
+            session,
+            paths: paths.try_into()?,
+        },
+        Of::Loads(v1::Loads { node, tasks }) => {
+            let read_task = |(id, load): (u64, v1::Load)| Ok((TaskId(id), load.try_into()?));
+            Input::Loads {
+                session,
+                node: node.map(TryInto::try_into).transpose()?,
+                tasks: tasks.into_iter().map(read_task).collect::<Reply<_>>()?,
+            }
+        }
+        Of::Description(description) => Input::Described {
+            session,
+            description: Box::new(read_description(description)?),
+        },
+        Of::Disconnect(disconnect) => Input::Disconnect {
+            session,
+            disconnect: read_disconnect(disconnect.reason()),
+        },
+        Of::Hello(_) => return Err(invalid("a session can have only one hello")),
+    };
+    Ok(Some(input))
+}
+
+fn read_disconnect(reason: disconnect::Reason) -> Disconnect {
+    match reason {
+        disconnect::Reason::Leave => Disconnect::Down(DownReason::Left),
+        disconnect::Reason::ShutDown => Disconnect::Down(DownReason::ShutDown),
+        // An unknown reason must not move any tasks.
+        disconnect::Reason::Restart | disconnect::Reason::Unspecified => Disconnect::Restart,
+    }
+}
+
+fn read_description(description: v1::NodeDescription) -> Reply<NodeDescription> {
+    let Some(description) = limits::description(description) else {
+        return Err(invalid("the node has too many engine labels or resources"));
+    };
+    Ok(description.try_into()?)
+}
+
+fn read_images(images: v1::Images) -> Reply<Vec<NodeImage>> {
+    let images = limits::list(images.images).into_iter();
+    Ok(images.map(NodeImage::try_from).collect::<Result<_, _>>()?)
+}
+
+fn read_volumes<T: FromIterator<String>>(volumes: v1::Volumes) -> T {
+    limits::list(volumes.names).into_iter().collect()
+}
+
+fn read_report(report: v1::TaskReport) -> Reply<(TaskId, Observation)> {
+    let observed = report.observed.ok_or_else(|| invalid("an empty report"))?;
+    let mut observed = Observation::try_from(observed)?;
+
+    let failure_texts = observed.failure.iter_mut().flat_map(Failure::texts_mut);
+    for text in failure_texts.chain([&mut observed.message]) {
+        *text = limits::text(std::mem::take(text));
+    }
+    observed.listening_ports = observed
+        .listening_ports
+        .map(|it| ListeningPorts::new(it.tcp));
+
+    Ok((TaskId(report.task), observed))
+}
+
+pub(super) fn write(command: AgentCommand, leader: NodeId) -> v1::ManagerMessage {
+    use manager_message::Of;
+    let of = match command {
+        AgentCommand::Welcome {
+            node_name,
+            heartbeat_period,
+            membership,
+        } => Of::Welcome(v1::Welcome {
+            node_name,
+            heartbeat_period_millis: common::time::millis(heartbeat_period),
+            membership: Some(write_membership(&membership)),
+            leader: Some(leader.0),
+        }),
+        AgentCommand::HeartbeatAck { number, lease } => {
+            Of::Heartbeat(v1::HeartbeatResponse { number, lease })
+        }
+        AgentCommand::Configs(set) => Of::Configs((&set).into()),
+        AgentCommand::NetworkMap(update) => Of::Map((&update).into()),
+        AgentCommand::Assignments(set) => Of::Assignments((&set).into()),
+        AgentCommand::RemoveVolumes(names) => Of::RemoveVolumes(v1::Volumes {
+            names: names.into_iter().collect(),
+        }),
+        AgentCommand::InspectPaths(paths) => Of::InspectPaths(v1::StringList {
+            words: paths.into_iter().collect(),
+        }),
+        AgentCommand::StatusesCommitted(number) => Of::TaskReportsCommitted(number),
+        AgentCommand::Membership(membership) => Of::Membership(write_membership(&membership)),
+        AgentCommand::ScaledServices(services) => Of::ScaledServices((&services).into()),
+        AgentCommand::Removed => Of::Removed(v1::Empty {}),
+    };
+    v1::ManagerMessage { of: Some(of) }
+}
+
+fn write_membership(membership: &Membership) -> v1::Membership {
+    let managers = membership.managers.iter().map(ToString::to_string);
+    let unlock_key = membership.unlock_key.as_ref();
+
+    v1::Membership {
+        managers: managers.collect(),
+        role: v1::Role::from(membership.role).into(),
+        first_serial: membership.first_serial,
+        unlock_key: unlock_key.map(|it| it.reveal().to_vec()),
+    }
+}

@@ -1,0 +1,66 @@
+//! The calls of `skep join-token` and of a joining node.
+
+use super::convert::read_name;
+use crate::features::joining::{self, Applicant};
+use crate::grpc::context::Context;
+use crate::grpc::errors::{Reply, invalid};
+use common::node::{NodeKind, Role};
+use proto::v1;
+use std::net::SocketAddr;
+
+pub(crate) async fn token(
+    call: &Context,
+    request: v1::GetJoinTokenRequest,
+) -> Reply<v1::GetJoinTokenResponse> {
+    let cluster = call.cluster();
+    let role = Role::try_from(request.role())?;
+    if request.rotate {
+        joining::rotate_token(cluster, role).await?;
+    }
+
+    Ok(v1::GetJoinTokenResponse {
+        token: joining::token(cluster, role)?.to_string(),
+        address: cluster.address().to_string(),
+    })
+}
+
+pub(crate) async fn join(call: &Context, request: v1::JoinRequest) -> Reply<v1::JoinResponse> {
+    let cluster = call.cluster();
+    let token = joining::check_token(cluster, &request.secret)?;
+    let joined = joining::join(cluster, token, read_applicant(request)?).await?;
+
+    Ok(v1::JoinResponse {
+        node: joined.subject.node.0,
+        cluster: joined.subject.cluster.0,
+        name: joined.name.to_string(),
+        role: v1::Role::from(joined.subject.role).into(),
+        certificate_pem: joined.certificate_pem,
+        authority_pem: joined.authority_pem,
+        managers: cluster.manager_addresses(),
+        unlock_key: joined.unlock_key.map(|it| it.reveal().to_vec()),
+    })
+}
+
+fn read_applicant(request: v1::JoinRequest) -> Reply<Applicant> {
+    let name = match request.name.as_str() {
+        "" => None,
+        given => Some(read_name(given)?),
+    };
+
+    Ok(Applicant {
+        name,
+        kind: NodeKind::try_from(request.kind())?,
+        address: read_address(&request.address)?,
+        availability: proto::convert::availability(request.availability()),
+        hostname: request.hostname,
+        program_version: request.program_version,
+        csr_der: request.csr_der,
+        is_rejoin: request.is_rejoin,
+    })
+}
+
+pub(super) fn read_address(given: &str) -> Reply<SocketAddr> {
+    given
+        .parse()
+        .map_err(|_| invalid(format!("`{given}` is not an address")))
+}

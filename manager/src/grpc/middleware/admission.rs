@@ -1,0 +1,179 @@
+//! Applies the rule of a call: writes the audit log, checks access, sets the internal headers, and
+//! decides which manager handles it.
+
+use super::forwarding::{Routed, forward_to_leader};
+use crate::cluster::{ClusterHandle, voters};
+use crate::grpc::access::{self, Access, CallTarget, Rule};
+use crate::grpc::errors::Reply;
+use crate::grpc::headers::{AUTHOR, CONTACTED_NODE, FORWARDED, ON_BEHALF, READ_ONLY, SERIAL};
+use crate::grpc::local_role::LocalRole;
+use common::NodeId;
+use common::node::Role;
+use http::{HeaderMap, HeaderValue, Request};
+use manager_core::state::{State, lookup};
+use runtime::autolock;
+use runtime::net::{Client, user_name};
+use runtime::tls::{Caller, Member};
+use tonic::Status;
+use tonic::body::Body;
+
+const UNKNOWN_NODE: &str = "the cluster has no record of this node, as after a restore from an \
+     older backup: run `skep leave --force`, then join again";
+const STARTING: &str = "skep is still starting on this machine: try again in a moment";
+const NOT_A_MEMBER: &str = "this machine is not a member of a cluster: create one with \
+     `skep init`, or join one with `skep join`";
+const LEADER_WITHOUT_QUORUM: &str = "no quorum: this data may be out of date";
+
+pub(super) async fn admit(
+    local_role: &LocalRole,
+    rule: &Rule,
+    mut request: Request<Body>,
+) -> Reply<Routed> {
+    let client = Client::of(request.extensions()).clone();
+    let caller = &client.caller;
+    let call = request.uri().path().trim_start_matches("/skep.v1.");
+
+    if let Some(user) = client.user
+        && !rule.only_reads()
+    {
+        tracing::info!(user, call, "audit");
+    }
+
+    // These calls need no manager.
+    if rule.access == Access::Socket {
+        access::check(rule.access, caller, &State::default(), |_| false)?;
+        return Ok(Routed::Local {
+            request,
+            stale: None,
+        });
+    }
+
+    let cluster = local_manager(local_role)?;
+    let state = cluster.state();
+    let author = author(&state, cluster.node(), &client, rule)?;
+
+    let mut target = rule.target;
+    if matches!(caller, Caller::Operator(_)) && !rule.only_reads() {
+        tracing::info!(operator = author, call, "audit");
+
+        // Without a leader, this manager cannot know whether the operator was removed.
+        if target == CallTarget::LeaderOrStale {
+            target = CallTarget::Leader;
+        }
+    }
+
+    let is_raft_peer = |member: &Member| voters::is_raft_peer(cluster, member);
+    access::check(rule.access, caller, &state, is_raft_peer)?;
+
+    // Only the internal headers that another manager has set are trusted.
+    if request.headers().contains_key(FORWARDED) && has_manager_certificate(caller) {
+        // A demoted manager may still have a manager certificate, so check its role in the state.
+        access::check(Access::Managers, caller, &state, |_| false)?;
+    } else {
+        set_headers(
+            request.headers_mut(),
+            &state,
+            cluster.node(),
+            caller,
+            author,
+        );
+    }
+
+    let raft_node = cluster.raft_node();
+    let leads = raft_node.leads();
+    if leads && rule.access != Access::Unauthenticated && is_unknown_node(&state, caller) {
+        return Err(Status::permission_denied(UNKNOWN_NODE));
+    }
+    if target != CallTarget::Local && !leads {
+        return forward_to_leader(raft_node, request, target).await;
+    }
+
+    let is_stale = target == CallTarget::LeaderOrStale && !raft_node.is_confirmed_leader();
+    let stale = is_stale.then_some(LEADER_WITHOUT_QUORUM);
+    Ok(Routed::Local { request, stale })
+}
+
+/// Returns the running manager, or why there is none.
+fn local_manager(local_role: &LocalRole) -> Reply<&ClusterHandle> {
+    let refusal = match local_role {
+        LocalRole::Manager(backend) => return Ok(&backend.cluster),
+        LocalRole::Starting => Status::unavailable(STARTING),
+        LocalRole::FailedManager { reason } => {
+            Status::unavailable(format!("this manager has stopped: {reason}"))
+        }
+        LocalRole::Locked => Status::failed_precondition(autolock::LOCKED),
+        LocalRole::None => Status::failed_precondition(NOT_A_MEMBER),
+        LocalRole::Worker { managers } => Status::failed_precondition(worker_error(managers)),
+    };
+    Err(refusal)
+}
+
+fn worker_error(managers: &[String]) -> String {
+    let hosts = if managers.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", managers.join(", "))
+    };
+    format!("this node is a worker: run the command on a manager{hosts}")
+}
+
+/// Returns the name of the user for the event log. Refuses operators that may not make the call.
+fn author(state: &State, me: NodeId, client: &Client, rule: &Rule) -> Reply<Option<String>> {
+    if let Caller::Operator(operator) = client.caller {
+        return access::check_operator(state, operator, rule).map(Some);
+    }
+    if rule.only_reads() {
+        return Ok(None);
+    }
+
+    let describe = |user| format!("{}@{}", user_name(user), lookup::node_name(state, me));
+    Ok(client.user.map(describe))
+}
+
+/// Replaces the internal headers, so that callers cannot forge them.
+fn set_headers(
+    headers: &mut HeaderMap,
+    state: &State,
+    me: NodeId,
+    caller: &Caller,
+    author: Option<String>,
+) {
+    for name in [AUTHOR, READ_ONLY, FORWARDED, ON_BEHALF, SERIAL] {
+        headers.remove(name);
+    }
+
+    let node_value = |id: NodeId| HeaderValue::from_str(&id.to_string()).expect("an ID is ASCII");
+    headers.insert(CONTACTED_NODE, node_value(me));
+
+    if let Some(author) = author.and_then(|it| HeaderValue::from_str(&it).ok()) {
+        headers.insert(AUTHOR, author);
+    }
+    if let Some(member) = caller.member() {
+        headers.insert(ON_BEHALF, node_value(member.node));
+        headers.insert(SERIAL, member.serial.into());
+    }
+    if is_read_only(state, caller) {
+        headers.insert(READ_ONLY, HeaderValue::from_static("true"));
+    }
+}
+
+fn is_read_only(state: &State, caller: &Caller) -> bool {
+    let Caller::Operator(id) = caller else {
+        return false;
+    };
+    state.operator(*id).is_some_and(|(_, it)| it.is_read_only)
+}
+
+fn has_manager_certificate(caller: &Caller) -> bool {
+    match caller {
+        Caller::Member(member) => member.role == Role::Manager,
+        Caller::Local | Caller::Unknown | Caller::Expired(_) | Caller::Operator(_) => false,
+    }
+}
+
+fn is_unknown_node(state: &State, caller: &Caller) -> bool {
+    let Some(member) = caller.member() else {
+        return false;
+    };
+    state.node(member.node).is_none() && !state.was_removed(member.node)
+}
