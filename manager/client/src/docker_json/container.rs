@@ -1,19 +1,22 @@
 //! `ContainerSpec` in Docker's JSON format.
 
-use super::value::{Object, object};
+use super::value::{Object, object, unless_default};
 use common::config::{ConfigKind, ConfigRef};
 use common::container::*;
 
+/// Converts the settings of a container.
+///
 /// A new option needs one line here. `service inspect --pretty` then prints it too.
-pub fn container(it: &ContainerSpec) -> Object {
-    let pull_policy = Some(it.pull_policy).filter(|it| *it != PullPolicy::default());
-    let image_share = Some(it.image_share).filter(|it| *it != ImageShare::default());
+pub fn container(spec: &ContainerSpec) -> Object {
+    let pull_policy = unless_default(spec.pull_policy);
+    let image_share = unless_default(spec.image_share);
     let dns = object(&[
-        ("Nameservers", &it.dns.servers),
-        ("Search", &it.dns.search),
-        ("Options", &it.dns.options),
+        ("Nameservers", &spec.dns.servers),
+        ("Search", &spec.dns.search),
+        ("Options", &spec.dns.options),
     ]);
-    let kernel = &it.kernel;
+    let mounts: Vec<Object> = spec.mounts.iter().map(mount).collect();
+    let kernel = &spec.kernel;
     let ulimits: Vec<Object> = kernel
         .ulimits
         .iter()
@@ -21,31 +24,31 @@ pub fn container(it: &ContainerSpec) -> Object {
         .collect();
 
     object(&[
-        ("Image", &it.image.as_given()),
-        ("Platform", &it.platform.as_ref().map(ToString::to_string)),
+        ("Image", &spec.image.as_given()),
+        ("Platform", &spec.platform.as_ref().map(ToString::to_string)),
         ("PullPolicy", &pull_policy.map(PullPolicy::as_str)),
         ("ImageShare", &image_share.map(ImageShare::as_str)),
-        ("Labels", &it.labels),
+        ("Labels", &spec.labels),
         // The entrypoint. An empty list disables the image's entrypoint.
-        ("Command", &it.entrypoint),
-        ("Args", &it.args),
-        ("Hostname", &it.hostname),
-        ("Domainname", &it.domain_name),
-        ("Env", &it.env),
-        ("Dir", &it.workdir),
-        ("User", &it.user),
-        ("Groups", &it.groups),
-        ("Init", &it.init),
-        ("TTY", &it.tty),
-        ("OpenStdin", &it.stdin_open),
-        ("ReadOnly", &it.read_only),
-        ("StopSignal", &it.stop_signal),
-        ("StopGracePeriod", &it.stop_grace),
-        ("Healthcheck", &it.health.as_ref().map(health)),
-        ("Mounts", &it.mounts.iter().map(mount).collect::<Vec<_>>()),
-        ("Secrets", &of_kind(&it.config_refs, ConfigKind::Secret)),
-        ("Configs", &of_kind(&it.config_refs, ConfigKind::Config)),
-        ("Hosts", &hosts(it)),
+        ("Command", &spec.entrypoint),
+        ("Args", &spec.args),
+        ("Hostname", &spec.hostname),
+        ("Domainname", &spec.domain_name),
+        ("Env", &spec.env),
+        ("Dir", &spec.workdir),
+        ("User", &spec.user),
+        ("Groups", &spec.groups),
+        ("Init", &spec.init),
+        ("TTY", &spec.tty),
+        ("OpenStdin", &spec.stdin_open),
+        ("ReadOnly", &spec.read_only),
+        ("StopSignal", &spec.stop_signal),
+        ("StopGracePeriod", &spec.stop_grace),
+        ("Healthcheck", &spec.health.as_ref().map(health)),
+        ("Mounts", &mounts),
+        ("Secrets", &of_kind(&spec.config_refs, ConfigKind::Secret)),
+        ("Configs", &of_kind(&spec.config_refs, ConfigKind::Config)),
+        ("Hosts", &hosts(spec)),
         ("DNSConfig", &dns),
         ("Sysctls", &kernel.sysctls),
         ("CapabilityAdd", &kernel.capabilities_added),
@@ -53,7 +56,7 @@ pub fn container(it: &ContainerSpec) -> Object {
         ("Ulimits", &ulimits),
         ("OomScoreAdj", &kernel.oom_score_adjustment),
         // Options that Docker services do not have, with the keys of `docker inspect CONTAINER`.
-        ("HostConfig", &host_config(it)),
+        ("HostConfig", &host_config(spec)),
     ])
 }
 
@@ -131,18 +134,14 @@ fn mount(mount: &Mount) -> Object {
 }
 
 fn bind(bind: &BindMount) -> Object {
+    let recursion_is = |recursion: Recursion| bind.recursion == recursion;
+
     object(&[
         ("Propagation", &bind.propagation.map(Propagation::as_str)),
         ("CreateMountpoint", &(bind.missing == MissingPath::Create)),
-        ("NonRecursive", &(bind.recursion == Recursion::Disabled)),
-        (
-            "ReadOnlyNonRecursive",
-            &(bind.recursion == Recursion::Writable),
-        ),
-        (
-            "ReadOnlyForceRecursive",
-            &(bind.recursion == Recursion::ReadOnly),
-        ),
+        ("NonRecursive", &recursion_is(Recursion::Disabled)),
+        ("ReadOnlyNonRecursive", &recursion_is(Recursion::Writable)),
+        ("ReadOnlyForceRecursive", &recursion_is(Recursion::ReadOnly)),
     ])
 }
 
@@ -159,14 +158,16 @@ fn volume(volume: &VolumeMount) -> Object {
 
 fn tmpfs(tmpfs: &TmpfsMount) -> Object {
     // Each option is `[NAME]` or `[NAME, VALUE]`.
-    let options = tmpfs
+    let options: Vec<Vec<&str>> = tmpfs
         .options
         .iter()
-        .map(|it| it.splitn(2, '=').collect::<Vec<_>>());
+        .map(|it| it.splitn(2, '=').collect())
+        .collect();
+
     object(&[
         ("SizeBytes", &tmpfs.size_bytes),
         ("Mode", &tmpfs.mode),
-        ("Options", &options.collect::<Vec<_>>()),
+        ("Options", &options),
     ])
 }
 
@@ -185,6 +186,7 @@ fn host_config(container: &ContainerSpec) -> Object {
         Swap::Unlimited => -1,
         Swap::Bytes(bytes) => i64::try_from(bytes).unwrap_or(i64::MAX),
     });
+    let user_namespace = kernel.user_namespace.map(UserNamespace::as_str);
     let devices: Vec<Object> = kernel.devices.iter().map(device).collect();
     let device_requests: Vec<Object> = kernel.device_requests.iter().map(device_request).collect();
 
@@ -197,10 +199,7 @@ fn host_config(container: &ContainerSpec) -> Object {
         ("PidMode", &kernel.pid.map(PidNamespace::as_str)),
         ("IpcMode", &kernel.ipc.map(IpcNamespace::as_str)),
         ("UTSMode", &kernel.uts.map(UtsNamespace::as_str)),
-        (
-            "UsernsMode",
-            &kernel.user_namespace.map(UserNamespace::as_str),
-        ),
+        ("UsernsMode", &user_namespace),
         ("CgroupnsMode", &kernel.cgroup.map(CgroupNamespace::as_str)),
         ("CgroupParent", &kernel.cgroup_parent),
         ("Runtime", &kernel.runtime),
@@ -253,22 +252,22 @@ fn of_kind(config_refs: &[ConfigRef], kind: ConfigKind) -> Vec<Object> {
         .collect()
 }
 
-fn config_ref(it: &ConfigRef) -> Object {
-    let (id, name) = match it.kind {
+fn config_ref(reference: &ConfigRef) -> Object {
+    let (id_key, name_key) = match reference.kind {
         ConfigKind::Secret => ("SecretID", "SecretName"),
         ConfigKind::Config => ("ConfigID", "ConfigName"),
     };
     let file = object(&[
-        ("Name", &it.target),
-        ("UID", &it.uid.to_string()),
-        ("GID", &it.gid.to_string()),
-        ("Mode", &it.mode),
+        ("Name", &reference.target),
+        ("UID", &reference.uid.to_string()),
+        ("GID", &reference.gid.to_string()),
+        ("Mode", &reference.mode),
     ]);
 
     object(&[
         ("File", &file),
-        (id, &it.file.to_string()),
-        (name, &it.name.as_str()),
+        (id_key, &reference.file.to_string()),
+        (name_key, &reference.name.as_str()),
     ])
 }
 

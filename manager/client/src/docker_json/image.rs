@@ -11,7 +11,7 @@ pub fn image(view: &ImageView) -> Object {
         services,
         rollbacks,
     } = view;
-    let (tags, others): (Vec<String>, Vec<String>) = image
+    let (tags, digests): (Vec<String>, Vec<String>) = image
         .references
         .iter()
         .cloned()
@@ -20,7 +20,7 @@ pub fn image(view: &ImageView) -> Object {
     object(&[
         ("ID", &image.version),
         ("RepoTags", &Some(tags)),
-        ("RepoDigests", &Some(others)),
+        ("RepoDigests", &Some(digests)),
         ("Created", &rfc3339(image.created)),
         ("Os", &image.platform.os),
         ("Architecture", &image.platform.arch),

@@ -16,8 +16,17 @@ pub fn network(view: &NetworkView) -> Object {
         id, created, spec, ..
     } = &view.network;
     // Docker only has this key with `--verbose`, and with more details.
-    let services = view.services.iter().map(|it| (it.clone(), object(&[])));
-    let containers = view.attached_tasks.iter().map(|it| container(view, it));
+    let services: BTreeMap<_, _> = view
+        .services
+        .iter()
+        .map(|name| (name.clone(), object(&[])))
+        .collect();
+    // The key is the task's ID, because managers do not have container IDs.
+    let containers: BTreeMap<_, _> = view
+        .attached_tasks
+        .iter()
+        .map(|it| (TaskId(it.task).to_string(), container(view, it)))
+        .collect();
     let ipam = object(&[("Driver", &"default"), ("Config", &Some(pools(view)))]);
 
     object(&[
@@ -34,8 +43,8 @@ pub fn network(view: &NetworkView) -> Object {
         ("Ingress", &Some(spec.name.as_str() == INGRESS)),
         ("Options", &Some(spec.options())),
         ("Labels", &Some(spec.labels.clone())),
-        ("Containers", &Some(containers.collect::<BTreeMap<_, _>>())),
-        ("Services", &Some(services.collect::<BTreeMap<_, _>>())),
+        ("Containers", &Some(containers)),
+        ("Services", &Some(services)),
     ])
 }
 
@@ -57,26 +66,25 @@ fn pools(view: &NetworkView) -> Vec<Object> {
         }
     }
 
-    let pool = |it: &AddressPool| {
-        object(&[
-            ("Subnet", &it.subnet.to_string()),
-            ("IPRange", &it.range.map(|it| it.to_string())),
-            ("Gateway", &it.gateway),
-            ("AuxiliaryAddresses", &it.taken),
-        ])
-    };
-    pools.iter().map(pool).collect()
+    pools.iter().map(address_pool).collect()
 }
 
-/// Like Docker, appends the prefix length to the address. The key is the task's ID, because
-/// managers do not have container IDs.
-fn container(view: &NetworkView, it: &AttachedTask) -> (String, Object) {
-    let bits = view
-        .allocated
-        .map_or(32, |(subnet, _)| subnet.prefix_bits());
-    let address = format!("{}/{bits}", it.address);
-    (
-        TaskId(it.task).to_string(),
-        object(&[("Name", &it.name), ("IPv4Address", &address)]),
-    )
+fn address_pool(pool: &AddressPool) -> Object {
+    object(&[
+        ("Subnet", &pool.subnet.to_string()),
+        ("IPRange", &pool.range.map(|it| it.to_string())),
+        ("Gateway", &pool.gateway),
+        ("AuxiliaryAddresses", &pool.taken),
+    ])
+}
+
+/// Converts a task on the network. As in Docker, its address ends with the prefix length.
+fn container(view: &NetworkView, task: &AttachedTask) -> Object {
+    let prefix_bits = match view.allocated {
+        Some((subnet, _gateway)) => subnet.prefix_bits(),
+        None => 32,
+    };
+    let address = format!("{}/{prefix_bits}", task.address);
+
+    object(&[("Name", &task.name), ("IPv4Address", &address)])
 }

@@ -1,7 +1,7 @@
 //! A node as `docker node inspect` prints it.
 
 use super::service::{resources, version};
-use super::value::{Object, object};
+use super::value::{Object, object, unless_default};
 use crate::views::NodeView;
 use common::node::NodeDescription;
 use common::time::calendar::rfc3339;
@@ -22,7 +22,7 @@ pub fn node(node: &NodeView) -> Object {
         State::Ready => "ready",
         State::Down => "down",
     };
-    let message = Some(node.reason.as_str()).filter(|it| !it.is_empty());
+    let message = unless_default(node.reason.as_str());
     let host = node
         .address
         .rsplit_once(':')
@@ -44,27 +44,30 @@ pub fn node(node: &NodeView) -> Object {
     ])
 }
 
-fn description(it: &NodeDescription) -> Object {
+fn description(description: &NodeDescription) -> Object {
     let platform = object(&[
-        ("Architecture", &it.platform.arch),
-        ("Variant", &it.platform.variant),
-        ("OS", &it.platform.os),
+        ("Architecture", &description.platform.arch),
+        ("Variant", &description.platform.variant),
+        ("OS", &description.platform.os),
     ]);
 
-    let limits = &it.engine.unsupported_limits;
+    let limits = &description.engine.unsupported_limits;
     let without_effect: Vec<String> = limits.iter().map(ToString::to_string).collect();
     let engine = object(&[
-        ("EngineVersion", &it.engine.version),
-        ("Labels", &Some(it.engine.labels.clone())),
+        ("EngineVersion", &description.engine.version),
+        ("Labels", &Some(description.engine.labels.clone())),
         ("WithoutEffect", &without_effect),
     ]);
 
     object(&[
-        ("Hostname", &it.hostname),
+        ("Hostname", &description.hostname),
         ("Platform", &platform),
-        ("Resources", &resources(it.resources, &it.generic, None)),
+        (
+            "Resources",
+            &resources(description.resources, &description.generic, None),
+        ),
         ("Engine", &engine),
-        ("ProgramVersion", &it.program_version),
+        ("ProgramVersion", &description.program_version),
     ])
 }
 

@@ -2,7 +2,7 @@
 
 use super::container::container;
 use super::settings::{auto_update, autoscale, schedule};
-use super::value::{Object, object};
+use super::value::{Object, object, unless_default};
 use crate::views::ServiceView;
 use common::container::ContainerNetwork;
 use common::network::{Attachment, Port};
@@ -117,8 +117,8 @@ fn task(task: &TaskSpec) -> Object {
     let limits = resources(task.limits, &GenericResources::new(), task.pids_max);
     let reservations = resources(task.reservations, &task.generic, None);
     let resources = object(&[("Limits", &limits), ("Reservations", &reservations)]);
-    let log_driver = task.container.logging.as_ref();
-    let log_driver = log_driver.map(|it| object(&[("Name", &it.driver), ("Options", &it.options)]));
+    let logging = task.container.logging.as_ref();
+    let log_driver = logging.map(|it| object(&[("Name", &it.driver), ("Options", &it.options)]));
 
     object(&[
         ("ContainerSpec", &container(&task.container)),
@@ -166,7 +166,7 @@ fn restart_policy(policy: &RestartPolicy) -> Object {
         ("Condition", &policy.condition.as_str()),
         ("Delay", &policy.delay),
         ("MaxAttempts", &policy.attempts_max),
-        ("Window", &Some(policy.window).filter(|it| !it.is_zero())),
+        ("Window", &unless_default(policy.window)),
     ])
 }
 
@@ -212,20 +212,21 @@ fn networks(task: &TaskSpec) -> Vec<Object> {
 }
 
 /// The keys for addresses and links are skep's own.
-fn attachment(network: &str, it: &Attachment) -> Object {
-    let links = it
+fn attachment(network: &str, attachment: &Attachment) -> Object {
+    let links: Vec<String> = attachment
         .links
         .iter()
-        .map(|(alias, service)| format!("{service}:{alias}"));
+        .map(|(alias, service)| format!("{service}:{alias}"))
+        .collect();
 
     object(&[
         ("Target", &network),
-        ("Aliases", &it.aliases),
-        ("Links", &links.collect::<Vec<_>>()),
-        ("IPv4Address", &it.ipv4_address),
-        ("IPv6Address", &it.ipv6_address),
-        ("Priority", &Some(it.priority).filter(|it| *it != 0)),
-        ("DriverOpts", &it.driver_options),
+        ("Aliases", &attachment.aliases),
+        ("Links", &links),
+        ("IPv4Address", &attachment.ipv4_address),
+        ("IPv6Address", &attachment.ipv6_address),
+        ("Priority", &unless_default(attachment.priority)),
+        ("DriverOpts", &attachment.driver_options),
     ])
 }
 
@@ -235,8 +236,6 @@ pub(super) fn resources(
     generic: &GenericResources,
     pids: Option<u64>,
 ) -> Object {
-    let if_set = |amount: u64| (amount > 0).then_some(amount);
-
     let mut discrete = Vec::new();
     for (kind, value) in generic {
         let spec = object(&[("Kind", kind), ("Value", value)]);
@@ -244,8 +243,8 @@ pub(super) fn resources(
     }
 
     object(&[
-        ("NanoCPUs", &if_set(resources.cpu_nanos)),
-        ("MemoryBytes", &if_set(resources.memory_bytes)),
+        ("NanoCPUs", &unless_default(resources.cpu_nanos)),
+        ("MemoryBytes", &unless_default(resources.memory_bytes)),
         ("Pids", &pids),
         ("GenericResources", &discrete),
     ])

@@ -9,31 +9,33 @@ use common::service::schedule::Schedule;
 /// Renders names and values as JSON or as lines.
 pub type FieldsFormat<T> = fn(&[(&'static str, &dyn ToJson)]) -> T;
 
-pub fn autoscale<T>(it: &Autoscale, format: FieldsFormat<T>) -> T {
+pub fn autoscale<T>(settings: &Autoscale, format: FieldsFormat<T>) -> T {
+    let down_delay = display_duration(settings.down_delay).to_string();
+
     format(&[
-        ("Min", &it.min),
-        ("Max", &it.max),
-        ("CPUPercent", &it.cpu_percent),
-        ("MemoryPercent", &it.memory_percent),
-        ("Requests", &it.requests),
-        ("DownDelay", &display_duration(it.down_delay).to_string()),
+        ("Min", &settings.min),
+        ("Max", &settings.max),
+        ("CPUPercent", &settings.cpu_percent),
+        ("MemoryPercent", &settings.memory_percent),
+        ("Requests", &settings.requests),
+        ("DownDelay", &down_delay),
     ])
 }
 
-pub fn schedule<T>(it: &Schedule, format: FieldsFormat<T>) -> T {
+pub fn schedule<T>(settings: &Schedule, format: FieldsFormat<T>) -> T {
     format(&[
-        ("Cron", &it.cron.to_string()),
-        ("TimeZone", &it.zone.name),
-        ("Overlap", &it.overlap.as_str()),
-        ("Missed", &it.missed.as_str()),
-        ("Keep", &it.keep),
+        ("Cron", &settings.cron.to_string()),
+        ("TimeZone", &settings.zone.name),
+        ("Overlap", &settings.overlap.as_str()),
+        ("Missed", &settings.missed.as_str()),
+        ("Keep", &settings.keep),
     ])
 }
 
-pub fn auto_update<T>(it: &AutoUpdate, format: FieldsFormat<T>) -> T {
+pub fn auto_update<T>(settings: &AutoUpdate, format: FieldsFormat<T>) -> T {
     format(&[
-        ("At", &it.at.to_string()),
-        ("TimeZone", &it.zone.name),
-        ("Follow", &it.follow.as_str()),
+        ("At", &settings.at.to_string()),
+        ("TimeZone", &settings.zone.name),
+        ("Follow", &settings.follow.as_str()),
     ])
 }

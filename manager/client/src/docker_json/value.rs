@@ -23,12 +23,15 @@ pub enum Json {
 /// Builds an object. Like Docker, it leaves out `None`, `false`, and empty lists and objects.
 /// A value in `Some` is always kept.
 pub(super) fn object(table: &[(&'static str, &dyn ToJson)]) -> Object {
-    Object(
-        table
-            .iter()
-            .filter_map(|(key, it)| Some((*key, it.shown()?)))
-            .collect(),
-    )
+    let entries = table
+        .iter()
+        .filter_map(|(key, value)| Some((*key, value.shown()?)));
+    Object(entries.collect())
+}
+
+/// Returns `None` for the default value, so that [`object`] leaves it out.
+pub(super) fn unless_default<T: Default + PartialEq>(value: T) -> Option<T> {
+    (value != T::default()).then_some(value)
 }
 
 impl Json {
