@@ -5,7 +5,7 @@ use crate::args::unsupported_flags::REJECTED;
 use clap::Command;
 use expect_test::expect_file;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 const GROUPS: [&str; 8] = [
     "swarm", "node", "service", "stack", "config", "secret", "network", "volume",
@@ -102,22 +102,23 @@ fn every_flag_of_docker_has_a_row() {
     let file = expect_file!["../../../../../docs/docker-flags.md"];
     // Rows of other versions of Docker stay.
     let mut flags = read_rows(&file.data());
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let clients =
-        std::env::split_paths(&path).filter_map(|it| it.join("docker").canonicalize().ok());
-    clients
-        .collect::<BTreeSet<_>>()
-        .iter()
-        .for_each(|it| read_help(it, &mut flags));
+    for docker in installed_clients() {
+        read_help(&docker, &mut flags);
+    }
     assert!(flags.len() > 50, "{flags:?}");
+
     let mut skep = crate::commands::command();
     skep.build();
-    let (mut text, mut missing) = (INTRODUCTION.to_owned(), Vec::new());
+    let mut text = INTRODUCTION.to_owned();
+    let mut missing = Vec::new();
     for (command, flags) in &flags {
         text += &format!("\n## docker {command}\n\n| | in skep |\n|---|---|\n");
         for (flag, short) in flags {
             let state = state(&skep, command, flag, *short);
-            missing.extend(state.is_none().then(|| format!("{command} {flag}")));
+            if state.is_none() {
+                missing.push(format!("{command} {flag}"));
+            }
+
             let short = short.map(|it| format!("`-{it}`, ")).unwrap_or_default();
             let name = if flag.is_empty() {
                 "command".to_owned()
@@ -127,6 +128,7 @@ fn every_flag_of_docker_has_a_row() {
             text += &format!("| {name} | {} |\n", state.unwrap_or_default());
         }
     }
+
     assert!(
         missing.is_empty(),
         "add these, or the reason why not: {missing:#?}"
@@ -134,6 +136,15 @@ fn every_flag_of_docker_has_a_row() {
     file.assert_eq(&text);
 }
 
+/// Returns each `docker` program on the `PATH` once.
+fn installed_clients() -> BTreeSet<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path)
+        .filter_map(|it| it.join("docker").canonicalize().ok())
+        .collect()
+}
+
+/// Returns the text of the column "in skep", or `None` if skep lacks the flag without a reason.
 fn state(skep: &Command, command: &str, flag: &str, short: Option<char>) -> Option<String> {
     let difference = DIFFERENCES.iter().find(|(commands, flags, _)| {
         commands.split(',').any(|it| it == command) && flags.split(' ').any(|it| it == flag)
@@ -145,6 +156,7 @@ fn state(skep: &Command, command: &str, flag: &str, short: Option<char>) -> Opti
     {
         return difference;
     }
+
     let found = command
         .split(' ')
         .try_fold(skep, |it, name| it.find_subcommand(name))?;
@@ -160,6 +172,7 @@ fn state(skep: &Command, command: &str, flag: &str, short: Option<char>) -> Opti
             return None;
         }
     }
+
     difference.or(Some("same".to_owned()))
 }
 
@@ -170,6 +183,7 @@ fn read_rows(text: &str) -> Flags {
             .entry(section.lines().next().unwrap_or_default().to_owned())
             .or_default();
         command.insert(String::new(), None);
+
         let cells = section
             .lines()
             .filter(|it| it.starts_with("| `"))
@@ -190,12 +204,14 @@ fn read_help(docker: &Path, flags: &mut Flags) {
             .output();
         String::from_utf8(output.expect("docker runs").stdout).expect("the help is text")
     };
+
     for group in GROUPS {
         let text = help(&[group]);
         let commands = text.lines().skip_while(|it| *it != "Commands:").skip(1);
         for command in commands.map_while(|it| it.split_whitespace().next()) {
             let of_command = flags.entry(format!("{group} {command}")).or_default();
             of_command.insert(String::new(), None);
+
             let text = help(&[group, command]);
             // Descriptions continue on lines with more indentation.
             let lines = text
@@ -206,7 +222,7 @@ fn read_help(docker: &Path, flags: &mut Flags) {
     }
 }
 
-/// `-q, --quiet …` or `--pretty …`
+/// Reads the long and the short name from a line such as `-q, --quiet …` or `--pretty …`.
 fn read_flag(line: &str) -> Option<(String, Option<char>)> {
     match line.split_whitespace().collect::<Vec<_>>()[..] {
         [long, ..] if long.starts_with("--") => Some((long.to_owned(), None)),

@@ -17,6 +17,7 @@ differences from `docker service` and `docker stack`.
 fn commands_md_is_up_to_date() {
     let mut skep = crate::commands::command();
     skep.build();
+
     let mut reference = Reference::default();
     for (heading, names) in COMMAND_GROUPS {
         reference.contents += &format!("\n**{heading}**\n\n");
@@ -25,6 +26,7 @@ fn commands_md_is_up_to_date() {
             reference.add(command, &format!("skep {name}"), "");
         }
     }
+
     let Reference { contents, sections } = reference;
     let options = tables(&skep);
     let text = format!("{INTRODUCTION}{contents}\n## Options of all commands\n{options}{sections}");
@@ -53,8 +55,10 @@ impl Reference {
             }
             return;
         }
+
         let anchor = title.replace(' ', "-");
         self.contents += &format!("{indent}- [`{title}`](#{anchor}): {about}\n");
+
         let usage = command.render_usage().to_string();
         let usage = usage.trim_start_matches("Usage: ");
         let long = command
@@ -70,7 +74,7 @@ impl Reference {
     }
 }
 
-/// A table for each heading of `--help`.
+/// Returns a table for each heading of `--help`.
 fn tables(command: &Command) -> String {
     let mut tables: Vec<(&str, String)> = Vec::new();
     let is_listed =
@@ -88,6 +92,7 @@ fn tables(command: &Command) -> String {
             None => tables.push((heading, row)),
         }
     }
+
     // As in `--help`: arguments, flags without a heading, and then the other headings.
     tables.sort_by_key(|(heading, _)| match *heading {
         "Arguments" => 0,
@@ -101,11 +106,12 @@ fn tables(command: &Command) -> String {
 }
 
 fn row(argument: &Arg) -> String {
-    let short = argument
-        .get_short()
-        .filter(|_| argument.get_long().is_some());
-    let short = short.map(|it| format!("`-{it}`, ")).unwrap_or_default();
+    let short = match argument.get_short() {
+        Some(short) if argument.get_long().is_some() => format!("`-{short}`, "),
+        _ => String::new(),
+    };
     let name = argument.to_string().replace('|', "\\|");
+
     let mut help = argument
         .get_help()
         .map(ToString::to_string)
@@ -125,15 +131,15 @@ fn row(argument: &Arg) -> String {
     if let Some(variable) = argument.get_env() {
         help += &format!(" [environment variable: {}]", variable.display());
     }
-    format!(
-        "| {short}`{name}` | {} |\n",
-        help.replace('|', "\\|").replace('\n', " ")
-    )
+
+    let help = help.replace('|', "\\|").replace('\n', " ");
+    format!("| {short}`{name}` | {help} |\n")
 }
 
 /// Puts the indented lines into code blocks.
 fn examples(text: &str) -> String {
-    let (mut result, mut is_code) = ("\n".to_owned(), false);
+    let mut result = "\n".to_owned();
+    let mut is_code = false;
     for line in text.lines() {
         let command = line.strip_prefix("  ");
         if command.is_some() != is_code {
@@ -143,5 +149,6 @@ fn examples(text: &str) -> String {
         result += command.unwrap_or(line);
         result.push('\n');
     }
+
     if is_code { result + "```\n" } else { result }
 }
