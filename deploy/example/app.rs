@@ -51,7 +51,8 @@ fn serve_web() -> io::Result<()> {
     let listener = TcpListener::bind(("0.0.0.0", PORT))?;
     println!("{} listens on port {PORT}", replica.name);
     for stream in listener.incoming() {
-        let (stream, replica) = (stream?, replica.clone());
+        let stream = stream?;
+        let replica = replica.clone();
         thread::spawn(move || {
             if let Err(error) = answer_browser(stream, &replica) {
                 eprintln!("request failed: {error}");

@@ -39,7 +39,8 @@ fn main() -> anyhow::Result<()> {
         let mut times = look_up(name, (Ipv4Addr::LOCALHOST, port).into())?;
         let per_second = f64::from(LOOKUPS) / begin.elapsed().as_secs_f64();
         times.sort_unstable();
-        let [half, most] = [times.len() / 2, times.len() * 99 / 100].map(|it| times[it]);
+        let half = times[times.len() / 2];
+        let most = times[times.len() * 99 / 100];
         print(&format!(
             "{name}: {per_second:.0} look-ups/s, half within {half:?}, 99 % in {most:?}"
         ))?;
@@ -54,7 +55,8 @@ fn look_up(name: &str, server: SocketAddr) -> anyhow::Result<Vec<Duration>> {
     socket.set_read_timeout(Some(Duration::from_secs(5)))?;
     let query = query(1, name, Rtype::A, None);
     let mut answer = [0; 512];
-    let (mut sent, mut times) = (VecDeque::new(), Vec::new());
+    let mut sent = VecDeque::new();
+    let mut times = Vec::new();
     for number in 0..LOOKUPS + WINDOW {
         if number < LOOKUPS {
             sent.push_back(Instant::now());

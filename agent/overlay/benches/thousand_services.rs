@@ -54,11 +54,13 @@ fn measure() {
     let mut kernel = open().expect("a kernel");
     let mut view = view();
     let program = |what: &str, kernel: &mut KernelNetwork, view: &LocalView| {
-        let (start, busy) = (Instant::now(), cpu_ms());
+        let start = Instant::now();
+        let busy = cpu_ms();
         runtime
             .block_on(kernel.program(view))
             .expect("the kernel accepts the configuration");
-        let (elapsed, busy) = (start.elapsed().as_secs_f64() * 1e3, cpu_ms() - busy);
+        let elapsed = start.elapsed().as_secs_f64() * 1e3;
+        let busy = cpu_ms() - busy;
         println!(
             "{what}: {elapsed:.1} ms, {busy:.1} ms of CPU time, {}",
             memory()
@@ -107,7 +109,8 @@ fn view() -> LocalView {
         ..LocalView::default()
     };
     for number in 1..=10_u8 {
-        let (address, inner) = ([10, 98, 0, number].into(), [11, 0, 0, number].into());
+        let address = [10, 98, 0, number].into();
+        let inner = [11, 0, 0, number].into();
         let peer = Peer {
             address,
             inner,

@@ -66,8 +66,11 @@ fn configs_and_secrets() {
             digest,
             ..
         } = new_config(contents[0].clone());
-        let (id, version, kind) = (ConfigId(1), Version(2), ConfigKind::Config);
-        let (created, updated) = (STAMP, STAMP);
+        let id = ConfigId(1);
+        let version = Version(2);
+        let kind = ConfigKind::Config;
+        let created = STAMP;
+        let updated = STAMP;
         let view = ConfigView {
             id,
             version,

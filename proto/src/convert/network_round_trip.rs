@@ -68,7 +68,8 @@ fn full() -> NetworkSpec {
 fn networks() {
     for spec in [plain(), full()] {
         round_trips::<v1::NetworkSpec, _>(&spec);
-        let (id, version) = (NetworkId(u64::MAX), Version(3));
+        let id = NetworkId(u64::MAX);
+        let version = Version(3);
         round_trips::<v1::Network, _>(&Network {
             id,
             version,
@@ -81,7 +82,8 @@ fn networks() {
 
 #[test]
 fn plans() {
-    let (old, new) = (Box::new(plain()), Box::new(full()));
+    let old = Box::new(plain());
+    let new = Box::new(full());
     for action in [
         PlannedNetwork::Create { spec: new.clone() },
         PlannedNetwork::Update {

@@ -396,7 +396,8 @@ fn tasks() {
         home: "rasp1 (volume data)".to_owned(),
     };
     for failure in failures() {
-        let (slot, node) = (Slot::Replica(4), Some(NodeId(5)));
+        let slot = Slot::Replica(4);
+        let node = Some(NodeId(5));
         let failed = task(slot, node, TaskState::Failed, Some(failure));
         round_trips::<v1::TaskView, TaskView>(&failed);
     }
