@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 pub trait ManagerLifecycle: Send + 'static {
     /// Why an operation has failed. The node shows the message to the user, or logs it.
-    type Error: std::fmt::Display + Send;
+    type Error: std::error::Error + Send;
 
     fn kind(&self) -> NodeKind;
 

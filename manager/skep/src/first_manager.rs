@@ -1,6 +1,6 @@
 //! The first manager of a new or recovered cluster, which signs its own certificate.
 
-use crate::full_node::text;
+use crate::error::LifecycleError;
 use agent::node::manager_lifecycle::{InitParameters, Recovery};
 use common::cluster::{CertificateAuthority, Cluster};
 use common::name::Name;
@@ -17,23 +17,26 @@ use manager_core::state::change::Change;
 use runtime::identity::{Identity, request_certificate};
 use runtime::sealing::new_secrets_key;
 
-/// The first manager's identity, and the first changes of a new cluster.
-pub(crate) fn new_cluster(parameters: &InitParameters) -> Result<(Identity, Vec<Change>), String> {
+/// Returns the first manager's identity, and the first changes of a new cluster.
+pub(crate) fn new_cluster(
+    parameters: &InitParameters,
+) -> Result<(Identity, Vec<Change>), LifecycleError> {
     let mut ids = IdGen::from_seed(runtime::clock::seed());
-    let (cluster, node) = (ids.cluster(), ids.node());
+    let cluster_id = ids.cluster();
+    let node = ids.node();
+
     let now = runtime::clock::wall();
-    let authority = ca::make_authority(cluster, now).map_err(text)?;
-    let identity = identity(
-        &authority,
-        Subject {
-            node,
-            cluster,
-            role: Role::Manager,
-            serial: 0,
-        },
-    )?;
+    let authority = ca::make_authority(cluster_id, now)?;
+    let subject = Subject {
+        node,
+        cluster: cluster_id,
+        role: Role::Manager,
+        serial: 0,
+    };
+    let identity = identity(&authority, subject)?;
+
     let cluster = Cluster {
-        id: cluster,
+        id: cluster_id,
         version: Version::default(),
         created: Stamp::default(),
         authority,
@@ -51,38 +54,34 @@ pub(crate) fn new_cluster(parameters: &InitParameters) -> Result<(Identity, Vec<
     Ok((identity, changes))
 }
 
-/// The same for a cluster that continues with this state.
+/// Returns the first manager's identity, and the state with which a recovered cluster continues.
 pub(crate) fn recovered_cluster(
     state: &State,
     recovery: &Recovery,
-) -> Result<(Identity, Recovered), String> {
-    let cluster = state
-        .cluster()
-        .ok_or("this machine has no cluster state: use a manager, or `skep restore`")?;
-    let id = recovery.node.filter(|it| state.node(*it).is_some());
-    let id = id.unwrap_or_else(|| IdGen::from_seed(runtime::clock::seed()).node());
-    let recovered = recovery::recover(state, new_node(id, &recovery.parameters)?).map_err(text)?;
-    let (node, serial) = (recovered.node, next_serial(state, recovered.node));
+) -> Result<(Identity, Recovered), LifecycleError> {
+    let cluster = state.cluster().ok_or(LifecycleError::NoClusterState)?;
+
+    // A machine that is a node in this state keeps its ID.
+    let id = match recovery.node {
+        Some(id) if state.node(id).is_some() => id,
+        Some(_) | None => IdGen::from_seed(runtime::clock::seed()).node(),
+    };
+    let machine = new_node(id, &recovery.parameters)?;
+    let recovered = recovery::recover(state, machine)?;
+
     let subject = Subject {
-        node,
+        node: recovered.node,
         cluster: cluster.id,
         role: Role::Manager,
-        serial,
+        serial: next_serial(state, recovered.node),
     };
-    let authority_pem = state.trusted_authorities();
-    Ok((
-        Identity {
-            authority_pem,
-            ..identity(&cluster.authority, subject)?
-        },
-        recovered,
-    ))
+    let mut identity = identity(&cluster.authority, subject)?;
+    identity.authority_pem = state.trusted_authorities();
+    Ok((identity, recovered))
 }
 
-fn new_node(id: NodeId, parameters: &InitParameters) -> Result<Node, String> {
-    let name = free_name(&parameters.name, |_| false)
-        .parse::<Name>()
-        .map_err(text)?;
+fn new_node(id: NodeId, parameters: &InitParameters) -> Result<Node, LifecycleError> {
+    let name = free_name(&parameters.name, |_| false).parse::<Name>()?;
     let spec = NodeSpec {
         availability: parameters.availability,
         ..NodeSpec::of_role(Role::Manager)
@@ -95,13 +94,20 @@ fn new_node(id: NodeId, parameters: &InitParameters) -> Result<Node, String> {
     ))
 }
 
-fn identity(authority: &CertificateAuthority, subject: Subject) -> Result<Identity, String> {
-    let (request, now) = (request_certificate().map_err(text)?, runtime::clock::wall());
+/// Creates a private key, and signs its certificate with the authority.
+fn identity(
+    authority: &CertificateAuthority,
+    subject: Subject,
+) -> Result<Identity, LifecycleError> {
+    let request = request_certificate()?;
+    let now = runtime::clock::wall();
+    let certificate_pem = ca::sign(authority, &request.csr_der, subject, now)?;
+
     Ok(Identity {
         node: subject.node,
         cluster: subject.cluster,
         role: subject.role,
-        certificate_pem: ca::sign(authority, &request.csr_der, subject, now).map_err(text)?,
+        certificate_pem,
         key_pem: request.key_pem,
         authority_pem: authority.certificate_pem.clone(),
     })

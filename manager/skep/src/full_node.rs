@@ -2,6 +2,7 @@
 
 use crate::cluster_port::{self, ClusterPort};
 use crate::data_dir::DataDir;
+use crate::error::LifecycleError;
 use crate::first_manager;
 use agent::node::UnresponsivePeers;
 use agent::node::manager_lifecycle::{
@@ -62,36 +63,42 @@ impl FullNode {
         }
     }
 
-    /// The database stays open until the manager is stopped.
-    fn store(&mut self) -> Result<Store, String> {
-        let open = self
-            .store
-            .take()
-            .map_or_else(|| self.data_dir.open_store(), Ok)
-            .map_err(text)?;
-        Ok(self.store.insert(open).0.clone())
+    /// Returns the database, which is opened at its first use and stays open until the manager is
+    /// stopped.
+    fn store(&mut self) -> Result<Store, LifecycleError> {
+        if let Some((store, _)) = &self.store {
+            return Ok(store.clone());
+        }
+
+        let (store, writer) = self.data_dir.open_store()?;
+        self.store = Some((store.clone(), writer));
+        Ok(store)
     }
 
+    /// Starts the manager and its background tasks, and publishes the new role.
     async fn run_manager(
         &mut self,
         record: &MemberRecord,
         credentials: &Credentials,
         start: Start,
-    ) -> Result<Manager, String> {
+    ) -> Result<Manager, LifecycleError> {
         let listener = bind(record.listen)?;
+
         let scope = Scope::root("manager");
         let started = self.start_parts(&scope, record, credentials, start).await;
         if started.is_err() {
             stop(&scope).await;
         }
         let manager = started?;
-        if has_expired(
+
+        let is_expired = has_expired(
             &credentials.current().certificate_pem,
             runtime::clock::wall(),
-        ) && let Err(error) = renew_own(&manager, credentials).await
-        {
+        );
+        if is_expired && let Err(error) = renew_own(&manager, credentials).await {
             tracing::error!(%error, "cannot renew the expired certificate: restart skep");
         }
+
         let port = ClusterPort {
             scope: scope.clone(),
             credentials: credentials.clone(),
@@ -101,8 +108,9 @@ impl FullNode {
         if let Err(error) = port.start(listener) {
             stop(&scope).await;
             manager.stop().await;
-            return Err(text(error));
+            return Err(error.into());
         }
+
         if !record.listen.ip().is_loopback() {
             let answers =
                 discovery::answer_queries(credentials.current().cluster, record.listen.port());
@@ -112,12 +120,14 @@ impl FullNode {
                 }
             });
         }
+
         let backups = backups::write_daily(
             manager.cluster().feed().clone(),
             self.data_dir.backups(),
             self.data_dir.keys.clone(),
         );
         scope.spawn_until_cancelled("daily backups", OnFailure::Log, backups);
+
         self.local_role.send_replace(manager.local_role());
         self.running = Some((scope, manager.clone()));
         Ok(manager)
@@ -129,24 +139,24 @@ impl FullNode {
         record: &MemberRecord,
         credentials: &Credentials,
         start: Start,
-    ) -> Result<Manager, String> {
+    ) -> Result<Manager, LifecycleError> {
         let parts = Parts {
             node: credentials.current().node,
             address: record.address,
-            log: LogStore::open(self.store()?).map_err(text)?,
-            snapshots: SnapshotStore::open(self.store()?).map_err(text)?,
+            log: LogStore::open(self.store()?)?,
+            snapshots: SnapshotStore::open(self.store()?)?,
             credentials: credentials.clone(),
             random: IdGen::from_seed(runtime::clock::seed()),
             unresponsive_peers: self.unresponsive_peers.subscribe(),
         };
-        Manager::start(scope, parts, start, record.managers.clone())
-            .await
-            .map_err(text)
+        let manager = Manager::start(scope, parts, start, record.managers.clone()).await?;
+        Ok(manager)
     }
 
-    async fn erase_store(&mut self) -> Result<(), String> {
+    async fn erase_store(&mut self) -> Result<(), LifecycleError> {
         self.stop(RaftLog::Keep).await;
-        self.data_dir.erase_store().map_err(text)
+        self.data_dir.erase_store()?;
+        Ok(())
     }
 
     async fn run_first_manager(
@@ -155,19 +165,20 @@ impl FullNode {
         identity: Identity,
         start: Start,
         changes: Vec<Change>,
-    ) -> Result<InitResult, String> {
-        let credentials = Credentials::new(identity.clone()).map_err(text)?;
+    ) -> Result<InitResult, LifecycleError> {
+        let credentials = Credentials::new(identity.clone())?;
         let mut record = MemberRecord {
             address: parameters.advertise,
             listen: parameters.listen,
             name: String::new(),
             managers: vec![parameters.advertise.to_string()],
         };
+
         let manager = self.run_manager(&record, &credentials, start).await?;
         commit_initial_state(&manager, changes).await?;
+
         record.name = lookup::node_name(&manager.cluster().state(), identity.node);
-        let token = joining::token(manager.cluster(), Role::Worker);
-        let worker_token = token.map_err(text)?.to_string();
+        let worker_token = joining::token(manager.cluster(), Role::Worker)?.to_string();
         Ok(InitResult {
             credentials,
             record,
@@ -175,88 +186,95 @@ impl FullNode {
         })
     }
 
-    /// A manager that has lost only its identity still has the cluster's state.
-    async fn check_store_is_dispensable(&mut self) -> Result<(), String> {
+    /// Refuses to overwrite a database that contains services. A manager that has lost only its
+    /// identity still has the cluster's state.
+    async fn check_store_is_dispensable(&mut self) -> Result<(), LifecycleError> {
         let folder = self.data_dir.store_folder();
-        let Some(Ok(store)) = folder.exists().then(|| self.store()) else {
+        if !folder.exists() {
+            return Ok(());
+        }
+        let Ok(store) = self.store() else {
             return Ok(());
         };
+
         let state = raft::recovery::read_state(store, None)
             .await
             .unwrap_or_default();
         if state.active_services().next().is_none() {
             return Ok(());
         }
-        Err(format!(
-            "this machine still has the services of a cluster: `skep init --force-new-cluster` \
-             continues with them. To discard them, stop skep and delete {}",
-            folder.display()
-        ))
+        Err(LifecycleError::HasServices { folder })
     }
 
-    async fn state_to_recover(&mut self, recovery: &Recovery) -> Result<State, String> {
+    /// Returns the state of the backup, or else that of the running manager or of the database.
+    async fn state_to_recover(&mut self, recovery: &Recovery) -> Result<State, LifecycleError> {
         let state = match (&recovery.backup, &self.running) {
             (Some(backup), _) => {
-                backups::decode(backup.reveal()).map_err(|it| format!("the backup is {it}"))?
+                backups::decode(backup.reveal()).map_err(LifecycleError::UnreadableBackup)?
             }
             (None, Some((_, manager))) => State::clone(&manager.cluster().state()),
             (None, None) => {
                 let read = raft::recovery::read_state(self.store()?, recovery.before_entry);
-                read.await.map_err(text)?
+                read.await
+                    .map_err(|error| LifecycleError::RaftStorage(error.into()))?
             }
         };
 
-        if let Some(entry) = recovery.before_entry.filter(|it| *it <= state.version()) {
-            return Err(format!(
-                "this manager has applied entry {entry} without an error: take the number from the \
-                 error of `skep status`, or use `skep restore` to go back to an earlier state"
-            ));
+        if let Some(entry) = recovery.before_entry
+            && entry <= state.version()
+        {
+            return Err(LifecycleError::EntryApplied { entry });
         }
         Ok(state)
     }
 }
 
 impl ManagerLifecycle for FullNode {
-    type Error = String;
+    type Error = LifecycleError;
 
     fn kind(&self) -> NodeKind {
         NodeKind::Full
     }
 
-    async fn init_cluster(&mut self, parameters: InitParameters) -> Result<InitResult, String> {
+    async fn init_cluster(
+        &mut self,
+        parameters: InitParameters,
+    ) -> Result<InitResult, LifecycleError> {
         self.check(parameters.listen).await?;
         self.check_store_is_dispensable().await?;
+
         let (identity, changes) = first_manager::new_cluster(&parameters)?;
         self.erase_store().await?;
         self.run_first_manager(&parameters, identity, Start::NewCluster, changes)
             .await
     }
 
-    async fn plan_recovery(&mut self, recovery: &Recovery) -> Result<Vec<String>, String> {
+    async fn plan_recovery(&mut self, recovery: &Recovery) -> Result<Vec<String>, LifecycleError> {
         let state = self.state_to_recover(recovery).await?;
         let (identity, recovered) = first_manager::recovered_cluster(&state, recovery)?;
-        let credentials = Credentials::new(identity).map_err(text)?;
+        let credentials = Credentials::new(identity)?;
+
         match raft::recovery::find_quorum(&state, &credentials, recovery.node).await {
             None => Ok(recovered.summary),
-            Some(address) => Err(format!(
-                "the manager at {address} has a leader, and would continue as a second cluster: \
-                 use `skep rejoin` instead, or stop the other managers"
-            )),
+            Some(address) => Err(LifecycleError::HasQuorum { address }),
         }
     }
 
-    async fn recover(&mut self, recovery: Recovery) -> Result<InitResult, String> {
+    async fn recover(&mut self, recovery: Recovery) -> Result<InitResult, LifecycleError> {
         let parameters = &recovery.parameters;
         self.check(parameters.listen).await?;
+
         let state = self.state_to_recover(&recovery).await?;
         let (identity, recovered) = first_manager::recovered_cluster(&state, &recovery)?;
+
         if recovery.backup.is_some() {
             self.erase_store().await?;
         }
         let voter = (identity.node, parameters.advertise);
         raft::recovery::write_state(self.store()?, &recovered.state, voter)
             .await
-            .map_err(text)?;
+            .map_err(|error| LifecycleError::RaftStorage(error.into()))?;
+
         self.run_first_manager(parameters, identity, Start::Resume, Vec::new())
             .await
     }
@@ -268,7 +286,7 @@ impl ManagerLifecycle for FullNode {
         scope.failed().await.to_string()
     }
 
-    async fn check(&self, listen: SocketAddr) -> Result<(), String> {
+    async fn check(&self, listen: SocketAddr) -> Result<(), LifecycleError> {
         bind(listen).map(drop)
     }
 
@@ -276,7 +294,7 @@ impl ManagerLifecycle for FullNode {
         &mut self,
         member: &MemberRecord,
         credentials: &Credentials,
-    ) -> Result<(), String> {
+    ) -> Result<(), LifecycleError> {
         self.run_manager(member, credentials, Start::Resume)
             .await
             .map(drop)
@@ -291,12 +309,14 @@ impl ManagerLifecycle for FullNode {
             stop(&scope).await;
             manager.stop().await;
         }
+
         // Stop the writer last: the tasks above may write while they stop.
         if let Some((_, writer)) = self.store.take()
             && let Err(error) = writer.stop().await
         {
             tracing::error!(%error, "cannot close the database");
         }
+
         let erased = match log {
             RaftLog::Keep => Ok(()),
             RaftLog::Replace => self.data_dir.erase_store(),
@@ -316,19 +336,21 @@ impl ManagerLifecycle for FullNode {
     }
 
     fn set_role(&self, role: NonManagerRole) {
-        self.local_role.send_replace(match role {
+        let role = match role {
             NonManagerRole::FailedManager { reason } => LocalRole::FailedManager { reason },
             NonManagerRole::Locked => LocalRole::Locked,
             NonManagerRole::NotMember => LocalRole::None,
             NonManagerRole::Worker { managers } => LocalRole::Worker { managers },
-        });
+        };
+        self.local_role.send_replace(role);
     }
 
-    async fn resign(&self) -> Result<(), String> {
-        match &self.running {
-            Some((_, manager)) => demotion::demote_self(manager.cluster()).await.map_err(text),
-            None => Ok(()),
-        }
+    async fn resign(&self) -> Result<(), LifecycleError> {
+        let Some((_, manager)) = &self.running else {
+            return Ok(());
+        };
+        demotion::demote_self(manager.cluster()).await?;
+        Ok(())
     }
 
     async fn hand_over(&self) {
@@ -340,29 +362,23 @@ impl ManagerLifecycle for FullNode {
     fn is_needed(&self) -> Option<String> {
         let (_, manager) = self.running.as_ref()?;
         let voters = manager.cluster().raft_node().voters().voters.len();
-        Some(if voters > 1 {
+
+        let reason = if voters > 1 {
             "this node is a manager: demote it first (skep node demote self), or use --force"
-                .to_owned()
         } else {
             "this node is the only manager: if it leaves, the whole cluster ends; use --force to \
              leave anyway"
-                .to_owned()
-        })
+        };
+        Some(reason.to_owned())
     }
 }
 
-pub(crate) fn text(error: impl std::fmt::Display) -> String {
-    error.to_string()
-}
-
-fn bind(listen: SocketAddr) -> Result<TcpListener, String> {
-    cluster_port::listen(listen).map_err(|error| match error.kind() {
-        std::io::ErrorKind::AddrInUse => format!(
-            "port {} is in use on this machine: another program, or another skep daemon, listens \
-             there (`ss -ltnp` shows which); choose another port with --listen-addr",
-            listen.port()
-        ),
-        _ => format!("cannot listen on {listen}: {error}"),
+fn bind(address: SocketAddr) -> Result<TcpListener, LifecycleError> {
+    cluster_port::listen(address).map_err(|source| match source.kind() {
+        std::io::ErrorKind::AddrInUse => LifecycleError::PortInUse {
+            port: address.port(),
+        },
+        _ => LifecycleError::Listen { address, source },
     })
 }
 
@@ -375,9 +391,10 @@ async fn stop(scope: &Scope) {
 /// Signs this manager's expired certificate itself. When all managers were off until their
 /// certificates expired, no other manager can renew it. The private key of the certificate
 /// authority is in every manager's copy of the state.
-async fn renew_own(manager: &Manager, credentials: &Credentials) -> Result<(), String> {
+async fn renew_own(manager: &Manager, credentials: &Credentials) -> Result<(), LifecycleError> {
     let mut states = manager.cluster().feed().states();
     let before = credentials.current();
+
     // An earlier state may have an authority that was replaced since.
     let is_trusted = |it: &CertificateAuthority| before.authority_pem.contains(&it.certificate_pem);
     let has_cluster =
@@ -386,30 +403,34 @@ async fn renew_own(manager: &Manager, credentials: &Credentials) -> Result<(), S
         .await
         .is_err()
     {
-        return Err("this manager's state has no certificate authority yet".to_owned());
+        return Err(LifecycleError::NoAuthority);
     }
-    let request = request_certificate().map_err(text)?;
-    let subject = runtime::identity::member_of(&before.certificate_pem).map_err(text)?;
+
+    let request = request_certificate()?;
+    let subject = runtime::identity::member_of(&before.certificate_pem)?;
     let certificate_pem =
-        certificates::issue(&manager.cluster().state(), &request.csr_der, subject).map_err(text)?;
+        certificates::issue(&manager.cluster().state(), &request.csr_der, subject)?;
+
     let renewed = Identity {
         certificate_pem,
         key_pem: request.key_pem,
         ..Identity::clone(&before)
     };
-    credentials.replace(renewed).map_err(text)?;
+    credentials.replace(renewed)?;
     tracing::info!("the certificate of this manager had expired: it has issued itself a new one");
     Ok(())
 }
 
-async fn commit_initial_state(manager: &Manager, changes: Vec<Change>) -> Result<(), String> {
-    let elected = tokio::time::timeout(
-        FIRST_ELECTION_LIMIT,
-        manager.cluster().raft_node().wait_for_leadership(),
-    )
-    .await;
+async fn commit_initial_state(
+    manager: &Manager,
+    changes: Vec<Change>,
+) -> Result<(), LifecycleError> {
+    let leadership = manager.cluster().raft_node().wait_for_leadership();
+    let elected = tokio::time::timeout(FIRST_ELECTION_LIMIT, leadership).await;
     if !matches!(elected, Ok(Some(_))) {
-        return Err("the first manager did not become the leader; see its log".to_owned());
+        return Err(LifecycleError::NotElected);
     }
-    manager.cluster().commit(changes).await.map_err(text)
+
+    manager.cluster().commit(changes).await?;
+    Ok(())
 }

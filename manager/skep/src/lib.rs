@@ -3,5 +3,6 @@
 mod cluster_port;
 pub mod daemon;
 mod data_dir;
+mod error;
 mod first_manager;
 mod full_node;
