@@ -270,8 +270,8 @@ impl ManagerLifecycle for FullNode {
         if recovery.backup.is_some() {
             self.erase_store().await?;
         }
-        let voter = (identity.node, parameters.advertise);
-        raft::recovery::write_state(self.store()?, &recovered.state, voter)
+        let address = parameters.advertise;
+        raft::recovery::write_state(self.store()?, &recovered.state, identity.node, address)
             .await
             .map_err(|error| LifecycleError::RaftStorage(error.into()))?;
 

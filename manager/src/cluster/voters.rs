@@ -6,7 +6,7 @@
 use super::error::ClusterError;
 use super::handle::ClusterHandle;
 use crate::raft::channel_pool::CallError;
-use crate::raft::{Leadership, RaftNodeError};
+use crate::raft::{Leadership, MembershipError};
 use common::NodeId;
 use common::cluster::FEATURE_LEVEL;
 use futures_util::future::join_all;
@@ -31,7 +31,7 @@ pub(crate) enum VoterError {
     #[error(transparent)]
     Cluster(#[from] ClusterError),
     #[error(transparent)]
-    Raft(#[from] RaftNodeError),
+    Raft(#[from] MembershipError),
 }
 
 /// A manager that asks to be added to Raft.

@@ -1,8 +1,8 @@
 //! The addresses of the other managers. Raft's membership has the ones with which they joined, but
 //! a router may assign new ones. Any address is safe to try, because TLS verifies the node.
 
-use super::Feed;
 use super::channel_pool::ChannelPool;
+use super::state_machine::Feed;
 use common::NodeId;
 use futures_util::future::select_ok;
 use runtime::net::discovery;
@@ -13,11 +13,18 @@ use tokio::sync::watch;
 #[derive(Debug, Clone)]
 pub(super) struct Addresses {
     feed: Feed,
-    /// New addresses. Without a quorum, they cannot get into the state. Each one is valid while the
-    /// state has the outdated address beside it.
-    found: watch::Sender<BTreeMap<NodeId, (SocketAddr, Option<SocketAddr>)>>,
-    /// With the address that has failed.
+    /// The addresses that a search has found. Without a quorum, they cannot get into the state.
+    found: watch::Sender<BTreeMap<NodeId, Found>>,
+    /// The managers that cannot be reached, each with the address that has failed.
     unreachable: watch::Sender<BTreeMap<NodeId, SocketAddr>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Found {
+    address: SocketAddr,
+    /// The address in the state at the time of the search. The new one is valid only while the
+    /// state still has this one.
+    outdated: Option<SocketAddr>,
 }
 
 impl Addresses {
@@ -29,24 +36,33 @@ impl Addresses {
         }
     }
 
+    /// Returns the newest address of a manager.
     pub(super) fn of(&self, node: NodeId, at_join: SocketAddr) -> SocketAddr {
         let found = self.found.borrow().get(&node).copied();
         let in_state = self.in_state(node);
-        let valid = found.filter(|(_, outdated)| *outdated == in_state);
-        valid
-            .map(|(address, _)| address)
-            .or(in_state)
-            .unwrap_or(at_join)
+
+        match found {
+            Some(found) if found.outdated == in_state => found.address,
+            Some(_) | None => in_state.unwrap_or(at_join),
+        }
     }
 
     fn in_state(&self, node: NodeId) -> Option<SocketAddr> {
         self.feed.state().node(node).map(|it| it.address)
     }
 
+    fn remember(&self, node: NodeId, address: SocketAddr) {
+        let outdated = self.in_state(node);
+        self.found.send_modify(|found| {
+            found.insert(node, Found { address, outdated });
+        });
+    }
+
     pub(super) fn mark_unreachable(&self, node: NodeId, at_join: SocketAddr) {
         let address = self.of(node, at_join);
-        self.unreachable
-            .send_modify(|it| it.extend([(node, address)]));
+        self.unreachable.send_modify(|unreachable| {
+            unreachable.insert(node, address);
+        });
     }
 
     pub(super) fn mark_reachable(&self, node: NodeId) {
@@ -58,38 +74,42 @@ impl Addresses {
 impl ChannelPool {
     /// Searches for unreachable managers, on the local network and at the addresses in `hints`.
     pub(crate) async fn find_moved_managers(self, hints: Vec<String>) {
-        let Addresses {
-            found, unreachable, ..
-        } = &self.addresses;
+        let unreachable = &self.addresses.unreachable;
+        let mut changes = unreachable.subscribe();
         let cluster = self.credentials.current().cluster;
-        while unreachable
-            .subscribe()
-            .wait_for(|it| !it.is_empty())
-            .await
-            .is_ok()
-        {
+
+        while changes.wait_for(|it| !it.is_empty()).await.is_ok() {
             tokio::time::sleep(discovery::SEARCH_EVERY).await;
+
             let missing = unreachable.send_replace(BTreeMap::new());
             let known: Vec<String> = missing.values().map(ToString::to_string).collect();
-            let mut candidates = discovery::search(cluster, &known).await;
-            candidates.extend(hints.iter().filter_map(|it| it.parse::<SocketAddr>().ok()));
+            let mut discovered = discovery::search(cluster, &known).await;
+            discovered.extend(hints.iter().filter_map(|it| it.parse::<SocketAddr>().ok()));
+
             for (node, failed) in missing {
-                let mut candidates = candidates.clone();
+                let mut candidates = discovered.clone();
                 candidates.extend(self.addresses.in_state(node));
                 candidates.remove(&failed);
+
                 if let Some(address) = self.find(node, candidates).await {
                     tracing::info!(%node, %address, "a manager has a new address");
-                    let outdated = self.addresses.in_state(node);
-                    found.send_modify(|it| it.extend([(node, (address, outdated))]));
+                    self.addresses.remember(node, address);
                 }
             }
         }
     }
 
+    /// Returns the first of the addresses at which the node accepts a connection.
     async fn find(&self, node: NodeId, candidates: BTreeSet<SocketAddr>) -> Option<SocketAddr> {
-        candidates.first()?;
-        let attempt =
-            |address| Box::pin(async move { self.connect(node, address).await.map(|_| address) });
-        Some(select_ok(candidates.into_iter().map(attempt)).await.ok()?.0)
+        // `select_ok` panics without futures.
+        if candidates.is_empty() {
+            return None;
+        }
+
+        let attempts = candidates.into_iter().map(|address| {
+            Box::pin(async move { self.connect(node, address).await.map(|_| address) })
+        });
+        let (address, _) = select_ok(attempts).await.ok()?;
+        Some(address)
     }
 }

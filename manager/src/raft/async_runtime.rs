@@ -7,7 +7,7 @@ use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 use std::future::Future;
 use std::time::Duration;
 
-/// Longer than all timeouts in `network`.
+/// This is longer than all timeouts in `network`.
 const TIMEOUT_MIN: Duration = Duration::from_secs(120);
 /// How often openraft's timer wakes up although its ticks are off.
 const TICK_PERIOD_MIN: Duration = Duration::from_secs(3_600);

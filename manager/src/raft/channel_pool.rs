@@ -1,7 +1,7 @@
 //! A pool of gRPC channels to the other managers, which are opened on first use.
 
-use super::Feed;
 use super::addresses::Addresses;
+use super::state_machine::Feed;
 use common::NodeId;
 use proto::CallFailure;
 use proto::v1::raft_client::RaftClient;
@@ -42,8 +42,15 @@ impl CallError {
 }
 
 type Connected<T = Channel> = Result<T, CallError>;
+type Channels = BTreeMap<(NodeId, ChannelKind), Pooled>;
+
 /// A channel is replaced when the address or this node's certificate changes.
-type Channels = BTreeMap<(NodeId, ChannelKind), ((SocketAddr, Arc<Identity>), Channel)>;
+#[derive(Debug)]
+struct Pooled {
+    address: SocketAddr,
+    identity: Arc<Identity>,
+    channel: Channel,
+}
 
 /// The purpose of a channel. A client that reads its response slowly must not block Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,7 +64,7 @@ pub enum ChannelKind {
 pub struct ChannelPool {
     pub(super) credentials: Credentials,
     pub(super) addresses: Addresses,
-    /// Never locked across an await, so a plain mutex is enough.
+    /// It is never locked across an await, so a plain mutex is enough.
     channels: Arc<Mutex<Channels>>,
 }
 
@@ -77,22 +84,31 @@ impl ChannelPool {
             .max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
-    pub async fn channel(&self, node: NodeId, address: SocketAddr, kind: ChannelKind) -> Connected {
-        let settings = (self.addresses.of(node, address), self.credentials.current());
-        if let Some((pooled, channel)) = self.channels().get(&(node, kind))
-            && *pooled == settings
+    /// Returns the shared channel of this kind, and opens it if necessary. `at_join` is the address
+    /// in Raft's membership, which counts only if there is no newer one.
+    pub async fn channel(&self, node: NodeId, at_join: SocketAddr, kind: ChannelKind) -> Connected {
+        let address = self.addresses.of(node, at_join);
+        let identity = self.credentials.current();
+        if let Some(pooled) = self.channels().get(&(node, kind))
+            && pooled.address == address
+            && pooled.identity == identity
         {
-            return Ok(channel.clone());
+            return Ok(pooled.channel.clone());
         }
-        let channel = self.dedicated_channel(node, address).await?;
-        self.channels()
-            .insert((node, kind), (settings, channel.clone()));
+
+        let channel = self.dedicated_channel(node, at_join).await?;
+        let pooled = Pooled {
+            address,
+            identity,
+            channel: channel.clone(),
+        };
+        self.channels().insert((node, kind), pooled);
         Ok(channel)
     }
 
     /// Opens a new channel, for a stream that may last for hours and be read slowly.
     pub async fn dedicated_channel(&self, node: NodeId, address: SocketAddr) -> Connected {
-        // Before the attempt, because the caller may cancel it.
+        // The mark comes before the attempt, because the caller may cancel it.
         self.addresses.mark_unreachable(node, address);
         let channel = self.connect(node, self.addresses.of(node, address)).await?;
         self.addresses.mark_reachable(node);
@@ -100,7 +116,8 @@ impl ChannelPool {
     }
 
     pub(super) async fn connect(&self, node: NodeId, address: SocketAddr) -> Connected {
-        let (address, credentials) = (address.to_string(), Some(&self.credentials));
+        let address = address.to_string();
+        let credentials = Some(&self.credentials);
         let expect = Expect::Node(node);
         Ok(runtime::net::connect(&address, expect, credentials, CONNECT_LIMIT).await?)
     }

@@ -14,6 +14,13 @@ struct Anchor {
 }
 
 impl Anchor {
+    fn starting_now(time: Timestamp) -> Anchor {
+        Anchor {
+            time,
+            at: Instant::now(),
+        }
+    }
+
     fn now(self) -> Timestamp {
         self.time + self.at.elapsed()
     }
@@ -25,13 +32,10 @@ pub struct ClusterClock {
 }
 
 impl ClusterClock {
-    /// Starts at the time of the last committed change.
+    /// Starts at `time`, which is that of the last committed change.
     pub fn new(time: Timestamp) -> ClusterClock {
         ClusterClock {
-            anchor: watch::Sender::new(Anchor {
-                time,
-                at: Instant::now(),
-            }),
+            anchor: watch::Sender::new(Anchor::starting_now(time)),
         }
     }
 
@@ -45,23 +49,18 @@ impl ClusterClock {
     /// Moves the clock forward, to the time of a leader's heartbeat or a committed change.
     pub fn advance_to(&self, time: Timestamp) {
         self.anchor.send_if_modified(|anchor| {
-            let behind = time.since(anchor.now()) > Duration::ZERO;
-            if behind {
-                *anchor = Anchor {
-                    time,
-                    at: Instant::now(),
-                };
+            let is_behind = time.since(anchor.now()) > Duration::ZERO;
+            if is_behind {
+                *anchor = Anchor::starting_now(time);
             }
-            behind
+            is_behind
         });
     }
 
-    /// The cluster time at `instant`.
+    /// Returns the cluster time at an instant in the past.
     pub fn at(&self, instant: Instant) -> Timestamp {
         let now = self.anchor.borrow().now();
-        Timestamp(
-            now.0
-                .saturating_sub(common::time::millis(instant.elapsed())),
-        )
+        let millis_ago = common::time::millis(instant.elapsed());
+        Timestamp(now.0.saturating_sub(millis_ago))
     }
 }

@@ -4,10 +4,11 @@
 //! with similar timeouts could split the votes forever. It also raises the term before it knows
 //! whether other managers would vote for it.
 
+use super::channel_pool::ChannelKind;
 use super::heartbeats::peers;
 use super::pre_vote::is_quorum;
-use super::types::Peer;
-use super::{ChannelKind, Metrics, RaftNode};
+use super::raft_node::RaftNode;
+use super::types::{Metrics, Peer};
 use common::{IdGen, NodeId};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -20,7 +21,8 @@ use tokio::time::Instant;
 
 /// Each election draws a new timeout from this range.
 pub(super) const ELECTION_TIMEOUT_MS: Range<u64> = 1_000..2_000;
-/// The part of it for the voter after the leader, which agents try first. The others draw above.
+/// The voter after the leader draws from this part of it, because agents try that voter first. The
+/// others draw longer timeouts.
 const NEXT_VOTER_TIMEOUT_MS: Range<u64> = 1_150..1_450;
 /// After a lost election, there is no leader whose heartbeat might still arrive.
 const ELECTION_RETRY_MS: Range<u64> = 150..900;
@@ -31,49 +33,74 @@ pub(super) const CAMPAIGN_LIMIT: Duration = Duration::from_millis(800);
 /// candidate waits for all pre-votes, and leaves the election to a voter with a newer log.
 const NEWEST_LOG_TIME: Duration = Duration::from_secs(10);
 
+/// The time after which this manager asks for pre-votes, unless a heartbeat arrives.
+struct ElectionTimer {
+    since: Instant,
+    timeout_ms: Range<u64>,
+}
+
+impl ElectionTimer {
+    fn starting_now(timeout_ms: Range<u64>) -> ElectionTimer {
+        ElectionTimer {
+            since: Instant::now(),
+            timeout_ms,
+        }
+    }
+
+    fn draw_deadline(&self, random: &mut IdGen) -> Instant {
+        let Range { start, end } = self.timeout_ms;
+        self.since + Duration::from_millis(start + random.below(end - start))
+    }
+}
+
 impl RaftNode {
+    /// Returns when Raft has stopped.
     pub(super) async fn run_elections(self, mut random: IdGen) {
         let mut metrics = self.raft.metrics();
         // The start counts as a heartbeat: a leader may exist and send its next heartbeat soon.
-        let started = Instant::now();
-        let mut since = started;
-        let mut limits = ELECTION_TIMEOUT_MS;
+        let mut timer = ElectionTimer::starting_now(ELECTION_TIMEOUT_MS);
+        let started = timer.since;
+
         loop {
             let current = metrics.borrow_and_update().clone();
             if current.state == ServerState::Leader || !is_voter(&current, current.id) {
                 if metrics.changed().await.is_err() {
                     return;
                 }
-                (since, limits) = (Instant::now(), ELECTION_TIMEOUT_MS);
+                timer = ElectionTimer::starting_now(ELECTION_TIMEOUT_MS);
                 continue;
             }
+
+            // The only voter needs neither a timeout nor a pre-vote.
             if current.membership_config.voter_ids().count() > 1 {
-                let timeout = limits.start + random.below(limits.end - limits.start);
-                let leader_lost = self.heartbeats.wait_for_unresponsive_leader(since);
-                let deadline = since + Duration::from_millis(timeout);
+                let leader_lost = self.heartbeats.wait_for_unresponsive_leader(timer.since);
+                let deadline = timer.draw_deadline(&mut random);
                 drop(tokio::time::timeout_at(deadline, leader_lost).await);
-                // The leader may have sent a heartbeat since then.
-                let heartbeat = self.heartbeats.last_heartbeat().filter(|it| it.at > since);
-                if let Some(heartbeat) = heartbeat {
-                    limits = timeout_range(
-                        heartbeat.leader,
-                        current.id,
-                        current.membership_config.voter_ids(),
-                    );
-                    since = heartbeat.at;
+
+                // The leader may have sent a heartbeat since the timer has started.
+                if let Some(heartbeat) = self.heartbeats.last_heartbeat()
+                    && heartbeat.at > timer.since
+                {
+                    let voters = current.membership_config.voter_ids();
+                    timer = ElectionTimer {
+                        since: heartbeat.at,
+                        timeout_ms: timeout_range(heartbeat.leader, current.id, voters),
+                    };
                     continue;
                 }
+
                 if !self.wins_pre_vote(started).await {
-                    (since, limits) = (Instant::now(), ELECTION_RETRY_MS);
+                    timer = ElectionTimer::starting_now(ELECTION_RETRY_MS);
                     continue;
                 }
             }
+
             if self.raft.trigger().elect().await.is_err() {
                 return;
             }
             let won = metrics.wait_for(|it| it.state == ServerState::Leader);
             drop(tokio::time::timeout(CAMPAIGN_LIMIT, won).await);
-            (since, limits) = (Instant::now(), ELECTION_RETRY_MS);
+            timer = ElectionTimer::starting_now(ELECTION_RETRY_MS);
         }
     }
 
@@ -82,70 +109,82 @@ impl RaftNode {
         if !self.pre_vote.begin() {
             return false;
         }
+
         let has_majority = self.has_majority(started).await;
-        self.pre_vote.end() && has_majority
+        let is_only_candidate = self.pre_vote.end();
+        is_only_candidate && has_majority
     }
 
-    /// Asks the other voters first. So a manager that was disconnected does not return with a
-    /// higher term and depose a leader that the others follow.
+    /// Asks the other voters for their pre-votes. So a manager that was disconnected does not
+    /// return with a higher term and depose a leader that the others follow.
     async fn has_majority(&self, started: Instant) -> bool {
         let metrics = self.raft.metrics().borrow().clone();
         let request = self.pre_vote.request(&metrics);
-        let voters = peers(&metrics)
-            .into_iter()
-            .filter(|(node, _)| is_voter(&metrics, *node));
-        let mut requests: FuturesUnordered<_> = voters
-            .map(|peer| self.request_pre_vote(peer, request))
-            .collect();
-        let mut granted = BTreeSet::from([metrics.id]);
-        let needs_newest_log =
-            started.elapsed() < NEWEST_LOG_TIME && self.heartbeats.last_heartbeat().is_none();
-        while needs_newest_log && !requests.is_empty()
-            || !is_quorum(&metrics, |it| granted.contains(&it))
-        {
-            match requests.next().await {
-                Some((node, Some(PreVoteResponse { granted: true, .. }))) => {
-                    granted.insert(node);
-                }
-                Some((_, Some(it))) if it.has_newer_log && needs_newest_log => return false,
-                Some((_, Some(_))) => self.pre_vote.refused(),
-                Some((_, None)) => {}
-                None => return false,
+
+        let mut requests = FuturesUnordered::new();
+        for (node, peer) in peers(&metrics) {
+            if is_voter(&metrics, node) {
+                requests.push(self.request_pre_vote(node, peer, request));
             }
         }
-        true
+
+        let needs_newest_log =
+            started.elapsed() < NEWEST_LOG_TIME && self.heartbeats.last_heartbeat().is_none();
+        let mut granted = BTreeSet::from([metrics.id]);
+        loop {
+            let waits_for_all = needs_newest_log && !requests.is_empty();
+            if !waits_for_all && is_quorum(&metrics, |it| granted.contains(&it)) {
+                return true;
+            }
+
+            let Some((node, response)) = requests.next().await else {
+                return false;
+            };
+            match response {
+                Some(response) if response.granted => {
+                    granted.insert(node);
+                }
+                Some(response) if response.has_newer_log && needs_newest_log => return false,
+                Some(_) => self.pre_vote.refused(),
+                None => {}
+            }
+        }
     }
 
+    /// Returns the node with its response, or with `None` if it has not responded in time.
     async fn request_pre_vote(
         &self,
-        (node, peer): (NodeId, Peer),
+        node: NodeId,
+        peer: Peer,
         request: PreVoteRequest,
     ) -> (NodeId, Option<PreVoteResponse>) {
         let exchange = async {
             let mut client = self.channels.raft(node, peer.address).await.ok()?;
-            client.pre_vote(request).await.ok()
+            let response = client.pre_vote(request).await.ok()?;
+            Some(response.into_inner())
         };
-        let answer = tokio::time::timeout(PRE_VOTE_LIMIT, exchange)
-            .await
-            .ok()
-            .flatten();
-        if answer.is_none() {
+
+        let Ok(Some(response)) = tokio::time::timeout(PRE_VOTE_LIMIT, exchange).await else {
             self.channels.drop_channel(node, ChannelKind::Raft);
-        }
-        (node, answer.map(tonic::Response::into_inner))
+            return (node, None);
+        };
+        (node, Some(response))
     }
 }
 
-/// The voters form a ring, ordered by ID.
+/// Returns the range of this manager's timeout after a heartbeat of `leader`.
 fn timeout_range(leader: NodeId, own: NodeId, voters: impl Iterator<Item = NodeId>) -> Range<u64> {
+    // The voters form a ring, ordered by ID.
     let next_voter = voters.min_by_key(|it| (*it <= leader, *it));
-    match next_voter == Some(own) {
-        true => NEXT_VOTER_TIMEOUT_MS,
-        false => NEXT_VOTER_TIMEOUT_MS.end..ELECTION_TIMEOUT_MS.end,
+
+    if next_voter == Some(own) {
+        NEXT_VOTER_TIMEOUT_MS
+    } else {
+        NEXT_VOTER_TIMEOUT_MS.end..ELECTION_TIMEOUT_MS.end
     }
 }
 
-fn is_voter(metrics: &Metrics, node: NodeId) -> bool {
+pub(super) fn is_voter(metrics: &Metrics, node: NodeId) -> bool {
     metrics.membership_config.voter_ids().any(|it| it == node)
 }
 

@@ -5,11 +5,11 @@
 //! safe: a leader acts only after its own first entry is committed, and a majority then refuses
 //! every candidate without that entry.
 
-use super::channel_pool::ChannelPool;
+use super::channel_pool::{ChannelKind, ChannelPool};
+use super::clock::ClusterClock;
 use super::pre_vote::is_quorum;
-use super::types::Peer;
-use super::{ChannelKind, Metrics, RaftNode};
-use crate::raft::clock::ClusterClock;
+use super::raft_node::RaftNode;
+use super::types::{Metrics, Peer};
 use common::{NodeId, Timestamp};
 use openraft::ServerState;
 use proto::v1::{RaftHeartbeatRequest, RaftHeartbeatResponse};
@@ -43,6 +43,13 @@ pub(super) struct LeaderHeartbeat {
     pub(super) is_stepping_down: bool,
 }
 
+/// A heartbeat of this manager that another one has confirmed.
+#[derive(Debug, Clone, Copy)]
+struct Confirmed {
+    term: u64,
+    sent_at: Timestamp,
+}
+
 /// Tracks the heartbeats and responses of the other managers.
 #[derive(Debug, Clone)]
 pub(super) struct HeartbeatTracker {
@@ -50,8 +57,8 @@ pub(super) struct HeartbeatTracker {
     pub(super) received: watch::Sender<Option<LeaderHeartbeat>>,
     /// When each manager last responded to this one.
     pub(super) responses: watch::Sender<BTreeMap<NodeId, Instant>>,
-    /// The term and time of the last heartbeat that each manager confirmed without a newer term.
-    confirmed: watch::Sender<BTreeMap<NodeId, (u64, Timestamp)>>,
+    /// The last heartbeat that each manager has confirmed without a newer term.
+    confirmed: watch::Sender<BTreeMap<NodeId, Confirmed>>,
     /// Whether this manager is about to transfer its leadership.
     is_stepping_down: watch::Sender<bool>,
     clock: ClusterClock,
@@ -77,7 +84,8 @@ impl HeartbeatTracker {
         *self.received.borrow()
     }
 
-    /// The last heartbeat, unless it is older than `limit` or its leader is unresponsive.
+    /// Returns the last heartbeat, unless it is older than `limit`. For an unresponsive leader, the
+    /// limit is [`UNRESPONSIVE_LEADER_TIMEOUT`].
     pub(super) fn recent_heartbeat(&self, limit: Duration) -> Option<LeaderHeartbeat> {
         let heartbeat = self.last_heartbeat()?;
         let is_unresponsive = self.unresponsive_peers.borrow().contains(&heartbeat.leader);
@@ -86,6 +94,7 @@ impl HeartbeatTracker {
         } else {
             limit
         };
+
         (heartbeat.at.elapsed() < limit).then_some(heartbeat)
     }
 
@@ -96,6 +105,7 @@ impl HeartbeatTracker {
             self.last_heartbeat()
                 .is_some_and(|it| it.at >= since && peers.contains(&it.leader))
         };
+
         if peers.wait_for(has_leader).await.is_ok() {
             return tokio::time::sleep_until(since + UNRESPONSIVE_LEADER_TIMEOUT).await;
         }
@@ -117,6 +127,7 @@ impl HeartbeatTracker {
             }));
             self.clock.advance_to(Timestamp(heartbeat.cluster_millis));
         }
+
         RaftHeartbeatResponse {
             term: own_term,
             cluster_millis: heartbeat.cluster_millis,
@@ -129,7 +140,8 @@ impl HeartbeatTracker {
         TransferAnnouncement(self.is_stepping_down.clone())
     }
 
-    /// Valid only on the leader. A manager that has just joined counts as reachable.
+    /// Whether the node has responded lately. A manager that has just joined counts as reachable.
+    /// The result is valid only on the leader.
     pub(super) fn is_reachable(&self, node: NodeId) -> bool {
         self.responses
             .borrow()
@@ -137,41 +149,42 @@ impl HeartbeatTracker {
             .is_none_or(|it| it.elapsed() < QUORUM_LOST_AFTER)
     }
 
-    /// Whether a quorum still responds. Valid only on the leader.
+    /// Whether a quorum still responds. The result is valid only on the leader.
     pub(super) fn has_quorum(&self, metrics: &Metrics) -> bool {
         is_quorum(metrics, |it| it == metrics.id || self.is_reachable(it))
     }
 
-    /// The latest time at which this manager was certainly the leader: a majority confirmed a
-    /// heartbeat that was sent at this time or later, and reported no newer term. Only this
+    /// Returns the latest time at which this manager was certainly the leader: a majority confirmed
+    /// a heartbeat that was sent at this time or later, and reported no newer term. Only this
     /// manager's own clock and heartbeats count.
     pub(super) fn quorum_at(&self, metrics: &Metrics, now: Timestamp) -> Timestamp {
-        let (own, term, confirmed) = (metrics.id, metrics.current_term, self.confirmed.borrow());
-        let confirmed_at = |node: NodeId| match confirmed.get(&node) {
-            _ if node == own => Some(now),
-            Some((confirmed_term, at)) if *confirmed_term == term => Some(*at),
-            Some(_) | None => None,
+        let confirmed = self.confirmed.borrow();
+        let confirmed_at = |node: NodeId| {
+            if node == metrics.id {
+                return Some(now);
+            }
+            let heartbeat = confirmed.get(&node)?;
+            (heartbeat.term == metrics.current_term).then_some(heartbeat.sent_at)
         };
-        let candidates = metrics
-            .membership_config
-            .membership()
-            .voter_ids()
-            .filter_map(confirmed_at);
-        let has_quorum = |at: &Timestamp| {
-            is_quorum(metrics, |it| {
-                confirmed_at(it).is_some_and(|confirmed| confirmed >= *at)
-            })
+        let has_quorum_at = |time: &Timestamp| {
+            let has_confirmed = |node| confirmed_at(node).is_some_and(|it| it >= *time);
+            is_quorum(metrics, has_confirmed)
         };
-        candidates.filter(has_quorum).max().unwrap_or_default()
+
+        let voters = metrics.membership_config.membership().voter_ids();
+        let candidates = voters.filter_map(confirmed_at);
+        candidates.filter(has_quorum_at).max().unwrap_or_default()
     }
 
     fn on_response(&self, node: NodeId, term: u64, response: &RaftHeartbeatResponse) {
         self.responses.send_modify(|it| {
             it.insert(node, Instant::now());
         });
+
         if response.term == term {
+            let sent_at = Timestamp(response.cluster_millis);
             self.confirmed.send_modify(|it| {
-                it.insert(node, (term, Timestamp(response.cluster_millis)));
+                it.insert(node, Confirmed { term, sent_at });
             });
         }
     }
@@ -204,11 +217,9 @@ struct HeartbeatStream {
 impl RaftNode {
     pub(super) async fn send_heartbeats_while_leading(self, tasks: Scope) {
         let mut metrics = self.raft.metrics();
-        while metrics
-            .wait_for(|it| it.state == ServerState::Leader)
-            .await
-            .is_ok()
-        {
+        let leads = |it: &Metrics| it.state == ServerState::Leader;
+
+        while metrics.wait_for(leads).await.is_ok() {
             let term = metrics.borrow().current_term;
             self.heartbeats.start_term(&peers(&metrics.borrow()));
             self.send_heartbeats(&tasks, term).await;
@@ -219,19 +230,21 @@ impl RaftNode {
     async fn send_heartbeats(&self, tasks: &Scope, term: u64) {
         let mut streams: BTreeMap<NodeId, HeartbeatStream> = BTreeMap::new();
         let mut stepping_down = self.heartbeats.is_stepping_down.subscribe();
+
         loop {
             let is_stepping_down = *stepping_down.borrow_and_update();
             let current = self.raft.metrics().borrow().clone();
             if current.state != ServerState::Leader || current.current_term != term {
                 return;
             }
+
             let peers = peers(&current);
             streams.retain(|node, it| !it.ended.is_cancelled() && peers.contains_key(node));
-            let (leader, cluster_millis) = (current.id.0, self.clock.now().at.0);
+
             let heartbeat = RaftHeartbeatRequest {
-                leader,
+                leader: current.id.0,
                 term,
-                cluster_millis,
+                cluster_millis: self.clock.now().at.0,
                 is_stepping_down,
             };
             for (node, peer) in peers {
@@ -243,6 +256,7 @@ impl RaftNode {
                     tracing::debug!(%node, "heartbeat skipped: the previous one is not sent yet");
                 }
             }
+
             let next = nearest_timer_tick(Instant::now() + HEARTBEAT_PERIOD);
             drop(tokio::time::timeout_at(next, stepping_down.changed()).await);
         }
@@ -253,13 +267,13 @@ impl RaftNode {
         let ended = CancellationToken::new();
         let end = ended.clone().drop_guard();
         let (heartbeats, to_send) = mpsc::channel(HEARTBEATS_QUEUED_MAX);
-        let (channels, tracker) = (self.channels.clone(), self.heartbeats.clone());
+        let channels = self.channels.clone();
+        let tracker = self.heartbeats.clone();
+
         tasks.spawn("heartbeats to a manager", OnFailure::Log, async move {
             let _end = end;
-            if exchange(&channels, &tracker, (node, peer, term), to_send)
-                .await
-                .is_none()
-            {
+            let exchanged = exchange(&channels, &tracker, node, peer, term, to_send).await;
+            if exchanged.is_none() {
                 channels.drop_channel(node, ChannelKind::Raft);
             }
             Ok::<(), Infallible>(())
@@ -268,39 +282,35 @@ impl RaftNode {
     }
 }
 
-/// All other managers in the Raft membership.
+/// Returns all other managers in the Raft membership.
 pub(super) fn peers(metrics: &Metrics) -> BTreeMap<NodeId, Peer> {
-    let others = metrics
-        .membership_config
-        .nodes()
-        .filter(|(node, _)| **node != metrics.id);
+    let members = metrics.membership_config.nodes();
+    let others = members.filter(|(node, _)| **node != metrics.id);
     others.map(|(node, peer)| (*node, peer.clone())).collect()
 }
 
-/// Returns `None` if the peer does not respond in time.
+/// Sends the heartbeats, and records the responses. Returns `None` if the call fails or the peer
+/// does not respond in time.
 async fn exchange(
     channels: &ChannelPool,
     tracker: &HeartbeatTracker,
-    (node, peer, term): (NodeId, Peer, u64),
+    node: NodeId,
+    peer: Peer,
+    term: u64,
     heartbeats: mpsc::Receiver<RaftHeartbeatRequest>,
 ) -> Option<()> {
     let call = async {
         let mut client = channels.raft(node, peer.address).await.ok()?;
-        client
-            .heartbeats(ReceiverStream::new(heartbeats))
-            .await
-            .ok()
+        let response = client.heartbeats(ReceiverStream::new(heartbeats)).await;
+        Some(response.ok()?.into_inner())
     };
-    let mut responses = tokio::time::timeout(HEARTBEAT_TIMEOUT, call)
-        .await
-        .ok()??
-        .into_inner();
-    while let Some(response) = tokio::time::timeout(HEARTBEAT_TIMEOUT, responses.message())
-        .await
-        .ok()?
-        .ok()?
-    {
-        tracker.on_response(node, term, &response);
+    let mut responses = tokio::time::timeout(HEARTBEAT_TIMEOUT, call).await.ok()??;
+
+    loop {
+        match tokio::time::timeout(HEARTBEAT_TIMEOUT, responses.message()).await {
+            Ok(Ok(Some(response))) => tracker.on_response(node, term, &response),
+            Ok(Ok(None)) => return Some(()),
+            Ok(Err(_)) | Err(_) => return None,
+        }
     }
-    Some(())
 }

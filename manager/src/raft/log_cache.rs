@@ -27,7 +27,7 @@ pub struct Located {
 }
 
 impl LogCache {
-    /// The cache of an empty log whose first entry will have the index `begin`.
+    /// Returns the cache of an empty log whose first entry will have the index `begin`.
     pub fn starting_at(begin: u64) -> LogCache {
         LogCache {
             log: begin..begin,
@@ -39,13 +39,14 @@ impl LogCache {
         self.log.clone()
     }
 
-    /// `bytes` is about the entry's size in memory.
+    /// Appends an entry. `bytes` is about the entry's size in memory.
     pub fn push(&mut self, entry: Entry<TypeConfig>, bytes: usize) {
         let index = entry.log_id.index;
         if self.log.is_empty() {
             self.log = index..index;
         }
         assert_eq!(index, self.log.end, "openraft appends without gaps");
+
         self.log.end += 1;
         self.bytes += bytes;
         self.entries.push_back((entry, bytes));
@@ -58,28 +59,34 @@ impl LogCache {
         }
     }
 
+    /// Removes this entry and all later ones from the log.
     pub fn remove_from(&mut self, index: u64) {
         while self.begin() < self.log.end && index < self.log.end {
             self.bytes -= self.entries.pop_back().map_or(0, |(_, bytes)| bytes);
             self.log.end -= 1;
         }
+
         self.log.end = self.log.end.min(index).max(self.log.start);
     }
 
+    /// Removes the entries before this one from the log.
     pub fn remove_below(&mut self, index: u64) {
         while self.begin() < self.log.end.min(index) {
             self.pop_front();
         }
+
         self.log.start = self.log.start.max(index);
         self.log.end = self.log.end.max(index);
     }
 
-    /// Limits the cached entries to `bytes_max`, but returns at least one.
+    /// Finds the entries of a range. It limits the cached ones to `bytes_max`, but returns at least
+    /// one.
     pub fn locate(&self, range: Range<u64>, bytes_max: usize) -> Located {
         let start = range.start.max(self.log.start);
         let end = range.end.min(self.log.end);
         let begin = self.begin();
         let skipped = usize::try_from(start.saturating_sub(begin)).unwrap_or(usize::MAX);
+
         let mut bytes = 0;
         let mut cached = Vec::new();
         for (entry, entry_bytes) in self.entries.iter().skip(skipped) {
@@ -90,13 +97,14 @@ impl LogCache {
             }
             cached.push(entry.clone());
         }
+
         Located {
             on_disk: start..begin.min(end).max(start),
             cached,
         }
     }
 
-    /// The first cached index, or the end of the log if the cache is empty.
+    /// Returns the first cached index, or the end of the log if the cache is empty.
     fn begin(&self) -> u64 {
         self.entries
             .front()

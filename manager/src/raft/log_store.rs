@@ -9,9 +9,8 @@
 mod records;
 mod recovery;
 
-use super::StorageResult;
 use super::log_cache::{Located, LogCache};
-use super::types::TypeConfig;
+use super::types::{StorageResult, TypeConfig};
 use common::NodeId;
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{
@@ -63,7 +62,8 @@ pub struct LogStore {
     vote: Option<Vote<NodeId>>,
     purged: Option<LogId<NodeId>>,
     committed: Option<LogId<NodeId>>,
-    /// Published, so that readers do not wait while the core task waits for the disk.
+    /// The ID of the newest entry. It is published, so that readers do not wait while the core task
+    /// waits for the disk.
     last: watch::Sender<Option<LogId<NodeId>>>,
     /// The first index that is not durable. The writer thread updates it.
     durable_end: Arc<AtomicU64>,
@@ -73,12 +73,12 @@ pub struct LogStore {
 #[derive(Debug, Clone)]
 pub struct LogReader {
     store: Store,
-    /// Only the core task writes to it. Locked for short operations only, never across an await.
+    /// Only the core task writes to it. It is locked only briefly, and never across an await.
     cache: Arc<RwLock<LogCache>>,
 }
 
 impl LogStore {
-    /// The ID of the newest entry, durable or not.
+    /// Returns a receiver for the ID of the newest entry, durable or not.
     pub fn watch_last_log_id(&self) -> watch::Receiver<Option<LogId<NodeId>>> {
         self.last.subscribe()
     }
@@ -88,25 +88,21 @@ impl LogStore {
     }
 
     /// Starts each batch of writes with the current bounds, which then need no write of their own.
+    /// They mark no entry from `entries_end_max` on as durable.
     fn batch(&self, entries_end_max: u64) -> Result<Vec<Write>, StoreError> {
-        let durable_end = self
-            .durable_end
-            .load(Ordering::Acquire)
-            .min(entries_end_max);
-        let (purged, committed) = (self.purged, self.committed);
+        let durable_end = self.durable_end.load(Ordering::Acquire);
         let bounds = Bounds {
-            purged,
-            committed,
-            durable_end,
+            purged: self.purged,
+            committed: self.committed,
+            durable_end: durable_end.min(entries_end_max),
         };
-        Ok(vec![self.reader.store.put(
-            Tree::RaftState,
-            BOUNDS_KEY.to_vec(),
-            &bounds,
-        )?])
+
+        let store = &self.reader.store;
+        let put = store.put(Tree::RaftState, BOUNDS_KEY.to_vec(), &bounds)?;
+        Ok(vec![put])
     }
 
-    /// The ID of the entry before `index`, which is in the log or was the last purged one.
+    /// Returns the ID of the entry before `index`, which is in the log or was the last purged one.
     fn log_id_before(&self, index: u64) -> Result<Option<LogId<NodeId>>, LogError> {
         let Some(before) = index.checked_sub(1) else {
             return Ok(None);
@@ -137,6 +133,7 @@ impl LogStore {
         self.reader.store.write(writes).await?;
         self.durable_end
             .fetch_min(entries_end_max, Ordering::AcqRel);
+
         // A crash may interrupt the deletion. The recovery expects that.
         let ignored: WriteCallback = Box::new(drop);
         self.reader
@@ -155,17 +152,18 @@ impl LogStore {
         for entry in &entries {
             sizes.push(records::encode(&self.reader.store, entry, &mut writes)?);
         }
+
         let durable_end = self.durable_end.load(Ordering::Acquire);
         let last = entries.last().map(|it| it.log_id).or(self.last());
         {
             let mut cache = self.reader.cache_mut();
-            entries
-                .into_iter()
-                .zip(sizes)
-                .for_each(|(entry, bytes)| cache.push(entry, bytes));
+            for (entry, bytes) in entries.into_iter().zip(sizes) {
+                cache.push(entry, bytes);
+            }
             cache.shrink(durable_end);
         }
         self.last.send_replace(last);
+
         let entries_end = last.map_or(0, |it| it.index + 1);
         let durable_end = Arc::clone(&self.durable_end);
         let done: WriteCallback = Box::new(move |result| {
@@ -181,39 +179,45 @@ impl LogStore {
 impl LogReader {
     fn read(&self, range: Range<u64>, bytes_max: usize) -> Result<Entries, LogError> {
         let located = self.cache().locate(range, bytes_max);
-        match located.on_disk.is_empty() {
-            true => Ok(located.cached),
-            false => run_blocking(|| self.read_from_disk(located, bytes_max)),
+        if located.on_disk.is_empty() {
+            return Ok(located.cached);
         }
+        run_blocking(|| self.read_from_disk(located, bytes_max))
     }
 
-    /// Needed only for a follower that lags behind by more than the cache holds.
+    /// This is needed only for a follower that lags behind by more than the cache holds.
     fn read_from_disk(&self, located: Located, bytes_max: usize) -> Result<Entries, LogError> {
         let on_disk = located.on_disk;
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
         let mut gap = Defect::Missing;
+
         for found in records::read(&self.store, on_disk.clone()) {
             let ScannedEntry { index, stored } = found?;
-            match stored {
-                _ if index != on_disk.start + entries.len() as u64 => break,
+            if index != on_disk.start + entries.len() as u64 {
+                break;
+            }
+            let stored = match stored {
+                Ok(stored) => stored,
                 Err(defect) => {
                     gap = defect;
                     break;
                 }
-                Ok(stored) => {
-                    bytes += stored.bytes;
-                    if bytes > bytes_max && !entries.is_empty() {
-                        return Ok(entries);
-                    }
-                    entries.push(stored.entry);
-                }
+            };
+
+            bytes += stored.bytes;
+            if bytes > bytes_max && !entries.is_empty() {
+                return Ok(entries);
             }
+            entries.push(stored.entry);
         }
+
         let read_end = on_disk.start + entries.len() as u64;
         if read_end == on_disk.end {
             entries.extend(located.cached);
             return Ok(entries);
         }
+
         // Entries that were purged during the read are not damage: openraft then sends a snapshot.
         let is_purged = self.cache().log().start > read_end;
         if is_purged {
@@ -291,13 +295,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote<NodeId>) -> StorageResult<()> {
         let failed = |error: StoreError| StorageIOError::<NodeId>::write_vote(&error);
+        let store = &self.reader.store;
+
         let mut writes = self.batch(u64::MAX).map_err(failed)?;
-        let put = self
-            .reader
-            .store
-            .put(Tree::RaftState, VOTE_KEY.to_vec(), vote);
+        let put = store.put(Tree::RaftState, VOTE_KEY.to_vec(), vote);
         writes.push(put.map_err(failed)?);
-        self.reader.store.write(writes).await.map_err(failed)?;
+        store.write(writes).await.map_err(failed)?;
+
         self.vote = Some(*vote);
         Ok(())
     }

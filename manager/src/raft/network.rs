@@ -62,6 +62,7 @@ impl Connection {
         E: Error + DeserializeOwned + 'static,
     {
         let payload = runtime::codec::encode(request).map_err(|it| codec_error(&it))?;
+
         let exchange = async {
             let mut client = self.channels.raft(self.target, self.peer.address).await?;
             let message = RaftMessage { payload };
@@ -72,13 +73,16 @@ impl Connection {
             };
             answer.map_err(CallError::of)
         };
+
         let answer = tokio::time::timeout(limit, exchange).await;
-        let answer = answer
-            .unwrap_or(Err(CallError::NoAnswer))
-            .map_err(|error| -> Failed<E> {
+        let answer = match answer.unwrap_or(Err(CallError::NoAnswer)) {
+            Ok(answer) => answer,
+            Err(error) => {
                 self.channels.drop_channel(self.target, ChannelKind::Raft);
-                RPCError::Unreachable(Unreachable::new(&error))
-            })?;
+                return Err(RPCError::Unreachable(Unreachable::new(&error)));
+            }
+        };
+
         let result: Result<A, RaftError<NodeId, E>> =
             runtime::codec::decode(&answer.get_ref().payload).map_err(|it| codec_error(&it))?;
         result.map_err(|error| RPCError::RemoteError(RemoteError::new(self.target, error)))

@@ -3,9 +3,9 @@
 //! A real vote needs a disk sync. If two candidates start within the time of one sync, neither may
 //! win. A pre-vote needs only memory, so it selects one of them before any disk is involved.
 
-use super::Metrics;
 use super::elections::{CAMPAIGN_LIMIT, ELECTION_TIMEOUT_MS};
 use super::heartbeats::HeartbeatTracker;
+use super::types::Metrics;
 use common::NodeId;
 use openraft::{LogId, ServerState};
 use proto::v1::{PreVoteRequest, PreVoteResponse};
@@ -23,6 +23,23 @@ pub(super) struct PreVote {
     state: watch::Sender<PreVoteState>,
 }
 
+/// The end of a log. The derived order is that of Raft: a log is newer if its last entry has a
+/// higher term, or the same term and a higher index.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct LogEnd {
+    term: u64,
+    index: u64,
+}
+
+impl LogEnd {
+    fn of_candidate(request: &PreVoteRequest) -> LogEnd {
+        LogEnd {
+            term: request.last_log_term,
+            index: request.last_log_index,
+        }
+    }
+}
+
 #[derive(Debug, Clone, Copy, Default)]
 struct PreVoteState {
     /// This manager is asking the other voters now.
@@ -32,10 +49,10 @@ struct PreVoteState {
 }
 
 impl PreVoteState {
-    /// The other candidate whose election may be running.
+    /// Returns the other candidate whose election may be running.
     fn candidate(&self) -> Option<NodeId> {
-        let recent = self.granted.filter(|(_, at)| at.elapsed() < CAMPAIGN_LIMIT);
-        recent.map(|(candidate, _)| candidate)
+        let (candidate, granted_at) = self.granted?;
+        (granted_at.elapsed() < CAMPAIGN_LIMIT).then_some(candidate)
     }
 }
 
@@ -72,12 +89,12 @@ impl PreVote {
     }
 
     pub(super) fn request(&self, metrics: &Metrics) -> PreVoteRequest {
-        let (last_log_term, last_log_index) = self.last();
+        let log_end = self.log_end();
         PreVoteRequest {
             candidate: metrics.id.0,
             term: metrics.current_term + 1,
-            last_log_term,
-            last_log_index,
+            last_log_term: log_end.term,
+            last_log_index: log_end.index,
         }
     }
 
@@ -87,8 +104,9 @@ impl PreVote {
         let leader_limit = Duration::from_millis(ELECTION_TIMEOUT_MS.start);
         let has_leader = self.heartbeats.recent_heartbeat(leader_limit).is_some();
         let leads = metrics.state == ServerState::Leader && self.heartbeats.has_quorum(metrics);
+
         let granted = !has_leader && !leads && self.prefers(metrics.id, request);
-        let has_newer_log = self.last() > (request.last_log_term, request.last_log_index);
+        let has_newer_log = self.log_end() > LogEnd::of_candidate(request);
         PreVoteResponse {
             granted,
             term: metrics.current_term,
@@ -96,14 +114,17 @@ impl PreVote {
         }
     }
 
-    /// If two candidates ask each other, both select the same one.
+    /// Grants the pre-vote unless this manager or another candidate comes first. If two candidates
+    /// ask each other, both select the same one.
     fn prefers(&self, own: NodeId, request: &PreVoteRequest) -> bool {
         let candidate = NodeId(request.candidate);
-        let candidate_log = (request.last_log_term, request.last_log_index);
-        let own_log = self.last();
+        let candidate_log = LogEnd::of_candidate(request);
+        let own_log = self.log_end();
+
         self.state.send_if_modified(|state| {
             let yields = !state.is_asking || (candidate_log, candidate) > (own_log, own);
             let is_free = state.candidate().is_none_or(|it| it == candidate);
+
             let granted = candidate_log >= own_log && yields && is_free;
             if granted {
                 state.granted = Some((candidate, Instant::now()));
@@ -112,10 +133,14 @@ impl PreVote {
         })
     }
 
-    fn last(&self) -> (u64, u64) {
-        self.last_log_id
-            .borrow()
-            .map_or((0, 0), |it| (it.leader_id.term, it.index))
+    fn log_end(&self) -> LogEnd {
+        match *self.last_log_id.borrow() {
+            Some(last) => LogEnd {
+                term: last.leader_id.term,
+                index: last.index,
+            },
+            None => LogEnd::default(),
+        }
     }
 }
 
@@ -146,10 +171,8 @@ mod tests {
             index: 20,
         };
         let last_log_id = watch::Sender::new(Some(last)).subscribe();
-        let (clock, peers) = (
-            ClusterClock::new(Timestamp::default()),
-            watch::Sender::default(),
-        );
+        let clock = ClusterClock::new(Timestamp::default());
+        let peers = watch::Sender::default();
         PreVote::new(last_log_id, HeartbeatTracker::new(clock, peers.subscribe()))
     }
 

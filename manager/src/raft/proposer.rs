@@ -1,7 +1,6 @@
 //! Proposes changes to Raft. Simultaneous batches share one log entry, and so one disk sync.
 
-use super::Raft;
-use super::types::{Command, Peer};
+use super::types::{Command, Peer, Raft};
 use common::{NodeId, Version};
 use manager_core::state::change::{Batch, Conflict};
 use openraft::error::{ClientWriteError, RaftError};
@@ -15,6 +14,7 @@ const BATCHES_MAX: usize = 256;
 /// The most bytes of configs and secrets in one entry: an entry must fit into one message.
 const CONFIGS_BYTES_MAX: usize = 4 << 20;
 
+/// The positions of the refused changes in a batch, and the reasons.
 type Refusals = Vec<(usize, Conflict)>;
 
 /// The result of a committed batch.
@@ -55,10 +55,9 @@ impl Proposer {
     pub async fn propose(&self, batch: Batch) -> Result<Committed, ProposeError> {
         let (answer, answered) = oneshot::channel();
         let proposal = Proposal { batch, answer };
-        self.queue
-            .send(proposal)
-            .await
-            .map_err(|_| ProposeError::NotLeader)?;
+
+        let sent = self.queue.send(proposal).await;
+        sent.map_err(|_| ProposeError::NotLeader)?;
         answered.await.map_err(|_| ProposeError::NotLeader)?
     }
 }
@@ -68,12 +67,13 @@ async fn write_entries(raft: Raft, mut proposals: mpsc::Receiver<Proposal>) {
     while proposals.recv_many(&mut gathered, BATCHES_MAX).await > 0 {
         while !gathered.is_empty() {
             let rest = gathered.split_off(fitting_count(&gathered));
-            write_and_answer(&raft, std::mem::replace(&mut gathered, rest)).await;
+            let fitting = std::mem::replace(&mut gathered, rest);
+            write_and_answer(&raft, fitting).await;
         }
     }
 }
 
-/// How many of the first proposals fit into one entry. Only configs and secrets are large.
+/// Returns how many of the first proposals fit into one entry. Only configs and secrets are large.
 fn fitting_count(proposals: &[Proposal]) -> usize {
     let mut bytes = 0;
     let fit = proposals.iter().take_while(|it| {
@@ -89,26 +89,30 @@ async fn write_and_answer(raft: &Raft, proposals: Vec<Proposal>) {
         .map(|it| (it.batch, it.answer))
         .unzip();
     let result = write_entry(raft, &batches).await;
+
     for (position, answer) in answers.into_iter().enumerate() {
-        let result = result.as_ref().map(|(version, refused)| Committed {
-            version: *version,
-            refused: refused.get(position).cloned().unwrap_or_default(),
-        });
+        let own_result = match &result {
+            Ok((version, refused)) => Ok(Committed {
+                version: *version,
+                refused: refused.get(position).cloned().unwrap_or_default(),
+            }),
+            Err(error) => Err(error.clone()),
+        };
         // The caller may have stopped waiting. The entry is committed anyway.
-        drop(answer.send(result.map_err(Clone::clone)));
+        drop(answer.send(own_result));
     }
 }
 
+/// Returns the version of the entry, and the refusals of each batch.
 async fn write_entry(
     raft: &Raft,
     batches: &[Batch],
 ) -> Result<(Version, Vec<Refusals>), ProposeError> {
     let encoded = runtime::codec::encode(&batches);
     let encoded = encoded.map_err(|error| ProposeError::Storage(error.to_string()))?;
-    let written = raft
-        .client_write(Command::from(encoded))
-        .await
-        .map_err(propose_error)?;
+
+    let written = raft.client_write(Command::from(encoded)).await;
+    let written = written.map_err(propose_error)?;
     Ok((Version(written.log_id.index), written.data.refused))
 }
 

@@ -1,20 +1,19 @@
 //! This manager's Raft node: openraft with the log, the network, elections and heartbeats.
 
-use super::channel_pool::{CallError, ChannelPool};
-use super::heartbeats::{HeartbeatTracker, QUORUM_LOST_AFTER};
+use super::channel_pool::ChannelPool;
+use super::clock::ClusterClock;
+use super::heartbeats::HeartbeatTracker;
 use super::log_store::LogStore;
 use super::pre_vote::PreVote;
 use super::proposer::Proposer;
 use super::snapshot_store::SnapshotStore;
 use super::state_machine::{Feed, StateMachine};
-use super::types::Peer;
-use super::{Metrics, Raft};
-use crate::raft::clock::ClusterClock;
+use super::types::{Metrics, Peer, Raft};
 use common::{IdGen, NodeId, Timestamp};
 use manager_core::leader::PreviousLeader;
-use manager_core::leader::membership::{MembershipChange, Voters};
-use openraft::{ChangeMembers, Config, ServerState, SnapshotPolicy};
+use openraft::{Config, ServerState, SnapshotPolicy};
 use proto::v1;
+use runtime::codec::{self, CodecError};
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::Credentials;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,16 +22,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::Instant;
 
 /// A snapshot is taken after this many entries.
 const ENTRIES_PER_SNAPSHOT: u64 = 2_000;
 /// These entries before the snapshot stay in the log, for followers that lag behind.
 const ENTRIES_KEPT: u64 = 500;
 const SNAPSHOT_CHUNK_BYTES: u64 = 1 << 20;
-/// Twice the leader lease of about 50 ms, during which followers vote for no other candidate.
-const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
-const TRANSFER_LIMIT: Duration = Duration::from_secs(2);
 /// Calls are not forwarded to a leader whose heartbeats have stopped for this long.
 const LEADER_LOST_AFTER: Duration = Duration::from_secs(2);
 
@@ -42,8 +37,6 @@ pub enum RaftNodeError {
     Storage(String),
     #[error("Raft has stopped: {0}")]
     Stopped(String),
-    #[error("cannot change the Raft voters: {0}")]
-    Membership(String),
 }
 
 type RaftResult<T = ()> = Result<T, RaftNodeError>;
@@ -53,7 +46,7 @@ type RaftResult<T = ()> = Result<T, RaftNodeError>;
 pub enum Start {
     /// This is the first manager of a new cluster.
     NewCluster,
-    /// From the local disk. A new manager has no log yet and gets it from the leader.
+    /// The log is on the local disk. A new manager has no log yet and gets it from the leader.
     Resume,
 }
 
@@ -91,7 +84,7 @@ pub struct Parts {
     pub snapshots: SnapshotStore,
     pub credentials: Credentials,
     pub random: IdGen,
-    /// According to the agent of this node.
+    /// The nodes that do not respond to this node's agent.
     pub unresponsive_peers: watch::Receiver<BTreeSet<NodeId>>,
 }
 
@@ -101,24 +94,26 @@ impl RaftNode {
         let machine = StateMachine::open(parts.snapshots).map_err(|it| storage(&it))?;
         let feed = machine.feed.clone();
         let clock = ClusterClock::new(feed.state().clock().at);
+
         let channels = ChannelPool::new(parts.credentials, feed.clone());
         let heartbeats = HeartbeatTracker::new(clock.clone(), parts.unresponsive_peers);
         let last_log_id = parts.log.watch_last_log_id();
         let pre_vote = Arc::new(PreVote::new(last_log_id, heartbeats.clone()));
+
         let config = Arc::new(config());
         let raft = Raft::new(parts.node, config, channels.clone(), parts.log, machine).await;
         let raft = raft.map_err(|error| RaftNodeError::Stopped(error.to_string()))?;
         if let Start::NewCluster = start {
-            let first = BTreeMap::from([(
-                parts.node,
-                Peer {
-                    address: parts.address,
-                },
-            )]);
+            let own = Peer {
+                address: parts.address,
+            };
+            let first = BTreeMap::from([(parts.node, own)]);
             raft.initialize(first).await.map_err(|it| storage(&it))?;
         }
+
         stop_scope_with_raft(scope, raft.clone());
         let proposer = Proposer::start(scope, raft.clone());
+
         let node = RaftNode {
             raft,
             feed,
@@ -128,10 +123,13 @@ impl RaftNode {
             clock,
             pre_vote,
         };
+
         let heartbeats = node.clone().send_heartbeats_while_leading(scope.clone());
         scope.spawn_until_cancelled("heartbeats to managers", OnFailure::StopScope, heartbeats);
+
         let elections = node.clone().run_elections(parts.random);
         scope.spawn_until_cancelled("elections", OnFailure::StopScope, elections);
+
         Ok(node)
     }
 
@@ -143,20 +141,23 @@ impl RaftNode {
     pub fn leadership(&self) -> Leadership {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
+
         if metrics.state == ServerState::Leader {
             // A new leader must not handle calls before it has applied all committed entries.
-            let term = metrics.current_term;
-            let is_whole = leads_with_full_state(&metrics);
-            return if is_whole {
-                Leadership::Mine { term }
-            } else {
-                Leadership::Unknown
+            if !leads_with_full_state(&metrics) {
+                return Leadership::Unknown;
+            }
+            return Leadership::Mine {
+                term: metrics.current_term,
             };
         }
-        let heartbeat = self.heartbeats.recent_heartbeat(LEADER_LOST_AFTER);
-        let membership = metrics.membership_config.membership();
-        match heartbeat.and_then(|it| Some((it.leader, membership.get_node(&it.leader)?))) {
-            Some((node, peer)) => Leadership::Other {
+
+        let Some(heartbeat) = self.heartbeats.recent_heartbeat(LEADER_LOST_AFTER) else {
+            return Leadership::Unknown;
+        };
+        let node = heartbeat.leader;
+        match metrics.membership_config.membership().get_node(&node) {
+            Some(peer) => Leadership::Other {
                 node,
                 address: self.channels.addresses.of(node, peer.address),
             },
@@ -173,19 +174,20 @@ impl RaftNode {
         self.heartbeats.has_quorum(&self.raft.metrics().borrow())
     }
 
-    /// The latest time at which this manager was certainly the leader. Valid only on the leader.
+    /// Returns the latest time at which this manager was certainly the leader. The result is valid
+    /// only on the leader.
     pub fn quorum_at(&self) -> Timestamp {
         self.heartbeats
             .quorum_at(&self.raft.metrics().borrow(), self.clock.now().at)
     }
 
-    /// The time since [`RaftNode::quorum_at`].
+    /// Returns the time since [`RaftNode::quorum_at`].
     pub fn quorum_age(&self) -> Duration {
         let at = self.quorum_at();
         self.clock.now().at.since(at)
     }
 
-    /// Whether no other manager can have been elected yet. Valid only on the leader.
+    /// Whether no other manager can have been elected yet. The result is valid only on the leader.
     pub fn is_confirmed_leader(&self) -> bool {
         self.quorum_age() <= common::task::lease::QUORUM_ACK_AGE_MAX
     }
@@ -194,11 +196,9 @@ impl RaftNode {
     /// committed. Returns `None` if Raft has stopped.
     pub async fn wait_for_leadership(&self) -> Option<u64> {
         let mut metrics = self.raft.metrics();
-        let term = metrics
-            .wait_for(leads_with_full_state)
-            .await
-            .ok()?
-            .current_term;
+        let leading = metrics.wait_for(leads_with_full_state).await;
+        let term = leading.map(|it| it.current_term).ok()?;
+
         // If Raft has panicked, the channel still contains its last metrics.
         metrics.has_changed().is_ok().then_some(term)
     }
@@ -211,36 +211,21 @@ impl RaftNode {
         drop(metrics.wait_for(gone).await);
     }
 
-    /// The leader before this one. To be called once at the start of each leadership.
+    /// Returns the leader before this one. Call it once at the start of each leadership.
     pub fn take_previous_leader(&self) -> Option<PreviousLeader> {
         // Remove it, so that a later leadership does not return the same leader again.
         let last = self.heartbeats.received.send_replace(None)?;
-        let (node, last_heard) = (last.leader, self.clock.at(last.at));
-        Some(match last.is_stepping_down {
-            true => PreviousLeader::HandedOver { node },
-            false => PreviousLeader::Silent { node, last_heard },
-        })
+        let node = last.leader;
+
+        if last.is_stepping_down {
+            return Some(PreviousLeader::HandedOver { node });
+        }
+        let last_heard = self.clock.at(last.at);
+        Some(PreviousLeader::Silent { node, last_heard })
     }
 
     pub fn term(&self) -> u64 {
         self.raft.metrics().borrow().current_term
-    }
-
-    pub fn is_voter(&self, node: NodeId) -> bool {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
-        metrics.membership_config.voter_ids().any(|it| it == node)
-    }
-
-    /// Whether the Raft membership contains the node, as a voter or a learner.
-    pub fn is_member(&self, node: NodeId) -> bool {
-        self.raft
-            .metrics()
-            .borrow()
-            .membership_config
-            .membership()
-            .get_node(&node)
-            .is_some()
     }
 
     /// Whether the node is the leader of this manager's current term.
@@ -249,135 +234,26 @@ impl RaftNode {
         vote.is_committed() && vote.leader_id().voted_for() == Some(node)
     }
 
-    /// Only the leader sends heartbeats, so for a follower, all other voters do not respond.
-    pub fn voters(&self) -> Voters {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
-        let membership = metrics.membership_config.membership();
-        let last = metrics.last_log_index.unwrap_or(0);
-        let lag = |node: NodeId| {
-            let replicated = (*metrics.replication.as_ref()?.get(&node)?)?;
-            Some((node, last.saturating_sub(replicated.index)))
-        };
-        let leads = metrics.state == ServerState::Leader;
-        let answers = |it: &NodeId| *it == metrics.id || leads && self.heartbeats.is_reachable(*it);
-        Voters {
-            leader: metrics.id,
-            voters: membership.voter_ids().collect(),
-            learners: membership.learner_ids().collect(),
-            lags: membership.learner_ids().filter_map(lag).collect(),
-            answering: membership.voter_ids().filter(answers).collect(),
-            is_joint: membership.get_joint_config().len() > 1,
-        }
+    pub async fn on_append(&self, payload: &[u8]) -> Result<Vec<u8>, CodecError> {
+        let request = codec::decode(payload)?;
+        let response = self.raft.append_entries(request).await;
+        codec::encode(&response)
     }
 
-    pub async fn add_learner(&self, node: NodeId, address: SocketAddr) -> RaftResult {
-        if self.is_member(node) {
-            return Ok(());
-        }
-        let added = self.raft.add_learner(node, Peer { address }, false).await;
-        added.map(drop).map_err(not_changed)
+    pub async fn on_vote(&self, payload: &[u8]) -> Result<Vec<u8>, CodecError> {
+        let request = codec::decode(payload)?;
+        let response = self.raft.vote(request).await;
+        codec::encode(&response)
     }
 
-    pub async fn change_membership(&self, step: MembershipChange) -> RaftResult {
-        let one = |node| BTreeSet::from([node]);
-        let (change, retain) = match step {
-            MembershipChange::TransferLeadership => return self.transfer_leadership().await,
-            MembershipChange::RemoveVoter(node) => {
-                self.wait_for_majority_without(node).await?;
-                (ChangeMembers::RemoveVoters(one(node)), false)
-            }
-            MembershipChange::LeaveJointConsensus => {
-                (ChangeMembers::AddVoterIds(BTreeSet::new()), false)
-            }
-            MembershipChange::RemoveLearner(node) => (ChangeMembers::RemoveNodes(one(node)), false),
-            MembershipChange::PromoteLearner(node) => (ChangeMembers::AddVoterIds(one(node)), true),
-        };
-        let changed = self.raft.change_membership(change, retain).await;
-        changed.map(drop).map_err(not_changed)
-    }
-
-    /// Waits until a majority of the other voters has responded. A voter may have failed since its
-    /// last response, so only responses from now on count.
-    async fn wait_for_majority_without(&self, node: NodeId) -> RaftResult {
-        let start = Instant::now();
-        let mut responses = self.heartbeats.responses.subscribe();
-        let has_majority = |responses: &BTreeMap<NodeId, Instant>| {
-            let mut voters = self.voters();
-            let own = voters.leader;
-            let responded = |it: &NodeId| responses.get(it).is_some_and(|at| *at > start);
-            voters.answering.retain(|it| *it == own || responded(it));
-            voters.has_majority_without(node)
-        };
-        let majority = responses.wait_for(has_majority);
-        if let Ok(Ok(_)) = tokio::time::timeout(QUORUM_LOST_AFTER, majority).await {
-            return Ok(());
-        }
-        Err(not_changed(format!(
-            "without {node}, too few voters respond for a majority"
-        )))
-    }
-
-    /// Asks the follower with the longest log to start an election, and waits until this manager is
-    /// no longer the leader. A second request would make the follower start again.
-    pub async fn transfer_leadership(&self) -> RaftResult {
-        let _announcement = self.heartbeats.announce_transfer();
-        // Followers vote for no candidate within the lease after the leader's last message. The
-        // pause also lets them receive the last entries and the announcement.
-        tokio::time::sleep(TRANSFER_PAUSE).await;
-        let metrics = self.raft.metrics().borrow().clone();
-        let membership = metrics.membership_config.membership();
-        let others = membership.voter_ids().filter(|it| *it != metrics.id);
-        let best = others
-            .filter(|it| self.heartbeats.is_reachable(*it))
-            .max_by_key(|it| {
-                metrics
-                    .replication
-                    .as_ref()
-                    .and_then(|all| all.get(it).copied())
-            });
-        let Some((node, peer)) = best.and_then(|it| Some((it, membership.get_node(&it)?))) else {
-            return Err(not_changed("no other manager responds"));
-        };
-        let mut client = self
-            .channels
-            .raft(node, peer.address)
-            .await
-            .map_err(not_changed)?;
-        let accepted = client
-            .transfer_leadership(v1::TransferLeadershipRequest {})
-            .await;
-        accepted.map_err(|status| not_changed(CallError::of(status)))?;
-        let lost = self.wait_for_leadership_loss(metrics.current_term);
-        let lost = tokio::time::timeout(TRANSFER_LIMIT, lost).await;
-        lost.map_err(|_| not_changed("the selected manager did not become the leader"))
-    }
-
-    pub async fn on_append(&self, payload: &[u8]) -> Result<Vec<u8>, runtime::codec::CodecError> {
-        runtime::codec::encode(
-            &self
-                .raft
-                .append_entries(runtime::codec::decode(payload)?)
-                .await,
-        )
-    }
-
-    pub async fn on_vote(&self, payload: &[u8]) -> Result<Vec<u8>, runtime::codec::CodecError> {
-        runtime::codec::encode(&self.raft.vote(runtime::codec::decode(payload)?).await)
-    }
-
-    pub async fn on_snapshot(&self, payload: &[u8]) -> Result<Vec<u8>, runtime::codec::CodecError> {
-        runtime::codec::encode(
-            &self
-                .raft
-                .install_snapshot(runtime::codec::decode(payload)?)
-                .await,
-        )
+    pub async fn on_snapshot(&self, payload: &[u8]) -> Result<Vec<u8>, CodecError> {
+        let request = codec::decode(payload)?;
+        let response = self.raft.install_snapshot(request).await;
+        codec::encode(&response)
     }
 
     pub fn on_heartbeat(&self, heartbeat: &v1::RaftHeartbeatRequest) -> v1::RaftHeartbeatResponse {
-        let term = self.raft.metrics().borrow().current_term;
-        self.heartbeats.on_heartbeat(heartbeat, term)
+        self.heartbeats.on_heartbeat(heartbeat, self.term())
     }
 
     pub fn on_pre_vote(&self, request: &v1::PreVoteRequest) -> v1::PreVoteResponse {
@@ -388,10 +264,6 @@ impl RaftNode {
         let elected = self.raft.trigger().elect().await;
         elected.map_err(|error| RaftNodeError::Stopped(error.to_string()))
     }
-}
-
-fn not_changed(reason: impl fmt::Display) -> RaftNodeError {
-    RaftNodeError::Membership(reason.to_string())
 }
 
 /// Stops the manager when Raft stops. Otherwise parts of it would keep running.

@@ -3,8 +3,7 @@
 use super::log_store::LogStore;
 use super::snapshot_store::SnapshotStore;
 use super::state_machine::StateMachine;
-use super::types::Peer;
-use super::{StorageResult, unreadable};
+use super::types::{Peer, StorageResult, unreadable};
 use common::node::Role;
 use common::{NodeId, Version};
 use futures_util::future::join_all;
@@ -23,7 +22,8 @@ use std::time::Duration;
 
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
-/// The address of another manager that still has a quorum. Then a recovery would be a split brain.
+/// Returns the address of another manager that still has a quorum. If there is one, a recovery
+/// would be a split brain.
 pub async fn find_quorum(
     state: &State,
     credentials: &Credentials,
@@ -31,40 +31,42 @@ pub async fn find_quorum(
 ) -> Option<String> {
     let managers = state.nodes().filter(|it| it.spec.role == Role::Manager);
     let mut addresses: Vec<String> = managers.map(|it| it.address.to_string()).collect();
+
     let discovered = discovery::search(credentials.current().cluster, &addresses).await;
     addresses.extend(discovered.iter().map(ToString::to_string));
-    let ask = |address: String| {
-        tokio::time::timeout(2 * ANSWER_LIMIT, async move {
-            let channel = connect(&address, Expect::Manager, Some(credentials), ANSWER_LIMIT)
-                .await
-                .ok()?;
-            let status = RaftClient::new(channel)
-                .get_quorum(v1::QuorumRequest {})
-                .await
-                .ok()?
-                .into_inner();
-            (status.has_quorum && Some(NodeId(status.node)) != own).then_some(address)
-        })
+
+    let ask = |address: String| async move {
+        let asked = tokio::time::timeout(2 * ANSWER_LIMIT, get_quorum(&address, credentials));
+        let response = asked.await.ok()??;
+
+        let is_other = Some(NodeId(response.node)) != own;
+        (response.has_quorum && is_other).then_some(address)
     };
-    join_all(addresses.into_iter().map(ask))
-        .await
-        .into_iter()
-        .find_map(|it| it.ok()?)
+    let answers = join_all(addresses.into_iter().map(ask)).await;
+    answers.into_iter().flatten().next()
 }
 
-/// The state after the whole log, because lost managers may have committed even its last entry. Or
-/// the state before an entry, unless the snapshot contains that entry.
+async fn get_quorum(address: &str, credentials: &Credentials) -> Option<v1::QuorumResponse> {
+    let channel = connect(address, Expect::Manager, Some(credentials), ANSWER_LIMIT).await;
+    let mut client = RaftClient::new(channel.ok()?);
+
+    let response = client.get_quorum(v1::QuorumRequest {}).await.ok()?;
+    Some(response.into_inner())
+}
+
+/// Returns the state after the whole log, because lost managers may have committed even its last
+/// entry. With `before_entry`, it is the state before that entry, unless the snapshot contains it.
 pub async fn read_state(store: Store, before_entry: Option<Version>) -> StorageResult<State> {
     let mut log = LogStore::open(store.clone()).map_err(unreadable)?;
-    let mut machine = StateMachine::open(SnapshotStore::open(store).map_err(unreadable)?)?;
+    let snapshots = SnapshotStore::open(store).map_err(unreadable)?;
+    let mut machine = StateMachine::open(snapshots)?;
 
-    let first = machine
-        .applied_state()
-        .await?
-        .0
-        .map_or(0, |it| it.index + 1);
+    let (applied, _) = machine.applied_state().await?;
+    let first = applied.map_or(0, |it| it.index + 1);
     let mut entries = log.try_get_log_entries(first..).await?;
-    entries.retain(|it| before_entry.is_none_or(|end| it.log_id.index < end.0));
+    if let Some(end) = before_entry {
+        entries.retain(|it| it.log_id.index < end.0);
+    }
 
     machine.apply(entries).await?;
     Ok(State::clone(&machine.feed.state()))
@@ -75,34 +77,29 @@ pub async fn read_state(store: Store, before_entry: Option<Version>) -> StorageR
 pub async fn write_state(
     store: Store,
     state: &State,
-    (node, address): (NodeId, SocketAddr),
+    node: NodeId,
+    address: SocketAddr,
 ) -> StorageResult<()> {
     let mut log = LogStore::open(store.clone()).map_err(unreadable)?;
     let term = log.read_vote().await?.map_or(0, |it| it.leader_id.term) + 1;
     log.save_vote(&Vote::new(term, node)).await?;
 
     // The state may lack the last entries. They too must be before the snapshot, to be discarded.
-    let log_end = log
-        .get_log_state()
-        .await?
-        .last_log_id
-        .map_or(0, |it| it.index + 1);
+    let last_entry = log.get_log_state().await?.last_log_id;
+    let log_end = last_entry.map_or(0, |it| it.index + 1);
     let index = state.version().0.max(log_end);
     let mut state = state.clone();
     state.skip_to(Version(index));
 
     let last_log_id = Some(LogId::new(LeaderId::new(term, node), index));
     let voters = Membership::from(BTreeMap::from([(node, Peer { address })]));
-    let last_membership = StoredMembership::new(last_log_id, voters);
     let meta = SnapshotMeta {
         last_log_id,
-        last_membership,
+        last_membership: StoredMembership::new(last_log_id, voters),
         snapshot_id: format!("{term}-{index}"),
     };
+
     let data = runtime::codec::encode(state.tables()).map_err(unreadable)?;
-    SnapshotStore::open(store)
-        .map_err(unreadable)?
-        .save(meta, &data)
-        .await
-        .map_err(unreadable)
+    let snapshots = SnapshotStore::open(store).map_err(unreadable)?;
+    snapshots.save(meta, &data).await.map_err(unreadable)
 }

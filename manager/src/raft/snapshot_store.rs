@@ -3,7 +3,7 @@
 //! A new snapshot is written and synced beside the old one. Then a small pointer is switched to it,
 //! and the old one is deleted. So there is always one complete snapshot, even after a crash.
 
-use super::scan;
+use super::scan::scan;
 use super::types::Peer;
 use common::NodeId;
 use openraft::{LogId, SnapshotMeta};
@@ -56,8 +56,8 @@ impl Pointer {
 
 #[derive(Debug, Clone)]
 pub struct SnapshotStore {
-    pub(super) store: Store,
-    /// Locked during a write: openraft may build one snapshot while it installs another.
+    store: Store,
+    /// It is locked during a write: openraft may build one snapshot while it installs another.
     newest: Arc<Mutex<Option<Pointer>>>,
 }
 
@@ -66,6 +66,7 @@ impl SnapshotStore {
     pub fn open(store: Store) -> Result<SnapshotStore, SnapshotError> {
         let newest = read_pointer(&store)?;
         let generation = newest.as_ref().map_or(0, |it| it.generation);
+
         let others = [
             KeyRange {
                 from: Vec::new(),
@@ -78,13 +79,12 @@ impl SnapshotStore {
         ];
         for keys in others {
             if !store.disk().scan(Tree::RaftSnapshot, &keys, 1)?.is_empty() {
-                store.disk().write(&[Write::DeleteRange {
-                    tree: Tree::RaftSnapshot,
-                    keys,
-                }])?;
+                let tree = Tree::RaftSnapshot;
+                store.disk().write(&[Write::DeleteRange { tree, keys }])?;
                 store.disk().sync()?;
             }
         }
+
         Ok(SnapshotStore {
             store,
             newest: Arc::new(Mutex::new(newest)),
@@ -94,12 +94,12 @@ impl SnapshotStore {
     /// Returns once the snapshot is durable. Ignores a snapshot that is older than the stored one.
     pub async fn save(&self, meta: Meta, data: &[u8]) -> Result<(), SnapshotError> {
         let mut newest = self.newest.lock().await;
-        if newest
-            .as_ref()
-            .is_some_and(|it| meta.last_log_id < it.last_log_id)
+        if let Some(stored) = newest.as_ref()
+            && meta.last_log_id < stored.last_log_id
         {
             return Ok(());
         }
+
         let compressed = run_blocking(|| codec::compress(data));
         let encoded_meta = codec::encode(&meta)?;
         let data = compressed.as_deref().unwrap_or(data);
@@ -110,12 +110,15 @@ impl SnapshotStore {
             data_pieces: count_pieces(data)?,
             is_compressed: compressed.is_some(),
         };
+
+        // The pieces are durable before the pointer refers to them.
         self.write_pieces(pointer.generation, &encoded_meta, data)
             .await?;
         let switch = self
             .store
             .put(Tree::RaftState, POINTER_KEY.to_vec(), &pointer)?;
         self.store.write(vec![switch]).await?;
+
         let before = KeyRange {
             from: Vec::new(),
             to: Some(piece_key(pointer.generation, 0)),
@@ -140,14 +143,17 @@ impl SnapshotStore {
         let pieces = encoded_meta
             .chunks(PIECE_BYTES_MAX)
             .chain(data.chunks(PIECE_BYTES_MAX));
+
         for (piece, bytes) in (0..).zip(pieces) {
-            let (tree, key) = (Tree::RaftSnapshot, piece_key(generation, piece));
+            let tree = Tree::RaftSnapshot;
+            let key = piece_key(generation, piece);
             let context = SealContext {
                 tree: tree.name(),
                 key: &key,
             };
             let value = self.store.key().encode_bytes(context, bytes)?;
             group.push(Write::Put { tree, key, value });
+
             if group.len() == GROUP_PIECES {
                 self.store.write(std::mem::take(&mut group)).await?;
             }
@@ -155,7 +161,8 @@ impl SnapshotStore {
         Ok(self.store.write(group).await?)
     }
 
-    /// Blocks. Called at the start, and when a follower needs the whole snapshot.
+    /// Reads the newest snapshot, and blocks meanwhile. It is needed at the start, and when a
+    /// follower needs the whole snapshot.
     pub fn load(&self) -> Result<Option<StoredSnapshot>, SnapshotError> {
         let mut pointer = read_pointer(&self.store)?;
         while let Some(current) = pointer {
@@ -170,12 +177,14 @@ impl SnapshotStore {
     }
 
     fn read_pieces(&self, pointer: &Pointer) -> Result<StoredSnapshot, SnapshotError> {
-        let (mut encoded_meta, mut data) = (Vec::new(), Vec::new());
+        let mut encoded_meta = Vec::new();
+        let mut data = Vec::new();
         let mut pieces = 0..pointer.pieces();
         let keys = KeyRange {
             from: piece_key(pointer.generation, 0),
             to: Some(piece_key(pointer.generation, pieces.end)),
         };
+
         for record in scan(&self.store, Tree::RaftSnapshot, keys, GROUP_PIECES) {
             let Record { key, value } = record?;
             let context = SealContext {
@@ -183,24 +192,27 @@ impl SnapshotStore {
                 key: &key,
             };
             let bytes = self.store.key().decode_bytes(context, &value)?;
+
             let is_meta = pieces.next().is_some_and(|it| it < pointer.meta_pieces);
             if is_meta {
-                &mut encoded_meta
+                encoded_meta.extend(bytes);
             } else {
-                &mut data
-            }
-            .extend(bytes);
-        }
-        match pieces.len() {
-            0 if pointer.is_compressed => {
-                Ok((codec::decode(&encoded_meta)?, codec::decompress(data)?))
-            }
-            0 => Ok((codec::decode(&encoded_meta)?, data)),
-            missing => {
-                let pieces = pointer.pieces() as usize;
-                Err(SnapshotError::Incomplete { missing, pieces })
+                data.extend(bytes);
             }
         }
+
+        if !pieces.is_empty() {
+            return Err(SnapshotError::Incomplete {
+                missing: pieces.len(),
+                pieces: pointer.pieces() as usize,
+            });
+        }
+
+        let meta = codec::decode(&encoded_meta)?;
+        if pointer.is_compressed {
+            data = codec::decompress(data)?;
+        }
+        Ok((meta, data))
     }
 }
 

@@ -6,8 +6,7 @@
 )]
 
 use super::snapshot_store::SnapshotStore;
-use super::types::{ApplyResult, Peer, TypeConfig};
-use super::{StorageResult, unreadable};
+use super::types::{ApplyResult, Command, Peer, StorageResult, TypeConfig, unreadable};
 use common::{NodeId, Version};
 use manager_core::state::change::{Batch, Event};
 use manager_core::state::{State, Tables};
@@ -26,7 +25,7 @@ use tokio::sync::{broadcast, watch};
 /// A receiver that lags behind by more events must read the whole state again.
 const EVENTS_MAX: usize = 256;
 /// Heartbeats must not wait for an entry with more bytes than this.
-const LARGE: usize = 64 << 10;
+const LARGE_ENTRY_BYTES: usize = 64 << 10;
 
 /// Every manager fails at the same entry, also after a restart. So the message has the way out.
 #[derive(Debug, thiserror::Error)]
@@ -81,14 +80,16 @@ pub struct StateMachine {
 impl StateMachine {
     /// Starts from the newest snapshot. openraft then applies the later log entries again.
     pub fn open(snapshots: SnapshotStore) -> StorageResult<StateMachine> {
-        let stored = snapshots.load().map_err(unreadable)?;
-        let (state, applied, membership) = match stored {
-            Some((meta, data)) => {
-                let tables: Tables = runtime::codec::decode(&data).map_err(unreadable)?;
-                (State::from(tables), meta.last_log_id, meta.last_membership)
-            }
-            None => (State::default(), None, StoredMembership::default()),
-        };
+        let mut state = State::default();
+        let mut applied = None;
+        let mut membership = StoredMembership::default();
+        if let Some((meta, data)) = snapshots.load().map_err(unreadable)? {
+            let tables: Tables = runtime::codec::decode(&data).map_err(unreadable)?;
+            state = State::from(tables);
+            applied = meta.last_log_id;
+            membership = meta.last_membership;
+        }
+
         let events = broadcast::Sender::new(EVENTS_MAX);
         let feed = Feed {
             state: watch::Sender::new(Arc::new(state.clone())),
@@ -110,27 +111,44 @@ impl StateMachine {
     ) -> StorageResult<ApplyResult> {
         let version = Version(entry.log_id.index);
         self.applied = Some(entry.log_id);
+
         match entry.payload {
-            EntryPayload::Blank => self.state.skip_to(version),
+            EntryPayload::Normal(command) => {
+                return self.apply_command(entry.log_id, &command, events);
+            }
             EntryPayload::Membership(membership) => {
-                self.state.skip_to(version);
                 self.membership = StoredMembership::new(Some(entry.log_id), membership);
             }
-            EntryPayload::Normal(command) => {
-                let batches: Vec<Batch> = runtime::codec::decode(command.bytes())
-                    .map_err(|error| StorageIOError::apply(entry.log_id, &error))?;
-                let mut refused = Vec::with_capacity(batches.len());
-                for batch in &batches {
-                    let applied = catch_panic(version, || self.state.apply(version, batch))
-                        .map_err(|error| StorageIOError::apply(entry.log_id, &error))?;
-                    events.extend(applied.events);
-                    refused.push(applied.refused);
-                }
-                return Ok(ApplyResult { refused });
-            }
+            EntryPayload::Blank => {}
         }
+
+        self.state.skip_to(version);
         Ok(ApplyResult::default())
     }
+
+    fn apply_command(
+        &mut self,
+        log_id: LogId<NodeId>,
+        command: &Command,
+        events: &mut Vec<Event>,
+    ) -> StorageResult<ApplyResult> {
+        let version = Version(log_id.index);
+        let batches: Vec<Batch> = runtime::codec::decode(command.bytes())
+            .map_err(|error| StorageIOError::apply(log_id, &error))?;
+
+        let mut refused = Vec::with_capacity(batches.len());
+        for batch in &batches {
+            let applied = catch_panic(version, || self.state.apply(version, batch))
+                .map_err(|error| StorageIOError::apply(log_id, &error))?;
+            events.extend(applied.events);
+            refused.push(applied.refused);
+        }
+        Ok(ApplyResult { refused })
+    }
+}
+
+fn is_large(entry: &Entry<TypeConfig>) -> bool {
+    matches!(&entry.payload, EntryPayload::Normal(it) if it.bytes().len() > LARGE_ENTRY_BYTES)
 }
 
 /// After a panic, the state may be changed in part. The error stops Raft, so it is never published.
@@ -159,15 +177,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut answers = Vec::new();
         let mut events = Vec::new();
         for entry in entries {
-            let is_large =
-                matches!(&entry.payload, EntryPayload::Normal(it) if it.bytes().len() > LARGE);
-            let apply = || self.apply_entry(entry, &mut events);
-            answers.push(if is_large {
-                run_blocking(apply)
+            let answer = if is_large(&entry) {
+                run_blocking(|| self.apply_entry(entry, &mut events))?
             } else {
-                apply()
-            }?);
+                self.apply_entry(entry, &mut events)?
+            };
+            answers.push(answer);
         }
+
         self.feed.publish(&self.state, events);
         Ok(answers)
     }
@@ -187,10 +204,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> StorageResult<()> {
         let data = snapshot.into_inner();
         let tables: Tables = run_blocking(|| runtime::codec::decode(&data)).map_err(unreadable)?;
-        self.snapshots
-            .save(meta.clone(), &data)
-            .await
-            .map_err(unreadable)?;
+        let saved = self.snapshots.save(meta.clone(), &data).await;
+        saved.map_err(unreadable)?;
+
         self.state = run_blocking(|| State::from(tables));
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
@@ -211,6 +227,7 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
     async fn build_snapshot(&mut self) -> StorageResult<Snapshot<TypeConfig>> {
         let data =
             run_blocking(|| runtime::codec::encode(self.state.tables())).map_err(unreadable)?;
+
         let index = self.applied.map_or(0, |it| it.index);
         let term = self.applied.map_or(0, |it| it.leader_id.term);
         let meta = SnapshotMeta {
@@ -218,10 +235,9 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
             last_membership: self.membership.clone(),
             snapshot_id: format!("{term}-{index}"),
         };
-        self.snapshots
-            .save(meta.clone(), &data)
-            .await
-            .map_err(unreadable)?;
+
+        let saved = self.snapshots.save(meta.clone(), &data).await;
+        saved.map_err(unreadable)?;
         Ok(Snapshot {
             meta,
             snapshot: Box::new(Cursor::new(data)),

@@ -3,6 +3,7 @@
 use super::async_runtime::Runtime;
 use common::NodeId;
 use manager_core::state::change::Conflict;
+use openraft::{StorageError, StorageIOError};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::io::Cursor;
@@ -19,6 +20,14 @@ openraft::declare_raft_types!(
         SnapshotData = Cursor<Vec<u8>>,
         AsyncRuntime = Runtime,
 );
+
+pub(crate) type Raft = openraft::Raft<TypeConfig>;
+pub(super) type Metrics = openraft::RaftMetrics<NodeId, Peer>;
+pub(super) type StorageResult<T> = Result<T, StorageError<NodeId>>;
+
+pub(super) fn unreadable(error: impl std::error::Error + 'static) -> StorageError<NodeId> {
+    StorageIOError::read_state_machine(&error).into()
+}
 
 /// A manager in the Raft membership.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

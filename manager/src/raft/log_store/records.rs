@@ -1,7 +1,7 @@
 //! The format of log entries on disk. An entry is encrypted as a whole, bound to its index, and
 //! split into pieces of the store's maximum value size.
 
-use crate::raft::scan;
+use crate::raft::scan::scan;
 use crate::raft::types::TypeConfig;
 use common::NodeId;
 use openraft::{Entry, EntryPayload, LogId};
@@ -23,7 +23,7 @@ const PAGE_RECORDS: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Bounds {
     pub(super) purged: Option<LogId<NodeId>>,
-    /// May be older than the last committed entry, never newer.
+    /// It may be older than the last committed entry, never newer.
     pub(super) committed: Option<LogId<NodeId>>,
     /// Entries before this index were synced before these bounds were written.
     pub(super) durable_end: u64,
@@ -38,10 +38,12 @@ pub(super) fn encode(
     let index = entry.log_id.index;
     let key = index.to_be_bytes();
     let sealed = store.key().encode_compressed(seal_context(&key), entry)?;
+
     let pieces = sealed.chunks(PIECE_BYTES_MAX);
     let count = u16::try_from(pieces.len()).map_err(|_| CodecError::Unwritable {
         detail: format!("log entry {index} has {} bytes", sealed.len()),
     })?;
+
     for (piece, bytes) in (0..count).zip(pieces) {
         let value = [count.to_be_bytes().as_slice(), bytes].concat();
         writes.push(Write::Put {
@@ -53,7 +55,7 @@ pub(super) fn encode(
     Ok(bytes_in_memory(entry, &sealed))
 }
 
-/// Large entries are compressed on the disk.
+/// Returns the size of an entry in memory. On the disk, large entries are compressed.
 fn bytes_in_memory(entry: &Entry<TypeConfig>, sealed: &[u8]) -> usize {
     let EntryPayload::Normal(command) = &entry.payload else {
         return sealed.len();
@@ -80,25 +82,31 @@ fn entry_key(index: u64, piece: u16) -> Vec<u8> {
 }
 
 fn key_range(indexes: &Range<u64>) -> KeyRange {
-    let to = Some(indexes.end).filter(|end| *end != u64::MAX);
+    let key = |index: u64| index.to_be_bytes().to_vec();
+    let has_end = indexes.end != u64::MAX;
     KeyRange {
-        from: indexes.start.to_be_bytes().to_vec(),
-        to: to.map(|end| end.to_be_bytes().to_vec()),
+        from: key(indexes.start),
+        to: has_end.then(|| key(indexes.end)),
     }
 }
 
+/// The parts of a record's key.
+struct Key {
+    index: u64,
+    piece: u16,
+}
+
 /// skep writes no keys of another length. Such a key is padded, and then matches no complete entry.
-fn parse_key(key: &[u8]) -> (u64, u16) {
+fn parse_key(key: &[u8]) -> Key {
     let mut padded = [0_u8; KEY_BYTES];
-    padded
-        .iter_mut()
-        .zip(key)
-        .for_each(|(to, from)| *to = *from);
+    let length = key.len().min(KEY_BYTES);
+    padded[..length].copy_from_slice(&key[..length]);
+
     let [index @ .., first, second] = padded;
-    (
-        u64::from_be_bytes(index),
-        u16::from_be_bytes([first, second]),
-    )
+    Key {
+        index: u64::from_be_bytes(index),
+        piece: u16::from_be_bytes([first, second]),
+    }
 }
 
 #[derive(Debug)]
@@ -137,15 +145,17 @@ pub(super) fn read(
         let Some(first) = records.next().transpose()? else {
             return Ok(None);
         };
-        let (index, _) = parse_key(&first.key);
+        let index = parse_key(&first.key).index;
+
         let mut pieces = vec![first];
         let is_of_entry = |record: &Result<Record, StoreError>| match record {
-            Ok(record) => parse_key(&record.key).0 == index,
+            Ok(record) => parse_key(&record.key).index == index,
             Err(_) => true,
         };
         while let Some(piece) = records.next_if(is_of_entry) {
             pieces.push(piece?);
         }
+
         Ok(Some(ScannedEntry {
             index,
             stored: assemble(store, index, &pieces),
@@ -154,20 +164,23 @@ pub(super) fn read(
     std::iter::from_fn(move || next().transpose())
 }
 
+/// Joins the pieces of an entry, and decrypts it.
 fn assemble(store: &Store, index: u64, records: &[Record]) -> Result<StoredEntry, Defect> {
     let mut sealed = Vec::new();
     let mut expected = 0_u16..u16::MAX;
+
     for record in records {
         let split = record.value.split_first_chunk::<COUNT_BYTES>();
         let (count, bytes) = split.ok_or(Defect::LacksPiece)?;
         if sealed.is_empty() {
             expected = 0..u16::from_be_bytes(*count);
         }
+
         if expected.is_empty() {
             // The remaining pieces belong to a longer entry that this one replaced.
             break;
         }
-        if expected.next() != Some(parse_key(&record.key).1) {
+        if expected.next() != Some(parse_key(&record.key).piece) {
             return Err(Defect::LacksPiece);
         }
         sealed.extend_from_slice(bytes);
@@ -175,6 +188,7 @@ fn assemble(store: &Store, index: u64, records: &[Record]) -> Result<StoredEntry
     if !expected.is_empty() {
         return Err(Defect::LacksPiece);
     }
+
     let entry = store
         .key()
         .decode(seal_context(&index.to_be_bytes()), &sealed);

@@ -7,6 +7,7 @@ use common::NodeId;
 use openraft::{LogId, Vote};
 use runtime::codec::CodecError;
 use runtime::store::{Store, Tree};
+use std::ops::Range;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, RwLock};
 use tokio::sync::watch;
@@ -18,6 +19,7 @@ impl LogStore {
         let vote = store.read(Tree::RaftState, VOTE_KEY)?.map(reset_committed);
         let bounds: Bounds = store.read(Tree::RaftState, BOUNDS_KEY)?.unwrap_or_default();
         let begin = bounds.purged.map_or(0, |it| it.index + 1);
+
         let mut cache = LogCache::starting_at(begin);
         let mut last = bounds.purged;
         let mut gap = None;
@@ -34,10 +36,12 @@ impl LogStore {
                 }
             }
         }
+
         let end = cache.log().end;
         if end < bounds.durable_end {
             return Err(LogError::at(end, gap.unwrap_or(Defect::Missing)));
         }
+
         if let Some(defect) = gap {
             if !is_torn(&defect) {
                 return Err(LogError::at(end, defect));
@@ -45,17 +49,15 @@ impl LogStore {
             tracing::warn!(
                 "truncated the log at entry {end}, which was never confirmed: it {defect}"
             );
-            store.disk().write(&[records::delete(end..u64::MAX)])?;
-            store.disk().sync()?;
+            delete_durably(&store, end..u64::MAX)?;
         }
-        if records::read(&store, 0..begin)
-            .next()
-            .transpose()?
-            .is_some()
-        {
-            store.disk().write(&[records::delete(0..begin)])?;
-            store.disk().sync()?;
+
+        // A crash may have interrupted the deletion of the purged entries.
+        let first_purged = records::read(&store, 0..begin).next().transpose()?;
+        if first_purged.is_some() {
+            delete_durably(&store, 0..begin)?;
         }
+
         Ok(LogStore {
             vote,
             purged: bounds.purged,
@@ -68,6 +70,12 @@ impl LogStore {
             },
         })
     }
+}
+
+fn delete_durably(store: &Store, indexes: Range<u64>) -> Result<(), LogError> {
+    store.disk().write(&[records::delete(indexes)])?;
+    store.disk().sync()?;
+    Ok(())
 }
 
 /// Resets the flag that this manager won the election. With it, openraft would continue as the
@@ -89,6 +97,7 @@ fn check(
     if found.index != expected {
         return Err(Defect::Missing);
     }
+
     let stored = found.stored?;
     let is_stale = last.is_some_and(|last| stored.entry.log_id.leader_id < last.leader_id);
     if is_stale {
