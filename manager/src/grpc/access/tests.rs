@@ -1,3 +1,5 @@
+//! Tests which callers may make which calls.
+
 use super::*;
 use crate::grpc::calls::rule;
 use common::ClusterId;

@@ -1,3 +1,5 @@
+//! Compares the table of calls with the `.proto` files.
+
 use super::*;
 use std::collections::BTreeSet;
 use std::path::Path;
