@@ -1,17 +1,22 @@
 //! Stacks: services, configs, secrets and networks that are deployed and removed together.
 
 use crate::config::NewConfig;
-use crate::id::{NodeId, TaskId};
+use crate::id::{NodeId, ServiceId, TaskId};
 use crate::name::Name;
 use crate::network::NetworkSpec;
-use crate::service::ServiceSpec;
+use crate::service::{Service, ServiceSpec};
 use crate::status::VolumeLocation;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StackSpec {
     pub name: Name,
-    /// Each has the name of the stack in its spec.
+    /// Each service has the name of the stack in its spec.
     pub services: Vec<ServiceSpec>,
+    /// The commands of `x-before-update`, by the name of their service. Such a command must succeed
+    /// before the service gets new tasks.
+    pub migrations: BTreeMap<Name, Vec<String>>,
     /// The stack's own configs and secrets, without external ones.
     pub configs: Vec<NewConfig>,
     /// The stack's own networks, without external ones.
@@ -20,7 +25,8 @@ pub struct StackSpec {
     pub prune: bool,
     /// The user selected only some services: the deployment ignores all others of the stack.
     pub is_partial: bool,
-    /// The node that has the files to which relative paths refer. `None`: another machine.
+    /// The node that has the files to which relative paths refer, or `None` if they are on a
+    /// machine outside the cluster.
     pub node: Option<NodeId>,
 }
 
@@ -28,7 +34,7 @@ pub struct StackSpec {
 pub struct ServicePlan {
     pub name: Name,
     pub action: PlannedAction,
-    /// After the deployment.
+    /// Where the data of the service is after the deployment.
     pub volumes: Vec<VolumeLocation>,
 }
 
@@ -78,8 +84,44 @@ pub enum PlannedNetwork {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplacedTask {
     pub id: TaskId,
-    /// `web.1`
+    /// The name of the slot, such as `web.1`.
     pub name: String,
-    /// Empty: the task has no node yet.
+    /// The name is empty if the task has no node yet.
     pub node_name: String,
+}
+
+/// The spec that a service has right after a user's command. A client waits for it, and so notices
+/// if a later command replaces it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceRevision {
+    pub service: ServiceId,
+    /// The number of the spec.
+    pub number: u32,
+    /// Whether an update to this spec is in progress.
+    pub is_under_way: bool,
+}
+
+impl PlannedAction {
+    /// Whether the service is in the Compose files.
+    pub fn is_deployed(&self) -> bool {
+        match self {
+            PlannedAction::Create { .. } | PlannedAction::Update { .. } | PlannedAction::Keep => {
+                true
+            }
+            PlannedAction::Remove { .. } | PlannedAction::Orphan => false,
+        }
+    }
+}
+
+impl ServiceRevision {
+    pub fn of(service: &Service) -> ServiceRevision {
+        ServiceRevision {
+            service: service.id,
+            number: service.number,
+            is_under_way: service
+                .update
+                .as_ref()
+                .is_some_and(|it| it.state.is_under_way()),
+        }
+    }
 }

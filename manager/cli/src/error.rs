@@ -9,6 +9,8 @@ use tonic::Status;
 
 const FAILURE: u8 = 1;
 const USAGE_ERROR: u8 = 2;
+/// Shells report this code for a program that SIGINT has ended.
+const INTERRUPTED: u8 = 130;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CliError {
@@ -17,6 +19,9 @@ pub(crate) enum CliError {
     Usage(String),
     #[error("{0}")]
     Failed(String),
+    /// The user has pressed Ctrl-C before the result was known.
+    #[error("{0}")]
+    Interrupted(String),
     /// A process in a task has failed, and has printed why.
     #[error("the command exited with {0}")]
     Process(u8),
@@ -75,6 +80,7 @@ impl CliError {
         let code = match self {
             CliError::OutputClosed => 0,
             CliError::Usage(_) => USAGE_ERROR,
+            CliError::Interrupted(_) => INTERRUPTED,
             CliError::Process(code) => *code,
             CliError::Client(client::Error::NotConverged {
                 exit_code: Some(code),

@@ -4,7 +4,6 @@ use common::Name;
 use common::config::ConfigKind;
 use common::formats::units::display_bytes;
 use common::image::registry::Registry;
-use common::name::BadName;
 use proto::convert::Malformed;
 use runtime::net::ConnectError;
 use runtime::sealing::SealingError;
@@ -109,12 +108,6 @@ pub enum Error {
     Download { url: String, reason: String },
     #[error("{NO_LOCAL_FILES}")]
     DownloadUsesLocalFiles,
-    #[error(transparent)]
-    HookName(BadName),
-    #[error(
-        "{job} of an earlier deployment may still run on {node}: wait, or `skep service rm {job}`"
-    )]
-    HookMayRun { job: String, node: String },
 }
 
 /// The causes that callers treat differently.
@@ -145,8 +138,7 @@ impl Error {
             | Error::NoComposeFile
             | Error::Compose(_)
             | Error::InsecureUrl { .. }
-            | Error::DownloadUsesLocalFiles
-            | Error::HookName(_) => ErrorKind::Invalid,
+            | Error::DownloadUsesLocalFiles => ErrorKind::Invalid,
             Error::NoSuchStack(_) => ErrorKind::NotFound,
             Error::CannotRunSsh(_)
             | Error::RemoteCommand { .. }
@@ -163,8 +155,7 @@ impl Error {
             | Error::ContextIsNoDirectory(_)
             | Error::BuildFailed { .. }
             | Error::BuildInterrupted
-            | Error::Download { .. }
-            | Error::HookMayRun { .. } => ErrorKind::Other,
+            | Error::Download { .. } => ErrorKind::Other,
         }
     }
 

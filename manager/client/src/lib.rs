@@ -20,13 +20,10 @@
 //!     }
 //!
 //!     let options = DeployOptions::default();
-//!     let deployment = client.prepare_stack(&loaded, options, Purpose::Deploy).await?;
-//!     let changes = deployment.deploy(Risks::Refuse).await?;
+//!     let stack = client.prepare_stack(&loaded, options, Purpose::Deploy).await?;
+//!     let accepted = stack.deploy(Risks::Refuse).await?;
 //!
-//!     match changes.watched() {
-//!         Some(watched) => client.watch(watched).finish().await,
-//!         None => Ok(()),
-//!     }
+//!     client.finish_deployment(&accepted.deployment).await
 //! }
 //! ```
 //!

@@ -5,18 +5,18 @@
 //! 1. [`Client::load_compose_files`] reads and checks the files.
 //! 2. [`Client::due_builds`] lists the images to build, and [`Client::build_image`] builds each.
 //! 3. [`Client::prepare_stack`] converts the files to specs, and encrypts the secrets.
-//! 4. [`Deployment::prepare_hooks`] returns the jobs of `x-before-update`, which run first.
-//! 5. [`Deployment::deploy`] changes the cluster, and [`Client::watch`] waits for the result.
+//! 4. [`PreparedStack::deploy`] hands the specs to the cluster, which does the rest.
+//! 5. [`Client::watch`] follows the steps of the [`Deployment`]. Any client can do that.
 
 mod builds;
 mod compose_files;
 mod deployment;
-mod hooks;
+mod prepared;
 
 pub use builds::StackBuildOptions;
 pub use compose_files::{ComposeFiles, is_url};
-pub use deployment::{DeployOptions, Deployment, Purpose, StackPlan};
-pub use hooks::{Hooks, has_hooks};
+pub use deployment::Deployment;
+pub use prepared::{Accepted, DeployOptions, PreparedStack, Purpose, StackPlan};
 
 use crate::connection::{Client, Risks};
 use crate::error::Error;
@@ -60,7 +60,7 @@ impl Client {
         stack: &Name,
         version: Option<u32>,
         risks: Risks,
-    ) -> Result<StackPlan, Error> {
+    ) -> Result<Accepted, Error> {
         let request = v1::RollBackStackRequest {
             stack: stack.to_string(),
             to: version,
@@ -68,7 +68,7 @@ impl Client {
         };
         let response = self.control().await?.roll_back_stack(request).await?;
 
-        StackPlan::read(self.read(response))
+        Accepted::read(self.read(response))
     }
 
     /// Removes stacks, but keeps their volumes. Their tasks may still be stopping afterwards.

@@ -74,6 +74,13 @@ impl Watched {
         })
     }
 
+    pub(crate) fn deployment(step: v1::WatchedDeployment) -> Watched {
+        Watched(v1::WatchRequest {
+            deployment: Some(step),
+            ..Default::default()
+        })
+    }
+
     /// Waits until the node runs no task, and the tasks that can move run on other nodes.
     pub(crate) fn drain(node: u64, moving_services: &[u64]) -> Watched {
         let services = moving_services.iter().map(|it| ServiceId(*it).to_string());
@@ -89,9 +96,9 @@ impl Watched {
         self.0.drained_node.is_some()
     }
 
-    /// Whether the change is a deployment of more than one service.
+    /// Whether the change is a deployment that may have more than one service.
     pub fn deploys_several_services(&self) -> bool {
-        self.0.revisions.len() > 1
+        self.0.revisions.len() > 1 || self.0.deployment.is_some()
     }
 }
 

@@ -13,18 +13,20 @@ pub use builds::{BuildMode, Builds, DueBuild, builds};
 pub use configs::{DeclaredConfig, configs};
 
 use crate::load::Loaded;
-use crate::model::Service;
 use crate::problem::{Fault, Problem, Problems, Report};
+use common::Name;
 use common::NodeId;
 use common::network::NetworkSpec;
 use common::service::ServiceSpec;
 use service::ServiceConverter;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Specs {
     /// Sorted by name.
     pub services: Vec<ServiceSpec>,
+    /// The commands of `x-before-update`, by the name of their service.
+    pub migrations: BTreeMap<Name, Vec<String>>,
     /// The networks that the stack creates.
     pub networks: Vec<NetworkSpec>,
     pub warnings: Vec<Problem>,
@@ -34,18 +36,26 @@ pub struct Specs {
 /// runs, if this machine is a node. Relative paths exist there.
 pub fn services(loaded: &Loaded, node: Option<NodeId>) -> Result<Specs, Problems> {
     let report = Report::default();
-    let convert = |(key, service): (&String, &Service)| {
-        ServiceConverter {
+
+    let mut services = Vec::new();
+    let mut migrations = BTreeMap::new();
+    for (key, service) in &loaded.project.services {
+        let converter = ServiceConverter {
             loaded,
             node,
             key,
             service,
             report: &report,
-        }
-        .spec()
-    };
+        };
+        let Some(spec) = converter.spec() else {
+            continue;
+        };
 
-    let services: Vec<ServiceSpec> = loaded.project.services.iter().filter_map(convert).collect();
+        if let Some(command) = &service.before_update {
+            migrations.insert(spec.name.clone(), command.clone());
+        }
+        services.push(spec);
+    }
 
     let networks = networks::networks(loaded, &report);
     let unsupported_options = networks.iter().flat_map(|it| it.unsupported_options());
@@ -57,6 +67,7 @@ pub fn services(loaded: &Loaded, node: Option<NodeId>) -> Result<Specs, Problems
     let warnings = loaded.finish(report)?;
     Ok(Specs {
         services,
+        migrations,
         networks,
         warnings,
     })

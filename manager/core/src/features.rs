@@ -5,6 +5,7 @@
 
 pub mod alert_monitor;
 pub mod builders;
+pub mod deployments;
 pub mod image_search;
 pub mod image_updates;
 pub mod log_reader;

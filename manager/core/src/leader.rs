@@ -388,6 +388,7 @@ impl Leader {
                 | Event::NetworkChanged(_)
                 | Event::LoginsChanged
                 | Event::AlertsChanged
+                | Event::DeploymentChanged
                 | Event::VolumesChanged => {}
             }
         }

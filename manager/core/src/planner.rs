@@ -151,7 +151,10 @@ impl Planner {
             }
             Event::ConfigChanged(_) | Event::NetworkChanged(_) => self.unused_due = true,
             // Tasks that wait for an image are placed in every plan.
-            Event::ClusterChanged | Event::LoginsChanged | Event::AlertsChanged => {}
+            Event::ClusterChanged
+            | Event::LoginsChanged
+            | Event::AlertsChanged
+            | Event::DeploymentChanged => {}
         }
     }
 
@@ -176,7 +179,8 @@ impl Planner {
             | Event::NetworkChanged(_)
             | Event::ClusterChanged
             | Event::LoginsChanged
-            | Event::AlertsChanged => {}
+            | Event::AlertsChanged
+            | Event::DeploymentChanged => {}
         }
     }
 

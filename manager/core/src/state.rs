@@ -7,6 +7,7 @@ pub mod autoscaling;
 pub mod ca_rotation;
 pub mod change;
 pub mod configs;
+pub mod deployments;
 mod event_log;
 mod feature_level;
 pub mod homes;
@@ -28,6 +29,7 @@ pub mod volumes;
 use crate::state::addresses::Addresses;
 use crate::state::addresses::index::{AddressHolder, AddressIndex};
 use crate::state::ca_rotation::CaRotation;
+use crate::state::deployments::Deployment;
 use crate::state::event_log::EventLog;
 use crate::state::operators::Operator;
 use crate::state::shared_map::SharedMap;
@@ -85,6 +87,8 @@ pub struct Tables {
     pub(crate) unlock_key: Option<Secret>,
     pub(crate) events: EventLog,
     pub(crate) stacks: BTreeMap<Name, Vec<Arc<StackVersion>>>,
+    /// The latest deployment of each stack.
+    pub(crate) deployments: BTreeMap<Name, Arc<Deployment>>,
     pub(crate) operators: BTreeMap<Name, Operator>,
     pub(crate) alerts: Arc<alerts::Alerts>,
 }
@@ -178,7 +182,8 @@ impl State {
         self.service(*self.indexes.service_by_name.get(name)?)
     }
 
-    /// The specs of all services, and the previous ones to which they can roll back.
+    /// The specs of all services, the previous ones to which they can roll back, and those
+    /// that wait for a migration.
     pub(crate) fn specs_with_history(&self) -> impl Iterator<Item = &ServiceSpec> {
         let of_services = self.services().flat_map(|service| {
             let previous = service.history.iter().map(|it| &*it.spec);
@@ -187,7 +192,7 @@ impl State {
         let stack_versions = self.tables.stacks.values().flatten();
         let of_stacks = stack_versions.flat_map(|it| &it.services);
 
-        of_services.chain(of_stacks)
+        of_services.chain(of_stacks).chain(self.pending_specs())
     }
 
     pub fn task(&self, id: TaskId) -> Option<&Arc<Task>> {

@@ -1,6 +1,7 @@
 //! The status of services, tasks, nodes and stacks, as shown to users. Commands, scripts and exit
 //! codes all depend on these functions.
 
+pub mod deployment;
 mod diagnosis;
 mod drain;
 mod failover;

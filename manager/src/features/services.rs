@@ -1,6 +1,6 @@
 //! Creates, updates, rolls back, scales and removes services.
 
-use super::dry_run::{self, Revision};
+use super::dry_run;
 use super::error::OperationResult;
 use super::images::versions;
 use super::keys::new_ids;
@@ -9,6 +9,7 @@ use super::time_zones;
 use crate::cluster::ClusterHandle;
 use common::image::ResolveImage;
 use common::service::{Service, ServiceSpec};
+use common::stack::ServiceRevision;
 use common::{ServiceId, Version};
 use manager_core::requests;
 use manager_core::state::State;
@@ -36,7 +37,7 @@ pub(crate) struct Edit {
 
 #[derive(Debug)]
 pub(crate) struct Updated {
-    pub(crate) reached: Option<Revision>,
+    pub(crate) reached: Option<ServiceRevision>,
     pub(crate) warnings: Vec<String>,
 }
 
@@ -45,7 +46,7 @@ pub(crate) struct RolledBack {
     pub(crate) id: ServiceId,
     /// The number of the restored version.
     pub(crate) to: u32,
-    pub(crate) reached: Option<Revision>,
+    pub(crate) reached: Option<ServiceRevision>,
 }
 
 /// Returns the given services, each once. If none is given, returns all active ones by name.

@@ -1,6 +1,9 @@
-//! Plans, deploys, rolls back and removes stacks. `manager_core::requests::stacks` decides.
+//! Plans, deploys, rolls back and removes stacks.
+//!
+//! A request commits the first step of a deployment, and the leader's loop commits the others.
+//! `manager_core::requests::stacks` and `manager_core::features::deployments` decide.
 
-use super::dry_run::{self, Revision};
+use super::dry_run;
 use super::error::OperationResult;
 use super::keys::new_ids;
 use super::retry::retry_on_conflict;
@@ -8,11 +11,17 @@ use super::risks::{self, Confirmation};
 use super::services;
 use crate::cluster::{ClusterError, ClusterHandle};
 use common::image::ResolveImage;
-use common::stack::{NetworkPlan, PlannedAction, ServicePlan, StackSpec};
+use common::stack::{NetworkPlan, ServicePlan, ServiceRevision, StackSpec};
 use common::{Name, ServiceId};
-use manager_core::requests::stacks::{self, Deployment};
+use manager_core::features::deployments;
+use manager_core::requests::stacks::{self, StackPlan};
 use manager_core::state::State;
+use manager_core::state::deployments::DeploymentStep;
 use manager_core::status::{ClusterView, volume_locations};
+use std::time::Duration;
+
+/// How often the leader checks the deployments that are not finished.
+const CHECK_PERIOD: Duration = Duration::from_millis(250);
 
 /// What a deployment does, for the user.
 #[derive(Debug)]
@@ -35,8 +44,63 @@ pub(crate) struct Planned {
 #[derive(Debug)]
 pub(crate) struct Deployed {
     pub(crate) plan: Plan,
-    /// The revisions of the services that the stack has now.
-    pub(crate) reached: Vec<Revision>,
+    pub(crate) deployment: DeploymentView,
+}
+
+/// What a client needs to watch a deployment.
+#[derive(Debug)]
+pub(crate) struct DeploymentView {
+    pub(crate) stack: Name,
+    pub(crate) number: u32,
+    pub(crate) has_migrations: bool,
+    /// The jobs that exist now.
+    pub(crate) jobs: Vec<Name>,
+    pub(crate) revisions: Vec<ServiceRevision>,
+}
+
+impl DeploymentView {
+    fn not_stored(stack: &Name, revisions: Vec<ServiceRevision>) -> DeploymentView {
+        DeploymentView {
+            stack: stack.clone(),
+            number: 0,
+            has_migrations: false,
+            jobs: Vec::new(),
+            revisions,
+        }
+    }
+}
+
+/// Takes each deployment to its next step, as long as this manager leads.
+pub(crate) async fn run(cluster: ClusterHandle) {
+    let mut states = cluster.states();
+
+    while states
+        .wait_for(|state| deployments::any_unfinished(state))
+        .await
+        .is_ok()
+    {
+        tokio::time::sleep(CHECK_PERIOD).await;
+
+        // A step that fails is decided again in the next round, from the state of that time.
+        if let Err(error) = commit_next_steps(&cluster).await {
+            tracing::debug!(%error, "cannot check the deployments");
+        }
+    }
+}
+
+async fn commit_next_steps(cluster: &ClusterHandle) -> Result<(), ClusterError> {
+    let mut ids = new_ids();
+    let steps = cluster
+        .read(move |view| deployments::next_steps(view, &mut ids))
+        .await?;
+
+    for step in steps {
+        let author = cluster.clone().on_behalf_of(&step.author);
+        if let Err(error) = author.commit(step.changes).await {
+            tracing::warn!(%error, "cannot continue a deployment; trying again");
+        }
+    }
+    Ok(())
 }
 
 /// Returns what [`deploy`] would do, and changes nothing.
@@ -48,27 +112,39 @@ pub(crate) async fn plan(
     let warnings = services::resolve_specs(cluster, &mut spec.services, resolve).await?;
 
     let state = cluster.state();
-    let deployment = prepare(&state, spec, warnings)?;
-    let risks = risks::describe(&state, &deployment.changes);
+    let preview = StackPlan::preview(&state, &spec, &mut new_ids())?;
+    let risks = risks::describe(&state, &preview.changes);
 
-    let after = dry_run::apply_changes(&state, &deployment.changes);
-    let plan = describe(cluster, after, &deployment).await?;
+    let mut plan = describe(cluster, &state, &preview).await?;
+    plan.warnings.splice(..0, warnings);
     Ok(Planned { plan, risks })
 }
 
+/// Returns once the cluster has stored the deployment.
 pub(crate) async fn deploy(
     cluster: &ClusterHandle,
     mut spec: StackSpec,
     resolve: ResolveImage,
     confirmation: Confirmation,
 ) -> OperationResult<Deployed> {
+    // The images are resolved only here, so the migrations and the rollout use the same digests.
     let warnings = services::resolve_specs(cluster, &mut spec.services, resolve).await?;
 
     // The planner may just have removed a config or network that the stack needs again.
     let attempt = || async {
         let state = cluster.state();
-        let deployment = prepare(&state, spec.clone(), warnings.clone())?;
-        commit(cluster, &state, deployment, confirmation).await
+        let is_confirmed = confirmation == Confirmation::Given;
+        let first_step = stacks::deploy(&state, spec.clone(), is_confirmed, &mut new_ids())?;
+
+        // The user confirms the whole deployment, before a migration changes anything.
+        let preview = StackPlan::preview(&state, &spec, &mut new_ids())?;
+        risks::check(&state, &preview.changes, confirmation)?;
+
+        let mut plan = describe(cluster, &state, &preview).await?;
+        plan.warnings.splice(..0, warnings.clone());
+
+        let deployment = commit(cluster, &state, &spec.name, first_step).await?;
+        Ok(Deployed { plan, deployment })
     };
     retry_on_conflict(attempt).await
 }
@@ -80,8 +156,52 @@ pub(crate) async fn roll_back(
     confirmation: Confirmation,
 ) -> OperationResult<Deployed> {
     let state = cluster.state();
-    let deployment = stacks::roll_back(&state, stack, to, &mut new_ids())?;
-    commit(cluster, &state, deployment, confirmation).await
+    let rollback = stacks::roll_back(&state, stack, to, &mut new_ids())?;
+    risks::check(&state, &rollback.changes, confirmation)?;
+
+    let plan = describe(cluster, &state, &rollback).await?;
+    let deployment = commit(cluster, &state, stack, rollback).await?;
+    Ok(Deployed { plan, deployment })
+}
+
+/// Ends a deployment that waits for its migrations.
+pub(crate) async fn cancel(
+    cluster: &ClusterHandle,
+    stack: &Name,
+) -> OperationResult<DeploymentView> {
+    // A job may start, or the migration may end, while the request is committed.
+    let attempt = || async {
+        let changes = stacks::cancel(&cluster.state(), stack)?;
+        Ok(cluster.commit(changes).await?)
+    };
+    retry_on_conflict(attempt).await?;
+
+    let state = cluster.state();
+    if state.deployment(stack).is_none() {
+        // The job was the only service of a new stack.
+        return Ok(DeploymentView::not_stored(stack, Vec::new()));
+    }
+    latest_deployment(&state, stack)
+}
+
+pub(crate) fn latest_deployment(state: &State, stack: &Name) -> OperationResult<DeploymentView> {
+    let Some(deployment) = state.deployment(stack) else {
+        return Err(stacks::no_such_stack(stack.as_str()).into());
+    };
+
+    let jobs = state.jobs_of(deployment);
+    let revisions = match &deployment.step {
+        DeploymentStep::Rollout(revisions) => revisions.clone(),
+        DeploymentStep::Migration(_) | DeploymentStep::Stopped(_) => Vec::new(),
+    };
+
+    Ok(DeploymentView {
+        stack: stack.clone(),
+        number: deployment.number,
+        has_migrations: !deployment.jobs.is_empty(),
+        jobs: jobs.iter().map(|job| job.spec.name.clone()).collect(),
+        revisions,
+    })
 }
 
 /// Returns the removed services.
@@ -93,46 +213,44 @@ pub(crate) async fn remove(
     services::commit_and_list(cluster, changes).await
 }
 
-/// Derives the changes from a resolved spec. The given warnings come before the deployment's own.
-fn prepare(state: &State, spec: StackSpec, warnings: Vec<String>) -> OperationResult<Deployment> {
-    let mut deployment = stacks::deploy(state, spec, &mut new_ids())?;
-    deployment.warnings.splice(..0, warnings);
-    Ok(deployment)
-}
-
+/// Commits a plan that was made for `state`, and returns the deployment that it starts.
 async fn commit(
     cluster: &ClusterHandle,
     state: &State,
-    deployment: Deployment,
-    confirmation: Confirmation,
-) -> OperationResult<Deployed> {
-    risks::check(state, &deployment.changes, confirmation)?;
+    stack: &Name,
+    plan: StackPlan,
+) -> OperationResult<DeploymentView> {
+    // The state of the cluster could already have a later deployment.
+    let after = dry_run::apply_changes(state, &plan.changes);
 
-    let after = dry_run::apply_changes(state, &deployment.changes);
-    let kept = deployment.services.iter().filter(|it| is_kept(it));
-    let services = kept.filter_map(|it| after.service_named(it.name.as_str()));
-    let reached = services.map(|it| Revision::of(it)).collect();
-    let plan = describe(cluster, after, &deployment).await?;
+    let deployment = if plan.changes.is_empty() || after.deployment(stack).is_none() {
+        // No deployment is stored if nothing changes, or if no service is left.
+        DeploymentView::not_stored(stack, plan.revisions(state)?)
+    } else {
+        latest_deployment(&after, stack)?
+    };
 
-    cluster.commit(deployment.changes).await?;
-    Ok(Deployed { plan, reached })
+    cluster.commit(plan.changes).await?;
+    Ok(deployment)
 }
 
-/// Adds where the volumes of each service are in `after`, the state after the deployment.
+/// Describes a plan that was made for `state`, with the nodes that have each service's volumes.
 async fn describe(
     cluster: &ClusterHandle,
-    after: State,
-    deployment: &Deployment,
+    state: &State,
+    plan: &StackPlan,
 ) -> Result<Plan, ClusterError> {
-    let mut services = deployment.services.clone();
+    let after = dry_run::apply_changes(state, &plan.changes);
+
+    let mut services = plan.services.clone();
     let with_volumes = cluster.read(move |view| {
         let view = ClusterView {
             state: &after,
             ..view
         };
-        for plan in services.iter_mut().filter(|it| is_kept(it)) {
-            if let Some(service) = after.service_named(plan.name.as_str()) {
-                plan.volumes = volume_locations(view, service);
+        for planned in services.iter_mut().filter(|it| it.action.is_deployed()) {
+            if let Some(service) = after.service_named(planned.name.as_str()) {
+                planned.volumes = volume_locations(view, service);
             }
         }
         services
@@ -140,15 +258,8 @@ async fn describe(
 
     Ok(Plan {
         services: with_volumes.await?,
-        new_configs: deployment.new_configs.clone(),
-        networks: deployment.networks.clone(),
-        warnings: deployment.warnings.clone(),
+        new_configs: plan.new_configs.clone(),
+        networks: plan.networks.clone(),
+        warnings: plan.warnings.clone(),
     })
-}
-
-fn is_kept(plan: &ServicePlan) -> bool {
-    match plan.action {
-        PlannedAction::Create { .. } | PlannedAction::Update { .. } | PlannedAction::Keep => true,
-        PlannedAction::Remove { .. } | PlannedAction::Orphan => false,
-    }
 }

@@ -110,6 +110,7 @@ fn stacks() {
         services: vec![service],
         configs: Vec::new(),
         networks: vec![full(), plain()],
+        migrations: Default::default(),
         prune: true,
         is_partial: true,
         node: Some(common::NodeId(3)),

@@ -4,7 +4,8 @@ use super::field::{enums, oneofs, same_messages};
 use crate::v1::{self, Empty, network_plan, service_plan, service_plan::Tasks};
 use common::image::ResolveImage;
 use common::stack::{
-    NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan, StackSpec,
+    NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan, ServiceRevision,
+    StackSpec,
 };
 
 same_messages! {
@@ -12,6 +13,7 @@ same_messages! {
     "plan": ServicePlan;
     "plan": NetworkPlan;
     "plan.task": ReplacedTask;
+    "revision": ServiceRevision;
 }
 
 enums! {

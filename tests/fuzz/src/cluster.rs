@@ -123,7 +123,7 @@ impl Cluster {
     }
 
     pub(crate) fn deploy(&mut self, stack: StackSpec) -> Verdict {
-        match requests::stacks::deploy(&self.state, stack, &mut self.ids) {
+        match requests::stacks::deploy(&self.state, stack, false, &mut self.ids) {
             Ok(deployment) => self.request(Atomicity::AllOrNothing, deployment.changes),
             Err(_) => Verdict::Refused,
         }

@@ -9,6 +9,7 @@ mod benchmarks;
 mod build;
 mod clocks;
 mod dashboard;
+mod deployments;
 mod disk;
 mod engine;
 mod failures;

@@ -4,6 +4,7 @@ mod builds;
 mod compose_files;
 mod deploy;
 mod removal;
+mod watch;
 
 use super::confirmation::ConfirmFlag;
 use super::tasks::TaskListFlags;
@@ -37,6 +38,19 @@ Examples:
     /// Show what `stack deploy` would change, without changing anything
     #[command(mut_args(deploy::describe_plan))]
     Plan(Box<deploy::Plan>),
+    /// Show the progress of the latest deployment, and wait until it is complete
+    #[command(mut_arg("detach", |flag| flag.hide(true)))]
+    Watch {
+        #[command(flatten)]
+        waiting: WaitFlags,
+        /// Name of the stack
+        stack: Name,
+    },
+    /// Cancel a deployment that still waits for its migration (`x-before-update`)
+    Cancel {
+        /// Name of the stack
+        stack: Name,
+    },
     /// Print the merged Compose files with all variables filled in
     Config(Box<Config>),
     /// List stacks
@@ -125,6 +139,8 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
     match command {
         StackCommand::Deploy(given) => deploy::deploy(client, *given).await,
         StackCommand::Plan(given) => deploy::plan(client, *given).await,
+        StackCommand::Watch { waiting, stack } => watch::watch(client, &stack, &waiting).await,
+        StackCommand::Cancel { stack } => watch::cancel(client, &stack).await,
         StackCommand::Config(given) => config(client, &given),
         StackCommand::Ls { format } => {
             let found = client.stacks().await?;

@@ -106,28 +106,6 @@ impl WaitFlags {
             }
         }
     }
-
-    /// Unlike other waits, this one cannot be detached, and Ctrl-C is a failure.
-    pub(super) async fn wait_for_jobs(
-        &self,
-        client: &Client,
-        jobs: &[String],
-        watched: Watched,
-    ) -> Result<(), CliError> {
-        let target = WaitTarget {
-            what: jobs.join(", "),
-            command: "skep why".to_owned(),
-            watched,
-        };
-
-        let mut screen = Screen::open(self.verbosity());
-        let mut watch = client.watch(target.watched.clone());
-        let followed = follow(&mut watch, &target, &mut screen);
-        let result = tokio::time::timeout(self.limit(), followed).await;
-        screen.close();
-
-        result.unwrap_or_else(|_| Err(CliError::Failed(format!("timed out: {}", watch.pending()))))
-    }
 }
 
 /// Why a wait has ended.
@@ -138,7 +116,7 @@ enum End {
 }
 
 /// Shows the status until the services have converged or failed.
-async fn follow(
+pub(super) async fn follow(
     watch: &mut Watch,
     target: &WaitTarget,
     screen: &mut Screen,

@@ -1,232 +1,95 @@
-//! Converts Compose files to the spec of a stack, and sends it to the managers.
+//! Deployments that the cluster has accepted. A client only watches them, or cancels them.
 
-use crate::configs::{self, ConfigHeader};
-use crate::connection::address::Address;
-use crate::connection::{Client, Risks};
+use crate::connection::Client;
 use crate::error::Error;
-use crate::event::Event;
-use crate::views::convert_all;
 use crate::watch::Watched;
-use common::config::{ConfigKind, NewConfig};
-use common::image::{ImageRef, ResolveImage};
-use common::stack::{NetworkPlan, ServicePlan, StackSpec};
-use common::{Name, NodeId};
-use compose::Loaded;
-use compose::model::Content;
-use compose::spec::DeclaredConfig;
+use common::Name;
 use proto::v1;
-use zeroize::Zeroizing;
 
-#[derive(Debug, Clone, Copy)]
-pub struct DeployOptions {
-    /// The deployment removes the services that are no longer in the files.
-    pub prune: bool,
-    /// Only some services of the files were loaded.
-    pub is_partial: bool,
-    pub resolve_image: ResolveImage,
-}
+/// A deployment as it was at the time of a call.
+#[derive(Debug, Clone)]
+pub struct Deployment(pub(super) v1::Deployment);
 
-/// Why a stack is prepared.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
-    /// The caller only wants a plan, so the preparation creates no secrets.
-    Plan,
-    /// The preparation creates the secrets with generated passwords that do not exist yet.
-    Deploy,
-}
+impl Deployment {
+    /// Returns the names of the jobs that run the migrations. The cluster removes them, with their
+    /// logs, when the rollout has converged.
+    pub fn jobs(&self) -> &[String] {
+        &self.0.jobs
+    }
 
-/// The Compose files, converted for the managers.
-#[derive(Debug)]
-pub struct Deployment {
-    pub(super) client: Client,
-    pub(super) spec: StackSpec,
-    resolve_image: ResolveImage,
-}
+    /// Whether both describe the same deployment of a stack, perhaps at different times.
+    pub fn is_same(&self, other: &Deployment) -> bool {
+        self.0.stack == other.0.stack && self.0.number == other.0.number
+    }
 
-/// What a deployment or a rollback changes.
-#[derive(Debug)]
-pub struct StackPlan {
-    pub services: Vec<ServicePlan>,
-    pub new_configs: Vec<String>,
-    pub networks: Vec<NetworkPlan>,
-    pub warnings: Vec<String>,
-    /// What the user will have to confirm. Only [`Deployment::plan`] returns risks.
-    pub risks: Vec<String>,
-    reached: Vec<v1::ServiceRevision>,
-}
+    /// Returns the first step to wait for, if the deployment has migrations.
+    pub fn migration(&self) -> Option<Watched> {
+        if !self.0.has_migrations {
+            return None;
+        }
+        Some(Watched::deployment(self.step()))
+    }
 
-impl Default for DeployOptions {
-    fn default() -> DeployOptions {
-        DeployOptions {
-            prune: false,
-            is_partial: false,
-            resolve_image: ResolveImage::Always,
+    /// Returns the last step to wait for. A stack without services has none.
+    pub fn rollout(&self) -> Option<Watched> {
+        if self.0.has_migrations {
+            let rollout = v1::WatchedDeployment {
+                is_rollout: true,
+                ..self.step()
+            };
+            Some(Watched::deployment(rollout))
+        } else if self.0.revisions.is_empty() {
+            None
+        } else {
+            Some(Watched::revisions(self.0.revisions.clone()))
+        }
+    }
+
+    fn step(&self) -> v1::WatchedDeployment {
+        v1::WatchedDeployment {
+            stack: self.0.stack.clone(),
+            number: self.0.number,
+            is_rollout: false,
         }
     }
 }
 
 impl Client {
-    /// Converts loaded Compose files to specs. It reads their configs, and encrypts their secrets.
-    pub async fn prepare_stack(
-        &self,
-        loaded: &Loaded,
-        options: DeployOptions,
-        purpose: Purpose,
-    ) -> Result<Deployment, Error> {
-        let declared = compose::spec::configs(loaded).map_err(|it| self.compose_error(it))?;
-        let configs = self.read_configs(declared, purpose).await?;
-
-        let node = self.own_node().await?;
-        let specs = compose::spec::services(loaded, node).map_err(|it| self.compose_error(it))?;
-        self.report_compose_warnings(&specs.warnings);
-
-        let name = loaded.project.name.parse();
-        let spec = StackSpec {
-            name: name.expect("the loader has checked the name"),
-            services: specs.services,
-            configs,
-            networks: specs.networks,
-            prune: options.prune,
-            is_partial: options.is_partial,
-            node,
-        };
-        Ok(Deployment {
-            client: self.clone(),
-            spec,
-            resolve_image: options.resolve_image,
-        })
+    /// Returns the latest deployment of a stack, whichever client has started it.
+    pub async fn deployment(&self, stack: &Name) -> Result<Deployment, Error> {
+        let response = self
+            .control()
+            .await?
+            .read_deployment(request(stack))
+            .await?;
+        Ok(Deployment(self.read(response)))
     }
 
-    /// Returns the node that has the files to which relative paths refer. Over a remote connection,
-    /// `self` is the manager that answers, and the files are on another machine.
-    async fn own_node(&self) -> Result<Option<NodeId>, Error> {
-        match self.address() {
-            Address::Socket(_) => {}
-            Address::Ssh(_) | Address::Operator(_) => return Ok(None),
+    /// Waits until the migrations and the rollout are complete, and ignores their progress.
+    pub async fn finish_deployment(&self, deployment: &Deployment) -> Result<(), Error> {
+        for step in [deployment.migration(), deployment.rollout()]
+            .into_iter()
+            .flatten()
+        {
+            self.watch(step).finish().await?;
         }
-
-        let nodes = self.nodes(&["self".to_owned()]).await?.value;
-        Ok(nodes.first().map(|it| it.id))
+        Ok(())
     }
 
-    /// Reads the content of configs and secrets, and encrypts the secrets.
-    async fn read_configs(
-        &self,
-        declared: Vec<DeclaredConfig>,
-        purpose: Purpose,
-    ) -> Result<Vec<NewConfig>, Error> {
-        if declared.is_empty() {
-            return Ok(Vec::new());
-        }
-        let key = self.sealing_key().await?;
-        let secrets = self.configs(ConfigKind::Secret).await?.value;
-
-        let mut of_stack = Vec::new();
-        for config in declared {
-            let is_generated = config.content == Content::GeneratedPassword;
-            if is_generated && secrets.iter().any(|it| it.name == config.name) {
-                continue;
-            }
-
-            let plaintext = read(config.kind, &config.content)?;
-            let header = ConfigHeader {
-                kind: config.kind,
-                name: config.name,
-                labels: config.labels,
-            };
-            let sealed = configs::seal(&key, header, &plaintext)?;
-
-            if is_generated && purpose == Purpose::Deploy {
-                // It does not belong to the stack: a database keeps its password after `stack rm`.
-                self.create_sealed_config(&sealed).await?;
-                self.report(Event::SecretGenerated(sealed.name));
-            } else {
-                of_stack.push(sealed);
-            }
-        }
-        Ok(of_stack)
-    }
-
-    pub(super) async fn send_stack(
-        &self,
-        request: v1::DeployStackRequest,
-    ) -> Result<StackPlan, Error> {
-        let response = self.control().await?.deploy_stack(request).await?;
-        StackPlan::read(self.read(response))
+    /// Ends a deployment before its rollout. The jobs of the result have started already. They are
+    /// not stopped, because a migration may be half done.
+    pub async fn cancel_deployment(&self, stack: &Name) -> Result<Deployment, Error> {
+        let response = self
+            .control()
+            .await?
+            .cancel_deployment(request(stack))
+            .await?;
+        Ok(Deployment(self.read(response)))
     }
 }
 
-impl Deployment {
-    pub fn stack(&self) -> &Name {
-        &self.spec.name
-    }
-
-    /// Returns the image of each service.
-    pub fn images(&self) -> impl Iterator<Item = &ImageRef> {
-        self.spec.services.iter().map(|it| &it.task.container.image)
-    }
-
-    /// Returns what the deployment would change, and changes nothing.
-    pub async fn plan(&self) -> Result<StackPlan, Error> {
-        let request = v1::DeployStackRequest {
-            plan_only: true,
-            ..request(&self.spec, self.resolve_image, Risks::Refuse)
-        };
-        self.client.send_stack(request).await
-    }
-
-    /// Changes the cluster, and returns the changes. The tasks are replaced afterwards.
-    pub async fn deploy(&self, risks: Risks) -> Result<StackPlan, Error> {
-        let request = request(&self.spec, self.resolve_image, risks);
-        self.client.send_stack(request).await
-    }
-}
-
-impl StackPlan {
-    pub(super) fn read(answer: v1::DeployStackResponse) -> Result<StackPlan, Error> {
-        Ok(StackPlan {
-            services: convert_all(answer.services)?,
-            new_configs: answer.new_configs,
-            networks: convert_all(answer.networks)?,
-            warnings: answer.warnings,
-            risks: answer.risks,
-            reached: answer.reached,
-        })
-    }
-
-    /// Returns the change to wait for. A mere plan and a stack without services have none.
-    pub fn watched(&self) -> Option<Watched> {
-        if self.reached.is_empty() {
-            return None;
-        }
-        Some(Watched::revisions(self.reached.clone()))
-    }
-}
-
-pub(super) fn request(
-    spec: &StackSpec,
-    resolve_image: ResolveImage,
-    risks: Risks,
-) -> v1::DeployStackRequest {
-    v1::DeployStackRequest {
-        spec: Some(v1::StackSpec::from(spec)),
-        plan_only: false,
-        resolve_image: v1::ResolveImage::from(resolve_image).into(),
-        is_confirmed: risks.are_accepted(),
-    }
-}
-
-fn read(kind: ConfigKind, content: &Content) -> Result<Zeroizing<Vec<u8>>, Error> {
-    match content {
-        Content::File(path) => configs::read_file(kind, path),
-        Content::GeneratedPassword => {
-            // Hexadecimal digits need no escaping in URLs and configuration files.
-            let random = Zeroizing::new(runtime::clock::random_bytes::<16>());
-            let password = format!("{:032x}", u128::from_le_bytes(*random));
-            Ok(Zeroizing::new(password.into_bytes()))
-        }
-        Content::Environment { value, .. } | Content::Inline(value) => {
-            Ok(Zeroizing::new(value.reveal().to_vec()))
-        }
+fn request(stack: &Name) -> v1::DeploymentRequest {
+    v1::DeploymentRequest {
+        stack: stack.to_string(),
     }
 }

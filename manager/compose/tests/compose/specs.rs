@@ -85,6 +85,7 @@ pub(super) fn shown(outcome: Result<Specs, Problems>) -> String {
     let Specs {
         services,
         networks,
+        migrations: _,
         warnings,
     } = match outcome {
         Ok(specs) => specs,

@@ -24,6 +24,16 @@ pub fn due(state: &State, now: WallTime) -> Vec<(Arc<Service>, ImageUpdateChange
             continue;
         }
 
+        // A rollout that waits for its migration would bring the current image back.
+        let deployment = service
+            .spec
+            .stack
+            .as_ref()
+            .and_then(|it| state.deployment(it));
+        if deployment.is_some_and(|it| it.is_migrating()) {
+            continue;
+        }
+
         // The planned time also differs after the clock was set back.
         let next = policy.at.next(&policy.zone, now);
         if service.image_updates.next_check != next {

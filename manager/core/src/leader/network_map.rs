@@ -103,7 +103,8 @@ impl NetworkMapBuilder {
             Event::ConfigChanged(_)
             | Event::VolumesChanged
             | Event::LoginsChanged
-            | Event::AlertsChanged => {}
+            | Event::AlertsChanged
+            | Event::DeploymentChanged => {}
         }
     }
 

@@ -168,6 +168,11 @@ impl State {
             Change::RemoveTask { task } => self.drop_task(*task),
             Change::SetLogin { registry, login } => self.set_login(registry, login.as_ref()),
             Change::RecordStack { stack, restored } => self.record_stack(stack, *restored, author),
+            Change::Deployment {
+                stack,
+                number,
+                change,
+            } => self.change_deployment(stack, *number, change, author),
             Change::SetOperator { name, operator } => self.set_operator(name, operator.as_ref()),
             Change::Autoscaling { service, change } => self.change_autoscaling(*service, change),
             Change::Schedule { service, change } => self.change_schedule(*service, change),

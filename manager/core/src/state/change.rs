@@ -4,6 +4,7 @@ use crate::state::addresses::AllocationError;
 use crate::state::alerts::AlertChange;
 use crate::state::autoscaling::AutoscalingChange;
 use crate::state::configs::CONFIGS_BYTES_MAX;
+use crate::state::deployments::DeploymentChange;
 use crate::state::image_updates::ImageUpdateChange;
 use crate::state::operators::Operator;
 use crate::state::rebalancing::RebalancingChange;
@@ -190,6 +191,12 @@ pub enum Change {
         stack: Name,
         restored: Option<u32>,
     },
+    /// Starts the stack's deployment with this number, or takes it to its next step.
+    Deployment {
+        stack: Name,
+        number: u32,
+        change: DeploymentChange,
+    },
     /// Adds an operator. `None` removes the operator with this name.
     SetOperator {
         name: Name,
@@ -300,6 +307,7 @@ pub enum Event {
     NetworkChanged(NetworkId),
     LoginsChanged,
     AlertsChanged,
+    DeploymentChanged,
     /// Anything may have changed: a snapshot was installed, or events were lost.
     Resync,
 }

@@ -3,7 +3,7 @@
 use crate::state::State;
 use crate::state::change::{Batch, Change, ConfigChange, Conflict, Event, Outcome};
 use common::config::{ConfigKind, ConfigObject};
-use common::service::{Service, ServiceSpec};
+use common::service::ServiceSpec;
 use common::{ConfigId, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -135,12 +135,20 @@ impl State {
     }
 
     pub(crate) fn check_config_unused(&self, config: &ConfigObject) -> Result<(), Conflict> {
-        let uses_config = |service: &&Arc<Service>| {
-            let references = &service.spec.task.container.config_refs;
+        let uses_config = |spec: &&ServiceSpec| {
+            let references = &spec.task.container.config_refs;
             references.iter().any(|it| it.file == config.id)
         };
-        let users = self.active_services().filter(uses_config);
-        let names = users.map(|it| it.spec.name.to_string()).collect();
+
+        // A service that waits for a migration needs the config afterwards.
+        let current = self.active_services().map(|it| &it.spec);
+        let users = current.chain(self.pending_specs()).filter(uses_config);
+        let mut names: Vec<String> = Vec::new();
+        for name in users.map(|it| it.name.to_string()) {
+            if !names.contains(&name) {
+                names.push(name);
+            }
+        }
 
         Conflict::check_unused(format!("{} {}", config.kind(), config.name), names)
     }

@@ -4,6 +4,7 @@
 use crate::state::alerts::AlertChange;
 use crate::state::autoscaling::AutoscalingChange;
 use crate::state::change::{Change, ConfigChange, NetworkChange, VolumeChange};
+use crate::state::deployments::DeploymentChange;
 use crate::state::image_updates::ImageUpdateChange;
 use crate::state::rebalancing::RebalancingChange;
 use crate::state::schedule::ScheduleChange;
@@ -16,7 +17,7 @@ use common::service::update::{UpdateFailure, UpdateState};
 use common::service::{Mode, ServiceSpec};
 use common::task::Failure;
 use common::time::calendar::rfc3339;
-use common::{NetworkId, NodeId, ServiceId, TaskId, Version};
+use common::{Name, NetworkId, NodeId, ServiceId, TaskId, Version};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -207,6 +208,7 @@ pub(super) fn describe(state: &State, change: &Change) -> Option<Entry> {
         Change::Rebalancing { service, change } => {
             of_rebalancing(state, state.service(*service)?, change)?
         }
+        Change::Deployment { stack, change, .. } => of_deployment(stack, change)?,
         Change::Alert(change) => of_alert(change)?,
         Change::ObserveTask {
             task,
@@ -420,6 +422,17 @@ fn of_rebalancing(state: &State, service: &Service, change: &RebalancingChange) 
             return None;
         }
     })
+}
+
+/// The start of a rollout is in the log as the new version of the stack.
+fn of_deployment(stack: &Name, change: &DeploymentChange) -> Option<Entry> {
+    let event = |action| entry(ObjectKind::Stack, action, stack);
+
+    match change {
+        DeploymentChange::Start { jobs, .. } if !jobs.is_empty() => Some(event("migrate")),
+        DeploymentChange::Stop { reason, .. } => Some(event("stop").with(reason)),
+        DeploymentChange::Start { .. } | DeploymentChange::RollOut(_) => None,
+    }
 }
 
 fn of_alert(change: &AlertChange) -> Option<Entry> {

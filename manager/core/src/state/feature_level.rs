@@ -66,6 +66,7 @@ fn feature_level(change: &Change) -> u32 {
         | Change::RotateCa { .. }
         | Change::SetUnlockKey { .. }
         | Change::RecordStack { .. }
+        | Change::Deployment { .. }
         | Change::SetOperator { .. }
         | Change::Autoscaling { .. }
         | Change::Schedule { .. }

@@ -56,26 +56,28 @@ impl State {
             .stack_history(stack)
             .last()
             .map_or(1, |it| it.number + 1);
-        let (since, author, services) = (self.clock(), author.to_owned(), self.stack_specs(stack));
-        let versions = self.tables.stacks.entry(stack.clone()).or_default();
-        versions.push(Arc::new(StackVersion {
+        let version = StackVersion {
             number,
-            since,
-            author,
+            since: self.clock(),
+            author: author.to_owned(),
             restored,
-            services,
-        }));
+            services: self.stack_specs(stack),
+        };
+
+        let versions = self.tables.stacks.entry(stack.clone()).or_default();
+        versions.push(Arc::new(version));
         versions.drain(..versions.len().saturating_sub(VERSIONS_MAX));
         Ok(Event::ClusterChanged)
     }
 
-    /// The history of a stack ends with its last service.
+    /// The history and the deployment of a stack end with its last service.
     pub(super) fn forget_removed_stack(&mut self, stack: &Name) {
         if !self
             .active_services()
             .any(|it| it.spec.stack.as_ref() == Some(stack))
         {
             self.tables.stacks.remove(stack);
+            self.tables.deployments.remove(stack);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! What needs a user's attention: for `skep status`, the dashboard and alerts.
 
-use super::{ClusterView, Goal, failover, rebalancing};
+use super::{ClusterView, Goal, deployment, failover, rebalancing};
 use crate::planner::crash_loop;
 use common::Version;
 use common::cluster::alert::{Problem, ProblemKind};
@@ -39,11 +39,19 @@ pub struct Quorum {
 pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
     let mut problems = Vec::from_iter(of_quorum(quorum));
     problems.extend(view.state.nodes().flat_map(|it| of_node(view, it)));
-    problems.extend(
-        view.state
-            .active_services()
-            .flat_map(|it| of_service(view, it)),
-    );
+
+    // The problem of a deployment says more than those of its jobs.
+    let mut jobs = BTreeSet::new();
+    for (stack, deployment) in view.state.deployments() {
+        problems.extend(deployment::problem(view, stack, deployment));
+        jobs.extend(deployment.jobs.iter().copied());
+    }
+    for service in view.state.active_services() {
+        if !jobs.contains(&service.id) {
+            problems.extend(of_service(view, service));
+        }
+    }
+
     problems.extend(failover::problem(view));
     problems.extend(of_versions(view));
     problems.sort_by(|a, b| (a.kind, &a.subject).cmp(&(b.kind, &b.subject)));

@@ -309,11 +309,12 @@ fn a_stack_replaces_secrets_whose_content_has_changed() {
                 ..new("a", secret(1))
             }],
             networks: Vec::new(),
+            migrations: Default::default(),
             prune: false,
             is_partial: false,
             node: None,
         };
-        let deployment = stacks::deploy(&world.state, deployed, &mut world.ids);
+        let deployment = stacks::deploy(&world.state, deployed, false, &mut world.ids);
         world.must(deployment.map_err(|it| it.to_string())?.changes);
         let web = world.state.service_named("web").unwrap();
         Ok::<_, String>(web.spec.task.container.config_refs[0].file)

@@ -14,7 +14,7 @@ use manager_core::planner::reported_state::ReportedState;
 use manager_core::planner::{CREATED_PER_PLAN_MAX, Planner};
 use manager_core::requests;
 use manager_core::requests::networks;
-use manager_core::requests::stacks::{self, Deployment};
+use manager_core::requests::stacks::{self, StackPlan};
 use manager_core::state::State;
 use manager_core::state::change::{Atomicity, Batch, Change, Conflict, NetworkChange};
 use manager_core::state::lookup;
@@ -89,7 +89,7 @@ impl World {
         stack: &str,
         services: Vec<ServiceSpec>,
         networks: Vec<NetworkSpec>,
-    ) -> Result<Deployment, String> {
+    ) -> Result<StackPlan, String> {
         let spec = StackSpec {
             name: name(stack),
             services: services.into_iter().map(|it| of_stack(stack, it)).collect(),
@@ -101,11 +101,12 @@ impl World {
                     ..it
                 })
                 .collect(),
+            migrations: Default::default(),
             prune: true,
             is_partial: false,
             node: None,
         };
-        let deployment = stacks::deploy(&self.state, spec, &mut self.ids);
+        let deployment = stacks::deploy(&self.state, spec, false, &mut self.ids);
         let deployment = deployment.map_err(|it| it.to_string())?;
         self.must(deployment.changes.clone());
         Ok(deployment)

@@ -133,12 +133,13 @@ pub(crate) fn deployment(world: &mut World, kind: Kind, manager: NodeId) -> Vec<
         services: vec![service],
         configs: Vec::new(),
         networks: Vec::new(),
+        migrations: Default::default(),
         prune: false,
         is_partial: false,
         node: Some(manager),
     };
     let mut ids = IdGen::from_seed(world.rng.next_u64());
-    stacks::deploy(world.log.state(), spec, &mut ids)
+    stacks::deploy(world.log.state(), spec, false, &mut ids)
         .map(|it| it.changes)
         .unwrap_or_default()
 }

@@ -158,7 +158,7 @@ fn restart_engine(world: &mut World, id: NodeId) {
     }
 }
 
-fn lose_leader(world: &mut World) {
+pub(crate) fn lose_leader(world: &mut World) {
     if let Some(id) = world.leader.as_ref().map(|it| it.node) {
         lose_machine(world, id);
     }

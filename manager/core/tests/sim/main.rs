@@ -14,6 +14,7 @@ mod bootstrap;
 mod checks;
 mod data_table;
 mod databases;
+mod deployments;
 mod engine;
 mod faults;
 #[path = "../shared/invariants.rs"]

@@ -66,6 +66,10 @@ table::calls! {
             = stacks::deploy, Users, Leader, Privileged;
         roll_back_stack(RollBackStackRequest) -> DeployStackResponse
             = stacks::roll_back, Users, Leader, Privileged;
+        read_deployment(DeploymentRequest) -> Deployment
+            = stacks::read_deployment, Users, Leader, OnlyReads;
+        cancel_deployment(DeploymentRequest) -> Deployment
+            = stacks::cancel_deployment, Users, Leader, Privileged;
         remove_stacks(RemoveStacksRequest) -> RemoveServicesResponse
             = stacks::remove, Users, Leader, Privileged;
         list_stacks(Empty) -> ListStacksResponse

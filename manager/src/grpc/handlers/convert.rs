@@ -1,13 +1,11 @@
 //! Conversions that several handlers need.
 
-use crate::features::dry_run::Revision;
 use crate::features::risks::Confirmation;
 use crate::grpc::errors::{Replies, Reply, invalid};
 use common::{Name, ServiceId};
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use proto::convert::Malformed;
-use proto::v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -51,14 +49,4 @@ where
     ReceiverStream::new(output)
         .map(|it| it.map_err(E::into))
         .boxed()
-}
-
-impl From<Revision> for v1::ServiceRevision {
-    fn from(revision: Revision) -> v1::ServiceRevision {
-        v1::ServiceRevision {
-            service: revision.service.0,
-            number: revision.number,
-            is_under_way: revision.is_under_way,
-        }
-    }
 }

@@ -48,7 +48,7 @@ pub(crate) async fn update(
     let updated = services::update(call.cluster(), edit, resolve, confirmation).await?;
     Ok(v1::UpdateServiceResponse {
         warnings: updated.warnings,
-        reached: updated.reached.map(Into::into),
+        reached: updated.reached.as_ref().map(Into::into),
     })
 }
 
@@ -63,7 +63,7 @@ pub(crate) async fn roll_back(
     Ok(v1::RollBackServiceResponse {
         id: rolled_back.id.0,
         to: rolled_back.to,
-        reached: rolled_back.reached.map(Into::into),
+        reached: rolled_back.reached.as_ref().map(Into::into),
     })
 }
 

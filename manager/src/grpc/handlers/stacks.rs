@@ -1,7 +1,7 @@
 //! The calls of `skep stack`.
 
 use super::convert::{confirmation, read_name, read_spec, service_ids};
-use crate::features::stacks::{self, Deployed, Plan};
+use crate::features::stacks::{self, Deployed, DeploymentView, Plan};
 use crate::grpc::access::redaction;
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Reply, refused};
@@ -38,6 +38,26 @@ pub(crate) async fn roll_back(
 
     let deployed = stacks::roll_back(call.cluster(), &stack, request.to, confirmation).await?;
     Ok(write_deployed(deployed))
+}
+
+pub(crate) async fn read_deployment(
+    call: &Context,
+    request: v1::DeploymentRequest,
+) -> Reply<v1::Deployment> {
+    let stack = read_name(&request.stack)?;
+
+    let deployment = stacks::latest_deployment(&call.cluster().state(), &stack)?;
+    Ok(write_deployment(deployment))
+}
+
+pub(crate) async fn cancel_deployment(
+    call: &Context,
+    request: v1::DeploymentRequest,
+) -> Reply<v1::Deployment> {
+    let stack = read_name(&request.stack)?;
+
+    let deployment = stacks::cancel(call.cluster(), &stack).await?;
+    Ok(write_deployment(deployment))
 }
 
 pub(crate) async fn remove(
@@ -91,8 +111,18 @@ pub(crate) async fn history(
 
 fn write_deployed(deployed: Deployed) -> v1::DeployStackResponse {
     v1::DeployStackResponse {
-        reached: deployed.reached.into_iter().map(Into::into).collect(),
+        deployment: Some(write_deployment(deployed.deployment)),
         ..write_plan(deployed.plan)
+    }
+}
+
+fn write_deployment(deployment: DeploymentView) -> v1::Deployment {
+    v1::Deployment {
+        stack: deployment.stack.to_string(),
+        number: deployment.number,
+        has_migrations: deployment.has_migrations,
+        jobs: deployment.jobs.iter().map(ToString::to_string).collect(),
+        revisions: deployment.revisions.iter().map(Into::into).collect(),
     }
 }
 

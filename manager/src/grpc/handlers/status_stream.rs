@@ -12,7 +12,7 @@ use common::{NodeId, ServiceId};
 use futures_util::stream;
 use manager_core::requests::stacks;
 use manager_core::state::State;
-use manager_core::state::lookup::NotFound;
+use manager_core::status::deployment::WatchedStep;
 use manager_core::status::{self, ClusterView, Goal};
 use proto::v1;
 use std::sync::Arc;
@@ -31,8 +31,8 @@ struct Watch {
 /// The status of all that a client watches, at one moment.
 struct Observed {
     services: Vec<ObservedService>,
-    /// The progress of the drain, if the client watches one.
-    drain: Option<Progress>,
+    /// The progress of a drain or a deployment, which depends on more than the services.
+    progress: Option<Progress>,
 }
 
 struct ObservedService {
@@ -86,12 +86,43 @@ impl Watch {
 }
 
 fn observe(view: ClusterView<'_>, request: &v1::WatchRequest) -> Reply<Observed> {
+    if let Some(watched) = &request.deployment {
+        return observe_deployment(view, watched);
+    }
+
     let selected = select(view.state, request)?;
+    let goals: Vec<_> = selected
+        .iter()
+        .map(|service| (&**service, goal(request, service)))
+        .collect();
+    let drained_node = request.drained_node.map(NodeId);
+
+    Ok(Observed {
+        services: observe_services(view, &goals),
+        progress: drained_node.map(|node| status::drain(view, node, &selected)),
+    })
+}
+
+fn observe_deployment(view: ClusterView<'_>, watched: &v1::WatchedDeployment) -> Reply<Observed> {
+    let step = WatchedStep {
+        stack: read_name(&watched.stack)?,
+        number: watched.number,
+        is_rollout: watched.is_rollout,
+    };
+    let status = status::deployment::watch(view, &step).map_err(not_found)?;
+
+    Ok(Observed {
+        services: observe_services(view, &status.services),
+        progress: Some(status.progress),
+    })
+}
+
+fn observe_services(view: ClusterView<'_>, goals: &[(&Service, Goal)]) -> Vec<ObservedService> {
     // The tasks of many services would be a long list.
-    let with_tasks = selected.len() == 1;
+    let with_tasks = goals.len() == 1;
 
     let mut services = Vec::new();
-    for service in &selected {
+    for (service, goal) in goals {
         let tasks = if with_tasks {
             status::slots(view, service)
         } else {
@@ -99,14 +130,11 @@ fn observe(view: ClusterView<'_>, request: &v1::WatchRequest) -> Reply<Observed>
         };
         services.push(ObservedService {
             name: service.spec.name.to_string(),
-            status: status::service(view, service, goal(request, service)),
+            status: status::service(view, service, *goal),
             tasks,
         });
     }
-
-    let drained_node = request.drained_node.map(NodeId);
-    let drain = drained_node.map(|node| status::drain(view, node, &selected));
-    Ok(Observed { services, drain })
+    services
 }
 
 fn select(state: &State, request: &v1::WatchRequest) -> Reply<Vec<Arc<Service>>> {
@@ -124,10 +152,7 @@ fn select(state: &State, request: &v1::WatchRequest) -> Reply<Vec<Arc<Service>>>
 
     let of_stack = stacks::services(state, &read_name(&request.stack)?);
     if of_stack.is_empty() {
-        return Err(not_found(NotFound::Nothing {
-            kind: "stack",
-            given: request.stack.clone(),
-        }));
+        return Err(not_found(stacks::no_such_stack(&request.stack)));
     }
     Ok(of_stack.into_iter().cloned().collect())
 }
@@ -146,7 +171,7 @@ fn goal(request: &v1::WatchRequest, service: &Service) -> Goal {
 
 fn response(observed: Observed) -> v1::WatchResponse {
     let services = &observed.services;
-    let progress = observed.drain.unwrap_or_else(|| {
+    let progress = observed.progress.unwrap_or_else(|| {
         let each = services
             .iter()
             .map(|it| (it.name.as_str(), &it.status.progress));

@@ -2,20 +2,20 @@
 
 use super::builds::BuildFlags;
 use super::compose_files::{ProjectFlags, StackArgument};
+use super::watch;
 use crate::args::choices::choice;
 use crate::args::format::Format;
 use crate::commands::confirmation::ConfirmFlag;
 use crate::commands::context;
 use crate::commands::login::RegistryAuthFlag;
-use crate::commands::service_logs::{self, LogFlags};
-use crate::commands::waiting::{WaitFlags, WaitTarget};
+use crate::commands::waiting::WaitFlags;
 use crate::error::CliError;
 use crate::render::stacks::{self, PlanContext};
 use crate::terminal::out;
 use crate::terminal::progress::Verbosity;
 use clap::{Arg, Args};
-use client::stack::{DeployOptions, Deployment, Hooks, Purpose, StackPlan, has_hooks};
-use client::{Client, Risks};
+use client::Client;
+use client::stack::{Accepted, DeployOptions, PreparedStack, Purpose, StackPlan};
 use common::Name;
 use common::image::ResolveImage;
 use compose::Loaded;
@@ -103,7 +103,7 @@ impl StackFlags {
         client: &Client,
         loaded: &Loaded,
         purpose: Purpose,
-    ) -> Result<Deployment, CliError> {
+    ) -> Result<PreparedStack, CliError> {
         let options = DeployOptions {
             prune: self.prune,
             is_partial: !self.services.is_empty(),
@@ -115,8 +115,8 @@ impl StackFlags {
 
 pub(super) async fn plan(client: &Client, given: Plan) -> Result<(), CliError> {
     let loaded = given.flags.load(client)?;
-    let deployment = given.flags.prepare(client, &loaded, Purpose::Plan).await?;
-    let plan = deployment.plan().await?;
+    let stack = given.flags.prepare(client, &loaded, Purpose::Plan).await?;
+    let plan = stack.plan().await?;
 
     out::warnings(&plan.warnings);
     out::warnings(&plan.risks);
@@ -140,31 +140,13 @@ pub(super) async fn deploy(client: &Client, given: Deploy) -> Result<(), CliErro
     builds
         .run(client, &loaded, &registry_auth, waiting.verbosity())
         .await?;
-    let deployment = flags.prepare(client, &loaded, Purpose::Deploy).await?;
-    registry_auth.apply(client, deployment.images()).await?;
+    let stack = flags.prepare(client, &loaded, Purpose::Deploy).await?;
+    registry_auth.apply(client, stack.images()).await?;
 
-    let mut is_confirmed = false;
-    if has_hooks(&loaded.project) {
-        // The user must be asked before a migration changes anything.
-        let plan = deployment.plan().await?;
-        if !plan.risks.is_empty() {
-            confirm.confirm(&plan.risks)?;
-            is_confirmed = true;
-        }
+    let send = async |risks| stack.deploy(risks).await;
+    let accepted = confirm.send(send).await?;
 
-        if let Some(hooks) = deployment.prepare_hooks(&loaded.project, &plan).await? {
-            run_hooks(client, &hooks, &waiting).await?;
-        }
-    }
-
-    let changes = if is_confirmed {
-        deployment.deploy(Risks::Accept).await?
-    } else {
-        confirm
-            .send(async |risks| deployment.deploy(risks).await)
-            .await?
-    };
-    follow(client, deployment.stack(), &changes, &waiting).await
+    follow(client, stack.name(), &accepted, &waiting).await
 }
 
 pub(super) async fn roll_back(
@@ -175,9 +157,9 @@ pub(super) async fn roll_back(
     waiting: &WaitFlags,
 ) -> Result<(), CliError> {
     let send = async |risks| client.roll_back_stack(stack, to, risks).await;
-    let changes = confirm.send(send).await?;
+    let accepted = confirm.send(send).await?;
 
-    follow(client, stack, &changes, waiting).await
+    follow(client, stack, &accepted, waiting).await
 }
 
 /// With the name of an existing stack, a file replaces its services and gets its volumes.
@@ -192,8 +174,8 @@ async fn confirm_existing_stack(
         return Ok(());
     }
 
-    let deployment = flags.prepare(client, loaded, Purpose::Plan).await?;
-    let plan = deployment.plan().await?;
+    let stack = flags.prepare(client, loaded, Purpose::Plan).await?;
+    let plan = stack.plan().await?;
     print_plan(&plan, Format::Table)?;
 
     let mut risks = plan.risks;
@@ -203,43 +185,22 @@ async fn confirm_existing_stack(
     confirm.confirm(&risks)
 }
 
-async fn run_hooks(client: &Client, hooks: &Hooks, waiting: &WaitFlags) -> Result<(), CliError> {
-    let is_verbose = waiting.verbosity() == Verbosity::Progress;
-    if is_verbose {
-        out::line(&format!("Running {}", hooks.jobs.join(", ")))?;
-    }
-
-    let watched = hooks.start().await?;
-    let result = waiting.wait_for_jobs(client, &hooks.jobs, watched).await;
-    if is_verbose || result.is_err() {
-        service_logs::print(client, hooks.jobs.clone(), &LogFlags::default()).await?;
-    }
-
-    // The jobs stay, because they may still run.
-    result.map_err(|it| CliError::Failed(format!("no task was replaced: {it}")))
-}
-
 /// Prints the changes, and waits until they are complete.
 async fn follow(
     client: &Client,
     stack: &Name,
-    changes: &StackPlan,
+    accepted: &Accepted,
     waiting: &WaitFlags,
 ) -> Result<(), CliError> {
-    out::warnings(&changes.warnings);
+    out::warnings(&accepted.plan.warnings);
     if waiting.verbosity() == Verbosity::Progress {
-        print_plan(changes, Format::Table)?;
+        print_plan(&accepted.plan, Format::Table)?;
     }
 
-    let Some(watched) = changes.watched() else {
+    if waiting.detach {
         return Ok(());
-    };
-    let target = WaitTarget {
-        what: format!("Stack {stack}"),
-        command: format!("skep stack ps {stack}"),
-        watched,
-    };
-    waiting.wait(client, &target).await
+    }
+    watch::follow(client, stack, &accepted.deployment, waiting).await
 }
 
 fn print_plan(plan: &StackPlan, format: Format) -> Result<(), CliError> {

@@ -102,12 +102,14 @@ impl World {
             services: words.split(|it| *it == "+").map(service).collect(),
             configs: Vec::new(),
             networks: Vec::new(),
+            migrations: Default::default(),
             prune: false,
             is_partial: false,
             node: Some(self.node(node).id),
         };
 
-        let deployment = stacks::deploy(&self.state, stack, &mut self.ids).expect("it is valid");
+        let deployment =
+            stacks::deploy(&self.state, stack, false, &mut self.ids).expect("it is valid");
         if !deployment.warnings.is_empty() {
             self.show(&deployment.warnings);
         }

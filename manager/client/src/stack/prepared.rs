@@ -1,0 +1,238 @@
+//! Converts Compose files to the spec of a stack, and sends it to the managers.
+
+use super::Deployment;
+use crate::configs::{self, ConfigHeader};
+use crate::connection::address::Address;
+use crate::connection::{Client, Risks};
+use crate::error::Error;
+use crate::event::Event;
+use crate::views::convert_all;
+use common::config::{ConfigKind, NewConfig};
+use common::image::{ImageRef, ResolveImage};
+use common::stack::{NetworkPlan, ServicePlan, StackSpec};
+use common::{Name, NodeId};
+use compose::Loaded;
+use compose::model::Content;
+use compose::spec::DeclaredConfig;
+use proto::v1;
+use zeroize::Zeroizing;
+
+#[derive(Debug, Clone, Copy)]
+pub struct DeployOptions {
+    /// The deployment removes the services that are no longer in the files.
+    pub prune: bool,
+    /// Only some services of the files were loaded.
+    pub is_partial: bool,
+    pub resolve_image: ResolveImage,
+}
+
+/// Why a stack is prepared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// The caller only wants a plan, so the preparation creates no secrets.
+    Plan,
+    /// The preparation creates the secrets with generated passwords that do not exist yet.
+    Deploy,
+}
+
+/// The Compose files, converted for the managers.
+#[derive(Debug)]
+pub struct PreparedStack {
+    client: Client,
+    spec: StackSpec,
+    resolve_image: ResolveImage,
+}
+
+/// What a deployment or a rollback changes.
+#[derive(Debug)]
+pub struct StackPlan {
+    pub services: Vec<ServicePlan>,
+    pub new_configs: Vec<String>,
+    pub networks: Vec<NetworkPlan>,
+    pub warnings: Vec<String>,
+    /// What the user will have to confirm. Only [`PreparedStack::plan`] returns risks.
+    pub risks: Vec<String>,
+}
+
+/// A deployment or a rollback that the cluster has stored. The cluster finishes it, whatever
+/// happens to this client.
+#[derive(Debug)]
+pub struct Accepted {
+    pub plan: StackPlan,
+    pub deployment: Deployment,
+}
+
+impl Default for DeployOptions {
+    fn default() -> DeployOptions {
+        DeployOptions {
+            prune: false,
+            is_partial: false,
+            resolve_image: ResolveImage::Always,
+        }
+    }
+}
+
+impl Client {
+    /// Converts loaded Compose files to specs. It reads their configs, and encrypts their secrets.
+    pub async fn prepare_stack(
+        &self,
+        loaded: &Loaded,
+        options: DeployOptions,
+        purpose: Purpose,
+    ) -> Result<PreparedStack, Error> {
+        let declared = compose::spec::configs(loaded).map_err(|it| self.compose_error(it))?;
+        let configs = self.read_configs(declared, purpose).await?;
+
+        let node = self.own_node().await?;
+        let specs = compose::spec::services(loaded, node).map_err(|it| self.compose_error(it))?;
+        self.report_compose_warnings(&specs.warnings);
+
+        let name = loaded.project.name.parse();
+        let spec = StackSpec {
+            name: name.expect("the loader has checked the name"),
+            services: specs.services,
+            migrations: specs.migrations,
+            configs,
+            networks: specs.networks,
+            prune: options.prune,
+            is_partial: options.is_partial,
+            node,
+        };
+        Ok(PreparedStack {
+            client: self.clone(),
+            spec,
+            resolve_image: options.resolve_image,
+        })
+    }
+
+    /// Returns the node that has the files to which relative paths refer. Over a remote connection,
+    /// `self` is the manager that answers, and the files are on another machine.
+    async fn own_node(&self) -> Result<Option<NodeId>, Error> {
+        match self.address() {
+            Address::Socket(_) => {}
+            Address::Ssh(_) | Address::Operator(_) => return Ok(None),
+        }
+
+        let nodes = self.nodes(&["self".to_owned()]).await?.value;
+        Ok(nodes.first().map(|it| it.id))
+    }
+
+    /// Reads the content of configs and secrets, and encrypts the secrets.
+    async fn read_configs(
+        &self,
+        declared: Vec<DeclaredConfig>,
+        purpose: Purpose,
+    ) -> Result<Vec<NewConfig>, Error> {
+        if declared.is_empty() {
+            return Ok(Vec::new());
+        }
+        let key = self.sealing_key().await?;
+        let secrets = self.configs(ConfigKind::Secret).await?.value;
+
+        let mut of_stack = Vec::new();
+        for config in declared {
+            let is_generated = config.content == Content::GeneratedPassword;
+            if is_generated && secrets.iter().any(|it| it.name == config.name) {
+                continue;
+            }
+
+            let plaintext = read(config.kind, &config.content)?;
+            let header = ConfigHeader {
+                kind: config.kind,
+                name: config.name,
+                labels: config.labels,
+            };
+            let sealed = configs::seal(&key, header, &plaintext)?;
+
+            if is_generated && purpose == Purpose::Deploy {
+                // It does not belong to the stack: a database keeps its password after `stack rm`.
+                self.create_sealed_config(&sealed).await?;
+                self.report(Event::SecretGenerated(sealed.name));
+            } else {
+                of_stack.push(sealed);
+            }
+        }
+        Ok(of_stack)
+    }
+
+    async fn send_stack(
+        &self,
+        request: v1::DeployStackRequest,
+    ) -> Result<v1::DeployStackResponse, Error> {
+        let response = self.control().await?.deploy_stack(request).await?;
+        Ok(self.read(response))
+    }
+}
+
+impl PreparedStack {
+    pub fn name(&self) -> &Name {
+        &self.spec.name
+    }
+
+    /// Returns the image of each service.
+    pub fn images(&self) -> impl Iterator<Item = &ImageRef> {
+        self.spec.services.iter().map(|it| &it.task.container.image)
+    }
+
+    /// Returns what the deployment would change, and changes nothing.
+    pub async fn plan(&self) -> Result<StackPlan, Error> {
+        let request = v1::DeployStackRequest {
+            plan_only: true,
+            ..request(&self.spec, self.resolve_image, Risks::Refuse)
+        };
+        StackPlan::read(self.client.send_stack(request).await?)
+    }
+
+    /// Hands the stack to the cluster, which then runs its migrations and replaces its tasks.
+    pub async fn deploy(&self, risks: Risks) -> Result<Accepted, Error> {
+        let request = request(&self.spec, self.resolve_image, risks);
+        Accepted::read(self.client.send_stack(request).await?)
+    }
+}
+
+impl StackPlan {
+    fn read(answer: v1::DeployStackResponse) -> Result<StackPlan, Error> {
+        Ok(StackPlan {
+            services: convert_all(answer.services)?,
+            new_configs: answer.new_configs,
+            networks: convert_all(answer.networks)?,
+            warnings: answer.warnings,
+            risks: answer.risks,
+        })
+    }
+}
+
+impl Accepted {
+    pub(super) fn read(mut answer: v1::DeployStackResponse) -> Result<Accepted, Error> {
+        let deployment = answer.deployment.take().unwrap_or_default();
+
+        Ok(Accepted {
+            deployment: Deployment(deployment),
+            plan: StackPlan::read(answer)?,
+        })
+    }
+}
+
+fn request(spec: &StackSpec, resolve_image: ResolveImage, risks: Risks) -> v1::DeployStackRequest {
+    v1::DeployStackRequest {
+        spec: Some(v1::StackSpec::from(spec)),
+        plan_only: false,
+        resolve_image: v1::ResolveImage::from(resolve_image).into(),
+        is_confirmed: risks.are_accepted(),
+    }
+}
+
+fn read(kind: ConfigKind, content: &Content) -> Result<Zeroizing<Vec<u8>>, Error> {
+    match content {
+        Content::File(path) => configs::read_file(kind, path),
+        Content::GeneratedPassword => {
+            // Hexadecimal digits need no escaping in URLs and configuration files.
+            let random = Zeroizing::new(runtime::clock::random_bytes::<16>());
+            let password = format!("{:032x}", u128::from_le_bytes(*random));
+            Ok(Zeroizing::new(password.into_bytes()))
+        }
+        Content::Environment { value, .. } | Content::Inline(value) => {
+            Ok(Zeroizing::new(value.reveal().to_vec()))
+        }
+    }
+}

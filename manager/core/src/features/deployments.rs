@@ -1,0 +1,89 @@
+//! Decides when a deployment takes its next step.
+//!
+//! The decision depends only on the stored deployment and on the status of its services. So a new
+//! leader continues a deployment in the same way as the leader that has accepted it.
+
+use crate::requests::stacks;
+use crate::state::State;
+use crate::state::change::Change;
+use crate::state::deployments::{Deployment, DeploymentStep, StopReason};
+use crate::status::{self, ClusterView};
+use common::status::Progress;
+use common::{IdGen, Name};
+
+/// The changes of one step. They must be committed together or not at all.
+#[derive(Debug, PartialEq, Eq)]
+pub struct NextStep {
+    /// The user that has requested the deployment.
+    pub author: String,
+    pub changes: Vec<Change>,
+}
+
+/// Whether a deployment may have a next step. Otherwise there is nothing to check until the state
+/// changes.
+pub fn any_unfinished(state: &State) -> bool {
+    state
+        .deployments()
+        .any(|(_, deployment)| match deployment.step {
+            DeploymentStep::Migration(_) => true,
+            DeploymentStep::Rollout(_) => !state.jobs_of(deployment).is_empty(),
+            DeploymentStep::Stopped(_) => false,
+        })
+}
+
+/// Returns the steps that are due now, at most one for each stack.
+pub fn next_steps(view: ClusterView<'_>, ids: &mut IdGen) -> Vec<NextStep> {
+    let mut steps = Vec::new();
+    for (stack, deployment) in view.state.deployments() {
+        if let Some(changes) = next_step(view, stack, deployment, ids) {
+            steps.push(NextStep {
+                author: deployment.author.clone(),
+                changes,
+            });
+        }
+    }
+    steps
+}
+
+fn next_step(
+    view: ClusterView<'_>,
+    stack: &Name,
+    deployment: &Deployment,
+    ids: &mut IdGen,
+) -> Option<Vec<Change>> {
+    let state = view.state;
+    let job_count = state.jobs_of(deployment).len();
+    let stop = |reason| Some(stacks::stop(state, stack, deployment, reason));
+
+    match &deployment.step {
+        // A job that is gone has not succeeded.
+        DeploymentStep::Migration(_) if job_count < deployment.jobs.len() => {
+            stop(StopReason::JobRemoved)
+        }
+        DeploymentStep::Migration(rollout) => match status::deployment::jobs(view, deployment) {
+            Progress::Progressing { .. } => None,
+            Progress::Failed { reason, .. } => stop(StopReason::MigrationFailed(reason)),
+            // A later leader must see the same result, so a mere report is not enough.
+            Progress::Converged if !is_result_stored(state, deployment) => None,
+            Progress::Converged => Some(stacks::roll_out(state, stack, deployment, rollout, ids)),
+        },
+        // The jobs stay during the rollout, so that a client can read their logs.
+        DeploymentStep::Rollout(revisions) if job_count > 0 => {
+            match status::deployment::rollout(view, revisions) {
+                Progress::Converged => Some(stacks::remove_jobs(state, deployment)),
+                Progress::Progressing { .. } | Progress::Failed { .. } => None,
+            }
+        }
+        DeploymentStep::Rollout(_) | DeploymentStep::Stopped(_) => None,
+    }
+}
+
+fn is_result_stored(state: &State, deployment: &Deployment) -> bool {
+    deployment
+        .jobs
+        .iter()
+        .flat_map(|job| state.tasks_of(*job))
+        // A task that was stopped before it had a node never reports an end.
+        .filter(|task| task.placement.node().is_some())
+        .all(|task| task.status.state.is_terminal())
+}

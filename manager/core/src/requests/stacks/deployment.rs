@@ -1,0 +1,396 @@
+//! The steps of a deployment. Each step is one batch, which also stores how far the deployment is.
+//!
+//! ```text
+//!            deploy, with migrations              roll_out             remove_jobs
+//! request ---------------------------> Migration ----------> Rollout -------------> (done)
+//!    |                                     |                    ^
+//!    |                                     | stop, cancel       |
+//!    |                                     v                    |
+//!    |                                  Stopped                 |
+//!    +----------------------------------------------------------+
+//!            deploy without migrations, roll_back
+//! ```
+
+use super::plan::{StackPlan, resolve_configs};
+use super::{history, migrations, no_such_stack, removal, services};
+use crate::requests::{Answer, conflict, invalid, risks};
+use crate::state::change::Change;
+use crate::state::deployments::{
+    Deployment, DeploymentChange, DeploymentStep, PendingRollout, StopReason,
+};
+use crate::state::{State, lookup};
+use common::service::{Service, ServicePhase, ServiceSpec};
+use common::stack::{ServiceRevision, StackSpec};
+use common::{IdGen, Name, NodeId, ServiceId};
+use std::collections::BTreeMap;
+
+impl StackPlan {
+    /// Returns everything that a deployment would change, once its migrations have succeeded.
+    pub fn preview(state: &State, spec: &StackSpec, ids: &mut IdGen) -> Answer<StackPlan> {
+        if let Some(job) = spec.services.iter().find(|it| it.is_update_hook()) {
+            return invalid(format!(
+                "{} has the label of skep's own jobs: use `x-before-update` instead",
+                job.name
+            ));
+        }
+
+        let is_bypassed = |service: &&ServiceSpec| {
+            service.auto_update.is_some() && spec.migrations.contains_key(&service.name)
+        };
+        if let Some(service) = spec.services.iter().find(is_bypassed) {
+            return invalid(format!(
+                "{}: automatic updates would start a new image without its migration",
+                service.name
+            ));
+        }
+
+        StackPlan::of_spec(state, spec.clone(), ids)
+    }
+}
+
+/// Starts a deployment. The result describes the whole deployment, but if a migration is due, its
+/// changes are only those of the first step.
+///
+/// The images of `spec` must be resolved already. The caller checks the risks of the
+/// [`StackPlan::preview`] before, unless the user has confirmed them.
+pub fn deploy(
+    state: &State,
+    spec: StackSpec,
+    is_confirmed: bool,
+    ids: &mut IdGen,
+) -> Answer<StackPlan> {
+    check_not_migrating(state, &spec.name)?;
+    let mut plan = StackPlan::preview(state, &spec, ids)?;
+
+    match migrations::first_step(&spec, &plan)? {
+        Some(first_step) => {
+            plan.changes = start_migration(state, spec, first_step, is_confirmed, ids)?;
+        }
+        None => {
+            record_version(state, &spec.name, &mut plan)?;
+            start_rollout(state, &spec.name, &mut plan)?;
+        }
+    }
+    Ok(plan)
+}
+
+/// Restores the version `to` of a stack, or else the previous one. No migration runs.
+pub fn roll_back(
+    state: &State,
+    stack: &Name,
+    to: Option<u32>,
+    ids: &mut IdGen,
+) -> Answer<StackPlan> {
+    let versions = history(state, stack)?;
+    check_not_migrating(state, stack)?;
+
+    let version = match to {
+        Some(number) => versions.iter().find(|it| it.number == number),
+        None if is_changed_by_hand(state, stack) => versions.last(),
+        None => versions.iter().nth_back(1),
+    };
+    let Some(version) = version else {
+        let which = if to.is_some() { "such" } else { "previous" };
+        return conflict(format!(
+            "{stack} has no {which} version: see `skep stack history {stack}`"
+        ));
+    };
+
+    let mut plan = StackPlan::of_version(state, stack, version, ids)?;
+    plan.changes.push(Change::RecordStack {
+        stack: stack.clone(),
+        restored: Some(version.number),
+    });
+    start_rollout(state, stack, &mut plan)?;
+    Ok(plan)
+}
+
+/// Returns the changes that follow when all migrations have succeeded.
+///
+/// The rollout is planned against the current state, because nodes and other stacks may have
+/// changed since the request. If it is no longer possible, the changes stop the deployment.
+pub fn roll_out(
+    state: &State,
+    stack: &Name,
+    deployment: &Deployment,
+    rollout: &PendingRollout,
+    ids: &mut IdGen,
+) -> Vec<Change> {
+    match plan_rollout(state, stack, deployment.number, rollout, ids) {
+        Ok(changes) => changes,
+        Err(error) => {
+            let reason = StopReason::RolloutRefused(error.to_string());
+            stop(state, stack, deployment, reason)
+        }
+    }
+}
+
+/// Ends a deployment before its rollout.
+///
+/// A migration that has started is not disturbed, because it may be half done. Its job stays until
+/// the next deployment, so that the user can read its log.
+pub fn stop(
+    state: &State,
+    stack: &Name,
+    deployment: &Deployment,
+    reason: StopReason,
+) -> Vec<Change> {
+    let mut unstarted = state.jobs_of(deployment);
+    unstarted.retain(|job| !state.has_job_started(job.id));
+
+    let mut changes = vec![Change::Deployment {
+        stack: stack.clone(),
+        number: deployment.number,
+        change: DeploymentChange::Stop {
+            reason,
+            unstarted_jobs: unstarted.iter().map(|job| job.id).collect(),
+        },
+    }];
+    changes.extend(unstarted.into_iter().map(|job| removal(job)));
+    changes
+}
+
+/// Stops the deployment of a stack at a user's request.
+pub fn cancel(state: &State, stack: &Name) -> Answer<Vec<Change>> {
+    let Some(deployment) = state.deployment(stack) else {
+        return Err(no_such_stack(stack.as_str()).into());
+    };
+
+    match &deployment.step {
+        DeploymentStep::Migration(_) => Ok(stop(state, stack, deployment, StopReason::Cancelled)),
+        DeploymentStep::Rollout(_) => conflict(format!(
+            "the services of {stack} have their new specs already: `skep stack rollback {stack}` \
+             restores the previous ones"
+        )),
+        DeploymentStep::Stopped(reason) => conflict(format!(
+            "the deployment of {stack} has stopped already: {reason}"
+        )),
+    }
+}
+
+/// Removes the jobs of a deployment whose rollout has converged.
+pub fn remove_jobs(state: &State, deployment: &Deployment) -> Vec<Change> {
+    let jobs = state.jobs_of(deployment);
+    jobs.into_iter().map(|job| removal(job)).collect()
+}
+
+fn check_not_migrating(state: &State, stack: &Name) -> Answer<()> {
+    match state.deployment(stack) {
+        Some(deployment) if deployment.is_migrating() => conflict(format!(
+            "another deployment of {stack} is running its migration: wait for it with `skep stack \
+             watch {stack}`, or end it with `skep stack cancel {stack}`"
+        )),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// A migration expects that the previous version runs everywhere, and that it is not rolled back
+/// any more. Other deployments and rollbacks may replace a rollout, as the way out of a bad one.
+fn check_not_rolling_out(state: &State, stack: &Name) -> Answer<()> {
+    let Some(DeploymentStep::Rollout(revisions)) = state.deployment(stack).map(|it| &it.step)
+    else {
+        return Ok(());
+    };
+
+    for revision in revisions {
+        if let Some(service) = state.service(revision.service)
+            && service.phase == ServicePhase::Active
+            && service
+                .update
+                .as_ref()
+                .is_some_and(|it| it.state.is_under_way())
+        {
+            return conflict(format!(
+                "{} is still being updated, so no migration can run yet: wait with `skep stack \
+                 watch {stack}`",
+                service.spec.name
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the changes that create the jobs, and store the rest of the deployment.
+fn start_migration(
+    state: &State,
+    spec: StackSpec,
+    first_step: StackSpec,
+    is_confirmed: bool,
+    ids: &mut IdGen,
+) -> Answer<Vec<Change>> {
+    let stack = spec.name;
+    check_not_rolling_out(state, &stack)?;
+
+    // The jobs of an earlier deployment make room for the new ones.
+    let mut changes = Vec::new();
+    for job in earlier_jobs(state, &stack) {
+        if let Some(node) = may_run_on(state, job) {
+            let name = &job.spec.name;
+            let node = lookup::node_name(state, node);
+            return conflict(format!(
+                "{name} of an earlier deployment may still run on {node}: wait, or `skep service \
+                 rm {name}`"
+            ));
+        }
+        changes.push(removal(job));
+    }
+
+    let without_earlier_jobs = state.dry_run(changes.clone())?;
+    changes.extend(StackPlan::of_spec(&without_earlier_jobs, first_step, ids)?.changes);
+    let after = state.dry_run(changes.clone())?;
+
+    let mut rollout = PendingRollout {
+        services: spec.services,
+        networks: spec.networks,
+        prune: spec.prune,
+        is_partial: spec.is_partial,
+        node: spec.node,
+        is_confirmed,
+    };
+    for service in &mut rollout.services {
+        resolve_configs(&after, service)?;
+    }
+
+    let jobs = services(&after, &stack)
+        .into_iter()
+        .filter(|service| service.spec.is_update_hook())
+        .map(|job| job.id)
+        .collect();
+    let step = DeploymentStep::Migration(Box::new(rollout));
+    changes.push(start(state, &stack, jobs, step));
+    Ok(changes)
+}
+
+/// Completes the plan of a deployment that needs no migration.
+fn start_rollout(state: &State, stack: &Name, plan: &mut StackPlan) -> Answer<()> {
+    // A deployment that changes nothing writes nothing, unless it follows one that has stopped.
+    let has_stopped = state
+        .deployment(stack)
+        .is_some_and(|it| matches!(it.step, DeploymentStep::Stopped(_)));
+    if plan.changes.is_empty() && !has_stopped {
+        return Ok(());
+    }
+
+    // A migration that still runs is not disturbed.
+    for job in earlier_jobs(state, stack) {
+        if may_run_on(state, job).is_none() {
+            plan.changes.push(removal(job));
+        }
+    }
+
+    let step = DeploymentStep::Rollout(plan.revisions(state)?);
+    plan.changes.push(start(state, stack, Vec::new(), step));
+    Ok(())
+}
+
+fn start(state: &State, stack: &Name, jobs: Vec<ServiceId>, step: DeploymentStep) -> Change {
+    let previous = state.deployment(stack).map_or(0, |it| it.number);
+
+    Change::Deployment {
+        stack: stack.clone(),
+        number: previous.wrapping_add(1),
+        change: DeploymentChange::Start { jobs, step },
+    }
+}
+
+fn plan_rollout(
+    state: &State,
+    stack: &Name,
+    number: u32,
+    rollout: &PendingRollout,
+    ids: &mut IdGen,
+) -> Answer<Vec<Change>> {
+    let spec = StackSpec {
+        name: stack.clone(),
+        services: rollout.services.clone(),
+        migrations: BTreeMap::new(),
+        configs: Vec::new(),
+        networks: rollout.networks.clone(),
+        prune: rollout.prune,
+        is_partial: rollout.is_partial,
+        node: rollout.node,
+    };
+    let mut plan = StackPlan::of_spec(state, spec, ids)?;
+
+    // No user can be asked now, and the data is worth more than the rollout.
+    if !rollout.is_confirmed
+        && let Some(risk) = risks::of_changes(state, &plan.changes).first()
+    {
+        return conflict(format!("{risk}; deploy again to confirm that"));
+    }
+
+    record_version(state, stack, &mut plan)?;
+    let revisions = plan.revisions(state)?;
+    plan.changes.push(Change::Deployment {
+        stack: stack.clone(),
+        number,
+        change: DeploymentChange::RollOut(revisions),
+    });
+    Ok(plan.changes)
+}
+
+/// Adds the stack to its history, if the plan makes it differ from the last version.
+fn record_version(state: &State, stack: &Name, plan: &mut StackPlan) -> Answer<()> {
+    let specs = state.dry_run(plan.changes.clone())?.stack_specs(stack);
+    let is_new = match state.stack_history(stack).last() {
+        Some(last) => last.services != specs,
+        None => !specs.is_empty(),
+    };
+
+    if is_new {
+        plan.changes.push(Change::RecordStack {
+            stack: stack.clone(),
+            restored: None,
+        });
+    }
+    Ok(())
+}
+
+impl StackPlan {
+    /// Returns the revisions that the deployed services have after the changes.
+    pub fn revisions(&self, state: &State) -> Answer<Vec<ServiceRevision>> {
+        let after = state.dry_run(self.changes.clone())?;
+
+        let mut revisions = Vec::new();
+        for planned in &self.services {
+            if planned.action.is_deployed()
+                && let Some(service) = after.service_named(planned.name.as_str())
+            {
+                revisions.push(ServiceRevision::of(service));
+            }
+        }
+        Ok(revisions)
+    }
+}
+
+/// Whether a user has updated one of the services since the last version of the stack.
+fn is_changed_by_hand(state: &State, stack: &Name) -> bool {
+    let Some(last) = state.stack_history(stack).last() else {
+        return false;
+    };
+
+    let has_newer_service = services(state, stack).iter().any(|service| {
+        service.renewed.at > last.since.at
+            && !service.author.is_empty()
+            && !service.spec.is_update_hook()
+    });
+    has_newer_service && state.stack_specs(stack) != last.services
+}
+
+/// Returns the jobs that earlier deployments have left in the stack.
+fn earlier_jobs<'a>(state: &'a State, stack: &Name) -> Vec<&'a Service> {
+    services(state, stack)
+        .into_iter()
+        .filter(|service| service.spec.is_update_hook())
+        .map(|job| &**job)
+        .collect()
+}
+
+/// Returns the node on which the job may run. Its task may also be starting there, or the node may
+/// not respond.
+fn may_run_on(state: &State, job: &Service) -> Option<NodeId> {
+    state
+        .tasks_of(job.id)
+        .filter(|task| !task.status.state.is_terminal())
+        .find_map(|task| task.placement.node())
+}

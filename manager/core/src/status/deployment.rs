@@ -1,0 +1,193 @@
+//! How far the deployment of a stack is, for the clients that watch it and for `skep status`.
+
+use super::{ClusterView, Goal, combined};
+use crate::requests::stacks;
+use crate::state::deployments::{Deployment, DeploymentStep, StopReason};
+use crate::state::lookup::{self, NotFound};
+use common::Name;
+use common::cluster::alert::{Problem, ProblemKind};
+use common::service::{Service, ServicePhase};
+use common::stack::ServiceRevision;
+use common::status::Progress;
+
+/// The step of a deployment that a client waits for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WatchedStep {
+    pub stack: Name,
+    /// The number of the deployment.
+    pub number: u32,
+    /// The client waits for the rollout, instead of the migrations before it.
+    pub is_rollout: bool,
+}
+
+/// What a client sees of a step.
+#[derive(Debug)]
+pub struct StepStatus<'a> {
+    /// The jobs of the migrations or the services of the rollout, and what each has to reach.
+    pub services: Vec<(&'a Service, Goal)>,
+    pub progress: Progress,
+}
+
+/// Returns the status of a step. Fails if the stack or one of its services has been removed.
+pub fn watch<'a>(view: ClusterView<'a>, step: &WatchedStep) -> Result<StepStatus<'a>, NotFound> {
+    let state = view.state;
+    let Some(deployment) = state.deployment(&step.stack) else {
+        return Err(stacks::no_such_stack(step.stack.as_str()));
+    };
+    if deployment.number != step.number {
+        let reason = format!("another deployment of {} has replaced this one", step.stack);
+        return Ok(StepStatus {
+            services: Vec::new(),
+            progress: Progress::Failed {
+                reason,
+                exit_code: None,
+            },
+        });
+    }
+
+    let jobs = state.jobs_of(deployment);
+    let revisions = match &deployment.step {
+        DeploymentStep::Rollout(revisions) if step.is_rollout => revisions,
+        DeploymentStep::Migration(_) | DeploymentStep::Rollout(_) | DeploymentStep::Stopped(_) => {
+            return Ok(StepStatus {
+                services: jobs.into_iter().map(|job| (&**job, Goal::Spec)).collect(),
+                progress: migration(view, deployment),
+            });
+        }
+    };
+
+    let mut services = Vec::new();
+    for revision in revisions {
+        let service = lookup::service(state, &revision.service.to_string())?;
+        services.push((&**service, Goal::from(*revision)));
+    }
+
+    let mut progress = combined_progress(view, services.iter().copied());
+    // The stack has only the services of its files when the client reports the success.
+    if progress == Progress::Converged && !jobs.is_empty() {
+        let reason = "the job of the migration is being removed".to_owned();
+        progress = Progress::Progressing { reason };
+    }
+    Ok(StepStatus { services, progress })
+}
+
+/// Returns the progress of the migrations. It is `Converged` once the rollout has begun.
+fn migration(view: ClusterView<'_>, deployment: &Deployment) -> Progress {
+    match &deployment.step {
+        DeploymentStep::Rollout(_) => Progress::Converged,
+        DeploymentStep::Stopped(reason) => Progress::Failed {
+            reason: format!("no task was replaced: {reason}"),
+            exit_code: None,
+        },
+        // Only the stored step says that the migration has ended. So a client never reports a
+        // result that the leader has not acted on.
+        DeploymentStep::Migration(_) => {
+            let reason = match jobs(view, deployment) {
+                Progress::Progressing { reason } | Progress::Failed { reason, .. } => reason,
+                Progress::Converged => "the rollout is about to begin".to_owned(),
+            };
+            Progress::Progressing { reason }
+        }
+    }
+}
+
+/// Returns the progress of the deployment's jobs together.
+pub(crate) fn jobs(view: ClusterView<'_>, deployment: &Deployment) -> Progress {
+    let jobs = view.state.jobs_of(deployment);
+    combined_progress(view, jobs.into_iter().map(|job| (&**job, Goal::Spec)))
+}
+
+/// Returns the progress of the services that still run what the rollout gave them, or that have
+/// failed or were rolled back. The others were changed or removed by a later
+/// command.
+pub(crate) fn rollout(view: ClusterView<'_>, revisions: &[ServiceRevision]) -> Progress {
+    let services = revisions.iter().filter_map(|revision| {
+        let service = view.state.service(revision.service)?;
+        if service.phase != ServicePhase::Active {
+            return None;
+        }
+
+        let has_failed = service
+            .update
+            .as_ref()
+            .is_some_and(|it| it.trouble.is_some() || it.state.is_rollback());
+        let is_current = service.number == revision.number || has_failed;
+
+        is_current.then_some((&**service, Goal::from(*revision)))
+    });
+    combined_progress(view, services)
+}
+
+/// Returns what a user must know about a deployment, as long as it has a job.
+///
+/// After a migration, the data may only fit the new code. So a deployment that leaves the old code
+/// running is a problem until the stack is deployed again, or until a user removes the job.
+pub(super) fn problem(
+    view: ClusterView<'_>,
+    stack: &Name,
+    deployment: &Deployment,
+) -> Option<Problem> {
+    let job = &view.state.jobs_of(deployment).first()?.spec.name;
+    let failure = |summary, reason| Problem {
+        kind: ProblemKind::JobFailed,
+        subject: job.to_string(),
+        summary,
+        reason: Some(reason),
+        command: format!("skep stack watch {stack}"),
+    };
+
+    match &deployment.step {
+        DeploymentStep::Migration(_) => {
+            let Progress::Progressing { reason } = migration(view, deployment) else {
+                return None;
+            };
+            let summary = format!("the deployment of stack {stack} waits for its migration");
+            Some(Problem {
+                kind: ProblemKind::Progressing,
+                ..failure(summary, reason)
+            })
+        }
+        DeploymentStep::Stopped(reason) => {
+            let summary = match reason {
+                StopReason::MigrationFailed(_) => {
+                    format!("the migration of stack {stack} has failed")
+                }
+                StopReason::Cancelled | StopReason::JobRemoved | StopReason::RolloutRefused(_) => {
+                    format!("stack {stack} runs its old version, although a migration has started")
+                }
+            };
+            Some(failure(summary, reason.to_string()))
+        }
+        DeploymentStep::Rollout(revisions) => {
+            let Progress::Failed { reason, .. } = rollout(view, revisions) else {
+                return None;
+            };
+            let summary = format!("the rollout of stack {stack} has failed after its migration");
+            Some(failure(summary, reason))
+        }
+    }
+}
+
+fn combined_progress<'a>(
+    view: ClusterView<'_>,
+    services: impl Iterator<Item = (&'a Service, Goal)>,
+) -> Progress {
+    let statuses: Vec<_> = services
+        .map(|(service, goal)| (service, super::service(view, service, goal)))
+        .collect();
+    let progress: Vec<(&str, &Progress)> = statuses
+        .iter()
+        .map(|(service, status)| (service.spec.name.as_str(), &status.progress))
+        .collect();
+
+    combined(&progress)
+}
+
+impl From<ServiceRevision> for Goal {
+    fn from(revision: ServiceRevision) -> Goal {
+        Goal::Revision {
+            number: revision.number,
+            is_under_way: revision.is_under_way,
+        }
+    }
+}
