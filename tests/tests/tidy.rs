@@ -87,6 +87,54 @@ const CONVERSIONS: &[&str] = &[
 ];
 const SUPERVISOR: &[&str] = &["common/runtime/src/supervisor.rs"];
 
+/// The layers of a crate, from the bottom to the top. A module may use only its own layer and those
+/// below it. Each top-level module of these crates must be listed.
+const LAYERS: &[(&str, &[&[&str]])] = &[
+    (
+        "manager/src/",
+        &[
+            &["raft"],
+            &["cluster"],
+            &["features"],
+            &["grpc"],
+            &["manager"],
+        ],
+    ),
+    (
+        "manager/cli/src/",
+        &[
+            &["error"],
+            &["args"],
+            &["render"],
+            &["terminal"],
+            &["commands"],
+        ],
+    ),
+    (
+        "manager/core/src/",
+        &[
+            &["state"],
+            &["planner"],
+            &["requests"],
+            &["status"],
+            &["leader"],
+            &["features"],
+        ],
+    ),
+    (
+        "agent/src/",
+        &[
+            &["waiting", "membership"],
+            &["engine"],
+            &["network", "watchdog", "usage"],
+            &["transfer"],
+            &["images"],
+            &["agent"],
+            &["node"],
+        ],
+    ),
+];
+
 /// Unclear words, and what to write instead.
 const RETIRED: &[(&str, &str)] = &[
     ("again and again", "repeatedly"),
@@ -159,6 +207,17 @@ impl File {
         self.lines()
             .filter(|(_, line)| !line.trim_start().starts_with("//"))
     }
+
+    /// The text without comments, and without the module of tests at its end.
+    fn code_without_tests(&self) -> String {
+        let lines: Vec<&str> = self.code().map(|(_, line)| line).collect();
+        let code = lines.join("\n") + "\n";
+
+        match code.split_once("\nmod tests {") {
+            Some((before_tests, _)) => format!("{before_tests}\n"),
+            None => code,
+        }
+    }
 }
 
 #[test]
@@ -194,17 +253,198 @@ fn crates_are_only_used_in_their_modules() {
 }
 
 #[test]
+fn modules_use_only_the_layers_below_them() {
+    let mut violations = Vec::new();
+    for file in files()
+        .iter()
+        .filter(|file| file.is_rust() && !file.is_test())
+    {
+        for (folder, layers) in LAYERS {
+            if let Some(path) = file.path.strip_prefix(folder) {
+                violations.extend(layer_violations(file, path, layers));
+            }
+        }
+    }
+    check(violations.into_iter());
+}
+
+/// `path` is that of the file within its crate's `src/`.
+fn layer_violations(file: &File, path: &str, layers: &[&[&str]]) -> Vec<String> {
+    let layer_of = |module: &str| layers.iter().position(|layer| layer.contains(&module));
+
+    let module_path = path.trim_end_matches(".rs").trim_end_matches("/mod");
+    let module = module_path
+        .split('/')
+        .next()
+        .expect("a path has a first part");
+    if matches!(module, "lib" | "main") {
+        return Vec::new();
+    }
+    let Some(own_layer) = layer_of(module) else {
+        return vec![format!("{}: add the module {module} to LAYERS", file.path)];
+    };
+
+    // So many steps up lead from this file to the root of the crate.
+    let way_to_root = "super::".repeat(module_path.split('/').count());
+    let code = file.code_without_tests();
+
+    let mut violations = Vec::new();
+    for root in ["crate::", &way_to_root] {
+        for (start, _) in code.match_indices(root) {
+            for used in first_segments(&code[start + root.len()..]) {
+                // Whatever is not a layer is defined at the root, which is above all layers.
+                if layer_of(used).is_none_or(|layer| layer > own_layer) {
+                    violations.push(format!("{}: {module} must not use {used}", file.path));
+                }
+            }
+        }
+    }
+    violations
+}
+
+/// Returns `a` for the text `a::b`, and `a` and `c` for `{a::b, c}`.
+fn first_segments(path: &str) -> Vec<&str> {
+    fn first_word(text: &str) -> &str {
+        let mut words = text
+            .trim_start()
+            .split(|it: char| !it.is_alphanumeric() && it != '_');
+        words.next().unwrap_or_default()
+    }
+
+    if !path.starts_with('{') {
+        return vec![first_word(path)];
+    }
+    let (items, _) = bracketed_items(path);
+    items.into_iter().map(first_word).collect()
+}
+
+#[test]
+fn only_the_grpc_layer_of_the_manager_has_status_codes() {
+    let mut violations = Vec::new();
+    for file in files()
+        .iter()
+        .filter(|file| file.is_rust() && !file.is_test())
+    {
+        if !file.path.starts_with("manager/src/") || file.path.starts_with("manager/src/grpc/") {
+            continue;
+        }
+
+        let code = file.code_without_tests();
+        for (start, root) in code.match_indices("tonic::") {
+            let used = first_segments(&code[start + root.len()..]);
+            if used.contains(&"Status") || used.contains(&"Code") {
+                violations.push(format!("{}: return an error type of its layer", file.path));
+            }
+        }
+    }
+    check(violations.into_iter());
+}
+
+#[test]
+fn unrelated_values_are_assigned_one_by_one() {
+    let mut violations = Vec::new();
+    for file in files()
+        .iter()
+        .filter(|file| file.is_rust() && !file.is_test())
+    {
+        let code = file.code_without_tests();
+
+        let mut rest = code.as_str();
+        while let Some((line, next_lines)) = rest.split_once('\n') {
+            if is_packed_assignment(rest) {
+                violations.push(format!("{}: {}", file.path, line.trim()));
+            }
+            rest = next_lines;
+        }
+    }
+    check(violations.into_iter());
+}
+
+#[test]
+fn packed_assignments_are_recognized() {
+    for (code, is_packed) in [
+        ("let (a, b) = (x, y);", true),
+        ("    (self.a, self.b) =\n        (f(x, y), z);", true),
+        ("let [a, b] = [x, y];", true),
+        ("let (a, b) = split(x, y);", false),
+        ("let (a, b) = (x + y).split();", false),
+        ("let [a, b] = [x, y].map(f);", false),
+        ("(a, b) => (x, y),", false),
+    ] {
+        assert_eq!(is_packed_assignment(code), is_packed, "{code}");
+    }
+}
+
+/// Whether the code begins with an assignment that has a list of values on both sides.
+fn is_packed_assignment(code: &str) -> bool {
+    let pattern = code.trim_start_matches(' ').trim_start_matches("let ");
+    if !pattern.starts_with(['(', '[']) {
+        return false;
+    }
+
+    let (_, after_pattern) = bracketed_items(pattern);
+    let Some(value) = after_pattern.strip_prefix(" =").map(str::trim_start) else {
+        return false;
+    };
+    if !value.starts_with(['(', '[']) {
+        return false;
+    }
+
+    let (values, after_value) = bracketed_items(value);
+    values.len() > 1 && after_value.starts_with([';', ','])
+}
+
+/// Splits the list with which the code begins, such as `(a, f(b, c))`, at its own commas. Also
+/// returns the code after the list.
+fn bracketed_items(code: &str) -> (Vec<&str>, &str) {
+    let mut items = Vec::new();
+    let mut item_start = 1;
+    let mut depth = 0;
+
+    for (position, character) in code.char_indices() {
+        match character {
+            '(' | '[' | '{' => depth += 1,
+            ')' | ']' | '}' => depth -= 1,
+            _ => {}
+        }
+
+        if depth == 0 || depth == 1 && character == ',' {
+            let item = code[item_start..position].trim();
+            if !item.is_empty() {
+                items.push(item);
+            }
+            item_start = position + 1;
+        }
+        if depth == 0 {
+            return (items, &code[item_start..]);
+        }
+    }
+    (items, "")
+}
+
+/// A plain `cargo test` must pass without root.
+#[test]
+fn tests_on_simulated_hosts_are_ignored_by_default() {
+    let mut violations = Vec::new();
+    for file in files()
+        .iter()
+        .filter(|file| file.path.starts_with("tests/tests/hosts/"))
+    {
+        if file.text.matches("#[test]").count() != file.text.matches("#[ignore = ").count() {
+            violations.push(format!("{}: add #[ignore = \"…\"] to each test", file.path));
+        }
+    }
+    check(violations.into_iter());
+}
+
+#[test]
 fn there_are_no_retired_words() {
     let mut violations = Vec::new();
     for file in files()
         .iter()
         .filter(|file| file.path != "tests/tests/tidy.rs")
     {
-        // Serialized fields keep their old names as aliases.
-        for (number, line) in file
-            .lines()
-            .filter(|(_, line)| !line.contains("alias = \""))
-        {
+        for (number, line) in file.lines() {
             let line = line.to_lowercase();
             for (word, replacement) in RETIRED.iter().filter(|(word, _)| has_word(&line, word)) {
                 violations.push(format!(
