@@ -197,7 +197,8 @@ table::calls! {
             = raft::vote, Managers, Local, Privileged;
         install_snapshot(RaftMessage) -> RaftMessage
             = raft::install_snapshot, Managers, Local, Privileged;
-        heartbeats(Streaming<RaftHeartbeatRequest>) -> Replies<RaftHeartbeatResponse> as HeartbeatsStream
+        heartbeats(Streaming<RaftHeartbeatRequest>) -> Replies<RaftHeartbeatResponse>
+            as HeartbeatsStream
             = raft::heartbeats, Managers, Local, Privileged;
         pre_vote(PreVoteRequest) -> PreVoteResponse
             = raft::pre_vote, Managers, Local, Privileged;
