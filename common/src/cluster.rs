@@ -9,8 +9,8 @@ use crate::secret::Secret;
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 
-/// Raised whenever the cluster state gets a new kind of change, a new field or a new rule. They are
-/// used only after all managers have reported this level.
+/// This level is raised whenever the cluster state gets a new kind of change, a new field or a new
+/// rule. They are used only after all managers have reported this level.
 pub const FEATURE_LEVEL: u32 = 1;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,9 +22,9 @@ pub struct Cluster {
     pub worker_secret: Secret,
     pub manager_secret: Secret,
     pub task_history: u32,
-    /// Encrypts secrets.
+    /// The key that encrypts secrets.
     pub secrets_key: Secret,
-    /// Authenticates UDP messages between agents.
+    /// The key that authenticates UDP messages between agents.
     pub peer_key: Secret,
 }
 

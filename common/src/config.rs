@@ -23,7 +23,8 @@ pub struct ConfigObject {
     pub version: Version,
     pub created: Stamp,
     pub updated: Stamp,
-    /// Unique per kind, except for older versions of the same stack's config. It never changes.
+    /// The name is unique per kind, except for older versions of the same stack's config. It never
+    /// changes.
     pub name: Name,
     pub labels: BTreeMap<String, String>,
     pub stack: Option<Name>,
@@ -150,13 +151,14 @@ impl fmt::Debug for Digest {
 /// A reference from a service to a config or secret that is mounted into its containers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigRef {
-    /// Zero in requests: the managers find it by `name`, which can then also be an ID.
+    /// The ID is zero in requests. The managers then find the config or secret by `name`, which can
+    /// also be an ID.
     pub file: ConfigId,
     pub kind: ConfigKind,
     /// The name of the config or secret, for display.
     pub name: Name,
-    /// The path in the container: absolute, or relative to the default directory of its kind.
-    /// Empty in requests: the name.
+    /// The path in the container: absolute, or relative to the default directory of its kind. If it
+    /// is empty in a request, the name is used.
     pub target: String,
     pub uid: u32,
     pub gid: u32,
@@ -225,7 +227,7 @@ pub struct ConfigSet {
 pub enum Extent {
     /// `put` has everything the node needs. The node removes all others.
     Complete,
-    /// `put` is added to what the node already has, and these are removed.
+    /// `put` is added to what the node already has, and those in `remove` are removed.
     Changes { remove: Vec<ConfigId> },
 }
 

@@ -37,7 +37,7 @@ pub struct ContainerSpec {
     /// empty list removes them.
     #[serde(default)]
     pub args: Option<Vec<String>>,
-    /// `NAME=value`; a later entry overrides an earlier one.
+    /// The environment variables, as `NAME=value`. A later entry overrides an earlier one.
     #[serde(default)]
     pub env: Vec<String>,
     #[serde(default)]
@@ -53,16 +53,16 @@ pub struct ContainerSpec {
     pub workdir: Option<String>,
     #[serde(default)]
     pub user: Option<String>,
-    /// Additional groups of the user; names or numeric IDs.
+    /// The additional groups of the user, as names or numeric IDs.
     #[serde(default)]
     pub groups: Vec<String>,
     #[serde(default)]
     pub mounts: Vec<Mount>,
-    /// A number or a name such as `SIGINT`. `None`: the image's stop signal.
+    /// A number or a name such as `SIGINT`. `None` keeps the image's stop signal.
     #[serde(default)]
     pub stop_signal: Option<String>,
-    /// Runs an init as process 1, which reaps zombies and forwards signals. `None`: the engine's
-    /// default.
+    /// Whether an init runs as process 1, which reaps zombies and forwards signals. `None` means
+    /// that the engine decides.
     #[serde(default)]
     pub init: Option<bool>,
     /// `None` keeps the image's health check, if it has one.
@@ -70,7 +70,7 @@ pub struct ContainerSpec {
     pub health: Option<HealthCheck>,
     #[serde(default)]
     pub tty: bool,
-    /// Keeps standard input open, although no input arrives.
+    /// Whether standard input stays open, although no input arrives.
     #[serde(default)]
     pub stdin_open: bool,
     #[serde(default)]
@@ -185,7 +185,7 @@ string_enum! {
     }
 }
 
-/// DNS settings of a container. Empty fields: the settings of the node.
+/// The DNS settings of a container. Where a field is empty, the setting of the node applies.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Dns {

@@ -10,7 +10,7 @@ use std::str::FromStr;
 const ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
 /// 13 digits of 5 bits each hold 64 bits.
 const DIGITS: usize = 13;
-/// The last three digits.
+/// The bits of the last three digits of an ID.
 const SUFFIX_MASK: u64 = (1 << 15) - 1;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -106,7 +106,8 @@ impl TaskId {
         TaskId(self.0 & !SUFFIX_MASK | service.0 & SUFFIX_MASK)
     }
 
-    /// Only a hint at the service: the IDs of several services can end alike.
+    /// Returns the end of the ID. It is only a hint at the service, because the IDs of several
+    /// services can end alike.
     pub fn suffix(self) -> u64 {
         self.0 & SUFFIX_MASK
     }
@@ -141,7 +142,7 @@ impl IdGen {
         Self { state: seed }
     }
 
-    /// `SplitMix64`: every value occurs once in 2^64 steps.
+    /// Returns the next value of `SplitMix64`, in which every value occurs once in 2^64 steps.
     pub fn next_u64(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.state;

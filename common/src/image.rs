@@ -113,7 +113,7 @@ string_enum! {
     /// When a stack deployment looks up which version of an image a tag means.
     pub enum ResolveImage {
         Always = "always",
-        /// If the service is new or its image has another name.
+        /// The tag is looked up if the service is new or its image has another name.
         Changed = "changed",
         Never = "never",
     }

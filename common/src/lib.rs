@@ -2,7 +2,8 @@
 //!
 //! This crate is pure: no IO, no clock, no randomness, no async. Every other crate may use it.
 
-// Only in crates that match on our own enums: foreign enums often need a wildcard arm.
+// Only crates that match on our own enums deny this, because foreign enums often need a wildcard
+// arm.
 #![deny(clippy::wildcard_enum_match_arm)]
 
 #[macro_use]

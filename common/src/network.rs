@@ -35,7 +35,7 @@ pub struct Port {
     pub mode: PortMode,
     /// `None` means all addresses of the node.
     pub host_ip: Option<IpAddr>,
-    /// Only clients in these networks may connect. Empty: all clients.
+    /// Only clients in these networks may connect. An empty list allows all clients.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allowed_sources: Vec<Subnet>,
 }
@@ -58,9 +58,9 @@ string_enum! {
 
 string_enum! {
     pub enum PortMode {
-        /// Open on every node, no matter which nodes run the tasks.
+        /// The port is open on every node, no matter which nodes run the tasks.
         Ingress = "ingress",
-        /// Open only on the node that runs the task.
+        /// The port is open only on the node that runs the task.
         Host = "host",
     }
 }

@@ -24,7 +24,8 @@ pub struct Node {
     pub version: Version,
     pub created: Stamp,
     pub updated: Stamp,
-    /// Unique in the cluster: the host name, with a suffix if another node has that name.
+    /// The name is unique in the cluster. It is the host name, with a suffix if another node has
+    /// that name.
     pub name: Name,
     pub spec: NodeSpec,
     /// The advertised address. The port is the managers' gRPC port, also on workers.
@@ -99,7 +100,8 @@ pub struct NodeSpec {
     pub role: Role,
     pub availability: Availability,
     pub labels: BTreeMap<String, String>,
-    /// Marks this node as down after this time without heartbeats. `None`: the cluster's default.
+    /// The node is marked as down after this time without heartbeats. `None` means that the
+    /// cluster's default applies.
     pub down_after: Option<Duration>,
 }
 
@@ -125,9 +127,9 @@ string_enum! {
 string_enum! {
     pub enum Availability {
         Active = "active",
-        /// Keeps its tasks, but gets no new ones.
+        /// The node keeps its tasks, but gets no new ones.
         Pause = "pause",
-        /// Its tasks move to other nodes.
+        /// The node's tasks move to other nodes.
         Drain = "drain",
     }
 }
@@ -200,7 +202,7 @@ pub struct NodeStatus {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeState {
-    /// Joined, but not reported yet.
+    /// The node has joined, but has not reported yet.
     Joining,
     Ready,
     Down(DownReason),
@@ -241,7 +243,7 @@ impl DownReason {
         }
     }
 
-    /// Whether the node has announced it.
+    /// Whether the node has announced that it goes down.
     pub fn is_orderly(&self) -> bool {
         match self {
             DownReason::ShutDown | DownReason::Left => true,

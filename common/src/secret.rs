@@ -12,7 +12,7 @@ impl Secret {
         Self(bytes)
     }
 
-    /// The only access to the bytes. Callers must not log them.
+    /// Returns the bytes, to which there is no other access. Callers must not log them.
     pub fn reveal(&self) -> &[u8] {
         &self.0
     }

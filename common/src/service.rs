@@ -150,7 +150,8 @@ pub enum Mode {
     Replicated { replicas: u32 },
     /// One task on every suitable node.
     Global,
-    /// Tasks that run to completion, at most `concurrent_max` at a time. 0: no limit.
+    /// Tasks that run to completion, at most `concurrent_max` at a time. 0 means that there is no
+    /// limit.
     ReplicatedJob {
         completions: u32,
         concurrent_max: u32,
@@ -169,7 +170,8 @@ impl Mode {
         matches!(self, Mode::Global | Mode::GlobalJob)
     }
 
-    /// The number of replicas or completions. It is zero for global modes, whose slots are nodes.
+    /// Returns the number of replicas or completions. It is zero for global modes, whose slots are
+    /// nodes.
     pub fn slot_count(self) -> u32 {
         match self {
             Mode::Replicated { replicas } => replicas,
@@ -209,24 +211,25 @@ pub struct TaskSpec {
     pub restart: RestartPolicy,
     #[serde(default)]
     pub constraints: Vec<Constraint>,
-    /// The maximum number of the service's tasks on one node. `None`: no limit.
+    /// The maximum number of the service's tasks on one node. `None` means that there is no limit.
     #[serde(default)]
     pub replicas_max_per_node: Option<u32>,
     /// Node labels for the spread placement preference, the most important first.
     #[serde(default)]
     pub spread: Vec<String>,
-    /// The maximum number of processes. `None`: no limit.
+    /// The maximum number of processes. `None` means that there is no limit.
     #[serde(default)]
     pub pids_max: Option<u64>,
-    /// Never runs two tasks in a slot, even if a node is only disconnected. The slot can then be
-    /// empty for a while.
+    /// Whether two tasks must never run in one slot, even if a node is only disconnected. The slot
+    /// can then be empty for a while.
     #[serde(default)]
     pub at_most_one: bool,
-    /// By full network name. Ignored if the container's network is `host` or `none`.
+    /// The networks of the tasks, by their full names. They are ignored if the container's network
+    /// is `host` or `none`.
     #[serde(default)]
     pub networks: BTreeMap<String, Attachment>,
-    /// By the name of a volume, or by the path on the node. Without an entry, the policy depends on
-    /// the number of tasks.
+    /// The policies, by the name of a volume, or by the path on the node. Without an entry, the
+    /// policy depends on the number of tasks.
     #[serde(default)]
     pub volume_policies: BTreeMap<String, VolumePolicy>,
     /// Ports in host mode. The managers copy them from the service, because containers are created
@@ -341,9 +344,9 @@ impl TaskSpec {
 pub struct RestartPolicy {
     pub condition: RestartCondition,
     pub delay: Duration,
-    /// `None`: no limit.
+    /// `None` means that the number of attempts has no limit.
     pub attempts_max: Option<u32>,
-    /// Only tasks that ended within this time count as attempts. Zero: all of them count.
+    /// Only tasks that ended within this time count as attempts. If it is zero, all of them count.
     pub window: Duration,
 }
 
@@ -399,12 +402,13 @@ pub struct Service {
     /// The number of the current spec, starting at 1. Scaling does not increase it.
     pub number: u32,
     pub renewed: Stamp,
-    /// The user that has requested the current spec. Empty: unknown, or an automatic rollback.
+    /// The user that has requested the current spec. It is empty if the user is unknown, or after
+    /// an automatic rollback.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub author: String,
     /// Previous specs, oldest first: the latest, and all that existing tasks were created from.
     pub history: Vec<PreviousVersion>,
-    /// The latest update. `None`: the service was never updated.
+    /// The latest update. `None` means that the service was never updated.
     pub update: Option<Update>,
     pub phase: ServicePhase,
     /// Virtual IPs and published ports that the cluster assigned.

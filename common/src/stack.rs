@@ -21,7 +21,7 @@ pub struct StackSpec {
     pub configs: Vec<NewConfig>,
     /// The stack's own networks, without external ones.
     pub networks: Vec<NetworkSpec>,
-    /// Removes the stack's services that are not in this request.
+    /// Whether to remove the stack's services that are not in this request.
     pub prune: bool,
     /// The user selected only some services: the deployment ignores all others of the stack.
     pub is_partial: bool,
@@ -67,7 +67,7 @@ pub enum PlannedNetwork {
     Create {
         spec: Box<NetworkSpec>,
     },
-    /// Changes the settings in place; running tasks are not affected.
+    /// The settings change in place, so running tasks are not affected.
     Update {
         old: Box<NetworkSpec>,
         new: Box<NetworkSpec>,

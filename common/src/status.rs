@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 pub struct ServiceStatus {
     /// Running tasks on nodes that are up.
     pub running: u32,
-    /// The desired number of tasks. For global services: the number of suitable nodes.
+    /// The desired number of tasks. For a global service, it is the number of suitable nodes.
     pub desired: u32,
     pub completed: u32,
     /// Slots whose task runs, or has completed as it should.
@@ -43,7 +43,7 @@ pub struct TaskView {
     pub image: String,
     /// Ports that are published on the task's node only.
     pub host_ports: Vec<Port>,
-    /// Empty if the task has no node.
+    /// The name is empty if the task has no node.
     pub node_name: String,
     pub node: Option<NodeId>,
     pub node_is_down: bool,
@@ -55,18 +55,19 @@ pub struct TaskView {
     pub since: Stamp,
     pub created: Stamp,
     pub failure: Option<Failure>,
-    /// An error, what the task waits for, or the current activity. Often empty.
+    /// An error, what the task waits for, or the current activity. It is often empty.
     pub remark: String,
-    /// The node to which the task is tied, and by what: `rasp2 (volume shop_data)`. Often empty.
+    /// The node to which the task is tied, and by what, as in `rasp2 (volume shop_data)`. It is
+    /// often empty.
     pub home: String,
 }
 
 /// Where the data of a service's mount is, and what that means for its tasks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VolumeLocation {
-    /// `volume shop_data`, `bind mount /srv/pg`
+    /// The kind and the name, such as `volume shop_data` or `bind mount /srv/pg`.
     pub volume: String,
-    /// The name of the home node. Empty: it has none, or none yet.
+    /// The name of the home node. It is empty if the volume has no home, or none yet.
     pub home: String,
     pub explanation: String,
 }
@@ -148,7 +149,7 @@ pub struct Finding {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Remedy {
-    /// Continues "To …".
+    /// What the remedy achieves, in words that continue "To …".
     pub purpose: String,
     pub command: String,
 }

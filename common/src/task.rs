@@ -19,12 +19,12 @@ pub struct Task {
     /// The version of the service from whose task spec the task was created.
     pub template: Version,
     pub placement: Placement,
-    /// Set by the managers.
+    /// The managers set the desired state.
     pub desired: DesiredState,
-    /// Reported by the node's agent, from `Assigned` on.
+    /// The node's agent reports the status, from `Assigned` on.
     pub status: TaskStatus,
     pub created: Stamp,
-    /// When the task became `Running`. Kept after the task has stopped.
+    /// When the task became `Running`. The time is kept after the task has stopped.
     pub ran: Option<Timestamp>,
     /// The IP address on each network, assigned together with the node. Other tasks can reuse the
     /// addresses after this task has stopped.
@@ -124,7 +124,7 @@ pub struct InvalidTransition {
 pub struct TaskStatus {
     pub state: TaskState,
     pub since: Stamp,
-    /// Why the task failed. `None`: it did not.
+    /// Why the task failed. `None` means that it has not failed.
     pub failure: Option<Failure>,
 }
 
@@ -133,7 +133,7 @@ pub struct TaskStatus {
 pub struct Observation {
     pub state: TaskState,
     pub failure: Option<Failure>,
-    /// Progress for display, such as `pulling redis:7 (12 of 30 MiB)`. Never stored.
+    /// Progress for display, such as `pulling redis:7 (12 of 30 MiB)`. It is never stored.
     pub message: String,
     /// The ports of a running task without a health check or published ports. `None` means that
     /// they are unknown. They are never stored.

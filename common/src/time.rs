@@ -39,7 +39,7 @@ impl Add<Duration> for Timestamp {
 pub struct WallTime(pub u64);
 
 impl WallTime {
-    /// 2025-01-01. skep is newer than that, so an earlier clock has not been set.
+    /// The start of the year 2025. skep is newer than that, so an earlier clock has not been set.
     pub const PLAUSIBLE: WallTime = WallTime(1_735_689_600_000);
 }
 

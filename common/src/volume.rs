@@ -17,13 +17,13 @@ use std::collections::{BTreeMap, BTreeSet};
 string_enum! {
     /// Where the tasks that mount a volume may run.
     pub enum VolumePolicy {
-        /// All of them only on its home.
+        /// All tasks run only on the volume's home.
         Strict = "strict",
-        /// On its home if possible.
+        /// The tasks run on the volume's home if possible.
         Preferred = "preferred",
-        /// On any node: each node has its own data, such as a cache.
+        /// The tasks run on any node, and each node has its own data, such as a cache.
         None = "none",
-        /// On any node: all nodes see the same data, as with NFS.
+        /// The tasks run on any node, and all nodes see the same data, as with NFS.
         Shared = "shared",
     }
 }
@@ -107,7 +107,7 @@ pub struct Volume {
 /// The settings of a named volume.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct VolumeOptions {
-    /// `None`: the engine's default driver.
+    /// `None` means the engine's default driver.
     pub driver: Option<String>,
     pub driver_options: BTreeMap<String, String>,
     pub labels: BTreeMap<String, String>,
@@ -133,7 +133,7 @@ string_enum! {
 pub struct VolumeHolder {
     pub since: Stamp,
     pub phase: VolumeHolderPhase,
-    /// Set after `skep node rm`. The data is still on the machine's disk.
+    /// This is set after `skep node rm`. The data is still on the machine's disk.
     pub removed_node: Option<NodeIdentity>,
 }
 

@@ -30,7 +30,7 @@ impl Problem {
 }
 
 string_enum! {
-    /// The most urgent first.
+    /// The kinds of problems, with the most urgent one first.
     #[derive(PartialOrd, Ord)]
     pub enum ProblemKind {
         Quorum = "quorum",
@@ -67,7 +67,7 @@ enum ProblemOrigin {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receiver {
     pub kind: ReceiverKind,
-    /// It can contain a password or a token.
+    /// The URL is a secret, because it can contain a password or a token.
     pub url: Secret,
     /// The part of the URL that lists may show.
     pub host: String,
@@ -88,7 +88,7 @@ pub struct Notification {
     pub number: u64,
     pub stamp: Stamp,
     pub status: AlertStatus,
-    /// Such as `node-down`.
+    /// What the notification is about, such as `node-down`.
     pub cause: String,
     pub subject: String,
     pub text: String,
@@ -101,7 +101,8 @@ string_enum! {
     pub enum AlertStatus {
         Firing = "firing",
         Resolved = "resolved",
-        /// It has no end: an image was updated, or a user tests the receiver.
+        /// The notification is about something without an end: an image was updated, or a user
+        /// tests the receiver.
         Info = "info",
     }
 }

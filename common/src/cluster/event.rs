@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterEvent {
-    /// The log index of the change. Several events can have the same.
+    /// The log index of the change. Several events can have the same index.
     pub version: Version,
     pub stamp: Stamp,
     pub kind: ObjectKind,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 #[serde(default)]
 pub struct Kernel {
     pub privileged: bool,
-    /// With or without the prefix `CAP_`; `ALL` means all capabilities.
+    /// The names of capabilities, with or without the prefix `CAP_`. `ALL` means all of them.
     pub capabilities_added: Vec<String>,
     pub capabilities_dropped: Vec<String>,
     pub security_options: Vec<String>,
@@ -41,7 +41,7 @@ pub struct Kernel {
 pub struct Device {
     pub source: String,
     pub target: String,
-    /// Any of `r` (read), `w` (write) and `m` (mknod).
+    /// The permissions are any of `r` (read), `w` (write) and `m` (mknod).
     pub permissions: String,
 }
 

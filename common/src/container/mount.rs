@@ -22,7 +22,7 @@ pub enum MountSource {
     /// A directory or file of the node.
     Bind(BindMount),
     Volume(VolumeMount),
-    /// In memory; its content is lost when the task ends.
+    /// A file system in memory, whose content is lost when the task ends.
     Tmpfs(TmpfsMount),
 }
 
@@ -76,9 +76,10 @@ string_enum! {
         #[default]
         Enabled = "enabled",
         Disabled = "disabled",
-        /// Included and writable, even if the bind mount is read-only.
+        /// They are included and writable, even if the bind mount is read-only.
         Writable = "writable",
-        /// Included and read-only. The task is rejected if the kernel does not support this.
+        /// They are included and read-only. The task is rejected if the kernel does not support
+        /// this.
         ReadOnly = "readonly",
     }
 }

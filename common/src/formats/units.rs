@@ -65,7 +65,7 @@ pub fn parse_cpus(text: &str) -> Result<u64, BadQuantity> {
 }
 
 const DURATION_UNITS: [(&str, f64); 7] = [
-    // Longer names first: `ms` must not match `m`.
+    // Longer names come first, because `ms` must not match `m`.
     ("ns", 1e-9),
     ("us", 1e-6),
     ("µs", 1e-6),
@@ -152,7 +152,8 @@ pub fn display_duration(duration: Duration) -> impl fmt::Display {
     }
 }
 
-/// Prints an age such as `About a minute` or `2 hours`. Same wording as Docker, for scripts.
+/// Prints an age such as `About a minute` or `2 hours`. The wording is Docker's, because scripts
+/// may depend on it.
 pub fn display_age(age: Duration) -> String {
     let seconds = age.as_secs();
     let minutes = seconds / 60;

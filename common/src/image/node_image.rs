@@ -5,7 +5,7 @@ use crate::image::platform::Platform;
 use crate::time::WallTime;
 use std::collections::BTreeSet;
 
-/// The hexadecimal digits of a SHA-256 digest.
+/// The number of hexadecimal digits in a SHA-256 digest.
 const DIGITS: usize = 64;
 /// No image has a real digest that begins like this.
 const BUILD_DIGEST: &str = "sha256:000000000000000000000000";
@@ -32,7 +32,8 @@ pub struct NodeImage {
     pub platform: Platform,
     pub bytes: u64,
     pub created: WallTime,
-    /// When the image last got a tag on this node. 0: never, or only by a pull or `docker load`.
+    /// When the image last got a tag on this node. 0 means that it never got one, or only by a pull
+    /// or `docker load`.
     pub tagged: WallTime,
     /// skep has pulled or copied the image, and no user has tagged it since.
     pub is_copy: bool,
@@ -81,7 +82,7 @@ impl NodeImage {
         self.references.iter().filter(|it| !it.contains('@'))
     }
 
-    /// The digests of this image in a repository: the version, and those of a registry.
+    /// Returns the digests of this image in a repository: the version, and those of a registry.
     pub fn digests<'a>(&'a self, repository: &'a str) -> impl Iterator<Item = &'a str> {
         let names = self.references.iter().filter_map(|it| it.split_once('@'));
         let digests = names

@@ -14,7 +14,8 @@ use std::sync::Arc;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NetworkMap {
-    /// Authenticates UDP messages between agents. `None`: the cluster has no such key yet.
+    /// The key that authenticates UDP messages between agents. `None` means that the cluster has no
+    /// such key yet.
     pub key: Option<Secret>,
     /// All nodes, including the receiver of the map.
     pub peers: BTreeMap<NodeId, Arc<Peer>>,
@@ -29,11 +30,12 @@ pub struct Peer {
     pub address: IpAddr,
     /// Its addresses on other networks or devices, such as Wi-Fi or a VPN.
     pub other_addresses: Vec<IpAddr>,
-    /// The node's address inside the overlay. Unique, and fixed while the node is a member.
+    /// The node's address inside the overlay. It is unique, and stays the same while the node is a
+    /// member.
     pub inner: IpAddr,
     /// The number from which `inner` is derived, starting at 1.
     pub number: u16,
-    /// For encrypted networks. `None`: the node cannot join any.
+    /// The key for encrypted networks. `None` means that the node cannot join any of them.
     pub public_key: Option<PublicKey>,
     /// Certificates of the node with a lower serial number are revoked.
     pub serial_min: u64,
@@ -45,16 +47,17 @@ pub struct Segment {
     pub name: Name,
     /// Containers reach the whole subnet without a gateway.
     pub subnet: Subnet,
-    /// The same address on every node: each node answers for it to its own containers.
+    /// The gateway has the same address on every node. Each node answers for it to its own
+    /// containers.
     pub gateway: IpAddr,
     /// The part of the subnet for the virtual IPs of services.
     pub virtual_ips: Subnet,
-    /// Has no access to other networks or the internet.
+    /// Whether the network has no access to other networks or the internet.
     pub internal: bool,
     /// Containers started by `docker run` can join this network.
     pub attachable: bool,
     pub encrypted: bool,
-    /// `None`: derived from the path MTU between the nodes.
+    /// `None` means that the MTU is derived from the path MTU between the nodes.
     pub mtu: Option<u16>,
     /// The node that each address block belongs to. A fixed task address is a block of one address.
     pub blocks: BTreeMap<Subnet, NodeId>,
@@ -69,8 +72,8 @@ impl Segment {
         self.reserved_external_range(node)
     }
 
-    /// Returns that range even if the network is not attachable. Tasks can then have addresses in
-    /// it.
+    /// Returns the range of [`Segment::external_range`] even if the network is not attachable.
+    /// Tasks can then have addresses in it.
     pub fn reserved_external_range(&self, node: NodeId) -> Option<Subnet> {
         let own = self.blocks.iter().filter(|(_, it)| **it == node);
         own.filter_map(|(block, _)| block.last_quarter()).next()
@@ -87,16 +90,18 @@ pub struct MappedService {
     pub sticky: bool,
     /// All tasks that have a node and have not stopped, sorted by slot.
     pub tasks: Vec<MappedTask>,
-    /// Upstream DNS servers for the service's tasks. Empty: those of the task's node.
+    /// The upstream DNS servers for the service's tasks. If the list is empty, each task uses those
+    /// of its node.
     pub name_servers: Vec<IpAddr>,
-    /// Where the service's tasks listen: a new task waits for that. `None`: unknown.
+    /// The ports on which the service's tasks listen. A new task waits for them. `None` means that
+    /// they are unknown.
     pub listening_ports: Option<ListeningPorts>,
 }
 
 /// The address and the names of a service on one network.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct MappedEndpoint {
-    /// `None`: the name resolves to the addresses of the tasks.
+    /// `None` means that the name resolves to the addresses of the tasks.
     pub virtual_ip: Option<IpAddr>,
     /// Additional DNS names on this network, including the short name within a stack.
     pub aliases: Vec<String>,
@@ -112,7 +117,7 @@ pub struct PublishedPort {
     pub target: u16,
     /// The network through which nodes reach the tasks.
     pub network: NetworkId,
-    /// Only clients in these networks may connect. Empty: all clients.
+    /// Only clients in these networks may connect. An empty list allows all clients.
     pub allowed_sources: Vec<Subnet>,
 }
 
@@ -134,10 +139,10 @@ pub struct MapUpdate {
     pub peers: Edits<NodeId, Peer>,
     pub segments: Edits<NetworkId, Segment>,
     pub services: Edits<ServiceId, MappedService>,
-    /// A hash of all peers after this update, which the agent tells the next leader. `None`: they
-    /// have not changed.
+    /// A hash of all peers after this update, which the agent tells the next leader. `None` means
+    /// that they have not changed.
     pub peers_digest: Option<u64>,
-    /// A complete map without peers, because the agent has them already.
+    /// Whether the complete map leaves out the peers, because the agent has them already.
     pub keeps_peers: bool,
 }
 

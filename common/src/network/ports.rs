@@ -2,19 +2,20 @@
 
 use super::Protocol;
 
-/// gRPC of the managers, for all nodes and the command line.
+/// The managers serve gRPC on this port, for all nodes and the command line.
 pub const MANAGER: u16 = 7373;
-/// Heartbeats between agents.
+/// Agents send their heartbeats to each other on this port.
 pub const PEER_HEARTBEAT: u16 = 7374;
-/// Copies of images between agents, and probes of nodes whose heartbeat is late, over TCP.
+/// This TCP port is for copies of images between agents, and for probes of nodes whose heartbeat is
+/// late.
 pub const IMAGES: u16 = 7374;
-/// VXLAN traffic between containers on different nodes.
+/// This port carries the VXLAN traffic between containers on different nodes.
 pub const TUNNEL: u16 = 7375;
-/// WireGuard traffic, for encrypted networks.
+/// This port carries the WireGuard traffic of encrypted networks.
 pub const WIREGUARD: u16 = 7376;
-/// VXLAN traffic of encrypted networks, inside the WireGuard tunnel.
+/// This port carries the VXLAN traffic of encrypted networks, inside the WireGuard tunnel.
 pub const ENCRYPTED_TUNNEL: u16 = 7377;
-/// DNS server of the agent, for the containers of its node.
+/// The agent serves DNS on this port, for the containers of its node.
 pub const DNS: u16 = 5399;
 
 /// Services cannot publish these ports: that would cut off all nodes.

@@ -24,7 +24,7 @@ pub struct Network {
 /// The settings of a network, as a user has requested them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkSpec {
-    /// Unique, except for older networks of the same stack that this network replaces.
+    /// The name is unique, except for older networks of the same stack that this network replaces.
     pub name: Name,
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
@@ -36,7 +36,7 @@ pub struct NetworkSpec {
     pub driver_options: BTreeMap<String, String>,
     #[serde(default)]
     pub encrypted: bool,
-    /// Has no access to other networks or the internet.
+    /// Whether the network has no access to other networks or the internet.
     #[serde(default)]
     pub internal: bool,
     /// Containers started by `docker run` can join this network.
@@ -52,7 +52,7 @@ pub struct NetworkSpec {
 string_enum! {
     #[derive(Default)]
     pub enum NetworkDriver {
-        /// Spans all nodes.
+        /// The network spans all nodes.
         #[default]
         Overlay = "overlay",
     }
@@ -61,7 +61,7 @@ string_enum! {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddressPool {
     pub subnet: Subnet,
-    /// The part of the subnet for task addresses. `None`: the whole subnet.
+    /// The part of the subnet for task addresses. `None` means the whole subnet.
     pub range: Option<Subnet>,
     pub gateway: Option<IpAddr>,
     /// Reserved addresses (Docker's `aux_addresses`), by the name of their user.

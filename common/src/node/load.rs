@@ -9,9 +9,9 @@ pub const HISTORY_POINTS: usize = 360;
 /// The load of a task during one sampling interval, or the sum of several tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Load {
-    /// 1000 is one busy core.
+    /// The CPU load, where 1000 is one busy core.
     pub millicores: u32,
-    /// `None`: the kernel does not count it, or it was not sampled.
+    /// `None` means that the kernel does not count the memory, or that it was not sampled.
     pub memory_bytes: Option<u64>,
     /// New TCP connections per second.
     pub requests: u32,
@@ -34,7 +34,7 @@ impl std::ops::Add for Load {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct NodeLoad {
-    /// 100: all cores are busy.
+    /// The CPU load, where 100 means that all cores are busy.
     pub cpu_percent: u32,
     pub memory_bytes: u64,
     pub memory_total_bytes: u64,

@@ -14,9 +14,9 @@ pub struct AutoUpdate {
 
 string_enum! {
     pub enum Follow {
-        /// New versions with the same tag.
+        /// The service gets new versions with the same tag.
         Tag = "tag",
-        /// Also tags with a higher patch number: 1.4.3 after 1.4.2.
+        /// The service also gets tags with a higher patch number, such as 1.4.3 after 1.4.2.
         Patch = "patch",
     }
 }

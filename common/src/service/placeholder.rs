@@ -42,9 +42,10 @@ string_enum! {
 enum Part<'a> {
     Text(&'a str),
     Key(Key),
-    /// `{{.Service.Labels.KEY}}`
+    /// The placeholder `{{.Service.Labels.KEY}}`.
     Label(&'a str),
-    /// `{{index .Service.Labels "KEY"}}`: empty if the service has no such label.
+    /// The placeholder `{{index .Service.Labels "KEY"}}`, which is empty if the service has no such
+    /// label.
     OptionalLabel(&'a str),
 }
 

@@ -83,9 +83,9 @@ pub struct Update {
     pub state: UpdateState,
     pub started: Stamp,
     pub since: Stamp,
-    /// The number of the spec for a rollback. `None`: no earlier spec is known to work.
+    /// The number of the spec for a rollback. `None` means that no earlier spec is known to work.
     pub base: Option<u32>,
-    /// Why the update was paused or rolled back. `None`: no failure.
+    /// Why the update was paused or rolled back. `None` means that it has not failed.
     pub trouble: Option<UpdateFailure>,
 }
 

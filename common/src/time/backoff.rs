@@ -5,7 +5,8 @@ use std::time::Duration;
 /// The delay doubles with each attempt, from `initial` up to `max`. `random` is the jitter.
 pub fn delay(initial: Duration, max: Duration, attempt: u32, random: u64) -> Duration {
     let full = doubled(initial, max, attempt);
-    // Between half and all of it, so that clients that failed together do not retry together.
+    // The delay is between half and all of `full`, so that clients that failed together do not
+    // retry together.
     let half = full / 2;
     let jitter_max = crate::time::millis(half).max(1);
     half + Duration::from_millis(random % jitter_max)

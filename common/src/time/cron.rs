@@ -23,7 +23,7 @@ const SHORTCUTS: [(&str, &str); 7] = [
 const SEARCH_DAYS_MAX: usize = 8 * 366;
 const MINUTE: SignedDuration = SignedDuration::from_mins(1);
 
-/// `0 3 * * *`, `@daily`, or a time of day such as `04:00`.
+/// A cron expression such as `0 3 * * *` or `@daily`, or a time of day such as `04:00`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cron {
     text: String,
@@ -32,7 +32,7 @@ pub struct Cron {
     days: Numbers,
     months: Numbers,
     weekdays: Numbers,
-    /// As in crontab: if both the day and the weekday are restricted, one of them is enough.
+    /// As in crontab, if both the day and the weekday are restricted, one of them is enough.
     is_either_day: bool,
 }
 
@@ -64,9 +64,11 @@ enum CronDefect {
 /// A time zone with its rule, so that all managers compute the same times.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct TimeZone {
-    /// `Europe/Berlin`. Empty in a request: the time zone of the leader.
+    /// A name such as `Europe/Berlin`. If it is empty in a request, the time zone of the leader is
+    /// used.
     pub name: String,
-    /// In the format of POSIX: `CET-1CEST,M3.5.0,M10.5.0/3`. The leader adds it to requests.
+    /// The rule in the format of POSIX, such as `CET-1CEST,M3.5.0,M10.5.0/3`. The leader adds it to
+    /// requests.
     pub rule: String,
 }
 
