@@ -1,6 +1,7 @@
 //! Protobuf messages and gRPC services, with conversions to and from the types in `common`.
 
-// Only in crates that match on our own enums: foreign enums often need a wildcard arm.
+// Only crates that match on our own enums deny this, because foreign enums often need a wildcard
+// arm.
 #![deny(clippy::wildcard_enum_match_arm)]
 
 mod call_failure;
