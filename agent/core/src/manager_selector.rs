@@ -82,7 +82,7 @@ impl ManagerSelector {
         period.max(HEARTBEAT_PERIOD + self.stagger) * ANSWER_LIMIT_PERIODS
     }
 
-    /// How long to wait before the next connection. `None`: connect at once.
+    /// Returns how long to wait before the next connection, or `None` to connect at once.
     ///
     /// All nodes lose a leader at the same time. Thousands of them would delay the election with
     /// their handshakes (thundering herd), so they wait for it, and then connect one after another.

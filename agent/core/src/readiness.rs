@@ -142,7 +142,8 @@ pub fn ports_to_report(sockets: &str, watched: Duration) -> Option<ListeningPort
     Some(ports)
 }
 
-/// When to read the sockets of a running task again. `None`: never, so that idle nodes stay idle.
+/// Returns when to read the sockets of a running task again. `None` means never, so that idle nodes
+/// stay idle.
 pub fn next_look_in(watched: Duration) -> Option<Duration> {
     (watched < WATCH_LIMIT).then(|| (watched / 4).max(WATCH_PAUSE_MIN))
 }

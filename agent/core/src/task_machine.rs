@@ -6,7 +6,8 @@ use crate::health::Health;
 use crate::lease::LeaseStatus;
 use common::task::{DesiredState, Failure, Observation, TaskState};
 
-/// Desired state of a task. `None`: no manager has sent assignments yet, so leave the task alone.
+/// The desired state of a task. `None` means that no manager has sent assignments yet, so the task
+/// is left alone.
 pub type TaskGoal = Option<DesiredState>;
 
 /// Status of a task's container.

@@ -135,7 +135,7 @@ pub struct History(BTreeMap<ServiceId, VecDeque<Point>>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Point {
     millicores: u32,
-    /// 0: unknown.
+    /// 0 means that the memory is unknown.
     memory_kib: u32,
     requests: u32,
 }

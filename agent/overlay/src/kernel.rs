@@ -31,7 +31,7 @@ pub struct KernelNetwork {
     withdrawn: conntrack::Withdrawn,
     /// Why encrypted networks do not work. Other networks are not affected.
     encryption_error: Option<KernelError>,
-    /// `None` before the first read and after an error.
+    /// This is `None` before the first read and after an error.
     last: Option<LastState>,
 }
 

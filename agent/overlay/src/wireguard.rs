@@ -15,7 +15,7 @@ const PREFIX_BITS: u8 = 16;
 
 pub(crate) struct WireGuard {
     keys: WireGuardKeys,
-    /// `None` while there is no encrypted network.
+    /// This is `None` while there is no encrypted network.
     active: Option<(Implementation, WireGuardConfig)>,
     /// Whether the actual configuration is known. An earlier agent or another program may have
     /// changed it.

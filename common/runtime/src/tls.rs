@@ -1,7 +1,8 @@
 //! Mutual TLS between nodes.
 //!
-//! Only TLS 1.3, with certificates from the cluster's own CA. Session resumption is disabled:
-//! connections last for days, and session tickets use memory and outlive a certificate renewal.
+//! Only TLS 1.3 is used, with certificates from the cluster's own CA. Session resumption is
+//! disabled: connections last for days, and session tickets use memory and outlive a certificate
+//! renewal.
 
 mod verify;
 

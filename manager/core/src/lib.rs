@@ -4,7 +4,7 @@
 //! IDs are arguments, and every result has a defined order. Only [`state::State::apply`] changes
 //! [`state::State`].
 
-// Only in crates that match on no third-party enums: those need wildcard arms.
+// Only crates that match on no third-party enums deny this, because those enums need wildcard arms.
 #![deny(clippy::wildcard_enum_match_arm)]
 
 pub mod features;

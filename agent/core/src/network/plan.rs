@@ -17,7 +17,7 @@ pub const TUNNEL_OVERHEAD: u32 = 50;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct DesiredNetworkState {
     pub setup: NetworkSetup,
-    /// `None` if this node needs no route to an encrypted network.
+    /// `None` means that this node needs no route to an encrypted network.
     pub wireguard: Option<WireGuardConfig>,
     /// Frontends with at least one target.
     pub frontends: BTreeMap<Frontend, Vec<Target>>,
@@ -537,7 +537,8 @@ impl Plan<'_> {
 
         for device in bridges.iter().chain(&tunnels) {
             set(format!("net/ipv4/conf/{device}/send_redirects"), "0");
-            // For clients on the node that connect to a published port of `localhost`.
+            // This is needed for clients on the node that connect to a published port of
+            // `localhost`.
             set(format!("net/ipv4/conf/{device}/route_localnet"), "1");
             // The firewall has no rules for IPv6, so link-local addresses would bypass it.
             set(format!("net/ipv6/conf/{device}/disable_ipv6"), "1");

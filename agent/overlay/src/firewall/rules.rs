@@ -85,7 +85,7 @@ const PORT: [Field; 2] = [PROTOCOL, DESTINATION_PORT];
 
 pub(super) struct Chain {
     pub(super) name: &'static str,
-    /// `None` for chains that are only reached by `jump`.
+    /// `None` means that the chain is only reached by `jump`.
     pub(super) hook: Option<Hook>,
     pub(super) rules: Vec<RuleBuilder>,
 }
@@ -328,8 +328,8 @@ fn mangle_prerouting() -> Vec<RuleBuilder> {
 fn nat_prerouting() -> Vec<RuleBuilder> {
     let is_dns_query = |protocol| is_to_port(from(BRIDGES), protocol, 53);
     let redirect_dns = |protocol| {
-        // Only queries to a gateway address: the host's own address may belong to a name server for
-        // the local network.
+        // Only queries to a gateway address are redirected, because the host's own address may
+        // belong to a name server for the local network.
         let rule = is_dns_query(protocol).is(DESTINATION_TYPE, &LOCAL);
         let rule = rule
             .in_set(&[DESTINATION], CLUSTER_SUBNETS)
@@ -487,8 +487,8 @@ fn from_nodes() -> Vec<RuleBuilder> {
         rule().in_set(&[OUTPUT, SOURCE], BRIDGE_PEERS).accept(),
         rule().in_set(&[OUTPUT, SOURCE], BRIDGE_SUBNETS).accept(),
         rule().in_set(&[OUTPUT], INTERNAL_BRIDGES).drop(),
-        // For nodes that are not on this network, and for machines on the local network that forge
-        // a tunnel packet with their own address inside.
+        // The rest applies to nodes that are not on this network, and to machines on the local
+        // network that forge a tunnel packet with their own address inside.
         rule()
             .in_set(
                 &[DESTINATION, PROTOCOL, DESTINATION_PORT],

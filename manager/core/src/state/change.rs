@@ -50,9 +50,10 @@ impl Batch {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Atomicity {
-    /// For user requests: one refused change refuses the whole batch.
+    /// One refused change refuses the whole batch. User requests are applied like this.
     AllOrNothing,
-    /// For plans: a change that no longer fits the state is skipped, the others are applied.
+    /// A change that no longer fits the state is skipped, and the others are applied. Plans are
+    /// applied like this.
     BestEffort,
 }
 
@@ -270,7 +271,7 @@ pub enum VolumeChange {
         volume: VolumeName,
         nodes: BTreeSet<NodeId>,
     },
-    /// Only for the event log: the task starts without the anonymous volumes of its slot.
+    /// The task starts without the anonymous volumes of its slot. This is only for the event log.
     LeftBehind { task: TaskId, from: NodeId },
 }
 

@@ -139,7 +139,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     fn entries_mut(&mut self, chunk: usize) -> &mut Vec<(K, V)> {
         let entries = &mut Arc::make_mut(&mut self.chunks)[chunk].entries;
         if Arc::get_mut(entries).is_none() {
-            // With room for one more, because a full `Vec` would double its size.
+            // The copy has room for one more, because a full `Vec` would double its size.
             let mut copy = Vec::with_capacity(entries.len() + 1);
             copy.extend_from_slice(entries);
             *entries = Arc::new(copy);
