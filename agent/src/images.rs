@@ -30,7 +30,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, mpsc, watch};
 use tonic::Streaming;
 
-/// Pieces of an archive that wait for the engine. Each has up to 64 KiB.
+/// At most this many pieces of an archive wait for the engine. Each has up to 64 KiB.
 const PIECES_MAX: usize = 4;
 /// An election takes a few seconds. If the nodes gave up then, all of them would pull the image.
 const SEARCHES_MAX: u32 = 5;
@@ -51,7 +51,7 @@ pub(crate) struct Images {
     prefetching: Arc<Mutex<()>>,
     /// The base images of running builds.
     kept: Arc<Mutex<Vec<Weak<[ImageRef]>>>>,
-    /// Locked while the image with this full name is copied or pulled.
+    /// The locks of the images that are being copied or pulled, by their full names.
     arriving: Arc<Mutex<BTreeMap<String, Weak<Mutex<()>>>>>,
     free_bytes_min: u64,
 }
@@ -106,9 +106,12 @@ impl Images {
         {
             return Ok(());
         }
+
         let before = self.docker.inventory().await;
         Box::pin(self.copy_or_pull(request, login, progress)).await?;
+
         if let Ok(before) = before {
+            // A version that was here before, and that skep has not added, is a user's.
             let is_foreign = |it: &NodeImage| {
                 before.values().any(|old| old.version == it.version)
                     && !self.own_images.contains(&it.version)
@@ -159,7 +162,7 @@ impl Images {
     }
 
     async fn record_copy(&self, image: &ImageRef, is_foreign: impl Fn(&NodeImage) -> bool) {
-        // First its tags, because later ones count as a user's.
+        // The image gets its tags first, because tags that are added later count as a user's.
         if Box::pin(self.docker.local_name(image)).await.is_ok()
             && let Ok(Some((_, copy))) = self.docker.find_image(image).await
             && !is_foreign(&copy)
@@ -192,24 +195,25 @@ impl Images {
                 return self.pull(request, login, progress).await;
             }
         }
-        // The stream is kept until the end of a pull: other nodes wait for it.
+
+        // The stream is kept until the end of a pull, because other nodes wait for it.
         let (location, _stream) = self.search(request).await.unzip();
-        let (is_puller, refusal) = location
+        let is_puller = location.as_ref().is_some_and(|it| it.pull);
+        let refusal = location
             .as_ref()
-            .map(|it| (it.pull, it.refusal.clone()))
+            .map(|it| it.refusal.clone())
             .unwrap_or_default();
-        // The sources have the image only for older processors.
-        let prefers_pull = location
-            .as_ref()
-            .is_some_and(|it| it.pull && !it.sources.is_empty());
-        if prefers_pull
-            && self
-                .pull(request, login.clone(), progress.clone())
-                .await
-                .is_ok()
-        {
-            return Ok(());
+
+        // If this node is to pull despite sources, they have the image only for older processors.
+        let has_sources = location.as_ref().is_some_and(|it| !it.sources.is_empty());
+        let prefers_pull = is_puller && has_sources;
+        if prefers_pull {
+            let pulled = self.pull(request, login.clone(), progress.clone()).await;
+            if pulled.is_ok() {
+                return Ok(());
+            }
         }
+
         let failure = match location.map(|it| it.sources) {
             None => OperationFailure::ImageCopyFailed {
                 detail: "no manager responds".to_owned(),
@@ -227,6 +231,7 @@ impl Images {
                 Err(CopyError::Sources(detail)) => OperationFailure::ImageCopyFailed { detail },
             },
         };
+
         if request.share == ImageShare::Only {
             return Err(failure);
         }
@@ -245,6 +250,7 @@ impl Images {
         {
             self.report_refusal(request, detail).await;
         }
+
         match pulled {
             // Another attempt can succeed, because other nodes have the image.
             Err(_) if may_be_copied => Err(failure),
@@ -255,7 +261,7 @@ impl Images {
         }
     }
 
-    /// Returns the answer for the manager.
+    /// Lists this node's images, as the answer for the manager.
     pub(crate) async fn list(&self) -> v1::frame::Of {
         self.own_images.request_report();
 
@@ -296,7 +302,8 @@ impl Images {
             .map_err(PrefetchError::Copy)
     }
 
-    /// Other nodes wait for the pull. They need not ask the registry too.
+    /// Reports the registry's refusal to the leader, so that the nodes that wait for this pull need
+    /// not ask the registry too.
     async fn report_refusal(&self, request: &ImageRequest, reason: &str) {
         let refused = v1::FindImageRequest {
             refusal: reason.to_owned(),

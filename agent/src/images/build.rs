@@ -2,6 +2,8 @@
 
 use super::Images;
 use super::push::receive;
+use super::space::NoSpace;
+use crate::engine::docker::BuilderError;
 use crate::engine::{OperationResult, PullProgress, host};
 use agent_core::container::{ImageRequest, OperationFailure};
 use common::container::ImageShare;
@@ -11,15 +13,26 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::Streaming;
 
-/// Pieces of the context that wait for the engine. Each has up to 64 KiB.
+/// At most this many pieces of the context wait for the engine. Each has up to 64 KiB.
 const PIECES_MAX: usize = 2;
-/// Texts that wait for the manager.
+/// At most this many texts wait for the manager.
 const OUTPUT_MAX: usize = 16;
 /// A build is cancelled if it leaves less memory, before the kernel kills tasks. BuildKit has no
 /// memory limits, and by default Raspberry Pi OS has none at all.
 const MEMORY_BYTES_MIN: u64 = 64 << 20;
 const MEMORY_CHECK_EVERY: Duration = Duration::from_millis(100);
-const OUT_OF_MEMORY: &str = "the node is running out of memory: choose another one with --build-on";
+
+#[derive(Debug, thiserror::Error)]
+enum BuildError {
+    #[error(transparent)]
+    NoSpace(#[from] NoSpace),
+    #[error(transparent)]
+    BaseImage(#[from] BaseImageError),
+    #[error(transparent)]
+    Builder(#[from] BuilderError),
+    #[error("the node is running out of memory: choose another one with --build-on")]
+    OutOfMemory,
+}
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot get {name}: {failure}")]
@@ -29,7 +42,7 @@ struct BaseImageError {
 }
 
 impl Images {
-    /// Returns the last frame. Dropping the future cancels the build.
+    /// Builds the image and returns the last frame. Dropping the future cancels the build.
     pub(crate) async fn build(
         &self,
         mut options: v1::BuildOptions,
@@ -38,6 +51,7 @@ impl Images {
     ) -> frame::Of {
         let (pieces, context) = mpsc::channel(PIECES_MAX);
         let (output, mut texts) = mpsc::channel(OUTPUT_MAX);
+
         let forward = async {
             while let Some(text) = texts.recv().await {
                 let frame = v1::Frame {
@@ -47,32 +61,33 @@ impl Images {
                 drop(to_manager.send(frame).await);
             }
         };
+
         let build = async {
             let bases = options
                 .base_images
                 .iter()
                 .filter_map(|it| it.reference.parse().ok());
             let _kept = self.keep(bases.collect()).await;
-            Box::pin(self.make_room(0))
-                .await
-                .map_err(|error| error.to_string())?;
-            Box::pin(self.get_base_images(&mut options, &output))
-                .await
-                .map_err(|error| error.to_string())?;
+            Box::pin(self.make_room(0)).await?;
+            Box::pin(self.get_base_images(&mut options, &output)).await?;
 
             // An engine may reject the build before it has read the whole context.
             let image = tokio::select! {
-                built = self.docker.build(&options, context, output) => built.map_err(|error| error.to_string())?,
+                built = self.docker.build(&options, context, output) => built?,
                 _ = async { tokio::join!(receive(from_manager, pieces), out_of_memory()) } => {
-                    return Err(OUT_OF_MEMORY.to_owned());
+                    return Err(BuildError::OutOfMemory);
                 }
             };
+
             self.record_builds(&options.tags).await;
             Ok(image)
         };
-        tokio::join!(build, forward)
-            .0
-            .map_or_else(frame::Of::Failure, frame::Of::BuiltImage)
+
+        let (built, ()) = tokio::join!(build, forward);
+        match built {
+            Ok(image) => frame::Of::BuiltImage(image),
+            Err(error) => frame::Of::Failure(error.to_string()),
+        }
     }
 
     /// Gets the base images before the build, because the builder could neither copy them from
@@ -99,14 +114,18 @@ impl Images {
                 is_update,
                 share: ImageShare::Prefer,
             };
+
             let (progress, mut reports) = mpsc::channel(1);
             let forward = async {
                 while let Some(PullProgress { message, .. }) = reports.recv().await {
                     drop(output.send(message + "\n").await);
                 }
             };
+
             let getting = Box::pin(self.get_base_image(&request, login, progress));
-            if let Err(error) = tokio::join!(getting, forward).0 {
+            let (got, ()) = tokio::join!(getting, forward);
+
+            if let Err(error) = got {
                 let failure = BaseImageError {
                     name: request.image.name().to_string(),
                     failure: error,
@@ -128,18 +147,14 @@ impl Images {
         login: Option<v1::SealedLogin>,
         progress: mpsc::Sender<PullProgress>,
     ) -> OperationResult {
-        let ImageRequest {
-            image,
-            platform,
-            is_update,
-            ..
-        } = request;
-        let find = async |name| Some(self.docker.find_image(name).await.ok()??.1);
-        if *is_update || !self.has(image, platform.as_ref()).await {
+        let image = &request.image;
+        if request.is_update || !self.has(image, request.platform.as_ref()).await {
             Box::pin(self.get(request, login, progress)).await?;
         }
+
         // The leader has chosen a version, but the Dockerfile has only its tag.
-        if let (Some(found), Some(tag)) = (find(image).await, image.without_digest())
+        if let Ok(Some((_, found))) = self.docker.find_image(image).await
+            && let Some(tag) = image.without_digest()
             && !found.is(&tag)
         {
             drop(self.docker.move_tag(image).await);
@@ -148,6 +163,7 @@ impl Images {
     }
 }
 
+/// Resolves when the node has too little memory left for a build.
 async fn out_of_memory() {
     while host::available_memory_bytes().is_none_or(|it| it >= MEMORY_BYTES_MIN) {
         tokio::time::sleep(MEMORY_CHECK_EVERY).await;

@@ -11,8 +11,8 @@ use tonic::{Response, Status, Streaming};
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 
 impl Images {
-    /// While the stream exists and the leader has chosen this node to pull the image, other nodes
-    /// wait.
+    /// Asks the leader where to get an image. If the leader chooses this node to pull it, other
+    /// nodes wait for as long as the stream exists.
     pub(super) async fn find(
         &self,
         request: &v1::FindImageRequest,
@@ -26,7 +26,7 @@ impl Images {
             .await
     }
 
-    /// Returns `None` if no manager answers.
+    /// Makes the call to one manager after the other. Returns `None` if no manager answers.
     async fn ask<T, Call>(&self, call: impl Fn(DispatcherClient<Channel>) -> Call) -> Option<T>
     where
         Call: Future<Output = Result<Response<T>, Status>>,

@@ -50,19 +50,20 @@ pub(super) async fn receive(
     pieces: mpsc::Sender<io::Result<Bytes>>,
 ) -> Result<(), Interrupted> {
     loop {
-        match from_manager.message().await {
-            Ok(Some(v1::Frame {
-                of: Some(frame::Of::Content(piece)),
-            })) => {
+        let received = match from_manager.message().await {
+            Ok(Some(frame)) => frame.of,
+            Ok(None) | Err(_) => None,
+        };
+
+        match received {
+            Some(frame::Of::Content(piece)) => {
                 if pieces.send(Ok(piece.into())).await.is_err() {
                     // The engine has refused the content.
                     return Ok(());
                 }
             }
-            Ok(Some(v1::Frame {
-                of: Some(frame::Of::Complete(v1::Empty {})),
-            })) => return Ok(()),
-            Ok(_) | Err(_) => {
+            Some(frame::Of::Complete(v1::Empty {})) => return Ok(()),
+            Some(_) | None => {
                 // Without an error, the engine could use a part of the content.
                 drop(pieces.send(Err(io::Error::other(Interrupted))).await);
                 return Err(Interrupted);

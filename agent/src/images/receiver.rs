@@ -19,22 +19,22 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
-/// A source that sends nothing for so long is given up. It may export other images first, and
+/// A source that sends nothing for this long is given up. It may export other images first, and
 /// Docker Engine writes the whole image to its disk before it exports the first byte. Pings detect
 /// a dead source much earlier.
 const SILENCE_LIMIT: Duration = Duration::from_secs(600);
-/// The same for a node that passes on the image: its engine may hang.
+/// A node that passes on the image is given up earlier, because its engine may hang.
 const RELAY_SILENCE_LIMIT: Duration = Duration::from_secs(120);
-/// This node's engine may wait for a slow disk, but not for so long without accepting anything.
+/// This node's engine may wait for a slow disk, but not for this long without accepting anything.
 const ENGINE_LIMIT: Duration = Duration::from_secs(600);
 /// The engine unpacks the layers after it has received the whole archive.
 const UNPACK_LIMIT: Duration = Duration::from_secs(1_800);
-/// After an incomplete archive, it only removes files.
+/// After an incomplete archive, the engine only removes files.
 const CANCEL_LIMIT: Duration = Duration::from_secs(60);
 const HANGS: &str = "Docker Engine on this node does not respond; see journalctl -u docker";
 /// Each source is asked for a description of the image.
 const SOURCES_MAX: usize = 8;
-/// An interrupted transfer is continued so many times without progress.
+/// An interrupted transfer is continued this many times without progress.
 const RETRIES_MAX: u32 = 3;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const REFERRALS_MAX: usize = 64;
@@ -74,7 +74,7 @@ struct Arrival<'a> {
 struct Progress<'a> {
     image: &'a ImageRef,
     source: &'a str,
-    /// The expected size. 0: unknown.
+    /// The expected size, or 0 if it is unknown.
     total: u64,
     reports: &'a mpsc::Sender<PullProgress>,
     next_report: Instant,
@@ -88,18 +88,21 @@ impl Images {
         mut peers: Vec<v1::ImagePeer>,
         reports: &mpsc::Sender<PullProgress>,
     ) -> Result<(), CopyError> {
-        let mut sources = Vec::new();
-        let mut failures = Vec::new();
         peers.truncate(SOURCES_MAX);
         let described = join_all(peers.iter().map(|it| self.describe(it, image))).await;
+
+        let mut sources = Vec::new();
+        let mut failures = Vec::new();
         for (peer, described) in peers.into_iter().zip(described) {
             match described {
                 Ok(image) => sources.push(Source { peer, image }),
                 Err(error) => failures.push(format!("{}: {error}", peer.name)),
             }
         }
+
         // Nodes that start at the same time choose the same source, and later ones an idle one.
         sources.sort_by_key(|it| it.image.exports);
+
         let stored = self.docker.stored_layers().await.unwrap_or_default();
         while let Some(first) = sources.first() {
             // Only equal engines export the same bytes, so that another node can continue a copy.
@@ -108,9 +111,11 @@ impl Images {
             let is_equal = |it: &Source| it.image.id == id && it.image.engine == engine;
             let (mut equal, others): (Vec<_>, Vec<_>) = sources.into_iter().partition(is_equal);
             sources = others;
+
             let layers = parse_layers(&equal[0].image);
             let known = common_layers(&layers, stored.iter().map(Vec::as_slice));
             let mut copied = self.copy_from(image, &equal, known, reports).await;
+
             // The engine may lack the files of a layer that it runs.
             let lacks_files = match &copied {
                 _ if known == 0 => false,
@@ -120,6 +125,7 @@ impl Images {
             if lacks_files {
                 copied = copied.or(self.copy_from(image, &equal, 0, reports).await);
             }
+
             match copied {
                 Ok(()) => return Ok(()),
                 Err(ReceiveError::NoSpace(error)) => return Err(CopyError::NoSpace(error)),
@@ -167,14 +173,13 @@ impl Images {
         known_layers: usize,
         reports: &mpsc::Sender<PullProgress>,
     ) -> Result<(), ReceiveError> {
-        let Source {
-            peer,
-            image: stored,
-        } = &sources[0];
+        let peer = &sources[0].peer;
+        let stored = &sources[0].image;
         let missing_bytes = space::missing_bytes(stored, known_layers);
         Box::pin(self.make_room(missing_bytes))
             .await
             .map_err(ReceiveError::NoSpace)?;
+
         let skipped_layers = u32::try_from(known_layers).unwrap_or_default();
         let key = TransferKey {
             image: stored.id.clone(),
@@ -182,6 +187,7 @@ impl Images {
         };
         // Other nodes can join from now on.
         let transfer = self.transfers.begin(key.clone());
+
         let (to_engine, archive) = mpsc::channel(PIECES_MAX);
         let arrival = Arrival {
             key,
@@ -197,11 +203,10 @@ impl Images {
                 next_report: Instant::now(),
             },
         };
+
         let mut loading = Box::pin(async {
-            self.docker
-                .load_image(archive)
-                .await
-                .map_err(|error| error.to_string())
+            let loaded = self.docker.load_image(archive).await;
+            loaded.map_err(|error| ReceiveError::Refused(error.to_string()))
         });
         let mut receiving = Box::pin(self.receive(sources, arrival));
         let (loaded, received) = tokio::select! {
@@ -209,15 +214,17 @@ impl Images {
             received = &mut receiving => {
                 let limit = if received.is_ok() { UNPACK_LIMIT } else { CANCEL_LIMIT };
                 let loaded = tokio::time::timeout(limit, loading).await;
-                (loaded.unwrap_or_else(|_| Err(HANGS.to_owned())), received)
+                (loaded.unwrap_or_else(|_| Err(engine_hangs())), received)
             }
         };
+
         let id = match received {
             // Only the engine knows why it has stopped reading.
-            Ok(()) | Err(ReceiveError::Refused(_)) => loaded.map_err(ReceiveError::Refused)?,
+            Ok(()) | Err(ReceiveError::Refused(_)) => loaded?,
             // The engine's error is only a consequence.
             Err(error) => return Err(error),
         };
+
         match Box::pin(self.docker.name_image(&id, image, &peer.version)).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(ReceiveError::Damaged(
@@ -227,6 +234,7 @@ impl Images {
         }
     }
 
+    /// Receives the whole archive. After an interruption, the next source continues it.
     async fn receive(
         &self,
         sources: &[Source],
@@ -242,14 +250,17 @@ impl Images {
                 Err(ReceiveError::Connection(error)) => last_error = error,
                 Err(error) => return Err(error),
             }
+
             let source = &source.peer.name;
             let error = &last_error;
             tracing::info!(%source, %error, "the copy of an image was interrupted");
-            retries = if arrival.bytes > before {
-                0
+
+            if arrival.bytes > before {
+                retries = 0;
             } else {
-                retries + 1
-            };
+                retries += 1;
+            }
+
             if arrival.to_engine.is_closed() {
                 return Err(refused());
             }
@@ -281,6 +292,7 @@ impl Images {
                 }
                 Err(error) => return Err(ReceiveError::Connection(error.to_string())),
             };
+
             let limit = if peer == *source {
                 SILENCE_LIMIT
             } else {
@@ -289,19 +301,14 @@ impl Images {
             let referral = loop {
                 let part = tokio::time::timeout(limit, parts.message()).await;
                 let part = part.map_err(|_| ReceiveError::Connection("it sends nothing".into()))?;
-                match part.map_err(|it| ReceiveError::of(&it))? {
-                    Some(v1::ExportPart {
-                        of: Some(export_part::Of::Content(piece)),
-                    }) => {
-                        arrival.take(piece.into()).await?;
-                    }
-                    Some(v1::ExportPart {
-                        of: Some(export_part::Of::Referral(peer)),
-                    }) => {
-                        break peer;
-                    }
-                    Some(v1::ExportPart { of: None }) => {}
-                    None => return Ok(()),
+                let Some(part) = part.map_err(|status| ReceiveError::of(&status))? else {
+                    return Ok(());
+                };
+
+                match part.of {
+                    Some(export_part::Of::Content(piece)) => arrival.take(piece.into()).await?,
+                    Some(export_part::Of::Referral(referral)) => break referral,
+                    None => {}
                 }
             };
             peer = referral;
@@ -350,20 +357,30 @@ impl ReceiveError {
     }
 }
 
+fn engine_hangs() -> ReceiveError {
+    ReceiveError::Refused(HANGS.to_owned())
+}
+
 fn refused() -> ReceiveError {
     ReceiveError::Refused("the engine does not accept the image".to_owned())
 }
 
 impl Arrival<'_> {
+    /// Verifies a piece, and passes it to the engine and to the nodes that have joined.
     async fn take(&mut self, piece: Bytes) -> Result<(), ReceiveError> {
         self.verifier
             .check(&piece)
             .map_err(|error| ReceiveError::Damaged(error.to_string()))?;
         self.bytes += piece.len() as u64;
+
         let to_engine = tokio::time::timeout(ENGINE_LIMIT, self.to_engine.send(piece.clone()));
         let (sent, _) = tokio::join!(to_engine, self.transfer.send(&piece));
-        sent.map_err(|_| ReceiveError::Refused(HANGS.to_owned()))?
-            .map_err(|_| refused())?;
+        match sent {
+            Ok(Ok(())) => {}
+            Ok(Err(_)) => return Err(refused()),
+            Err(_) => return Err(engine_hangs()),
+        }
+
         self.progress.report(self.bytes);
         Ok(())
     }
@@ -376,6 +393,7 @@ impl Progress<'_> {
             return;
         }
         self.next_report = now + PROGRESS_EVERY;
+
         let megabytes = |bytes: u64| bytes.div_ceil(1_000_000);
         let total = match self.total {
             0 => String::new(),
@@ -383,6 +401,7 @@ impl Progress<'_> {
             total => format!(" of {}", megabytes(total.max(bytes))),
         };
         let message = format!("image from {}: {}{total} MB", self.source, megabytes(bytes));
+
         let report = PullProgress {
             image: self.image.full().to_owned(),
             message,

@@ -1,14 +1,26 @@
 //! Pulls images from registries, with the logins that users have given to the cluster.
 
 use super::{Images, space::NoSpace};
+use crate::engine::docker::DigestError;
 use crate::engine::{OperationResult, PullProgress};
 use agent_core::container::{ImageRequest, OperationFailure};
-use common::image::ImageRef;
 use common::image::registry::RegistryCredentials;
+use common::image::{BadImage, ImageRef};
 use common::secret::Secret;
 use proto::{v1, v1::frame};
 use runtime::sealing::{SealingError, SecretsKey};
 use tokio::sync::mpsc;
+
+/// Why the digest of an image could not be found.
+#[derive(Debug, thiserror::Error)]
+enum LookupError {
+    #[error(transparent)]
+    Reference(#[from] BadImage),
+    #[error(transparent)]
+    Login(#[from] SealingError),
+    #[error(transparent)]
+    Registry(#[from] DigestError),
+}
 
 impl Images {
     pub(super) async fn pull(
@@ -49,25 +61,24 @@ impl Images {
             login_only: true,
             ..Default::default()
         };
-        self.find(&wanted).await?.message().await.ok()??.login
+
+        let mut stream = self.find(&wanted).await?;
+        let location = stream.message().await.ok()??;
+        location.login
     }
 
     /// Asks the registry which version of an image a tag means. Returns the answer for the manager.
     pub(crate) async fn find_digest(&self, request: v1::DigestRequest) -> frame::Of {
-        let asked = async {
-            let image = request
-                .image
-                .parse::<ImageRef>()
-                .map_err(|error| error.to_string())?;
-            let login = request.login.map(|it| unseal(&image, it)).transpose();
-            self.docker
-                .registry_digest(&image, login.map_err(|error| error.to_string())?)
-                .await
-                .map_err(|error| error.to_string())
-        };
-        asked
-            .await
-            .map_or_else(frame::Of::Failure, frame::Of::ImageDigest)
+        match self.look_up_digest(request).await {
+            Ok(digest) => frame::Of::ImageDigest(digest),
+            Err(error) => frame::Of::Failure(error.to_string()),
+        }
+    }
+
+    async fn look_up_digest(&self, request: v1::DigestRequest) -> Result<String, LookupError> {
+        let image: ImageRef = request.image.parse()?;
+        let login = request.login.map(|it| unseal(&image, it)).transpose()?;
+        Ok(self.docker.registry_digest(&image, login).await?)
     }
 }
 

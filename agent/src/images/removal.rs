@@ -21,18 +21,20 @@ async fn remove_all(
     removal: &v1::ImageRemoval,
     result: &mut v1::RemovedImages,
 ) -> EngineResult {
-    let Images {
-        docker, own_images, ..
-    } = node;
+    let docker = &node.docker;
+    let own_images = &node.own_images;
     let images = docker.inventory().await?;
     let used = docker.images_in_use().await?;
     let free_before = free_bytes(docker).await;
+
     for (id, image) in &images {
-        let is_excluded = removal.only_unused && used.contains(id)
-            || removal.only_own && !own_images.is_copy(image) && image.tags().next().is_some();
-        if is_excluded {
+        if removal.only_unused && used.contains(id) {
             continue;
         }
+        if removal.only_own && !own_images.is_copy(image) && image.tags().next().is_some() {
+            continue;
+        }
+
         for name in names_to_remove(id, image, &removal.images) {
             match docker.remove_image(&name, removal.force).await {
                 Ok(()) if image.references.contains(&name) => result.removed.push(name),
@@ -47,19 +49,22 @@ async fn remove_all(
             }
         }
     }
+
     result.freed_bytes = free_bytes(docker).await.saturating_sub(free_before);
+
     let left = docker.inventory().await?;
     own_images.retain(|version| left.values().any(|it| it.version == version));
     Ok(())
 }
 
-/// Images share layers, so the sum of their sizes would be too large. 0: unknown.
+/// Returns the free space, or 0 if it is unknown. It shows how much a removal frees: images share
+/// layers, so the sum of their sizes would be too large.
 async fn free_bytes(docker: &Docker) -> u64 {
     docker.free_space().await.map_or(0, |it| it.bytes)
 }
 
-/// The names of an image that must be removed, and last its ID if the whole image is requested.
-/// The tags for digests are removed with the last other tag. Some of them may not exist.
+/// Returns the names of an image that must be removed, and last its ID if the whole image is
+/// requested. The tags for digests are removed with the last other tag. Some of them may not exist.
 fn names_to_remove(id: &str, image: &NodeImage, requested: &[String]) -> Vec<String> {
     let is_whole = requested.contains(&image.version);
     let tags: Vec<String> = image
@@ -67,7 +72,7 @@ fn names_to_remove(id: &str, image: &NodeImage, requested: &[String]) -> Vec<Str
         .filter(|it| is_whole || requested.contains(it))
         .cloned()
         .collect();
-    let is_last = is_whole || !tags.is_empty() && tags.len() == image.tags().count();
+    let is_last = is_whole || (!tags.is_empty() && tags.len() == image.tags().count());
 
     let mut names = Vec::new();
     if is_last {
@@ -97,7 +102,10 @@ mod tests {
         };
         image.add_name(&"a.io/app:1".parse().unwrap());
         image.add_name(&"a.io/app:2".parse().unwrap());
-        let (one, two, version) = ("a.io/app:1", "a.io/app:2", "a.io/app:sha256-01");
+
+        let one = "a.io/app:1";
+        let two = "a.io/app:2";
+        let version = "a.io/app:sha256-01";
         for (requested, expected) in [
             (&[one][..], &[one][..]),
             (&[one, two], &[version, one, two]),

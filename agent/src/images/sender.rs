@@ -66,9 +66,10 @@ impl ImageSource for Source {
         let found = self.docker.stored_image(&request.get_ref().reference).await;
         let found = found.map_err(|error| Status::unavailable(error.to_string()))?;
         let exports = (EXPORTS_MAX - self.exports.available_permits()) as u32;
-        found
-            .map(|image| Response::new(v1::StoredImage { exports, ..image }))
-            .ok_or_else(|| Status::not_found("the node no longer has the image"))
+        match found {
+            Some(image) => Ok(Response::new(v1::StoredImage { exports, ..image })),
+            None => Err(Status::not_found("the node no longer has the image")),
+        }
     }
 
     type ExportStream = Parts;
@@ -87,11 +88,12 @@ impl ImageSource for Source {
             image: id,
             skipped_layers,
         };
+
         let joined = match self.transfers.find(&key) {
             Some(transfer) if offset == 0 => transfer.join(receiver.clone(), direct),
             Some(_) | None => Joined::TooLate,
         };
-        let mut pieces = match joined {
+        let pieces = match joined {
             Joined::Pieces(pieces) => pieces,
             Joined::Referral(peer) => {
                 let part = v1::ExportPart {
@@ -103,28 +105,37 @@ impl ImageSource for Source {
             }
             Joined::TooLate => self.begin(key, offset, receiver).await?,
         };
+
         let (parts, stream) = mpsc::channel(PARTS_MAX);
-        let bandwidth = self.bandwidth.clone();
+        let forwarding = forward(pieces, parts, self.bandwidth.clone());
         self.scope
-            .spawn_until_cancelled("image stream", OnFailure::Log, async move {
-                let part = |it: Bytes| v1::ExportPart {
-                    of: Some(export_part::Of::Content(it.into())),
-                };
-                let forward = async {
-                    while let Some(piece) = pieces.recv().await {
-                        bandwidth.wait(piece.as_ref().map_or(0, Bytes::len)).await;
-                        if parts.send(piece.map(part)).await.is_err() {
-                            return;
-                        }
-                    }
-                };
-                // While the engine prepares the export, only this shows that a receiver has left.
-                tokio::select! {
-                    () = forward => {}
-                    () = parts.closed() => {}
-                }
-            });
+            .spawn_until_cancelled("image stream", OnFailure::Log, forwarding);
         Ok(Response::new(ReceiverStream::new(stream)))
+    }
+}
+
+/// Passes the pieces of a transfer to one receiver, as fast as the bandwidth allows.
+async fn forward(
+    mut pieces: mpsc::Receiver<Piece>,
+    parts: mpsc::Sender<Result<v1::ExportPart, Status>>,
+    bandwidth: Bandwidth,
+) {
+    let part = |content: Bytes| v1::ExportPart {
+        of: Some(export_part::Of::Content(content.into())),
+    };
+    let sending = async {
+        while let Some(piece) = pieces.recv().await {
+            bandwidth.wait(piece.as_ref().map_or(0, Bytes::len)).await;
+            if parts.send(piece.map(part)).await.is_err() {
+                return;
+            }
+        }
+    };
+
+    // While the engine prepares the export, only `closed` shows that a receiver has left.
+    tokio::select! {
+        () = sending => {}
+        () = parts.closed() => {}
     }
 }
 
@@ -138,7 +149,9 @@ impl Source {
     ) -> Result<mpsc::Receiver<Piece>, Status> {
         let id = key.image.clone();
         let skipped = key.skipped_layers as usize;
-        // Before the first `await`, so that nodes that ask at the same moment share the export.
+
+        // The transfer begins before the first `await`, so that nodes that ask at the same moment
+        // share the export.
         let transfer = match offset {
             0 => self.transfers.begin(key),
             // Other nodes need the beginning too.
@@ -147,14 +160,17 @@ impl Source {
         let Joined::Pieces(pieces) = transfer.join(receiver, true) else {
             return Err(Status::internal("a new transfer has already sent data"));
         };
+
         let image = self.docker.stored_image(&id).await;
         let image = image.map_err(|error| Status::unavailable(error.to_string()))?;
         let image = image.ok_or_else(|| Status::not_found("the node no longer has the image"))?;
+
         let docker = self.docker.clone();
         let exports = Arc::clone(&self.exports);
-        self.scope.spawn_until_cancelled("image export", OnFailure::Log, async move {
+        let exporting = async move {
             let _permit = exports.acquire_owned().await;
             tokio::time::sleep(JOIN_TIME).await;
+
             // An export costs time and space on the disk.
             if !transfer.has_receivers() {
                 return;
@@ -164,7 +180,9 @@ impl Source {
                 tracing::warn!(%error, image = %image.id, "cannot send an image to other nodes");
                 transfer.fail(reason).await;
             }
-        });
+        };
+        self.scope
+            .spawn_until_cancelled("image export", OnFailure::Log, exporting);
         Ok(pieces)
     }
 }
@@ -178,7 +196,7 @@ fn check_caller<T>(request: &Request<T>, peers: &Peers) -> Result<(), Status> {
     Ok(())
 }
 
-/// Ends early if no receiver is left.
+/// Sends the image to the receivers of the transfer, from `offset` on. Ends early if none is left.
 async fn export(
     docker: &Docker,
     image: &v1::StoredImage,
@@ -189,6 +207,7 @@ async fn export(
     let useless = |error: ArchiveError| Status::failed_precondition(error.to_string());
     let mut layers = parse_layers(image);
     let mut converted = Vec::new();
+
     if image.has_containerd_store {
         let mut survey = Export::survey();
         let mut pieces = pin!(exported(docker, image));
@@ -201,6 +220,7 @@ async fn export(
         space::check_free(&free, image.bytes)
             .map_err(|error| Status::failed_precondition(error.to_string()))?;
     }
+
     let mut export = Export::new(layers, skipped_layers);
     let mut sender = Sender {
         transfer,
@@ -213,7 +233,9 @@ async fn export(
             return Ok(());
         }
     }
-    sender.send(export.finish().map_err(useless)?).await;
+
+    let rest = export.finish().map_err(useless)?;
+    sender.send(rest).await;
     Ok(())
 }
 
@@ -238,25 +260,26 @@ pub(super) async fn has_files(docker: &Docker, image: &ImageRef) -> bool {
     false
 }
 
-/// The engine's export.
+/// Returns the pieces of the engine's export, and its error if it fails.
 fn exported(docker: &Docker, image: &v1::StoredImage) -> impl Stream<Item = Piece> + Send {
     let docker = docker.clone();
     let id = image.id.clone();
     let (sender, pieces) = mpsc::channel(PIECES_MAX);
     let exporting = async move { docker.export_image(&id, sender).await };
+
     let failure = stream::once(exporting).filter_map(|exported| {
-        std::future::ready(
-            exported
-                .err()
-                .map(|error| Err(Status::unavailable(error.to_string()))),
-        )
+        let failure = match exported {
+            Ok(_) => None,
+            Err(error) => Some(Err(Status::unavailable(error.to_string()))),
+        };
+        std::future::ready(failure)
     });
     stream::select(ReceiverStream::new(pieces).map(Ok), failure)
 }
 
 struct Sender<'a> {
     transfer: &'a Transfer,
-    /// The receiver already has so many bytes.
+    /// The number of bytes that are still to be skipped, because the receiver already has them.
     discarded: u64,
 }
 
@@ -265,11 +288,11 @@ impl Sender<'_> {
     async fn send(&mut self, pieces: Vec<Bytes>) -> bool {
         let mut has_receivers = true;
         for mut piece in pieces {
-            let known = piece
-                .len()
-                .min(usize::try_from(self.discarded).unwrap_or(usize::MAX));
+            let discarded = usize::try_from(self.discarded).unwrap_or(usize::MAX);
+            let known = piece.len().min(discarded);
             self.discarded -= known as u64;
             piece.advance(known);
+
             if !piece.is_empty() {
                 has_receivers = self.transfer.send(&piece).await > 0;
             }

@@ -65,15 +65,18 @@ impl Images {
         let Ok(FreeSpace { folder, .. }) = Box::pin(self.docker.free_space()).await else {
             return std::future::pending().await;
         };
+
         loop {
             tokio::time::sleep(CHECK_DURING_PULL_EVERY).await;
-            if let Ok(Err(refusal)) = FreeSpace::of(folder.clone()).map(|it| check_free(&it, 0)) {
+            if let Ok(free) = FreeSpace::of(folder.clone())
+                && let Err(refusal) = check_free(&free, 0)
+            {
                 return refusal;
             }
         }
     }
 
-    /// Protects images until the result is dropped.
+    /// Protects images from automatic removal until the result is dropped.
     pub(super) async fn keep(&self, images: Arc<[ImageRef]>) -> Arc<[ImageRef]> {
         let mut kept = self.kept.lock().await;
         kept.retain(|it| it.strong_count() > 0);
@@ -93,6 +96,7 @@ impl Images {
         if self.free_bytes_min == 0 || !is_low().await {
             return;
         }
+
         let mut unused = self.unused().await.unwrap_or_default().versions;
         let kept: Vec<_> = self
             .kept
@@ -106,6 +110,7 @@ impl Images {
                 unused.retain(|it| *it != image.version);
             }
         }
+
         for version in unused.into_iter().filter(|it| self.own_images.contains(it)) {
             let removal = v1::ImageRemoval {
                 images: vec![version],

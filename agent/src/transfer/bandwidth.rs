@@ -9,7 +9,7 @@ use tokio::time::Instant;
 pub(crate) struct Bandwidth {
     /// `None` means that there is no limit.
     bytes_per_second: Option<u64>,
-    /// When all bytes so far are sent.
+    /// The time at which all bytes that were reserved so far are sent.
     free_at: Arc<Mutex<Instant>>,
 }
 
@@ -22,7 +22,7 @@ impl Bandwidth {
         }
     }
 
-    /// Waits until the node may send so many bytes.
+    /// Waits until the node may send this many bytes.
     pub(crate) async fn wait(&self, bytes: usize) {
         if let Some(start) = self.reserve(bytes, Instant::now()) {
             tokio::time::sleep_until(start).await;
@@ -31,7 +31,9 @@ impl Bandwidth {
 
     /// Returns when the node may send the bytes. `None` means at once.
     fn reserve(&self, bytes: usize, now: Instant) -> Option<Instant> {
-        let duration = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second? as f64);
+        let bytes_per_second = self.bytes_per_second?;
+        let duration = Duration::from_secs_f64(bytes as f64 / bytes_per_second as f64);
+
         // Each change is complete, so the value is valid even after a panic.
         let mut free_at = self.free_at.lock().unwrap_or_else(PoisonError::into_inner);
         let start = now.max(*free_at);

@@ -36,6 +36,7 @@ use bollard::query_parameters::{
     StopContainerOptionsBuilder,
 };
 use bollard::{API_DEFAULT_VERSION, ClientVersion, errors::Error};
+pub(crate) use build::BuilderError;
 use common::image::registry::RegistryCredentials;
 use common::task::assignment::Assignment;
 use common::{
@@ -43,6 +44,7 @@ use common::{
 };
 use error::{Context, engine_error, operation_failure};
 pub(crate) use files::VOLUME_PATH;
+pub(crate) use image_digests::DigestError;
 pub(crate) use inventory::FreeSpace;
 pub(crate) use processes::{Attached, Process};
 use std::collections::{BTreeSet, HashMap};
